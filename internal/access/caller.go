@@ -33,10 +33,10 @@ type Caller struct {
 	cluster string // the cluster name in the certificate, if there is one
 	// anonymousKind says how a caller without a credential is known: "network" if Name is its IP address, or "issuer"
 	// if it is an identity provider. It is empty for a caller with a credential.
-	anonymousKind string
-	tokenID       string // the first 8 hex digits of the bearer token's SHA-256, for logs; empty without a token
-	tokenHash     string // the whole SHA-256 of the bearer token, as raw bytes
-	derived       bool   // the token is derived from the cluster secret
+	anonymousKind     string
+	tokenID           string // the first 8 hex digits of the bearer token's SHA-256, for logs; empty without a token
+	tokenHash         string // the whole SHA-256 of the bearer token, as raw bytes
+	fromClusterSecret bool   // the token is derived from the cluster secret
 }
 
 func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
@@ -51,12 +51,12 @@ func (c Caller) asRemote() Caller {
 
 // Application returns the caller for an address on a network that is trusted for applications (see [Config.Apps]). Such
 // a caller needs no credential, and may check and revoke tokens.
-func Application(address string) *Caller { return withoutCredential("network", address) }
+func Application(address string) *Caller { return newAnonymousCaller("network", address) }
 
 // Issuer returns the caller for an identity provider, which identifies itself by the signature of its messages.
-func Issuer(name string) *Caller { return withoutCredential("issuer", name) }
+func Issuer(name string) *Caller { return newAnonymousCaller("issuer", name) }
 
-func withoutCredential(kind, name string) *Caller {
+func newAnonymousCaller(kind, name string) *Caller {
 	c := Caller{Caller: admission.Caller{Name: name}, Role: pki.RoleWriter, anonymousKind: kind}.asRemote()
 	return &c
 }

@@ -43,14 +43,14 @@ var ErrFile = errors.New("malformed")
 // Credentials is the content of a credentials file: bearer tokens by their hashes, and the limits of writers by name.
 // It is immutable. The nil Credentials has no tokens and limits nobody.
 type Credentials struct {
-	tokens       []token
-	certificates map[string]limits // by name, and by name in lower case
-	issuers      []string          // the iss of every grant in the file
-	hasSecret    bool              // the credentials derived from the cluster secret are included
+	tokens           []hashedToken
+	certLimits       map[string]limits // by name, and by name in lower case
+	issuers          []string          // the iss of every grant in the file
+	hasClusterSecret bool              // the credentials derived from the cluster secret are included
 }
 
-// token is a valid entry of a bearer token: its hash, and the caller that it authenticates.
-type token struct {
+// hashedToken is a valid entry of a bearer token: its hash, and the caller that it authenticates.
+type hashedToken struct {
 	hash   [sha256.Size]byte
 	caller Caller
 }
@@ -123,18 +123,18 @@ type TokenEntry struct {
 // Parse parses a credentials file in YAML or JSON. Expired tokens are not an error. Errors match [ErrFile].
 func Parse(b []byte, now time.Time) (*Credentials, error) {
 	var in credentialsFile
-	if err := decode(b, &in); err != nil {
+	if err := decodeYAML(b, &in); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrFile, err)
 	}
 	if len(in.Tokens) > MaxEntries || len(in.Certificates) > MaxEntries {
 		return nil, fmt.Errorf("%w: at most %d tokens and %d certificates", ErrFile, MaxEntries, MaxEntries)
 	}
 
-	s := &Credentials{certificates: map[string]limits{}}
+	s := &Credentials{certLimits: map[string]limits{}}
 	live := map[string]int{}
 	for i := range in.Tokens {
 		t, err := in.Tokens[i].toToken(now)
-		if err == nil && slices.ContainsFunc(s.tokens, func(other token) bool { return other.hash == t.hash }) {
+		if err == nil && slices.ContainsFunc(s.tokens, func(other hashedToken) bool { return other.hash == t.hash }) {
 			err = errors.New("sha256: conflict: the token occurs twice")
 		}
 		if err == nil && now.Before(t.caller.Expires) {
@@ -151,21 +151,21 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 	}
 
 	for i, e := range in.Certificates {
-		err := e.validate()
-		if _, twice := s.certificates[e.Name]; err == nil && twice {
+		err := e.parseAndValidate()
+		if _, twice := s.certLimits[e.Name]; err == nil && twice {
 			err = errors.New("name: conflict: the name occurs twice")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%w: certificates[%d]: %w", ErrFile, i, err)
 		}
-		s.certificates[e.Name] = e
+		s.certLimits[e.Name] = e
 		s.issuers = appendIssuers(s.issuers, e.grants)
 	}
 
 	// Also index the entries in lower case, so that a certificate cannot escape its limits by the case of its name.
 	for _, e := range in.Certificates {
-		if _, taken := s.certificates[strings.ToLower(e.Name)]; !taken {
-			s.certificates[strings.ToLower(e.Name)] = e
+		if _, taken := s.certLimits[strings.ToLower(e.Name)]; !taken {
+			s.certLimits[strings.ToLower(e.Name)] = e
 		}
 	}
 	return s, nil
@@ -225,12 +225,12 @@ func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
 // role alone, whatever the file says.
 func (s *Credentials) Certificate(id pki.Identity) Caller {
 	c := Caller{Caller: admission.Caller{Name: id.Name}, Role: id.Role, cluster: id.Cluster}
-	if s.isDerived(id) {
-		c.Actions = derivedActions(id.Role)
+	if s.isFromClusterSecret(id) {
+		c.Actions = clusterSecretActions(id.Role)
 	} else if s != nil && id.Role != pki.RoleNode {
-		e, exact := s.certificates[id.Name]
+		e, exact := s.certLimits[id.Name]
 		if !exact {
-			e = s.certificates[strings.ToLower(id.Name)]
+			e = s.certLimits[strings.ToLower(id.Name)]
 		}
 		c.Grants = e.grants
 		c.Actions = e.actions
@@ -243,14 +243,14 @@ func (s *Credentials) Certificate(id pki.Identity) Caller {
 // DropsLimits reports whether replacing before with s would lift a restriction entirely: some token or certificate is
 // limited to certain grants, or to certain actions, in before but not in s.
 func (s *Credentials) DropsLimits(before *Credentials) bool {
-	for name, old := range before.certificates {
-		if e := s.certificates[name]; old.grants != nil && e.grants == nil || old.actions != 0 && e.actions == 0 {
+	for name, old := range before.certLimits {
+		if e := s.certLimits[name]; old.grants != nil && e.grants == nil || old.actions != 0 && e.actions == 0 {
 			return true
 		}
 	}
 
-	return slices.ContainsFunc(before.tokens, func(old token) bool {
-		return slices.ContainsFunc(s.tokens, func(t token) bool {
+	return slices.ContainsFunc(before.tokens, func(old hashedToken) bool {
+		return slices.ContainsFunc(s.tokens, func(t hashedToken) bool {
 			was, is := &old.caller, &t.caller
 			return t.hash == old.hash && (was.Grants != nil && is.Grants == nil || was.Actions != 0 && is.Actions == 0)
 		})
@@ -261,7 +261,7 @@ func (s *Credentials) DropsLimits(before *Credentials) bool {
 // its rights have changed. It is true for a caller without a bearer token.
 func (s *Credentials) Has(c *Caller) bool {
 	return !c.ByToken() ||
-		s != nil && slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.SameCredential(c) })
+		s != nil && slices.ContainsFunc(s.tokens, func(t hashedToken) bool { return t.caller.SameCredential(c) })
 }
 
 // Still reports whether a caller that was authenticated earlier has the same rights under these credentials.
@@ -274,12 +274,14 @@ func (s *Credentials) Still(c *Caller, now time.Time) bool {
 		return again.Equal(c)
 	}
 	return s != nil && !c.expired(now) &&
-		slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.SameCredential(c) && t.caller.Equal(c) })
+		slices.ContainsFunc(s.tokens, func(t hashedToken) bool {
+			return t.caller.SameCredential(c) && t.caller.Equal(c)
+		})
 }
 
-// decode reads one YAML document. It replaces the YAML library's errors, because they quote values, and a value may be
-// a misplaced secret token.
-func decode(b []byte, to *credentialsFile) error {
+// decodeYAML reads one YAML document. It replaces the YAML library's errors, because they quote values, and a value may
+// be a misplaced secret token.
+func decodeYAML(b []byte, to *credentialsFile) error {
 	if len(b) > MaxFile {
 		return fmt.Errorf("too large: at most %d bytes", MaxFile)
 	}
@@ -298,11 +300,11 @@ func decode(b []byte, to *credentialsFile) error {
 	}
 
 	// Take only the line number and the expected type from the library's error.
-	if m := unknownKey.FindStringSubmatch(err.Error()); m != nil {
+	if m := unknownKeyPattern.FindStringSubmatch(err.Error()); m != nil {
 		return fmt.Errorf("line %s: unknown key", m[1])
 	}
-	if m := wrongType.FindStringSubmatch(err.Error()); m != nil {
-		want := wantTopLevel
+	if m := wrongTypePattern.FindStringSubmatch(err.Error()); m != nil {
+		want := topLevelHint
 		switch m[2] {
 		case "string":
 			want = "a string"
@@ -313,29 +315,29 @@ func decode(b []byte, to *credentialsFile) error {
 		}
 		return fmt.Errorf("line %s: want %s", m[1], want)
 	}
-	if m := lineNumber.FindStringSubmatch(err.Error()); m != nil {
+	if m := lineNumberPattern.FindStringSubmatch(err.Error()); m != nil {
 		return fmt.Errorf("line %s: not valid YAML, perhaps because of a tab or a missing quote: want %s",
-			m[1], wantTopLevel)
+			m[1], topLevelHint)
 	}
 	return errors.New("want YAML or JSON")
 }
 
-// wantTopLevel describes the top level of a credentials file, for errors.
-const wantTopLevel = "tokens: and certificates:, each a list of entries"
+// topLevelHint describes the top level of a credentials file, for errors.
+const topLevelHint = "tokens: and certificates:, each a list of entries"
 
 var (
-	unknownKey = regexp.MustCompile(`line (\d+): field .* not found`)
-	wrongType  = regexp.MustCompile(`line (\d+): cannot unmarshal .* into (\S+)`)
-	lineNumber = regexp.MustCompile(`line (\d+)`)
-	validName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+	unknownKeyPattern = regexp.MustCompile(`line (\d+): field .* not found`)
+	wrongTypePattern  = regexp.MustCompile(`line (\d+): cannot unmarshal .* into (\S+)`)
+	lineNumberPattern = regexp.MustCompile(`line (\d+)`)
+	validName         = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
 // toToken validates the entry, and returns the token's hash together with the Caller that it authenticates.
-func (e *TokenEntry) toToken(now time.Time) (t token, err error) {
+func (e *TokenEntry) toToken(now time.Time) (t hashedToken, err error) {
 	role, roleErr := pki.ParseRole(strings.ToLower(strings.ReplaceAll(e.Role, " ", "")))
 	b, hexErr := hex.DecodeString(e.SHA256)
 	expires, timeErr := textfile.Time(e.Expires)
-	switch err := e.validate(); {
+	switch err := e.parseAndValidate(); {
 	case err != nil:
 		return t, err
 	case hexErr != nil || copy(t.hash[:], b) != len(t.hash) || len(b) != len(t.hash):
@@ -360,8 +362,9 @@ func (e *TokenEntry) toToken(now time.Time) (t token, err error) {
 	return t, nil
 }
 
-// validate checks the name and the ranges of the limits. It also parses Grants and Actions into e.grants and e.actions.
-func (e *limits) validate() error {
+// parseAndValidate checks the name and the ranges of the limits. It also parses Grants and Actions into e.grants and
+// e.actions.
+func (e *limits) parseAndValidate() error {
 	switch {
 	case !validName.MatchString(e.Name):
 		return errors.New("name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, " +
@@ -383,11 +386,11 @@ func (e *limits) validate() error {
 		}
 		e.grants = append(e.grants, m)
 	}
-	return e.readActions()
+	return e.parseActions()
 }
 
-// readActions parses e.Actions, which is a list of names or one comma-separated string.
-func (e *limits) readActions() (err error) {
+// parseActions parses e.Actions, which is a list of names or one comma-separated string.
+func (e *limits) parseActions() (err error) {
 	if e.Actions.IsZero() {
 		return nil
 	}

@@ -12,8 +12,8 @@ const EndsSoon = 30 * 24 * time.Hour
 
 // The metrics show client credentials that expire within EndsSoon, if the client has called within recentUseWindow.
 const (
-	recentUseWindow = time.Hour
-	maxExpiring     = 64 // the most credentials that are tracked at a time
+	recentUseWindow       = time.Hour
+	maxTrackedCredentials = 64 // the most credentials that are tracked at a time
 )
 
 // expiryTracker tracks the client certificates and tokens that expire soon. An entry is dropped once its credential has
@@ -36,7 +36,7 @@ func (e *expiryTracker) recordUse(id pki.Identity, end, now time.Time) {
 
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if _, known := e.byIdentity[id]; !known && len(e.byIdentity) >= maxExpiring {
+	if _, known := e.byIdentity[id]; !known && len(e.byIdentity) >= maxTrackedCredentials {
 		return
 	}
 	if e.byIdentity == nil {
@@ -80,7 +80,7 @@ func (g *Guard) Ending() map[pki.Identity]time.Time {
 	if known := g.Credentials(); known != nil {
 		for i := range known.tokens {
 			c := &known.tokens[i].caller
-			if other := last[c.Name]; !c.derived && (other == nil || c.Expires.After(other.Expires)) {
+			if other := last[c.Name]; !c.fromClusterSecret && (other == nil || c.Expires.After(other.Expires)) {
 				last[c.Name] = c
 			}
 		}

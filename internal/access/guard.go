@@ -52,12 +52,12 @@ type Config struct {
 
 // Guard identifies callers.
 type Guard struct {
-	cfg         Config
-	credentials atomic.Pointer[Credentials]
-	failures    admission.Buckets[string] // rate-limits wrong tokens, by the sender's IP address
-	wrongTokens atomic.Uint64
-	lockedOut   health.Streak // recent refusals of credentials; see [Guard.Conditions]
-	expiring    expiryTracker
+	cfg            Config
+	credentials    atomic.Pointer[Credentials]
+	failureLimiter admission.Buckets[string] // rate-limits wrong tokens, by the sender's IP address
+	wrongTokens    atomic.Uint64
+	recentRefusals health.Streak // recent refusals of credentials; see [Guard.Conditions]
+	expiring       expiryTracker
 }
 
 // NewGuard returns a Guard. It starts no goroutine.
@@ -179,7 +179,7 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", refusal.ErrNoCredential, err)
 	}
-	if !known.isDerived(id) { // certificates of the cluster secret renew themselves, so they need no warning
+	if !known.isFromClusterSecret(id) { // certificates of the cluster secret renew themselves, so they need no warning
 		g.expiring.recordUse(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
 	}
 	c := known.Certificate(id)
@@ -211,24 +211,24 @@ func (g *Guard) identifyByToken(s Sender, known *Credentials) (*Caller, error) {
 	}
 
 	g.wrongTokens.Add(1)
-	if _, ok := g.failures.Take(s.host(), FailuresPerMinute/60., FailuresPerMinute, 1, g.cfg.Now()); !ok {
+	if _, ok := g.failureLimiter.Take(s.host(), FailuresPerMinute/60., FailuresPerMinute, 1, g.cfg.Now()); !ok {
 		return nil, refusal.ErrFailures
 	}
 	return nil, refusal.ErrNoCredential
 }
 
 // LockedOut records that a caller at host was refused because its credential is not accepted.
-func (g *Guard) LockedOut(host string) { g.lockedOut.Add(host, g.cfg.Now()) }
+func (g *Guard) LockedOut(host string) { g.recentRefusals.Add(host, g.cfg.Now()) }
 
-// minLockedOut is how many recent refusals it takes until Conditions reports them. A person who mistypes a token stays
-// below it.
-const minLockedOut = 10
+// minRefusalsToReport is how many recent refusals it takes until Conditions reports them. A person who mistypes a token
+// stays below it.
+const minRefusalsToReport = 10
 
 // Conditions adds the health condition [health.LockedOut] to l if credentials have been refused repeatedly in the last
 // minutes. It is a [health.Source].
 func (g *Guard) Conditions(l *health.List) {
-	count, host := g.lockedOut.Get(g.cfg.Now())
-	l.AddIf(count >= minLockedOut,
+	count, host := g.recentRefusals.Get(g.cfg.Now())
+	l.AddIf(count >= minRefusalsToReport,
 		health.LockedOut.New().About("", "%s (%d times, the last from %s)", health.LockedOut.Message, count, host))
 }
 

@@ -18,37 +18,40 @@ func (s *Credentials) WithSecret(secret *clustersecret.File) *Credentials {
 		return s
 	}
 
-	all := &Credentials{hasSecret: true}
+	all := &Credentials{hasClusterSecret: true}
 	if s != nil {
 		all.tokens = slices.Clone(s.tokens)
-		all.certificates = s.certificates
+		all.certLimits = s.certLimits
 		all.issuers = s.issuers
 	}
 
 	for _, t := range secret.Tokens() {
 		hash := sha256.Sum256([]byte(t.Text))
-		c := Caller{Role: t.Role, tokenID: hex.EncodeToString(hash[:4]), tokenHash: string(hash[:]), derived: true}
+		c := Caller{
+			Role: t.Role, tokenID: hex.EncodeToString(hash[:4]), tokenHash: string(hash[:]), fromClusterSecret: true,
+		}
 		c.Name = t.Name
-		c.Actions = derivedActions(t.Role)
-		all.tokens = append(all.tokens, token{hash, c.asRemote()})
+		c.Actions = clusterSecretActions(t.Role)
+		all.tokens = append(all.tokens, hashedToken{hash, c.asRemote()})
 	}
 	return all
 }
 
 // HasSecret reports whether s includes the callers of a cluster secret. s may be nil.
-func (s *Credentials) HasSecret() bool { return s != nil && s.hasSecret }
+func (s *Credentials) HasSecret() bool { return s != nil && s.hasClusterSecret }
 
-// derivedActions returns the kinds of writes that are allowed to a credential derived from the cluster secret, or 0 for
-// no limit. A derived writer credential is always meant for an application, so it gets only what those need.
-func derivedActions(role pki.Role) admission.Actions {
+// clusterSecretActions returns the kinds of writes that are allowed to a credential derived from the cluster secret, or
+// 0 for no limit. A derived writer credential is always meant for an application, so it gets only what those need.
+func clusterSecretActions(role pki.Role) admission.Actions {
 	if role.Has(pki.RoleWriter) {
 		return admission.OfApplications
 	}
 	return 0
 }
 
-// isDerived reports whether a verified certificate with this identity was issued by a CA derived from the cluster
-// secret. The identity's cluster name is enough to tell, because package pki lets no other CA use [pki.DerivedCluster].
-func (s *Credentials) isDerived(id pki.Identity) bool {
+// isFromClusterSecret reports whether a verified certificate with this identity was issued by a CA derived from the
+// cluster secret. The identity's cluster name is enough to tell, because package pki lets no other CA use
+// [pki.DerivedCluster].
+func (s *Credentials) isFromClusterSecret(id pki.Identity) bool {
 	return s.HasSecret() && id.Cluster == pki.DerivedCluster
 }

@@ -104,11 +104,11 @@ func ParseHead(text string) (h Head, err error) {
 }
 
 const (
-	lineStart  = `{"n":`
-	hashMember = `,"hash":"`
-	lineEnd    = `"}`
-	tailBytes  = len(hashMember) + 2*sha256.Size + len(lineEnd)
-	maxLine    = 1 << 20 // maximum line size in bytes; Append truncates fields, so its lines are much shorter
+	lineStart       = `{"n":`
+	hashMember      = `,"hash":"`
+	lineEnd         = `"}`
+	hashSuffixBytes = len(hashMember) + 2*sha256.Size + len(lineEnd)
+	maxLineBytes    = 1 << 20 // maximum line size in bytes; Append truncates fields, so its lines are much shorter
 )
 
 // line is a well-formed line. Its hash is not verified yet.
@@ -121,13 +121,13 @@ type line struct {
 
 // parseLine splits a line, given without its newline. ok is false if the line is malformed.
 func parseLine(b []byte) (l line, ok bool) {
-	if len(b) > maxLine || len(b) < len(lineStart)+tailBytes || !bytes.HasPrefix(b, []byte(lineStart)) ||
+	if len(b) > maxLineBytes || len(b) < len(lineStart)+hashSuffixBytes || !bytes.HasPrefix(b, []byte(lineStart)) ||
 		!bytes.HasSuffix(b, []byte(lineEnd)) {
 		return l, false
 	}
 
 	// The hash is the last member, and has a fixed size.
-	l.content = b[:len(b)-tailBytes]
+	l.content = b[:len(b)-hashSuffixBytes]
 	tail := b[len(l.content):]
 	if !bytes.HasPrefix(tail, []byte(hashMember)) {
 		return l, false

@@ -61,11 +61,11 @@ type Line struct {
 	Count                                                   int64
 }
 
-// maxField is the maximum size of a string in bytes, and maxList the maximum length of a list. Longer strings and lists
-// are truncated, but callers stay below the limits.
+// maxFieldBytes is the maximum size of a string in bytes, and maxListItems the maximum length of a list. Longer strings
+// and lists are truncated, but callers stay below the limits.
 const (
-	maxField = 1024
-	maxList  = 64
+	maxFieldBytes = 1024
+	maxListItems  = 64
 )
 
 // appendContent appends the event's JSON members: the whole line except its number and its hash.
@@ -154,7 +154,7 @@ func appendListMember(b []byte, name string, values []string) []byte {
 		return b
 	}
 	b = append(append(append(b, ',', '"'), name...), '"', ':', '[')
-	for i, v := range values[:min(len(values), maxList)] {
+	for i, v := range values[:min(len(values), maxListItems)] {
 		if i > 0 {
 			b = append(b, ',')
 		}
@@ -166,8 +166,8 @@ func appendListMember(b []byte, name string, values []string) []byte {
 // appendString appends s as a JSON string. Invalid UTF-8 becomes U+FFFD. U+2028 and U+2029 are escaped too, because
 // some readers treat them as line ends.
 func appendString(b []byte, s string) []byte {
-	if len(s) > maxField {
-		s = s[:maxField]
+	if len(s) > maxFieldBytes {
+		s = s[:maxFieldBytes]
 	}
 
 	b = append(b, '"')

@@ -35,8 +35,8 @@ func isAuditFile(name string) bool {
 	return ok && ok2 && len(number) >= 16 && strings.Trim(number, "0123456789") == ""
 }
 
-// byNumber orders audit file names by the number in them.
-func byNumber(a, b string) int {
+// compareFileNames orders audit file names by the number in them.
+func compareFileNames(a, b string) int {
 	if len(a) != len(b) {
 		return len(a) - len(b)
 	}
@@ -52,13 +52,13 @@ func (l *Log) fileNames() ([]string, error) {
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(name string) bool { return !isAuditFile(name) })
-	slices.SortFunc(all, byNumber)
+	slices.SortFunc(all, compareFileNames)
 	return all, nil
 }
 
-// resume continues the hash chain from the last complete line on disk, and opens the newest file for appending. If
+// resumeChain continues the hash chain from the last complete line on disk, and opens the newest file for appending. If
 // there is no file, it creates one. It is called by Open, and to recover from a failed write.
-func (l *Log) resume() error {
+func (l *Log) resumeChain() error {
 	l.fileMu.Lock()
 	defer l.fileMu.Unlock()
 	if l.file != nil {
@@ -70,7 +70,7 @@ func (l *Log) resume() error {
 	if err != nil {
 		return err
 	}
-	l.files.Store(int64(len(names)))
+	l.fileCount.Store(int64(len(names)))
 	if len(names) == 0 {
 		return l.createFile(names, tornWrite{})
 	}
@@ -80,9 +80,9 @@ func (l *Log) resume() error {
 	if err != nil {
 		return err
 	}
-	end, err := readEnd(f)
+	end, err := readFileEnd(f)
 	if err == nil {
-		err = l.resumeIn(f, names, end)
+		err = l.resumeChainInFile(f, names, end)
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
@@ -90,9 +90,9 @@ func (l *Log) resume() error {
 	return nil
 }
 
-// resumeIn continues the chain in f, the last file. After a failed fsync or a change of key, it closes f and starts a
-// new file instead.
-func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
+// resumeChainInFile continues the chain in f, the last file. After a failed fsync or a change of key, it closes f and
+// starts a new file instead.
+func (l *Log) resumeChainInFile(f journal.File, names []string, end fileEnd) error {
 	head := end.last
 	if head.n == 0 && len(names) > 1 {
 		// The newest file has no complete line yet, so the last line of the chain is in the previous file.
@@ -100,7 +100,7 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 		if err != nil {
 			return err
 		}
-		other, err := readEnd(before)
+		other, err := readFileEnd(before)
 		if err = errors.Join(err, before.Close()); err != nil {
 			return err
 		}
@@ -191,7 +191,7 @@ func (l *Log) createFile(names []string, t tornWrite) error {
 		}
 		names = names[1:]
 	}
-	l.files.Store(int64(len(names)))
+	l.fileCount.Store(int64(len(names)))
 	return nil
 }
 
@@ -236,8 +236,8 @@ type fileEnd struct {
 	unterminated bool      // the last byte is not a newline
 }
 
-// readEnd finds the last complete line of f, by reading ever larger suffixes of the file.
-func readEnd(f journal.File) (end fileEnd, err error) {
+// readFileEnd finds the last complete line of f, by reading ever larger suffixes of the file.
+func readFileEnd(f journal.File) (end fileEnd, err error) {
 	end.size, err = f.Size()
 	if err != nil || end.size == 0 {
 		return end, err

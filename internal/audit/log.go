@@ -42,11 +42,11 @@ const (
 	minFileAge       = time.Minute
 	maxFileAge       = 366 * 24 * time.Hour
 
-	queueBytes       = 8 << 20     // queue size above which Append blocks (backpressure)
-	typicalLineBytes = 320         // typical size of a line in bytes, for sizing buffers
-	maxReusedBytes   = 1 << 20     // largest buffer that is reused
-	syncEvery        = time.Second // interval between fsyncs, and between retries after a failure
-	logHeadEvery     = 3600        // seconds between two log messages with the last line's number and hash
+	maxQueueBytes       = 8 << 20     // queue size above which Append blocks (backpressure)
+	typicalLineBytes    = 320         // typical size of a line in bytes, for sizing buffers
+	maxReusedBytes      = 1 << 20     // largest buffer that is reused
+	syncEvery           = time.Second // interval between fsyncs, and between retries after a failure
+	logHeadEverySeconds = 3600        // seconds between two log messages with the last line's number and hash
 )
 
 // Config configures a [Log]. Zero fields mean the defaults.
@@ -105,34 +105,34 @@ type Log struct {
 	dirLock io.Closer // the lock on the directory
 
 	mu         sync.Mutex // guards queue, spare and closed
-	queue      *group     // the lines for the next write; never nil
-	spare      *group     // the last group written, whose buffers are reused
+	queue      *lineBatch // the lines for the next write; never nil
+	spare      *lineBatch // the last batch written, whose buffers are reused
 	closed     bool
 	wakeWriter chan struct{} // signals that the queue has lines
 
-	stall  *stall.Detector       // detects that a disk operation of the writer goroutine hangs
-	failed atomic.Pointer[error] // nil if the last write succeeded
-	lines  atomic.Uint64
-	lost   atomic.Uint64 // lines that could not be written
-	head   atomic.Pointer[Head]
-	files  atomic.Int64
+	stall        *stall.Detector       // detects that a disk operation of the writer goroutine hangs
+	writeErr     atomic.Pointer[error] // nil if the last write succeeded
+	linesWritten atomic.Uint64
+	linesLost    atomic.Uint64 // lines that could not be written
+	head         atomic.Pointer[Head]
+	fileCount    atomic.Int64
 
-	// Only the writer goroutine uses the fields from chain to out, except that the syncer goroutine also reads file.
-	// fileMu keeps the writer from replacing file during an fsync.
+	// Only the writer goroutine uses the fields from chain to writeBuf, except that the syncer goroutine also reads
+	// file. fileMu keeps the writer from replacing file during an fsync.
 	chain        chain
 	file         *file
 	lostReported uint64 // number of lost lines that a "lost" line has already reported
 	needsNewFile bool   // an fsync has failed, so the log must start a new file
 	mayRetry     bool   // after a failure: a second has passed, so writing may be tried again
 	tornLogged   bool   // a partial line was warned about; keeps retries from repeating the warning
-	out          []byte // the buffer for a write, reused
+	writeBuf     []byte // the buffer for a write, reused
 	fileMu       sync.Mutex
 	unsynced     atomic.Bool // lines were written since the last fsync
 	syncErrors   chan error  // fsync errors, from the syncer to the writer
 }
 
-// group is a batch of lines that share one write (group commit).
-type group struct {
+// lineBatch is a batch of lines that share one write (group commit).
+type lineBatch struct {
 	contents []byte // the lines' contents, concatenated; ends has their end offsets
 	ends     []int
 	event    Event         // the event that is being encoded
@@ -149,7 +149,7 @@ func Open(cfg Config) (*Log, error) {
 	}
 
 	l := &Log{
-		cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), wakeWriter: make(chan struct{}, 1),
+		cfg: cfg, log: cfg.Logger.Named("audit"), queue: newLineBatch(), wakeWriter: make(chan struct{}, 1),
 		syncErrors: make(chan error, 1),
 	}
 	l.chain.hasher = newLineHasher(cfg.Key)
@@ -164,14 +164,14 @@ func Open(cfg Config) (*Log, error) {
 	}
 	l.dirLock = lock
 
-	if err := l.resume(); err != nil {
+	if err := l.resumeChain(); err != nil {
 		return nil, errors.Join(fmt.Errorf("audit: %w", err), lock.Close())
 	}
 	l.logHead("the audit log begins")
 	return l, nil
 }
 
-func newGroup() *group { return &group{done: make(chan struct{})} }
+func newLineBatch() *lineBatch { return &lineBatch{done: make(chan struct{})} }
 
 // Append writes one line per event, in order, and returns when the lines are in the file. It sets zero times to now,
 // and blocks while the queue is full. If ctx is done first or the disk hangs, the lines may still be written. Errors
@@ -186,8 +186,8 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 		return nil
 	}
 
-	b := buffers.Get().(*group)
-	defer buffers.Put(b)
+	b := batchPool.Get().(*lineBatch)
+	defer batchPool.Put(b)
 	b.contents = slices.Grow(b.contents[:0], min(n*typicalLineBytes, maxReusedBytes))
 	b.ends = slices.Grow(b.ends[:0], n)
 
@@ -210,32 +210,32 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 	return err
 }
 
-// buffers is a pool of scratch groups. AppendEach encodes its lines into one, so that it need not hold Log.mu
+// batchPool is a pool of scratch batches. AppendEach encodes its lines into one, so that it need not hold Log.mu
 // meanwhile.
-var buffers = sync.Pool{New: func() any { return new(group) }}
+var batchPool = sync.Pool{New: func() any { return new(lineBatch) }}
 
 // enqueue adds lines to the queue and waits until they are written.
-func (l *Log) enqueue(ctx context.Context, b *group) error {
+func (l *Log) enqueue(ctx context.Context, b *lineBatch) error {
 	// Wait for room in the queue.
 	overdue := l.stall.Overdue()
 	l.mu.Lock()
-	for !l.closed && len(l.queue.contents) > queueBytes {
+	for !l.closed && len(l.queue.contents) > maxQueueBytes {
 		g := l.queue
 		l.mu.Unlock()
 		select {
 		case <-g.done:
 		case <-overdue:
-			l.lost.Add(uint64(len(b.ends)))
+			l.linesLost.Add(uint64(len(b.ends)))
 			return errOverdue
 		case <-ctx.Done():
-			l.lost.Add(uint64(len(b.ends)))
+			l.linesLost.Add(uint64(len(b.ends)))
 			return ctx.Err()
 		}
 		l.mu.Lock()
 	}
 	if l.closed {
 		l.mu.Unlock()
-		l.lost.Add(uint64(len(b.ends)))
+		l.linesLost.Add(uint64(len(b.ends)))
 		return ErrClosed
 	}
 
@@ -248,7 +248,7 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 	g.contents = append(g.contents, b.contents...)
 	l.mu.Unlock()
 
-	// Wake the writer, and wait until it has written the group.
+	// Wake the writer, and wait until it has written the batch.
 	select {
 	case l.wakeWriter <- struct{}{}:
 	default:
@@ -274,7 +274,7 @@ func (l *Log) Failed() error {
 	if l.stall.Stalled() {
 		return errOverdue
 	}
-	if err := l.failed.Load(); err != nil {
+	if err := l.writeErr.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -296,7 +296,8 @@ func (l *Log) Stats() Stats {
 	waiting := len(l.queue.contents)
 	l.mu.Unlock()
 	return Stats{
-		Lines: l.lines.Load(), Lost: l.lost.Load(), Failed: l.Failed() != nil, Files: int(l.files.Load()),
+		Lines: l.linesWritten.Load(), Lost: l.linesLost.Load(), Failed: l.Failed() != nil,
+		Files:      int(l.fileCount.Load()),
 		QueueBytes: waiting, Head: *l.head.Load(),
 	}
 }
@@ -336,19 +337,19 @@ func (l *Log) runWriter(ctx context.Context) {
 			l.stall.Do(l.flush)
 		case err := <-l.syncErrors:
 			l.needsNewFile = true
-			l.fail(err)
+			l.markFailed(err)
 		case <-t.C:
 			l.mayRetry = true
 			l.stall.Do(l.flush)
 			if l.file != nil && l.Failed() == nil && l.rotationDue(0) {
 				l.stall.Do(func() {
 					if err := l.rotate(); err != nil {
-						l.fail(err)
+						l.markFailed(err)
 					}
 				})
 			}
 			seconds++
-			if seconds%logHeadEvery == 0 {
+			if seconds%logHeadEverySeconds == 0 {
 				l.logHead("head of the audit log")
 			}
 		case <-ctx.Done():
@@ -365,12 +366,12 @@ func (l *Log) runWriter(ctx context.Context) {
 func (l *Log) flush() {
 	l.mu.Lock()
 	g := l.queue
-	if len(g.ends) == 0 && l.Failed() == nil && l.lostReported == l.lost.Load() {
+	if len(g.ends) == 0 && l.Failed() == nil && l.lostReported == l.linesLost.Load() {
 		l.mu.Unlock()
 		return
 	}
 
-	l.queue = newGroup()
+	l.queue = newLineBatch()
 	if s := l.spare; s != nil {
 		l.queue.contents = s.contents[:0]
 		l.queue.ends = s.ends[:0]
@@ -378,8 +379,8 @@ func (l *Log) flush() {
 	}
 	l.mu.Unlock()
 
-	if err := l.writeGroup(g); err != nil {
-		l.lost.Add(uint64(len(g.ends)))
+	if err := l.writeBatch(g); err != nil {
+		l.linesLost.Add(uint64(len(g.ends)))
 		g.err = err
 	}
 	close(g.done)
@@ -390,32 +391,32 @@ func (l *Log) flush() {
 		l.spare = g
 		l.mu.Unlock()
 	}
-	if cap(l.out) > maxReusedBytes {
-		l.out = nil
+	if cap(l.writeBuf) > maxReusedBytes {
+		l.writeBuf = nil
 	}
 }
 
-// writeGroup writes the lines of g in a single write. After a failure it first reopens the file, at most once a second.
-func (l *Log) writeGroup(g *group) error {
+// writeBatch writes the lines of g in a single write. After a failure it first reopens the file, at most once a second.
+func (l *Log) writeBatch(g *lineBatch) error {
 	if failed := l.Failed(); failed != nil {
 		if !l.mayRetry {
 			return failed
 		}
 		l.mayRetry = false
-		if err := l.resume(); err != nil {
-			return l.fail(err)
+		if err := l.resumeChain(); err != nil {
+			return l.markFailed(err)
 		}
 	}
-	if l.rotationDue(int64(len(g.contents) + len(g.ends)*tailBytes)) {
+	if l.rotationDue(int64(len(g.contents) + len(g.ends)*hashSuffixBytes)) {
 		if err := l.rotate(); err != nil {
-			return l.fail(err)
+			return l.markFailed(err)
 		}
 	}
 
 	// Hash the lines on a copy of the chain, which may advance only if the write succeeds.
 	next := l.chain
-	lost := l.lost.Load()
-	b := slices.Grow(l.out[:0], len(g.contents)+len(g.ends)*(tailBytes+16))
+	lost := l.linesLost.Load()
+	b := slices.Grow(l.writeBuf[:0], len(g.contents)+len(g.ends)*(hashSuffixBytes+16))
 	if lost > l.lostReported {
 		e := Event{Kind: "lost", Time: l.cfg.Clock.Now(), Count: lost - l.lostReported}
 		b = next.appendLine(b, e.appendContent(nil))
@@ -425,17 +426,17 @@ func (l *Log) writeGroup(g *group) error {
 		b = next.appendLine(b, g.contents[from:end])
 		from = end
 	}
-	l.out = b
+	l.writeBuf = b
 	if len(b) == 0 {
 		l.markRecovered()
 		return nil
 	}
 
 	if _, err := l.file.WriteAt(b, l.file.size); err != nil {
-		return l.fail(err)
+		return l.markFailed(err)
 	}
 	l.file.size += int64(len(b))
-	l.lines.Add(next.n - l.chain.n)
+	l.linesWritten.Add(next.n - l.chain.n)
 	l.chain = next
 	l.lostReported = lost
 	l.unsynced.Store(true)
@@ -444,10 +445,10 @@ func (l *Log) writeGroup(g *group) error {
 	return nil
 }
 
-// fail marks the log as unwritable, logs the first failure in a row, and returns err wrapped in [ErrFailed].
-func (l *Log) fail(err error) error {
+// markFailed marks the log as unwritable, logs the first failure in a row, and returns err wrapped in [ErrFailed].
+func (l *Log) markFailed(err error) error {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
-	if l.failed.Swap(&err) == nil {
+	if l.writeErr.Swap(&err) == nil {
 		l.log.Error("the audit log cannot be written", "error", err)
 	}
 	return err
@@ -465,8 +466,8 @@ func (l *Log) logStall(hangs bool) {
 // markRecovered marks the log as writable, and logs that if it had failed.
 func (l *Log) markRecovered() {
 	l.tornLogged = false
-	if l.failed.Swap(nil) != nil {
-		l.log.Warn("the audit log can be written again", "lost", l.lost.Load())
+	if l.writeErr.Swap(nil) != nil {
+		l.log.Warn("the audit log can be written again", "lost", l.linesLost.Load())
 	}
 }
 

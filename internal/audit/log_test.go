@@ -125,7 +125,7 @@ func TestAppendWritesJSONLines(t *testing.T) {
 	e.Item, e.Count = 3, 4
 	if err := l.Append(t.Context(), e,
 		Event{
-			Kind: "write", Time: start, Comment: "\x00\xff\u0085é\U0001f600" + strings.Repeat("a", 2*maxField),
+			Kind: "write", Time: start, Comment: "\x00\xff\u0085é\U0001f600" + strings.Repeat("a", 2*maxFieldBytes),
 			Claims: slices.Repeat([]string{"x"}, 100),
 		}); err != nil {
 		t.Fatal(err)
@@ -166,9 +166,9 @@ func TestAppendWritesJSONLines(t *testing.T) {
 		t.Errorf("line 2 = %v\nwant %v", got[1], want)
 	}
 	if c := got[2]["comment"].(string); !strings.HasPrefix(c, "\x00\ufffd\u0085é\U0001f600aaa") ||
-		len(got[2]["claims"].([]any)) != maxList {
+		len(got[2]["claims"].([]any)) != maxListItems {
 		t.Errorf("line 3 has comment %.40q and claims %v, want U+FFFD for the invalid byte and %d claims",
-			c, got[2]["claims"], maxList)
+			c, got[2]["claims"], maxListItems)
 	}
 
 	if r := verifyDir(t, dir, nil, nil); !r.Whole() || r.Lines != 3 || r.Last.N != 3 || fmt.Sprint(r.Nodes) != "[n1]" {
@@ -479,7 +479,7 @@ func TestQueueIsBounded(t *testing.T) {
 
 	// The writer is not running yet, so 20 batches of over 1 MB overflow the queue.
 	big := event(1)
-	big.Comment = strings.Repeat("c", maxField)
+	big.Comment = strings.Repeat("c", maxFieldBytes)
 	many := slices.Repeat([]Event{big}, 1000)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -489,8 +489,8 @@ func TestQueueIsBounded(t *testing.T) {
 		}
 	}
 	st := l.Stats()
-	if st.QueueBytes > queueBytes+2<<20 || st.Lost == 0 {
-		t.Errorf("Stats() = %+v, want lost lines and at most %d queued bytes", st, queueBytes+2<<20)
+	if st.QueueBytes > maxQueueBytes+2<<20 || st.Lost == 0 {
+		t.Errorf("Stats() = %+v, want lost lines and at most %d queued bytes", st, maxQueueBytes+2<<20)
 	}
 
 	// Each of the 21 000 events ends up written or lost. The two other lines are "begin" and "lost".

@@ -18,7 +18,7 @@ import (
 // Limits of [Log.Search].
 const (
 	MaxFound         = 1000      // lines in one result
-	searchBytes      = 64 << 20  // bytes that one call reads
+	maxSearchBytes   = 64 << 20  // bytes that one call reads
 	searchChunkBytes = 256 << 10 // bytes that are read at once
 	// maxTimeDisorder bounds how far timestamps can be out of order in a file. A line gets its timestamp before it is
 	// queued, so a line that waits for room in the queue can be written after newer ones.
@@ -109,16 +109,16 @@ func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 // search is the state of a call of [Log.Search].
 type search struct {
 	Query
-	from, until string // in timeFormat, which sorts as a string
-	stopBefore  string // the backward scan stops at the first line that is older than this time
-	matches     map[string]bool
-	found       Found
-	bytesLeft   int64 // bytes that may still be read
-	done        bool
+	from, until  string // in timeFormat, which sorts as a string
+	stopBefore   string // the backward scan stops at the first line that is older than this time
+	wantedHashes map[string]bool
+	found        Found
+	bytesLeft    int64 // bytes that may still be read
+	done         bool
 }
 
 func newSearch(q Query) *search {
-	s := &search{Query: q, bytesLeft: searchBytes, matches: map[string]bool{}}
+	s := &search{Query: q, bytesLeft: maxSearchBytes, wantedHashes: map[string]bool{}}
 	if s.Most <= 0 || s.Most > MaxFound {
 		s.Most = MaxFound
 	}
@@ -131,7 +131,7 @@ func newSearch(q Query) *search {
 		s.until = q.Until.UTC().Format(timeFormat)
 	}
 	for _, m := range q.Matches {
-		s.matches[hex.EncodeToString(m[:])] = true
+		s.wantedHashes[hex.EncodeToString(m[:])] = true
 	}
 	return s
 }
@@ -225,7 +225,7 @@ func (s *search) mayMatch(content []byte) bool {
 		return text
 	}
 	if s.Who != "" && !s.mayMatchCaller(first("who")) ||
-		len(s.matches) > 0 && !s.matches[string(first("match"))] && !s.matchesAbout(content) {
+		len(s.wantedHashes) > 0 && !s.wantedHashes[string(first("match"))] && !s.matchesAbout(content) {
 		return false
 	}
 	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool {
@@ -238,7 +238,7 @@ func (s *search) matchesAbout(content []byte) bool {
 	_, rest, _ := bytes.Cut(content, []byte(`,"about":["`))
 	list, _, _ := bytes.Cut(rest, []byte(`"]`))
 	for id := range bytes.SplitSeq(list, []byte(`","`)) {
-		if s.matches[string(id)] {
+		if s.wantedHashes[string(id)] {
 			return true
 		}
 	}
@@ -259,8 +259,8 @@ func (s *search) matchesExactly(content []byte) bool {
 	return json.Unmarshal(append(slices.Clone(content), '}'), &l) == nil &&
 		(s.Who == "" || strings.Contains(strings.ToLower(l.Who), s.Who)) &&
 		(len(s.Outcomes) == 0 || slices.Contains(s.Outcomes, l.Outcome)) &&
-		(len(s.matches) == 0 || s.matches[l.Match] ||
-			slices.ContainsFunc(l.About, func(id string) bool { return s.matches[id] }))
+		(len(s.wantedHashes) == 0 || s.wantedHashes[l.Match] ||
+			slices.ContainsFunc(l.About, func(id string) bool { return s.wantedHashes[id] }))
 }
 
 // timeText returns the time of a line as written, or "".
@@ -301,7 +301,7 @@ func eachLineBackwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) 
 			}
 			b = b[:start]
 		}
-		if len(b) > maxLine {
+		if len(b) > maxLineBytes {
 			b = b[len(b)-1:] // too long for a line; keep the newline, to find the lines before it
 		}
 	}

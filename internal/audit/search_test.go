@@ -175,7 +175,7 @@ func TestSearchSkipsMalformedBytes(t *testing.T) {
 	l.appendEvents(t, 0, 3)
 
 	for _, junk := range []string{
-		`{"n":5,"event":"write","ti`, "\n", strings.Repeat("x", 3*maxLine) + "\n", "\n\n",
+		`{"n":5,"event":"write","ti`, "\n", strings.Repeat("x", 3*maxLineBytes) + "\n", "\n\n",
 		strings.Repeat("y", 3*searchChunkBytes),
 	} {
 		f, err := os.OpenFile(filepath.Join(dir, fileName(1)), os.O_APPEND|os.O_WRONLY, 0)

@@ -97,7 +97,7 @@ func Files(paths []string) ([]string, error) {
 	if len(files) == 0 {
 		return nil, fmt.Errorf("%w: there are no audit files (audit-*.jsonl)", ErrInvalid)
 	}
-	slices.SortStableFunc(files, func(a, b string) int { return byNumber(filepath.Base(a), filepath.Base(b)) })
+	slices.SortStableFunc(files, func(a, b string) int { return compareFileNames(filepath.Base(a), filepath.Base(b)) })
 	return slices.Compact(files), nil
 }
 
@@ -390,10 +390,12 @@ func lineTime(content []byte) (time.Time, bool) {
 	return t, err == nil
 }
 
-// lineReader reads lines of up to maxLine bytes. It returns longer lines in pieces that are marked as incomplete.
+// lineReader reads lines of up to maxLineBytes bytes. It returns longer lines in pieces that are marked as incomplete.
 type lineReader struct{ r *bufio.Reader }
 
-func newLineReader(r io.Reader) *lineReader { return &lineReader{bufio.NewReaderSize(r, maxLine+1)} }
+func newLineReader(r io.Reader) *lineReader {
+	return &lineReader{bufio.NewReaderSize(r, maxLineBytes+1)}
+}
 
 // next returns a line without its newline. whole is false if there was none. b is valid until the next call.
 func (l *lineReader) next() (b []byte, whole bool, err error) {

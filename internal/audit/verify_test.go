@@ -27,7 +27,7 @@ func twoFileChain(t testing.TB) (names []string, files [][]byte) {
 	for name := range m.files {
 		names = append(names, strings.TrimPrefix(name, "d/"))
 	}
-	slices.SortFunc(names, byNumber)
+	slices.SortFunc(names, compareFileNames)
 	for _, name := range names {
 		files = append(files, m.files["d/"+name].data)
 	}
@@ -270,8 +270,8 @@ func FuzzVerifyAudit(f *testing.F) {
 		if uint64(lines) < r.Lines || r.Last.N-r.First.N+1 != r.Lines && r.Lines > 0 {
 			t.Errorf("Verify() = %+v, want at most %d lines with consecutive numbers", r, lines)
 		}
-		if end, err := readEnd(&memFile{fs: newMemFS(), data: b}); err != nil || end.size != int64(len(b)) {
-			t.Errorf("readEnd() = %+v, %v; want size %d", end, err, len(b))
+		if end, err := readFileEnd(&memFile{fs: newMemFS(), data: b}); err != nil || end.size != int64(len(b)) {
+			t.Errorf("readFileEnd() = %+v, %v; want size %d", end, err, len(b))
 		}
 	})
 }

@@ -71,8 +71,8 @@ func (a Actions) Names() (names []string) {
 // Has reports whether the set allows all of needs.
 func (a Actions) Has(needs Actions) bool { return a == 0 || needs&^a == 0 }
 
-// allow refuses a request that needs an action outside of the set.
-func (a Actions) allow(p *revocation.Policy, r *revocation.Request) error {
+// checkRequest refuses a request that needs an action outside of the set.
+func (a Actions) checkRequest(p *revocation.Policy, r *revocation.Request) error {
 	if a == 0 {
 		return nil
 	}

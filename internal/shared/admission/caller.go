@@ -41,9 +41,9 @@ type Caller struct {
 // isLimited reports whether limits apply to the caller. The nil Caller has none.
 func (c *Caller) isLimited() bool { return c != nil && !c.Admin }
 
-// definer returns the id under which the revocation table counts this caller's shapes. A shape is a set of claim names
-// to revoke by, and each writer may introduce only a few. Admins are exempt.
-func (c *Caller) definer() revocation.Definer {
+// shapeOwner returns the id under which the revocation table counts this caller's shapes. A shape is a set of claim
+// names to revoke by, and each writer may introduce only a few. Admins are exempt.
+func (c *Caller) shapeOwner() revocation.Definer {
 	if !c.isLimited() {
 		return revocation.Admin
 	}

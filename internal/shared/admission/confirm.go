@@ -56,8 +56,8 @@ func newCodeSigner(first revocation.Key) (c codeSigner) {
 	return c
 }
 
-// code returns the confirmation code for a caller and a request. It expires at ends, in Unix milliseconds.
-func (c *codeSigner) code(caller string, r *revocation.Request, ends int64) (string, error) {
+// sign returns the confirmation code for a caller and a request. It expires at ends, in Unix milliseconds.
+func (c *codeSigner) sign(caller string, r *revocation.Request, ends int64) (string, error) {
 	content, err := json.Marshal(r)
 	if err != nil {
 		return "", fmt.Errorf("encode the request: %w", err)
@@ -72,14 +72,14 @@ func (c *codeSigner) code(caller string, r *revocation.Request, ends int64) (str
 	return codeEncoding.EncodeToString(append(b, h.Sum(nil)[:codeMACBytes]...)), nil
 }
 
-// confirms reports whether a code belongs to the caller and the request and is still valid.
-func (c *codeSigner) confirms(code, caller string, r *revocation.Request, now int64) bool {
+// verify reports whether a code belongs to the caller and the request and is still valid.
+func (c *codeSigner) verify(code, caller string, r *revocation.Request, now int64) bool {
 	b, err := codeEncoding.DecodeString(code)
 	if err != nil || len(b) != codeExpiryBytes+codeMACBytes {
 		return false
 	}
 	ends := int64(binary.BigEndian.Uint64(b))
-	want, err := c.code(caller, r, ends)
+	want, err := c.sign(caller, r, ends)
 	return err == nil && hmac.Equal([]byte(want), []byte(code)) && now < ends
 }
 
@@ -87,30 +87,30 @@ func (c *codeSigner) confirms(code, caller string, r *revocation.Request, now in
 // confirmation code for it. A typing error must not log out everybody.
 func (g *Gate) checkConfirmation(by *Caller, r *revocation.Request, code string) error {
 	if narrowerThanIssuer(r) || r.Reported || r.Action == revocation.Unblock ||
-		g.confirms(code, by.ID, r) || g.confirms(code, lockoutID(by), r) {
+		g.isValidCode(code, by.ID, r) || g.isValidCode(code, legacyLockoutCallerID(by), r) {
 		return nil
 	}
-	return g.askConfirmation(by.ID, r, &ConfirmError{Effect: effectOf(r)})
+	return g.fillConfirmError(by.ID, r, &ConfirmError{Effect: describeEffect(r)})
 }
 
-// lockoutID returns the caller id that nodes of release 0.5 sign into the confirmation code for a lockout, a request
-// that also denies future logins. In a cluster of mixed releases, a caller may get such a code from an old node and
-// send it to this one.
-func lockoutID(by *Caller) string {
+// legacyLockoutCallerID returns the caller id that nodes of release 0.5 sign into the confirmation code for a lockout,
+// a request that also denies future logins. In a cluster of mixed releases, a caller may get such a code from an old
+// node and send it to this one.
+func legacyLockoutCallerID(by *Caller) string {
 	if by == nil {
 		return "lockout\x00"
 	}
 	return "lockout\x00" + by.ID
 }
 
-func (g *Gate) confirms(code, id string, r *revocation.Request) bool {
-	return g.codes.confirms(code, id, r, g.cfg.Now().UnixMilli())
+func (g *Gate) isValidCode(code, id string, r *revocation.Request) bool {
+	return g.codes.verify(code, id, r, g.cfg.Now().UnixMilli())
 }
 
-// askConfirmation fills in the code, the expiry and the issuers of a ConfirmError, and returns it.
-func (g *Gate) askConfirmation(id string, r *revocation.Request, asked *ConfirmError) (err error) {
+// fillConfirmError fills in the code, the expiry and the issuers of a ConfirmError, and returns it.
+func (g *Gate) fillConfirmError(id string, r *revocation.Request, asked *ConfirmError) (err error) {
 	asked.Ends = g.cfg.Now().Add(ConfirmTime).Truncate(time.Millisecond)
-	if asked.Code, err = g.codes.code(id, r, asked.Ends.UnixMilli()); err != nil {
+	if asked.Code, err = g.codes.sign(id, r, asked.Ends.UnixMilli()); err != nil {
 		return err
 	}
 
@@ -132,8 +132,8 @@ func narrowerThanIssuer(r *revocation.Request) bool {
 	return slices.ContainsFunc(r.Match.Names(), func(name string) bool { return name != "iss" })
 }
 
-// effectOf describes what a request would deny. The text contains no values of the match.
-func effectOf(r *revocation.Request) string {
+// describeEffect describes what a request would deny. The text contains no values of the match.
+func describeEffect(r *revocation.Request) string {
 	tokens := "every token of every issuer"
 	if narrowerThanIssuer(r) {
 		tokens = "every matching token"
@@ -160,12 +160,12 @@ var ErrWithdrawal = errors.New("the withdrawal is to be confirmed")
 // ConfirmWithdrawal returns a [*ConfirmError] unless code confirms the withdrawal of a rule. effect describes the rule
 // to the caller. The code covers that text too, so it stops working if the rule changes after the caller has read it.
 func (t *Ticket) ConfirmWithdrawal(r *revocation.Request, effect, code string) error {
-	if t.dryRun || t.by == nil || !t.by.Remote {
+	if t.dryRun || t.caller == nil || !t.caller.Remote {
 		return nil
 	}
-	id := "withdraw\x00" + t.by.ID + "\x00" + effect
-	if t.gate.confirms(code, id, r) {
+	id := "withdraw\x00" + t.caller.ID + "\x00" + effect
+	if t.gate.isValidCode(code, id, r) {
 		return nil
 	}
-	return t.gate.askConfirmation(id, r, &ConfirmError{Effect: effect, Refusal: ErrWithdrawal})
+	return t.gate.fillConfirmError(id, r, &ConfirmError{Effect: effect, Refusal: ErrWithdrawal})
 }

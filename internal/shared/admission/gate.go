@@ -39,11 +39,11 @@ type Config struct {
 
 // Gate checks the writes on a node. It may be used concurrently.
 type Gate struct {
-	cfg      Config
-	pending  atomic.Int64 // records that are admitted but may not be in the table yet
-	codes    codeSigner
-	limiters limiters
-	quotas   *quotas
+	cfg            Config
+	pendingRecords atomic.Int64 // records that are admitted but may not be in the table yet
+	codes          codeSigner
+	limiters       limiters
+	quotas         *quotas
 }
 
 // New returns the gate of a node. It has no rates until [Gate.SetRates] is called.
@@ -98,7 +98,7 @@ func (c *Caller) authorize(p *revocation.Policy, r *revocation.Request) error {
 	if (r.Action == revocation.Withdraw || len(r.Records) > 0) && !c.Admin {
 		return ErrAction
 	}
-	if err := c.Actions.allow(p, r); err != nil {
+	if err := c.Actions.checkRequest(p, r); err != nil {
 		return err
 	}
 
@@ -119,11 +119,11 @@ func (c *Caller) authorize(p *revocation.Policy, r *revocation.Request) error {
 // Ticket holds the memory and quota reserved for one call. The zero Ticket is for writes without limits. A Ticket
 // belongs to one goroutine at a time.
 type Ticket struct {
-	gate    *Gate
-	by      *Caller
-	dryRun  bool
-	records int      // this ticket's share of Gate.pending
-	charges []charge // quota charges, which are refunded if the write fails
+	gate            *Gate
+	caller          *Caller
+	dryRun          bool
+	reservedRecords int      // this ticket's share of Gate.pendingRecords
+	charges         []charge // quota charges, which are refunded if the write fails
 	// chargedUntil keeps a record that occurs twice in one call from being charged twice. It maps each charged record
 	// to the Unix second until which it counts towards the quotas.
 	chargedUntil map[revocation.Fingerprint]uint32
@@ -131,7 +131,7 @@ type Ticket struct {
 
 // Ticket returns an empty ticket. The ticket of a rehearsal (a dry run) checks the limits without reserving anything.
 func (g *Gate) Ticket(by *Caller, rehearsal bool) Ticket {
-	return Ticket{gate: g, by: by, dryRun: rehearsal}
+	return Ticket{gate: g, caller: by, dryRun: rehearsal}
 }
 
 // Admit reserves memory and quota for the records of a plan, and registers their shapes (sets of claim names) in the
@@ -140,7 +140,7 @@ func (g *Gate) Ticket(by *Caller, rehearsal bool) Ticket {
 func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now int64) error {
 	g := t.gate
 	limit := g.cfg.Records
-	if !t.by.isLimited() && records[len(records)-1].Stamped() { // an admin's block or unblock
+	if !t.caller.isLimited() && records[len(records)-1].Stamped() { // an admin's block or unblock
 		limit += g.cfg.Reserve
 	}
 	if err := g.checkCapacity(limit, len(records)); err != nil {
@@ -154,7 +154,7 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 	// Register the shapes. If one is refused, undo the charges and the earlier shapes.
 	for i := range records {
 		shape := plan.Revocations[i].Shape
-		by := t.by.definer()
+		by := t.caller.shapeOwner()
 		if t.dryRun {
 			_, err = g.cfg.Table.Admits(shape, now, by)
 		} else {
@@ -175,8 +175,8 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 	}
 
 	t.recordCharges(charges, records, now)
-	t.records += len(records)
-	g.pending.Add(int64(len(records)))
+	t.reservedRecords += len(records)
+	g.pendingRecords.Add(int64(len(records)))
 	return nil
 }
 
@@ -186,16 +186,16 @@ func (t *Ticket) Close(failed bool) {
 	if t.gate == nil {
 		return
 	}
-	t.gate.pending.Add(-int64(t.records))
+	t.gate.pendingRecords.Add(-int64(t.reservedRecords))
 	if failed {
 		t.gate.quotas.refund(t.charges)
 	}
-	t.records = 0
+	t.reservedRecords = 0
 	t.charges = nil
 }
 
 // Pending returns the number of admitted records that are not in the table yet.
-func (g *Gate) Pending() int { return int(g.pending.Load()) }
+func (g *Gate) Pending() int { return int(g.pendingRecords.Load()) }
 
 // Full returns the error that a logout would get because the node has no room for more records, or nil. The error names
 // the flag to raise.

@@ -8,14 +8,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// maxNamedGrants limits how many of the caller's grants an error message lists.
-const maxNamedGrants = 8
+// maxGrantsInError limits how many of the caller's grants an error message lists.
+const maxGrantsInError = 8
 
 // grantError returns the error for a match that none of the caller's Grants allows. The error lists those grants, which
 // reveals nothing about other callers.
 func (c *Caller) grantError() error {
 	var names []string
-	for _, g := range c.Grants[:min(len(c.Grants), maxNamedGrants)] {
+	for _, g := range c.Grants[:min(len(c.Grants), maxGrantsInError)] {
 		var claims []string
 		for _, name := range g.Names() {
 			v, _ := g.Get(name)

@@ -13,17 +13,17 @@ var (
 	ErrPending = errors.New("the write goes on")
 )
 
-type lateKey struct{}
+type lateFuncKey struct{}
 
 // WithLate attaches late to ctx, a function that reports whether the deadline for starting a write has passed. [Late]
 // calls it.
 func WithLate(ctx context.Context, late func() bool) context.Context {
-	return context.WithValue(ctx, lateKey{}, late)
+	return context.WithValue(ctx, lateFuncKey{}, late)
 }
 
 // Late reports whether the deadline for starting a write, as attached by [WithLate], has passed. Unlike a context's own
 // deadline, it does not interrupt a write that has already begun.
 func Late(ctx context.Context) bool {
-	late, ok := ctx.Value(lateKey{}).(func() bool)
+	late, ok := ctx.Value(lateFuncKey{}).(func() bool)
 	return ok && late()
 }

@@ -94,10 +94,10 @@ func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 		c := &wanted[i]
 		a := q.accountFor(c)
 		if a.total >= c.quota.Limit {
-			q.expire(c.account, a, now)
+			q.dropExpiredBuckets(c.account, a, now)
 		}
 		if a.total >= c.quota.Limit {
-			q.undo(wanted[:i])
+			q.refundLocked(wanted[:i])
 			return &c.quota
 		}
 
@@ -107,7 +107,7 @@ func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 		a.total++
 	}
 	if rehearsal {
-		q.undo(wanted)
+		q.refundLocked(wanted)
 	}
 	return nil
 }
@@ -136,11 +136,11 @@ func (q *quotas) refund(charges []charge) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.undo(charges)
+	q.refundLocked(charges)
 }
 
-// undo takes charges off their accounts. q.mu must be held.
-func (q *quotas) undo(charges []charge) {
+// refundLocked takes charges off their accounts. q.mu must be held.
+func (q *quotas) refundLocked(charges []charge) {
 	for _, c := range charges {
 		a := q.accounts[c.account]
 		if a == nil {
@@ -181,15 +181,15 @@ func (q *quotas) sweep(now uint32) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for f, a := range q.accounts {
-		q.expire(f, a, now)
+		q.dropExpiredBuckets(f, a, now)
 		if len(a.buckets) == 0 {
 			delete(q.accounts, f)
 		}
 	}
 }
 
-// expire removes the expired buckets of account a. q.mu must be held.
-func (q *quotas) expire(f revocation.Fingerprint, a *account, now uint32) {
+// dropExpiredBuckets removes the expired buckets of account a. q.mu must be held.
+func (q *quotas) dropExpiredBuckets(f revocation.Fingerprint, a *account, now uint32) {
 	for until, b := range a.buckets {
 		if until < now {
 			a.total -= b.n
@@ -236,9 +236,9 @@ const maxDeletesPerBatch = 10_000
 
 // Forget deletes expired quota counters from disk by calling put with a nil value. If a deletion fails, the counter
 // stays on disk until the next start.
-func (g *Gate) Forget(put func(key string, value []byte)) { g.quotas.forget(put) }
+func (g *Gate) Forget(put func(key string, value []byte)) { g.quotas.deleteFromDisk(put) }
 
-func (q *quotas) forget(put func(key string, value []byte)) {
+func (q *quotas) deleteFromDisk(put func(key string, value []byte)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	later := q.toDelete[min(len(q.toDelete), maxDeletesPerBatch):]
@@ -289,15 +289,15 @@ func (q *quotas) restore(key string, value []byte) error {
 // different accounts. Their meaning as classes is irrelevant. The ids are stored on disk, so the values must not
 // change.
 const (
-	classIssuer = revocation.ClassDeny
-	classGrant  = revocation.ClassBlock
+	tagIssuer = revocation.ClassDeny
+	tagGrant  = revocation.ClassBlock
 )
 
 // chargeQuotas charges the records of a plan to the caller's quotas, and returns the charges. A dry run charges
 // nothing. A record that the table already holds up to the same expiry bucket costs nothing.
 func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record, now int64) ([]charge, error) {
 	g := t.gate
-	if !t.by.isLimited() || g.cfg.IssuerRecords == 0 && t.by.Records == 0 {
+	if !t.caller.isLimited() || g.cfg.IssuerRecords == 0 && t.caller.Records == 0 {
 		return nil, nil
 	}
 
@@ -309,9 +309,9 @@ func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record
 	for i, r := range records {
 		paid := t.chargedUntil[r.Fingerprint]
 		if held, _, _ := g.cfg.Table.Covering(plan.Revocations[i], r, now); held.Class != 0 {
-			paid = max(paid, g.bucketOf(&held, now))
+			paid = max(paid, g.expiryBucketOf(&held, now))
 		}
-		in := g.bucketOf(&r, now)
+		in := g.expiryBucketOf(&r, now)
 		rev := &plan.Revocations[i]
 		switch {
 		case paid >= in, rev.Incidental():
@@ -325,7 +325,7 @@ func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record
 		until = append(until, part)
 	}
 
-	charges := g.quotaCharges(t.by, plan.Main().Match, until, classIssuer, classGrant)
+	charges := g.quotaCharges(t.caller, plan.Main().Match, until, tagIssuer, tagGrant)
 	if err := g.quotas.take(charges, uint32(now/1000), t.dryRun); err != nil || t.dryRun {
 		return nil, err
 	}
@@ -344,11 +344,11 @@ func (t *Ticket) recordCharges(charges []charge, records []revocation.Record, no
 	}
 	for i := range records {
 		f := records[i].Fingerprint
-		t.chargedUntil[f] = max(t.chargedUntil[f], t.gate.bucketOf(&records[i], now))
+		t.chargedUntil[f] = max(t.chargedUntil[f], t.gate.expiryBucketOf(&records[i], now))
 	}
 }
 
-func (g *Gate) bucketOf(r *revocation.Record, now int64) uint32 {
+func (g *Gate) expiryBucketOf(r *revocation.Record, now int64) uint32 {
 	return expiryBucket(g.cfg.Deadline(r.RetainUntil()), uint32(now/1000))
 }
 

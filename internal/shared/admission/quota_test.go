@@ -94,14 +94,14 @@ func TestIssuerAndGrantHaveSeparateQuotas(t *testing.T) {
 	iss := match(t, "iss=i")
 	w := &Caller{Name: "w", Records: 2, Grants: []revocation.Match{iss}}
 	for range 2 {
-		if err := g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, classIssuer, classGrant), 0, false); err != nil {
+		if err := g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, tagIssuer, tagGrant), 0, false); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	// Both are full now. The issuer's charge comes first in the list, and then the grant's.
 	for i, grant := range []bool{false, true} {
-		charges := g.quotaCharges(w, iss, []uint32{1}, classIssuer, classGrant)
+		charges := g.quotaCharges(w, iss, []uint32{1}, tagIssuer, tagGrant)
 		q, ok := errors.AsType[*QuotaError](g.quotas.take(charges[i:], 0, true))
 		if !ok || q.Grant != grant {
 			t.Errorf("take(charges[%d:]) = %#v, want a QuotaError with Grant = %t", i, q, grant)
@@ -150,7 +150,7 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	// An expired bucket is deleted, and not saved again.
 	q.sweep(78)
 	q.save([]charge{good}, b.put)
-	q.forget(b.put)
+	q.deleteFromDisk(b.put)
 	if len(*b) != 2 || (*b)[1].key != good.key() || (*b)[1].value != nil {
 		t.Errorf("the writes after the expiry are %+v, want the former one and a deletion", *b)
 	}
@@ -166,12 +166,12 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	if err := q.take(one, 0, false); err != nil {
 		t.Fatal(err)
 	}
-	q.forget(b.put)
+	q.deleteFromDisk(b.put)
 	if len(*b) != 1 {
 		t.Errorf("the writes for a bucket that is in use again are %+v, want no deletion", *b)
 	}
 	q.refund(one)
-	q.forget(b.put)
+	q.deleteFromDisk(b.put)
 	if len(*b) != 2 || (*b)[1].value != nil || len(q.toDelete) != 0 {
 		t.Errorf("the writes after the refund are %+v with %d queued, want a save, a deletion and 0",
 			*b, len(q.toDelete))
@@ -187,7 +187,7 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 		q.toDelete = append(q.toDelete, charge{account: good.account, until: uint32(i)})
 	}
 	b = new(journalWrites)
-	q.forget(b.put)
+	q.deleteFromDisk(b.put)
 	if len(*b) != maxDeletesPerBatch || len(q.toDelete) != 1 {
 		t.Errorf("forget deleted %d counters and left %d, want %d and 1", len(*b), len(q.toDelete), maxDeletesPerBatch)
 	}

@@ -63,8 +63,8 @@ func (c *Caller) MayRotate(p *revocation.Policy, end *revocation.Request, verifi
 // These values are hashed into the ids of the quota accounts for refresh token rotations. They are part of the disk
 // format.
 const (
-	classIssuerMarks = revocation.ClassIssuedBefore
-	classGrantMarks  = revocation.ClassBelow
+	tagIssuerRotations = revocation.ClassIssuedBefore
+	tagGrantRotations  = revocation.ClassBelow
 )
 
 // AdmitMark is like [Ticket.Admit] for a mark: the record that says which refresh token of a session is the current
@@ -76,15 +76,16 @@ func (t *Ticket) AdmitMark(
 	g := t.gate
 	var charges []charge
 	if first {
-		if err := g.checkCapacityForMark(); err != nil {
+		if err := g.checkRotationCapacity(); err != nil {
 			return err
 		}
-		if t.by.isLimited() && (g.cfg.IssuerRecords > 0 || t.by.Records > 0) {
-			m, err := t.by.Narrow(rev.Match, c.Find)
+		if t.caller.isLimited() && (g.cfg.IssuerRecords > 0 || t.caller.Records > 0) {
+			m, err := t.caller.Narrow(rev.Match, c.Find)
 			if err != nil {
 				return err
 			}
-			charges = g.quotaCharges(t.by, m, []uint32{g.bucketOf(&r, now)}, classIssuerMarks, classGrantMarks)
+			charges = g.quotaCharges(t.caller, m, []uint32{g.expiryBucketOf(&r, now)},
+				tagIssuerRotations, tagGrantRotations)
 			if err := g.quotas.take(charges, uint32(now/1000), false); err != nil {
 				return err
 			}
@@ -98,15 +99,15 @@ func (t *Ticket) AdmitMark(
 
 	t.charges = append(t.charges, charges...)
 	if first {
-		t.records++
-		g.pending.Add(1)
+		t.reservedRecords++
+		g.pendingRecords.Add(1)
 	}
 	return nil
 }
 
-// checkCapacityForMark refuses a new rotation record once the table is 90% full. The last tenth is reserved for
+// checkRotationCapacity refuses a new rotation record once the table is 90% full. The last tenth is reserved for
 // revocations.
-func (g *Gate) checkCapacityForMark() error {
+func (g *Gate) checkRotationCapacity() error {
 	records, _ := g.cfg.Table.Size()
 	c := &g.cfg
 	pending := g.Pending()

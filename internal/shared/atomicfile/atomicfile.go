@@ -66,7 +66,7 @@ func writeAtomically(
 		f.Close()
 		return err
 	}
-	inherit(f, filepath.Base(path), keep)
+	inheritOwner(f, filepath.Base(path), keep)
 	if err = errors.Join(f.Sync(), f.Close()); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}

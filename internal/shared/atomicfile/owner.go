@@ -11,16 +11,17 @@ import (
 
 // Inherit gives a file or directory that root has just created the owner and group of its directory, so that a service
 // can use what an administrator leaves for it. It does nothing for other users.
-func Inherit(f *os.File) { inherit(f, "", 0) }
+func Inherit(f *os.File) { inheritOwner(f, "", 0) }
 
-// inherit implements [Inherit]. old is the name of the file in the same directory that f is about to replace, or "". If
-// old is a regular file, f gets its owner and group instead of the directory's, and its permission bits masked by keep.
+// inheritOwner implements [Inherit]. old is the name of the file in the same directory that f is about to replace, or
+// "". If old is a regular file, f gets its owner and group instead of the directory's, and its permission bits masked
+// by keep.
 //
-// The directory's owner may have planted symbolic links, and may rename files at any time. So inherit never takes the
-// owner from a link, changes only the open file, and first checks that this file is in the directory that it has
+// The directory's owner may have planted symbolic links, and may rename files at any time. So inheritOwner never takes
+// the owner from a link, changes only the open file, and first checks that this file is in the directory that it has
 // opened. It does nothing in a world-writable directory such as /tmp, whose owner need not be the file's intended user.
 // If chown fails, as on NFS, root remains the owner.
-func inherit(f *os.File, old string, keep fs.FileMode) {
+func inheritOwner(f *os.File, old string, keep fs.FileMode) {
 	if os.Geteuid() != 0 {
 		return
 	}

@@ -4,5 +4,5 @@ package clock
 // stopped or when it moves to another CPU.
 func cycles() uint64
 
-// fewCycles is a cycle count that takes at most about a millisecond, at 1 to 6 cycles per nanosecond.
-const fewCycles = 1 << 20
+// maxCacheAgeCycles is a cycle count that takes at most about a millisecond, at 1 to 6 cycles per nanosecond.
+const maxCacheAgeCycles = 1 << 20

@@ -4,5 +4,5 @@ package clock
 // or when it moves to another CPU.
 func cycles() uint64
 
-// fewCycles is a tick count that takes less than a millisecond, at counter frequencies of 24 MHz to 1 GHz.
-const fewCycles = 1 << 14
+// maxCacheAgeCycles is a tick count that takes less than a millisecond, at counter frequencies of 24 MHz to 1 GHz.
+const maxCacheAgeCycles = 1 << 14

@@ -4,4 +4,4 @@ package clock
 
 func cycles() uint64 { return 0 }
 
-const fewCycles = 0 // no CPU counter is read on this architecture, so Elapsed.Recent never uses its cache
+const maxCacheAgeCycles = 0 // no CPU counter is read on this architecture, so Elapsed.Recent never uses its cache

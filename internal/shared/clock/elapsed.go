@@ -15,7 +15,7 @@ import (
 // usable; see [NewElapsed]. It is safe for concurrent use.
 type Elapsed struct {
 	clock       Clock
-	missed      atomic.Int64 // total nanoseconds that the wall clock has gained on the monotonic one; never decreases
+	missedNanos atomic.Int64 // total nanoseconds that the wall clock has gained on the monotonic one; never decreases
 	nextCompare atomic.Int64 // monotonic time at which the wall clock is read again
 
 	// The cached result of Recent, and the CPU's cycle counter when it was computed.
@@ -45,7 +45,7 @@ const (
 	// minStepBack is the smallest backward step of the wall clock that is taken as real. A delay between reading the
 	// two clocks looks like a small step back.
 	minStepBack = time.Second
-	maxMissed   = 100 * 365 * 24 * time.Hour // caps Elapsed.missed and wall readings, so that sums cannot overflow
+	maxMissed   = 100 * 365 * 24 * time.Hour // caps Elapsed.missedNanos and wall readings, so that sums cannot overflow
 	oldestWall  = -maxMissed                 // lower clamp for a wall clock that shows nonsense
 )
 
@@ -71,12 +71,13 @@ func (e *Elapsed) readClocks() (ahead, mono time.Duration) {
 func (e *Elapsed) Mono() time.Duration {
 	mono := e.clock.Mono()
 	if int64(mono) < e.nextCompare.Load() {
-		return mono + time.Duration(e.missed.Load())
+		return mono + time.Duration(e.missedNanos.Load())
 	}
 	return e.compareClocks()
 }
 
-// compareClocks adds to e.missed what the wall clock has gained on the monotonic one, and returns the result of Mono.
+// compareClocks adds to e.missedNanos what the wall clock has gained on the monotonic one, and returns the result of
+// Mono.
 func (e *Elapsed) compareClocks() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -84,13 +85,13 @@ func (e *Elapsed) compareClocks() time.Duration {
 	e.nextCompare.Store(int64(now + compareEvery))
 	switch more := ahead - e.knownOffset; {
 	case more > 0:
-		extra := e.missed.Load()
-		e.missed.Store(extra + min(int64(more), int64(maxMissed)-extra))
+		extra := e.missedNanos.Load()
+		e.missedNanos.Store(extra + min(int64(more), int64(maxMissed)-extra))
 		e.knownOffset = ahead
 	case more < -minStepBack:
 		e.knownOffset = ahead
 	}
-	return now + time.Duration(e.missed.Load())
+	return now + time.Duration(e.missedNanos.Load())
 }
 
 // Recent is like [Elapsed.Mono], but may return a value that is up to a millisecond old. Reading a clock costs as much
@@ -101,7 +102,7 @@ func (e *Elapsed) Recent() time.Duration {
 		return e.Mono()
 	}
 	now := cycles()
-	if now-e.cachedAtCycles.Load() < fewCycles {
+	if now-e.cachedAtCycles.Load() < maxCacheAgeCycles {
 		return time.Duration(e.cached.Load())
 	}
 
@@ -119,11 +120,11 @@ func (e *Elapsed) Recent() time.Duration {
 // of the machine. Those advance the wall clock but not the Go runtime's monotonic clock. So fastMono takes the slow
 // path only if the difference between the two clocks (the skew) has changed.
 func (e *Elapsed) fastMono() time.Duration {
-	// Load e.skew first. It is stored last, so e.missed is then sure to include every pause that known reflects.
+	// Load e.skew first. It is stored last, so e.missedNanos is then sure to include every pause that known reflects.
 	known := time.Duration(e.skew.Load())
 	mono, skew := e.system.readFast()
 	if (skew - known).Abs() < compareEvery {
-		return mono + time.Duration(e.missed.Load())
+		return mono + time.Duration(e.missedNanos.Load())
 	}
 
 	e.system.noticeSuspends()

@@ -62,15 +62,15 @@ type Guard struct {
 	cfg   GuardConfig
 	clock Clock
 
-	mu           sync.Mutex    // guards the fields below
-	expected     time.Time     // what the wall clock should have shown at the last reading, had it never jumped
-	mono         time.Duration // monotonic clock at the last reading
-	budget       time.Duration // how far the expected time may still follow the wall clock forward
-	jumpOffset   time.Duration // wall minus expected time at the last jump; new jumps are measured from it
-	stableSince  time.Duration // mono at the last jump, or at the start
-	jumped       bool          // whether there has been a jump
-	aheadOfPeers time.Duration // how far the wall clock is ahead of the median of other machines
-	unconfirmed  bool          // the wall clock was unset or far from HighWater at startup, and is not accepted yet
+	mu            sync.Mutex    // guards the fields below
+	expectedWall  time.Time     // what the wall clock should have shown at the last reading, had it never jumped
+	lastMono      time.Duration // monotonic clock at the last reading
+	forwardBudget time.Duration // how far the expected time may still follow the wall clock forward
+	jumpOffset    time.Duration // wall minus expected time at the last jump; new jumps are measured from it
+	stableSince   time.Duration // mono at the last jump, or at the start
+	jumped        bool          // whether there has been a jump
+	aheadOfPeers  time.Duration // how far the wall clock is ahead of the median of other machines
+	unconfirmed   bool          // the wall clock was unset or far from HighWater at startup, and is not accepted yet
 }
 
 // Reading is the result of [Guard.Read]: the time by which records expire, and the state of the wall clock.
@@ -127,17 +127,17 @@ func NewGuard(clock Clock, cfg GuardConfig) *Guard {
 		cfg.Grace = 10 * time.Minute
 	}
 
-	g := &Guard{cfg: cfg, clock: clock, budget: cfg.Step}
+	g := &Guard{cfg: cfg, clock: clock, forwardBudget: cfg.Step}
 	wall, mono := g.readClocks()
-	g.expected = wall
-	g.mono = mono
+	g.expectedWall = wall
+	g.lastMono = mono
 	g.stableSince = mono
 
 	// If the wall clock is not set, or disagrees with the time on disk, the grace period begins.
 	g.unconfirmed = wall.Before(Earliest)
 	if !cfg.HighWater.IsZero() {
 		if gap := wall.Sub(cfg.HighWater); gap > cfg.Step || gap < -cfg.Step {
-			g.expected = cfg.HighWater.Round(0)
+			g.expectedWall = cfg.HighWater.Round(0)
 			g.jumpOffset = gap
 			g.unconfirmed = true
 		}
@@ -159,8 +159,8 @@ func (g *Guard) Confirm() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if wall, mono := g.readClocks(); g.unconfirmed && !g.jumped && !wall.Before(Earliest) {
-		g.expected = wall
-		g.mono = mono
+		g.expectedWall = wall
+		g.lastMono = mono
 		g.jumpOffset = 0
 		g.unconfirmed = false
 	}
@@ -181,13 +181,14 @@ func (g *Guard) Read() Reading {
 
 	// Advance the expected time by the monotonic clock, and refill the budget.
 	wall, mono := g.readClocks()
-	elapsed := mono - g.mono
-	g.expected = g.expected.Add(elapsed)
-	g.mono = mono
-	g.budget = min(g.cfg.Step, g.budget+time.Duration(float64(elapsed)*float64(g.cfg.Drift)/float64(time.Hour)))
+	elapsed := mono - g.lastMono
+	g.expectedWall = g.expectedWall.Add(elapsed)
+	g.lastMono = mono
+	g.forwardBudget = min(g.cfg.Step,
+		g.forwardBudget+time.Duration(float64(elapsed)*float64(g.cfg.Drift)/float64(time.Hour)))
 
 	// Note a jump, and decide whether to follow the wall clock.
-	offset := wall.Sub(g.expected)
+	offset := wall.Sub(g.expectedWall)
 	if offset > g.jumpOffset+Jump || offset < g.jumpOffset-Jump {
 		g.jumpOffset = offset
 		g.stableSince = mono
@@ -196,22 +197,22 @@ func (g *Guard) Read() Reading {
 	switch {
 	case g.unconfirmed:
 		if mono-g.stableSince >= g.cfg.Grace && !wall.Before(Earliest) {
-			g.expected = wall
+			g.expectedWall = wall
 			g.jumpOffset = 0
 			g.unconfirmed = false
 			offset = 0
 		}
 	case offset >= -g.cfg.Step && offset <= g.cfg.Step:
 		// Follow a step back completely, and a step forward within the budget.
-		follow := min(offset, g.budget)
-		g.expected = g.expected.Add(follow)
-		g.budget = min(g.cfg.Step, g.budget-follow)
+		follow := min(offset, g.forwardBudget)
+		g.expectedWall = g.expectedWall.Add(follow)
+		g.forwardBudget = min(g.cfg.Step, g.forwardBudget-follow)
 		offset = 0
 	}
 
 	// The result is the expected time, capped by the wall clock and by the cluster's median clock plus Step.
-	r := Reading{Guarded: g.expected, Wall: wall, Offset: offset, Unconfirmed: g.unconfirmed}
-	if wall.Before(g.expected) {
+	r := Reading{Guarded: g.expectedWall, Wall: wall, Offset: offset, Unconfirmed: g.unconfirmed}
+	if wall.Before(g.expectedWall) {
 		r.Guarded = wall
 	}
 	if most := wall.Add(g.cfg.Step - g.aheadOfPeers); g.aheadOfPeers > g.cfg.Step && most.Before(r.Guarded) {

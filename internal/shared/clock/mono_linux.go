@@ -25,7 +25,7 @@ var suspended struct {
 // Mono returns CLOCK_BOOTTIME, which includes time spent suspended. It adds a cached offset to the runtime's clock,
 // because the system call is ten times as slow.
 func (system) Mono() time.Duration {
-	now := int64(time.Since(started))
+	now := int64(time.Since(processStart))
 	if now >= suspended.until.Load() {
 		suspended.until.Store(now + int64(suspendCheckEvery))
 		now = updateSuspendOffset()
@@ -35,7 +35,7 @@ func (system) Mono() time.Duration {
 
 func (system) readFast() (mono, skew time.Duration) {
 	now := time.Now()
-	run := now.Sub(started)
+	run := now.Sub(processStart)
 	return run + time.Duration(suspended.offset.Load()), time.Duration(now.UnixNano()) - run
 }
 
@@ -46,10 +46,10 @@ func (system) noticeSuspends() { updateSuspendOffset() }
 func updateSuspendOffset() (now int64) {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		return int64(time.Since(started))
+		return int64(time.Since(processStart))
 	}
 	// Read the runtime's clock last: a delay between the reads then makes the offset too small, never too large.
-	now = int64(time.Since(started))
+	now = int64(time.Since(processStart))
 	for {
 		old := suspended.offset.Load()
 		if ts.Nano()-now <= old || suspended.offset.CompareAndSwap(old, ts.Nano()-now) {
@@ -58,6 +58,6 @@ func updateSuspendOffset() (now int64) {
 	}
 }
 
-var started = time.Now()
+var processStart = time.Now()
 
 func init() { updateSuspendOffset() }

@@ -17,7 +17,7 @@ func (h *funcClock) Mono() time.Duration                  { return h.mono() }
 func TestPreemptedCallerDoesNotSetRecentBack(t *testing.T) {
 	h := &funcClock{mono: func() time.Duration { return time.Second }}
 	e := NewElapsed(h)
-	expire := func() { e.cachedAtCycles.Store(cycles() - 2*fewCycles) }
+	expire := func() { e.cachedAtCycles.Store(cycles() - 2*maxCacheAgeCycles) }
 	expire()
 
 	// While the outer call of Recent reads 1s, an inner call reads and caches 1m.
@@ -50,7 +50,7 @@ func TestRecentAfterSuspend(t *testing.T) {
 	s := &suspendableClock{skew: time.Hour}
 	e := NewElapsed(s)
 	recent := func() time.Duration {
-		e.cachedAtCycles.Store(cycles() - 2*fewCycles) // expire the cached time
+		e.cachedAtCycles.Store(cycles() - 2*maxCacheAgeCycles) // expire the cached time
 		return e.Recent()
 	}
 

@@ -10,18 +10,18 @@ import (
 
 // System returns the clocks of the operating system. The fault "clock" shifts the wall clock and may change while the
 // process runs. The monotonic clock is never shifted.
-func System() Clock { return shifted{} }
+func System() Clock { return shiftedClock{} }
 
-type shifted struct{ system }
+type shiftedClock struct{ system }
 
-func (s shifted) Now() time.Time { return s.system.Now().Add(shift()) }
+func (s shiftedClock) Now() time.Time { return s.system.Now().Add(injectedShift()) }
 
-func (s shifted) readFast() (mono, skew time.Duration) {
+func (s shiftedClock) readFast() (mono, skew time.Duration) {
 	mono, skew = s.system.readFast()
-	return mono, skew + shift()
+	return mono, skew + injectedShift()
 }
 
-func shift() time.Duration {
+func injectedShift() time.Duration {
 	text := faults.Value("clock")
 	if text == "" {
 		return 0

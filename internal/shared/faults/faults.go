@@ -33,8 +33,8 @@ const MaxFile = 4096
 
 // names maps the name of each fault to the function that validates its value.
 var names = map[string]func(string) error{
-	"clock": validClock, // how far the wall clock is shifted, a duration: +30h, -1h30m
-	"disk":  validDisk,  // how the journal's files fail, such as ENOSPC
+	"clock": validateClockShift,  // how far the wall clock is shifted, a duration: +30h, -1h30m
+	"disk":  validateDiskFailure, // how the journal's files fail, such as ENOSPC
 	// the lifetime of the certificates that a node issues itself, a duration; it is read at the start
 	"certificate": func(text string) error { _, err := time.ParseDuration(text); return err },
 }
@@ -98,12 +98,12 @@ func (s Settings) String() string {
 	return b.String()
 }
 
-func validClock(value string) error {
+func validateClockShift(value string) error {
 	_, err := time.ParseDuration(value)
 	return err
 }
 
-func validDisk(value string) error {
+func validateDiskFailure(value string) error {
 	if _, known := diskFailures[value]; !known {
 		return fmt.Errorf("unknown failure %q", value)
 	}

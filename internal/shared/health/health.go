@@ -54,7 +54,7 @@ type Kind struct {
 }
 
 // Named returns the kind with this name, or nil.
-func Named(name string) *Kind { return byName[name] }
+func Named(name string) *Kind { return kindsByName[name] }
 
 // Condition is something that is wrong now.
 type Condition struct {

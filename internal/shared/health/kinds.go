@@ -6,13 +6,13 @@ import "github.com/hashicorp/go-hclog"
 // go test ./test/docs -run 'TestConditions|TestPrometheusRule' -update rewrites the manual and the alert rules.
 var Kinds []*Kind
 
-var byName = map[string]*Kind{}
+var kindsByName = map[string]*Kind{}
 
 // define adds k to [Kinds].
 func define(k Kind) *Kind {
 	k.rank = len(Kinds)
 	Kinds = append(Kinds, &k)
-	byName[k.Name] = &k
+	kindsByName[k.Name] = &k
 	return &k
 }
 

@@ -25,10 +25,10 @@ func Gather(sources ...Source) (l List) {
 }
 
 const (
-	pollEvery    = time.Second
-	startupGrace = 10 * time.Second // transient conditions (Kind.Passing) are not logged this soon after startup
-	passingGrace = 3 * time.Second  // a transient condition is logged only once it has lasted this long
-	remindEvery  = 24 * time.Hour   // a lasting condition is logged again, because old logs get deleted
+	pollEvery      = time.Second
+	startupGrace   = 10 * time.Second // transient conditions (Kind.Passing) are not logged this soon after startup
+	transientGrace = 3 * time.Second  // a transient condition is logged only once it has lasted this long
+	remindEvery    = 24 * time.Hour   // a lasting condition is logged again, because old logs get deleted
 )
 
 // Tracker lists the conditions of a process. The zero value has none, and is ready for concurrent use.
@@ -46,7 +46,7 @@ type Tracker struct {
 type conditionKey struct{ kind, subject string }
 
 type logState struct {
-	due       time.Duration // when to log the condition next, counted from the start of Run
+	nextLogAt time.Duration // when to log the condition next, counted from the start of Run
 	announced bool          // the condition has been logged, so its end must be logged too
 }
 
@@ -71,10 +71,10 @@ func (t *Tracker) List() List {
 		k := conditionKey{c.Name, c.Subject}
 		s, known := before[k]
 		if !known && c.Passing {
-			s.due = max(now+passingGrace, startupGrace)
+			s.nextLogAt = max(now+transientGrace, startupGrace)
 		}
-		if now >= s.due {
-			s = logState{due: now + remindEvery, announced: true}
+		if now >= s.nextLogAt {
+			s = logState{nextLogAt: now + remindEvery, announced: true}
 			c.Log(log, cmp.Or(c.Level, hclog.Warn))
 		}
 		t.logged[k] = s

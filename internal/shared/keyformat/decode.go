@@ -22,9 +22,9 @@ var (
 	toRawBase64   = strings.NewReplacer(" ", "", "\t", "", "\r", "", "\n", "", "=", "", "-", "+", "_", "/")
 )
 
-// unwrap removes the outermost encoding of b, such as quotes, UTF-16, percent escapes, hex or base64. The result is
-// empty if it recognizes none.
-func unwrap(b []byte) []byte {
+// decodeOuterLayer removes the outermost encoding of b, such as quotes, UTF-16, percent escapes, hex or base64. The
+// result is empty if it recognizes none.
+func decodeOuterLayer(b []byte) []byte {
 	var quoted string
 	if json.Unmarshal(b, &quoted) == nil {
 		return []byte(quoted)
@@ -67,9 +67,9 @@ func DecodeBase64(text []byte) []byte {
 }
 
 const (
-	base64Digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_"
-	hexDigits    = "0123456789abcdefABCDEF"
-	minDigits    = 24 // base64 or hex with fewer digits is too short to hold even the header of a key
+	base64Digits     = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_"
+	hexDigits        = "0123456789abcdefABCDEF"
+	minEncodedKeyLen = 24 // base64 or hex with fewer digits is too short to hold even the header of a key
 )
 
 // decodeEmbedded decodes the base64 and the hex anywhere in b, without knowing where they begin: it drops all other
@@ -77,12 +77,12 @@ const (
 // It also decodes bytes as programs print them, with \x escapes or as a list of numbers.
 func decodeEmbedded(b []byte) (all [][]byte) {
 	digits := keepAlphabet(b, base64Digits, `\n`, `\r`)
-	for n := 0; n < 4 && len(digits)-n >= minDigits; n++ {
+	for n := 0; n < 4 && len(digits)-n >= minEncodedKeyLen; n++ {
 		all = append(all, DecodeBase64(digits[n:][:(len(digits)-n)&^3]))
 	}
 
 	digits = keepAlphabet(b, hexDigits, "0x")
-	for n := 0; n < 2 && len(digits)-n >= minDigits; n++ {
+	for n := 0; n < 2 && len(digits)-n >= minEncodedKeyLen; n++ {
 		plain, _ := hex.AppendDecode(nil, digits[n:]) // an odd last digit is the only possible error
 		all = append(all, plain)
 	}

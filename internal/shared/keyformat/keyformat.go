@@ -35,22 +35,22 @@ type Value struct {
 	Public string
 }
 
-// maxLayers limits nested encodings. The base64 of a PEM, quoted in a Kubernetes Secret, has three.
-const maxLayers = 8
+// maxEncodingLayers limits nested encodings. The base64 of a PEM, quoted in a Kubernetes Secret, has three.
+const maxEncodingLayers = 8
 
 // Classify removes the encodings around b until it finds a known format.
 func Classify(b []byte) Value {
 	public := ""
-	for n := 0; n <= maxLayers && len(b) > 0; n++ {
-		v := recognize(b)
+	for n := 0; n <= maxEncodingLayers && len(b) > 0; n++ {
+		v := detectFormat(b)
 		if v.Format == PEM && v.Public == "" && bytes.Contains(b, []byte("PRIVATE KEY-----")) {
 			return v // a private key contains its public key, but is secret, and some applications use it for HMAC
 		}
-		public = cmp.Or(v.Public, public, findPublic(b, maxDepth-n))
+		public = cmp.Or(v.Public, public, findPublicKey(b, maxSearchDepth-n))
 		if v.Format != None {
 			return Value{v.Format, v.Content, public}
 		}
-		b = unwrap(b)
+		b = decodeOuterLayer(b)
 	}
 	return Value{Public: public}
 }
@@ -63,15 +63,15 @@ func CheckSecret(b []byte) error {
 	return nil
 }
 
-// recognize returns the format of b without removing any encoding. It sets Public only in the obvious cases, and leaves
-// the search for embedded keys to Classify.
-func recognize(b []byte) Value {
+// detectFormat returns the format of b without removing any encoding. It sets Public only in the obvious cases, and
+// leaves the search for embedded keys to Classify.
+func detectFormat(b []byte) Value {
 	has := func(s string) bool { return bytes.Contains(b, []byte(s)) }
 	if has("-----BEGIN ") {
-		return Value{PEM, b, findPublic(b, 0)}
+		return Value{PEM, b, findPublicKey(b, 0)}
 	}
 	if ParseDER(b) != nil {
-		// findPublic detects DER keys mainly by the object identifier of their algorithm, which PKCS #1 lacks.
+		// findPublicKey detects DER keys mainly by the object identifier of their algorithm, which PKCS #1 lacks.
 		if _, err := x509.ParsePKCS1PublicKey(b); err == nil {
 			return Value{DER, b, publicInDER}
 		}

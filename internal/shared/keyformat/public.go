@@ -12,14 +12,14 @@ const (
 	publicInDER = "a public key in DER"
 	publicInJWK = "a public key or another JWK"
 
-	// maxDepth limits the nested encodings of a key inside a document. Each level can multiply the work by five.
-	maxDepth = 3
+	// maxSearchDepth limits the nested encodings of a key inside a document. Each level can multiply the work by five.
+	maxSearchDepth = 3
 )
 
-// markers lists byte strings that reveal a public key, each group with a description for error messages. Each string
-// has at least five bytes, so a random secret is very unlikely to contain one. They have no zero bytes, because
-// findPublic removes those from its input.
-var markers = []struct {
+// publicKeyMarkers lists byte strings that reveal a public key, each group with a description for error messages. Each
+// string has at least five bytes, so a random secret is very unlikely to contain one. They have no zero bytes, because
+// findPublicKey removes those from its input.
+var publicKeyMarkers = []struct {
 	what  string
 	texts []string
 }{
@@ -42,12 +42,12 @@ var markers = []struct {
 	}},
 }
 
-// looseJWK matches a JWK in YAML, in source code, or with escaped quotes.
-var looseJWK = regexp.MustCompile(`kty\W{0,8}[:=]\W{0,8}(RSA|EC|OKP)\b`)
+// looseJWKPattern matches a JWK in YAML, in source code, or with escaped quotes.
+var looseJWKPattern = regexp.MustCompile(`kty\W{0,8}[:=]\W{0,8}(RSA|EC|OKP)\b`)
 
-// findPublic searches b for a public key, and decodes up to depth nested encodings to find it. It returns a description
-// such as "a public key in PEM", or "" if it finds none.
-func findPublic(b []byte, depth int) string {
+// findPublicKey searches b for a public key, and decodes up to depth nested encodings to find it. It returns a
+// description such as "a public key in PEM", or "" if it finds none.
+func findPublicKey(b []byte, depth int) string {
 	for _, curve := range []elliptic.Curve{elliptic.P256(), elliptic.P384(), elliptic.P521()} {
 		if _, err := ecdsa.ParseUncompressedPublicKey(curve, b); err == nil {
 			return "a public key as a bare point of a curve"
@@ -55,20 +55,20 @@ func findPublic(b []byte, depth int) string {
 	}
 
 	b = bytes.ReplaceAll(b, []byte{0}, nil) // turns ASCII text in UTF-16 into plain ASCII
-	for _, m := range markers {
+	for _, m := range publicKeyMarkers {
 		if slices.ContainsFunc(m.texts, func(text string) bool { return bytes.Contains(b, []byte(text)) }) {
 			return m.what
 		}
 	}
-	if looseJWK.Match(b) {
+	if looseJWKPattern.Match(b) {
 		return publicInJWK
 	}
 
-	if depth <= 0 || len(b) < minDigits {
+	if depth <= 0 || len(b) < minEncodedKeyLen {
 		return ""
 	}
 	for _, inner := range decodeEmbedded(b) {
-		if what := findPublic(inner, depth-1); what != "" {
+		if what := findPublicKey(inner, depth-1); what != "" {
 			return what
 		}
 	}

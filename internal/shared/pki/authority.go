@@ -46,8 +46,8 @@ const (
 	pemKey  = "PRIVATE KEY"
 )
 
-// maxFile is the largest size of a PEM file. A CA bundle has a few kilobytes.
-const maxFile = 1 << 20
+// maxFileBytes is the largest size of a PEM file. A CA bundle has a few kilobytes.
+const maxFileBytes = 1 << 20
 
 // Authority is the CA of one cluster.
 type Authority struct {
@@ -421,7 +421,7 @@ func serialNumber() (*big.Int, error) {
 }
 
 func readFile(path string) ([]byte, error) {
-	b, err := textfile.Read(path, maxFile)
+	b, err := textfile.Read(path, maxFileBytes)
 	if errors.Is(err, textfile.ErrNotText) || errors.Is(err, textfile.ErrTooLarge) {
 		err = fmt.Errorf("%w: %w", ErrFile, err)
 	}

@@ -57,8 +57,8 @@ func (a *Authority) PEM() []byte { return slices.Clone(a.pem) }
 
 func rootOf(chains [][]*x509.Certificate) *x509.Certificate { return chains[0][len(chains[0])-1] }
 
-// issueSelf returns a certificate with a new key, which exists only in memory.
-func (a *Authority) issueSelf(r Request, now time.Time) (tls.Certificate, error) {
+// issueInMemory returns a certificate with a new key, which exists only in memory.
+func (a *Authority) issueInMemory(r Request, now time.Time) (tls.Certificate, error) {
 	t, err := a.template(r, now)
 	if err != nil {
 		return tls.Certificate{}, err
@@ -81,7 +81,7 @@ func (a *Authority) issueSelf(r Request, now time.Time) (tls.Certificate, error)
 func (s *Source) SetDerived(list []*Authority) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m, err := s.parse(s.current.Load().files, list)
+	m, err := s.buildMaterial(s.current.Load().files, list)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (s *Source) renewIfDue() *tlsMaterial {
 		return m
 	}
 
-	next, err := s.parse(m.files, m.derived)
+	next, err := s.buildMaterial(m.files, m.derivedCAs)
 	if err != nil {
 		s.cfg.Logger.Error("the TLS certificate cannot be renewed; the former one stays in use", "error", err)
 		return m
@@ -114,6 +114,6 @@ func (s *Source) renewIfDue() *tlsMaterial {
 }
 
 func (m *tlsMaterial) renewalDue(now time.Time) bool {
-	age := now.Sub(m.issued)
-	return !m.issued.IsZero() && (age < 0 || age >= m.notAfter.Sub(m.issued)/3)
+	age := now.Sub(m.selfIssuedAt)
+	return !m.selfIssuedAt.IsZero() && (age < 0 || age >= m.notAfter.Sub(m.selfIssuedAt)/3)
 }

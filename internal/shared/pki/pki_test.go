@@ -724,7 +724,7 @@ func TestOpenRefusesUnusableFiles(t *testing.T) {
 		"no certificate":   {"hello", readText(t, n1.Key)},
 		"key as cert":      {readText(t, n1.Key), readText(t, n1.Key)},
 		"no key":           {string(a.pem), "hello"},
-		"too large":        {strings.Repeat("a", maxFile+1), readText(t, n1.Key)},
+		"too large":        {strings.Repeat("a", maxFileBytes+1), readText(t, n1.Key)},
 	} {
 		bad := t.TempDir()
 		for i, file := range []string{AuthorityCert, AuthorityKey} {

@@ -48,15 +48,15 @@ type Source struct {
 // tlsMaterial is an immutable snapshot of the trusted CAs and our own certificate and key. A reload replaces it as a
 // whole.
 type tlsMaterial struct {
-	files    [3][]byte // CA, Cert and Key as read
-	derived  []*Authority
-	trusted  []*x509.Certificate // the CAs of the file, and the derived ones
-	roots    *x509.CertPool
-	cert     *tls.Certificate // may be nil
-	id       Identity
-	server   *tls.Config
-	issued   time.Time // when we issued our own certificate; zero if it is from a file
-	notAfter time.Time // the earliest NotAfter in our certificate's chain
+	files        [3][]byte // CA, Cert and Key as read
+	derivedCAs   []*Authority
+	trustedCAs   []*x509.Certificate // the CAs of the file, and the derived ones
+	roots        *x509.CertPool
+	cert         *tls.Certificate // may be nil
+	id           Identity
+	server       *tls.Config
+	selfIssuedAt time.Time // when we issued our own certificate; zero if it is from a file
+	notAfter     time.Time // the earliest NotAfter in our certificate's chain
 }
 
 // Load reads the files and checks them like [Source.Reload]. It starts no goroutine.
@@ -92,7 +92,7 @@ func (s *Source) NotAfter() time.Time { return s.renewIfDue().notAfter }
 func (s *Source) Reload() error {
 	s.mu.Lock()
 	old := s.current.Load()
-	m, err := s.read()
+	m, err := s.readIfChanged()
 	if m != nil {
 		s.current.Store(m)
 	}
@@ -109,13 +109,13 @@ func (s *Source) Reload() error {
 func (s *Source) Check() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, err := s.read()
+	_, err := s.readIfChanged()
 	return err
 }
 
-// read reads and validates the CA, certificate and key files. It returns nil without an error if none of them has
-// changed.
-func (s *Source) read() (*tlsMaterial, error) {
+// readIfChanged reads and validates the CA, certificate and key files. It returns nil without an error if none of them
+// has changed.
+func (s *Source) readIfChanged() (*tlsMaterial, error) {
 	files := [3][]byte{s.cfg.CAText}
 	for i, path := range []string{s.cfg.CA, s.cfg.Cert, s.cfg.Key} {
 		if path == "" || files[i] != nil {
@@ -138,9 +138,9 @@ func (s *Source) read() (*tlsMaterial, error) {
 
 	derived := s.cfg.Derived
 	if old != nil {
-		derived = old.derived
+		derived = old.derivedCAs
 	}
-	m, err := s.parse(files, derived)
+	m, err := s.buildMaterial(files, derived)
 	if err != nil {
 		return nil, err
 	}
@@ -155,10 +155,10 @@ func (m *tlsMaterial) sameFiles(files [3][]byte) bool {
 	return slices.EqualFunc(m.files[:], files[:], bytes.Equal)
 }
 
-// parse validates the contents of the CA, certificate and key files, and builds the TLS material from them and the
-// derived CAs.
-func (s *Source) parse(files [3][]byte, derived []*Authority) (*tlsMaterial, error) {
-	m := &tlsMaterial{files: files, derived: derived, roots: x509.NewCertPool()}
+// buildMaterial validates the contents of the CA, certificate and key files, and builds the TLS material from them and
+// the derived CAs.
+func (s *Source) buildMaterial(files [3][]byte, derived []*Authority) (*tlsMaterial, error) {
+	m := &tlsMaterial{files: files, derivedCAs: derived, roots: x509.NewCertPool()}
 	for _, a := range derived {
 		m.addRoot(a.cert)
 	}
@@ -191,8 +191,8 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*tlsMaterial, err
 		}
 	case len(derived) > 0:
 		name = "own certificate"
-		m.issued = s.cfg.Clock.Now().Round(0) // certificates expire by the wall clock
-		if pair, err = derived[0].issueSelf(s.cfg.Self(), m.issued); err != nil {
+		m.selfIssuedAt = s.cfg.Clock.Now().Round(0) // certificates expire by the wall clock
+		if pair, err = derived[0].issueInMemory(s.cfg.Self(), m.selfIssuedAt); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		chain = []*x509.Certificate{pair.Leaf}
@@ -207,7 +207,7 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*tlsMaterial, err
 	// A node recognizes certificates that stem from the cluster secret by their cluster name, DerivedCluster. So each
 	// other CA that it trusts must be tied to a known, different cluster name.
 	for _, c := range authorities {
-		if cluster := m.clusterOf(c); len(derived) > 0 && m.id.Role == RoleNode && !m.isDerived(c) &&
+		if cluster := m.expectedClusterName(c); len(derived) > 0 && m.id.Role == RoleNode && !m.isDerived(c) &&
 			(cluster == "" || cluster == DerivedCluster) {
 			return nil, fmt.Errorf("%s: %w: beside a cluster secret, a CA needs the name of its own cluster "+
 				"as its only organization (O)", s.cfg.CA, ErrFile)
@@ -232,12 +232,12 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*tlsMaterial, err
 	m.server.Certificates = []tls.Certificate{pair}
 	m.server.ClientAuth = tls.VerifyClientCertIfGiven
 	m.server.ClientCAs = m.roots
-	m.server.VerifyConnection = func(cs tls.ConnectionState) error { return s.current.Load().acceptClient(cs) }
+	m.server.VerifyConnection = func(cs tls.ConnectionState) error { return s.current.Load().verifyClient(cs) }
 	return m, nil
 }
 
 func (m *tlsMaterial) addRoot(root *x509.Certificate) {
-	m.trusted = append(m.trusted, root)
+	m.trustedCAs = append(m.trustedCAs, root)
 	m.roots.AddCert(root)
 }
 
@@ -291,9 +291,9 @@ func (s *Source) ServerConfig() *tls.Config {
 	return c
 }
 
-// acceptClient checks that a client's certificate, if it has sent one, belongs to our cluster and that its CA is still
+// verifyClient checks that a client's certificate, if it has sent one, belongs to our cluster and that its CA is still
 // trusted. crypto/tls has already verified the chain, but the CAs may have been reloaded since.
-func (m *tlsMaterial) acceptClient(cs tls.ConnectionState) error {
+func (m *tlsMaterial) verifyClient(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return nil
 	}
@@ -305,32 +305,32 @@ func (m *tlsMaterial) acceptClient(cs tls.ConnectionState) error {
 	for _, chain := range cs.VerifiedChains {
 		// Compare CAs by their public keys, because a CA's certificate may have been renewed.
 		key := chain[len(chain)-1].RawSubjectPublicKeyInfo
-		for _, root := range m.trusted {
+		for _, root := range m.trustedCAs {
 			if bytes.Equal(root.RawSubjectPublicKeyInfo, key) {
-				return m.acceptCluster(id, root)
+				return m.verifyClusterName(id, root)
 			}
 		}
 	}
 	return fmt.Errorf("%w: its CA has been removed", ErrUntrusted)
 }
 
-// acceptCluster returns an error if id, from a certificate that the CA root has issued, names another cluster than
+// verifyClusterName returns an error if id, from a certificate that the CA root has issued, names another cluster than
 // ours.
-func (m *tlsMaterial) acceptCluster(id Identity, root *x509.Certificate) error {
-	if want := m.clusterOf(root); want != "" && id.Cluster != want {
+func (m *tlsMaterial) verifyClusterName(id Identity, root *x509.Certificate) error {
+	if want := m.expectedClusterName(root); want != "" && id.Cluster != want {
 		return fmt.Errorf("%w: of cluster %s, want %s", ErrWrongPeer, id.Cluster, want)
 	}
 	return nil
 }
 
-// clusterOf returns the cluster name that a certificate issued by root must have for us to accept it. The signature
-// alone is not enough, because a CA from a file may serve several clusters. The result is empty if the name is unknown,
-// which can happen only in a client.
-func (m *tlsMaterial) clusterOf(root *x509.Certificate) string {
+// expectedClusterName returns the cluster name that a certificate issued by root must have for us to accept it. The
+// signature alone is not enough, because a CA from a file may serve several clusters. The result is empty if the name
+// is unknown, which can happen only in a client.
+func (m *tlsMaterial) expectedClusterName(root *x509.Certificate) string {
 	switch names := root.Subject.Organization; {
 	case m.isDerived(root):
 		return DerivedCluster
-	case m.issued.IsZero():
+	case m.selfIssuedAt.IsZero():
 		return m.id.Cluster
 	case m.id.Role == RoleNode && len(names) == 1 && validCluster.MatchString(names[0]):
 		return names[0] // the CA of a cluster that is moving to a cluster secret
@@ -339,7 +339,7 @@ func (m *tlsMaterial) clusterOf(root *x509.Certificate) string {
 }
 
 func (m *tlsMaterial) isDerived(root *x509.Certificate) bool {
-	return slices.ContainsFunc(m.derived, func(a *Authority) bool { return a.cert.Equal(root) })
+	return slices.ContainsFunc(m.derivedCAs, func(a *Authority) bool { return a.cert.Equal(root) })
 }
 
 // ClientConfig returns the configuration for calls to the node with this name, or to any node if the name is empty. It
@@ -353,17 +353,17 @@ func (s *Source) ClientConfig(node string) *tls.Config {
 		}
 		return new(tls.Certificate), nil
 	}
-	// crypto/tls would verify the chain and a host name. acceptNode verifies the chain and the identity instead, for
+	// crypto/tls would verify the chain and a host name. verifyNode verifies the chain and the identity instead, for
 	// every connection.
 	c.InsecureSkipVerify = true
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
-		return s.current.Load().acceptNode(cs, node, s.cfg.Clock.Now())
+		return s.current.Load().verifyNode(cs, node, s.cfg.Clock.Now())
 	}
 	return c
 }
 
-// acceptNode verifies that a server is a node of our cluster, and has the name node unless that is empty.
-func (m *tlsMaterial) acceptNode(cs tls.ConnectionState, node string, now time.Time) error {
+// verifyNode verifies that a server is a node of our cluster, and has the name node unless that is empty.
+func (m *tlsMaterial) verifyNode(cs tls.ConnectionState, node string, now time.Time) error {
 	if len(cs.PeerCertificates) == 0 {
 		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
 	}
@@ -384,8 +384,8 @@ func (m *tlsMaterial) acceptNode(cs tls.ConnectionState, node string, now time.T
 		return err
 	case id.Role != RoleNode:
 		return fmt.Errorf("%w: its role is %s, want node", ErrWrongPeer, id.Role)
-	case m.acceptCluster(id, rootOf(chains)) != nil:
-		return m.acceptCluster(id, rootOf(chains))
+	case m.verifyClusterName(id, rootOf(chains)) != nil:
+		return m.verifyClusterName(id, rootOf(chains))
 	case node != "" && id.Name != node:
 		return fmt.Errorf("%w: of node %s, want %s", ErrWrongPeer, id.Name, node)
 	}

@@ -48,10 +48,10 @@ func (d Difference) Text(there string) string {
 
 // field is a field of [revocation.Settings] that an operator can set.
 type field struct {
-	key, flag    string                            // its name in the issuers file, and its flag if it has one
-	role         bool                              // it selects the claim for the user, session, client or tenant
-	defaultValue string                            // the value if get returns ""
-	get          func(*revocation.Settings) string // "" if the field is not set
+	key, flag       string                            // its name in the issuers file, and its flag if it has one
+	isIdentityClaim bool                              // it selects the claim for the user, session, client or tenant
+	defaultValue    string                            // the value if get returns ""
+	get             func(*revocation.Settings) string // "" if the field is not set
 }
 
 func formatDuration(d time.Duration) string {
@@ -82,9 +82,9 @@ var fields = []field{
 
 const lifetimeKey = "max_token_lifetime"
 
-// unset reports whether the operator has left f out of s. s must not have been validated yet, because that fills in the
-// defaults.
-func (f *field) unset(s *revocation.Settings) bool {
+// isUnset reports whether the operator has left f out of s. s must not have been validated yet, because that fills in
+// the defaults.
+func (f *field) isUnset(s *revocation.Settings) bool {
 	return f.get(s) == "" || f.key == lifetimeKey && s.Omitted
 }
 
@@ -124,7 +124,7 @@ func Compare(ours, theirs Set) (list []Difference) {
 			d := Difference{
 				Setting: f.key, Issuer: name,
 				Ours: cmp.Or(f.get(&x), f.defaultValue), Theirs: cmp.Or(f.get(&y), f.defaultValue),
-				Role: f.role && sameTokens, Unset: f.unset(&set),
+				Role: f.isIdentityClaim && sameTokens, Unset: f.isUnset(&set),
 			}
 			if a.Together {
 				d.Setting = cmp.Or(f.flag, f.key)

@@ -25,16 +25,16 @@ func JSON(b []byte) []byte {
 func JSONReader(r io.Reader) io.Reader { return &jsonReader{in: bufio.NewReaderSize(r, 64<<10)} }
 
 type jsonReader struct {
-	in    *bufio.Reader
-	strip stripper
-	read  int // bytes of strip.out that have been returned
-	err   error
+	in        *bufio.Reader
+	strip     stripper
+	outOffset int // bytes of strip.out that have been returned
+	err       error
 }
 
 func (r *jsonReader) Read(p []byte) (int, error) {
-	for r.read == len(r.strip.out) && r.err == nil {
+	for r.outOffset == len(r.strip.out) && r.err == nil {
 		r.strip.out = r.strip.out[:0]
-		r.read = 0
+		r.outOffset = 0
 		for len(r.strip.out) < len(p) && r.err == nil {
 			var c byte
 			c, r.err = r.in.ReadByte()
@@ -47,8 +47,8 @@ func (r *jsonReader) Read(p []byte) (int, error) {
 		}
 	}
 
-	n := copy(p, r.strip.out[r.read:])
-	r.read += n
+	n := copy(p, r.strip.out[r.outOffset:])
+	r.outOffset += n
 	if n == 0 && len(p) > 0 {
 		return 0, r.err
 	}
@@ -57,29 +57,29 @@ func (r *jsonReader) Read(p []byte) (int, error) {
 
 // stripper is the state machine behind [JSON]. It takes its input byte by byte.
 type stripper struct {
-	out        []byte
-	pending    []byte // pending output: a comma and the spaces after it, or a slash that may begin a comment
-	within     byte   // '"' in a string, '/' in a line comment, '*' in a block comment, otherwise 0
-	last       byte   // the previous byte, within a comment or string
-	afterSlash bool   // pending ends with a slash
+	out           []byte
+	pending       []byte // pending output: a comma and the spaces after it, or a slash that may begin a comment
+	openDelimiter byte   // '"' in a string, '/' in a line comment, '*' in a block comment, otherwise 0
+	last          byte   // the previous byte, within a comment or string
+	afterSlash    bool   // pending ends with a slash
 }
 
 // add processes the next byte of the input.
 func (s *stripper) add(c byte) {
 	switch {
-	case s.within == '"':
+	case s.openDelimiter == '"':
 		s.out = append(s.out, c)
 		if c == '"' && s.last != '\\' {
-			s.within = 0
+			s.openDelimiter = 0
 		}
 		if s.last == '\\' {
 			c = 0 // an escaped backslash does not escape the next byte
 		}
 		s.last = c
 		return
-	case s.within != 0:
-		if c == '\n' && s.within == '/' || c == '/' && s.last == '*' && s.within == '*' {
-			s.within = 0
+	case s.openDelimiter != 0:
+		if c == '\n' && s.openDelimiter == '/' || c == '/' && s.last == '*' && s.openDelimiter == '*' {
+			s.openDelimiter = 0
 		}
 		s.last = c
 		if c != '\n' && c != '\r' {
@@ -92,7 +92,7 @@ func (s *stripper) add(c byte) {
 		if c == '/' || c == '*' {
 			s.pending[len(s.pending)-1] = ' '
 			s.addSpace(' ')
-			s.within = c
+			s.openDelimiter = c
 			s.last = 0
 			return
 		}
@@ -115,7 +115,7 @@ func (s *stripper) add(c byte) {
 		s.flush()
 		s.out = append(s.out, c)
 		if c == '"' {
-			s.within = c
+			s.openDelimiter = c
 			s.last = 0
 		}
 	}

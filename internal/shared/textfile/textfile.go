@@ -106,8 +106,8 @@ const CodePage = "seems to be in Windows-1252 or another legacy code page: save 
 
 func lineOf(b []byte, at int) int { return 1 + bytes.Count(b[:at], []byte("\n")) }
 
-// signatures lists the magic bytes of file formats that people mistake for text.
-var signatures = []struct{ begin, is string }{
+// nonTextSignatures lists the magic bytes of file formats that people mistake for text.
+var nonTextSignatures = []struct{ begin, is string }{
 	{"PK\x03\x04", "it is an Excel workbook or another ZIP archive: save what is in it as CSV UTF-8 or text"},
 	{"\xd0\xcf\x11\xe0", "it is an Excel or Word document: save it as CSV UTF-8 or text"},
 	{`{\rtf`, "it is formatted text (RTF): save it as plain text"},
@@ -129,7 +129,7 @@ func NewReader(r io.Reader) io.Reader {
 type reader struct {
 	in            *bufio.Reader
 	detected      bool
-	order         binary.ByteOrder // of UTF-16; nil: the text is UTF-8
+	utf16Order    binary.ByteOrder // of UTF-16; nil: the text is UTF-8
 	highSurrogate rune             // a pending high surrogate, or 0
 	buf           []byte
 	out           []byte // the part of buf that has not been read
@@ -142,12 +142,12 @@ func (r *reader) Read(p []byte) (int, error) {
 		}
 		r.detected = true
 	}
-	if r.order == nil {
+	if r.utf16Order == nil {
 		return r.in.Read(p)
 	}
 
 	for len(r.out) == 0 && len(p) > 0 {
-		if err := r.decode(); err != nil {
+		if err := r.decodeUTF16(); err != nil {
 			return 0, err
 		}
 	}
@@ -162,7 +162,7 @@ func (r *reader) detectEncoding() error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	for _, s := range signatures {
+	for _, s := range nonTextSignatures {
 		if bytes.HasPrefix(head, []byte(s.begin)) {
 			return fmt.Errorf("%w: %s", ErrNotText, s.is)
 		}
@@ -173,21 +173,21 @@ func (r *reader) detectEncoding() error {
 	case bytes.HasPrefix(head, []byte(byteOrderMark)):
 		skip = len(byteOrderMark)
 	case bytes.HasPrefix(head, []byte("\xff\xfe")):
-		skip, r.order = 2, binary.LittleEndian
+		skip, r.utf16Order = 2, binary.LittleEndian
 	case bytes.HasPrefix(head, []byte("\xfe\xff")):
-		skip, r.order = 2, binary.BigEndian
+		skip, r.utf16Order = 2, binary.BigEndian
 	case len(head) < 2: // too short for the cases below, which detect UTF-16 by a zero byte
 	case head[0] != 0 && head[1] == 0:
-		r.order = binary.LittleEndian
+		r.utf16Order = binary.LittleEndian
 	case head[0] == 0 && head[1] != 0:
-		r.order = binary.BigEndian
+		r.utf16Order = binary.BigEndian
 	}
 	_, err = r.in.Discard(skip)
 	return err
 }
 
-// decode converts the buffered UTF-16 input to UTF-8 in r.out.
-func (r *reader) decode() error {
+// decodeUTF16 converts the buffered UTF-16 input to UTF-8 in r.out.
+func (r *reader) decodeUTF16() error {
 	if b, err := r.in.Peek(2); err != nil {
 		if errors.Is(err, io.EOF) && (len(b) == 1 || r.highSurrogate != 0) {
 			err = fmt.Errorf("%w: it is UTF-16 and ends within a character", ErrNotText)
@@ -201,7 +201,7 @@ func (r *reader) decode() error {
 
 	r.buf = r.buf[:0]
 	for i := 0; i < len(b); i += 2 {
-		c := rune(r.order.Uint16(b[i:]))
+		c := rune(r.utf16Order.Uint16(b[i:]))
 		switch {
 		case r.highSurrogate != 0:
 			c = utf16.DecodeRune(r.highSurrogate, c)

@@ -17,7 +17,7 @@ var (
 
 const maxDuration = 10_000 * 24 * time.Hour
 
-var units = map[string]time.Duration{
+var durationUnits = map[string]time.Duration{
 	"ms": time.Millisecond,
 	"s":  time.Second, "sec": time.Second, "secs": time.Second, "second": time.Second, "seconds": time.Second,
 	"m": time.Minute, "min": time.Minute, "mins": time.Minute, "minute": time.Minute, "minutes": time.Minute,
@@ -56,7 +56,7 @@ func Duration(s string) (time.Duration, error) {
 			return 0, errDuration
 		}
 		n, err := strconv.ParseFloat(m[1], 64)
-		unit := units[strings.ToLower(m[2])]
+		unit := durationUnits[strings.ToLower(m[2])]
 		if err != nil || unit == 0 || n*float64(unit) >= float64(maxDuration-sum) {
 			return 0, errDuration
 		}

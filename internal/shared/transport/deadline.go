@@ -54,14 +54,16 @@ type nodeClock struct {
 	arrived time.Time
 }
 
-type writeKey struct{}
+type isWriteKey struct{}
 
 // WithWrite returns a context whose unary calls get a deadline from [Deadlines].
-func WithWrite(ctx context.Context) context.Context { return context.WithValue(ctx, writeKey{}, true) }
+func WithWrite(ctx context.Context) context.Context {
+	return context.WithValue(ctx, isWriteKey{}, true)
+}
 
 // RoundTrip implements [http.RoundTripper].
 func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.GetBody == nil || r.Context().Value(writeKey{}) == nil {
+	if r.GetBody == nil || r.Context().Value(isWriteKey{}) == nil {
 		return d.Base.RoundTrip(r)
 	}
 
@@ -69,7 +71,7 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 	window := WriteWindow
 	for sends := 1; ; sends++ {
 		sent := time.Now()
-		res, err := d.Base.RoundTrip(d.request(r, body, window))
+		res, err := d.Base.RoundTrip(d.withDeadline(r, body, window))
 		if err != nil || res.Header[HeaderTime] == nil {
 			return res, err
 		}
@@ -91,10 +93,10 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// request returns a copy of r with a deadline by the node's clock: window from now, or the deadline of r's context if
-// that is sooner. If the node's clock is unknown, the deadline is 0, so that the node refuses the write and reports its
-// time.
-func (d *Deadlines) request(r *http.Request, body io.ReadCloser, window time.Duration) *http.Request {
+// withDeadline returns a copy of r with a deadline by the node's clock: window from now, or the deadline of r's context
+// if that is sooner. If the node's clock is unknown, the deadline is 0, so that the node refuses the write and reports
+// its time.
+func (d *Deadlines) withDeadline(r *http.Request, body io.ReadCloser, window time.Duration) *http.Request {
 	r = r.Clone(r.Context())
 	r.Body = body
 	if end, ok := r.Context().Deadline(); ok {

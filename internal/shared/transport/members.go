@@ -57,7 +57,7 @@ func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
 		return m.Base.RoundTrip(r)
 	}
 
-	res, err := m.expectCluster(r.Clone(r.Context()))
+	res, err := m.sendExpectingCluster(r.Clone(r.Context()))
 	if err != nil || res.Header[HeaderAlone] == nil {
 		return res, err
 	}
@@ -69,8 +69,8 @@ func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
 // UsesAlone reports whether requests have gone to a single node, and no cluster has been seen yet.
 func (m *Members) UsesAlone() bool { return m.accepted.Load() != nil && !m.sawCluster.Load() }
 
-// expectCluster adds [HeaderCluster] to r, so that a single node refuses it, and sends it.
-func (m *Members) expectCluster(r *http.Request) (*http.Response, error) {
+// sendExpectingCluster adds [HeaderCluster] to r, so that a single node refuses it, and sends it.
+func (m *Members) sendExpectingCluster(r *http.Request) (*http.Response, error) {
 	r.Header.Set(HeaderCluster, "1")
 	res, err := m.Base.RoundTrip(r)
 	if err == nil && res.StatusCode == http.StatusOK {
@@ -87,17 +87,17 @@ func (m *Members) acceptsSingleNode(r *http.Request, addrs []string) bool {
 		return slices.Contains(n.addrs, r.URL.Host)
 	}
 
-	own, _ := m.probe(r, r.URL.Host) // ignore the error: sending r will run into it again
+	own, _ := m.probeSingleNode(r, r.URL.Host) // ignore the error: sending r will run into it again
 	if own == "" {
 		return false
 	}
 
 	n := &singleNode{addrs: []string{r.URL.Host}}
 	for _, addr := range addrs {
-		switch run, err := m.probe(r, addr); {
+		switch run, err := m.probeSingleNode(r, addr); {
 		case run == own:
 			n.addrs = append(n.addrs, addr)
-		case !noServer(err):
+		case !provesNoServer(err):
 			return false
 		}
 	}
@@ -106,16 +106,16 @@ func (m *Members) acceptsSingleNode(r *http.Request, addrs []string) bool {
 	return true
 }
 
-// probe asks the server at addr whether it is a node without a cluster. If so, it returns the id of that node's
-// process, and otherwise "". It takes the URL scheme and the context from r.
-func (m *Members) probe(r *http.Request, addr string) (run string, err error) {
+// probeSingleNode asks the server at addr whether it is a node without a cluster. If so, it returns the id of that
+// node's process, and otherwise "". It takes the URL scheme and the context from r.
+func (m *Members) probeSingleNode(r *http.Request, addr string) (run string, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), dialTimeout)
 	defer cancel()
 	probe, err := http.NewRequestWithContext(ctx, http.MethodGet, r.URL.Scheme+"://"+addr+"/healthz", nil)
 	if err != nil {
 		return "", err
 	}
-	res, err := m.expectCluster(probe)
+	res, err := m.sendExpectingCluster(probe)
 	if err != nil {
 		return "", err
 	}
@@ -123,8 +123,8 @@ func (m *Members) probe(r *http.Request, addr string) (run string, err error) {
 	return res.Header.Get(HeaderAlone), nil
 }
 
-// noServer reports whether a failed request proves that nothing listens at its address.
-func noServer(err error) bool {
+// provesNoServer reports whether a failed request proves that nothing listens at its address.
+func provesNoServer(err error) bool {
 	if dns, ok := errors.AsType[*net.DNSError](err); ok {
 		return dns.IsNotFound
 	}

@@ -29,7 +29,7 @@ func DialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
 		resolved.Store(&address)
 		return nil
 	}}
-	c, err := hedge(ctx, func(ctx context.Context) (net.Conn, error) {
+	c, err := hedgedDial(ctx, func(ctx context.Context) (net.Conn, error) {
 		return first.DialContext(ctx, network, addr)
 	}, func(ctx context.Context) (c net.Conn) {
 		if address := resolved.Load(); address != nil {
@@ -44,10 +44,10 @@ func DialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
 	return c, nil
 }
 
-// hedge dials with the function first. While that dial is pending, it starts an extra dial with the function again
-// every hedgeEvery; again returns nil on failure. hedge waits for all dials to finish, and returns the connection that
-// was established earliest or, if there is none, the error of the first dial.
-func hedge(
+// hedgedDial dials with the function first. While that dial is pending, it starts an extra dial with the function again
+// every hedgeEvery; again returns nil on failure. hedgedDial waits for all dials to finish, and returns the connection
+// that was established earliest or, if there is none, the error of the first dial.
+func hedgedDial(
 	ctx context.Context, first func(context.Context) (net.Conn, error), again func(context.Context) net.Conn,
 ) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -68,7 +68,7 @@ func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 					return openCountConn{open: &open}, nil
 				}
 
-				c, err := hedge(t.Context(), dial, func(ctx context.Context) net.Conn {
+				c, err := hedgedDial(t.Context(), dial, func(ctx context.Context) net.Conn {
 					c, _ := dial(ctx)
 					return c
 				})

@@ -14,10 +14,10 @@ const reconnectEvery = 200 * time.Millisecond
 // Reconnect makes later calls use new connections, which a load balancer may give to other nodes. Running calls and
 // streams go on. It does nothing if another caller has just done so.
 func (t *Transport) Reconnect() {
-	if t.reconnected.Swap(true) {
+	if t.justReconnected.Swap(true) {
 		return
 	}
-	time.AfterFunc(reconnectEvery, func() { t.reconnected.Store(false) })
+	time.AfterFunc(reconnectEvery, func() { t.justReconnected.Store(false) })
 
 	t.pool.Swap(t.Clone()).CloseIdleConnections()
 	t.mu.Lock()

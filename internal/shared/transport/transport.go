@@ -58,13 +58,13 @@ type Transport struct {
 	config *tls.Config                    // nil without TLS, unlike TLSClientConfig, which net/http always fills in
 	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	reconnected atomic.Bool        // Reconnect has run within the last reconnectEvery
-	cancelDials context.CancelFunc // cancels all dials, which net/http lets outlive their requests
+	justReconnected atomic.Bool        // Reconnect has run within the last reconnectEvery
+	cancelDials     context.CancelFunc // cancels all dials, which net/http lets outlive their requests
 
-	mu      sync.Mutex // guards the fields below
-	open    map[*trackedConn]struct{}
-	dialing map[chan struct{}]struct{} // a channel is closed when its dial has ended
-	closed  bool
+	mu        sync.Mutex // guards the fields below
+	openConns map[*trackedConn]struct{}
+	dialing   map[chan struct{}]struct{} // a channel is closed when its dial has ended
+	closed    bool
 
 	upgrades      map[*upgradedConn]struct{} // all upgrades that may still have open connections
 	upgradeByHost map[string]*upgradedConn   // for each host, the latest upgrade, while its stream is open
@@ -79,7 +79,7 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 
 	dials, endDials := context.WithCancel(context.Background())
 	t := &Transport{
-		Trusted: new(trust.Set), config: cfg, dial: dial, open: map[*trackedConn]struct{}{}, cancelDials: endDials,
+		Trusted: new(trust.Set), config: cfg, dial: dial, openConns: map[*trackedConn]struct{}{}, cancelDials: endDials,
 	}
 	t.dialing = map[chan struct{}]struct{}{}
 	t.upgrades = map[*upgradedConn]struct{}{}
@@ -165,9 +165,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	switch {
 	case r.Header["Upgrade"] != nil:
-		return t.upgrade(r)
+		return t.roundTripUpgrade(r)
 	case r.Header.Get("Content-Type") == "application/proto":
-		return t.unary(r)
+		return t.roundTripUnary(r)
 	case r.Body != nil && r.ContentLength < 0: // a stream
 		r = r.WithContext(r.Context()) // a copy, because the caller's request must not change
 		e := &envelopeReader{ReadCloser: r.Body}
@@ -219,13 +219,13 @@ func (t *Transport) Close() error {
 
 	t.mu.Lock()
 	t.closed = true
-	open := slices.Collect(maps.Keys(t.open))
+	open := slices.Collect(maps.Keys(t.openConns))
 	dialing := slices.Collect(maps.Keys(t.dialing))
 	children := slices.Collect(maps.Keys(t.upgrades))
 	t.mu.Unlock()
 
 	for _, u := range children {
-		u.release()
+		u.closeAll()
 	}
 	for _, c := range open {
 		_ = c.Close() // the connection is not used any more, so errors do not matter
@@ -271,7 +271,7 @@ func (t *Transport) track(c net.Conn) (net.Conn, error) {
 	}
 	held := &trackedConn{Conn: c, owner: t}
 	held.ctx, held.cancel = context.WithCancel(context.Background())
-	t.open[held] = struct{}{}
+	t.openConns[held] = struct{}{}
 	return held, nil
 }
 
@@ -287,7 +287,7 @@ func (c *trackedConn) Close() error {
 	err := c.Conn.Close() // close before untracking, or Transport.Close could return while c is still open
 	c.cancel()
 	c.owner.mu.Lock()
-	delete(c.owner.open, c)
+	delete(c.owner.openConns, c)
 	c.owner.mu.Unlock()
 	return err
 }

@@ -19,52 +19,53 @@ import (
 // host is open. Behind a load balancer they may reach another node than the stream, so they have a timeout too.
 
 const (
-	// http1Calls is how many calls to a host use HTTP/1.1 at a time. Each needs a connection, so the rest use HTTP/2.
-	http1Calls = 4
+	// maxHTTP1Calls is how many calls to a host use HTTP/1.1 at a time. Each needs a connection, so the rest use
+	// HTTP/2.
+	maxHTTP1Calls = 4
 	// http1Grace is how long running HTTP/1.1 calls may continue after the upgraded stream to their host was closed.
 	http1Grace = 5 * time.Second
 	// http1Timeout is how long an HTTP/1.1 call waits for a response. A node answers within 30 s, so after that the
 	// connection must be dead.
 	http1Timeout = 35 * time.Second
-	// http1Buffer is the size of an HTTP/1.1 connection's write buffer. A request that fits, as a usual batch does, is
-	// sent in one write.
-	http1Buffer = 16 << 10
+	// http1BufferBytes is the size of an HTTP/1.1 connection's write buffer. A request that fits, as a usual batch
+	// does, is sent in one write.
+	http1BufferBytes = 16 << 10
 )
 
 // upgradedConn is a connection that has switched protocols by an HTTP upgrade. It also owns the pool of HTTP/1.1
 // connections that unary calls to the same host use while it is open.
 type upgradedConn struct {
 	io.ReadWriteCloser
-	parent *Transport
-	host   string
-	http1  *Transport
-	calls  chan struct{} // a semaphore that limits the concurrent calls to http1Calls
-	once   sync.Once
+	parent    *Transport
+	host      string
+	http1     *Transport
+	callSlots chan struct{} // a semaphore that limits the concurrent calls to maxHTTP1Calls
+	once      sync.Once
 }
 
-// upgrade sends a request with an Upgrade header. If the server accepts, the body of the response is the connection.
-// Any other response has no body.
-func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
-	u := &upgradedConn{parent: t, host: r.URL.Host, http1: t.newHTTP1(), calls: make(chan struct{}, http1Calls)}
+// roundTripUpgrade sends a request with an Upgrade header. If the server accepts, the body of the response is the
+// connection. Any other response has no body.
+func (t *Transport) roundTripUpgrade(r *http.Request) (*http.Response, error) {
+	u := &upgradedConn{parent: t, host: r.URL.Host, http1: t.newHTTP1(), callSlots: make(chan struct{}, maxHTTP1Calls)}
 	t.mu.Lock()
 	closed := t.closed
 	t.upgrades[u] = struct{}{}
 	t.mu.Unlock()
 	if closed {
-		u.release()
+		u.closeAll()
 		return nil, net.ErrClosed
 	}
 
 	res, err := u.askUpgrade(r)
 	if err != nil {
-		u.release()
+		u.closeAll()
 		return nil, err
 	}
 	conn, ok := res.Body.(io.ReadWriteCloser)
 	if !ok {
 		_ = res.Body.Close()
 		res.Body = http.NoBody
-		u.release()
+		u.closeAll()
 		return res, nil
 	}
 
@@ -114,10 +115,10 @@ func (t *Transport) newHTTP1() *Transport {
 	if h.TLSClientConfig != nil {
 		h.TLSClientConfig.NextProtos = []string{"http/1.1"}
 	}
-	h.MaxConnsPerHost = http1Calls
-	h.MaxIdleConnsPerHost = http1Calls
+	h.MaxConnsPerHost = maxHTTP1Calls
+	h.MaxIdleConnsPerHost = maxHTTP1Calls
 	h.ResponseHeaderTimeout = http1Timeout
-	h.WriteBufferSize = http1Buffer
+	h.WriteBufferSize = http1BufferBytes
 	return h
 }
 
@@ -134,26 +135,26 @@ func (w *serialWriter) Write(p []byte) (int, error) {
 	return w.Conn.Write(p)
 }
 
-// unary sends a unary Connect call, over HTTP/1.1 if it can.
-func (t *Transport) unary(r *http.Request) (*http.Response, error) {
+// roundTripUnary sends a unary Connect call, over HTTP/1.1 if it can.
+func (t *Transport) roundTripUnary(r *http.Request) (*http.Response, error) {
 	t.mu.Lock()
 	u := t.upgradeByHost[r.URL.Host]
 	t.mu.Unlock()
 	if u != nil {
 		select {
-		case u.calls <- struct{}{}:
-			defer func() { <-u.calls }()
-			return u.call(r)
+		case u.callSlots <- struct{}{}:
+			defer func() { <-u.callSlots }()
+			return u.roundTripHTTP1(r)
 		default:
 		}
 	}
 	return t.pool.Load().RoundTrip(r)
 }
 
-// call sends r over HTTP/1.1. It first copies a small body into a bytes.Reader. net/http sends the header and the body
-// in one write only for such in-memory readers, and two writes would wake the node twice.
-func (u *upgradedConn) call(r *http.Request) (*http.Response, error) {
-	if r.ContentLength > 0 && r.ContentLength < http1Buffer {
+// roundTripHTTP1 sends r over HTTP/1.1. It first copies a small body into a bytes.Reader. net/http sends the header and
+// the body in one write only for such in-memory readers, and two writes would wake the node twice.
+func (u *upgradedConn) roundTripHTTP1(r *http.Request) (*http.Response, error) {
+	if r.ContentLength > 0 && r.ContentLength < http1BufferBytes {
 		body := make([]byte, r.ContentLength)
 		_, err := io.ReadFull(r.Body, body)
 		if err = errors.Join(err, r.Body.Close()); err != nil {
@@ -175,13 +176,13 @@ func (u *upgradedConn) Close() error {
 		}
 		t.mu.Unlock()
 		u.http1.CloseIdleConnections()
-		time.AfterFunc(http1Grace, u.release)
+		time.AfterFunc(http1Grace, u.closeAll)
 	})
 	return u.ReadWriteCloser.Close()
 }
 
-// release closes all connections of u.
-func (u *upgradedConn) release() {
+// closeAll closes all connections of u.
+func (u *upgradedConn) closeAll() {
 	_ = u.http1.Close() // never fails
 	u.parent.mu.Lock()
 	defer u.parent.mu.Unlock()

@@ -93,7 +93,7 @@ func (u *upgradeServer) slowCall() <-chan string {
 	return done
 }
 
-// Unary calls use HTTP/1.1 only while an upgraded stream to their host is open, and only up to http1Calls at a time.
+// Unary calls use HTTP/1.1 only while an upgraded stream to their host is open, and only up to maxHTTP1Calls at a time.
 func TestCallsUseHTTP1BesideAStream(t *testing.T) {
 	u := newUpgradeServer(t)
 	want := func(when, got, want string) {
@@ -112,7 +112,7 @@ func TestCallsUseHTTP1BesideAStream(t *testing.T) {
 	want("beside a stream", u.call("/"), "HTTP/1.1")
 
 	var running []<-chan string
-	for range http1Calls {
+	for range maxHTTP1Calls {
 		running = append(running, u.slowCall())
 	}
 	want("beyond the limit", u.call("/"), "HTTP/2.0")

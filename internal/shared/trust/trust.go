@@ -19,7 +19,7 @@ type Set struct {
 type entry struct {
 	done    <-chan struct{}
 	trusted func() bool
-	end     func()
+	abort   func()
 }
 
 // Add tracks a connection or a call until ctx is done. If trusted returns false, now or during a Recheck, the Set calls
@@ -62,7 +62,7 @@ func (s *Set) Recheck() int {
 	var ending []*entry
 	for key := range s.open.Range {
 		if e := key.(*entry); !e.trusted() {
-			e.end()
+			e.abort()
 			ending = append(ending, e)
 		}
 	}

@@ -59,10 +59,10 @@ type After struct {
 	waiting atomic.Int32
 }
 
-const afterVersion = "1"
+const tokenVersion = "1"
 
-// afterEncoding is base32, because random base64 can look like the start of a JWT and trip secret scanners in logs.
-var afterEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
+// tokenEncoding is base32, because random base64 can look like the start of a JWT and trip secret scanners in logs.
+var tokenEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
 // NewAfter returns an After whose key is derived from first, the cluster's original key for hashing claims.
 func NewAfter(first revocation.Key) *After {
@@ -83,7 +83,7 @@ func (a *After) Text(list []Position, now int64) string {
 		b = binary.BigEndian.AppendUint64(b, uint64(p.Origin))
 		b = binary.AppendUvarint(b, p.Number)
 	}
-	return afterVersion + afterEncoding.EncodeToString(a.aead.Seal(nil, nil, b, nil))
+	return tokenVersion + tokenEncoding.EncodeToString(a.aead.Seal(nil, nil, b, nil))
 }
 
 // Read returns the positions named by the values of a Revokd-After header. Each value may have several consistency
@@ -127,11 +127,11 @@ func SplitAfter(values []string) iter.Seq[string] {
 
 // mergeToken merges the positions of one consistency token into list, keeping the highest Number for each Origin.
 func (a *After) mergeToken(list []Position, text string, now int64) []Position {
-	text, ok := strings.CutPrefix(text, afterVersion)
+	text, ok := strings.CutPrefix(text, tokenVersion)
 	if !ok {
 		return list
 	}
-	sealed, err := afterEncoding.DecodeString(text)
+	sealed, err := tokenEncoding.DecodeString(text)
 	if err != nil {
 		return list
 	}

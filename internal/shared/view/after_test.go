@@ -115,7 +115,7 @@ func TestAfterReadMergesValidTokens(t *testing.T) {
 func TestAfterIsOpaque(t *testing.T) {
 	a := NewAfter(afterKey)
 	position := Position{0x1122334455667788, 42}
-	sealed, err := afterEncoding.DecodeString(a.Text([]Position{position}, afterNow)[1:])
+	sealed, err := tokenEncoding.DecodeString(a.Text([]Position{position}, afterNow)[1:])
 	if err != nil {
 		t.Fatal(err)
 	}

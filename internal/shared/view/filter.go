@@ -60,7 +60,7 @@ func Filter(
 	ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin,
 	vector []replication.VectorEntry, now int64,
 ) (*Filtered, error) {
-	filter, err := bloom.FromSize(bitsFor(table), filterHashes)
+	filter, err := bloom.FromSize(filterBitsFor(table), filterHashes)
 	if err != nil {
 		return nil, err
 	}
@@ -100,14 +100,14 @@ func Outline(
 	return f
 }
 
-// bitsFor returns the size of a Bloom filter for the records in table.
-func bitsFor(table *revocation.Table) uint64 {
+// filterBitsFor returns the size of a Bloom filter for the records in table.
+func filterBitsFor(table *revocation.Table) uint64 {
 	records, _ := table.Size()
 	return (max(uint64(records+records/16)*bitsPerRecord, minFilterBits) + 63) &^ 63
 }
 
 // HasLargeFilter reports whether the filter of table is too large for a request with [Brief].
-func HasLargeFilter(table *revocation.Table) bool { return bitsFor(table) > 8*smallFilterBytes }
+func HasLargeFilter(table *revocation.Table) bool { return filterBitsFor(table) > 8*smallFilterBytes }
 
 // filterHeader is the JSON header that precedes the Bloom filter. Numbers that can exceed 53 bits are strings.
 type filterHeader struct {
@@ -177,7 +177,7 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 // those of [bloom.ReadFrom] and of r.
 func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 	in := bufio.NewReaderSize(r, 64<<10)
-	f, err := readOutline(in)
+	f, err := readFilterHeader(in)
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 // has data left.
 func ReadBrief(r io.Reader) (f *Filtered, unread bool, err error) {
 	in := bufio.NewReader(r)
-	if f, err = readOutline(in); err != nil {
+	if f, err = readFilterHeader(in); err != nil {
 		return nil, false, err
 	}
 	if _, err := in.Peek(1); err == io.EOF {
@@ -203,8 +203,8 @@ func ReadBrief(r io.Reader) (f *Filtered, unread bool, err error) {
 	return whole, false, err
 }
 
-// readOutline reads and validates the JSON header, and returns it as a Filtered without a Bloom filter.
-func readOutline(in io.Reader) (*Filtered, error) {
+// readFilterHeader reads and validates the JSON header, and returns it as a Filtered without a Bloom filter.
+func readFilterHeader(in io.Reader) (*Filtered, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(in, size[:]); err != nil {
 		return nil, fmt.Errorf("read filter: %w", err)

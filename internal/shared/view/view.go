@@ -172,13 +172,13 @@ type Freshness struct {
 	// that any voter had at the monotonic time all.
 	quorum, all time.Duration
 	known       bool
-	alone       bool // this replica is a majority by itself
+	soleVoter   bool // this replica is a majority by itself
 }
 
 // NewFreshness returns the Freshness of a replica that was last in sync with a majority of the voters, and with all of
 // them, at these monotonic times. They come from [replication.Replica.FreshSince].
 func NewFreshness(quorum, all time.Duration) *Freshness {
-	return &Freshness{quorum: quorum, all: all, known: true, alone: quorum == math.MaxInt64}
+	return &Freshness{quorum: quorum, all: all, known: true, soleVoter: quorum == math.MaxInt64}
 }
 
 // Age returns how long before the monotonic time now the replica was last in sync with a majority of the voters or, if
@@ -200,7 +200,7 @@ func (f *Freshness) Age(now time.Duration, all bool) time.Duration {
 // Judge sets v.Age to the replica's staleness, and turns Active into Unknown if that exceeds limit. Revoked stays. If
 // all is set, staleness is measured against all voters instead of a majority. If any is set, limit is ignored.
 func (f *Freshness) Judge(v *revocation.Verdict, elapsed *clock.Elapsed, all, any bool, limit time.Duration) {
-	if f.alone && !all { // a single voter is never stale, so the clock need not be read
+	if f.soleVoter && !all { // a single voter is never stale, so the clock need not be read
 		return
 	}
 	v.Age = f.Age(elapsed.Recent(), all)

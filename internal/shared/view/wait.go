@@ -43,7 +43,7 @@ func (a *After) Check(
 	v = check()
 
 	// A stale replica has lost contact with the voters, so it would wait for the writes in vain.
-	if !held && readable && mayChange(&v) && v.Cause != revocation.CauseStale && a.wait(ctx, r, needs) {
+	if !held && readable && writeCouldChange(&v) && v.Cause != revocation.CauseStale && a.wait(ctx, r, needs) {
 		held = true
 		v = check()
 	}
@@ -60,26 +60,27 @@ func (a *After) Check(
 // If readable is false (the Revokd-After header was too long), Revoked stays: anybody can send such a header, and some
 // proxies let a request pass on Unknown.
 func Lacking(v *revocation.Verdict, readable bool) {
-	if mayChange(v) && (readable || v.Status != revocation.Revoked) {
+	if writeCouldChange(v) && (readable || v.Status != revocation.Revoked) {
 		*v = revocation.Verdict{Cause: revocation.CauseAfter, Age: v.Age}
 	}
 }
 
-// mayChange reports whether a write that the replica lacks could change the verdict. Even Revoked can change, because
-// the missing write may be an unblock, for example. Only the revocation of a single JWT, by its jti or hash, is final:
-// undoing it affects only tokens that are issued afterwards.
-func mayChange(v *revocation.Verdict) bool {
+// writeCouldChange reports whether a write that the replica lacks could change the verdict. Even Revoked can change,
+// because the missing write may be an unblock, for example. Only the revocation of a single JWT, by its jti or hash, is
+// final: undoing it affects only tokens that are issued afterwards.
+func writeCouldChange(v *revocation.Verdict) bool {
 	switch v.Status {
 	case revocation.Active:
 		return true
 	case revocation.Revoked:
 		r := &v.Rule
-		return r.Class != revocation.ClassDeny || r.Shape == nil || !slices.ContainsFunc(r.Shape.Names, namesOneToken)
+		return r.Class != revocation.ClassDeny || r.Shape == nil ||
+			!slices.ContainsFunc(r.Shape.Names, identifiesSingleJWT)
 	}
 	return v.Cause != revocation.CauseNotReady && v.Cause != revocation.CauseExpired
 }
 
-func namesOneToken(claim string) bool { return claim == "jti" || claim == revocation.TokenSHA256 }
+func identifiesSingleJWT(claim string) bool { return claim == "jti" || claim == revocation.TokenSHA256 }
 
 // wait waits until r has everything up to these positions, and reports whether it has. The limits are [AfterWait] and
 // [MaxWaiting].

@@ -110,7 +110,7 @@ func Parse(text string) (*URL, error) {
 
 	rest, query, hasQuery := strings.Cut(rest, "?")
 	if user, hosts, ok := strings.Cut(rest, "@"); ok {
-		if err := u.readUser(user); err != nil {
+		if err := u.parseUserInfo(user); err != nil {
 			return nil, err
 		}
 		rest = hosts
@@ -119,15 +119,15 @@ func Parse(text string) (*URL, error) {
 		return nil, err
 	}
 	if hasQuery {
-		if err := u.readQuery(query); err != nil {
+		if err := u.parseQuery(query); err != nil {
 			return nil, err
 		}
 	}
 	return u, nil
 }
 
-// readUser parses the part before the @, which is NAME:TOKEN or only TOKEN.
-func (u *URL) readUser(text string) (err error) {
+// parseUserInfo parses the part before the @, which is NAME:TOKEN or only TOKEN.
+func (u *URL) parseUserInfo(text string) (err error) {
 	name, token, named := strings.Cut(text, ":")
 	if !named {
 		name, token = "", name
@@ -170,9 +170,9 @@ func (u *URL) SetAddrs(list []string) error {
 	return nil
 }
 
-// readQuery parses the ca parameter. It refuses unknown parameters, because a later release may add one that is unsafe
+// parseQuery parses the ca parameter. It refuses unknown parameters, because a later release may add one that is unsafe
 // to ignore.
-func (u *URL) readQuery(query string) error {
+func (u *URL) parseQuery(query string) error {
 	list, ok := strings.CutPrefix(query, "ca=")
 	switch {
 	case !ok || strings.Contains(list, "&"):
@@ -183,7 +183,7 @@ func (u *URL) readQuery(query string) error {
 
 	for text := range strings.SplitSeq(list, ",") {
 		der, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(text, "="))
-		if err != nil || !isAuthority(der) {
+		if err != nil || !isCACert(der) {
 			return errors.New("ca: malformed: want a CA certificate in base64url; is the URL truncated?")
 		}
 		u.Authorities = append(u.Authorities, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
@@ -191,7 +191,7 @@ func (u *URL) readQuery(query string) error {
 	return nil
 }
 
-func isAuthority(der []byte) bool {
+func isCACert(der []byte) bool {
 	c, err := x509.ParseCertificate(der)
 	return err == nil && c.BasicConstraintsValid && c.IsCA
 }

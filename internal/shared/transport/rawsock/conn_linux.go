@@ -14,9 +14,9 @@ type conn struct {
 	net.Conn
 	raw syscall.RawConn
 
-	read  transfer // owned by the reading goroutine
-	turn  turnReader
-	write transfer // owned by the writing goroutine
+	read        transfer // owned by the reading goroutine
+	serveReader nonblockingReader
+	write       transfer // owned by the writing goroutine
 }
 
 // New wraps c. It returns nil if c is not a *net.TCPConn. It makes no system call.
@@ -105,7 +105,7 @@ func (c *conn) Serve(turn func(io.Reader) Progress) {
 	// second read has to find that out.
 	_ = c.raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_INQ, 1) })
 
-	r := &c.turn
+	r := &c.serveReader
 	ready := func(fd uintptr) (done bool) {
 		r.fd = fd
 		r.last = turn(r)
@@ -118,15 +118,15 @@ func (c *conn) Serve(turn func(io.Reader) Progress) {
 	}
 }
 
-// turnReader is the non-blocking reader that Serve passes to its callback. A turn is one call of that callback.
-type turnReader struct {
+// nonblockingReader is the non-blocking reader that Serve passes to its callback. A turn is one call of that callback.
+type nonblockingReader struct {
 	fd      uintptr  // the socket; valid only while Serve's callback runs
 	empty   bool     // the last read found no data
 	drained bool     // the last read left nothing queued, not even the end of the stream
 	last    Progress // what Serve's callback returned last
 }
 
-func (r *turnReader) Read(p []byte) (int, error) {
+func (r *nonblockingReader) Read(p []byte) (int, error) {
 	var queue struct { // the control message of TCP_INQ
 		unix.Cmsghdr
 		bytes int32 // still queued; at least 1 if the peer has closed the stream

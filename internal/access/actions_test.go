@@ -10,8 +10,8 @@ import (
 
 // The field actions limits a caller. An empty or malformed value is refused, because reading it as absent would give
 // all rights.
-func TestParseActionsField(t *testing.T) {
-	const refused = admission.Actions(255)
+func TestActionsFieldLimitsCallerOrIsRefused(t *testing.T) {
+	const refused = admission.Actions(255) // not a real set: marks the cases that Parse must refuse
 	for text, want := range map[string]admission.Actions{
 		"":                                  0,
 		"actions: [logout, block, unblock]": admission.OfApplications,
@@ -32,12 +32,16 @@ func TestParseActionsField(t *testing.T) {
 			continue
 		}
 
-		// A caller that was authenticated without limits keeps its rights only if the file sets none.
 		shop := pki.Identity{Cluster: "c", Role: pki.RoleWriter, Name: "shop"}
-		got, unlimited := set.Certificate(shop), (*Credentials)(nil).Certificate(shop)
-		if err != nil || got.Actions != want || set.Still(&unlimited, noon) != (want == 0) {
-			t.Errorf("Parse(%q) = %v, with actions %v and Still(unlimited) = %t; want nil, %v and %t",
-				text, err, got.Actions, set.Still(&unlimited, noon), want, want == 0)
+		if got := set.Certificate(shop); err != nil || got.Actions != want {
+			t.Errorf("Parse(%q) = %v, with actions %v; want nil and %v", text, err, got.Actions, want)
+		}
+
+		// A caller that was authenticated before there was a file keeps its rights only if the file sets no actions.
+		var noFile *Credentials
+		unlimited := noFile.Certificate(shop)
+		if got := set.Still(&unlimited, noon); got != (want == 0) {
+			t.Errorf("with %q, Still(unlimited caller) = %t, want %t", text, got, want == 0)
 		}
 	}
 }

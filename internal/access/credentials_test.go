@@ -69,12 +69,13 @@ certificates:
 }
 
 // A token authenticates the caller of its entry until it expires, and no similar text does.
-func TestTokenLookup(t *testing.T) {
+func TestTokenAuthenticatesUntilItExpires(t *testing.T) {
 	s, c := sampleCredentials(t)
 	if c.Name != "login" || c.Role != pki.RoleSubscriberWriter || c.Rate != 50 || len(c.Grants) != 2 ||
 		c.String() != "token:login/"+hashOf(firstToken)[:8] || !c.ByToken() {
 		t.Errorf("Token(first token) = %+v, want login as subscriber+writer with rate 50 and 2 grants", c)
 	}
+	// The second token of the sample expires one second after noon.
 	if s.Tokens(noon) != 2 || s.Tokens(noon.Add(time.Second)) != 1 {
 		t.Errorf("Tokens() = %d, and %d a second later; want 2 and 1", s.Tokens(noon), s.Tokens(noon.Add(time.Second)))
 	}
@@ -95,8 +96,10 @@ func TestTokenLookup(t *testing.T) {
 	}
 }
 
-// A match is granted only if it has all claims of one grant, with the same values and types. tenant:=7 is a number.
-func TestGrantsOfToken(t *testing.T) {
+// The sample token may write only within two grants: {iss: a.example} and {iss: b.example, tenant: 7, vip: true}. A
+// match is allowed only if it has all claims of one of them, with the same values and types. In the table, = marks a
+// string and := a number or boolean.
+func TestTokenMayWriteOnlyWithinItsGrants(t *testing.T) {
 	_, c := sampleCredentials(t)
 	for text, want := range map[string]bool{
 		"iss=https://a.example":                                 true,
@@ -118,7 +121,8 @@ func TestGrantsOfToken(t *testing.T) {
 	}
 }
 
-// Narrow adds the claims of a grant to a match of iss and jti, but only if the token's claims are within that grant.
+// Narrow adds the claims of one of the caller's grants to a match of iss and jti, but only if the JWT has those claim
+// values. The grants are {iss: a.example} and {iss: b.example, tenant: 7, vip: true}.
 func TestNarrowAddsClaimsOfGrant(t *testing.T) {
 	_, c := sampleCredentials(t)
 	lookup := func(text string) func(string) revocation.Value {
@@ -126,6 +130,7 @@ func TestNarrowAddsClaimsOfGrant(t *testing.T) {
 		return func(name string) revocation.Value { v, _ := m.Get(name); return v }
 	}
 
+	// The table maps a JWT's claims to the expected match. = marks a string, and := a number or boolean.
 	for claims, want := range map[string]string{
 		"iss=https://a.example,jti=x":                      "iss=https://a.example,jti=x",
 		"iss=https://b.example,tenant:=7,vip:=true,jti=x":  "iss=https://b.example,tenant:=7,vip:=true,jti=x",
@@ -147,7 +152,7 @@ func TestNarrowAddsClaimsOfGrant(t *testing.T) {
 }
 
 // A certificate has the grants that the file lists for its name. Nodes and unlisted names have no limits.
-func TestGrantsOfCertificate(t *testing.T) {
+func TestCertificateGetsGrantsListedForItsName(t *testing.T) {
 	s, _ := sampleCredentials(t)
 	limited := s.Certificate(shopID)
 	if limited.Granted(mustMatch(t, "iss=https://c.example")) ||
@@ -184,15 +189,15 @@ func TestStillNeedsSameRights(t *testing.T) {
 		now    time.Time
 		want   bool
 	}{
-		"token, same file":                   {same, login, noon, true},
-		"listed certificate, same file":      {same, shop, noon, true},
-		"unlisted certificate, same file":    {same, unlisted, noon, true},
-		"token with another quota":           {same, otherQuota, noon, false},
-		"token, changed file":                {changed, login, noon, false},
-		"listed certificate, changed file":   {changed, shop, noon, false},
-		"unlisted certificate, changed file": {changed, unlisted, noon, true},
-		"token, no file":                     {nil, login, noon, false},
-		"expired token":                      {same, login, login.Expires, false},
+		"token, same file":                   {file: same, caller: login, now: noon, want: true},
+		"listed certificate, same file":      {file: same, caller: shop, now: noon, want: true},
+		"unlisted certificate, same file":    {file: same, caller: unlisted, now: noon, want: true},
+		"token with another quota":           {file: same, caller: otherQuota, now: noon, want: false},
+		"token, changed file":                {file: changed, caller: login, now: noon, want: false},
+		"listed certificate, changed file":   {file: changed, caller: shop, now: noon, want: false},
+		"unlisted certificate, changed file": {file: changed, caller: unlisted, now: noon, want: true},
+		"token, no file":                     {file: nil, caller: login, now: noon, want: false},
+		"expired token":                      {file: same, caller: login, now: login.Expires, want: false},
 	} {
 		if got := tt.file.Still(&tt.caller, tt.now); got != tt.want {
 			t.Errorf("Still(%s) = %t, want %t", name, got, tt.want)
@@ -325,6 +330,7 @@ func TestUnquotedIDsKeepTheirSpelling(t *testing.T) {
 		"yes":                              "tenant=yes",
 		"acme":                             "tenant=acme",
 	} {
+		// Try each value with and without a YAML anchor.
 		for _, value := range []string{written, "&id " + written} {
 			text := "tokens: [{name: till, sha256: " + hashOf(firstToken) +
 				", role: writer, grants: [{tenant: " + value + "}], expires: 2026-12-01T00:00:00Z}]"
@@ -346,7 +352,8 @@ func TestNewEntryRoundTrip(t *testing.T) {
 		mustMatch(t, "iss=https://a.example"), mustMatch(t, "iss=https://b.example,tenant:=7,vip:=true"),
 	}
 	text := bearer.New()
-	e, err := NewEntry(text, "login", pki.RoleSubscriberWriter, grants, 50, 9000, noon.Add(time.Hour), noon)
+	const rate, records = 50, 9000
+	e, err := NewEntry(text, "login", pki.RoleSubscriberWriter, grants, rate, records, noon.Add(time.Hour), noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -361,7 +368,7 @@ func TestNewEntryRoundTrip(t *testing.T) {
 	}
 	c, ok := s.Token(text, noon)
 	if !ok || c.Role != pki.RoleSubscriberWriter || !c.Granted(grants[0]) || !c.Granted(grants[1]) ||
-		c.Granted(mustMatch(t, "iss=https://b.example")) || c.Rate != 50 || c.Records != 9000 ||
+		c.Granted(mustMatch(t, "iss=https://b.example")) || c.Rate != rate || c.Records != records ||
 		!c.Expires.Equal(noon.Add(time.Hour)) {
 		t.Errorf("Token() = %+v, %t; want the caller of this entry:\n%s", c, ok, b)
 	}
@@ -400,8 +407,9 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// A certificate without an entry has no limits, so a slip in the case of its name must not lose them.
-func TestCertificateNameInAnyCase(t *testing.T) {
+// A certificate gets the rate limit of its entry even if the names differ in case, and an exact match wins. That
+// matters because a certificate without an entry is unlimited.
+func TestCertificateRateIsFoundIgnoringCase(t *testing.T) {
 	const file = "certificates: [{name: Shop, rate: 60}, {name: TILL, rate: 70}, {name: till, rate: 80}]"
 	s, err := Parse([]byte(file), noon)
 	if err != nil {

@@ -26,9 +26,8 @@ func TestTokenInUseIsReportedBeforeItExpires(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if end := g.EndingCertificates()[pki.Identity{
-			Role: pki.RoleWriter, Name: "app",
-		}]; end.Equal(c.Expires) != soon {
+		app := pki.Identity{Role: pki.RoleWriter, Name: "app"}
+		if end := g.EndingCertificates()[app]; end.Equal(c.Expires) != soon {
 			t.Errorf("EndingCertificates() at %s has the expiry %s; want the token listed: %t", now, end, soon)
 		}
 		now = now.Add(EndsSoon)
@@ -58,6 +57,7 @@ func TestExtendChangesOnlyTheExpiry(t *testing.T) {
 		t.Errorf("Extend(file without the token) = %q, %v; want nil, nil", got, err)
 	}
 
+	// Our token shares its expiry with the other one through a YAML alias, so it cannot be extended alone.
 	shared := other + "- {name: a, sha256: " + ours + ", role: reader, expires: *end}\n"
 	if _, err := Extend([]byte(shared), token, until, noon); !errors.Is(err, ErrFile) {
 		t.Errorf("Extend(file in which two tokens share the expiry) = %v, want ErrFile", err)

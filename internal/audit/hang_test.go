@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// hangingFS lets writes wait for thawed while hangs is set.
+// hangingFS is a file system whose writes, once hangs is set, block until the channel thawed is closed.
 type hangingFS struct {
 	journal.FS
 	hangs  atomic.Bool

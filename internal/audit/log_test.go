@@ -178,30 +178,32 @@ func TestAppendWritesJSONLines(t *testing.T) {
 
 // The hash chain stays intact across restarts and rotations, with concurrent writers.
 func TestChainContinuesAcrossRestartsAndFiles(t *testing.T) {
+	const runs, writers, eventsPerWriter = 3, 8, 50
 	dir := t.TempDir()
 	var heads []Head
-	for range 3 {
+	for range runs {
 		l := openAndRun(t, Config{Dir: dir, FileBytes: MinFileBytes})
 		var wg sync.WaitGroup
-		for w := range 8 {
-			wg.Go(func() { l.appendEvents(t, w*50, w*50+50) })
+		for w := range writers {
+			wg.Go(func() { l.appendEvents(t, w*eventsPerWriter, (w+1)*eventsPerWriter) })
 		}
 		wg.Wait()
 		heads = append(heads, l.Stats().Head)
 		l.shutDown(t)
 	}
 
-	// There are 3*8*50 events, and a begin line in each file.
+	// The small FileBytes has forced several rotations. Each file has one "begin" line besides the events.
 	files, err := Files([]string{dir})
 	if err != nil || len(files) < 5 {
 		t.Fatalf("Files() = %d files, %v; want at least 5", len(files), err)
 	}
 	r := verifyDir(t, dir, nil, &heads[0])
-	if !r.Whole() || r.Lines != 1200+uint64(len(files)) || r.Last != heads[2] || r.First.N != 1 {
-		t.Errorf("Verify() = %+v, want an intact chain of %d lines that ends at %v", r, 1200+len(files), heads[2])
+	wantLines := uint64(runs*writers*eventsPerWriter + len(files))
+	if !r.Whole() || r.Lines != wantLines || r.Last != heads[runs-1] || r.First.N != 1 {
+		t.Errorf("Verify() = %+v, want an intact chain of %d lines that ends at %v", r, wantLines, heads[runs-1])
 	}
 
-	// An anchor that is not in the chain is reported.
+	// Verify reports a saved head (a line number and hash) that the chain does not contain.
 	other := heads[1]
 	other.Hash[0]++
 	if r := verifyDir(t, dir, nil, &other); r.Whole() || r.Missing == nil {
@@ -234,6 +236,7 @@ func TestRotationByAgeKeepsNewestFiles(t *testing.T) {
 		if st.Files != 2 || len(m.files) != 2 {
 			t.Errorf("Stats().Files = %d with %d files on disk, want 2 and 2", st.Files, len(m.files))
 		}
+		// Four rotations make five files. The three removed ones had two lines each: "begin" and one event.
 		if r := verifyFS(t, m); !r.Whole() || r.First.N != 7 {
 			t.Errorf("Verify() = %+v, want an intact chain from line 7, where the fourth file begins", r)
 		}
@@ -287,6 +290,8 @@ func TestKeyedChainNeedsAllItsKeys(t *testing.T) {
 	}
 	a, b := key("0a"), key("0b")
 
+	// Four runs with one event each make three files, because the third run keeps the key. With the "begin" line of
+	// each file, that is 7 lines.
 	dir := t.TempDir()
 	for i, k := range []Key{{}, a, a, b} {
 		l := openAndRun(t, Config{Dir: dir, Key: k})
@@ -324,7 +329,8 @@ func TestKeyedChainNeedsAllItsKeys(t *testing.T) {
 func TestChainSurvivesCrashAtAnyOperation(t *testing.T) {
 	t.Parallel()
 
-	// The workload appends 25 batches of 7 events, and returns how many were acknowledged before the crash.
+	// The workload appends batches of events, and returns how many events were acknowledged before the crash.
+	const batches, eventsPerBatch = 25, 7
 	workload := func(m *memFS) (acked int) {
 		defer func() { m.mu.Lock(); m.crashed = true; m.mu.Unlock() }()
 		l, err := Open(Config{Dir: "d", FS: m, FileBytes: MinFileBytes, Files: 3, Clock: clocktest.New(start)})
@@ -333,11 +339,11 @@ func TestChainSurvivesCrashAtAnyOperation(t *testing.T) {
 		}
 		r := runLog(l)
 		defer func() { r.stop(); <-r.done }()
-		for i := range 25 {
+		for i := range batches {
 			e := event(i)
 			e.Comment = strings.Repeat("c", 1000) // large enough to cause rotations
 			var es []Event
-			for range 7 {
+			for range eventsPerBatch {
 				es = append(es, e)
 			}
 			if r.Append(context.Background(), es...) != nil {
@@ -351,12 +357,12 @@ func TestChainSurvivesCrashAtAnyOperation(t *testing.T) {
 	// Count the disk operations of a run without a crash.
 	whole := newMemFS()
 	whole.opsUntilCrash = -1
-	if n := workload(whole); n != 175 {
-		t.Fatalf("without a crash %d lines were acknowledged, want 175", n)
+	if n := workload(whole); n != batches*eventsPerBatch {
+		t.Fatalf("without a crash %d lines were acknowledged, want %d", n, batches*eventsPerBatch)
 	}
 	ops := whole.ops
-	if ops < 25 {
-		t.Fatalf("the workload made %d disk operations, want at least 25", ops)
+	if ops < batches {
+		t.Fatalf("the workload made %d disk operations, want at least %d", ops, batches)
 	}
 
 	// Crash at each operation, with none, half or all of its write done, with and without a power failure.
@@ -364,7 +370,8 @@ func TestChainSurvivesCrashAtAnyOperation(t *testing.T) {
 	for at := 1; at <= ops; at++ {
 		for part := range 3 {
 			for i, powerLoss := range []bool{false, true} {
-				if !sweep.Full(t) && at%6 != 2*part+i { // the sample has one of the six kinds of crash at each operation
+				// Unless a full sweep is requested, try only one of the six combinations at each operation.
+				if !sweep.Full(t) && at%6 != 2*part+i {
 					continue
 				}
 				m := newMemFS()
@@ -423,9 +430,9 @@ func TestFullDiskLosesLinesAndRecordsTheirNumber(t *testing.T) {
 			t.Errorf("Stats() = %+v and Failed() = %v, want 4 lost lines and ErrFailed", st, l.Failed())
 		}
 
-		time.Sleep(time.Minute) // virtual time, in which the log retries once a second
-		m.withLock(func() { m.freeBytes = -1 })
-		time.Sleep(2 * time.Second) // past the next retry
+		time.Sleep(time.Minute)                 // virtual time, in which the log retries once a second
+		m.withLock(func() { m.freeBytes = -1 }) // unlimited space again
+		time.Sleep(2 * time.Second)             // past the next retry
 		if err := l.Failed(); err != nil {
 			t.Errorf("Failed() with room on the disk = %v, want nil", err)
 		}
@@ -489,11 +496,13 @@ func TestQueueIsBounded(t *testing.T) {
 		}
 	}
 	st := l.Stats()
+	// The last accepted batch, which is under 2 MiB, may exceed the limit.
 	if st.QueueBytes > maxQueueBytes+2<<20 || st.Lost == 0 {
 		t.Errorf("Stats() = %+v, want lost lines and at most %d queued bytes", st, maxQueueBytes+2<<20)
 	}
 
-	// Each of the 21 000 events ends up written or lost. The two other lines are "begin" and "lost".
+	// With one more batch, there are 21 batches of 1000 events. Each event ends up written or counted as lost. The log
+	// adds two lines of its own, "begin" and "lost".
 	r := runLog(l)
 	if err := r.Append(t.Context(), many...); err != nil {
 		t.Errorf("Append with a running writer = %v, want nil", err)
@@ -504,7 +513,8 @@ func TestQueueIsBounded(t *testing.T) {
 	}
 }
 
-// The logger gets the head of the chain in a form that ParseHead reads, and nothing from the events.
+// The process's ordinary log gets the number and hash of the last audit line (the head) in a form that ParseHead reads.
+// It gets nothing from the events, such as their caller "login".
 func TestHeadIsLogged(t *testing.T) {
 	var out bytes.Buffer
 	l := openAndRun(t,

@@ -92,7 +92,7 @@ func TestSearchFiltersAndPages(t *testing.T) {
 				From: at(50), Until: at(400), Who: "shop", Outcomes: []string{"revoked"}, Matches: [][16]byte{match(0)},
 				Most: 2,
 			},
-			func(i int) bool { return i >= 50 && i < 400 && i%30 == 0 },
+			func(i int) bool { return i >= 50 && i < 400 && i%30 == 0 }, // 30 = 3*2*5: caller, outcome and hash 0
 		},
 	} {
 		if got, want := searchAll(t, l.Log, c.Query), countdown(0, all, c.keep); !slices.Equal(got, want) {
@@ -129,7 +129,7 @@ func TestSearchFiltersAndPages(t *testing.T) {
 }
 
 // Paging neither skips nor repeats a line while new lines are added and old files are removed.
-func TestSearchWhileWritten(t *testing.T) {
+func TestSearchPagesStayConsecutiveDuringWrites(t *testing.T) {
 	clock := clocktest.New(start)
 	l := openAndRun(t, Config{Dir: t.TempDir(), Clock: clock, FileAge: time.Minute, Files: 4})
 	defer l.shutDown(t)
@@ -141,9 +141,13 @@ func TestSearchWhileWritten(t *testing.T) {
 			clock.Advance(time.Second)
 		}
 	}
-	write(150)
 
-	q, last := Query{Most: 20}, 150
+	// At one event a second, a file holds 60 events. So the search begins with three files, of at most four.
+	const initialEvents = 150
+	write(initialEvents)
+
+	// Page backwards, and write more events between the pages. last is the event that was returned last.
+	q, last := Query{Most: 20}, initialEvents
 	for {
 		found, err := l.Search(t.Context(), q)
 		if err != nil {
@@ -162,6 +166,7 @@ func TestSearchWhileWritten(t *testing.T) {
 		write(15)
 	}
 
+	// The new events have rotated the oldest file out, so the search gets well back, but not to event 0.
 	if last == 0 || last > 100 {
 		t.Errorf("the search ended at event %d, want 1 to 100, because the oldest file was removed meanwhile", last)
 	}
@@ -196,7 +201,7 @@ func TestSearchSkipsMalformedBytes(t *testing.T) {
 }
 
 // ParseMark accepts the empty string and the output of Mark.String, and refuses malformed text with ErrInvalid.
-func TestParseMark(t *testing.T) {
+func TestParseMarkAcceptsOnlyFileDashOffset(t *testing.T) {
 	for text, ok := range map[string]bool{
 		"": true, "1-0": true, "17-4096": true, "1": false, "-1": false, "0-5": false, "1--5": false, "a-b": false,
 		"1-2-3": false, "99999999999999999999-1": false,

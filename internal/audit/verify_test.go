@@ -68,8 +68,8 @@ func TestVerifyDetectsAnyChangedByte(t *testing.T) {
 		for at := range files[i] {
 			for what, changed := range map[string][]byte{
 				"changed":  slices.Concat(files[i][:at], []byte{files[i][at] ^ 1}, files[i][at+1:]),
-				"put in":   slices.Concat(files[i][:at], []byte{'0'}, files[i][at:]),
-				"left out": slices.Concat(files[i][:at], files[i][at+1:]),
+				"inserted": slices.Concat(files[i][:at], []byte{'0'}, files[i][at:]),
+				"removed":  slices.Concat(files[i][:at], files[i][at+1:]),
 			} {
 				if bytes.Equal(changed, files[i]) {
 					continue
@@ -90,12 +90,13 @@ func TestVerifyDetectsAnyChangedByte(t *testing.T) {
 // Verify finds lines that were changed, removed, moved, repeated or inserted, and reports the file and the line.
 func TestVerifyLocatesTampering(t *testing.T) {
 	names, files := twoFileChain(t)
+	// first and second hold the lines of the two files. join turns two such lists back into file contents.
 	first, second := bytes.SplitAfter(files[0], []byte("\n")), bytes.SplitAfter(files[1], []byte("\n"))
 	first, second = first[:len(first)-1], second[:len(second)-1]
 	join := func(a, b [][]byte) [][]byte { return [][]byte{bytes.Join(a, nil), bytes.Join(b, nil)} }
 
-	// reseal forges a line that continues c with a valid hash. chainAfter returns the state of the chain after a line.
-	reseal := func(c chain, content string) []byte {
+	// forge returns a line that continues c with a valid hash. chainAfter returns the state of the chain after a line.
+	forge := func(c chain, content string) []byte {
 		c.hasher = newLineHasher(Key{})
 		return c.appendLine(nil, []byte(content))
 	}
@@ -127,50 +128,50 @@ func TestVerifyLocatesTampering(t *testing.T) {
 			names[0] + ":3: the number of this line is 2",
 		},
 		{
-			"put in", join(slices.Insert(slices.Clone(first), 2, []byte("{}\n")), second),
+			"inserted", join(slices.Insert(slices.Clone(first), 2, []byte("{}\n")), second),
 			names[0] + ":3: this is not a line of an audit log",
 		},
 		{
-			"put in at the end", join(first, append(slices.Clone(second), []byte("{}\n"))),
+			"inserted at the end", join(first, append(slices.Clone(second), []byte("{}\n"))),
 			names[1] + ":4: this is not a line of an audit log",
 		},
-		{"changed", join(replace(first, 1, "login", "other"), second), names[0] + ":2: the hash does not fit"},
+		{"changed", join(replaceInLine(first, 1, "login", "other"), second), names[0] + ":2: the hash does not fit"},
 		{
-			"changed and sealed again",
-			join(slices.Concat(first[:2], [][]byte{reseal(chainAfter(first[1]), `,"event":"write"`)}, first[3:]),
+			"changed, with a recomputed hash",
+			join(slices.Concat(first[:2], [][]byte{forge(chainAfter(first[1]), `,"event":"write"`)}, first[3:]),
 				second), names[0] + ":4: the hash does not fit",
 		},
 		{
-			"the last of a file sealed again",
-			join(slices.Concat(first[:3], [][]byte{reseal(chainAfter(first[2]), `,"event":"write"`)}), second),
+			"last line of a file changed, with a recomputed hash",
+			join(slices.Concat(first[:3], [][]byte{forge(chainAfter(first[2]), `,"event":"write"`)}), second),
 			names[1] + ":1: the file before has another end",
 		},
 		{
-			"put together",
+			"files concatenated",
 			[][]byte{slices.Concat(files[0], files[1]), nil},
 			names[0] + ":5: a begin line is in the middle",
 		},
 		{
-			"torn bytes that are not there",
+			"torn line with a malformed time",
 			join(append(slices.Clone(first),
-				reseal(chainAfter(first[3]), `,"event":"torn","time":"x","torn":4,"torn_sha256":"00"`)), second),
+				forge(chainAfter(first[3]), `,"event":"torn","time":"x","torn":4,"torn_sha256":"00"`)), second),
 			names[0] + ":5: the line is not valid JSON",
 		},
 		{
 			"torn bytes that are not there",
 			join(append(slices.Clone(first),
-				reseal(chainAfter(first[3]), `,"event":"torn","torn":4,"torn_sha256":"00"`)), second),
+				forge(chainAfter(first[3]), `,"event":"torn","torn":4,"torn_sha256":"00"`)), second),
 			names[0] + ":5: the line describes torn bytes",
 		},
-		{"unknown format", [][]byte{reseal(chain{}, `,"event":"begin","format":2`), nil}, names[0] + ":1: format 2"},
+		{"unknown format", [][]byte{forge(chain{}, `,"event":"begin","format":2`), nil}, names[0] + ":1: format 2"},
 		{
-			"unknown seal",
-			[][]byte{reseal(chain{}, `,"event":"begin","format":1,"seal":"rot13"`), nil},
+			"unknown hash algorithm",
+			[][]byte{forge(chain{}, `,"event":"begin","format":1,"seal":"rot13"`), nil},
 			names[0] + ":1: the line has a kind of hash",
 		},
 		{
-			"no hash before",
-			[][]byte{reseal(chain{}, `,"event":"begin","format":1,"seal":"sha256","prev":"00"`), nil},
+			"malformed hash of the previous file",
+			[][]byte{forge(chain{}, `,"event":"begin","format":1,"seal":"sha256","prev":"00"`), nil},
 			names[0] + ":1: the line does not say",
 		},
 		{"a write under way", [][]byte{files[0], slices.Concat(files[1], []byte(`{"n":8,"ev`))}, ""},
@@ -202,7 +203,7 @@ func TestVerifyLocatesTampering(t *testing.T) {
 	}
 }
 
-func replace(lines [][]byte, i int, old, with string) [][]byte {
+func replaceInLine(lines [][]byte, i int, old, with string) [][]byte {
 	lines = slices.Clone(lines)
 	lines[i] = bytes.Replace(lines[i], []byte(old), []byte(with), 1)
 	return lines

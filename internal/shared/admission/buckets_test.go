@@ -7,19 +7,21 @@ import (
 
 // Buckets tracks at most MaxBuckets keys. Further keys share one bucket, until refilled buckets can be dropped.
 func TestBucketsAreLimitedInNumber(t *testing.T) {
-	// Each bucket gains 1 token a second and holds 2. Empty as many buckets as there is room for.
+	const perSecond, burst = 1, 2
+
+	// Create as many buckets as there is room for, with the keys from 0 up, and take both tokens from each.
 	var r Buckets[int]
 	for k := range MaxBuckets {
-		if _, ok := r.Take(k, 1, 2, 2, noon); !ok {
+		if _, ok := r.Take(k, perSecond, burst, 2, noon); !ok {
 			t.Fatalf("Take(key %d) was refused, want ok", k)
 		}
 	}
 
-	// Two more keys share a bucket.
-	if _, ok := r.Take(-1, 1, 2, 2, noon); !ok {
+	// The keys -1 and -2 share the overflow bucket, so the first one empties it for the second.
+	if _, ok := r.Take(-1, perSecond, burst, 2, noon); !ok {
 		t.Error("Take(first key beyond the limit) was refused, want ok")
 	}
-	if wait, ok := r.Take(-2, 1, 2, 1, noon); ok || wait != time.Second {
+	if wait, ok := r.Take(-2, perSecond, burst, 1, noon); ok || wait != time.Second {
 		t.Errorf("Take(second key beyond the limit) = %v, %t; want 1s, false", wait, ok)
 	}
 	if len(r.buckets) != MaxBuckets {
@@ -27,26 +29,27 @@ func TestBucketsAreLimitedInNumber(t *testing.T) {
 	}
 
 	// The bucket of key 0 refills over time.
-	if wait, ok := r.Take(0, 1, 2, 1, noon.Add(time.Second/2)); ok || wait != time.Second/2 {
+	if wait, ok := r.Take(0, perSecond, burst, 1, noon.Add(time.Second/2)); ok || wait != time.Second/2 {
 		t.Errorf("Take(1 token) after 0.5s = %v, %t; want 500ms, false", wait, ok)
 	}
-	if _, ok := r.Take(0, 1, 2, 1, noon.Add(2*time.Second)); !ok {
+	if _, ok := r.Take(0, perSecond, burst, 1, noon.Add(2*time.Second)); !ok {
 		t.Error("Take(1 token) after 2s was refused, want ok")
 	}
-	if wait, ok := r.Take(0, 1, 2, 2, noon.Add(2*time.Second)); ok || wait != time.Second {
+	if wait, ok := r.Take(0, perSecond, burst, 2, noon.Add(2*time.Second)); ok || wait != time.Second {
 		t.Errorf("Take(2 more tokens) = %v, %t; want 1s, false", wait, ok)
 	}
 
 	// All other buckets are full again, so a new key drops them.
-	if _, ok := r.Take(-3, 1, 2, 2, noon.Add(2*time.Second)); !ok || len(r.buckets) != 2 {
+	if _, ok := r.Take(-3, perSecond, burst, 2, noon.Add(2*time.Second)); !ok || len(r.buckets) != 2 {
 		t.Errorf("Take(new key) = %t with %d buckets, want true with 2", ok, len(r.buckets))
 	}
 
-	// A higher rate applies from the call that passes it.
-	if _, ok := r.Take(-3, 10, 20, 11, noon.Add(3*time.Second)); ok {
+	// A higher rate is not retroactive: the bucket has gained 1 token at the old rate, and gains 10 in the next second.
+	const fasterRate, largerBurst = 10, 20
+	if _, ok := r.Take(-3, fasterRate, largerBurst, 11, noon.Add(3*time.Second)); ok {
 		t.Error("Take(11 tokens) succeeded as the rate was raised, want a refusal")
 	}
-	if _, ok := r.Take(-3, 10, 20, 11, noon.Add(4*time.Second)); !ok {
+	if _, ok := r.Take(-3, fasterRate, largerBurst, 11, noon.Add(4*time.Second)); !ok {
 		t.Error("Take(11 tokens) was refused a second after the rate was raised to 10, want ok")
 	}
 }

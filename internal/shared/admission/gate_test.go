@@ -12,6 +12,12 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
+// Names for the boolean arguments of Gate.Ticket, quotas.take and Ticket.Close.
+const (
+	realWrite, dryRun           = false, true
+	writeSucceeded, writeFailed = false, true
+)
+
 var noon = time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
 
 func match(t testing.TB, text string) revocation.Match {
@@ -54,12 +60,12 @@ func enter(t testing.TB, g *Gate, by *Caller, r revocation.Request, code string)
 	return refused[0]
 }
 
-// A remote caller needs a grant for a request's Match and for each of Also. If the request names one token by its hash,
-// a grant for Match is enough.
+// A remote caller that is limited to one tenant may revoke only within that tenant. That holds for a request's Match
+// and for its extra matches in Also, unless the request revokes a single token by its hash.
 func TestGrantsLimitRemoteCallers(t *testing.T) {
 	g := testGate(t, Config{})
 	acme, other := match(t, "iss=i,tenant_id=acme,sub=a"), match(t, "iss=i,org=acme,sub=a")
-	text := match(t, "iss=i,tenant_id=acme,token.sha256="+strings.Repeat("a", 64))
+	byHash := match(t, "iss=i,tenant_id=acme,token.sha256="+strings.Repeat("a", 64))
 	grants := []revocation.Match{match(t, "iss=i,tenant_id=acme")}
 
 	for name, c := range map[string]struct {
@@ -76,7 +82,7 @@ func TestGrantsLimitRemoteCallers(t *testing.T) {
 		},
 		"one token": {
 			&Caller{Remote: true, Grants: grants},
-			revocation.Request{Match: text, Also: []revocation.Match{other}},
+			revocation.Request{Match: byHash, Also: []revocation.Match{other}},
 			nil,
 		},
 		"no grants":              {&Caller{Remote: true}, revocation.Request{Match: other}, nil},
@@ -111,24 +117,28 @@ func TestConfirmationCodeIsBoundToCallerAndRequest(t *testing.T) {
 		t.Fatalf("Enter(revoke all) = %#v, want a ConfirmError that lasts ConfirmTime and hides its code", asked)
 	}
 
+	// A code is the base32 of its expiry, whose leading zeros are encoded as "A", followed by a MAC.
+	forgedMAC := "A" + asked.Code[1:len(asked.Code)-1] + "A"
+	forgedExpiry := strings.Replace(asked.Code, "A", "B", 1)
+
 	for name, c := range map[string]struct {
 		by   *Caller
 		r    revocation.Request
 		code string
 		want error
 	}{
-		"the same":       {admin, all, asked.Code, nil},
-		"another caller": {otherAdmin, all, asked.Code, ErrConfirm},
-		"a block":        {admin, block, asked.Code, ErrConfirm},
-		"another match":  {admin, issuer, asked.Code, ErrConfirm},
-		"another code":   {admin, all, "A" + asked.Code[1:len(asked.Code)-1] + "A", ErrConfirm},
-		"no code":        {admin, all, "", ErrConfirm},
-		"a later end":    {admin, all, strings.Replace(asked.Code, "A", "B", 1), ErrConfirm},
-		"text":           {admin, all, "yes", ErrConfirm},
-		"an unblock":     {admin, revocation.Request{Action: revocation.Unblock}, "", nil},
-		"one user":       {admin, revocation.Request{Match: match(t, "sub=a")}, "", nil},
+		"same caller and request":  {by: admin, r: all, code: asked.Code},
+		"another caller":           {by: otherAdmin, r: all, code: asked.Code, want: ErrConfirm},
+		"another action":           {by: admin, r: block, code: asked.Code, want: ErrConfirm},
+		"another match":            {by: admin, r: issuer, code: asked.Code, want: ErrConfirm},
+		"forged MAC":               {by: admin, r: all, code: forgedMAC, want: ErrConfirm},
+		"no code":                  {by: admin, r: all, want: ErrConfirm},
+		"forged expiry":            {by: admin, r: all, code: forgedExpiry, want: ErrConfirm},
+		"not a code":               {by: admin, r: all, code: "yes", want: ErrConfirm},
+		"an unblock needs no code": {by: admin, r: revocation.Request{Action: revocation.Unblock}},
+		"one user needs no code":   {by: admin, r: revocation.Request{Match: match(t, "sub=a")}},
 	} {
-		for _, g := range []*Gate{a, b, a} {
+		for _, g := range []*Gate{a, b, a} { // the issuing node, another node, and a repeated use
 			if err := enter(t, g, c.by, c.r, c.code); !errors.Is(err, c.want) {
 				t.Errorf("%s: Enter() = %v, want %v", name, err, c.want)
 			}
@@ -146,7 +156,7 @@ func TestConfirmationCodeIsBoundToCallerAndRequest(t *testing.T) {
 }
 
 // A writer may use up its burst, and is then told how long to wait. A stream waits instead, until its context ends.
-func TestWriterRateLimit(t *testing.T) {
+func TestRateLimitRefusesCallsAndDelaysStreams(t *testing.T) {
 	g := testGate(t, Config{})
 	g.SetRates(Rates{Writer: 1, Stream: 1, Issuer: 1_000_000})
 	w := &Caller{Name: "w", Remote: true, Grants: []revocation.Match{match(t, "iss=i")}}
@@ -204,7 +214,7 @@ func TestRateLimitedCallIsRefunded(t *testing.T) {
 	if err := call("v", "full", "full"); err != nil {
 		t.Fatal(err)
 	}
-	for range 10 { // issuers are charged in any order
+	for range 10 { // repeated, because the issuers are charged in random map order
 		if limit, ok := errors.AsType[*RateError](call("w", "full", "free")); !ok || !limit.Issuer {
 			t.Fatalf("Enter(exhausted issuer) = %#v, want an issuer's RateError", limit)
 		}
@@ -228,7 +238,7 @@ func TestTicketReservesMemoryAndQuota(t *testing.T) {
 	w := &Caller{Name: "w"}
 
 	// A dry run reserves nothing, so it can exceed the limit of 2 records.
-	rehearsal := g.Ticket(w, true)
+	rehearsal := g.Ticket(w, dryRun)
 	for range 3 {
 		if err := admit(&rehearsal, "a"); err != nil {
 			t.Fatalf("Admit in a dry run = %v, want nil", err)
@@ -236,32 +246,32 @@ func TestTicketReservesMemoryAndQuota(t *testing.T) {
 	}
 
 	// Two pending records fill the memory. After a successful write they still use up the quota.
-	first, second := g.Ticket(w, false), g.Ticket(w, false)
+	first, second := g.Ticket(w, realWrite), g.Ticket(w, realWrite)
 	if err := errors.Join(admit(&first, "a"), admit(&first, "b")); err != nil {
 		t.Fatal(err)
 	}
 	if err := admit(&second, "c"); !errors.Is(err, revocation.ErrFull) {
 		t.Errorf("Admit with 2 pending records = %v, want ErrFull", err)
 	}
-	first.Close(false)
+	first.Close(writeSucceeded)
 	if err := admit(&second, "c"); !errors.Is(err, ErrQuota) || g.Pending() != 0 {
 		t.Errorf("Admit after a successful write = %v with %d pending, want ErrQuota with 0", err, g.Pending())
 	}
 
 	// A failed write refunds its quota.
 	g = testGate(t, Config{IssuerRecords: 1})
-	first, second = g.Ticket(w, false), g.Ticket(w, false)
+	first, second = g.Ticket(w, realWrite), g.Ticket(w, realWrite)
 	if err := admit(&first, "a"); err != nil {
 		t.Fatal(err)
 	}
-	first.Close(true)
+	first.Close(writeFailed)
 	if err := admit(&second, "b"); err != nil {
 		t.Errorf("Admit after a failed write = %v, want nil", err)
 	}
 }
 
-// A dry run that is refused for its shape gets no refund, because it was not charged. Otherwise writers could gain
-// quota with dry runs.
+// A writer may revoke by only a few distinct sets of claim names ("shapes"). A dry run that is refused by that limit
+// must not refund quota, because it was never charged. Otherwise writers could gain quota with dry runs.
 func TestRefusedDryRunRefundsNoQuota(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: revocation.WriterShapes})
 	now, w := noon.UnixMilli(), &Caller{Name: "w"}
@@ -276,19 +286,19 @@ func TestRefusedDryRunRefundsNoQuota(t *testing.T) {
 
 	// Use up both the writer's shapes and the quota.
 	for i := range revocation.WriterShapes {
-		if err := admit(fmt.Sprintf("c%d", i), false); err != nil {
+		if err := admit(fmt.Sprintf("c%d", i), realWrite); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	// Raise the quota for a moment, so that the dry run gets as far as the shape.
+	// The quota is checked first. Raise it for a moment, so that the dry run fails at the limit on shapes instead.
 	g.cfg.IssuerRecords++
-	if err := admit("new", true); !errors.Is(err, revocation.ErrShapes) {
+	if err := admit("new", dryRun); !errors.Is(err, revocation.ErrShapes) {
 		t.Fatalf("Admit(dry run with one shape too many) = %v, want ErrShapes", err)
 	}
 	g.cfg.IssuerRecords--
 
-	if err := admit("c0", false); !errors.Is(err, ErrQuota) {
+	if err := admit("c0", realWrite); !errors.Is(err, ErrQuota) {
 		t.Errorf("Admit(one record beyond the quota) = %v, want ErrQuota", err)
 	}
 }

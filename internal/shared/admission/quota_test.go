@@ -14,6 +14,7 @@ import (
 func TestExpiryBucketRoundsUp(t *testing.T) {
 	const now = 1_800_000_000
 	seen, before := map[uint32]bool{}, uint32(0)
+	// Try remaining lifetimes of up to 401 days, in steps that grow by 0.1%.
 	for left := uint32(0); left < 401*24*3600; left += 1 + left/1000 {
 		deadline := now + left
 		b := expiryBucket(deadline, now)
@@ -22,10 +23,12 @@ func TestExpiryBucketRoundsUp(t *testing.T) {
 		}
 		seen[b], before = true, b
 	}
+	// There are about 8 buckets for each doubling of the lifetime, and fewer than 20 doublings from 64 s to 401 days.
 	if len(seen) > 160 {
 		t.Errorf("401 days have %d buckets, want at most 160", len(seen))
 	}
 
+	// A deadline in the past and one near the end of uint32 must not wrap around.
 	if b := expiryBucket(now-5, now); b < now-5 || b > now+minBucketSeconds {
 		t.Errorf("expiryBucket(now-5) = %d, want %d to %d", b, now-5, now+minBucketSeconds)
 	}
@@ -37,25 +40,27 @@ func TestExpiryBucketRoundsUp(t *testing.T) {
 // Quotas beyond MaxAccounts share one account, until others have expired.
 func TestQuotasBeyondMaxAccountsShareOne(t *testing.T) {
 	q := newQuotas()
+	// chargeTo returns a charge to quota i, whose limit is one record, for a record that expires at the second until.
 	chargeTo := func(i int, until uint32) []charge {
 		return []charge{{revocation.Fingerprint{Hi: uint64(i + 1)}, until, QuotaError{Limit: 1}}}
 	}
 
 	// Fill all accounts with one record each, which is their limit. The records expire at second 100.
 	for i := range MaxAccounts {
-		if err := q.take(chargeTo(i, 100), 0, false); err != nil {
+		if err := q.take(chargeTo(i, 100), 0, realWrite); err != nil {
 			t.Fatalf("take(account %d) = %v, want nil", i, err)
 		}
 	}
 
-	if err := q.take(chargeTo(-10, 200), 0, false); err != nil {
+	// Two further quotas, -10 and -11, land in the shared account, so the first uses up the limit of the second.
+	if err := q.take(chargeTo(-10, 200), 0, realWrite); err != nil {
 		t.Errorf("take(first account beyond the limit) = %v, want nil", err)
 	}
 	shared := chargeTo(-11, 200)
-	if err := q.take(shared, 0, false); !errors.Is(err, ErrQuota) {
+	if err := q.take(shared, 0, realWrite); !errors.Is(err, ErrQuota) {
 		t.Errorf("take(second account beyond the limit) = %v, want ErrQuota", err)
 	}
-	if err := q.take(chargeTo(0, 100), 0, false); !errors.Is(err, ErrQuota) {
+	if err := q.take(chargeTo(0, 100), 0, realWrite); !errors.Is(err, ErrQuota) {
 		t.Errorf("take(account 0 again) = %v, want ErrQuota", err)
 	}
 	if len(q.accounts) != MaxAccounts+1 {
@@ -63,14 +68,14 @@ func TestQuotasBeyondMaxAccountsShareOne(t *testing.T) {
 	}
 
 	// At second 101 the first records no longer count, and a sweep frees their accounts.
-	if err := q.take(chargeTo(0, 300), 101, false); err != nil {
+	if err := q.take(chargeTo(0, 300), 101, realWrite); err != nil {
 		t.Errorf("take(account 0) after its record has expired = %v, want nil", err)
 	}
 	q.sweep(101)
-	if len(q.accounts) != 2 {
+	if len(q.accounts) != 2 { // account 0 and the shared one
 		t.Errorf("sweep left %d accounts, want 2", len(q.accounts))
 	}
-	if err := q.take(chargeTo(-11, 200), 101, false); err != nil {
+	if err := q.take(chargeTo(-11, 200), 101, realWrite); err != nil {
 		t.Errorf("take(new account) after the sweep = %v, want nil", err)
 	}
 }
@@ -88,13 +93,14 @@ func (m *journalWrites) put(key string, value []byte) {
 	}{key, value})
 }
 
-// An issuer and a grant for exactly that issuer have separate accounts, and a record counts once in each.
+// A writer that is limited to the issuer "i" has two quotas for the same claims: the node's quota per issuer, and that
+// of its own grant. They are counted separately, so each record counts once in each.
 func TestIssuerAndGrantHaveSeparateQuotas(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: 2})
 	iss := match(t, "iss=i")
 	w := &Caller{Name: "w", Records: 2, Grants: []revocation.Match{iss}}
 	for range 2 {
-		if err := g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, tagIssuer, tagGrant), 0, false); err != nil {
+		if err := g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, tagIssuer, tagGrant), 0, realWrite); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -102,7 +108,7 @@ func TestIssuerAndGrantHaveSeparateQuotas(t *testing.T) {
 	// Both are full now. The issuer's charge comes first in the list, and then the grant's.
 	for i, grant := range []bool{false, true} {
 		charges := g.quotaCharges(w, iss, []uint32{1}, tagIssuer, tagGrant)
-		q, ok := errors.AsType[*QuotaError](g.quotas.take(charges[i:], 0, true))
+		q, ok := errors.AsType[*QuotaError](g.quotas.take(charges[i:], 0, dryRun))
 		if !ok || q.Grant != grant {
 			t.Errorf("take(charges[%d:]) = %#v, want a QuotaError with Grant = %t", i, q, grant)
 		}
@@ -111,15 +117,15 @@ func TestIssuerAndGrantHaveSeparateQuotas(t *testing.T) {
 
 // A quota counter in the journal with a malformed key or value is an error.
 func TestRestoreRefusesMalformedCounters(t *testing.T) {
-	good := charge{revocation.Fingerprint{Hi: 1, Lo: 2}, 77, QuotaError{}}
+	good := charge{account: revocation.Fingerprint{Hi: 1, Lo: 2}, until: 77}
 	for _, bad := range []struct{ key, value string }{
-		{QuotaKey, "\x01"},
-		{QuotaKey + "00", "\x01"},
-		{good.key() + "x", "\x01"},
-		{good.key(), ""},
-		{good.key(), "\x80"},
-		{good.key(), "\x01\x01"},
-		{strings.Replace(good.key(), "/4d", "/1ffffffff", 1), "\x01"},
+		{QuotaKey, "\x01"},         // no account
+		{QuotaKey + "00", "\x01"},  // account too short
+		{good.key() + "x", "\x01"}, // expiry is not hex
+		{good.key(), ""},           // no count
+		{good.key(), "\x80"},       // truncated varint
+		{good.key(), "\x01\x01"},   // bytes after the count
+		{strings.Replace(good.key(), "/4d", "/1ffffffff", 1), "\x01"}, // expiry (77 = 0x4d) beyond 32 bits
 	} {
 		if err := newQuotas().restore(bad.key, []byte(bad.value)); err == nil {
 			t.Errorf("restore(%q, %q) succeeded, want an error", bad.key, bad.value)
@@ -129,17 +135,17 @@ func TestRestoreRefusesMalformedCounters(t *testing.T) {
 
 // A quota counter is restored from the journal, saved when it changes, and deleted when it has expired or was refunded.
 func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
-	good := charge{revocation.Fingerprint{Hi: 1, Lo: 2}, 77, QuotaError{}} // expires at second 77
+	good := charge{account: revocation.Fingerprint{Hi: 1, Lo: 2}, until: 77} // expires at second 77
 	q := newQuotas()
 	if err := q.restore(good.key(), []byte{5}); err != nil || q.accounts[good.account].total != 5 ||
-		q.accounts[good.account].buckets[77] != (bucketCount{5, true}) {
+		q.accounts[good.account].buckets[77] != (bucketCount{n: 5, onDisk: true}) {
 		t.Errorf("restore() = %v with account %+v, want 5 records in bucket 77", err, q.accounts[good.account])
 	}
 
-	// Two charges to one bucket are saved in one write.
+	// Two more charges to the restored 5 are saved in one write.
 	good.quota.Limit = 10
 	b := new(journalWrites)
-	if err := q.take([]charge{good, good}, 0, false); err != nil {
+	if err := q.take([]charge{good, good}, 0, realWrite); err != nil {
 		t.Fatal(err)
 	}
 	q.save([]charge{good, good}, b.put)
@@ -158,12 +164,12 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	// A refunded bucket is deleted too, but not while it is in use again.
 	b = new(journalWrites)
 	one := []charge{good}
-	if err := errors.Join(q.take(one, 0, false), q.take(one, 0, true)); err != nil {
+	if err := errors.Join(q.take(one, 0, realWrite), q.take(one, 0, dryRun)); err != nil {
 		t.Fatal(err)
 	}
 	q.save(one, b.put)
 	q.refund(one)
-	if err := q.take(one, 0, false); err != nil {
+	if err := q.take(one, 0, realWrite); err != nil {
 		t.Fatal(err)
 	}
 	q.deleteFromDisk(b.put)
@@ -178,7 +184,7 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	}
 
 	// A dry run must not occupy an account that a real write may need.
-	if err := q.take(one, 0, true); err != nil || len(q.toDelete) != 0 || len(q.accounts) != 0 {
+	if err := q.take(one, 0, dryRun); err != nil || len(q.toDelete) != 0 || len(q.accounts) != 0 {
 		t.Errorf("take(dry run) = %v, leaving accounts %v and deletions %v; want nothing", err, q.accounts, q.toDelete)
 	}
 
@@ -189,6 +195,7 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	b = new(journalWrites)
 	q.deleteFromDisk(b.put)
 	if len(*b) != maxDeletesPerBatch || len(q.toDelete) != 1 {
-		t.Errorf("forget deleted %d counters and left %d, want %d and 1", len(*b), len(q.toDelete), maxDeletesPerBatch)
+		t.Errorf("deleteFromDisk deleted %d counters and left %d, want %d and 1",
+			len(*b), len(q.toDelete), maxDeletesPerBatch)
 	}
 }

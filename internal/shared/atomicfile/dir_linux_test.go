@@ -3,7 +3,7 @@ package atomicfile
 import "testing"
 
 // SyncDir succeeds on a file system that cannot fsync a directory, such as squashfs, autofs or procfs.
-func TestSyncDirWithoutFsync(t *testing.T) {
+func TestSyncDirIgnoresUnsupportedFsync(t *testing.T) {
 	if err := SyncDir("/proc/self"); err != nil {
 		t.Errorf("SyncDir(/proc/self) = %v, want nil", err)
 	}

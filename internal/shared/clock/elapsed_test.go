@@ -66,7 +66,7 @@ func TestElapsedSurvivesAbsurdWallClock(t *testing.T) {
 			f.Set(time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC))
 			f.Advance(time.Second)
 			now := e.Mono()
-			if now < last || now > 101*365*day {
+			if now < last || now > 101*365*day { // Elapsed counts at most 100 years of wall clock jumps
 				t.Fatalf("Mono() = %s, want between the previous %s and 101 years", now, last)
 			}
 			last = now
@@ -81,8 +81,9 @@ func TestElapsedCountsPauseAfterJumpBack(t *testing.T) {
 	before := e.Mono()
 	f.Jump(-time.Hour)
 	f.Advance(time.Second)
-	e.Mono()
+	e.Mono() // lets Elapsed notice the jump back
 
+	// When a virtual machine is paused, only its wall clock advances.
 	f.Jump(time.Minute)
 	f.Advance(time.Second)
 	if got := e.Mono() - before; got != time.Minute+2*time.Second {

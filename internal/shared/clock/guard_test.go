@@ -28,8 +28,8 @@ func newSimulation(cfg clock.GuardConfig) *simulation {
 	return &simulation{Fake: f, guard: clock.NewGuard(f, cfg), trueTime: noon}
 }
 
-// pass advances time by d in steps, and calls check with a reading after each step.
-func (sim *simulation) pass(d, step time.Duration, check func(clock.Reading)) {
+// runFor advances time by d in steps, and calls check with a reading after each step.
+func (sim *simulation) runFor(d, step time.Duration, check func(clock.Reading)) {
 	for ; d > 0; d -= step {
 		sim.Advance(min(d, step))
 		sim.trueTime = sim.trueTime.Add(min(d, step))
@@ -55,7 +55,7 @@ func wantOK(t *testing.T, r clock.Reading) {
 func TestGuardFollowsSteadyClock(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
 	wantOK(t, sim.guard.Read())
-	sim.pass(2*day, time.Second, func(r clock.Reading) {
+	sim.runFor(2*day, time.Second, func(r clock.Reading) {
 		wantFilteredTime(t, r, sim.trueTime)
 		wantOK(t, r)
 	})
@@ -64,7 +64,7 @@ func TestGuardFollowsSteadyClock(t *testing.T) {
 // A long time between two readings is no jump if both clocks have advanced, as on a suspended machine.
 func TestSuspendIsNoJump(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
-	sim.pass(100*day, 10*day, func(r clock.Reading) {
+	sim.runFor(100*day, 10*day, func(r clock.Reading) {
 		wantFilteredTime(t, r, sim.trueTime)
 		wantOK(t, r)
 	})
@@ -72,28 +72,30 @@ func TestSuspendIsNoJump(t *testing.T) {
 
 // When the wall clock jumps and later returns, the jump-filtered clock is never ahead of the true time, so no record
 // expires early. The wall clock is distrusted for a minute after each jump.
-func TestJumpAndReturn(t *testing.T) {
+func TestWallClockJumpNeverExpiresRecordsEarly(t *testing.T) {
 	for _, by := range []time.Duration{
 		2 * time.Hour, time.Hour, -time.Hour, 30 * day, -30 * day, 61 * time.Second, -61 * time.Second,
 	} {
 		t.Run(by.String(), func(t *testing.T) {
 			sim := newSimulation(clock.GuardConfig{})
-			sim.pass(time.Hour, time.Second, func(clock.Reading) {})
+			sim.runFor(time.Hour, time.Second, func(clock.Reading) {})
 
 			sim.Jump(by)
 			jumped := sim.trueTime
-			sim.pass(3*time.Hour, time.Second, func(r clock.Reading) {
+			sim.runFor(3*time.Hour, time.Second, func(r clock.Reading) {
 				want := sim.trueTime // a jump forward is not followed
 				if by < 0 {
-					want = r.Wall // a jump back is
+					want = r.Wall // a jump back is followed
 				}
 				wantFilteredTime(t, r, want)
 				if r.Offset != by || r.Unconfirmed {
 					t.Fatalf("Read() has Offset %s and Unconfirmed %t, want %s and false", r.Offset, r.Unconfirmed, by)
 				}
-				if word := map[bool]string{
-					true: "jumped forward", false: "jumped back",
-				}[by > 0]; !strings.HasPrefix(r.String(), word) {
+				word := "jumped back"
+				if by > 0 {
+					word = "jumped forward"
+				}
+				if !strings.HasPrefix(r.String(), word) {
 					t.Fatalf("Read().String() = %q, want the prefix %q", r, word)
 				}
 				// The minute of distrust begins at the first reading, a second after the jump.
@@ -108,18 +110,19 @@ func TestJumpAndReturn(t *testing.T) {
 			if r.Trusted {
 				t.Error("Read().Trusted = true right after the return, want false")
 			}
-			sim.pass(time.Minute, time.Second, func(got clock.Reading) { r = got })
+			sim.runFor(time.Minute, time.Second, func(got clock.Reading) { r = got })
 			wantFilteredTime(t, r, sim.trueTime)
 			wantOK(t, r)
 		})
 	}
 }
 
-// A step above GuardConfig.Step and below Jump is not followed, but the wall clock stays trusted.
+// A forward step of 6 s is too large to follow (the limit is 5 s), but too small to distrust the wall clock (the limit
+// is 60 s).
 func TestSmallJumpIsFilteredButTrusted(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
 	sim.Jump(6 * time.Second)
-	sim.pass(day, time.Minute, func(r clock.Reading) {
+	sim.runFor(day, time.Minute, func(r clock.Reading) {
 		wantFilteredTime(t, r, sim.trueTime)
 		if !r.Trusted || r.Offset != 6*time.Second {
 			t.Fatalf("Read() has Trusted %t and Offset %s, want true and 6s", r.Trusted, r.Offset)
@@ -131,16 +134,17 @@ func TestSmallJumpIsFilteredButTrusted(t *testing.T) {
 func TestSmallStepDoesNotEndDistrust(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
 	sim.Jump(2 * time.Hour)
-	sim.guard.Read()
-	sim.pass(10*time.Second, time.Second, func(clock.Reading) {})
+	sim.guard.Read() // lets the Guard notice the jump
+	sim.runFor(10*time.Second, time.Second, func(clock.Reading) {})
 
+	// The small step comes 10 s into the minute. 49 s later, one second of distrust is left.
 	sim.Jump(6 * time.Second)
-	sim.pass(49*time.Second, time.Second, func(r clock.Reading) {
+	sim.runFor(49*time.Second, time.Second, func(r clock.Reading) {
 		if r.Trusted {
 			t.Fatalf("Read().Trusted = true at %s after the jump, want false", sim.trueTime.Sub(noon))
 		}
 	})
-	sim.pass(time.Second, time.Second, func(r clock.Reading) {
+	sim.runFor(time.Second, time.Second, func(r clock.Reading) {
 		if !r.Trusted {
 			t.Error("Read().Trusted = false a minute after the jump, want true")
 		}
@@ -153,8 +157,8 @@ func TestStepsAddUpToAJump(t *testing.T) {
 		sim := newSimulation(clock.GuardConfig{})
 		for i := range 4 {
 			sim.Jump(by)
-			sim.pass(time.Second, 100*time.Millisecond, func(r clock.Reading) {
-				if want := i < 3; r.Trusted != want {
+			sim.runFor(time.Second, 100*time.Millisecond, func(r clock.Reading) {
+				if want := i < 3; r.Trusted != want { // three steps are exactly 60 s, and the fourth exceeds that
 					t.Fatalf("Read().Trusted = %t after %d steps of %s, want %t", r.Trusted, i+1, by, want)
 				}
 			})
@@ -166,51 +170,51 @@ func TestStepsAddUpToAJump(t *testing.T) {
 func TestDriftIsFollowed(t *testing.T) {
 	for _, perHour := range []time.Duration{4 * time.Second, time.Second, -4 * time.Second} {
 		sim := newSimulation(clock.GuardConfig{})
-		sim.pass(10*day, time.Minute, func(r clock.Reading) {
+		sim.runFor(10*day, time.Minute, func(r clock.Reading) {
 			wantFilteredTime(t, r, r.Wall)
 			wantOK(t, r)
-			sim.Jump(perHour / 60)
+			sim.Jump(perHour / 60) // one minute's share of the drift
 		})
 	}
 }
 
-// If other machines report that a drifting wall clock is ahead, the jump-filtered clock gains only about Step, however
-// long the drift lasts.
-func TestDriftIsBoundedByOthers(t *testing.T) {
+// If other machines report that a drifting wall clock is ahead, the jump-filtered clock gains only about 5 s
+// (GuardConfig.Step) on the true time, however long the drift lasts.
+func TestDriftIsBoundedByPeerClocks(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
-	sim.pass(10*day, time.Minute, func(r clock.Reading) {
+	sim.runFor(10*day, time.Minute, func(r clock.Reading) {
 		if gain := r.Guarded.Sub(sim.trueTime); gain > 6*time.Second {
 			t.Fatalf("Read().Guarded is %s ahead after %s, want at most 6s", gain, sim.trueTime.Sub(noon))
 		}
-		sim.Jump(4 * time.Second / 60)
+		sim.Jump(4 * time.Second / 60) // a drift of 4 s an hour, which the Guard would follow on its own
 		sim.guard.Ahead(r.Wall.Sub(sim.trueTime))
 	})
 
 	// The wall clock is corrected.
 	sim.guard.Ahead(0)
 	sim.Jump(sim.trueTime.Sub(sim.Now()))
-	sim.pass(time.Minute, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
+	sim.runFor(time.Minute, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
 }
 
 // After a jump back, a forward jump is followed only as far as the true time.
 func TestForwardJumpAfterJumpBackStopsAtTrueTime(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
 	sim.Jump(-time.Hour)
-	sim.pass(time.Hour, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, r.Wall) })
+	sim.runFor(time.Hour, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, r.Wall) })
 	sim.Jump(3 * time.Hour)
-	sim.pass(time.Hour, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
+	sim.runFor(time.Hour, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
 }
 
 // A small forward step in every minute advances the jump-filtered clock by at most 5 s, plus 5 s an hour.
 func TestSmallStepsGainOnlyTheBudget(t *testing.T) {
 	for _, by := range []time.Duration{4 * time.Second, 100 * time.Millisecond, time.Second} {
 		sim := newSimulation(clock.GuardConfig{})
-		for range 48 * 60 {
+		for range 48 * 60 { // each minute of 48 hours
 			sim.Jump(by)
-			sim.pass(time.Minute, time.Second, func(r clock.Reading) {
+			sim.runFor(time.Minute, time.Second, func(r clock.Reading) {
 				hours := sim.trueTime.Sub(noon).Hours()
-				if gain, allowed := r.Guarded.Sub(sim.trueTime),
-					time.Duration((5+5*hours)*float64(time.Second)); gain > allowed {
+				allowed := time.Duration((5 + 5*hours) * float64(time.Second))
+				if gain := r.Guarded.Sub(sim.trueTime); gain > allowed {
 					t.Fatalf("with steps of %s, Read().Guarded gained %s in %.2f h, want at most %s",
 						by, gain, hours, allowed)
 				}
@@ -219,14 +223,15 @@ func TestSmallStepsGainOnlyTheBudget(t *testing.T) {
 	}
 }
 
-// A wall clock that keeps stepping back and forth is followed every time, because steps back refill the budget.
+// A wall clock that keeps stepping back and forth by 3 s is followed every time. The Guard follows forward steps of
+// only 5 s an hour, but each step back is credited against that allowance.
 func TestJitterUsesNoBudget(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
 	for range 10000 {
 		sim.Jump(-3 * time.Second)
-		sim.pass(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) { wantFilteredTime(t, r, r.Wall) })
+		sim.runFor(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) { wantFilteredTime(t, r, r.Wall) })
 		sim.Jump(3 * time.Second)
-		sim.pass(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) {
+		sim.runFor(10*time.Microsecond, 10*time.Microsecond, func(r clock.Reading) {
 			wantFilteredTime(t, r, sim.trueTime)
 			wantOK(t, r)
 		})
@@ -255,7 +260,7 @@ func TestRestartContinuesFromHighWater(t *testing.T) {
 			sim := &simulation{Fake: f, guard: clock.NewGuard(f, cfg), trueTime: noon}
 
 			var last clock.Reading
-			sim.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
+			sim.runFor(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
 				want := high.Add(sim.trueTime.Sub(noon))
 				if test.behind {
 					want = r.Wall
@@ -271,15 +276,15 @@ func TestRestartContinuesFromHighWater(t *testing.T) {
 			})
 
 			// The grace period ends.
-			sim.pass(time.Second, time.Second, func(r clock.Reading) { last = r })
+			sim.runFor(time.Second, time.Second, func(r clock.Reading) { last = r })
 			wantFilteredTime(t, last, last.Wall)
 			wantOK(t, last)
 		})
 	}
 }
 
-// A wall clock within Step of the time on disk needs no grace period.
-func TestRestartWithRightClock(t *testing.T) {
+// At startup, a wall clock within 5 s of the last time saved on disk (HighWater) is accepted at once.
+func TestRestartWithCorrectClockNeedsNoGracePeriod(t *testing.T) {
 	for _, gap := range []time.Duration{0, 3 * time.Second, -3 * time.Second} {
 		sim := newSimulation(clock.GuardConfig{HighWater: noon.Add(gap)})
 		r := sim.guard.Read()
@@ -293,7 +298,7 @@ func TestUnsetClockIsNeverAccepted(t *testing.T) {
 	for _, high := range []time.Time{{}, noon.Add(-time.Hour)} {
 		f := clocktest.New(time.Unix(40, 0))
 		sim := &simulation{Fake: f, guard: clock.NewGuard(f, clock.GuardConfig{HighWater: high}), trueTime: noon}
-		sim.pass(20*time.Minute, time.Second, func(r clock.Reading) {
+		sim.runFor(20*time.Minute, time.Second, func(r clock.Reading) {
 			wantFilteredTime(t, r, r.Wall)
 			if r.Trusted || !r.Unconfirmed || !strings.HasPrefix(r.String(), "not set: shows 1970-01-01T00:") {
 				t.Fatalf("Read() = %#v (%s), want an untrusted, unconfirmed clock that is not set", r, r)
@@ -303,26 +308,27 @@ func TestUnsetClockIsNeverAccepted(t *testing.T) {
 		// NTP sets the clock.
 		f.Set(sim.trueTime)
 		set := sim.guard.Read()
-		sim.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
+		sim.runFor(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
 			if !r.Unconfirmed || r.Guarded.After(sim.trueTime.Add(-time.Hour)) {
 				t.Fatalf("Read() = %#v at %s after the clock was set, want it still unconfirmed",
 					r, sim.trueTime.Sub(set.Wall))
 			}
 		})
-		sim.pass(time.Second, time.Second, func(r clock.Reading) {
+		sim.runFor(time.Second, time.Second, func(r clock.Reading) {
 			wantFilteredTime(t, r, sim.trueTime)
 			wantOK(t, r)
 		})
 	}
 }
 
-// A jump during the grace period starts the ten minutes again.
+// If the wall clock disagrees with the time on disk at startup, here by an hour, it is accepted only after ten minutes
+// without a jump. A jump starts those ten minutes again.
 func TestJumpRestartsGracePeriod(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{HighWater: noon.Add(-time.Hour)})
-	sim.pass(9*time.Minute, time.Second, func(clock.Reading) {})
+	sim.runFor(9*time.Minute, time.Second, func(clock.Reading) {})
 	sim.Jump(30 * day)
-	sim.guard.Read()
-	sim.pass(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
+	sim.guard.Read() // lets the Guard notice the jump
+	sim.runFor(10*time.Minute-time.Second, time.Second, func(r clock.Reading) {
 		wantFilteredTime(t, r, sim.trueTime.Add(-time.Hour))
 		if !r.Unconfirmed {
 			t.Fatal("Read().Unconfirmed = false within ten minutes of the jump, want true")
@@ -330,7 +336,8 @@ func TestJumpRestartsGracePeriod(t *testing.T) {
 	})
 }
 
-// Whatever the wall clock does, the jump-filtered clock stays within the limit that the comment of Guard states.
+// Whatever the wall clock does, the jump-filtered clock is never ahead of it, and gains at most Step, plus Drift per
+// hour, on the true time.
 func TestGuardKeepsItsUpperBound(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		step := time.Duration(rapid.Int64Range(1, int64(20*time.Second)).Draw(t, "step"))
@@ -389,7 +396,7 @@ func TestGuardKeepsItsUpperBoundAfterRestart(t *testing.T) {
 }
 
 // Concurrent readings of an advancing clock neither gain nor lose time.
-func TestGuardConcurrentReads(t *testing.T) {
+func TestConcurrentReadsKeepGuardAccurate(t *testing.T) {
 	f := clocktest.New(noon)
 	g := clock.NewGuard(f, clock.GuardConfig{})
 	var wg sync.WaitGroup
@@ -407,7 +414,7 @@ func TestGuardConcurrentReads(t *testing.T) {
 		f.Advance(time.Millisecond)
 	}
 	wg.Wait()
-	wantFilteredTime(t, g.Read(), noon.Add(2*time.Second))
+	wantFilteredTime(t, g.Read(), noon.Add(2*time.Second)) // 2000 steps of 1 ms
 }
 
 // Other machines can confirm the wall clock after a start, but cannot make the Guard follow a later jump.
@@ -426,7 +433,7 @@ func TestConfirmEndsGracePeriodButAcceptsNoJump(t *testing.T) {
 	}
 
 	clk.Jump(2 * time.Hour)
-	g.Read()
+	g.Read() // lets the Guard notice the jump
 	g.Confirm()
 	if r := g.Read(); r.Guarded.After(clk.Now().Add(-2*time.Hour + time.Minute)) {
 		t.Fatalf("Read().Guarded after a jump and Confirm = %s, want 2h before %s", r.Guarded, r.Wall)

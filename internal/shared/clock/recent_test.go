@@ -36,8 +36,11 @@ var _ systemClock = system{}
 
 // suspendableClock is a systemClock whose Mono includes a suspend only after noticeSuspends, its one system call.
 type suspendableClock struct {
-	run, skew, slept, noticed time.Duration
-	systemCalls               int
+	run         time.Duration // the Go runtime's monotonic clock, which stops during a suspend
+	skew        time.Duration // how far the wall clock is ahead of run
+	slept       time.Duration // total time spent suspended
+	noticed     time.Duration // slept at the last call of noticeSuspends
+	systemCalls int
 }
 
 func (s *suspendableClock) Now() time.Time                       { return Earliest.Add(s.run + s.skew) }
@@ -45,8 +48,9 @@ func (s *suspendableClock) Mono() time.Duration                  { return s.run 
 func (s *suspendableClock) readFast() (mono, skew time.Duration) { return s.Mono(), s.skew }
 func (s *suspendableClock) noticeSuspends()                      { s.noticed, s.systemCalls = s.slept, s.systemCalls+1 }
 
-// The first reading after a suspend or a pause includes it, and the others make no system call.
-func TestRecentAfterSuspend(t *testing.T) {
+// The first call of Recent after the machine was suspended or paused includes the lost time, at the cost of one system
+// call. Later calls make none.
+func TestRecentIncludesSuspendWithOneSystemCall(t *testing.T) {
 	s := &suspendableClock{skew: time.Hour}
 	e := NewElapsed(s)
 	recent := func() time.Duration {
@@ -55,21 +59,27 @@ func TestRecentAfterSuspend(t *testing.T) {
 	}
 
 	for _, tt := range []struct {
-		name              string
-		wall, slept, want time.Duration
+		name  string
+		wall  time.Duration // how far the wall clock moves
+		slept time.Duration // how long the kernel says that the machine was suspended
+		want  time.Duration // how far Recent must advance
 	}{
-		{"suspend", time.Minute, time.Minute, time.Minute},
-		{"another of the same length", time.Minute, time.Minute, time.Minute},
-		{"pause of a virtual machine", time.Hour, 0, time.Hour},
-		{"small step back", -900 * time.Millisecond, 0, 0},
-		{"suspend that is shorter than the step", 2 * time.Millisecond, 2 * time.Millisecond, 2 * time.Millisecond},
-		{"suspend, and the wall clock is set back", -time.Hour, time.Minute, time.Minute},
+		{name: "suspend", wall: time.Minute, slept: time.Minute, want: time.Minute},
+		{name: "second suspend of the same length", wall: time.Minute, slept: time.Minute, want: time.Minute},
+		{name: "pause of a virtual machine", wall: time.Hour, want: time.Hour},
+		{name: "small step back", wall: -900 * time.Millisecond, want: 0},
+		{
+			name: "suspend that is shorter than that step back",
+			wall: 2 * time.Millisecond, slept: 2 * time.Millisecond, want: 2 * time.Millisecond,
+		},
+		{name: "suspend, and the wall clock is set back", wall: -time.Hour, slept: time.Minute, want: time.Minute},
 	} {
 		before := recent()
 		s.skew += tt.wall
 		s.slept += tt.slept
 		s.systemCalls = 0
 
+		// Take 100 readings, a millisecond apart, and subtract that normal passage of time.
 		for i := range time.Duration(100) {
 			if got := recent() - before - i*time.Millisecond; got != tt.want || s.systemCalls != 1 {
 				t.Fatalf("%s, reading %d: Recent() gained %s with %d system calls, want %s with 1",

@@ -15,25 +15,26 @@ import (
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
-// The fault "clock" shifts the wall clock. The control file is chosen when a process starts, so TestShiftedProcess
-// checks that in a child process.
+// The fault "clock" shifts the wall clock. The control file is chosen when a process starts, so
+// TestWallClockFollowsControlFile checks that in a child process.
 func TestClockFaultShiftsWallClock(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
-	control(t, path, "clock=+30h\n")
-	if out, err := process(path, "^TestShiftedProcess$").CombinedOutput(); err != nil {
-		t.Fatalf("TestShiftedProcess in a child process = %v, want success:\n%s", err, out)
+	writeControlFile(t, path, "clock=+30h\n")
+	if out, err := testCommand(path, "^TestWallClockFollowsControlFile$").CombinedOutput(); err != nil {
+		t.Fatalf("TestWallClockFollowsControlFile in a child process = %v, want success:\n%s", err, out)
 	}
 }
 
-// process runs tests of this package under the control file at path.
-func process(path, tests string) *exec.Cmd {
+// testCommand returns a command that runs tests of this package under the control file at path.
+func testCommand(path, tests string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0], "-test.v", "-test.run="+tests)
 	cmd.Env = append(os.Environ(), faults.Env+"="+path)
 	return cmd
 }
 
-// The system's wall clock follows each change of the control file. Without one, it is not shifted.
-func TestShiftedProcess(t *testing.T) {
+// The system's wall clock follows each change of the fault control file. TestClockFaultShiftsWallClock runs this test
+// in a child process, with a file that starts at +30h. Run directly, it has no such file and expects no shift.
+func TestWallClockFollowsControlFile(t *testing.T) {
 	c := clock.System()
 	path := os.Getenv(faults.Env)
 	if path == "" {
@@ -43,18 +44,18 @@ func TestShiftedProcess(t *testing.T) {
 
 	wantShift(t, c, 30*time.Hour)
 	g := clock.NewGuard(c, clock.GuardConfig{})
-	control(t, path, "clock=32h\n")
+	writeControlFile(t, path, "clock=32h\n")
 	wantShift(t, c, 32*time.Hour)
 	if r := g.Read(); r.Trusted || r.Offset.Round(time.Hour) != 2*time.Hour {
 		t.Errorf("Read() has Trusted %t and Offset %s, want false and 2h", r.Trusted, r.Offset)
 	}
 
-	control(t, path, "clock=-1h30m\n")
+	writeControlFile(t, path, "clock=-1h30m\n")
 	wantShift(t, c, -90*time.Minute)
 }
 
-// control replaces the control file atomically.
-func control(t *testing.T, path, content string) {
+// writeControlFile replaces the control file atomically.
+func writeControlFile(t *testing.T, path, content string) {
 	t.Helper()
 	if err := os.WriteFile(path+".new", []byte(content), 0o600); err != nil {
 		t.Fatal(err)

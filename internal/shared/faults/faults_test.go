@@ -9,7 +9,7 @@ import (
 )
 
 // Parse reads one fault from each line and skips empty lines. String writes the faults back.
-func TestParse(t *testing.T) {
+func TestParseReadsOneFaultPerLine(t *testing.T) {
 	s, err := Parse([]byte("\nclock=-1h30m\n\ndisk=ENOSPC"))
 	if err != nil {
 		t.Fatal(err)
@@ -23,7 +23,7 @@ func TestParse(t *testing.T) {
 }
 
 // An empty control file is valid, and sets no faults.
-func TestParseEmptyFile(t *testing.T) {
+func TestParseAcceptsEmptyFile(t *testing.T) {
 	s, err := Parse(nil)
 	if err != nil || len(s.values) != 0 || s.String() != "" {
 		t.Errorf("Parse(nil) = %q, %v; want no faults and no error", s, err)
@@ -31,7 +31,7 @@ func TestParseEmptyFile(t *testing.T) {
 }
 
 // An invalid control file gives no settings, and an error that says what is wrong.
-func TestParseRejects(t *testing.T) {
+func TestParseRejectsInvalidFiles(t *testing.T) {
 	for file, want := range map[string]string{
 		"clock":                            "line 1: not name=value",
 		"clock=1h\n=1h":                    `line 2: unknown name ""`,

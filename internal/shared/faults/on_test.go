@@ -3,7 +3,7 @@
 package faults
 
 import (
-	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
-// use makes path the control file of this process until the test ends.
-func use(t *testing.T, path string) {
+// useControlFile makes path the control file of this process until the test ends.
+func useControlFile(t *testing.T, path string) {
 	before := active
 	active = open(path)
 	t.Cleanup(func() { active = before })
@@ -36,7 +36,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	err := wait.Poll(10*time.Second, time.Millisecond, func() error {
 		if !ok() {
-			return errors.New(what)
+			return fmt.Errorf("%s: the settings are %q", what, active.get())
 		}
 		return nil
 	})
@@ -45,7 +45,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-func panics(t *testing.T, what string, f func()) {
+func wantPanic(t *testing.T, what string, f func()) {
 	t.Helper()
 	defer func() {
 		if recover() == nil {
@@ -59,7 +59,7 @@ func panics(t *testing.T, what string, f func()) {
 func TestValueFollowsControlFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	write(t, path, "clock=1h\n")
-	use(t, path)
+	useControlFile(t, path)
 	if Value("clock") != "1h" || Value("disk") != "" {
 		t.Errorf("the settings at the start are %q, want only clock=1h", active.get())
 	}
@@ -76,25 +76,26 @@ func TestValueFollowsControlFile(t *testing.T) {
 
 // The build tag alone causes no faults.
 func TestNoFaultsWithoutControlFile(t *testing.T) {
-	use(t, "")
+	useControlFile(t, "")
 	if Value("clock") != "" || Value("disk") != "" {
 		t.Errorf("Value(clock) = %q and Value(disk) = %q, want both empty", Value("clock"), Value("disk"))
 	}
 }
 
 // A missing or invalid control file and an unknown name panic, so that no test runs without its fault unnoticed.
-func TestMistakesPanic(t *testing.T) {
+func TestBadControlFileOrFaultNamePanics(t *testing.T) {
 	dir := t.TempDir()
-	panics(t, "no file", func() { open(filepath.Join(dir, "none")) })
+	wantPanic(t, "no file", func() { open(filepath.Join(dir, "none")) })
 	path := filepath.Join(dir, "faults")
 	write(t, path, "clok=1h\n")
-	panics(t, "unknown name", func() { open(path) })
+	wantPanic(t, "unknown name", func() { open(path) })
 
 	write(t, path, "clock=1h\n")
-	use(t, path)
-	panics(t, "a call with an unknown value", func() { Value("clok") })
+	useControlFile(t, path)
+	wantPanic(t, "a call with an unknown value", func() { Value("clok") })
 	write(t, path, "clock=soon\n")
-	panics(t, "a bad value in a running process", func() {
+	// Keep calling Value until its cache expires, and it reads the bad file and panics.
+	wantPanic(t, "a bad value in a running process", func() {
 		eventually(t, "the new file is not seen", func() bool { Value("clock"); return false })
 	})
 }
@@ -103,7 +104,7 @@ func TestMistakesPanic(t *testing.T) {
 func TestConcurrentCallersSeeNewFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	write(t, path, "clock=1h\ndisk=ENOSPC\n")
-	use(t, path)
+	useControlFile(t, path)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {

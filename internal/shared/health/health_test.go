@@ -26,11 +26,13 @@ func TestKindsAreComplete(t *testing.T) {
 	}
 }
 
-// Because takes the kind that comes first in Kinds, the names of all causes of that kind, and every message.
-func TestMostSpecificKindWins(t *testing.T) {
+// Because merges several causes into one condition. The result has the kind that is listed first in Kinds (here
+// DataLost), the node names of all causes of that kind, and the messages of all causes.
+func TestBecauseTakesKindOfRootCause(t *testing.T) {
 	causes := List{DataLost.New("n2").For("n2"), NotReady.New("b"), DataLost.New("n3").For("n3"), NoGossip.New("h")}
 	got := NoQuorum.New().Because(causes, ", ")
-	if got.Kind != DataLost || fmt.Sprint(got.Names) != "[n2 n3]" || !strings.Contains(got.Public, "with, b, n3 has") {
+	const joined = "with, b, n3 has" // the end of the first message, the second one, and the start of the third
+	if got.Kind != DataLost || fmt.Sprint(got.Names) != "[n2 n3]" || !strings.Contains(got.Public, joined) {
 		t.Errorf("Because() = %s %v %q, want data_lost of n2 and n3 with all messages", got.Name, got.Names, got.Public)
 	}
 }
@@ -49,12 +51,13 @@ func TestReadinessHidesDetails(t *testing.T) {
 	}
 }
 
-// A Tracker logs a condition when it begins, once a day, and when it ends. It skips a Passing condition that ends soon.
+// A Tracker logs a condition when it begins, once a day while it lasts, and when it ends (at level INFO). It does not
+// log a brief condition that is normal during a start or a reconnection.
 func TestTrackerLogsChanges(t *testing.T) {
 	for name, c := range map[string]struct {
-		source func(l *List, at time.Duration)
-		runs   time.Duration
-		want   string // the level and the kind of each line
+		source func(l *List, at time.Duration) // adds the conditions that hold at this time after the start
+		runs   time.Duration                   // how long the Tracker runs, in virtual time
+		want   string                          // the level and the kind of each line
 	}{
 		"the beginning and the end, twice": {func(l *List, at time.Duration) {
 			l.AddIf(at%time.Minute < 5*time.Second, FileRefused.New("--a"))
@@ -91,6 +94,7 @@ func TestTrackerLogsChanges(t *testing.T) {
 			tracker.Log = hclog.New(&hclog.LoggerOptions{Output: &log})
 			_ = tracker.Run(ctx)
 
+			// Reduce each log line to its level and the name of its condition.
 			got := regexp.MustCompile(`.*\[(\w+)\].* condition=(\w+).*\n`).ReplaceAllString(log.String(), "$1 $2 ")
 			if strings.TrimSpace(got) != c.want {
 				t.Errorf("%s: the log has %q, want %q", name, got, c.want)

@@ -3,7 +3,7 @@ package jwtpart
 import "testing"
 
 // Header and Payload decode their part with or without padding, and return nothing if it is missing or damaged.
-func TestHeaderAndPayload(t *testing.T) {
+func TestHeaderAndPayloadDecodeTheirPartOrReturnNothing(t *testing.T) {
 	for name, c := range map[string]struct{ token, header, payload string }{
 		"signed":          {"e30.eyJhIjoxfQ.c2ln", `{}`, `{"a":1}`},
 		"padded":          {"e30=.eyJhIjoxfQ==.c2ln", `{}`, `{"a":1}`},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -26,7 +27,12 @@ func backUp(t *testing.T, dir string, key byte, users ...string) string {
 	defer stop()
 	ended := make(chan error)
 	go func() { ended <- n.Run(ctx) }()
-	wait.For(t, time.Minute, "the node is ready", func() bool { return len(n.Ready()) == 0 })
+	wait.ForSuccess(t, time.Minute, "the node is ready", func() error {
+		if reasons := n.Ready(); len(reasons) > 0 {
+			return fmt.Errorf("Ready() = %v, want no reason to wait", reasons)
+		}
+		return nil
+	})
 
 	for _, user := range users {
 		match, _ := revocation.ParseMatch("iss=i,sub=" + user)
@@ -46,23 +52,30 @@ func backUp(t *testing.T, dir string, key byte, users ...string) string {
 	return path
 }
 
-// A single node stays the same cluster over restarts, with or without records, and becomes another with a new disk.
+// Backups of one node belong to the same cluster across restarts, but not after it has started with a new disk. An
+// unrelated backup is Other if it has live revocations, and Expired if it has none.
 func TestCompareTellsClustersApart(t *testing.T) {
+	const key, otherKey = 1, 2
 	dir := t.TempDir()
-	idle, busy := backUp(t, dir, 1), backUp(t, dir, 1, "ann")
-	empty := backUp(t, t.TempDir(), 1)
+	firstRun := backUp(t, dir, key)
+	withLogout := backUp(t, dir, key, "ann")
+	newDisk := backUp(t, t.TempDir(), key)
+	newDiskWithLogout := backUp(t, t.TempDir(), key, "ann")
 
 	for _, c := range []struct {
 		name, newer, older string
 		after              time.Duration
 		want               lineage.Relation
 	}{
-		{"an earlier run", busy, idle, 0, lineage.Same},
-		{"a new disk", empty, busy, 0, lineage.Other},
-		{"a new disk with the same revocation", backUp(t, t.TempDir(), 1, "ann"), busy, 0, lineage.Other},
-		{"a new disk, a year later", empty, busy, 365 * 24 * time.Hour, lineage.Expired},
-		{"the backup of a new disk", busy, empty, 0, lineage.Expired},
-		{"another key", busy, backUp(t, t.TempDir(), 2), 0, lineage.OtherKey},
+		{name: "an earlier run", newer: withLogout, older: firstRun, want: lineage.Same},
+		{name: "a new disk", newer: newDisk, older: withLogout, want: lineage.Other},
+		{name: "a new disk with the same logout", newer: newDiskWithLogout, older: withLogout, want: lineage.Other},
+		{
+			name: "a new disk, a year later", newer: newDisk, older: withLogout, after: 365 * 24 * time.Hour,
+			want: lineage.Expired,
+		},
+		{name: "an unrelated backup without records", newer: withLogout, older: newDisk, want: lineage.Expired},
+		{name: "another key", newer: withLogout, older: backUp(t, t.TempDir(), otherKey), want: lineage.OtherKey},
 	} {
 		cluster, err := lineage.Of(c.newer)
 		if err != nil {

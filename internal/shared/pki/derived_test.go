@@ -28,7 +28,8 @@ func newDerivedCA(t *testing.T) *Authority {
 
 const day = 24 * time.Hour
 
-// selfIssued returns the Source of node n1 with derived CAs, beside the files in cfg.
+// selfIssued returns the Source of node n1, which trusts the derived CAs in list and any CA file in cfg. Unless cfg
+// names a certificate, the first CA in list issues one.
 func selfIssued(t *testing.T, cfg Config, now *clocktest.Fake, list ...*Authority) *Source {
 	t.Helper()
 	cfg.Derived, cfg.Clock = list, now
@@ -42,17 +43,24 @@ func selfIssued(t *testing.T, cfg Config, now *clocktest.Fake, list ...*Authorit
 
 // A cluster moves from certificate files to a cluster secret, and then to the next secret. Nodes at neighbouring stages
 // connect, so each step can be rolled out one node at a time.
-func TestTrustDuringSecretRotation(t *testing.T) {
+func TestAdjacentStagesOfSecretRotationConnect(t *testing.T) {
 	dir, now, old, next := t.TempDir(), clocktest.New(noon), newDerivedCA(t), newDerivedCA(t)
 	prod := createCA(t, dir, "prod")
 	files := issue(t, prod, dir, Request{Role: RoleNode, Name: "n1"})
 	stages := []*Source{
+		// only certificate files
 		0: loadSource(t, files, now),
+		// also trusts the secret
 		1: selfIssued(t, Config{CA: files.Root, Cert: files.Cert, Key: files.Key}, now, old),
+		// its own certificate is now from the secret
 		2: selfIssued(t, Config{CA: files.Root}, now, old),
+		// the files are gone
 		3: selfIssued(t, Config{}, now, old),
+		// also trusts the next secret
 		4: selfIssued(t, Config{}, now, old, next),
+		// its own certificate is now from the next secret
 		5: selfIssued(t, Config{}, now, next, old),
+		// the old secret is gone
 		6: selfIssued(t, Config{}, now, next),
 	}
 
@@ -77,7 +85,7 @@ func TestTrustDuringSecretRotation(t *testing.T) {
 	} {
 		cert := customCert(t, c.by.cert, c.by.key, func(template *x509.Certificate) { template.URIs = uris(t, c.uri) })
 		other := &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true}
-		for _, s := range stages[1:3] {
+		for _, s := range stages[1:3] { // the stages that trust both the CA file and the secret
 			if l := connect(t, s.ServerConfig(), other); !errors.Is(l.serverErr, ErrWrongPeer) {
 				t.Errorf("handshake with the client %s = %v, want ErrWrongPeer", c.uri, l.serverErr)
 			}
@@ -95,7 +103,15 @@ func TestSelfIssuedCertificateIsRenewed(t *testing.T) {
 	for _, step := range []struct {
 		days int
 		new  bool
-	}{{0, true}, {29, false}, {30, true}, {59, false}, {400, true}, {10, true}, {11, false}} {
+	}{
+		{days: 0, new: true},
+		{days: 29},
+		{days: 30, new: true},
+		{days: 59},
+		{days: 400, new: true}, // long after the expiry
+		{days: 10, new: true},  // the clock is set back
+		{days: 11},
+	} {
 		at := noon.Add(time.Duration(step.days) * day)
 		now.Set(at)
 

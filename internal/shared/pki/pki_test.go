@@ -34,9 +34,12 @@ func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var noon = time.Date(2026, 11, 25, 12, 0, 0, 0, time.UTC)
 
+// Names for the argument force of Create and Issue.
+const keepExisting, overwrite = false, true
+
 func createCA(t testing.TB, dir, cluster string) *Authority {
 	t.Helper()
-	a, err := Create(dir, cluster, 0, false, noon)
+	a, err := Create(dir, cluster, 0, keepExisting, noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +48,7 @@ func createCA(t testing.TB, dir, cluster string) *Authority {
 
 func issue(t testing.TB, a *Authority, dir string, r Request) Issued {
 	t.Helper()
-	out, err := a.Issue(dir, r, false, noon)
+	out, err := a.Issue(dir, r, keepExisting, noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,11 +154,11 @@ func connect(t testing.TB, server, client *tls.Config) (l handshakeResult) {
 	return l
 }
 
-func nameOf(role Role) string { return strings.ReplaceAll(string(role), "+", "-") }
+func certName(role Role) string { return strings.ReplaceAll(string(role), "+", "-") }
 
 // ParseRole accepts the roles of clients, and of combinations only subscriber with writer. In the table, "" means
 // ErrInvalid.
-func TestParseRole(t *testing.T) {
+func TestParseRoleAcceptsOnlyClientRoles(t *testing.T) {
 	for text, want := range map[string]Role{
 		"reader":                   RoleReader,
 		"writer":                   RoleWriter,
@@ -179,7 +182,7 @@ func TestParseRole(t *testing.T) {
 }
 
 // A role includes only itself, except that subscriber+writer also includes its two parts.
-func TestRoleHas(t *testing.T) {
+func TestRoleHasOnlyItselfAndItsParts(t *testing.T) {
 	for _, tt := range []struct {
 		role, other Role
 		want        bool
@@ -206,7 +209,7 @@ func TestHandshakeIdentifiesBothSides(t *testing.T) {
 	n2 := loadSource(t,
 		issue(t, a, dir, Request{Role: RoleNode, Name: "n2", Hosts: []string{"n2.example", "192.0.2.2"}}), now)
 	for _, role := range ClientRoles() {
-		issue(t, a, dir, Request{Role: role, Name: nameOf(role)})
+		issue(t, a, dir, Request{Role: role, Name: certName(role)})
 	}
 	bare, err := Load(Config{CA: filepath.Join(dir, AuthorityCert), Clock: now})
 	if err != nil {
@@ -234,8 +237,8 @@ func TestHandshakeIdentifiesBothSides(t *testing.T) {
 	// Clients of every role can connect.
 	for _, role := range ClientRoles() {
 		s, err := Load(Config{
-			CA: filepath.Join(dir, AuthorityCert), Cert: filepath.Join(dir, nameOf(role)+".crt"),
-			Key: filepath.Join(dir, nameOf(role)+".key"), Clock: now,
+			CA: filepath.Join(dir, AuthorityCert), Cert: filepath.Join(dir, certName(role)+".crt"),
+			Key: filepath.Join(dir, certName(role)+".key"), Clock: now,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -365,7 +368,7 @@ func matchesError(err, want error) bool {
 }
 
 // Neither a server nor a client accepts TLS 1.2.
-func TestOnlyTLS13(t *testing.T) {
+func TestHandshakeRefusesTLS12(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
 	n := loadSource(t, issue(t, createCA(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"}), now)
 	old := func(c *tls.Config) *tls.Config {
@@ -386,7 +389,7 @@ func TestOnlyTLS13(t *testing.T) {
 }
 
 // TLS sessions are never resumed, because a resumed session could outlive its certificate.
-func TestNoResumption(t *testing.T) {
+func TestTLSSessionsAreNotResumed(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
 	n := loadSource(t, issue(t, createCA(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"}), now)
 	c := n.ClientConfig("")
@@ -548,6 +551,7 @@ func TestRenewKeepsKeysHostsAndLifetimes(t *testing.T) {
 		return strings.Join(out, ", ")
 	}
 
+	// Each certificate gets its former lifetime again: a day for the client, and the default of a year (8760h) for n1.
 	later := noon.Add(300 * 24 * time.Hour)
 	list, err := a.Renew(dir, 0, later)
 	if got := lifetimes(later, list, err); got != "login 24h0m0s, n1 8760h0m0s" {
@@ -585,11 +589,11 @@ func TestRenewKeepsKeysHostsAndLifetimes(t *testing.T) {
 func TestCreateAndIssueRefuseInvalidArguments(t *testing.T) {
 	dir := t.TempDir()
 	for _, cluster := range []string{"", "Prod", "a.b", "-a", "a-", "a b", strings.Repeat("a", 64)} {
-		if _, err := Create(dir, cluster, 0, false, noon); !errors.Is(err, ErrInvalid) {
+		if _, err := Create(dir, cluster, 0, keepExisting, noon); !errors.Is(err, ErrInvalid) {
 			t.Errorf("Create(cluster %q) = %v, want ErrInvalid", cluster, err)
 		}
 	}
-	if _, err := Create(dir, "prod", -1, false, noon); !errors.Is(err, ErrInvalid) {
+	if _, err := Create(dir, "prod", -1, keepExisting, noon); !errors.Is(err, ErrInvalid) {
 		t.Errorf("Create(negative lifetime) = %v, want ErrInvalid", err)
 	}
 
@@ -597,13 +601,13 @@ func TestCreateAndIssueRefuseInvalidArguments(t *testing.T) {
 	out := t.TempDir()
 	for name, r := range map[string]Request{
 		"no name":             {Role: RoleNode},
-		"path":                {Role: RoleNode, Name: "../n1"},
-		"hidden":              {Role: RoleNode, Name: ".n1"},
-		"the authority's":     {Role: RoleNode, Name: "CA"},
-		"role":                {Role: "root", Name: "n1"},
+		"name is a path":      {Role: RoleNode, Name: "../n1"},
+		"leading dot":         {Role: RoleNode, Name: ".n1"},
+		"name of the CA":      {Role: RoleNode, Name: "CA"},
+		"unknown role":        {Role: "root", Name: "n1"},
 		"no role":             {Name: "n1"},
 		"negative lifetime":   {Role: RoleNode, Name: "n1", Lifetime: -1},
-		"outlives":            {Role: RoleNode, Name: "n1", Lifetime: AuthorityLifetime + 1},
+		"outlives the CA":     {Role: RoleNode, Name: "n1", Lifetime: AuthorityLifetime + 1},
 		"client with hosts":   {Role: RoleReader, Name: "n1", Hosts: []string{"a"}},
 		"host with port":      {Role: RoleNode, Name: "n1", Hosts: []string{"a:1"}},
 		"empty host":          {Role: RoleNode, Name: "n1", Hosts: []string{""}},
@@ -611,7 +615,7 @@ func TestCreateAndIssueRefuseInvalidArguments(t *testing.T) {
 		"address with a zone": {Role: RoleNode, Name: "n1", Hosts: []string{"fe80::1%eth0"}},
 		"star in the middle":  {Role: RoleNode, Name: "n1", Hosts: []string{"a.*.b"}},
 	} {
-		if _, err := a.Issue(out, r, true, noon); !errors.Is(err, ErrInvalid) {
+		if _, err := a.Issue(out, r, overwrite, noon); !errors.Is(err, ErrInvalid) {
 			t.Errorf("Issue(%s) = %v, want ErrInvalid", name, err)
 		}
 	}
@@ -630,27 +634,28 @@ func readText(t testing.TB, path string) string {
 }
 
 // Create and Issue replace existing files only with force.
-func TestNothingIsOverwritten(t *testing.T) {
+func TestFilesAreOverwrittenOnlyWithForce(t *testing.T) {
 	dir := t.TempDir()
 	a := createCA(t, dir, "prod")
 	n1 := issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
-	all := []string{n1.Root, filepath.Join(dir, AuthorityKey), n1.Cert, n1.Key}
-	contents := func() (out [4]string) {
-		for i, path := range all {
-			out[i] = readText(t, path)
+	type files struct{ caCert, caKey, cert, key string }
+	contents := func() files {
+		return files{
+			caCert: readText(t, n1.Root), caKey: readText(t, filepath.Join(dir, AuthorityKey)),
+			cert: readText(t, n1.Cert), key: readText(t, n1.Key),
 		}
-		return out
 	}
 
 	before := contents()
-	if _, err := Create(dir, "prod", 0, false, noon); !errors.Is(err, os.ErrExist) {
+	if _, err := Create(dir, "prod", 0, keepExisting, noon); !errors.Is(err, os.ErrExist) {
 		t.Errorf("Create over an existing CA = %v, want ErrExist", err)
 	}
-	if _, err := a.Issue(dir, Request{Role: RoleReader, Name: "n1"}, false, noon); !errors.Is(err, os.ErrExist) {
+	if _, err := a.Issue(dir, Request{Role: RoleReader, Name: "n1"}, keepExisting, noon); !errors.Is(err, os.ErrExist) {
 		t.Errorf("Issue over an existing certificate = %v, want ErrExist", err)
 	}
 	other := createCA(t, t.TempDir(), "prod")
-	if _, err := other.Issue(dir, Request{Role: RoleNode, Name: "n2"}, false, noon); !errors.Is(err, os.ErrExist) {
+	_, err := other.Issue(dir, Request{Role: RoleNode, Name: "n2"}, keepExisting, noon)
+	if !errors.Is(err, os.ErrExist) {
 		t.Errorf("Issue into the directory of another CA = %v, want ErrExist", err)
 	}
 	if contents() != before {
@@ -661,11 +666,12 @@ func TestNothingIsOverwritten(t *testing.T) {
 	}
 
 	// With force a certificate is renewed, with a new key.
-	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, true, noon); err != nil {
+	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, overwrite, noon); err != nil {
 		t.Fatal(err)
 	}
 	after := contents()
-	if after[0] != before[0] || after[1] != before[1] || after[2] == before[2] || after[3] == before[3] {
+	if after.caCert != before.caCert || after.caKey != before.caKey ||
+		after.cert == before.cert || after.key == before.key {
 		t.Error("Issue with force changed the wrong files, want a new n1.crt and n1.key, and the same CA files")
 	}
 	loadSource(t, n1, clocktest.New(noon)) // fails unless the new certificate matches the new key
@@ -675,13 +681,13 @@ func TestNothingIsOverwritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
-	if readText(t, n1.Key) != after[3] {
+	if readText(t, n1.Key) != after.key {
 		t.Error("Issue replaced a key without a certificate, want it reused")
 	}
 	if err := os.Remove(n1.Root); err != nil {
 		t.Fatal(err)
 	}
-	if a, err := Create(dir, "prod", 0, false, noon); err != nil {
+	if a, err := Create(dir, "prod", 0, keepExisting, noon); err != nil {
 		t.Errorf("Create with only ca.key present = %v, want nil", err)
 	} else {
 		issue(t, a, t.TempDir(), Request{Role: RoleNode, Name: "n1"})
@@ -692,7 +698,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 	if err := os.WriteFile(stray, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n3"}, false, noon); err == nil ||
+	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n3"}, keepExisting, noon); err == nil ||
 		readText(t, stray) != "mine" {
 		t.Errorf("Issue over a malformed key file = %v, want an error and the file unchanged", err)
 	}
@@ -765,8 +771,8 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 	}
 	first := serial()
 
-	// Each set of files has the CA, the certificate and the key.
-	good := [3]string{readText(t, out.Root), readText(t, out.Cert), readText(t, out.Key)}
+	// put writes the CA file, the certificate and the key, in that order.
+	goodCA, goodCert, goodKey := readText(t, out.Root), readText(t, out.Cert), readText(t, out.Key)
 	put := func(files [3]string) {
 		t.Helper()
 		for i, path := range []string{out.Root, out.Cert, out.Key} {
@@ -777,7 +783,7 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 	}
 
 	expired := customCert(t, a.cert, a.key, func(c *x509.Certificate) { c.NotAfter = noon.Add(-time.Second) })
-	leaf := string(pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: expired.Certificate[0]}))
+	expiredCert := string(pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: expired.Certificate[0]}))
 	key, err := x509.MarshalPKCS8PrivateKey(expired.PrivateKey)
 	if err != nil {
 		t.Fatal(err)
@@ -788,17 +794,17 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 		files [3]string
 		want  error
 	}{
-		"another key":        {[3]string{good[0], good[1], readText(t, n2.Key)}, ErrFile},
-		"half a certificate": {[3]string{good[0], good[1][:len(good[1])/2], good[2]}, ErrFile},
-		"empty":              {[3]string{good[0], "", good[2]}, ErrFile},
-		"another node":       {[3]string{good[0], readText(t, n2.Cert), readText(t, n2.Key)}, ErrWrongPeer},
-		"another authority":  {[3]string{string(other.pem), good[1], good[2]}, ErrUntrusted},
+		"another key":        {[3]string{goodCA, goodCert, readText(t, n2.Key)}, ErrFile},
+		"half a certificate": {[3]string{goodCA, goodCert[:len(goodCert)/2], goodKey}, ErrFile},
+		"empty":              {[3]string{goodCA, "", goodKey}, ErrFile},
+		"another node":       {[3]string{goodCA, readText(t, n2.Cert), readText(t, n2.Key)}, ErrWrongPeer},
+		"another authority":  {[3]string{string(other.pem), goodCert, goodKey}, ErrUntrusted},
 		"of another authority": {[3]string{
-			good[0], readText(t, foreignFiles.Cert), readText(t, foreignFiles.Key),
+			goodCA, readText(t, foreignFiles.Cert), readText(t, foreignFiles.Key),
 		}, ErrUntrusted},
-		"expired":                     {[3]string{good[0], leaf, expiredKey}, ErrUntrusted},
-		"a node as an authority":      {[3]string{good[1], good[1], good[2]}, ErrFile},
-		"a key among the authorities": {[3]string{good[0] + good[2], good[1], good[2]}, ErrFile},
+		"expired":                     {[3]string{goodCA, expiredCert, expiredKey}, ErrUntrusted},
+		"a node as an authority":      {[3]string{goodCert, goodCert, goodKey}, ErrFile},
+		"a key among the authorities": {[3]string{goodCA + goodKey, goodCert, goodKey}, ErrFile},
 	} {
 		put(c.files)
 		if err := s.Reload(); !errors.Is(err, c.want) {
@@ -807,6 +813,7 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 		if serial() != first {
 			t.Errorf("%s: the server shows certificate %s, want the former %s", name, serial(), first)
 		}
+		// Load refuses the same files, except another node's: a new Source has no former identity to compare with.
 		if _, err := Load(s.cfg); c.want != ErrWrongPeer && !errors.Is(err, c.want) {
 			t.Errorf("%s: Load() = %v, want %v", name, err, c.want)
 		}
@@ -820,9 +827,9 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 	}
 
 	// A renewed certificate is used even by a TLS configuration from before the reload.
-	put(good)
+	put([3]string{goodCA, goodCert, goodKey})
 	server := s.ServerConfig()
-	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, true, noon); err != nil {
+	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, overwrite, noon); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Reload(); err != nil {
@@ -839,7 +846,7 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 	if l := connect(t, server, dial); l.serverErr == nil {
 		t.Error("the handshake with a node of another CA succeeded, want an error")
 	}
-	if err := os.WriteFile(out.Root, []byte(good[0]+string(other.pem)), 0o600); err != nil {
+	if err := os.WriteFile(out.Root, []byte(goodCA+string(other.pem)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Reload(); err != nil {
@@ -848,7 +855,7 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 	if l := connect(t, foreignNode.ServerConfig(), s.ClientConfig("n1")); l.clientErr == nil || l.serverErr == nil {
 		t.Errorf("handshake while only one side trusts both CAs: errors %v and %v, want both", l.serverErr, l.clientErr)
 	}
-	if err := os.WriteFile(foreignFiles.Root, []byte(good[0]+string(other.pem)), 0o600); err != nil {
+	if err := os.WriteFile(foreignFiles.Root, []byte(goodCA+string(other.pem)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := foreignNode.Reload(); err != nil {
@@ -893,9 +900,10 @@ func TestReloadLogsNewFilesOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Renew the certificate ten days before it expires, and reload twice.
 	now.Advance(CertificateLifetime - 10*24*time.Hour)
 	old := s.NotAfter()
-	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, true, now.Now()); err != nil {
+	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, overwrite, now.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(s.Reload(), s.Reload()); err != nil || !s.NotAfter().After(old) {

@@ -8,11 +8,12 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 )
 
-// An open connection fails a repeated verification, on either side, exactly if its CA has been removed.
+// When an open connection is verified again, both sides refuse it if the CA that issued its certificates (old) is no
+// longer trusted. Neither other changes of the CAs nor the expiry of the certificates matter.
 func TestOpenConnectionFailsOnceItsCAIsRemoved(t *testing.T) {
 	old, next := newDerivedCA(t), newDerivedCA(t)
 	for name, c := range map[string]struct {
-		left []*Authority
+		left []*Authority // the trusted CAs after the change
 		want error
 	}{
 		"unchanged":        {[]*Authority{old, next}, nil},
@@ -46,7 +47,7 @@ func TestOpenConnectionFailsOnceItsCAIsRemoved(t *testing.T) {
 				if err := client.VerifyConnection(l.atClient); !errors.Is(err, c.want) {
 					t.Errorf("the client's VerifyConnection %s = %v, want %v", when, err, c.want)
 				}
-				now.Advance(100 * day)
+				now.Advance(100 * day) // the certificates last 90 days
 			}
 		})
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // The error constants match what the sockets of this system really return.
-func TestSocketErrors(t *testing.T) {
+func TestErrorConstantsMatchRealSocketErrors(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -26,12 +26,12 @@ func encodeUTF16(order binary.AppendByteOrder, text string) string {
 func TestReadDecodesUTF8AndUTF16(t *testing.T) {
 	const text = "user: 0042\r\nname: Zoë 👩 王\n"
 	for name, saved := range map[string]string{
-		"UTF-8":                   text,
-		"UTF-8 with a mark":       "\xef\xbb\xbf" + text,
-		"UTF-16LE with a mark":    encodeUTF16(binary.LittleEndian, byteOrderMark+text),
-		"UTF-16BE with a mark":    encodeUTF16(binary.BigEndian, byteOrderMark+text),
-		"UTF-16LE without a mark": encodeUTF16(binary.LittleEndian, text),
-		"UTF-16BE without a mark": encodeUTF16(binary.BigEndian, text),
+		"UTF-8":                  text,
+		"UTF-8 with a BOM":       "\xef\xbb\xbf" + text,
+		"UTF-16LE with a BOM":    encodeUTF16(binary.LittleEndian, byteOrderMark+text),
+		"UTF-16BE with a BOM":    encodeUTF16(binary.BigEndian, byteOrderMark+text),
+		"UTF-16LE without a BOM": encodeUTF16(binary.LittleEndian, text),
+		"UTF-16BE without a BOM": encodeUTF16(binary.BigEndian, text),
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "file")
@@ -50,7 +50,7 @@ func TestReadDecodesUTF8AndUTF16(t *testing.T) {
 }
 
 // UTF-16 is decoded correctly if it is longer than the buffer, whose end may split a surrogate pair.
-func TestLongUTF16(t *testing.T) {
+func TestReaderDecodesUTF16LongerThanItsBuffer(t *testing.T) {
 	text := strings.Repeat("a👩", 100_000)
 	got, err := io.ReadAll(NewReader(strings.NewReader(encodeUTF16(binary.BigEndian, text))))
 	if err != nil || string(got) != text {
@@ -60,7 +60,7 @@ func TestLongUTF16(t *testing.T) {
 
 // Other encodings and binary formats give ErrNotText, with a message that says what the file is.
 func TestReadAllNamesUnsupportedFormats(t *testing.T) {
-	for name, c := range map[string]struct{ saved, says string }{
+	for name, c := range map[string]struct{ saved, wantErr string }{
 		"Windows-1252":          {"a\nb\nZo\xeb,1\n", "line 3 seems to be in Windows-1252"},
 		"Windows-1251":          {"\xcf\xe5\xf2\xf0", "legacy code page"},
 		"zero byte":             {"abc\x00d", "zero byte"},
@@ -69,15 +69,15 @@ func TestReadAllNamesUnsupportedFormats(t *testing.T) {
 		"gzip":                  {"\x1f\x8b\x08\x00\x00", "gzip"},
 		"DER":                   {"\x30\x82\x01\x0a\x02", "PEM"},
 		"UTF-32":                {"\xff\xfe\x00\x00a\x00\x00\x00", "UTF-32"},
-		"half a pair":           {"\xff\xfea\x00\x3d\xd8", "ends within a character"},
-		"half a pair in it":     {"\xff\xfea\x00\x3d\xd8a\x00", "half a character"},
+		"lone surrogate at end": {"\xff\xfea\x00\x3d\xd8", "ends within a character"},
+		"lone high surrogate":   {"\xff\xfea\x00\x3d\xd8a\x00", "half a character"},
 		"UTF-16 of odd length":  {"\xff\xfea\x00b", "ends within a character"},
-		"second half of a pair": {"\xff\xfea\x00\x00\xdca\x00", "half a character"},
+		"lone low surrogate":    {"\xff\xfea\x00\x00\xdca\x00", "half a character"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := ReadAll(strings.NewReader(c.saved), 100)
-			if !errors.Is(err, ErrNotText) || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("ReadAll(%q) = %v, want ErrNotText with %q", c.saved, err, c.says)
+			if !errors.Is(err, ErrNotText) || !strings.Contains(err.Error(), c.wantErr) {
+				t.Errorf("ReadAll(%q) = %v, want ErrNotText with %q", c.saved, err, c.wantErr)
 			}
 		})
 	}

@@ -8,7 +8,7 @@ import (
 
 // Duration accepts Go's syntax, days and weeks, words and ISO 8601. It refuses ambiguous or huge values with an
 // example.
-func TestDuration(t *testing.T) {
+func TestDurationAcceptsCommonUnambiguousForms(t *testing.T) {
 	const day = 24 * time.Hour
 	for s, want := range map[string]time.Duration{
 		"90s": 90 * time.Second, "1h30m": 90 * time.Minute, "1.5h": 90 * time.Minute, "500ms": 500 * time.Millisecond,
@@ -36,7 +36,7 @@ func TestDuration(t *testing.T) {
 }
 
 // Time accepts the usual spellings of a time with a zone. Its error says whether only the zone is missing.
-func TestTime(t *testing.T) {
+func TestTimeAcceptsCommonFormsWithAZone(t *testing.T) {
 	const want = "2026-12-22T21:30:00Z"
 	for _, s := range []string{
 		want, "2026-12-22T22:30:00+01:00", "2026-12-22t21:30:00z", "2026-12-22 21:30:00Z",

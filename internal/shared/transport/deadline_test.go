@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// timedNode applies deadlines as a node does.
+// timedNode is a fake node with its own clock. Like a real one, it refuses a request that arrives after its deadline,
+// and reports its time in the refusal.
 type timedNode struct {
 	offset time.Duration // how far the node's clock is ahead
 	delay  time.Duration // how long a request takes to arrive
@@ -28,7 +29,7 @@ func (n *timedNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	n.sends++
 	n.hedged = r.Header[HeaderHedged] != nil
 	n.left = time.UnixMilli(deadline).Sub(time.Now().Add(n.offset))
-	time.Sleep(n.delay) // the request's way, in virtual time
+	time.Sleep(n.delay) // the network delay, in virtual time
 
 	res := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: r.Body}
 	if now := time.Now().Add(n.offset).UnixMilli(); err == nil && !n.old && now > deadline {
@@ -45,7 +46,7 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 	type step struct {
 		name          string
 		idle          time.Duration // the pause before the write
-		offset, delay time.Duration // see timedNode
+		offset, delay time.Duration // how far the node's clock is ahead, and how long a request takes to arrive
 		timeout       time.Duration // of the caller; 0: none
 		sends         int           // the expected number of requests
 		left          time.Duration // the expected time until the last request's deadline
@@ -59,7 +60,7 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 			{name: "the caller gives up early", offset: -time.Hour, timeout: s / 4, sends: 1, left: s / 4},
 			{name: "the node's clock jumps ahead", offset: time.Hour, sends: 2, left: s},
 			{name: "an old reading is not used", idle: nodeClockTTL, sends: 2, left: s},
-			{name: "the node is slow", delay: 3 * s, sends: 2, left: 6 * s},
+			{name: "the node is slow", delay: 3 * s, sends: 2, left: 6 * s}, // the retry gets twice the observed delay
 		} {
 			time.Sleep(c.idle) // virtual time, in which the node's last report ages
 			*n = timedNode{offset: c.offset, delay: c.delay}
@@ -75,16 +76,19 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 			}
 		}
 
+		// A node of release 0.5 never reports its time, so writes to it carry HeaderHedged.
 		*n = timedNode{old: true}
 		if err := echo(WithWrite(t.Context()), &Deadlines{Base: n, Hedged: true}); err != nil || !n.hedged {
 			t.Errorf("write to a node of 0.5 = %v with hedged %t, want nil and true", err, n.hedged)
 		}
 
+		// A request without WithWrite gets no deadline, so it is never refused.
 		*n = timedNode{}
 		if err := echo(t.Context(), &Deadlines{Base: n}); err != nil || n.sends != 1 {
 			t.Errorf("read = %v after %d sends, want nil after 1", err, n.sends)
 		}
 
+		// If the caller's timeout is shorter than the delay, each request is late, and the transport gives up.
 		*n = timedNode{delay: s}
 		hurried, cancel := context.WithTimeout(WithWrite(t.Context()), s/2)
 		defer cancel()

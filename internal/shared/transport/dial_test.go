@@ -12,7 +12,7 @@ import (
 )
 
 // Close cancels a dial in progress, so that its request fails.
-func TestCloseEndsDials(t *testing.T) {
+func TestCloseCancelsPendingDials(t *testing.T) {
 	began, ended := make(chan struct{}), make(chan error)
 	tr := New(nil, func(ctx context.Context, _, _ string) (net.Conn, error) {
 		close(began)
@@ -54,8 +54,8 @@ func (c *slowToClose) Close() error {
 // Close returns only when all connections are closed, including one that another goroutine is closing.
 func TestCloseWaitsForConnectionsThatOthersClose(t *testing.T) {
 	for name, lateDial := range map[string]bool{
-		"the dial succeeds as it is ended": true,
-		"its user closes the connection":   false,
+		"the dial succeeds just as Close cancels it":  true,
+		"another goroutine is closing the connection": false,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

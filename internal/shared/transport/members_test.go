@@ -26,13 +26,13 @@ func (h *fakeHosts) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case what == "refuses":
 		return nil, &net.OpError{Op: "dial", Err: platform.ErrConnRefused}
-	case what == "no-name":
+	case what == "unknown-host":
 		return nil, &net.DNSError{IsNotFound: true}
-	case what == "no-resolver":
+	case what == "dns-down":
 		return nil, &net.DNSError{UnwrapErr: platform.ErrConnRefused}
-	case what == "silent":
+	case what == "times-out":
 		return nil, os.ErrDeadlineExceeded
-	case what == "proxy":
+	case what == "bad-gateway":
 		w.WriteHeader(http.StatusBadGateway)
 	case what == "alone" && r.Header[HeaderCluster] != nil:
 		w.Header().Set(HeaderAlone, run)
@@ -43,8 +43,8 @@ func (h *fakeHosts) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// uses sends a call through m to the address "a", and reports whether it was carried out.
-func (h *fakeHosts) uses(t *testing.T, m *Members) bool {
+// callIsServed sends a call through m to the address "a", and reports whether it was carried out.
+func (h *fakeHosts) callIsServed(t *testing.T, m *Members) bool {
 	t.Helper()
 	h.served = nil
 	res, err := m.RoundTrip(httptest.NewRequest(http.MethodPost, "https://a/call", nil))
@@ -57,52 +57,53 @@ func (h *fakeHosts) uses(t *testing.T, m *Members) bool {
 	return err == nil
 }
 
-// A single node at address a is used only if b and c lead to the same process, or certainly have no server.
+// A caller has the addresses a, b and c, and calls a. A cluster member there is always used. A node without a cluster
+// is used only if b and c lead to the same process, or certainly have no server.
 func TestMembersUseASingleNodeOnlyIfThereIsNoOther(t *testing.T) {
 	for _, test := range []struct {
-		a, b, c string
-		want    bool
+		a, b, c string // what is at each address; "alone N" is a node without a cluster, with the process id N
+		want    bool   // whether the call to a is carried out
 	}{
-		{"member", "alone 1", "silent", true},
-		{"alone 1", "refuses", "no-name", true},
-		{"alone 1", "alone 1", "refuses", true},
-		{"alone 1", "member", "member", false},
-		{"alone 1", "refuses", "member", false},
-		{"alone 1", "refuses", "silent", false},
-		{"alone 1", "refuses", "proxy", false},
-		{"alone 1", "refuses", "no-resolver", false},
-		{"alone 1", "alone 2", "refuses", false},
+		{a: "member", b: "alone 1", c: "times-out", want: true},
+		{a: "alone 1", b: "refuses", c: "unknown-host", want: true},
+		{a: "alone 1", b: "alone 1", c: "refuses", want: true},
+		{a: "alone 1", b: "member", c: "member", want: false},
+		{a: "alone 1", b: "refuses", c: "member", want: false},
+		{a: "alone 1", b: "refuses", c: "times-out", want: false},
+		{a: "alone 1", b: "refuses", c: "bad-gateway", want: false},
+		{a: "alone 1", b: "refuses", c: "dns-down", want: false},
+		{a: "alone 1", b: "alone 2", c: "refuses", want: false},
 	} {
 		h := &fakeHosts{at: map[string]string{"a": test.a, "b": test.b, "c": test.c}}
 		m := &Members{Base: h, Mono: func() time.Duration { return 0 }}
 		m.Addrs = func() []string { return []string{"a", "b", "c"} }
-		if got := h.uses(t, m); got != test.want {
+		if got := h.callIsServed(t, m); got != test.want {
 			t.Errorf("%+v: a was used: %t, want %t", test, got, test.want)
 		}
 
 		m.Addrs = func() []string { return []string{"a"} }
-		if !h.uses(t, m) {
+		if !h.callIsServed(t, m) {
 			t.Errorf("%+v: a was refused as the only address, want it used", test)
 		}
 	}
 }
 
 // Once an address has led to a cluster, a single node is never used again, even while that cluster is down.
-func TestMembersRememberACluster(t *testing.T) {
+func TestMembersRefuseSingleNodeOnceAClusterWasSeen(t *testing.T) {
 	h, now := &fakeHosts{at: map[string]string{"a": "alone 1", "b": "refuses"}}, time.Duration(0)
 	addrs := func() []string { return []string{"a", "b"} }
 	m := &Members{Base: h, Addrs: addrs, Mono: func() time.Duration { return now }}
-	if !h.uses(t, m) || !m.UsesAlone() {
+	if !h.callIsServed(t, m) || !m.UsesAlone() {
 		t.Fatal("before any cluster: the call was refused or UsesAlone() = false, want the single node used")
 	}
 
 	h.at["b"], now = "member", now+AloneFor
-	if h.uses(t, m) || m.UsesAlone() {
+	if h.callIsServed(t, m) || m.UsesAlone() {
 		t.Fatal("beside a cluster: the call was served or UsesAlone() = true, want ErrAlone")
 	}
 
 	h.at["b"], now = "refuses", now+time.Hour
-	if h.uses(t, m) {
+	if h.callIsServed(t, m) {
 		t.Fatal("while the cluster is down: the call was served, want ErrAlone")
 	}
 }

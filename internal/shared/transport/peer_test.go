@@ -22,25 +22,28 @@ func (c openCountConn) Close() error {
 	return nil
 }
 
-// hedge starts another dial every 200 ms until one connects or the first fails, and leaves no attempt or spare
+// hedgedDial starts another dial every 200 ms until one connects or the first fails, and leaves no attempt or spare
 // connection behind.
 func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 	const ms, never = time.Millisecond, time.Hour
+	const lostDialTimeout = 2900 * ms // before it expires, 15 dials start: at 0, 200, ..., 2800 ms
 	refused := errors.New("refused")
 	for _, tt := range []struct {
-		name        string
-		heals, trip time.Duration // an attempt before heals is lost; a later one is answered after trip
-		late        bool          // attempts connect just as they are canceled
-		err         error
-		took        time.Duration // in virtual time
-		attempts    int32
+		name     string
+		heals    time.Duration // dials that start before this time are lost
+		trip     time.Duration // how long the answer to any other dial takes
+		late     bool          // attempts connect just as they are canceled
+		err      error
+		took     time.Duration // in virtual time
+		attempts int32
 	}{
 		{name: "answered", trip: ms, took: ms, attempts: 1},
 		{name: "refused", trip: ms, err: refused, took: ms, attempts: 1},
 		{name: "long round trip", trip: 500 * ms, took: 500 * ms, attempts: 3},
+		// The fifth dial, at 800 ms, is the first after the partition.
 		{name: "partition ends", heals: 700 * ms, trip: ms, took: 801 * ms, attempts: 5},
 		{name: "losers connect too", trip: 500 * ms, late: true, took: 500 * ms, attempts: 3},
-		{name: "unanswered", heals: never, err: os.ErrDeadlineExceeded, took: 2900 * ms, attempts: 15},
+		{name: "unanswered", heals: never, err: os.ErrDeadlineExceeded, took: lostDialTimeout, attempts: 15},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -52,7 +55,7 @@ func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 					defer running.Add(-1)
 					wait, err := tt.trip, tt.err
 					if time.Since(began) < tt.heals {
-						wait, err = 2900*ms, os.ErrDeadlineExceeded
+						wait, err = lostDialTimeout, os.ErrDeadlineExceeded
 					}
 					select {
 					case <-time.After(wait):
@@ -74,7 +77,7 @@ func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 				})
 				took := time.Since(began)
 				if !errors.Is(err, tt.err) || took != tt.took || attempts.Load() != tt.attempts {
-					t.Errorf("hedge() = %v after %s and %d attempts, want %v after %s and %d",
+					t.Errorf("hedgedDial() = %v after %s and %d attempts, want %v after %s and %d",
 						err, took, attempts.Load(), tt.err, tt.took, tt.attempts)
 				}
 
@@ -82,7 +85,7 @@ func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 					_ = c.Close()
 				}
 				if running.Load() != 0 || open.Load() != 0 {
-					t.Errorf("hedge left %d attempts and %d connections, want none", running.Load(), open.Load())
+					t.Errorf("hedgedDial left %d attempts and %d connections, want none", running.Load(), open.Load())
 				}
 			})
 		})
@@ -90,7 +93,7 @@ func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 }
 
 // A canceled DialPeer returns a net.OpError for "dial", by which callers know not to try another protocol.
-func TestDialPeerCanceled(t *testing.T) {
+func TestCanceledDialPeerReturnsDialError(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := DialPeer(ctx, "tcp", "127.0.0.1:0")

@@ -79,7 +79,7 @@ func TestEnvelopeReaderJoinsPrefixAndMessage(t *testing.T) {
 }
 
 // An envelopeReader reports a truncated prefix, and a buffer that has room only for a prefix.
-func TestEnvelopeReaderErrors(t *testing.T) {
+func TestEnvelopeReaderRefusesShortPrefixOrBuffer(t *testing.T) {
 	e := &envelopeReader{ReadCloser: &partsReader{parts: [][]byte{messagePrefix(1)[:3]}}}
 	if _, err := e.Read(make([]byte, 100)); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("Read(truncated prefix) = %v, want ErrUnexpectedEOF", err)
@@ -90,7 +90,7 @@ func TestEnvelopeReaderErrors(t *testing.T) {
 }
 
 // Each message of a stream takes one write to the socket, although its prefix is written separately to the body.
-func TestOneWriteForAMessage(t *testing.T) {
+func TestStreamMessageTakesOneSocketWrite(t *testing.T) {
 	// The server echoes a body of known length. For a stream, it reports each message that it has read.
 	const message = 30_000
 	took := make(chan int)

@@ -15,16 +15,16 @@ import (
 )
 
 // upgradeServer is a test server and its client. At /upgrade it switches protocols and echoes. Elsewhere it answers
-// with the request's HTTP version; at /slow it first signals arrived and waits for goOn.
+// with the request's HTTP version; at /slow it first signals arrived and waits for release.
 type upgradeServer struct {
 	*testing.T
-	url           string
-	client        *http.Client
-	arrived, goOn chan struct{}
+	url              string
+	client           *http.Client
+	arrived, release chan struct{}
 }
 
 func newUpgradeServer(t *testing.T) *upgradeServer {
-	u := &upgradeServer{T: t, arrived: make(chan struct{}), goOn: make(chan struct{})}
+	u := &upgradeServer{T: t, arrived: make(chan struct{}), release: make(chan struct{})}
 	s := httptest.NewUnstartedServer(u)
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(true)
@@ -33,7 +33,7 @@ func newUpgradeServer(t *testing.T) *upgradeServer {
 	conn := New(nil, nil)
 	u.url, u.client = s.URL, &http.Client{Transport: conn}
 	t.Cleanup(func() {
-		close(u.goOn)
+		close(u.release)
 		_ = conn.Close()
 		s.Close()
 	})
@@ -58,7 +58,7 @@ func (u *upgradeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case "/slow":
 		u.arrived <- struct{}{}
-		<-u.goOn
+		<-u.release
 	}
 	_, _ = io.WriteString(w, r.Proto)
 }
@@ -94,7 +94,7 @@ func (u *upgradeServer) slowCall() <-chan string {
 }
 
 // Unary calls use HTTP/1.1 only while an upgraded stream to their host is open, and only up to maxHTTP1Calls at a time.
-func TestCallsUseHTTP1BesideAStream(t *testing.T) {
+func TestUnaryCallsUseHTTP1WhileAStreamIsOpen(t *testing.T) {
 	u := newUpgradeServer(t)
 	want := func(when, got, want string) {
 		t.Helper()
@@ -109,7 +109,7 @@ func TestCallsUseHTTP1BesideAStream(t *testing.T) {
 	// Closing an older stream does not affect the newer one.
 	former, stream := u.upgrade("/upgrade"), u.upgrade("/upgrade")
 	_ = former.Close()
-	want("beside a stream", u.call("/"), "HTTP/1.1")
+	want("while a stream is open", u.call("/"), "HTTP/1.1")
 
 	var running []<-chan string
 	for range maxHTTP1Calls {
@@ -119,7 +119,7 @@ func TestCallsUseHTTP1BesideAStream(t *testing.T) {
 
 	_ = stream.Close()
 	for range running {
-		u.goOn <- struct{}{}
+		u.release <- struct{}{}
 	}
 	for _, done := range running {
 		want("a call that outlives the stream", <-done, "HTTP/1.1")
@@ -149,7 +149,8 @@ func TestCallTakesOneWrite(t *testing.T) {
 	defer u.upgrade("/upgrade").Close()
 
 	for _, size := range []int{1, 8 << 10} {
-		body := struct{ io.Reader }{bytes.NewReader(make([]byte, size))} // of no type that net/http knows
+		// Hide the reader's type, because net/http needs no help to send a bytes.Reader in one write.
+		body := struct{ io.Reader }{bytes.NewReader(make([]byte, size))}
 		r, _ := http.NewRequest(http.MethodPost, u.url, body)
 		r.ContentLength = int64(size)
 		r.Header.Set("Content-Type", "application/proto")
@@ -189,16 +190,16 @@ func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 }
 
 // An unanswered call over HTTP/1.1 fails http1Grace after its stream has ended, so a frozen node cannot hold it.
-func TestCallEndsAfterItsStream(t *testing.T) {
+func TestUnansweredCallFailsAfterStreamCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ln := make(pipeListener)
 		tr := New(nil, ln.dial)
 		defer tr.Close()
 		u := &upgradeServer{
 			T: t, url: "http://node", client: &http.Client{Transport: tr},
-			arrived: make(chan struct{}), goOn: make(chan struct{}),
+			arrived: make(chan struct{}), release: make(chan struct{}),
 		}
-		defer close(u.goOn)
+		defer close(u.release)
 		server := &http.Server{Handler: u}
 		go func() { _ = server.Serve(ln) }()
 		defer server.Close()

@@ -15,6 +15,7 @@ func TestRecheckEndsOnlyUntrustedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Set
 		valid := map[string]bool{"kept": true, "removed": true, "closed": true}
+		// add tracks a call that is trusted while valid[name] is true, and that takes a second to abort.
 		add := func(name string) (context.Context, func()) {
 			ctx, cancel := context.WithCancel(t.Context())
 			s.Add(ctx, func() bool { return valid[name] }, func() { time.AfterFunc(time.Second, cancel) })
@@ -31,6 +32,7 @@ func TestRecheckEndsOnlyUntrustedEntries(t *testing.T) {
 			t.Error("Add left an untrusted entry open, want it ended")
 		}
 
+		// Recheck must count only "removed", because "closed" has already left the set.
 		valid["removed"], valid["closed"] = false, false
 		if n := s.Recheck(); n != 1 || removed.Err() == nil || kept.Err() != nil {
 			t.Errorf("Recheck() = %d, with removed: %v and kept: %v; want 1, canceled and nil",
@@ -39,11 +41,14 @@ func TestRecheckEndsOnlyUntrustedEntries(t *testing.T) {
 	})
 }
 
-// A removal right after the verification, while the handshake is still in progress, ends the connection.
-func TestRemovalDuringHandshake(t *testing.T) {
+// If a CA is removed just after a handshake has verified the certificate, but before that handshake is complete, the
+// connection is still aborted.
+func TestCARemovedDuringHandshakeAbortsConnection(t *testing.T) {
 	var s Set
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	// The callback runs twice. The handshake's own call accepts the certificate, but triggers a Recheck before it
+	// returns. The nested call from that Recheck has HandshakeComplete set, and finds the CA removed.
 	cfg := s.Handshake(ctx, &tls.Config{VerifyConnection: func(state tls.ConnectionState) error {
 		if state.HandshakeComplete {
 			return errors.New("removed")

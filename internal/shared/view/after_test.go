@@ -18,7 +18,7 @@ const afterNow = int64(1_700_000_000_000)
 var afterKey = revocation.Key{1, 2, 3}
 
 // Read returns the positions that Text has encoded. There is no token for none or too many.
-func TestAfterRoundTrip(t *testing.T) {
+func TestConsistencyTokenRoundTrips(t *testing.T) {
 	a := NewAfter(afterKey)
 	rapid.Check(t, func(t *rapid.T) {
 		var want []Position
@@ -46,16 +46,16 @@ func TestAfterRoundTrip(t *testing.T) {
 // Read merges the positions of all valid consistency tokens, and ignores damaged, foreign and expired ones.
 func TestAfterReadMergesValidTokens(t *testing.T) {
 	a := NewAfter(afterKey)
-	first, second := Position{16, 7}, Position{18, 1 << 30}
+	first, second := Position{Origin: 16, Number: 7}, Position{Origin: 18, Number: 1 << 30}
 	one := a.Text([]Position{first}, afterNow)
 	two := a.Text([]Position{second}, afterNow)
-	later := a.Text([]Position{{16, 9}}, afterNow)
+	later := a.Text([]Position{{Origin: 16, Number: 9}}, afterNow)
 	if again := a.Text([]Position{first}, afterNow); again == one {
 		t.Errorf("Text returned %q twice, want different tokens so that outsiders cannot compare them", one)
 	}
 
 	changed := []byte(one)
-	changed[20] ^= 1
+	changed[20] ^= 1 // flip a bit somewhere in the middle
 	for _, test := range []struct {
 		name   string
 		values []string
@@ -70,17 +70,17 @@ func TestAfterReadMergesValidTokens(t *testing.T) {
 			name: "joined, with quotes and blanks", values: []string{` "` + one + `" ,,` + two + "\t,"},
 			want: []Position{first, second},
 		},
-		{name: "the later number of an origin", values: []string{later, one}, want: []Position{{16, 9}}},
+		{name: "higher number wins", values: []string{later, one}, want: []Position{{Origin: 16, Number: 9}}},
 		{name: "the same twice", values: []string{one, one}, want: []Position{first}},
 		{name: "among junk", values: []string{"hello", one, strings.Repeat("x", 60)}, want: []Position{first}},
-		{name: "changed", values: []string{string(changed)}},
-		{name: "cut", values: []string{one[:len(one)-1]}},
+		{name: "tampered with", values: []string{string(changed)}},
+		{name: "truncated", values: []string{one[:len(one)-1]}},
 		{name: "of another cluster", values: []string{NewAfter(revocation.Key{9}).Text([]Position{first}, afterNow)}},
 		{name: "of a later version", values: []string{"2" + one[1:], two}, want: []Position{second}},
 		{name: "an hour old", values: []string{one}, now: afterNow + AfterLife.Milliseconds(), want: []Position{first}},
-		{name: "older", values: []string{one}, now: afterNow + (AfterLife + time.Second).Milliseconds()},
+		{name: "expired", values: []string{one}, now: afterNow + (AfterLife + time.Second).Milliseconds()},
 		{
-			name: "by a clock that is ahead", values: []string{one}, now: afterNow - 48*time.Hour.Milliseconds(),
+			name: "issued by a clock that is ahead", values: []string{one}, now: afterNow - 48*time.Hour.Milliseconds(),
 			want: []Position{first},
 		},
 	} {
@@ -112,9 +112,10 @@ func TestAfterReadMergesValidTokens(t *testing.T) {
 }
 
 // A consistency token is encrypted, so its positions do not reveal how much is revoked.
-func TestAfterIsOpaque(t *testing.T) {
+func TestConsistencyTokenHidesItsPositions(t *testing.T) {
 	a := NewAfter(afterKey)
-	position := Position{0x1122334455667788, 42}
+	position := Position{Origin: 0x1122334455667788, Number: 42}
+	// [1:] skips the version character before the base32.
 	sealed, err := tokenEncoding.DecodeString(a.Text([]Position{position}, afterNow)[1:])
 	if err != nil {
 		t.Fatal(err)
@@ -127,10 +128,12 @@ func TestAfterIsOpaque(t *testing.T) {
 // FuzzAfter checks that no modified token yields a position that the genuine tokens lack.
 func FuzzAfter(f *testing.F) {
 	a := NewAfter(afterKey)
-	f.Add(a.Text([]Position{{16, 7}}, afterNow))
-	f.Add(fmt.Sprintf("%s, %s", a.Text([]Position{{16, 7}, {18, 9}}, afterNow), "1abc"))
+	f.Add(a.Text([]Position{{Origin: 16, Number: 7}}, afterNow))
+	f.Add(fmt.Sprintf("%s, %s",
+		a.Text([]Position{{Origin: 16, Number: 7}, {Origin: 18, Number: 9}}, afterNow), "1abc"))
 	f.Add(strings.Repeat(",", 100))
-	genuine, _ := a.Read([]string{a.Text([]Position{{16, 7}, {18, 9}}, afterNow)}, afterNow)
+	genuineToken := a.Text([]Position{{Origin: 16, Number: 7}, {Origin: 18, Number: 9}}, afterNow)
+	genuine, _ := a.Read([]string{genuineToken}, afterNow)
 	f.Fuzz(func(t *testing.T, text string) {
 		list, ok := a.Read([]string{text}, afterNow)
 		if !ok && len(text) <= MaxAfter {
@@ -146,7 +149,7 @@ func FuzzAfter(f *testing.F) {
 
 func BenchmarkAfterRead(b *testing.B) {
 	a := NewAfter(afterKey)
-	text := a.Text([]Position{{16, 7}}, afterNow)
+	text := a.Text([]Position{{Origin: 16, Number: 7}}, afterNow)
 	for name, value := range map[string]string{
 		"genuine": text, "wrong": text[:10] + "A" + text[11:] + "",
 		"long": strings.Repeat("1"+strings.Repeat("a", 50)+",", 40),

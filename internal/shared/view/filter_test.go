@@ -16,6 +16,9 @@ import (
 
 const now = int64(1_800_000_000_000)
 
+// testKeyID is an arbitrary id for the cluster's set of hashing keys.
+const testKeyID = 42
+
 // filledTable returns a table in which two tokens and one user are revoked.
 func filledTable(t *testing.T) *revocation.Table {
 	t.Helper()
@@ -51,7 +54,8 @@ func TestFilteredRoundTrip(t *testing.T) {
 	origins := []replication.Origin{
 		{Index: 3, ID: 1 << 62, Node: "n1"}, {Index: 7, ID: 9, Node: "n2", Sealed: 5, Expires: 17},
 	}
-	f, err := Filter(t.Context(), table, 42, origins, []replication.VectorEntry{{Index: 3, Number: 1 << 39}}, now)
+	vector := []replication.VectorEntry{{Index: 3, Number: 1 << 39}}
+	f, err := Filter(t.Context(), table, testKeyID, origins, vector, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +74,8 @@ func TestFilteredRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.KeyID != 42 || got.Guarded != now || !reflect.DeepEqual(got.Live, f.Live) || len(got.Live) != 2 ||
+	// The table has two kinds of live records: revocations by jti and by sub.
+	if got.KeyID != testKeyID || got.Guarded != now || !reflect.DeepEqual(got.Live, f.Live) || len(got.Live) != 2 ||
 		got.Filter.Meta() != f.Filter.Meta() {
 		t.Errorf("ReadFiltered() = %+v, want %+v with 2 live classes", got, f)
 	}
@@ -106,20 +111,21 @@ func TestFilteredRoundTrip(t *testing.T) {
 	}
 }
 
-// ReadBrief returns a small filter whole. Of a large one it returns the outline, whether or not the node has sent more.
-func TestReadBrief(t *testing.T) {
+// ReadBrief always returns the metadata, and the Bloom filter only if it is small. If a node has sent a large filter
+// anyway, ReadBrief reports it as unread.
+func TestReadBriefSkipsLargeFilter(t *testing.T) {
 	for name, tt := range map[string]struct {
-		bits          uint64 // of the filter that is sent; 0: none
-		whole, unread bool
+		bits                   uint64 // the size of the filter that is sent; 0: none
+		wantFilter, wantUnread bool
 	}{
-		"an outline":     {0, false, false},
-		"a small filter": {minFilterBits, true, false},
-		"a large filter": {1 << 20, false, true},
+		"only metadata":  {},
+		"a small filter": {bits: minFilterBits, wantFilter: true},
+		"a large filter": {bits: 1 << 20, wantUnread: true},
 	} {
-		f := Outline(filledTable(t), 42, nil, nil, now)
+		f := Outline(filledTable(t), testKeyID, nil, nil, now)
 		if tt.bits > 0 {
 			f.Filter, _ = bloom.FromSize(tt.bits, filterHashes)
-			f.Filter.SetLabel(42, now)
+			f.Filter.SetLabel(testKeyID, now)
 		}
 		var b bytes.Buffer
 		if _, err := f.WriteTo(&b); err != nil {
@@ -127,16 +133,16 @@ func TestReadBrief(t *testing.T) {
 		}
 
 		got, unread, err := ReadBrief(&b)
-		if err != nil || unread != tt.unread || (got.Filter != nil) != tt.whole ||
+		if err != nil || unread != tt.wantUnread || (got.Filter != nil) != tt.wantFilter ||
 			!reflect.DeepEqual(got.Live, f.Live) {
 			t.Errorf("ReadBrief(%s) = %+v, %t, %v; want the classes, a filter: %t, and %t",
-				name, got, unread, err, tt.whole, tt.unread)
+				name, got, unread, err, tt.wantFilter, tt.wantUnread)
 		}
 	}
 }
 
 // Filter stops scanning the table when its context is canceled.
-func TestFilterCanceled(t *testing.T) {
+func TestFilterStopsWhenCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Filter(ctx, filledTable(t), 1, nil, nil, now); !errors.Is(err, context.Canceled) {

@@ -17,8 +17,8 @@ func TestKeysRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Keys{ring, 1 << 31}
-	b := want.Append([]byte("x"))[1:]
+	want := Keys{Ring: ring, LiveUntil: 1 << 31}
+	b := want.Append([]byte("x"))[1:] // Append must also work on a buffer that is not empty
 	if got, err := ParseKeys(append(slices.Clone(b), "of a later version"...)); err != nil || got != want {
 		t.Errorf("ParseKeys(with trailing bytes) = %+v, %v; want %+v", got, err, want)
 	}
@@ -29,17 +29,18 @@ func TestKeysRoundTrip(t *testing.T) {
 		}
 	}
 
-	b[0]++
+	b[0]++ // the first byte is the version
 	if _, err := ParseKeys(b); !errors.Is(err, revocation.ErrKey) {
 		t.Errorf("ParseKeys(another version) = %v, want ErrKey", err)
 	}
 }
 
-// KeysOf says until when a table has records of its non-primary key. That is 0 while there is only one key.
+// After the key for hashing claims is rotated, KeysOf reports until when the table has records hashed with the former
+// key. Before a rotation it reports 0.
 func TestKeysOfReportsRecordsOfFormerKey(t *testing.T) {
 	key, next := revocation.Key{1}, revocation.Key{2}
 	table := filledTable(t)
-	live := table.LiveUntil(0)
+	live := table.LiveUntil(0) // until when there are records of the first key, which has the number 0
 	if got := KeysOf(table); got.LiveUntil != 0 || live == 0 {
 		t.Errorf("with one key, KeysOf().LiveUntil = %d and table.LiveUntil(0) = %d, want 0 and a time",
 			got.LiveUntil, live)
@@ -58,7 +59,7 @@ func TestKeysOfReportsRecordsOfFormerKey(t *testing.T) {
 	}
 
 	// A filter names both keys.
-	f, err := Filter(t.Context(), table, 42, nil, nil, now)
+	f, err := Filter(t.Context(), table, testKeyID, nil, nil, now)
 	if err != nil || !slices.Equal(f.Keys, ring.Keys()) {
 		t.Errorf("Filter() = %+v, %v; want the keys %v", f, err, ring.Keys())
 	}

@@ -8,18 +8,19 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Merge refuses a record whose cutoff or expiry is too far in the future. It allows more for a relayed record, and
-// checks nothing while its own clock is not trusted.
-func TestMergeBounds(t *testing.T) {
+// Merge refuses a user's logout if its cutoff (tokens issued before it are revoked) or its expiry is too far in the
+// future. It allows more if the record was relayed by a node other than its writer, and checks nothing while its own
+// clock is not trusted.
+func TestMergeRefusesTimesTooFarAhead(t *testing.T) {
 	table := filledTable(t)
 	match, err := revocation.ParseMatch("iss=a,sub=v")
 	if err != nil {
 		t.Fatal(err)
 	}
-	record := func(value int64, expires int64) *replication.Record {
+	record := func(cutoff int64, expires int64) *replication.Record {
 		r := Encode(revocation.Key{1}.Record(revocation.Revocation{
 			Match: match, Shape: revocation.Shape{Names: []string{"iss", "sub"}, Compared: revocation.IAT},
-			Class: revocation.ClassIssuedBefore, Value: value, ExpiresAt: uint32(expires / 1000),
+			Class: revocation.ClassIssuedBefore, Value: cutoff, ExpiresAt: uint32(expires / 1000),
 		}))
 		return &r
 	}
@@ -28,23 +29,23 @@ func TestMergeBounds(t *testing.T) {
 	ceiling := revocation.MaxCeiling.Milliseconds()
 	ahead := revocation.MaxAheadAbsolute.Milliseconds()
 	for _, test := range []struct {
-		name            string
-		value, expires  int64
-		direct, trusted bool
-		refused         bool
+		name                    string
+		cutoff, expires         int64 // Unix milliseconds
+		relayed, clockUntrusted bool
+		refused                 bool
 	}{
-		{"now", now, now + day, true, true, false},
-		{"as far ahead as clocks may be", now + ahead, now + day, true, true, false},
-		{"further", now + ahead + 1, now + day, true, true, true},
-		{"a year ahead", now + 365*day, now + day, true, true, true},
-		{"beyond the ceiling", now, now + ceiling + 3*ahead, true, true, true},
-		{"relayed", now + ahead + 1, now + day, false, true, false},
-		{"with an untrusted clock", now + ahead + 1, now + day, true, false, false},
+		{name: "cutoff now", cutoff: now, expires: now + day},
+		{name: "cutoff at the limit", cutoff: now + ahead, expires: now + day},
+		{name: "cutoff beyond the limit", cutoff: now + ahead + 1, expires: now + day, refused: true},
+		{name: "cutoff a year ahead", cutoff: now + 365*day, expires: now + day, refused: true},
+		{name: "expiry beyond the longest lifetime", cutoff: now, expires: now + ceiling + 3*ahead, refused: true},
+		{name: "beyond the limit, but relayed", cutoff: now + ahead + 1, expires: now + day, relayed: true},
+		{name: "beyond the limit, untrusted clock", cutoff: now + ahead + 1, expires: now + day, clockUntrusted: true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			s := &Store{Table: table, Trusted: func() bool { return test.trusted }}
-			_, err := s.Merge(record(test.value, test.expires), 1, replication.Now{Wall: now, Guarded: now},
-				test.direct)
+			s := &Store{Table: table, Trusted: func() bool { return !test.clockUntrusted }}
+			_, err := s.Merge(record(test.cutoff, test.expires), 1, replication.Now{Wall: now, Guarded: now},
+				!test.relayed)
 			var field *revocation.FieldError
 			if refused := errors.As(err, &field); refused != test.refused || err != nil && !refused {
 				t.Errorf("Merge() = %v, want a FieldError: %t", err, test.refused)
@@ -53,9 +54,11 @@ func TestMergeBounds(t *testing.T) {
 	}
 }
 
-// Two records for one user join into one with the later cutoff and the later expiry. That join has no version
-// (Unnamed), and is on disk only as its parts, of which one expires early. So Merge reports a record that only the join
-// covers as Loose: it changes nothing, but must be written to disk.
+// If one logout of a user has the later cutoff and another the later expiry, the table combines them into a "join"
+// with both. No node has written that record, so it has no version, and Merge reports it as Unnamed.
+//
+// The disk has only the two original records, so after one has expired, a restart cannot rebuild the join. A third
+// record that only the join makes redundant must therefore still be written to disk. Merge reports it as Loose.
 func TestMergeReportsRecordsCoveredOnlyByAJoin(t *testing.T) {
 	s := &Store{Table: filledTable(t)}
 	match, err := revocation.ParseMatch("iss=a,sub=v")
@@ -63,10 +66,10 @@ func TestMergeReportsRecordsCoveredOnlyByAJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 	const hour = 3600 * 1000
-	merge := func(value, expires int64, d replication.Dot) replication.Merged {
+	merge := func(cutoff, expires int64, d replication.Dot) replication.Merged {
 		r := Encode(revocation.Key{1}.Record(revocation.Revocation{
 			Match: match, Shape: revocation.Shape{Names: []string{"iss", "sub"}, Compared: revocation.IAT},
-			Class: revocation.ClassIssuedBefore, Value: value, ExpiresAt: uint32(expires / 1000),
+			Class: revocation.ClassIssuedBefore, Value: cutoff, ExpiresAt: uint32(expires / 1000),
 		}))
 		m, err := s.Merge(&r, d, replication.Now{Wall: now, Guarded: now}, true)
 		if err != nil {
@@ -76,9 +79,9 @@ func TestMergeReportsRecordsCoveredOnlyByAJoin(t *testing.T) {
 	}
 
 	for i, test := range []struct {
-		value, expires int64
-		dot            replication.Dot
-		want           replication.Merged
+		cutoff, expires int64
+		dot             replication.Dot // the record's version: its writer and sequence number
+		want            replication.Merged
 	}{
 		{now, now + 9*hour, replication.MakeDot(1, 1), replication.Merged{Changed: true}},
 		// A later cutoff with an earlier expiry makes a join, which alone covers the record after it.
@@ -88,7 +91,7 @@ func TestMergeReportsRecordsCoveredOnlyByAJoin(t *testing.T) {
 		{now + 9, now + 9*hour, replication.MakeDot(2, 1), replication.Merged{Loose: true}},
 		{now + 5, now + 8*hour, replication.MakeDot(1, 4), replication.Merged{}},
 	} {
-		if got := merge(test.value, test.expires, test.dot); got != test.want {
+		if got := merge(test.cutoff, test.expires, test.dot); got != test.want {
 			t.Errorf("Merge(record %d) = %+v, want %+v", i, got, test.want)
 		}
 	}

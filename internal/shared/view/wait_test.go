@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// lateReplica holds the writes from a certain time on.
+// lateReplica is a fake replica that receives all awaited writes at the time from.
 type lateReplica struct{ from time.Time }
 
 func (r lateReplica) Holds([]Position) bool { return !time.Now().Before(r.from) }
@@ -27,23 +27,23 @@ func (r lateReplica) Reach(ctx context.Context, needs []Position) bool {
 // time, the verdict is Unknown with CauseAfter.
 func TestAfterCheckWaitsForMissingWrites(t *testing.T) {
 	type verdict = revocation.Verdict
-	by := func(class revocation.Class, names ...string) verdict {
+	revokedBy := func(class revocation.Class, names ...string) verdict {
 		rule := revocation.Rule{Class: class, Shape: &revocation.Shape{Names: names}}
 		return verdict{Status: revocation.Revoked, Rule: rule}
 	}
 	var (
-		active   = verdict{Status: revocation.Active}
-		revoked  = by(revocation.ClassDeny, "iss", "jti")
-		hashed   = by(revocation.ClassDeny, revocation.TokenSHA256)
-		key      = by(revocation.ClassDeny, revocation.HeaderKID)
-		blocked  = by(revocation.ClassBlock, "jti")
-		cut      = by(revocation.ClassIssuedBefore, "sub")
-		below    = by(revocation.ClassBelow, "sub")
-		claim    = verdict{Cause: revocation.CauseClaim}
-		expired  = verdict{Cause: revocation.CauseExpired}
-		stale    = verdict{Cause: revocation.CauseStale}
-		notReady = verdict{Cause: revocation.CauseNotReady}
-		missing  = verdict{Cause: revocation.CauseAfter}
+		active         = verdict{Status: revocation.Active}
+		revoked        = revokedBy(revocation.ClassDeny, "iss", "jti")
+		hashed         = revokedBy(revocation.ClassDeny, revocation.TokenSHA256)
+		keyRevoked     = revokedBy(revocation.ClassDeny, revocation.HeaderKID)
+		blocked        = revokedBy(revocation.ClassBlock, "jti")
+		loggedOut      = revokedBy(revocation.ClassIssuedBefore, "sub")
+		belowThreshold = revokedBy(revocation.ClassBelow, "sub")
+		unusableClaim  = verdict{Cause: revocation.CauseClaim}
+		expired        = verdict{Cause: revocation.CauseExpired}
+		stale          = verdict{Cause: revocation.CauseStale}
+		notReady       = verdict{Cause: revocation.CauseNotReady}
+		missing        = verdict{Cause: revocation.CauseAfter}
 	)
 
 	const soon, never = 100 * time.Millisecond, time.Hour
@@ -53,28 +53,46 @@ func TestAfterCheckWaitsForMissingWrites(t *testing.T) {
 		unreadable        bool          // the header was too long
 		before, after     verdict       // the table's verdict without and with the writes
 		want              verdict
-		held              bool
-		waits             time.Duration
+		held              bool          // whether Check must report that the writes have arrived
+		waits             time.Duration // how long Check must take
 	}{
-		{name: "held", after: active, want: active, held: true},
-		{name: "held, but stale", after: stale, want: stale, held: true},
-		{name: "on its way", arrives: soon, before: active, after: revoked, want: revoked, held: true, waits: soon},
-		{name: "missing", arrives: never, before: active, want: missing, waits: AfterWait},
+		{name: "writes present", after: active, want: active, held: true},
+		{name: "writes present, replica stale", after: stale, want: stale, held: true},
+		{
+			name:    "revocation arrives in time",
+			arrives: soon, before: active, after: revoked, want: revoked, held: true, waits: soon,
+		},
+		{name: "writes never arrive", arrives: never, before: active, want: missing, waits: AfterWait},
 		{name: "short deadline", arrives: never, deadline: soon, before: active, want: missing, waits: soon / 2},
 		{name: "revoked anyway", arrives: never, before: revoked, want: revoked},
 		{name: "revoked by its hash", arrives: never, before: hashed, want: hashed},
 		{name: "expired anyway", arrives: never, before: expired, want: expired},
 		{name: "unblocked", arrives: soon, before: blocked, after: active, want: active, held: true, waits: soon},
-		{name: "kept", arrives: soon, before: cut, after: active, want: active, held: true, waits: soon},
-		{name: "key allowed", arrives: soon, before: key, after: active, want: active, held: true, waits: soon},
-		{name: "lower threshold", arrives: soon, before: below, after: active, want: active, held: true, waits: soon},
-		{name: "doubt lifted", arrives: soon, before: claim, after: active, want: active, held: true, waits: soon},
-		{name: "still cut off", arrives: soon, before: cut, after: cut, want: cut, held: true, waits: soon},
-		{name: "perhaps unblocked", arrives: never, before: blocked, want: missing, waits: AfterWait},
-		{name: "blocked and unreadable", unreadable: true, after: blocked, want: blocked},
+		{
+			name:    "exemption from a logout arrives",
+			arrives: soon, before: loggedOut, after: active, want: active, held: true, waits: soon,
+		},
+		{
+			name:    "signing key is allowed again",
+			arrives: soon, before: keyRevoked, after: active, want: active, held: true, waits: soon,
+		},
+		{
+			name:    "lower threshold",
+			arrives: soon, before: belowThreshold, after: active, want: active, held: true, waits: soon,
+		},
+		{
+			name:    "write resolves an unknown verdict",
+			arrives: soon, before: unusableClaim, after: active, want: active, held: true, waits: soon,
+		},
+		{
+			name:    "write leaves the logout in force",
+			arrives: soon, before: loggedOut, after: loggedOut, want: loggedOut, held: true, waits: soon,
+		},
+		{name: "missing write might unblock", arrives: never, before: blocked, want: missing, waits: AfterWait},
+		{name: "blocked, header too long", unreadable: true, after: blocked, want: blocked},
 		{name: "missing and stale", arrives: never, before: stale, want: missing},
 		{name: "not ready", arrives: never, before: notReady, want: notReady},
-		{name: "unreadable", unreadable: true, after: active, want: missing},
+		{name: "active, header too long", unreadable: true, after: active, want: missing},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -108,7 +126,7 @@ func TestAfterCheckWaitsForMissingWrites(t *testing.T) {
 func TestWaitingChecksAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, needs := NewAfter(afterKey), []Position{{16, 1}}
-		for range 2 {
+		for range 2 { // the second round shows that the first has freed its places
 			began := time.Now()
 			r := lateReplica{began.Add(AfterWait / 2)}
 			var waiting sync.WaitGroup

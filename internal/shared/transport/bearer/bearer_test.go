@@ -15,7 +15,8 @@ import (
 // A new token is the prefix and 256 random bits in base64.
 func TestNewMakesDistinctValidTokens(t *testing.T) {
 	a, b := New(), New()
-	if a == b || !Valid(a) || !strings.HasPrefix(a, "rvk_") || len(a) != 4+43 {
+	const encodedLen = 43 // 256 bits at 6 bits per character
+	if a == b || !Valid(a) || !strings.HasPrefix(a, "rvk_") || len(a) != len("rvk_")+encodedLen {
 		t.Errorf("New() = %q and %q, want distinct valid tokens of rvk_ and 43 characters", a, b)
 	}
 }

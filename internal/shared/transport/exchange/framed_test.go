@@ -25,6 +25,7 @@ func TestFramedRoundTrip(t *testing.T) {
 	var wire bytes.Buffer
 	f := NewFramed(duplex{iotest.HalfReader(&wire), &wire})
 	sent := []*pb.ExchangeMessage{{}, {ViewAgeMs: new(int64(-1))}}
+	// The sizes lie around that of the stream's buffer. Each message is filled with a different byte.
 	for _, size := range []int{
 		1, idleBufferBytes - 3, idleBufferBytes, 5 * idleBufferBytes, replication.MaxMessage, 2,
 	} {
@@ -58,7 +59,10 @@ func TestFrameFormatIsStable(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	want := "\x00\x00\x00\x00\x04\x0a\x02ab" + "\x01\x00\x00\x00\x0c\x0a\x07aborted\x12\x01x"
+	// Each frame is a kind (1 byte), a length (4 bytes) and a Protobuf payload.
+	const messageFrame = "\x00" + "\x00\x00\x00\x04" + "\x0a\x02ab"
+	const endFrame = "\x01" + "\x00\x00\x00\x0c" + "\x0a\x07aborted\x12\x01x"
+	want := messageFrame + endFrame
 	if wire.String() != want {
 		t.Fatalf("Send and End wrote %q, want %q", wire.String(), want)
 	}
@@ -97,7 +101,7 @@ func (w *shortWriter) Write(p []byte) (int, error) {
 }
 
 // After a partial write nothing more is sent, because the receiver would read it as the rest of the truncated message.
-func TestNothingAfterPartialWrite(t *testing.T) {
+func TestNothingIsSentAfterPartialWrite(t *testing.T) {
 	f := NewFramed(new(shortWriter))
 	if f.Send(&pb.ExchangeMessage{Frames: make([]byte, 20)}) == nil {
 		t.Fatal("Send with a short write succeeded, want an error")

@@ -16,7 +16,7 @@ import (
 // token contains the word "canary", which the tests look for to detect a leak.
 const token = "rvk_canary-0123456789abcdef"
 
-func authority(t *testing.T) []byte {
+func newCACert(t *testing.T) []byte {
 	t.Helper()
 	dir := t.TempDir()
 	if _, err := pki.Create(dir, "test", time.Hour, false, time.Now()); err != nil {
@@ -33,7 +33,7 @@ func authority(t *testing.T) []byte {
 func TestSecretRoundTripsWithoutLeakingToken(t *testing.T) {
 	want := URL{
 		TLS: true, Addrs: []string{"10.0.0.1:7950", "[::1]:1", "n3.example:443"}, Name: "shop", Token: token + "+/=",
-		Authorities: append(authority(t), authority(t)...),
+		Authorities: append(newCACert(t), newCACert(t)...),
 	}
 	text := want.Secret()
 	if got, err := Parse(text); err != nil || !reflect.DeepEqual(*got, want) {
@@ -59,7 +59,7 @@ func TestSecretRoundTripsWithoutLeakingToken(t *testing.T) {
 
 // Parse normalizes a valid URL, and explains an invalid one without quoting it. The table has the normalized URL or a
 // part of the error.
-func TestParse(t *testing.T) {
+func TestParseNormalizesURLOrExplainsError(t *testing.T) {
 	for text, want := range map[string]string{
 		"http://127.0.0.1:7950":                    "http://127.0.0.1:7950",
 		" \"HTTP://localhost/\"\r\n":               "http://localhost:7950",
@@ -89,19 +89,20 @@ func TestParse(t *testing.T) {
 }
 
 // FromEnv takes the URL from one of the two variables, and refuses both at once. Its errors never contain the token.
-func TestFromEnv(t *testing.T) {
+func TestFromEnvReadsURLOrFileButNotBoth(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "revokd.url")
 	if err := os.WriteFile(path, []byte("\ufeffhttp://file\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
+	// want is a part of FromEnv's two results, the URL and the error, as Println prints them.
 	for _, c := range []struct{ url, file, want string }{
-		{"", "", "<nil> <nil>"},
-		{"http://text", "", "http://text:7950 <nil>"},
-		{"", path, "http://file:7950 <nil>"},
-		{"http://text", path, "set only one"},
-		{"", path + "x", "REVOKD_URL_FILE: "},
-		{"", "https://" + token + "@a", "the URL itself belongs in REVOKD_URL"},
+		{want: "<nil> <nil>"},
+		{url: "http://text", want: "http://text:7950 <nil>"},
+		{file: path, want: "http://file:7950 <nil>"},
+		{url: "http://text", file: path, want: "set only one"},
+		{file: path + "x", want: "REVOKD_URL_FILE: "}, // the file does not exist
+		{file: "https://" + token + "@a", want: "the URL itself belongs in REVOKD_URL"},
 	} {
 		env := map[string]string{Variable: c.url, FileVariable: c.file}
 		got := fmt.Sprintln(FromEnv(func(name string) string { return env[name] }))

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// pair returns both ends of a connection.
-func pair(t *testing.T) (*net.TCPConn, Conn) {
+// connPair returns both ends of a connection.
+func connPair(t *testing.T) (*net.TCPConn, Conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -51,7 +51,7 @@ func readFull(c Conn, p []byte) (n int, err error) {
 
 // Serve and Write wait for the socket, transfer all bytes, and report deadlines and a closed connection.
 func TestServeAndWriteBehaveLikeNetConn(t *testing.T) {
-	client, c := pair(t)
+	client, c := connPair(t)
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<20) // more than the buffers of the system hold
 	sent := make(chan error, 1)
 	go func() {
@@ -112,7 +112,7 @@ func TestServeAndWriteBehaveLikeNetConn(t *testing.T) {
 
 // Read returns the peer's data and then EOF, and fails after its deadline.
 func TestReadReportsDataEOFAndDeadline(t *testing.T) {
-	client, c := pair(t)
+	client, c := connPair(t)
 	go func() {
 		_, _ = io.WriteString(client, "hello") // the comparison below notices a failure
 		client.Close()
@@ -130,9 +130,10 @@ func TestReadReportsDataEOFAndDeadline(t *testing.T) {
 }
 
 // TryWrite does not wait for a peer that is not reading, and Write then sends exactly the rest.
-func TestTryWrite(t *testing.T) {
-	client, c := pair(t)
+func TestTryWriteReturnsWhatDoesNotFit(t *testing.T) {
+	client, c := connPair(t)
 	chunk := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
+	// Write until the socket buffers are full, and TryWrite returns a remainder.
 	var rest []byte
 	chunks := 0
 	for ; len(rest) == 0; chunks++ {
@@ -149,14 +150,15 @@ func TestTryWrite(t *testing.T) {
 }
 
 // None of the ways to read and write allocates.
-func TestNoAllocations(t *testing.T) {
-	client, c := pair(t)
+func TestReadsAndWritesDoNotAllocate(t *testing.T) {
+	client, c := connPair(t)
 	b := make([]byte, 1)
 	check := func(name string, f func()) {
 		if n := testing.AllocsPerRun(100, f); n > 0 {
 			t.Errorf("%s allocates %v times, want 0", name, n)
 		}
 	}
+	// Send enough bytes in advance that none of the reads below has to wait.
 	if _, err := client.Write(make([]byte, 1000)); err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +167,7 @@ func TestNoAllocations(t *testing.T) {
 	check("Write", func() { _, _ = c.Write(b) })
 	check("TryWrite", func() { c.TryWrite(b) })
 	c.Serve(func(r io.Reader) Progress {
-		check("a turn's Read", func() { _, _ = r.Read(b) })
+		check("Read inside Serve", func() { _, _ = r.Read(b) })
 		return Ended
 	})
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/version"
 )
 
-// Config of a [Node]. It can be the same in all instances. Zero fields mean the defaults.
+// Config configures a [Node]. It can be the same in all instances of a service. Zero fields mean the defaults.
 type Config struct {
 	// ClusterSecretFile is the file from "revokd secret new", the same on all instances. A changed file is read again
 	// within 5 s. Required.
@@ -27,8 +27,9 @@ type Config struct {
 	// DataDir holds the revocations, in a subdirectory with the node's name. It must outlive the instance. Required.
 	DataDir string
 
-	// Join lists the instances that vote, at least three, as host or host:port of their GossipAddr. A new cluster forms
-	// when all of them are up. An instance that is not in the list joins and does not vote. Required unless Alone.
+	// Join lists the voters, the instances that count towards a quorum. There must be at least three, each given as the
+	// host or host:port of its GossipAddr. A new cluster forms when all of them are up. An instance that is not in the
+	// list joins without a vote. Required unless Alone is set.
 	Join []string
 	// FirstVoters lists the Name of each voter. It is needed if Join does not identify the voters: behind NAT, or if
 	// Join uses dns+name, which stands for all addresses of a name.
@@ -36,28 +37,28 @@ type Config struct {
 	// Alone says that the service has exactly one instance. Two instances with Alone do not see each other's logouts.
 	Alone bool
 
-	// Set exactly one of these five. The node verifies the token of each logout with it.
-	JWTSecretFile string // as revokdauth.Config.SecretFile
+	// The next five fields provide the key with which the node verifies the token of a logout. Set exactly one.
+	JWTSecretFile string // a file with the secret or public key, in the format of --jwt-secret-file
 	JWTSecret     []byte // the HMAC key, byte for byte
-	JWTPublicKey  any    // as revokdauth.Config.PublicKey
+	JWTPublicKey  any    // an RSA, ECDSA or Ed25519 public key, parsed or as PEM or DER
 	JWKSURL       string // the URL of a key set
 	Issuer        string // the URL of an OpenID provider
-	// TokenLifetime is the longest lifetime of a token. Tokens that live longer are Unknown. Default 90 days; tokens
-	// without iat need their exact lifetime here.
-	// If it is not set, and the stored data or the other instances have a longer lifetime, that one is kept.
-	// For tokens that are valid until revoked, use revocation.Unlimited.
+	// TokenLifetime is the longest lifetime of a token. Checks of tokens that live longer answer Unknown. If your
+	// tokens have no iat, set their exact lifetime, because their time of issue is computed from exp. For tokens that
+	// are valid until revoked, use revocation.Unlimited. The default is 90 days, or the lifetime in the stored data or
+	// at the other instances if that is longer.
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim name the claims with the user and the session. Default: sub, sid or a usual equivalent.
 	UserClaim, SessionClaim string
 
-	Name       string // the node's name; default: the name under which DataDir has data, else the host name
-	APIAddr    string // for the other nodes and the revokd command, with TLS; default :7950
-	GossipAddr string // ip:port, UDP and TCP; default: port 7956 where the API listens. Not with Alone.
+	Name       string // the node's name; default: the name of the node whose data is in DataDir, else the host name
+	APIAddr    string // where the node serves its API, over TLS, to other nodes and the revokd command; default :7950
+	GossipAddr string // ip:port for gossip over UDP and TCP; default: the API's IP, port 7956; must be empty with Alone
 	// MaxBytes limits the node's memory for revocations. The client needs as much again. A full node refuses further
 	// writes. Default 256 MiB.
 	MaxBytes int64
 
-	OnUnknown client.Policy // default: deny
+	OnUnknown client.Policy // whether a token passes if the client cannot tell that it is not revoked; default: deny
 	Slog      *slog.Logger  // default [slog.Default]
 }
 
@@ -135,8 +136,8 @@ func (c *Config) clientHooks() clientapi.Hooks {
 	return h
 }
 
-// clientAddrs returns the API addresses for the client: own, on which this node listens, and the hosts of Join at the
-// same port. The client uses the others while its own node is catching up or has failed.
+// clientAddrs returns the API addresses that the client connects to. The first is own, the address of this node. The
+// hosts of Join follow, with the same port; the client uses them while this node is catching up or has failed.
 func (c *Config) clientAddrs(own string) []string {
 	host, port, _ := net.SplitHostPort(own) // cannot fail for the address of a listener
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {

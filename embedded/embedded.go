@@ -46,19 +46,21 @@ import (
 	"github.com/revokd/revokd/internal/shared/clientapi"
 )
 
-// Node is a node in this process, with the methods of its client. The client may check, log out, block and unblock.
-// Wider revocations are for the revokd command. All methods may be called concurrently.
+// Node is a revokd node in this process, together with a client of it. The client may check tokens, and log out, block
+// and unblock users. Broader revocations, such as that of all tokens, need the revokd command. All methods may be
+// called concurrently.
 type Node struct {
 	*client.Client
 
 	api     *edge.Edge         // the node's API server, which reports readiness and metrics
 	stop    context.CancelFunc // shuts the node down
-	done    chan struct{}      // closed when the node has ended
-	failure error              // why the node ended, or nil after a clean stop; set before done is closed
+	done    chan struct{}      // closed when the node has shut down
+	failure error              // why the node shut down, or nil after a clean stop; set before done is closed
 }
 
-// Start starts a node and its client. It returns before the instances have found each other. Checks wait for that in
-// the first 5 s, or 1 s with Config.OnUnknown, and are then Unknown: see [Node.Ready]. ctx limits only the start.
+// Start starts a node and its client. It returns before the instances have formed a cluster; [Node.Ready] waits for
+// that. During the first 5 s (1 s if Config.OnUnknown is set), checks block until the cluster has formed. After that
+// they answer Unknown until it has. ctx limits only the start, not the life of the node.
 //
 // Errors match [client.ErrConfig], [client.ErrUnavailable] if another process has the port or the data, or the error of
 // ctx. They name the field of cfg that is at fault, and so do those of the Node's methods.
@@ -104,7 +106,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return n, nil
 	}
 
-	// The start has failed. Prefer the node's own failure to the cancellation that it has caused.
+	// The start has failed. If the node itself failed, err only says that startCtx was canceled, so return the node's
+	// error instead.
 	stop()
 	<-n.done
 	if n.failure != nil && ctx.Err() == nil {
@@ -116,11 +119,12 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 // readyPollInterval is the interval at which Ready looks at the node and the client.
 const readyPollInterval = 10 * time.Millisecond
 
-// maxStaleness is how stale the node and the client may be, and still accept tokens. It is the default of both.
+// maxStaleness is how long the node and the client keep accepting tokens without contact to a quorum. It equals the
+// default in packages node and client.
 const maxStaleness = 30 * time.Second
 
-// Ready waits until this node has caught up, and checks get real answers. For that a majority of the voters must be up,
-// and at the very first start all of them. If ctx ends first, the error says what is missing.
+// Ready waits until this node has caught up, so that checks no longer answer Unknown. That needs a majority of the
+// voters to be up, and all of them when the cluster first forms. If ctx is done first, the error says what is missing.
 func (n *Node) Ready(ctx context.Context) error {
 	tick := time.NewTicker(readyPollInterval)
 	defer tick.Stop()
@@ -155,8 +159,8 @@ func (n *Node) waitingFor() []string {
 	return nil
 }
 
-// Done returns a channel that is closed when the node has ended. The client then goes on with the other instances, but
-// the cluster lacks a voter, so the service should shut down and be restarted.
+// Done returns a channel that is closed when the node has shut down. If the node has failed, the client keeps working
+// with the other instances. But the cluster lacks this node's vote, so the service should exit and be restarted.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err returns nil while the node runs. After that it returns [ErrStopped], or the node's failure, which matches
@@ -170,8 +174,8 @@ func (n *Node) Err() error {
 	return cmp.Or(clientapi.Mark(n.failure, client.ErrClosed), ErrStopped)
 }
 
-// Close ends the client and the node, and returns the node's failure, if any. Checks answer Unknown afterwards. The
-// node stays a voter, and continues with its data at the next Start.
+// Close shuts down the client and the node, and returns the node's failure, if any. Checks answer Unknown afterwards.
+// The node stays a member of the cluster, and continues with its data at the next Start.
 func (n *Node) Close() error {
 	err := n.Client.Close()
 	n.stop()

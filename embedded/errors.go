@@ -25,7 +25,8 @@ func startError(err error) error {
 	return clientapi.Mark(err, client.ErrConfig)
 }
 
-// fieldError is an error of the node, whose message names the fields of Config in place of the agent's flags.
+// fieldError wraps an error of the node. In its message, flags of "revokd agent" are replaced by the corresponding
+// fields of [Config], such as DataDir for --data-dir.
 type fieldError struct{ error }
 
 func withFieldNames(err error) error { return fieldError{err} }

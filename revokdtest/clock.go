@@ -10,18 +10,21 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// advanceBubbleClock moves the clock of a synctest bubble to a time that nodes accept.
+// advanceBubbleClock sleeps until [clock.Earliest] if it runs in a synctest bubble. A bubble's clock starts in the year
+// 2000, which a node rejects as a clock that was never set.
 func advanceBubbleClock() {
 	if now := time.Now(); now.Year() == 2000 {
 		time.Sleep(clock.Earliest.Sub(now))
 	}
 }
 
-// testClock is a clock that uses only package time, which synctest replaces. The system clock also asks the kernel.
+// testClock is a clock that follows the virtual time of synctest, because it uses only package time. [clock.System]
+// would not, because it also reads the kernel's clock directly.
 type testClock struct {
 	began time.Time // when the monotonic time was zero
-	// ahead is a time.Duration that is added to the wall clock. A client takes such a jump for a pause of its machine,
-	// so its replica is stale. Tokens and records do not age, because the client judges them by the node's time.
+	// ahead is a time.Duration that is added to the wall clock, to simulate an outage. When the wall clock jumps ahead,
+	// a client assumes that its machine was suspended, and treats its replica as stale. Tokens and revocations do not
+	// age, because the client judges them by the node's time.
 	ahead atomic.Int64
 }
 
@@ -39,9 +42,9 @@ func (c *testClock) setAhead(d time.Duration) {
 	time.Sleep(2 * time.Millisecond)
 }
 
-// delayTransport delays a call that begins in the first millisecond of a second. In a synctest bubble time stands
-// still, often at a whole second. A logout would then get a cutoff equal to the iat of the tokens just issued, and
-// those would stay valid.
+// delayTransport keeps calls to the node from starting exactly at a whole second, by sleeping for up to 1 ms. "Log out
+// everywhere" revokes the tokens whose iat is before the time of the call. In a synctest bubble time often stands still
+// at a whole second, so a token issued just before the call would have an equal iat and stay valid.
 type delayTransport struct{ http.RoundTripper }
 
 func withDelay(next http.RoundTripper) http.RoundTripper { return delayTransport{next} }

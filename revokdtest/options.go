@@ -8,7 +8,7 @@ import (
 	"github.com/revokd/revokd/internal/app"
 )
 
-// An Option makes the node or its client more like those in production.
+// An Option configures the node, its client, or the tokens that [Node.Token] signs.
 type Option func(*config)
 
 // config holds what the options have set.

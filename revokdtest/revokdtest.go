@@ -70,8 +70,9 @@ type TB interface {
 	Cleanup(func())
 }
 
-// Node is a node in memory, with the methods of its client. All methods may be called concurrently, but
-// [Node.Token], [Node.URL] and [Node.Restore] end the test if they fail, or panic after [Start].
+// Node is an in-memory revokd node, together with a client of it. All methods may be called concurrently. If
+// [Node.Token], [Node.URL] or [Node.Restore] fails, it calls Fatalf on the test that was passed to [New]. For a node
+// from [Start] it panics instead.
 type Node struct {
 	*client.Client
 	// Secret is the HMAC key of the tokens: random, or that of [WithSecret]. It is nil with [WithSigningKey].
@@ -80,12 +81,12 @@ type Node struct {
 	t       failer
 	cfg     config
 	network *memnet.Network
-	clock   *testClock             // shared by the clients; the node has its own, which Outage does not move
+	clock   *testClock             // the clock of all clients, which Outage moves; the node has its own
 	url     func() (string, error) // calls listen once
 	close   func() error           // calls closeAll once
 
 	mu         sync.Mutex       // guards the fields below
-	closers    []func() error   // for Close, which calls the last one first
+	closers    []func() error   // cleanup functions, which Close calls in reverse order
 	urlClients []*client.Client // the clients that this process has opened with URL
 }
 
@@ -145,7 +146,7 @@ func Start(opts ...Option) (*Node, error) {
 	return n, nil
 }
 
-// Close ends the node and its client, and closes the port of [Node.URL]. Further calls do nothing.
+// Close shuts down the node and its client, and closes the port of [Node.URL]. Further calls do nothing.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) onClose(f func() error) {
@@ -218,7 +219,7 @@ func (n *Node) openClient() (err error) {
 	cfg.TokenFile = ""
 
 	cfg.Name = cmp.Or(cfg.Name, "revokdtest")
-	cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, 100*time.Millisecond // so that an outage costs a test no time
+	cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, 100*time.Millisecond // reconnect quickly after an outage
 	cfg.Store.Heap = true
 	cfg.Store.Shards = 1
 
@@ -238,8 +239,9 @@ func (n *Node) openClient() (err error) {
 // are answered from memory until MaxStaleness has passed, which is 30 s by default.
 func (n *Node) Cut() { n.network.Cut() }
 
-// Outage simulates a [Node.Cut] that has lasted for more than an hour. Tokens that are known to be revoked still are.
-// The others get [client.ErrUnknown], or what client.Config.OnUnknown says. Tokens get no closer to their expiry.
+// Outage simulates a [Node.Cut] that has lasted for more than an hour. Tokens that were revoked before stay revoked.
+// Other tokens get [client.ErrUnknown], or what client.Config.OnUnknown says. The simulated hour does not count towards
+// the expiry of tokens.
 func (n *Node) Outage() {
 	n.Cut()
 	n.clock.setAhead(time.Hour + n.cfg.client.MaxStaleness)
@@ -258,7 +260,7 @@ func (n *Node) Restore() {
 	}
 }
 
-// awaitFresh waits until c is connected and has a recent view of the node, or is closed.
+// awaitFresh waits until c is connected and in sync with the node, or is closed.
 func (n *Node) awaitFresh(c *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()

@@ -14,8 +14,9 @@ import (
 // Claims are claims of a token. A nil value removes the claim.
 type Claims = map[string]any
 
-// Token signs a token for a new session of the user, whose id may be a string or a number. The token has sub, sid, jti,
-// iat and exp, and lives for an hour. The options of [New] and then the given claims change that.
+// Token signs a token for a new session of the user, whose id may be a string or a number. By default the token has
+// sub, sid, jti, iat and exp, and lives for an hour. The options of [New] override these defaults, and the given claims
+// override both.
 func (n *Node) Token(user any, claims ...Claims) string {
 	n.t.Helper()
 	c := &n.cfg
@@ -42,7 +43,8 @@ var curveMethods = map[string]jwt.SigningMethod{
 	"P-256": jwt.SigningMethodES256, "P-384": jwt.SigningMethodES384, "P-521": jwt.SigningMethodES512,
 }
 
-// methodAndKey returns the method and the key for tokens. New has refused keys of other types and curves.
+// methodAndKey returns the signing method and the key for [Node.Token]. It need not handle unsupported keys, because
+// the node does not start with one.
 func (c *config) methodAndKey() (jwt.SigningMethod, any) {
 	switch key := c.signer.(type) {
 	case nil:

@@ -58,8 +58,9 @@ func (n *Node) otherClients() []*client.Client {
 	return slices.Clone(n.urlClients)
 }
 
-// writeBarrier is a transport that holds back the answer to a write until the other clients have that write.
-// Otherwise a test that blocks a user and then calls its service would race with replication.
+// writeBarrier is the transport of Node.Client. It delays the response to a write until all clients that were opened
+// with [Node.URL] have received that write. Otherwise a test that blocks a user and then calls its service would race
+// with replication.
 type writeBarrier struct {
 	http.RoundTripper
 	node *Node

@@ -2,9 +2,9 @@ package token
 
 // algorithmAliases maps alternative names of signature algorithms to those of RFC 7518.
 var algorithmAliases = map[string]string{
-	"Ed25519": "EdDSA", // RFC 9864; both mean the same for the keys of this package
+	"Ed25519": "EdDSA", // RFC 9864; Ed25519 is the only EdDSA curve that this package supports
 
-	// Microsoft.IdentityModel also takes the names of XML signatures (RFC 6931), and .NET writes them into alg.
+	// .NET (Microsoft.IdentityModel) can write these XML signature URIs (RFC 6931) into a token's alg.
 	"http://www.w3.org/2001/04/xmldsig-more#hmac-sha256":     "HS256",
 	"http://www.w3.org/2001/04/xmldsig-more#hmac-sha384":     "HS384",
 	"http://www.w3.org/2001/04/xmldsig-more#hmac-sha512":     "HS512",

@@ -4,8 +4,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Summaries caches what a check needs of tokens that somebody else verifies. No [Verifier] can read it, and it hands
-// out no [Entry], so nothing in it can count as a verified signature. For revokd's own packages only.
+// Summaries caches the user and the [revocation.Summary] of tokens whose signatures the application verifies itself. It
+// is separate from the cache of a [Verifier], so that a Verifier never takes these tokens for verified. For revokd's
+// own packages only.
 type Summaries struct{ cache *cache }
 
 // NewSummaries returns a cache that grows on demand up to the given size. For revokd's own packages only.

@@ -22,11 +22,11 @@ type record struct {
 	validFrom, validUntil uint32 // Unix seconds; the token is valid in [validFrom, validUntil)
 	userOffset            uint16 // offset of the user's id in the decoded payload
 	userLen               uint8
-	kid                   uint8 // 1 + index in cache.kids, for a token that gets its kid from its key; else 0
+	kid                   uint8 // for a token without a kid: 1 + the index of its key's id in cache.kids; else 0
 	summary               revocation.Summary
 }
 
-// slot is a record in one cache line. Its words are atomic because readers take no lock.
+// slot is a [record] packed into 64 bytes, one CPU cache line. Its words are atomic because readers take no lock.
 type slot [8]atomic.Uint64
 
 func (s *slot) load(r *record) {
@@ -55,7 +55,7 @@ func (s *slot) store(r *record) {
 const (
 	shardCount  = 64
 	bucketSlots = 8
-	bucketBytes = bucketSlots * (64 + 1) // slots and their tags
+	bucketBytes = bucketSlots * (64 + 1) // each slot takes 64 bytes, and one more for its tag
 
 	eachByte = 0x0101010101010101 // multiplying a byte by this repeats it in all bytes of a word
 	usedBit  = 0x80               // set in a slot's tag when the record is read, and cleared by the eviction scan
@@ -69,6 +69,7 @@ type recordTable struct {
 	maxBuckets int // limit for each shard
 }
 
+// shard is a part of a recordTable that is locked and resized independently.
 type shard struct {
 	buckets atomic.Pointer[buckets] // nil while the shard is empty
 	seq     atomic.Uint64           // seqlock: odd while a slot is being written
@@ -76,6 +77,7 @@ type shard struct {
 	_       [40]byte                // gives each shard a cache line of its own
 }
 
+// buckets is the storage of a shard. Each bucket has one word in tags, and bucketSlots consecutive slots.
 type buckets struct {
 	tags  []atomic.Uint64 // for each slot one byte: usedBit and seven bits of the digest, or 0 if the slot is empty
 	slots []slot
@@ -94,7 +96,8 @@ func (b *buckets) candidateBuckets(d digest) [2]int {
 	return [2]int{int(d.a >> 32 * n >> 32), int(uint64(d.b) * n >> 32)}
 }
 
-// matchTag returns a word with the top bit set in each byte of tags that has this tag.
+// matchTag compares each of the eight bytes in tags with tag, ignoring usedBit. In the result, the top bit of each
+// matching byte is set.
 func matchTag(tags, tag uint64) uint64 {
 	differ := tags&^(usedBit*eachByte) ^ tag*eachByte
 	return ^(differ + 0x7f*eachByte) & (usedBit * eachByte)
@@ -116,8 +119,8 @@ func (b *buckets) find(d digest, r *record) int {
 	return -1
 }
 
-// prefetch prefetches both buckets of d. Waiting for the tags, and then for the one slot that they point to, would take
-// two cache misses in a row.
+// prefetch starts to load the tags and all slots of both candidate buckets of d into the CPU cache. Without it, a
+// lookup would wait for memory twice in a row: for the tags, and then for the slot that they select.
 func (t *recordTable) prefetch(d digest) {
 	b := t.shards[d.a%shardCount].buckets.Load()
 	if b == nil {
@@ -176,7 +179,8 @@ func (t *recordTable) put(r *record, now int64) {
 		s.buckets.Store(b)
 	}
 
-	// Reuse the slot of the same token. Otherwise take a new one, and rather resize the shard than evict a record.
+	// If the token has a slot already, overwrite it. Otherwise allocate one. If both of its buckets are full, first
+	// resize the shard, unless it has reached its limit.
 	var old record
 	i := b.find(r.digest, &old)
 	if i < 0 {
@@ -217,12 +221,14 @@ func (b *buckets) allocSlot(d digest) int {
 	}
 	tags := &b.tags[i/bucketSlots]
 	shift := i % bucketSlots * 8
-	tags.Store(tags.Load()&^(0xff<<shift) | d.tag()<<shift) // may lose a reader's usedBit, which is only a hint
+	// This store may overwrite a usedBit that a reader has just set. At worst, that record is evicted early.
+	tags.Store(tags.Load()&^(0xff<<shift) | d.tag()<<shift)
 	return i
 }
 
-// victim chooses the slot to evict for d. From a pseudorandom start it takes the first that has no usedBit, and clears
-// the bit of those it passes.
+// victim returns the index of the slot to evict to make room for d. It scans both candidate buckets from a pseudorandom
+// position, and stops at the first slot without usedBit. It clears usedBit in the slots that it passes (the CLOCK
+// algorithm).
 func (b *buckets) victim(d digest) (i int) {
 	at := b.candidateBuckets(d)
 	start := int(d.a >> 24 & 15)

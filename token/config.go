@@ -19,9 +19,9 @@ import (
 // Config configures a [Verifier]. Zero fields mean the defaults.
 type Config struct {
 	Issuers []Issuer
-	// Together is set if all tokens belong to one trust domain, whatever their iss is. The settings of the first issuer
-	// then apply to all, and an issuer without a name accepts tokens with any iss. For an issuer with discovery, a
-	// trailing slash in the name does not matter.
+	// Together treats all tokens as coming from one issuer, whatever their iss is. The revocation settings of the first
+	// entry in Issuers apply to all tokens, and an entry without a Name accepts any iss. The Name of an entry with
+	// Discovery may differ from the tokens' iss by a trailing slash.
 	Together bool
 	// HTTPClient fetches key sets. Only its transport is used, and redirects are not followed; default
 	// http.DefaultTransport
@@ -33,18 +33,18 @@ type Config struct {
 	// demand. The signature of a cached token is not verified again while the issuers and keys are the same. 0: no
 	// cache.
 	Remember int64
-	// KeyDir is a directory for the public keys of fetched sets. If an issuer's first fetch fails, the keys that were
-	// fetched within the last 24 hours are used until one succeeds. It also records which keys have verified a token.
-	// Empty: both are kept only in memory.
+	// KeyDir is a directory in which fetched public keys are saved. If an issuer's first fetch after a restart fails,
+	// its saved keys are used until a fetch succeeds, provided that they are at most 24 hours old. The directory also
+	// records which keys have verified a token. If KeyDir is empty, nothing is saved.
 	KeyDir string
 }
 
 // Issuer is an issuer of tokens. Its keys come from exactly one of JWKSURL, Discovery, KeysFile, SecretFiles,
 // KeysJSON, Secret and PublicKey.
 type Issuer struct {
-	// Name is the iss of the issuer's tokens. An empty Name is for tokens without iss, or for any iss: see [Config].
-	// Each * matches any characters except a slash, for issuers that share keys and settings, such as the tenants of a
-	// provider.
+	// Name is the iss of the issuer's tokens. An empty Name matches tokens without iss, or with Config.Together all
+	// tokens. Each * matches any characters except a slash, for issuers that share keys and settings, such as the
+	// tenants of a provider.
 	Name    string
 	JWKSURL string // https, or http on loopback or in a private network
 	// Discovery reads the URL of the key set from Name + "/.well-known/openid-configuration" (OpenID Connect Discovery
@@ -63,28 +63,29 @@ type Issuer struct {
 	// KeyID is the id of Secret or of the one key in PublicKey. Tokens that name another key are refused, and those
 	// without a kid get this id. Default: the key has no id, and a token may have any kid.
 	KeyID string
-	// UnknownKeyID says that the key may have an id on the nodes that is not configured here. A token without a kid
-	// then gets no header.kid, so its check answers Unknown if the token is older than the revocation of any key.
+	// UnknownKeyID says that the key may have an id, by which it can be revoked, but that this id is not configured. A
+	// token without a kid could then belong to any revoked key. Its claims get no header.kid, which makes its check
+	// answer Unknown if any key was revoked after the token was issued.
 	UnknownKeyID bool
 	// NoKeys declares an issuer without keys, which needs Config.Together. The verifier then rejects every token, and
 	// the entry only supplies [Verifier.Policy].
 	NoKeys bool
 
-	// Algorithms that tokens may be signed with (RFC 7518). By default the asymmetric ones are allowed: RS, PS, ES and
-	// EdDSA. With SecretFiles or Secret all are allowed. Otherwise HS256, HS384 and HS512 must be listed. They work only
-	// with secrets.
+	// Algorithms lists the accepted signature algorithms (RFC 7518). The default is RS*, PS*, ES* and EdDSA, and with
+	// SecretFiles or Secret also HS256, HS384 and HS512. The HS algorithms never work with a public key.
 	Algorithms []string
 	Types      []string      // accepted values of typ, without "application/"; default: any value, or none
 	Audiences  []string      // accepted values of aud; default: any value, or none
-	Leeway     time.Duration // for exp and nbf; 0 to 5 min. nbf has at least [MaxEarly]
+	Leeway     time.Duration // tolerated clock skew for exp and nbf, 0 to 5 min; for nbf at least [MaxEarly] applies
 
-	// These fields have the meaning and the defaults of revocation.Settings.
+	// These fields say how long the issuer's tokens live, and which claims name their user, session and so on.
+	// [Verifier.Policy] copies them to the fields of the same names in [revocation.Settings], which documents them.
 	MaxTokenLifetime, MaxSessionLifetime, Skew, LifetimeWithoutIAT time.Duration
 	SessionClaim, UserClaim, ClientClaim, TenantClaim, ActorClaim  string
 	UserPool                                                       string
 
-	// LogoutUser makes a logout token that names a session and its user revoke all tokens of the user. It is for
-	// issuers whose access tokens name no session.
+	// LogoutUser widens an OpenID Connect back-channel logout that names both a session and a user: it revokes all
+	// tokens of that user. Set it if the issuer's access tokens have no session id.
 	LogoutUser bool
 	// LogoutAddress is the URL to which this issuer sends Global Token Revocation requests. Only requests for this URL
 	// are accepted. If it is empty, all are rejected.
@@ -93,15 +94,15 @@ type Issuer struct {
 	// Default: itself.
 	LogoutFor []string
 
-	Webhook  *Webhook  // nil: the issuer sends none
-	Keycloak *Keycloak // nil: no events are read
+	Webhook  *Webhook  // how the issuer reports logouts by webhook; nil if it does not
+	Keycloak *Keycloak // how to read the admin events of a Keycloak realm; nil: they are not read
 }
 
 // Limits of the configuration.
 const (
 	MaxIssuers = 1000
-	// maxPolicyBytes limits [Verifier.Policy] as JSON, which nodes store and send. It has room for MaxIssuers with the
-	// longest names of issuers and claims.
+	// maxPolicyBytes limits the size of [Verifier.Policy] as JSON, because nodes store the policy and send it to each
+	// other. It is enough for MaxIssuers issuers whose names and claim names have the maximum length.
 	maxPolicyBytes = 2 << 20
 	maxLeeway      = 5 * time.Minute
 	// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead.
@@ -114,21 +115,22 @@ var asymmetricAlgorithms = []string{
 
 var hmacAlgorithms = []string{"HS256", "HS384", "HS512"}
 
-// Verifier verifies tokens. See the package comment.
+// Verifier verifies the signature, times, type and audience of tokens from the configured issuers. It may be used
+// concurrently. Create one with [NewVerifier].
 type Verifier struct {
 	issuers    atomic.Pointer[issuerSet]
 	replaced   chan struct{} // signals Run to restart with the new issuers; capacity 1
 	client     *http.Client
 	log        hclog.Logger
-	refresh    time.Duration         // Config.Refresh
-	cacheBytes int64                 // Config.Remember
+	refresh    time.Duration         // the interval between regular reads of a key set
+	cacheBytes int64                 // the size limit of cache; 0 turns caching off
 	cache      atomic.Pointer[cache] // verified tokens; nil if caching is off
 	headers    headerCache
-	proofs     *proofSet
-	ready      atomic.Bool // see [Verifier.Ready]
+	proofs     *proofSet   // which keys and settings have accepted a token so far
+	ready      atomic.Bool // Ready has returned true, and so will always do
 }
 
-// NewVerifier checks the configuration and reads the keys in it and in files. It starts no goroutine. Errors are
+// NewVerifier validates cfg, and loads all keys that need no network. It starts no goroutine. Errors are
 // *revocation.FieldError, or say what is wrong with a key set.
 func NewVerifier(cfg Config) (*Verifier, error) {
 	if cfg.Logger == nil {

@@ -9,15 +9,15 @@ import (
 // Decoder reads tokens like [ParseUnverified], for a caller that verifies the signature itself and so needs all parts.
 // The zero Decoder is ready, and may be used concurrently.
 type Decoder struct {
-	last atomic.Pointer[header] // the last header parsed, since the tokens of one key share it
+	last atomic.Pointer[header] // the last header parsed; the next token often has the same one
 }
 
 // Unverified is a token that a [Decoder] has read.
 type Unverified struct {
 	Claims          *revocation.Claims // as [ParseUnverified] returns them
-	Header, Members revocation.Object  // Members are those of the payload; see [revocation.ParseObject]
+	Header, Members revocation.Object  // the decoded JSON objects of the header and of the payload
 	Signature       []byte
-	Signed          string // header.payload
+	Signed          string // the text that the signature covers: the token up to its second dot
 	Payload         []byte
 }
 

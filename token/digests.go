@@ -13,12 +13,13 @@ import (
 	"strings"
 )
 
-// Digests returns HMACs of the settings that [Verifier.Policy] lacks, so that nodes can compare them without sending a
-// secret. They are named "issuers", "keys", and after the fields of the issuers file. The order of issuers, keys and
-// list elements does not matter. Keys from a URL count by that URL, because each node fetches them at its own time. For
-// revokd's own packages only.
+// Digests returns an HMAC, keyed with secret, of each verification setting that is not part of [Verifier.Policy]. Nodes
+// compare the digests to detect different configurations without revealing keys. The map's keys are "issuers", "keys",
+// and field names of the issuers file. The order of issuers, keys and list elements does not matter. For fetched keys
+// only the URL is hashed, because nodes fetch at different times. For revokd's own packages only.
 //
-// Nodes store the digests and compare them with those of other releases: a changed encoding needs a new name.
+// Nodes store the digests and compare them with those of other releases. So if the encoding of a setting changes, its
+// digest needs a new map key.
 func (v *Verifier) Digests(secret []byte) map[string]string {
 	all := v.issuers.Load().byName
 	digests := map[string]string{}
@@ -48,7 +49,9 @@ func (v *Verifier) Digests(secret []byte) map[string]string {
 // encodedKeys returns an encoding of each key in use, or the URL that the keys come from.
 func (i *issuer) encodedKeys() (texts []string) {
 	if i.url() != "" {
-		return []string{i.JWKSURL} // empty with discovery, where the URL is the issuer's name, which Digests hashes too
+		// With discovery, JWKSURL is empty. The keys then depend only on the issuer's name, which Digests hashes
+		// anyway.
+		return []string{i.JWKSURL}
 	}
 	keys := i.keys.Load()
 	if keys == nil {
@@ -66,7 +69,7 @@ func (k key) encode() string {
 	if isSecret {
 		material = bytes.TrimSpace(material) // copies of a secret file often differ in their last newline
 	} else {
-		material, _ = x509.MarshalPKIXPublicKey(k.key) // cannot fail for the types in a key
+		material, _ = x509.MarshalPKIXPublicKey(k.key) // cannot fail for RSA, ECDSA and Ed25519 keys
 	}
 	return fmt.Sprintf("%x:%x:%x", k.kid, k.alg, material)
 }

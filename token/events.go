@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Webhook says how an issuer reports logouts in webhooks. A [Verifier] only keeps these settings.
+// Webhook says how an issuer reports logouts in webhooks. This package does not receive webhooks; it only provides the
+// settings through [Verifier.Issuers].
 type Webhook struct {
 	SecretFiles []string // a message may be signed with any of the secrets
-	Provider    string   // the name of a built-in mapping of events
+	Provider    string   // selects the built-in rules for the events of a known identity provider
 	Rules       []WebhookRule
 }
 
@@ -24,11 +25,12 @@ type WebhookRule struct {
 	Final   bool           `json:"final"` // the user or session never gets tokens again, so the event needs no time
 }
 
-// Keycloak is the service account that reads the admin events of a realm. A [Verifier] only keeps these settings.
+// Keycloak is the service account with which a node reads the admin events of a Keycloak realm. This package does not
+// read them; it only provides the settings through [Verifier.Issuers].
 type Keycloak struct {
 	SecretFile string `json:"secret_file"`
 	ClientID   string `json:"client_id"` // default: revokd
-	URL        string `json:"url"`       // of the server, without /realms; default: that in the name of the issuer
+	URL        string `json:"url"`       // the server's base URL; default: the issuer's name up to /realms/
 }
 
 // RealmsPath separates the server URL from the realm in a Keycloak issuer name.

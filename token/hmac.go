@@ -16,7 +16,7 @@ type hmacState struct {
 	sum [sha512.Size]byte
 }
 
-// verify reports whether the signature of a token, whose algorithm is one of HMAC, was made with secret.
+// verify reports whether the token's signature was made with secret. p.alg must be HS256, HS384 or HS512.
 func (m *hmacPools) verify(p *parsedToken, secret []byte) bool {
 	pool, newHash := &m.hs256, sha256.New
 	switch p.alg {

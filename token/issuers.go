@@ -17,7 +17,7 @@ type issuerSet struct {
 	list     []*issuer
 	byName   map[string]*issuer
 	patterns []*issuer // issuers with a * in their names, longest first
-	together bool      // Config.Together
+	together bool      // all tokens count as coming from one issuer: see Config.Together
 	first    *issuer   // its settings apply to all tokens if together is set
 }
 
@@ -49,7 +49,8 @@ func newIssuerSet(list []*issuer, together bool) (*issuerSet, error) {
 // forToken returns the issuer of a token. An exact name wins over patterns, and the longest pattern over others.
 func (s *issuerSet) forToken(c *revocation.Claims) (*issuer, error) {
 	name := c.Issuer()
-	// name is also empty if iss is not a string. Such a token does not count as one without an issuer.
+	// c.Issuer also returns "" for an iss that is not a string. Such a token must not match the entry for tokens
+	// without iss.
 	noIss := name == "" &&
 		slices.Contains([]revocation.Kind{revocation.KindMissing, revocation.KindString}, c.Lookup("iss").Kind())
 	if i := s.byName[name]; i != nil && !i.slashOptional && (name != "" || noIss) {
@@ -78,8 +79,9 @@ func (s *issuerSet) lookup(name string) *issuer {
 	return nil
 }
 
-// fallbackIssuer finds the issuer under Config.Together if no configured name decides: the one whose discovery document
-// has exactly this name, or else the one that accepts any iss.
+// fallbackIssuer finds the issuer of a token under Config.Together, after a lookup by configured name has failed. name
+// is the token's iss, and noIss says that it has none. The result is the issuer whose discovery document has exactly
+// that name, or else the unnamed issuer, which accepts any iss.
 func (s *issuerSet) fallbackIssuer(name string, noIss bool) (*issuer, error) {
 	for _, i := range s.byName {
 		if !i.slashOptional || strings.TrimSuffix(i.Name, "/") != strings.TrimSuffix(name, "/") {
@@ -111,7 +113,8 @@ func unknownIssuerError(noIss bool) error {
 // Replace makes v use the issuers of next, which must not be used afterwards. The switch is atomic. If an issuer's key
 // source is unchanged, the old keys stay in use until Run has read them again, which it does at once.
 func (v *Verifier) Replace(next *Verifier) {
-	v.Ready() // if the former issuers had keys, this call makes v stay ready
+	// Ready remembers a true result. Call it now, so that v stays ready while the new issuers have no keys yet.
+	v.Ready()
 
 	oldSet, newSet := v.issuers.Load(), next.issuers.Load()
 	for name, i := range newSet.byName {
@@ -121,7 +124,7 @@ func (v *Verifier) Replace(next *Verifier) {
 			!slices.Equal(old.SecretFiles, i.SecretFiles) || !bytes.Equal(old.KeysJSON, i.KeysJSON) {
 			continue
 		}
-		if i.keys.Load() == nil { // keys that next has read from a file are newer
+		if i.keys.Load() == nil { // do not overwrite keys that next has just read from a file
 			i.keys.Store(old.keys.Load())
 			i.discoveredName.Store(old.discoveredName.Load())
 		}
@@ -135,7 +138,8 @@ func (v *Verifier) Replace(next *Verifier) {
 	}
 }
 
-// Policy returns the settings of the issuers, for a node.
+// Policy returns the issuers' revocation settings, such as token lifetimes and claim names, in the form that a node
+// needs.
 func (v *Verifier) Policy() revocation.Policy {
 	s := v.issuers.Load()
 	if s.together {
@@ -147,8 +151,9 @@ func (v *Verifier) Policy() revocation.Policy {
 	p := revocation.Policy{Issuers: make(map[string]revocation.Settings, len(s.byName))}
 	for name, i := range s.byName {
 		p.Issuers[name] = i.settings()
-		// Unlisted issuers get the longest lifetime of all. If one is configured later, its revocations have then been
-		// kept long enough, and checks of its older tokens need not answer Unknown.
+		// A revocation is kept as long as tokens of its issuer can live. For issuers that are not configured, assume
+		// the longest lifetime of all. If such an issuer is added later, its revocations have been kept long enough, so
+		// checks of its older tokens need not answer Unknown.
 		p.Default.MaxTokenLifetime = max(p.Default.MaxTokenLifetime, revocation.DefaultMaxTokenLifetime,
 			p.Issuers[name].MaxTokenLifetime)
 	}
@@ -186,17 +191,17 @@ func (i *Issuer) settings() revocation.Settings {
 type KeyState struct {
 	Issuer string
 	Keys   int    // usable keys; with 0 the issuer's tokens cannot be verified
-	Err    string // why the last attempt to read the set failed, without any values
+	Err    string // why the last read of the set failed, or empty; contains no key material
 
 	NoneVerified bool // the keys have rejected many tokens and verified none, so they are probably wrong
 	ShortSecret  bool // a secret is shorter than 32 bytes, so anybody who has a token can try to guess it
-	SeveralHosts bool // any iss is accepted, and tokens have named several hosts
+	SeveralHosts bool // the issuer accepts any iss, and verified tokens had iss URLs with different hosts
 	WithoutTLS   bool // the keys cross a private network without TLS
 
-	// Verified and Accepted outlive a restart with [Config.KeyDir].
+	// Verified and Accepted are remembered across restarts if [Config.KeyDir] is set.
 	Verified    bool // one of the keys, or an earlier one from the same URL, has verified a signature
 	Accepted    bool // a token has had the right audience and type
-	NoneMatched bool // the keys have verified nothing, and many tokens have named other keys or algorithms
+	NoneMatched bool // no token was verified, and many were rejected for an unknown key id or algorithm
 }
 
 // Keys returns the state of all key sets, sorted by issuer.

@@ -10,9 +10,9 @@ import (
 // alphanumeric is the part that both alphabets of base64 have in common.
 const alphanumeric = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 
-// decodeAsJJWT returns the key that jjwt up to 0.9 derives from a secret given as a string, and how many characters
-// other than = went into it. jjwt passes the string to JAXB's base64 decoder, which accepts any ASCII: it skips
-// characters outside its alphabet, and drops an incomplete last group of four.
+// decodeAsJJWT returns the key that the Java library jjwt, up to version 0.9, derives from a secret given as a string.
+// letters is the number of characters other than = that went into the key. jjwt passes the string to JAXB's base64
+// decoder, which skips ASCII characters outside its alphabet, and drops an incomplete last group of four.
 func decodeAsJJWT(text []byte) (secret []byte, letters int) {
 	const (
 		alphabet = alphanumeric + "+/"
@@ -50,9 +50,10 @@ func decodeAsJJWT(text []byte) (secret []byte, letters int) {
 	return secret, letters
 }
 
-// decodeAsJJWT10 is decodeAsJJWT for jjwt from 0.10 on, with one of its two alphabets. That decoder trims other
-// characters from both ends and fails on them elsewhere. It reads = as zero, shortens the key by a byte for each of up
-// to two = at the end, and accepts any length. It returns nil for a key that is too short for jjwt to sign with.
+// decodeAsJJWT10 is like decodeAsJJWT for jjwt 0.10 and later. alphabet is that of base64 or of base64url. This decoder
+// trims characters outside the alphabet from both ends, and fails on them elsewhere. It reads = as six zero bits, and
+// drops one byte of the key for each trailing =, at most two. The result is nil if jjwt would fail, or would refuse the
+// key as too short.
 func decodeAsJJWT10(text []byte, alphabet string) (secret []byte, letters int) {
 	text = bytes.TrimFunc(text, func(r rune) bool {
 		return r <= 0xff && r != '=' && !strings.ContainsRune(alphabet, r)
@@ -98,15 +99,17 @@ func jjwtKeys(text []byte) (keys [3]jjwtKey) {
 // Lower limits for accepting jjwt's decoding of a secret that consists mostly of = signs: see addJJWT.
 const (
 	minLetters       = 6 // decoded characters other than =
-	minDistinctBytes = 5 // distinct bytes in the key: four from six letters, and one from the padding
+	minDistinctBytes = 5 // distinct byte values in the key; six letters decode to four, and the = signs add one
 )
 
-// addJJWT adds secret, a key that jjwt derives from text. letters counts the characters that jjwt used. The node
-// accepts that key even if the application does not use jjwt, so it must keep at least half of the secret or be long
-// enough by itself. Otherwise a strong secret of mostly punctuation would yield a guessable key of a few bytes.
+// addJJWT adds secret, a key that the Java library jjwt derives from text, unless it is much easier to guess than text.
+// jjwt skips punctuation, so a strong text can yield a key of a few bytes, which the verifier would accept even if the
+// application does not use jjwt. letters is the number of characters that jjwt used. They must make up half of text, or
+// decode to at least minSecretBytes.
 //
-// Spring tutorials use secrets of a few words and many = signs, which make them no harder to guess. Such a key is
-// accepted if it keeps three quarters of the characters other than =, and does not just repeat a few byte values.
+// There is one exception, for the secrets in Spring tutorials, which are a few words padded with many = signs. The
+// padding adds no strength. So such a key is accepted if it uses three quarters of the other characters, and does not
+// just repeat a few byte values.
 func (s *keyring) addJJWT(secret []byte, letters int, text []byte) {
 	unpadded := len(text) - bytes.Count(text, []byte("="))
 	distinct := len(slices.Compact(slices.Sorted(slices.Values(secret))))

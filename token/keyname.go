@@ -26,7 +26,8 @@ func (v *Verifier) KeyName(raw string) string {
 		return fmt.Sprintf("%s kid %s", p.alg, k.kid)
 	}
 
-	// Count the keys up to k. Other decodings of a secret come right after it in the list, and share its number.
+	// Number the key by its position in the list. One configured secret yields several consecutive keys, one for each
+	// way to decode it, and these count as one.
 	keys = slices.Clone(keys[:slices.IndexFunc(keys, k.equal)+1])
 	keys = slices.DeleteFunc(keys, func(k key) bool { return k.altDecoding })
 	return fmt.Sprintf("%s key %d", p.alg, len(keys))

@@ -22,8 +22,8 @@ import (
 // Limits of keys.
 const (
 	maxKeys        = 200
-	minSecretBytes = 32   // bytes of a secret; a shorter one is accepted with a warning (RFC 7518, section 3.2)
-	minRSABits     = 2048 // bits
+	minSecretBytes = 32   // a shorter HMAC secret is accepted with a warning (RFC 7518, section 3.2)
+	minRSABits     = 2048 // a smaller RSA key is skipped
 	// maxCandidates is the number of keys that are tried for a token without a key id.
 	maxCandidates = 64
 )
@@ -33,7 +33,7 @@ type key struct {
 	kid, alg    string // alg is empty if the set does not name one
 	key         any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
 	shortJJWT   bool   // the key is a secret as the Java library jjwt decodes it, and short enough to be guessed
-	altDecoding bool   // the key is another decoding of a secret that the set already has
+	altDecoding bool   // the key is a variant of a configured secret, such as its base64 decoding
 
 	// These fields are set by [issuer.setKeys].
 	macs       *hmacPools       // reusable HMAC states, if the key is a secret
@@ -41,7 +41,7 @@ type key struct {
 	proofID    string           // the id under which [proofSet] records that the key has verified a token
 }
 
-// verifies reports whether k, which fits the token's algorithm, has made its signature.
+// verifies reports whether the token's signature is valid for k. k must support the token's algorithm.
 func (k key) verifies(p *parsedToken) bool {
 	if secret, ok := k.key.([]byte); ok && k.macs != nil {
 		return k.macs.verify(p, secret)
@@ -82,12 +82,12 @@ func (k key) supports(alg string) bool {
 	return false
 }
 
-// keyring is the content of one key source.
+// keyring holds the keys that were parsed from a file, a URL or the configuration, and what was noticed about them.
 type keyring struct {
 	keys           []key
-	skipped        []string // why keys were skipped, without any values
+	skipped        []string // the reasons why keys were unusable, for the log; they contain no key material
 	hasShortSecret bool     // a secret is shorter than minSecretBytes
-	multiTenant    bool     // the provider uses a key of the set for many issuers
+	multiTenant    bool     // the provider signs the tokens of many tenants with one of these keys
 	isCertMap      bool     // the source maps key ids to certificates, and is not a JWK set
 }
 
@@ -148,7 +148,8 @@ type jwk struct {
 	K          string
 }
 
-// read reads the members by their exact names. encoding/json would accept KID for kid.
+// read decodes raw into j, and matches member names case-sensitively. Decoding straight into the struct would accept
+// "KID" for "kid".
 func (j *jwk) read(raw json.RawMessage) error {
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &members); err != nil {
@@ -207,7 +208,7 @@ func parseKeySet(b []byte) (s keyring, err error) {
 	return s, nil
 }
 
-// toURLAlphabet corrects keys from providers that use the alphabet of plain base64.
+// toURLAlphabet converts base64 to base64url. JWKs must use base64url, but some providers publish plain base64.
 var toURLAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
 // addJWK adds the key of a JWK, unless it cannot verify signatures.

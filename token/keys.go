@@ -30,10 +30,10 @@ import (
 
 // Limits of reading key sets.
 const (
-	maxKeySetBytes = 1 << 20 // bytes
+	maxKeySetBytes = 1 << 20 // the largest key set, key file or discovery document
 	fetchTimeout   = 10 * time.Second
-	// minRefetchInterval is the minimum interval between fetches other than the regular ones, because anybody can cause
-	// them with a forged token.
+	// minRefetchInterval is the minimum interval between unscheduled fetches of a key set. The limit is needed because
+	// anybody can trigger such a fetch with a forged token.
 	minRefetchInterval = 5 * time.Second
 	// filePollInterval is the interval at which files are checked for changes.
 	filePollInterval = 5 * time.Second
@@ -46,15 +46,15 @@ type issuer struct {
 	Issuer
 	client     *http.Client
 	log        hclog.Logger
-	resetCache func() // empties the verifier's cache; called after the keys or the exact name have changed
+	resetCache func() // empties the verifier's cache; called after keys or discoveredName has changed
 
-	userClaim    string // from the settings; empty: sub
-	aliasesKnown bool   // the settings say which other issuers have the same users: see [revocation.Policy.NamesKnown]
+	userClaim    string // the claim that holds the user's id; empty: sub or a usual equivalent
+	aliasesKnown bool   // it is known which other issuers share this one's users, from UserPool or built-in rules
 
 	acceptsAnyIss  bool                   // tokens with any iss are accepted
 	keys           atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
 	slashOptional  bool                   // Name may differ from the tokens' iss by a trailing slash
-	discoveredName atomic.Pointer[string] // the exact name, from the discovery document
+	discoveredName atomic.Pointer[string] // the issuer's name as its discovery document spells it; may be nil
 
 	readSem         chan struct{} // semaphore held during a read of the key set; waiters share the result
 	refetchLimiter  *rate.Limiter // limits the reads outside the regular refresh; call Allow only while holding readSem
@@ -65,7 +65,7 @@ type issuer struct {
 
 	lastErr        atomic.Pointer[string] // the error of the last read; nil or empty if there was none
 	hasShortSecret atomic.Bool            // a secret is shorter than minSecretBytes
-	firstHost      atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
+	firstHost      atomic.Pointer[string] // with acceptsAnyIss: the first host seen in a verified token's iss
 	severalHosts   atomic.Bool            // verified tokens have named more than one host in their iss
 	lastIss        atomic.Pointer[string] // the last iss that warnSeveralHosts has parsed
 
@@ -90,9 +90,9 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 	return i
 }
 
-// verifySignature calls [issuer.findSigner] and records the outcome, to detect misconfigured keys (see usage.go).
-// report says that the token is a [Report]. A rejected report is not counted, because anybody can post one, and it may
-// be tried on several issuers.
+// verifySignature returns the key that has signed the token, and records the outcome to detect misconfigured keys.
+// report says that the token is an event [Report], for which it may wait until the key set can be refetched. A rejected
+// report does not count against the keys, because anybody can post one, and it may be tried on several issuers.
 func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToken, report bool) (key, error) {
 	keys := i.keys.Load()
 	k, err := i.findSigner(ctx, p, keys, report)
@@ -104,7 +104,8 @@ func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToke
 	}
 
 	v.proofs.add(k.proofID)
-	// Warn here and not when the key is loaded: only a token signed with it shows that the application uses jjwt.
+	// The key that the Java library jjwt would derive from a secret is loaded for every application. So warn that it is
+	// short only now, when a token shows that the application signs with it.
 	if k.shortJJWT && !i.hasShortSecret.Load() && !i.hasShortSecret.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens",
@@ -113,7 +114,8 @@ func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToke
 	return k, nil
 }
 
-// errNamedKeyMismatch is the [ErrSignature] of a token that names an existing key which has not signed it.
+// errNamedKeyMismatch means that the key set has a key with the token's kid, but the signature is not valid for that
+// key. It matches [ErrSignature].
 var errNamedKeyMismatch = fmt.Errorf("%w: not made with the key that the token names", ErrSignature)
 
 // matchesKey reports whether k may have signed the token: it fits the algorithm, and has the token's key id or none.
@@ -182,7 +184,8 @@ func (i *issuer) readLocalKeys() error {
 	return i.readKeys(context.Background())
 }
 
-// readKeys reads the key set from its source, and keeps it if it is good.
+// readKeys reads the key set from its source, and starts to use it if it is valid. It also records the outcome in
+// i.lastErr, and saves or restores the copy in [Config.KeyDir].
 func (i *issuer) readKeys(ctx context.Context) error {
 	i.unknownKeyTokens.readStarted()
 	err := i.updateKeys(ctx)
@@ -224,7 +227,8 @@ func (i *issuer) updateKeys(ctx context.Context) error {
 	i.hasShortSecret.Store(set.hasShortSecret)
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.equal) {
 		i.setKeys(set.keys)
-		if old != nil || i.url() != "" { // the first keys from a file or the configuration are in the startup message
+		// Do not log the first load of local keys, because the startup message lists them already.
+		if old != nil || i.url() != "" {
 			i.log.Info("signing keys loaded", "issuer", i.Name, "keys", i.keyKinds())
 		}
 	}
@@ -252,7 +256,8 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 	}
 
 	set, err = i.fetch(ctx)
-	// Google serves the certificates of all Firebase projects from several hosts.
+	// A certificate map from any host under googleapis.com is taken to be Firebase's, whose keys sign the tokens of all
+	// Firebase projects.
 	set.multiTenant = set.multiTenant ||
 		set.isCertMap && strings.Contains(strings.ToLower(i.JWKSURL), ".googleapis.com")
 	return set, true, err
@@ -361,8 +366,8 @@ func (i *issuer) fetch(ctx context.Context) (set keyring, err error) {
 	return set, nil
 }
 
-// get fetches a document over HTTP, and truncates it at maxKeySetBytes. Its errors leave it to the caller to name the
-// URL.
+// get fetches a document over HTTP, and truncates it at maxKeySetBytes. Its errors omit the requested URL, which may
+// contain secrets.
 func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
 	if err != nil {
@@ -487,7 +492,8 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 		every = min(every, filePollInterval)
 	}
 
-	// Each round sleeps for pause and then for wait. A request by [issuer.requestRefetch] ends only the second sleep.
+	// Each round first sleeps for pause, which cannot be cut short. It then sleeps for wait, unless
+	// [issuer.requestRefetch] wakes it.
 	var pause, wait time.Duration
 	var due time.Time // the earliest time of the next regular read
 	retry := firstRetryDelay
@@ -538,12 +544,13 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 			if status, ok := errors.AsType[*statusError](err); ok {
 				pause = max(pause, status.retryAfter)
 			}
-			// Back off only if the verifier is ready. Before that it gets no tokens, which would trigger a read.
+			// Back off only if the verifier is ready, because incoming tokens then trigger an earlier read. A verifier
+			// that is not ready gets no traffic, so only this loop can notice that the provider is back.
 			if v.Ready() {
 				retry = min(2*retry, every)
 			}
 		}
-		wait -= rand.N(wait/5 + 1) // jitter of up to a fifth, which is why due is a fifth early
+		wait -= rand.N(wait/5 + 1) // subtract up to 20% as jitter; due allows for that
 	}
 }
 

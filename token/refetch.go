@@ -18,9 +18,10 @@ var errRefetchPending = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrRefet
 // maxUnknownKeyTokens limits the tokens with an unknown key that an issuer remembers.
 const maxUnknownKeyTokens = 1024
 
-// unknownKeyTokens tracks whether the key set was read after a token with an unknown key first arrived. Only such a
-// read proves that the issuer lacks the key. It tracks tokens and not key ids, because an attacker could otherwise send
-// a future key id early, and get that key's real tokens rejected.
+// unknownKeyTokens remembers when each token that no known key verifies first arrived. The issuer may just have added
+// the token's key, so the token counts as invalid only after a later read of the key set. Arrivals are tracked per
+// token and not per key id. Otherwise an attacker could send a future key id early, and get the real tokens of that key
+// rejected.
 type unknownKeyTokens struct {
 	mu                     sync.Mutex
 	lastRead, lastGoodRead uint64                       // sequence numbers of the last read and last successful read
@@ -39,7 +40,8 @@ func (s *unknownKeyTokens) readSucceeded() {
 	s.lastGoodRead = s.lastRead
 }
 
-// add returns the sequence number of the last read that began before the token first arrived.
+// add records the arrival of a token, unless it is known already. It returns the sequence number of the last read of
+// the key set that began before the token's first arrival.
 func (s *unknownKeyTokens) add(p *parsedToken) uint64 {
 	id := sha256.Sum256(append([]byte(p.signingInput), p.signature...))
 	s.mu.Lock()
@@ -61,9 +63,9 @@ func (s *unknownKeyTokens) hasGoodReadAfter(read uint64) bool {
 	return s.lastGoodRead > read
 }
 
-// findSigner returns the key that has signed a token. It tries keys, the current set, and then rereads the set if the
-// rate limit allows. If mayWait is set, it also rereads after a wrong signature under a known key id, and waits for
-// the rate limit unless ctx has [nowait.With].
+// findSigner returns the key that has signed a token. It first tries keys, the current set. If that fails, it rereads
+// the set, rate limit permitting, and tries again. With mayWait it waits until the rate limit permits the read, unless
+// ctx has [nowait.With]. Without mayWait, a wrong signature under a known key id fails at once.
 func (i *issuer) findSigner(ctx context.Context, p *parsedToken, keys *[]key, mayWait bool) (key, error) {
 	if !slices.Contains(i.Algorithms, p.alg) {
 		return key{}, ErrAlgorithm
@@ -106,9 +108,10 @@ func (i *issuer) findSigner(ctx context.Context, p *parsedToken, keys *[]key, ma
 	return key{}, errRefetchPending
 }
 
-// refetch rereads the key set if the rate limit allows it. For keys from a URL it returns nil only if a fetch with a
-// sequence number above arrival has succeeded, and otherwise an error that matches [ErrKeysUnavailable]. If mayWait
-// is set, files are reread regardless of the rate limit, which costs one stat for each unchanged file.
+// refetch rereads the key set if the rate limit allows it. arrival is the result of [unknownKeyTokens.add] for the
+// token in question. For keys from a URL, refetch returns nil only if a fetch that began after the token's arrival has
+// succeeded; its errors match [ErrKeysUnavailable]. With mayWait, key files are reread regardless of the rate limit,
+// which costs one stat for each unchanged file.
 func (i *issuer) refetch(ctx context.Context, arrival uint64, mayWait bool) error {
 	fromURL := i.url() != ""
 
@@ -120,7 +123,7 @@ func (i *issuer) refetch(ctx context.Context, arrival uint64, mayWait bool) erro
 
 	switch {
 	case !fromURL:
-		ctx = context.WithoutCancel(ctx) // a file is read at once
+		ctx = context.WithoutCancel(ctx) // reading a file is quick, so do it even if ctx is done
 	case ctx.Err() != nil: // the caller cannot wait, so leave the fetch to the background goroutine
 		if i.unknownKeyTokens.hasGoodReadAfter(arrival) {
 			return nil

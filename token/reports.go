@@ -26,8 +26,9 @@ type Report struct {
 // validate times, type and audience, because each standard has its own rules. A Report must never grant access: many
 // parties may have seen the token.
 //
-// Most reports are sent only once. So if no key has signed the token, VerifyReport waits until the rate limit allows a
-// refetch of the key set. If ctx ends before that refetch, the error matches [ErrKeysUnavailable].
+// A provider usually sends a report only once, so it must not be lost because its key is new. If no known key has
+// signed the token, VerifyReport waits until the rate limit allows a refetch of the key set. If ctx is done before that
+// refetch, the error matches [ErrKeysUnavailable].
 func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error) {
 	p, err := parse(raw)
 	if err != nil {
@@ -49,14 +50,14 @@ func (i *issuer) newReport(p *parsedToken, name string) *Report {
 	return &Report{Token: *t, Type: p.typ, Entry: &i.Issuer}
 }
 
-// isNonAccessToken reports whether a verified token is not an access token. A typ that the issuer's Types lists is
-// accepted.
+// isNonAccessToken reports whether a token is a security event or has one of the nonAccessTypes. A typ that the issuer
+// lists in Types does not count as such.
 func (i *issuer) isNonAccessToken(p *parsedToken) bool {
 	return slices.Contains(nonAccessTypes, p.typ) && !slices.Contains(i.Types, p.typ) || p.isSecurityEvent()
 }
 
-// isSecurityEvent recognises security events, including logout tokens, by their claim events, which must be an object
-// (RFC 8417, section 2.2).
+// isSecurityEvent reports whether the token has a claim "events" that is a JSON object. That marks security events,
+// including logout tokens (RFC 8417, section 2.2).
 func (p *parsedToken) isSecurityEvent() bool {
 	if p.claims.Lookup("events").Kind() != revocation.KindUnusable {
 		return false

@@ -6,9 +6,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// SameKeys returns the other configured issuers that share a key with the named one, unless the settings say whether
-// they have the same users. They may be other names of the same provider, whose tokens a logout would miss. For
-// revokd's own packages only.
+// SameKeys returns the other configured issuers that share a key with the named one. They may be the same provider
+// under other names, and a logout under one name would miss the tokens of the others. A pair of issuers is left out if
+// the settings say whether they have the same users. For revokd's own packages only.
 func (v *Verifier) SameKeys(name string) (others []string) {
 	s := v.issuers.Load()
 	i := s.lookup(name)
@@ -20,8 +20,8 @@ func (v *Verifier) SameKeys(name string) (others []string) {
 		if i.aliasesKnown && o.aliasesKnown || !shareKey(i.keys.Load(), o.keys.Load()) {
 			continue
 		}
-		// Skip a name that matches the other's pattern: it only overrides the settings for one of the pattern's
-		// issuers.
+		// If one name is a pattern that matches the other, as a/* matches a/b, a shared key is expected: the specific
+		// entry only overrides settings of the general one.
 		if !revocation.MatchIssuer(o.Name, i.Name) && !revocation.MatchIssuer(i.Name, o.Name) {
 			others = append(others, o.Name)
 		}

@@ -16,7 +16,7 @@ import (
 
 const (
 	storedVersion = 1
-	// maxStoredAge is how long after its fetch a stored key set may be taken into use.
+	// maxStoredAge is the age, counted from its fetch, above which a saved key set is no longer restored.
 	maxStoredAge = 24 * time.Hour
 	// storeInterval is the interval at which an unchanged set is written again, to renew its date.
 	storeInterval = time.Hour
@@ -36,7 +36,7 @@ type storedKey struct {
 	PKIX []byte `json:"pkix"`
 }
 
-// keyFile is the state of an issuer's stored key set. It is guarded by issuer.readSem.
+// keyFile records where and when an issuer's key set was last saved. It is guarded by issuer.readSem.
 type keyFile struct {
 	dir     string
 	keys    *[]key // the set that was last written
@@ -50,8 +50,9 @@ func (i *issuer) storedPath() string {
 	return filepath.Join(i.stored.dir, fmt.Sprintf("%x.keys.json", sum[:16]))
 }
 
-// saveOrRestoreKeys saves the keys after a good fetch. After a failed one it falls back to the saved keys, unless the
-// issuer has some. So a key that the provider has removed never comes back while the provider answers.
+// saveOrRestoreKeys is called after each read of the key set; fetched says whether the read succeeded. After a success
+// it saves the keys. After a failure it restores the saved keys, but only if the issuer has no keys in memory. So saved
+// keys, which may be outdated, are never preferred to fetched ones.
 func (i *issuer) saveOrRestoreKeys(fetched bool) {
 	keys := i.keys.Load()
 	switch {
@@ -86,7 +87,8 @@ func (i *issuer) saveKeys(keys []key) error {
 	return atomicfile.Write(i.storedPath(), b)
 }
 
-// restoreKeys takes the saved keys into use. A file that is missing, damaged, too old or of another version is ignored.
+// restoreKeys makes the saved keys the issuer's current set. It ignores a file that is missing, damaged, too old or of
+// another version.
 func (i *issuer) restoreKeys() {
 	var set storedSet
 	b, err := textfile.ReadBytes(i.storedPath(), maxKeySetBytes)

@@ -42,7 +42,7 @@ const MaxSize = 64 << 10
 
 // Token is a token whose signature has been verified.
 type Token struct {
-	Claims  *revocation.Claims // including header.kid and token.sha256
+	Claims  *revocation.Claims // the payload's claims, plus the key id as header.kid and the hash as token.sha256
 	Issuer  string
 	User    string // the user, from the claim that the issuer's settings name; may be empty
 	Payload string // the signed JSON object
@@ -76,8 +76,9 @@ func ReadUnverified(raw string) (*Token, error) {
 	return p.token(""), nil
 }
 
-// VerifyWith is Verify with a callback. If begin is not nil, it gets the claims before the signature is verified, so
-// that revocation.Table.Begin can prefetch meanwhile. Discard its results if VerifyWith returns an error.
+// VerifyWith is Verify with a callback. If begin is not nil, it is called with the claims, usually before the signature
+// is verified. The caller can then start a revocation lookup, whose memory accesses overlap with the verification. If
+// VerifyWith returns an error, the claims may be forged, so discard whatever begin has computed.
 func (v *Verifier) VerifyWith(
 	ctx context.Context, raw string, now int64, begin func(*revocation.Claims),
 ) (*Token, error) {
@@ -108,8 +109,8 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 		return nil, err
 	}
 
-	// A token without a key id gets the id of the key that has signed it. A revocation may name that key, so for such a
-	// token begin runs after the verification.
+	// begin needs the key id, because a revocation may name it. If the header has no kid, the id is known only once a
+	// key has verified the signature, so begin is called further below.
 	if begin != nil && p.kid != "" {
 		begin(p.claims)
 	}
@@ -122,8 +123,8 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 			return nil, err
 		}
 
-		// Use the key's id even if it is empty. Claims without any header.kid are Unknown if they are older than the
-		// revocation of some key.
+		// A token without a kid gets the id of the key that verified it, even if that id is empty. If header.kid were
+		// missing, the token could belong to any revoked key, and its check might answer Unknown.
 		if p.kid == "" && !iss.UnknownKeyID {
 			signerKID = new(k.kid)
 		}
@@ -158,7 +159,8 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 }
 
-// UserOf returns [Token.User]: see [revocation.Claims.UserID]. For revokd's own packages only.
+// UserOf returns the user's id from the named claim, or "" if there is none. An empty name selects sub or a usual
+// equivalent, as in [revocation.Claims.UserID]. For revokd's own packages only.
 func UserOf(c *revocation.Claims, claim string) string {
 	id, _ := c.UserID(claim)
 	return id
@@ -167,13 +169,13 @@ func UserOf(c *revocation.Claims, claim string) string {
 // parsedToken is a decoded token that is not verified.
 type parsedToken struct {
 	*header
-	signingInput string // header.payload
+	signingInput string // the text that the signature covers: the token up to its second dot
 	signature    []byte
 	payload      []byte // read-only, because the claims share its memory
 	claims       *revocation.Claims
-	nbf          float64           // in seconds, or 0; set by checkClaims
+	nbf          float64           // the claim nbf in Unix seconds, or 0 without one; set by checkClaims
 	wantObjects  bool              // also decode header and payload into revocation.Objects
-	members      revocation.Object // the payload as an object; set only if wantObjects is
+	members      revocation.Object // the decoded payload; set only if wantObjects is true
 	storage      *tokenStorage     // storage for the claims, payload and signature; nil if wantObjects is set
 }
 
@@ -253,7 +255,7 @@ func (p *parsedToken) read(raw string) error {
 	}
 	p.signingInput = raw[:len(head)+1+len(body)]
 
-	// Decode the payload and the signature into one reused buffer, if there is one.
+	// If p has storage, decode the payload and then the signature into its buffer, to avoid allocations.
 	var buf []byte
 	var claims *revocation.Claims
 	if m := p.storage; m != nil {
@@ -298,8 +300,8 @@ func decodeSegment(buf []byte, s string) ([]byte, error) {
 	return b, nil
 }
 
-// parseJSON parses the JSON of the header or the payload; part says which, for errors. If p.wantObjects is set, it
-// returns new claims and an Object. Otherwise it fills and returns into.
+// parseJSON parses b, the JSON of the header or the payload; part names which one in errors. If p.wantObjects is set,
+// it returns newly allocated claims and an Object. Otherwise it stores the claims in *into and returns that pointer.
 func (p *parsedToken) parseJSON(
 	b []byte, into *revocation.Claims, part string,
 ) (c *revocation.Claims, o revocation.Object, err error) {

@@ -13,14 +13,15 @@ import (
 // privateSuffixes are domain suffixes that the public DNS does not resolve. Kubernetes uses .svc and .local.
 var privateSuffixes = []string{".internal", ".local", ".localhost", ".home.arpa", ".svc"}
 
-// isPrivateHost reports whether a host is in a private network, as the services of a compose file are.
+// isPrivateHost reports whether host is a private IP address, a name with one of the privateSuffixes, or a name without
+// a dot, such as that of a Docker Compose service.
 func isPrivateHost(host string) bool {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.IsPrivate()
 	}
 	host = strings.ToLower(host)
 	if host != "" && !strings.Contains(host, ".") {
-		return host[0] >= 'a' && host[0] <= 'z' // some resolvers read a bare number as an IP address
+		return host[0] >= 'a' && host[0] <= 'z' // require a letter: some resolvers read a number as an IP address
 	}
 	return slices.ContainsFunc(privateSuffixes, func(s string) bool { return strings.HasSuffix(host, s) })
 }
@@ -45,7 +46,8 @@ func validateURL(field, raw string) error {
 	return nil
 }
 
-// redact returns a URL for a message: bounded, and without the user, query and fragment, which may hold secrets.
+// redact makes a URL safe for an error message. It removes the user, query and fragment, which may hold secrets, and
+// cuts the rest to 300 characters.
 func redact(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil {

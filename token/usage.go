@@ -29,9 +29,9 @@ type rejectionCounts struct {
 	logged          atomic.Bool  // the set has been logged as probably wrong
 }
 
-// proofSet records which keys have verified a token, and which settings of audiences and types have accepted one. Each
-// is known by its [proofID]. The id is also saved as the name of an empty file in [Config.KeyDir], to survive a
-// restart.
+// proofSet records which parts of the configuration have proved to be right: a key by verifying a token, and an
+// issuer's audiences and types by accepting one. Each part is identified by its [proofID]. To survive a restart, each
+// id is also saved as the name of an empty file in [Config.KeyDir].
 type proofSet struct {
 	dir     string
 	ids     sync.Map
@@ -40,13 +40,14 @@ type proofSet struct {
 
 const proofSuffix = ".verified"
 
-// proofID returns a hash of the values. It is cut to 6 bytes, so that it reveals less about a secret than a token does.
+// proofID returns the id in a [proofSet] of the key or settings that the values describe. The id is their hash, cut to
+// 6 bytes because the values may include a secret.
 func proofID(values ...any) string {
 	return fmt.Sprintf("%.6x%s", sha256.Sum256(fmt.Appendf(nil, "%q", values)), proofSuffix)
 }
 
 func (p *proofSet) load() {
-	files, _ := os.ReadDir(p.dir) // an error is harmless: the next valid token proves the keys again
+	files, _ := os.ReadDir(p.dir) // on an error the set starts empty, and valid tokens fill it again
 	for _, f := range files {
 		p.ids.Store(f.Name(), nil)
 	}
@@ -70,13 +71,14 @@ func (p *proofSet) add(id string) {
 
 func (p *proofSet) save(id string) {
 	if p.dir != "" && atomicfile.MkdirAll(p.dir) == nil {
-		_ = os.WriteFile(filepath.Join(p.dir, id), nil, 0o600) // an error only loses the proof at the next restart
+		_ = os.WriteFile(filepath.Join(p.dir, id), nil, 0o600) // on an error, the id is forgotten at a restart
 	}
 }
 
-// LearnVerified lets instances with the same configuration share [KeyState.Verified] and [KeyState.Accepted]. It calls
-// ask with the ids of the keys and settings that have accepted no token here, if there are any. ask returns what
-// [Verifier.WhichVerified] says in another instance. Like a token, an id lets its holder test guesses of a secret.
+// LearnVerified takes over [KeyState.Verified] and [KeyState.Accepted] from another instance with the same
+// configuration. It calls ask with the ids of the keys and settings that have not yet accepted a token here. ask must
+// return the result of [Verifier.WhichVerified] in the other instance. Keep the ids confidential: an id may be the hash
+// of a secret, against which guesses can be tested.
 func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 	var ids []string
 	for _, i := range v.issuers.Load().list {
@@ -91,7 +93,7 @@ func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 
 	for asked := range slices.Chunk(ids, maxIDsPerRequest) {
 		for _, id := range ask(asked) {
-			if slices.Contains(asked, id) { // trust no other id, because it becomes the name of a file
+			if slices.Contains(asked, id) { // ignore ids that were not asked for, because an id becomes a file name
 				v.proofs.add(id)
 			}
 		}
@@ -129,8 +131,9 @@ func (v *Verifier) hasVerifiedToken(i *issuer) bool {
 	return keys != nil && slices.ContainsFunc(*keys, func(k key) bool { return v.proofs.has(k.proofID) })
 }
 
-// keysLookWrong reports whether the keys of an issuer have rejected many tokens and verified none. Tokens that name
-// another key id or algorithm count only if no issuer has verified any token, which is the symptom of a wrong URL.
+// keysLookWrong reports whether the keys of an issuer have rejected many tokens and verified none. Normally only tokens
+// whose key id and algorithm match a key are counted. But if no issuer has verified any token, all rejected tokens
+// count, because a wrong key set URL yields keys with other ids.
 func (v *Verifier) keysLookWrong(i *issuer, u *rejectionCounts) bool {
 	return u.total.Load() >= rejectionThreshold && !v.hasVerifiedToken(i) &&
 		(u.withMatchingKey.Load() >= rejectionThreshold || !slices.ContainsFunc(v.issuers.Load().list, v.hasVerifiedToken))

@@ -11,16 +11,17 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// checkCache is the cache of [Check]. All clients can share it, because a replica ignores any [revocation.Summary] that
-// another replica has made.
+// checkCache is the process-wide cache of [Check]. It maps a token to its [revocation.Summary], the hashes of its
+// claims. All clients can share the cache, because a client ignores a summary that another client has made.
 var checkCache = sync.OnceValue(func() token.Summaries { return token.NewSummaries(defaultCacheBytes) })
 
 // Check is [Verifier.Verify] for a service whose own middleware has verified the token. It does not look at the
 // signature, the issuer or the audience, so raw must be exactly the string that was verified. In golang-jwt that is
 // Token.Raw.
 //
-// The middleware must also require exp, refuse refresh tokens, and accept each key only under its own kid. Check
-// trusts the kid, and whoever has stolen a revoked key can put another kid into a token, or none.
+// The middleware must also require exp, refuse refresh tokens, and verify that the token's kid is the id of the key
+// that signed it. Check finds revoked keys by the kid, so whoever has stolen such a key could otherwise evade its
+// revocation by writing another kid, or none.
 //
 // Check caches the hashes of the tokens in use, in at most 32 MiB for the process. It caches no verdict.
 func Check(ctx context.Context, c *client.Client, raw string, after ...string) (context.Context, error) {
@@ -50,7 +51,9 @@ func checkWithCache(
 	if err != nil {
 		return ctx, wrapVerifyError(err)
 	}
-	renewed := host.Summarize(t.Claims, summary) // before setUser, for the reason given in Verify
+	// Summarize before setUser. If the nodes switch to another user claim in between, that invalidates the summary, so
+	// the outdated user is never served from the cache.
+	renewed := host.Summarize(t.Claims, summary)
 	if err := setUser(host, t); err != nil {
 		return ctx, err
 	}

@@ -14,9 +14,8 @@ import (
 // Config says which tokens are valid. Set exactly one of SecretFile, Secret, PublicKey and JWKSURL. Other zero fields
 // mean the defaults.
 type Config struct {
-	// SecretFile names the file that the nodes have as --jwt-secret-file, and is read as they read it: it has the
-	// secret as text, with or without a final newline, as bytes, base64 or hex, or else a public key. A changed file is
-	// read again within 5 s.
+	// SecretFile is the path of a file in the format of the nodes' --jwt-secret-file. It contains a public key, or the
+	// secret as text, bytes, base64 or hex; a final newline is optional. A changed file is read again within 5 s.
 	SecretFile string
 	// Secret is the HMAC key that tokens are signed with, byte for byte. A public key is refused.
 	Secret []byte
@@ -27,12 +26,13 @@ type Config struct {
 	// an unknown key or has a wrong signature. The URL must use https, except on loopback and in private networks.
 	JWKSURL string
 
-	// KeyID is the id of Secret or PublicKey: the kid of your tokens, or the id by which the nodes know the key. Tokens
-	// that name another key are refused, and those that name none get this id. So revoking the id stops all that the
-	// key signs. Several keys with ids need JWKSURL.
+	// KeyID is the id of Secret or PublicKey: the kid of your tokens, or the id by which the nodes know the key. A
+	// token with a different kid is refused, and a token without a kid is checked as if it had this one. So revoking
+	// the id revokes every token that the key signs. For several keys with ids, use JWKSURL.
 	//
-	// Without KeyID and NoKeyID, tokens that have a kid are refused, because whoever has stolen a revoked key can write
-	// any kid. Tokens without one get 503 if they are older than the revocation of any key of their issuer.
+	// If neither KeyID nor NoKeyID is set, the service cannot tell whether a revoked key id means its own key. It
+	// refuses tokens that have a kid, because whoever has stolen the key can write any kid. A token without a kid gets
+	// 503 if any key of its issuer was revoked after the token was issued.
 	KeyID string
 	// NoKeyID says that the key of SecretFile, Secret or PublicKey is never revoked by an id. Tokens may then have any
 	// kid, or none, as on a node with --jwt-secret-file. If the key is stolen, the only remedy is to replace it here.
@@ -44,13 +44,15 @@ type Config struct {
 	// Audience lists the accepted values of aud. Default: any, or none. JWKSURL requires it or AnyAudience, because
 	// providers such as Google and Apple sign tokens with the same iss for anybody's application.
 	Audience []string
-	// AnyAudience says that all tokens of Issuer are for this service, or that Require tells them apart.
+	// AnyAudience allows JWKSURL without Audience. Set it only if Issuer signs tokens for no other application, or if
+	// Require excludes the tokens of other applications.
 	AnyAudience bool
 	// Require has claims that a token must have, with their string values, such as "token_use": "access". A name that
 	// begins with a slash is a JSON pointer.
 	//
-	// Refresh tokens are refused: those whose claim typ, type, token_type, tokenType or token_use begins with "refresh",
-	// unless Require asks for that value. If yours have the same key and another mark, set Require, Types or Audience.
+	// A token is refused as a refresh token if its claim typ, type, token_type, tokenType or token_use begins with
+	// "refresh", unless Require asks for that value. If your refresh tokens are marked differently and share the key of
+	// your access tokens, exclude them with Require, Types or Audience.
 	Require map[string]string
 	// Types lists the accepted values of typ in the header, such as at+jwt. Default: any, or none.
 	Types []string
@@ -98,7 +100,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// unknownKeyID reports whether the nodes may know the key by an id that c does not state.
+// unknownKeyID reports whether c leaves the id of its key open: it has no key set, no KeyID and no NoKeyID.
 func (c *Config) unknownKeyID() bool { return c.JWKSURL == "" && c.KeyID == "" && !c.NoKeyID }
 
 // verifierConfig returns the configuration for package token.

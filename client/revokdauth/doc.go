@@ -21,7 +21,7 @@
 // # Which tokens pass
 //
 // A token needs a valid signature and exp, and must not be marked as a refresh token. With a key set, [Config] must
-// name the issuer and the audience. If tokens have a kid and the key is given as a value, it must name that id.
+// name the issuer and the audience. Without a key set, tokens that have a kid need Config.KeyID or Config.NoKeyID.
 //
 // # Errors
 //

@@ -13,7 +13,7 @@ import (
 // depend only on the token, so their result can be cached.
 type claimRules struct {
 	requiredValues map[string]string // Config.Require, with the claim names in canonical form
-	requiredNames  []string          // the keys of require
+	requiredNames  []string          // the keys of requiredValues
 	refuseKID      bool              // the configured key's id is unknown, so a token's kid cannot be verified
 	allowNoExpiry  bool
 

@@ -23,7 +23,7 @@ var (
 	ErrInvalidToken = errors.New("revokdauth: the token is not valid")
 )
 
-// Verifier verifies tokens and checks them. The zero Verifier is not usable.
+// Verifier verifies tokens and checks that they are not revoked. The zero Verifier is not usable.
 type Verifier struct {
 	client    *client.Client
 	host      clientapi.Host      // the internal API of client
@@ -53,8 +53,8 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 	}
 
 	settings := cfg.verifierConfig(host)
-	// The only error that package token logs is that the keys verify no token. Send it to the advice log, which is on
-	// even if the application has configured no logger.
+	// Package token logs at error level only when the keys seem to be wrong. The developer must see that, so send such
+	// lines to AdviceLogger, which writes even if the application has configured no logger.
 	settings.Logger = clientapi.ErrorsAsAdvice{Logger: settings.Logger, Advice: host.AdviceLogger()}
 	tokens, err := token.NewVerifier(settings)
 	if err != nil {
@@ -96,7 +96,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	r := &requestContext{Context: ctx, client: v.client}
 	mustWait := r.hasConsistencyTokens()
 
-	// A cached token that no record can match is accepted without being parsed.
+	// Fast path: a cached token that no revocation can match is accepted without being parsed.
 	found := e.Find(v.now().UnixMilli())
 	if found && !mustWait && v.summaryProvesActive(&e) {
 		r.cached = e.Cached()
@@ -105,22 +105,22 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 
 	t, err := v.tokens.VerifyEntry(ctx, &e)
 	if err == nil {
-		err = v.rules.check(t.Claims) // before Keep, so that the cache has only tokens that pass
+		err = v.rules.check(t.Claims) // before e.Keep, so that a token which breaks a rule is never cached
 	}
 	if err != nil {
 		return ctx, wrapVerifyError(err)
 	}
 
-	// Make the summary before setUser reads the policy. If the user claim changes in between, the summary is then out
-	// of date, so the cached user is not used.
+	// Cache the token with its summary and its user. Summarize comes first: if the nodes switch to another user claim
+	// in between, that invalidates the summary, so the outdated user is never served from the cache.
 	e.Summary = v.host.Summarize(t.Claims, e.Summary)
 	if err := setUser(v.host, t); err != nil {
 		return ctx, err
 	}
 	e.Keep(t)
 
-	// Most handlers never ask for the claims. So if no revocation can match a newly cached token, release its parsed
-	// form for reuse. Nothing refers to it yet.
+	// If no revocation can match the newly cached token, treat it like a cache hit, and return the memory of t to its
+	// pool. Most handlers never ask for the claims; for the others, [Claims] parses the token again.
 	if !found && !mustWait && v.summaryProvesActive(&e) {
 		r.cached = e.Cached()
 		e.Recycle()
@@ -129,8 +129,8 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	return r.checkClaims(raw, t)
 }
 
-// summaryProvesActive reports whether the entry's summary alone proves that the token is active. If not, the caller
-// must check the token's claims.
+// summaryProvesActive reports whether the cached hashes of the token's claims, its [revocation.Summary], are enough to
+// accept the token. If not, the caller must parse the token and check its claims.
 func (v *Verifier) summaryProvesActive(e *token.Entry) bool {
 	return v.host.Clears(e.Summary, v.freshness).Status == revocation.Active
 }

@@ -13,7 +13,7 @@ import (
 // was verified: see [revokdauth.Check]. Check returns the context for the method, or an error with the status that
 // must end the call.
 //
-// It checks once. A stream would outlive a later logout, so use [CheckStream] for it.
+// Check looks at the token only once, so it would not end a stream after a logout. For streams, use [CheckStream].
 func Check(ctx context.Context, c *client.Client, raw string) (context.Context, error) {
 	ctx, err := revokdauth.Check(withIncomingAfter(ctx), c, raw)
 	return ctx, RefusalOf(err)

@@ -64,10 +64,11 @@ var (
 		revokdhttp.ErrNotDecided)
 )
 
-// newSentinel returns a sentinel error that also matches like, so that [RefusalOf] gives both the same status.
+// newSentinel returns an error with the given text that matches the parameter like in errors.Is. [RefusalOf] therefore
+// maps both errors to the same status.
 func newSentinel(text string, like error) error { return clientapi.Mark(errors.New(text), like) }
 
-// Config of [New]. Zero fields mean the defaults.
+// Config configures [New]. Zero fields mean the defaults.
 type Config struct {
 	// Allow returns nil if the token is accepted, or an error that matches client.ErrRevoked or client.ErrUnknown.
 	// Usually Client.Allow. Required, unless AllowContext is set.
@@ -81,17 +82,17 @@ type Config struct {
 	Claims func(context.Context) (*revocation.Claims, error)
 	// Skip reports whether a method needs no token, such as /grpc.health.v1.Health/Check. Nil: every method needs one.
 	Skip func(fullMethod string) bool
-	// RetryAfter is the delay in the RetryInfo of Unavailable. Default 1 s.
+	// RetryAfter is the delay before a retry that an Unavailable status suggests in its RetryInfo. Default 1 s.
 	RetryAfter time.Duration
 	// OnRevoked is called when a stream opens. It must call fn, at most once, if a revocation of the claims arrives
 	// before stop is called. Usually Client.OnRevoked. Nil: an open stream is checked only when a message passes.
 	OnRevoked func(claims *revocation.Claims, fn func(revocation.Verdict)) (stop func())
 }
 
-// Interceptors are the two interceptors of a server.
+// Interceptors provides a unary and a stream server interceptor that refuse calls with invalid or revoked tokens.
 type Interceptors struct {
 	cfg      Config
-	verifier *revokdauth.Verifier // takes the place of cfg.Claims; nil with New
+	verifier *revokdauth.Verifier // set only by Protect; used instead of cfg.Claims
 }
 
 // Protect returns interceptors that let a call pass only if the token in its metadata "authorization: Bearer ..." is
@@ -291,10 +292,11 @@ func bearerToken(ctx context.Context) (string, error) {
 
 type contextKey struct{}
 
-// RevokdClaimsKey lets package revokdauth hide these claims once it has accepted a JWT for the same request.
+// RevokdClaimsKey is a marker method by which package revokdauth recognizes this key. Once that package has accepted a
+// JWT, it hides the claims that outer interceptors have stored under the key.
 func (contextKey) RevokdClaimsKey() {}
 
-// NewContext returns a context with claims. The interceptors use it for the methods behind them.
+// NewContext returns a copy of ctx that carries the claims c, for [FromContext] to return.
 func NewContext(ctx context.Context, c *revocation.Claims) context.Context {
 	return context.WithValue(ctx, contextKey{}, c)
 }

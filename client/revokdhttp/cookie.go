@@ -9,9 +9,9 @@ import (
 	"github.com/revokd/revokd/client/revokdauth"
 )
 
-// shouldClearCookie reports whether err, a result of Verify, means that the browser should drop its cookie. That is so
-// only for a revoked token: another route may renew an expired one, or accept a key or an audience that this route does
-// not.
+// shouldClearCookie reports whether err, a result of Verify, means that the browser should drop its cookie. Only a
+// revoked token is useless everywhere. Another route may still renew an expired token, or accept a key or an audience
+// that this route refuses.
 func shouldClearCookie(err error) bool { return errors.Is(err, client.ErrRevoked) }
 
 // tokenCookie describes a cookie in which [Protect] has found a token. The request's context holds it under cookieKey.
@@ -27,7 +27,9 @@ type cookieKey struct{}
 // track returns ctx with c added, so that a logout can clear the cookie later. If err, the result of Verify, says that
 // the token is revoked already, it also adds the header that clears the cookie to h.
 func (c *tokenCookie) track(ctx context.Context, h http.Header, err error) context.Context {
-	if shouldClearCookie(err) { // the removal comes first, so that a new cookie from the application wins
+	// Browsers apply Set-Cookie headers in order. Put the deletion first, so that it does not delete a new cookie that
+	// the application has already set.
+	if shouldClearCookie(err) {
 		h["Set-Cookie"] = append([]string{c.clearHeader}, h["Set-Cookie"]...)
 	}
 
@@ -35,8 +37,8 @@ func (c *tokenCookie) track(ctx context.Context, h http.Header, err error) conte
 	return context.WithValue(ctx, cookieKey{}, c)
 }
 
-// clearRevokedCookies clears the cookies of an accepted request whose tokens are revoked by now. It verifies them
-// again, because only that tells which sessions a logout has ended.
+// clearRevokedCookies is called after a logout. It verifies the token in each of the request's token cookies again, and
+// adds a header to h that deletes the cookie if the token is now revoked.
 func clearRevokedCookies(ctx context.Context, h http.Header) {
 	for c, _ := ctx.Value(cookieKey{}).(*tokenCookie); c != nil; c = c.outer {
 		if _, err := c.verifier.Verify(ctx, c.raw); shouldClearCookie(err) {

@@ -13,9 +13,10 @@ import (
 //
 // It answers 204 once the logout is done. Any method but POST and DELETE gets 405, so that neither a link nor a
 // prefetch logs a user out. An error gets the response of [RefusalOf], which is 401 for a request without a token.
-// Other errors go to [slog.Default] too, because the response does not name their cause.
+// Errors with a 5xx status are also logged to [slog.Default], because the response does not name their cause.
 //
-// Behind [Cookie], the 204 clears the cookie if its token is now revoked. So it stays after LogoutOtherDevices.
+// With the option [Cookie], the 204 response deletes the cookie if the logout has revoked its token. LogoutOtherDevices
+// leaves that token valid, so the cookie stays.
 func LogoutHandler(logout func(context.Context, ...client.Option) (client.Receipt, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost && r.Method != http.MethodDelete {

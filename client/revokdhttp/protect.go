@@ -42,8 +42,9 @@ func tokenFrom(find func(*http.Request) string, removal string) Option {
 // Cookie takes the token from a cookie in place of the Authorization header. Browsers send cookies by themselves, so
 // such a service needs protection against cross-site requests, such as [http.CrossOriginProtection].
 //
-// The response clears the cookie if its token is revoked, and so does that of a [LogoutHandler] that ends its session.
-// After any other refusal the cookie stays. An expired token, for example, may still be renewed by another route.
+// The cookie is cleared when a request is refused because its token is revoked, and when a [LogoutHandler] revokes that
+// token. After any other refusal the cookie stays. An expired token, for example, may still be renewed by another
+// route.
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].
@@ -106,7 +107,7 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 	}, nil
 }
 
-// isAnonymous reports whether r has no credential, given what the search for its token has returned.
+// isAnonymous reports whether r carries no credential at all. raw and err are the results of options.findToken for r.
 func isAnonymous(r *http.Request, raw string, err error) bool {
 	return err == nil && raw == "" || errors.Is(err, ErrNoToken) && r.Header.Get("Authorization") == ""
 }

@@ -61,7 +61,7 @@ var (
 	ErrNotDecided = errors.New("revokdhttp: whether the token is revoked could not be decided")
 )
 
-// Config of [New]. Zero fields mean the defaults.
+// Config configures [New]. Zero fields mean the defaults.
 type Config struct {
 	// Allow returns nil if the token is accepted, or an error that matches client.ErrRevoked or client.ErrUnknown.
 	// Usually Client.Allow. Required, unless AllowContext is set.
@@ -73,7 +73,8 @@ type Config struct {
 	// request has no usable token, and client.ErrUnknown if verification failed through no fault of the token, as when
 	// keys are unavailable. Any other error means that the token is not valid. Required.
 	Claims func(*http.Request) (*revocation.Claims, error)
-	// Realm of the challenge, in printable ASCII without quotes and backslashes. Default: no realm.
+	// Realm is the realm in the WWW-Authenticate header, in printable ASCII without quotes and backslashes. Default: no
+	// realm.
 	Realm string
 	// RetryAfter is the delay in answers with status 503, rounded up to whole seconds. Default 1 s.
 	RetryAfter time.Duration
@@ -161,11 +162,11 @@ type Refusal struct {
 	Code        string // an error code of RFC 6750, temporarily_unavailable or server_error; may be empty
 	Description string
 	Challenge   string        // the header WWW-Authenticate; may be empty
-	RetryAfter  time.Duration // 0: no such header
+	RetryAfter  time.Duration // the header Retry-After; omitted if 0
 }
 
-// Refusal is [RefusalOf] with the Realm and RetryAfter of c. It is the only place that chooses a status, also for gRPC.
-// The Config may be zero.
+// Refusal is like [RefusalOf], but uses the Realm and RetryAfter of c, which may be the zero Config. Package revokdgrpc
+// derives its status codes from this mapping too.
 func (c *Config) Refusal(err error) Refusal {
 	// An error can match several sentinels, so the order of the cases matters.
 	r := Refusal{Status: http.StatusUnauthorized, Code: "invalid_token"}
@@ -276,7 +277,8 @@ func Token(r *http.Request) (string, error) {
 	}
 
 	token = strings.Trim(token, " ")
-	if !found || token == "" || strings.Contains(token, " ") || strings.Contains(token, ",") { // ContainsAny is slow
+	// Two calls of Contains are faster than one of ContainsAny.
+	if !found || token == "" || strings.Contains(token, " ") || strings.Contains(token, ",") {
 		return "", fmt.Errorf("%w: want Bearer and one token", ErrRequest)
 	}
 	return token, nil
@@ -284,10 +286,11 @@ func Token(r *http.Request) (string, error) {
 
 type contextKey struct{}
 
-// RevokdClaimsKey lets package revokdauth hide these claims once it has accepted a JWT for the same request.
+// RevokdClaimsKey is a marker method by which package revokdauth recognizes this key. Once that package has accepted a
+// JWT, it hides the claims that outer middleware has stored under the key.
 func (contextKey) RevokdClaimsKey() {}
 
-// NewContext returns a context with claims. The middleware uses it for the handlers behind it.
+// NewContext returns a copy of ctx that carries the claims c, for [FromContext] to return.
 func NewContext(ctx context.Context, c *revocation.Claims) context.Context {
 	return context.WithValue(ctx, contextKey{}, c)
 }

@@ -45,7 +45,8 @@ func (m *tokenCache) find(raw string) (hash uint64, e *cacheEntry) {
 
 func (m *tokenCache) add(hash uint64, e *cacheEntry) { m.entries.Put(hash, e, e.size()) }
 
-// copyKey returns a copy of a key that has verified a token. It returns nil if the token must not be cached.
+// copyKey returns a copy of signer, the key that has verified a token. It returns nil if the cache is off or the key's
+// type is unknown; the token must then not be cached.
 func (m *tokenCache) copyKey(signer any) *keyCopy {
 	if m == nil {
 		return nil
@@ -67,7 +68,7 @@ type cacheEntry struct {
 	// request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
 	reusable atomic.Pointer[jwt.Token]
 	method   jwt.SigningMethod
-	validity validityPeriod // when the claims pass validation; zero if they must be validated for each request
+	validity validityPeriod // zero if the claims must be validated for each request
 	token.Unverified
 }
 
@@ -86,15 +87,16 @@ func (e *cacheEntry) newToken(newClaims func() jwt.Claims) (*jwt.Token, error) {
 	if m, ok := claims.(jwt.MapClaims); ok {
 		into = &m
 	}
-	// A custom UnmarshalJSON may keep or change its input.
+	// Pass a copy of the payload, because a custom UnmarshalJSON may keep or change its input.
 	if err := json.Unmarshal(bytes.Clone(e.Payload), into); err != nil {
 		return nil, fmt.Errorf("%w: could not JSON decode claim: %w", jwt.ErrTokenMalformed, err)
 	}
 	return t, nil
 }
 
-// sameSignature reports whether t still has the signature of e, and a built-in signing method, whose result depends
-// only on the signed bytes and the key.
+// sameSignature reports whether a signature check of t must give the same result as one of e. That requires that
+// Config.Keys has not modified the token's signature or method, and that the method is one of golang-jwt's own. A
+// custom method may answer differently each time.
 func (e *cacheEntry) sameSignature(t *jwt.Token) bool {
 	switch e.method.(type) {
 	case *jwt.SigningMethodHMAC, *jwt.SigningMethodECDSA, *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS,
@@ -104,8 +106,9 @@ func (e *cacheEntry) sameSignature(t *jwt.Token) bool {
 	return false
 }
 
-// sameClaims reports whether Config.Keys has left the claims of t unchanged. If t is a reused token, it compares only
-// the number of claims: Keys left them unchanged before, and a full comparison would make a request 50% slower.
+// sameClaims reports whether Config.Keys has left the claims of t unchanged. reused says that t comes from e.reusable,
+// and so has passed a full comparison in an earlier request. In that case only the number of claims is compared,
+// because a full comparison would make a request 50% slower.
 func (e *cacheEntry) sameClaims(t *jwt.Token, reused bool) bool {
 	m, _ := t.Claims.(jwt.MapClaims)
 	if reused {
@@ -118,10 +121,10 @@ func (e *cacheEntry) sameClaims(t *jwt.Token, reused bool) bool {
 // with the heap.
 const (
 	entrySize   = 1100 // includes the revocation.Claims, the reusable token and the cache's own overhead
-	actorSize   = 800
-	objectSize  = 400
-	memberSize  = 150
-	elementSize = 130
+	actorSize   = 800  // for each actor in the claim "act" (RFC 8693)
+	objectSize  = 400  // for each JSON object
+	memberSize  = 150  // for each member of a JSON object
+	elementSize = 130  // for each element of a JSON array
 )
 
 // size returns an upper bound on the memory of e, in bytes.
@@ -139,8 +142,8 @@ func (e *cacheEntry) size() int {
 	return size + claims
 }
 
-// jsonSize returns an upper bound on the memory of a JSON value. That includes the paths by which revocation.Claims
-// names nested members. pathLen is the length of the path that leads to value.
+// jsonSize returns an upper bound on the memory of a decoded JSON value, in bytes. revocation.Claims stores a nested
+// member under its full path, such as /a/b, so paths count too. pathLen is the length of the path of value itself.
 func jsonSize(value any, pathLen int) (size int) {
 	switch value := value.(type) {
 	case revocation.Object:

@@ -43,8 +43,9 @@ func verifySignature(t *jwt.Token, signed string, keys any) (signer any, err err
 	return signer, nil
 }
 
-// checkSecret returns an error if signer is an HMAC secret that really is a public key. golang-jwt treats any []byte as
-// a secret, even PEM that Config.Keys should have parsed, and anybody could then sign tokens.
+// checkSecret returns an error if signer is an HMAC secret whose bytes are a public key. That happens if Config.Keys
+// returns PEM without parsing it, because golang-jwt treats any []byte as a secret. Anybody who knows the public key
+// could then sign tokens.
 func (v *Verifier) checkSecret(signer any) error {
 	secret, ok := signer.([]byte)
 	if !ok {

@@ -40,9 +40,9 @@
 //
 // The cache needs about 10 KB per token, and a heap dump shows the raw tokens and their key.
 //
-// MicahParks/keyfunc starts without keys if the provider is down. Until it has keys, return an error that wraps
-// client.ErrUnknown, or good tokens get 401. By default it accepts a removed key until its hourly refetch, so revoke a
-// stolen key too.
+// If Config.Keys uses the library MicahParks/keyfunc, note that it starts without keys while the identity provider is
+// down. Until it has keys, return an error that wraps client.ErrUnknown, or good tokens get 401. By default that
+// library also accepts a removed key until its hourly refetch, so revoke a stolen key in revokd too.
 package revokdjwt
 
 import (
@@ -67,7 +67,7 @@ import (
 // ErrConfig: the configuration cannot be used.
 var ErrConfig = clientapi.Mark(errors.New("revokdjwt: invalid configuration"), client.ErrConfig)
 
-// Config of [New]. Zero fields mean the defaults.
+// Config configures [New]. Zero fields mean the defaults.
 type Config struct {
 	// Allow returns nil if the token is accepted, or an error that matches client.ErrRevoked or client.ErrUnknown.
 	// Usually Client.Allow. Required, unless AllowContext is set.
@@ -83,8 +83,8 @@ type Config struct {
 	Keys jwt.Keyfunc
 	// Algorithms lists the accepted algorithms, such as ES256. Required.
 	Algorithms []string
-	// Issuer is the iss that a token must have; each * matches text without a slash. Unchecked, the same keys could
-	// sign tokens with another iss and evade revocations by issuer. Required, unless AnyIssuer or NoIssuer is set.
+	// Issuer is the iss that a token must have; each * matches text without a slash. Revocations usually apply to one
+	// issuer, so a token with a different iss would evade them. Required, unless AnyIssuer or NoIssuer is set.
 	Issuer string
 	// AnyIssuer accepts every iss, and tokens without iss. It is for nodes that were started with --jwt-secret-file or
 	// --jwks-url.
@@ -100,7 +100,7 @@ type Config struct {
 	// jwt.MapClaims. Each call must return a new pointer or a new jwt.MapClaims, or requests would see each other's
 	// claims.
 	NewClaims func() jwt.Claims
-	// Now is the clock of golang-jwt. Nil: the system's clock.
+	// Now returns the time against which exp and nbf are checked. Nil: time.Now.
 	Now func() time.Time
 	// Remember is the size of the cache of verified tokens, in bytes. Default [DefaultRemember]. Negative: no cache.
 	Remember int64
@@ -109,7 +109,7 @@ type Config struct {
 // DefaultRemember is the default of Config.Remember.
 const DefaultRemember = 32 << 20
 
-// Verifier verifies and checks tokens.
+// Verifier verifies tokens with golang-jwt and checks that they are not revoked.
 type Verifier struct {
 	cfg       Config
 	methods   []string // cfg.Algorithms, with aliases replaced by golang-jwt's own names
@@ -118,7 +118,8 @@ type Verifier struct {
 	validator *jwt.Validator
 	cache     *tokenCache // nil if the cache is off
 
-	// checkedSecrets is a direct-mapped cache for checkSecret, which takes longer than verifying a token.
+	// checkedSecrets remembers the HMAC secrets that have passed checkSecret, because that check takes longer than
+	// verifying a token. The index is the low byte of the secret's CRC-32.
 	checkedSecrets [256]atomic.Pointer[keyCopy]
 }
 
@@ -261,9 +262,9 @@ func markInvalid(err error) error {
 	return clientapi.Mark(err, client.ErrInvalid)
 }
 
-// verify performs the steps of jwt.ParseWithClaims, with the same errors. It skips a step only if an earlier request
-// performed it on the same input. The caller may use the jwt.Token only if keep is set; otherwise other requests may
-// reuse it.
+// verify performs the steps of jwt.ParseWithClaims, with the same errors, but skips those whose results are cached.
+// keep says that the caller will use the returned jwt.Token. If keep is false, the caller must ignore that token,
+// because other requests may reuse it.
 func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Token, *revocation.Claims, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
@@ -278,7 +279,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 		}
 	}
 
-	// A token that the caller does not keep can be reused by the next call, which saves building it.
+	// If the caller does not keep the jwt.Token, borrow the one that an earlier call has left in the entry.
 	var t *jwt.Token
 	if !keep {
 		t = e.reusable.Swap(nil)
@@ -299,7 +300,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	sameSignature := e.sameSignature(t)
 	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, reused)
 
-	// Verify the signature, unless a key that is still current has verified this very token.
+	// Verify the signature, unless the key that verified it earlier is still among those that Config.Keys returns.
 	if !sameSignature || !e.key.Load().matchesAny(keys) {
 		signer, err := verifySignature(t, e.Signed, keys)
 		if err == nil {
@@ -370,7 +371,8 @@ func (v *Verifier) parse(raw string) (*cacheEntry, error) {
 		return e, nil
 	}
 
-	// Let golang-jwt produce the error. Without a key function it accepts no token.
+	// The algorithm is not accepted, or the payload cannot be decoded. Let golang-jwt parse the token, to get its own
+	// error for that. This call always fails, because it has no key function.
 	var claims jwt.Claims = jwt.MapClaims{}
 	if v.cfg.NewClaims != nil {
 		claims = v.cfg.NewClaims()
@@ -385,8 +387,8 @@ func (v *Verifier) validate(claims jwt.Claims, exact *revocation.Claims) error {
 	if err := v.validator.Validate(v.withNBFLeeway(claims)); err != nil {
 		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, err)
 	}
-	// Revocations match the claim iss case-sensitively, but a custom claims type may decode "ISS" as well. So the
-	// issuer is also checked in exact.
+	// Check the issuer in exact too. encoding/json ignores case, so a custom claims type may have taken its issuer from
+	// a claim "ISS", while revocations match only "iss".
 	if !v.acceptsIssuer(exact) {
 		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, jwt.ErrTokenInvalidIssuer)
 	}

@@ -24,8 +24,8 @@ func (s *secret) derive(labels ...string) []byte {
 	return key
 }
 
-// deriveAuthority returns the CA. Its P-256 key is found by rejection sampling (FIPS 186-5, A.2.2): a candidate is
-// outside the range of keys with a probability of 2^-32.
+// deriveAuthority derives the cluster's certificate authority from the seed. With a probability of 2^-32, derived bytes
+// are not a valid P-256 key, so it tries several candidates (rejection sampling, FIPS 186-5, A.2.2).
 func (s *secret) deriveAuthority() (*pki.Authority, error) {
 	for attempt := range 8 {
 		if key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), s.derive("ca", strconv.Itoa(attempt))); err == nil {
@@ -56,7 +56,7 @@ func (f *File) AuthoritiesPEM() (text []byte) {
 	return text
 }
 
-// GossipKeys returns the AES-256 gossip key of each secret. The first one encrypts.
+// GossipKeys returns the AES-256 gossip key of each secret. Nodes encrypt with the first key, and decrypt with any.
 func (f *File) GossipKeys() (keys [][]byte) {
 	for _, s := range f.secrets {
 		keys = append(keys, s.derive("gossip"))

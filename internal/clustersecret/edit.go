@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// An Edit returns the new text for a file, given its content f and its text. It keeps comments and other lines, and
-// changes nothing when it is applied again.
+// An Edit changes a cluster secret file. It gets the file both parsed, as f, and as text, and returns the new text. An
+// Edit preserves comments and unrelated lines, and is idempotent.
 type Edit func(f *File, text string) (string, error)
 
 // AllowReader returns an [Edit] that adds a caller of kind [Reader], unless the file has a reader of that name.
@@ -34,7 +34,8 @@ func BeginRotation(f *File, text string) (string, error) {
 func SwitchSecret(f *File, text string) (string, error) {
 	first, newest := &f.secrets[0], f.newest()
 	for _, s := range f.secrets {
-		if s.generation == newest.generation && s.seed != newest.seed { // a swap would change which one is the newest
+		// Of two secrets with the same generation, the later line counts as newer. Each call would swap them again.
+		if s.generation == newest.generation && s.seed != newest.seed {
 			return "", errors.New("conflict: two secrets are equally new: delete the line of the one that nobody uses")
 		}
 	}

@@ -37,7 +37,7 @@ import (
 const (
 	MaxBytes   = 64 << 10
 	maxSecrets = 4
-	maxCallers = 250 // each has a token under each secret, and a request is compared with all tokens
+	maxCallers = 250 // limited because a request's bearer token is compared with those of all callers
 )
 
 const secretPrefix = "rvs1"
@@ -66,20 +66,20 @@ type File struct {
 // secret is one secret of a file. The package comment describes its encoding.
 type secret struct {
 	seed       [32]byte // all credentials are derived from it
-	key        [16]byte // the fingerprint key; the same in all secrets of a file
+	key        [16]byte // the key with which nodes hash claim values; the same in all secrets of a file
 	generation uint8    // one more than that of the previous secret; wraps around
 
 	authority *pki.Authority // derived from seed
 }
 
-// caller is a client of the API that has a bearer token. All three fields go into that token.
+// caller is a client of the API. Its bearer token is derived from a secret and from all three fields.
 type caller struct {
 	kind       Kind
 	name, salt string
 }
 
-// New returns the text of a new file, with one secret and one application. The secret carries key as its fingerprint
-// key, or a random one if key is zero.
+// New returns the text of a new file, with one secret and one application. key becomes the fingerprint key, with which
+// nodes hash claim values. If key is zero, a random one is used.
 func New(key [16]byte) string {
 	s := secret{key: key}
 	rand.Read(s.seed[:])
@@ -108,11 +108,11 @@ func (f *File) Add(kind Kind, name string) (string, error) {
 	return c.line(), nil
 }
 
-// Key returns the fingerprint key.
+// Key returns the fingerprint key, with which nodes hash the claim values of revocations.
 func (f *File) Key() [16]byte { return f.secrets[0].key }
 
-// newest returns the secret of the latest generation, or the last of several. Generations wrap around, so they are
-// compared as serial numbers (RFC 1982).
+// newest returns the secret with the highest generation; in a tie, the one that comes last in the file. Generations
+// wrap around, so they are compared as serial numbers (RFC 1982).
 func (f *File) newest() *secret {
 	newest := &f.secrets[0]
 	for i := range f.secrets {
@@ -134,12 +134,13 @@ func newCaller(kind Kind, name string) caller { return caller{kind, name, rand.T
 
 func (c caller) line() string { return string(c.kind) + " " + c.name + " " + c.salt + "\n" }
 
-// ReadText returns the text of a file, for [Parse]. Errors name the file if it exists.
+// ReadText returns the text of a file, for [Parse]. An error includes path only if the file exists, because a user may
+// have passed the secret itself as the path.
 func ReadText(path string) ([]byte, error) {
 	return textfile.ReadSecret(path, MaxBytes)
 }
 
-// Read reads and parses a file. Errors name the file if it exists.
+// Read reads a file with [ReadText] and parses it.
 func Read(path string) (*File, error) {
 	text, err := ReadText(path)
 	if err != nil {
@@ -211,7 +212,7 @@ func (f *File) parseSecret(word string) error {
 	case len(f.secrets) > 0 && s.key != f.Key():
 		return errors.New("conflict: the secret is of another cluster than the first: use revokd secret next")
 	case slices.ContainsFunc(f.secrets, func(other secret) bool { return other.seed == s.seed }):
-		// Whoever deletes one of the two lines would believe that the secret is gone.
+		// Refuse a duplicate: an operator who deleted only one of its lines would believe that the secret is gone.
 		return errors.New("conflict: the secret occurs twice")
 	}
 

@@ -11,13 +11,13 @@ import (
 // A Collector adds its metrics to the page of a scrape.
 type Collector interface{ Collect(*Page) }
 
-// Func is a function that is a [Collector].
+// Func adapts a function to the [Collector] interface.
 type Func func(*Page)
 
 // Collect implements [Collector].
 func (f Func) Collect(p *Page) { f(p) }
 
-// Group is several collectors as one. It may have nil elements.
+// Group is a [Collector] that calls each of its elements. Nil elements are skipped.
 type Group []Collector
 
 // Collect implements [Collector].

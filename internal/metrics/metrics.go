@@ -18,13 +18,15 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
-// Limits of /metrics. A scrape takes the node's locks, so it can hang.
+// Limits on the number of concurrent scrapes of /metrics, and on the duration of one. They are needed because a scrape
+// can block on the node's locks.
 const (
 	maxScrapes    = 4
 	scrapeTimeout = 10 * time.Second
 )
 
-// Serve adds /metrics to a server, with the metrics of the server and those in more. It returns a collector of both.
+// Serve adds the route /metrics to s. The route serves the server's own metrics and those of the collector more. Serve
+// returns a collector of everything that the route serves.
 func Serve(s *server.Server, version string, more meter.Collector) (meter.Collector, error) {
 	all := meter.Group{s.Metrics(), more, collector(func(m emitter) {
 		gauge(m, "build_info",

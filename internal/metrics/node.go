@@ -15,7 +15,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Access returns the collector for TLS and authentication. certificateEnds is nil without TLS.
+// Access returns the collector of the metrics about TLS and authentication. insecure says that the API is exposed
+// without TLS (--insecure). certificateEnds returns the expiry of the node's certificate, and is nil without TLS.
 func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) meter.Collector {
 	return collector(func(m emitter) {
 		gauge(m, "insecure", "1 if the API may be reached from elsewhere without TLS: --insecure.", boolToInt(insecure))
@@ -78,8 +79,8 @@ func Node(n *node.Node) meter.Collector {
 	})
 }
 
-// maxRuleSeries caps the number of series of records_by_rule: peers can add records with any number of sets of claim
-// names.
+// maxRuleSeries caps the number of series of the metric records_by_rule. That metric has a series for each kind of rule
+// and combination of claim names, and peers can send any number of combinations.
 const maxRuleSeries = 100
 
 // emitTable emits the metrics of the node's revocation table and of the writes to it.
@@ -110,7 +111,8 @@ func (m emitter) emitTable(st *node.Status) {
 			k.Records, "key", k.ID.String(), "in_use", strconv.FormatBool(k.Primary))
 	}
 
-	// The largest kinds of records come first, and get a series each. The rest are summed up as "other".
+	// Census.Kinds is sorted by the number of records, largest first. The first maxRuleSeries kinds get a series each,
+	// and the rest are summed up as "other".
 	const help = "Live records by claims and rule, counted every ten minutes. " +
 		"All but the 100 largest kinds count as other."
 	other := 0

@@ -64,26 +64,28 @@ const (
 	mib                 = 1 << 20
 )
 
-// FitMemory returns the memory budget for records, given --max-memory, and limits the Go heap to fit the process's
-// cgroup. Call it before creating the cache of verified tokens, whose size is derived from the heap limit.
+// FitMemory returns the memory budget for revocation records, and limits the Go heap to fit the process's cgroup.
+// records is the value of --max-memory in bytes, or 0 if that is not set. Call FitMemory before creating the cache of
+// verified tokens, whose size is derived from the heap limit.
 func FitMemory(records int64, log hclog.Logger) int64 {
 	return fitMemory(records, cgroupMemoryLimit(os.DirFS("/")), log)
 }
 
-// FitReplica is [FitMemory] for a sidecar or gateway. Its replica must hold all records, so their memory is not
-// limited. The Go heap gets half of the cgroup's limit, because it also holds the connections of all applications.
+// FitReplica limits the Go heap of a sidecar or gateway to half of the cgroup's memory limit. That is more than a node
+// gets, because this heap holds the connections of all applications. Unlike [FitMemory], it sets no budget for
+// revocation records, because a replica must hold all of them.
 func FitReplica() { limitHeap(cgroupMemoryLimit(os.DirFS("/")) / 2) }
 
-// limitHeap sets the Go runtime's soft memory limit, unless share is 0 or the operator has set one.
+// limitHeap sets the Go runtime's soft memory limit to share bytes, but at least minHeapLimit. It does nothing if share
+// is 0 or GOMEMLIMIT is set.
 func limitHeap(share int64) {
 	if share > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(max(share, minHeapLimit))
 	}
 }
 
-// fitMemory returns the memory budget for records, given the cgroup's limit (0: none), both in bytes. Without
-// --max-memory, it leaves a quarter of the limit for everything else, because rejecting writes is better than being
-// OOM-killed. It also sets the Go runtime's soft memory limit.
+// fitMemory implements [FitMemory] for a cgroup memory limit of limit bytes (0: none). If --max-memory is not set,
+// revocation records get at most three quarters of the limit, because rejecting writes is better than being OOM-killed.
 func fitMemory(records, limit int64, log hclog.Logger) int64 {
 	if limit == 0 {
 		return records

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// timerSlack is how late the kernel may wake a thread that sleeps for a time. Data on a socket still wakes it at once.
+// timerSlack is how much the kernel may delay the end of a thread's timed sleep. It does not delay wakeups by I/O.
 const timerSlack = time.Millisecond
 
 // RelaxTimers raises the timer slack of all threads. It affects the whole process, so only the agent command calls it.
@@ -15,7 +15,9 @@ const timerSlack = time.Millisecond
 // a cgo build AllThreadsSyscall is unavailable, and the slack stays unchanged.
 func RelaxTimers() {
 	if runtime.GOMAXPROCS(0) == 1 {
-		return // sysmon must promptly hand the only P to checks while the journal blocks in fsync
+		// With one processor, no check runs while the journal blocks in fsync, until sysmon reassigns the processor. So
+		// sysmon must wake on time.
+		return
 	}
 	_, _, _ = syscall.AllThreadsSyscall(syscall.SYS_PRCTL, syscall.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
 }

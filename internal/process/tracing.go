@@ -34,13 +34,13 @@ type TraceConfig struct {
 
 	Getenv func(string) string // for tests; nil: os.Getenv, which the OpenTelemetry SDK always uses
 
-	Shutdown time.Duration // for tests; 0: traceShutdownTimeout
+	Shutdown time.Duration // how long to wait for the last spans at shutdown; set by tests; 0: traceShutdownTimeout
 }
 
 const (
 	defaultSampleRatio    = 0.01
 	traceShutdownTimeout  = 5 * time.Second
-	traceErrorLogInterval = time.Minute // interval between two warnings
+	traceErrorLogInterval = time.Minute // the minimum interval between warnings about failed exports
 )
 
 func (c *TraceConfig) getenv(name string) string {

@@ -25,7 +25,8 @@ var (
 // Passed wraps a refusal from another process, such as the node behind a sidecar, in an error for which [Of] returns
 // that refusal.
 func Passed(r Refusal) error {
-	// Cause does not cross the network, and the items of a batch carry no retry delay. Restore both from the table.
+	// A refusal from the network has no Cause, and one for an item of a batch has no RetryAfter either. Restore both
+	// from the matching row of the table.
 	for i := range table {
 		if row := &table[i]; row.Code == r.Code && row.Kind == r.Kind && row.Message == r.Message {
 			r.Cause = row.err

@@ -57,7 +57,8 @@ func (r Refusal) Final() bool {
 	return r.RetryAfter == 0 && r.Code != DeadlineExceeded && r.Code != Canceled && r.Code != Internal
 }
 
-// Unexpected reports whether the table does not know the error. Such an error belongs in the log.
+// Unexpected reports whether r stands for an error that this package does not know. The API caller sees only "internal
+// error", so the server should log the original.
 func (r Refusal) Unexpected() bool { return r.Code == Internal && r.Cause == nil }
 
 // BadInput reports whether the request or its token is at fault. Anybody can cause such a refusal on a healthy node.
@@ -70,7 +71,7 @@ func (r Refusal) BadInput() bool {
 // forged. It distinguishes that case from an identity provider that is down.
 const valueKindUnknownKey = "unknown_key"
 
-// Of returns the refusal for an error. For nil it has only the code OK.
+// Of returns the refusal for an error. Of(nil) is a Refusal with the code OK and no other field set.
 func Of(err error) (r Refusal) {
 	if err == nil {
 		return Refusal{Code: OK}
@@ -87,12 +88,14 @@ func Of(err error) (r Refusal) {
 		}
 	}
 
-	// A FieldError adds details to the row that matched. If no row did, it is the whole refusal.
+	// If err matched a row of the table, a FieldError in it only adds details. Otherwise the refusal is built from the
+	// FieldError alone.
 	if e, ok := errors.AsType[*revocation.FieldError](err); ok {
 		if r.Cause == nil {
 			r = Refusal{Code: InvalidArgument, Kind: e.Kind, Field: e.Field, Message: e.Error()}
 		}
-		if e.Field == "exp" && errors.Is(err, token.ErrMalformed) { // only exp is malformed, so name it
+		// The row's message says that the token is not a JWT, which would mislead if only its exp is malformed.
+		if e.Field == "exp" && errors.Is(err, token.ErrMalformed) {
 			r.Message = "the token's " + e.Error()
 		}
 		if r.Limit == "" {
@@ -165,7 +168,7 @@ func (r *Refusal) addDetails(err error) {
 	}
 }
 
-// Bad returns the error for a field that can never be accepted as it is.
+// Bad returns an error for an invalid request field. The arguments become the [Refusal] fields of the same names.
 func Bad(field, kind, valueKind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: kind, ValueKind: valueKind, Limit: limit}
 }
@@ -210,7 +213,7 @@ type verboseError struct{ error }
 
 func (e *verboseError) Unwrap() error { return e.error }
 
-// All returns the refusal of each row in the table.
+// All returns the refusal for each sentinel error that [Of] knows.
 func All() (list []Refusal) {
 	for _, row := range table {
 		list = append(list, row.Refusal)

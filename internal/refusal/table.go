@@ -53,7 +53,7 @@ type row struct {
 	Refusal
 }
 
-// is returns the row which says that err is refused in this way. The name is short to keep the table readable.
+// is returns a table row that maps err to a refusal with the given fields.
 func is(err error, code Code, kind, field, message string) row {
 	return row{err, Refusal{Code: code, Kind: kind, Field: field, Message: message}}
 }

@@ -111,7 +111,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	stop()
 	<-n.done
 	if n.failure != nil && ctx.Err() == nil {
-		return nil, startError(n.failure)
+		return nil, classifyStartError(n.failure)
 	}
 	return nil, fmt.Errorf("embedded: %w", err)
 }
@@ -130,7 +130,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	defer tick.Stop()
 
 	for n.Err() == nil {
-		missing := n.waitingFor()
+		missing := n.notReadyReasons()
 		if len(missing) == 0 {
 			return nil
 		}
@@ -145,8 +145,8 @@ func (n *Node) Ready(ctx context.Context) error {
 	return n.Err()
 }
 
-// waitingFor returns the reasons why the node or its client is not ready, or nil if both are.
-func (n *Node) waitingFor() []string {
+// notReadyReasons returns the reasons why the node or its client is not ready, or nil if both are.
+func (n *Node) notReadyReasons() []string {
 	if missing := n.api.WaitingFor(); len(missing) > 0 {
 		return missing
 	}

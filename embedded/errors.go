@@ -15,9 +15,9 @@ import (
 // cluster. Only a new [Start] helps.
 var ErrStopped = errors.New("embedded: the node has stopped")
 
-// startError classifies the failure of a node that did not start. It matches client.ErrUnavailable if a retry may help,
-// and client.ErrConfig otherwise.
-func startError(err error) error {
+// classifyStartError classifies the failure of a node that did not start. It matches client.ErrUnavailable if a retry
+// may help, and client.ErrConfig otherwise.
+func classifyStartError(err error) error {
 	// The previous instance may still hold the port or the data directory.
 	if errors.Is(err, platform.ErrAddrInUse) || errors.Is(err, journal.ErrLocked) {
 		return clientapi.Mark(err, client.ErrUnavailable)
@@ -25,15 +25,15 @@ func startError(err error) error {
 	return clientapi.Mark(err, client.ErrConfig)
 }
 
-// fieldError wraps an error of the node. In its message, flags of "revokd agent" are replaced by the corresponding
+// rewordedError wraps an error of the node. In its message, flags of "revokd agent" are replaced by the corresponding
 // fields of [Config], such as DataDir for --data-dir.
-type fieldError struct{ error }
+type rewordedError struct{ error }
 
-func withFieldNames(err error) error { return fieldError{err} }
+func withFieldNames(err error) error { return rewordedError{err} }
 
-func (e fieldError) Unwrap() error { return e.error }
+func (e rewordedError) Unwrap() error { return e.error }
 
-func (e fieldError) Error() string {
+func (e rewordedError) Error() string {
 	return flagOrCommand.ReplaceAllStringFunc(e.error.Error(), func(s string) string {
 		return cmp.Or(fieldByFlag[s], s)
 	})

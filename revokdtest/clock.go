@@ -21,24 +21,26 @@ func advanceBubbleClock() {
 // testClock is a clock that follows the virtual time of synctest, because it uses only package time. [clock.System]
 // would not, because it also reads the kernel's clock directly.
 type testClock struct {
-	began time.Time // when the monotonic time was zero
-	// ahead is a time.Duration that is added to the wall clock, to simulate an outage. When the wall clock jumps ahead,
-	// a client assumes that its machine was suspended, and treats its replica as stale. Tokens and revocations do not
-	// age, because the client judges them by the node's time.
-	ahead atomic.Int64
+	monoEpoch time.Time // when the monotonic time was zero
+	// wallOffset is a time.Duration that is added to the wall clock, to simulate an outage. When the wall clock jumps
+	// ahead, a client assumes that its machine was suspended, and treats its replica as stale. Tokens and revocations
+	// do not age, because the client judges them by the node's time.
+	wallOffset atomic.Int64
 }
 
 // newClock returns a clock whose monotonic time is above zero, like that of a machine.
-func newClock() *testClock { return &testClock{began: time.Now().Add(-time.Hour)} }
+func newClock() *testClock { return &testClock{monoEpoch: time.Now().Add(-time.Hour)} }
 
-func (c *testClock) Mono() time.Duration { return time.Since(c.began) }
+func (c *testClock) Mono() time.Duration { return time.Since(c.monoEpoch) }
 
-func (c *testClock) Now() time.Time { return time.Now().Round(0).Add(time.Duration(c.ahead.Load())) }
+func (c *testClock) Now() time.Time {
+	return time.Now().Round(0).Add(time.Duration(c.wallOffset.Load()))
+}
 
-// setAhead puts the wall clock d ahead of time.Now. It then waits until a client is sure to notice the change, because
-// a client reads the wall clock at most once a millisecond.
-func (c *testClock) setAhead(d time.Duration) {
-	c.ahead.Store(int64(d))
+// setWallOffset puts the wall clock d ahead of time.Now. It then waits until a client is sure to notice the change,
+// because a client reads the wall clock at most once a millisecond.
+func (c *testClock) setWallOffset(d time.Duration) {
+	c.wallOffset.Store(int64(d))
 	time.Sleep(2 * time.Millisecond)
 }
 

@@ -13,7 +13,7 @@ type Option func(*config)
 
 // config holds what the options have set.
 type config struct {
-	tokens app.DomainConfig // how the node verifies tokens and finds their user and session
+	domain app.DomainConfig // how the node verifies tokens and finds their user and session
 	signer crypto.Signer    // nil: tokens are signed with the secret
 	claims Claims           // added to every token
 	client client.Config
@@ -22,8 +22,8 @@ type config struct {
 // WithSecret sets the HMAC key that the application signs its tokens with.
 func WithSecret(secret []byte) Option {
 	return func(c *config) {
-		c.tokens.Secret = secret
-		c.tokens.PublicKey = nil
+		c.domain.Secret = secret
+		c.domain.PublicKey = nil
 		c.signer = nil
 	}
 }
@@ -32,8 +32,8 @@ func WithSecret(secret []byte) Option {
 // ed25519.PrivateKey. The node gets the public key.
 func WithSigningKey(key crypto.Signer) Option {
 	return func(c *config) {
-		c.tokens.Secret = nil
-		c.tokens.PublicKey = key.Public()
+		c.domain.Secret = nil
+		c.domain.PublicKey = key.Public()
 		c.signer = key
 	}
 }
@@ -42,13 +42,13 @@ func WithSigningKey(key crypto.Signer) Option {
 func WithClaims(claims Claims) Option { return func(c *config) { c.claims = claims } }
 
 // WithUserClaim names the top-level claim that holds the user, as --user-claim does.
-func WithUserClaim(name string) Option { return func(c *config) { c.tokens.UserClaim = name } }
+func WithUserClaim(name string) Option { return func(c *config) { c.domain.UserClaim = name } }
 
 // WithSessionClaim names the top-level claim that holds the session, as --session-claim does.
-func WithSessionClaim(name string) Option { return func(c *config) { c.tokens.SessionClaim = name } }
+func WithSessionClaim(name string) Option { return func(c *config) { c.domain.SessionClaim = name } }
 
 // WithTokenLifetime states how long tokens live, as --token-lifetime does. [Node.Token] uses it too.
-func WithTokenLifetime(d time.Duration) Option { return func(c *config) { c.tokens.TokenLifetime = d } }
+func WithTokenLifetime(d time.Duration) Option { return func(c *config) { c.domain.TokenLifetime = d } }
 
 // WithClient configures the client, for example with OnUnknown or Slog. The fields about the connection are ignored.
 func WithClient(cfg client.Config) Option { return func(c *config) { c.client = cfg } }

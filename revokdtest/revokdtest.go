@@ -78,12 +78,12 @@ type Node struct {
 	// Secret is the HMAC key of the tokens: random, or that of [WithSecret]. It is nil with [WithSigningKey].
 	Secret []byte
 
-	t       failer
-	cfg     config
-	network *memnet.Network
-	clock   *testClock             // the clock of all clients, which Outage moves; the node has its own
-	url     func() (string, error) // calls listen once
-	close   func() error           // calls closeAll once
+	t          failer
+	cfg        config
+	network    *memnet.Network
+	clock      *testClock             // the clock of all clients, which Outage moves; the node has its own
+	listenOnce func() (string, error) // calls listen once
+	closeOnce  func() error           // calls closeAll once
 
 	mu         sync.Mutex       // guards the fields below
 	closers    []func() error   // cleanup functions, which Close calls in reverse order
@@ -127,14 +127,14 @@ func New(t TB, opts ...Option) *Node {
 func Start(opts ...Option) (*Node, error) {
 	advanceBubbleClock()
 	n := &Node{t: panicFailer{}, network: memnet.New(), clock: newClock()}
-	n.url = sync.OnceValues(n.listen)
-	n.close = sync.OnceValue(n.closeAll)
+	n.listenOnce = sync.OnceValues(n.listen)
+	n.closeOnce = sync.OnceValue(n.closeAll)
 
-	n.cfg.tokens.Secret = []byte(rand.Text() + rand.Text())
+	n.cfg.domain.Secret = []byte(rand.Text() + rand.Text())
 	for _, set := range opts {
 		set(&n.cfg)
 	}
-	n.Secret = n.cfg.tokens.Secret
+	n.Secret = n.cfg.domain.Secret
 
 	err := n.startNode()
 	if err == nil {
@@ -147,7 +147,7 @@ func Start(opts ...Option) (*Node, error) {
 }
 
 // Close shuts down the node and its client, and closes the port of [Node.URL]. Further calls do nothing.
-func (n *Node) Close() error { return n.close() }
+func (n *Node) Close() error { return n.closeOnce() }
 
 func (n *Node) onClose(f func() error) {
 	n.mu.Lock()
@@ -168,7 +168,7 @@ func (n *Node) closeAll() (err error) {
 
 // startNode runs the node and its API on n.network, and waits until the node is ready.
 func (n *Node) startNode() error {
-	verifier, err := n.cfg.tokens.Verifier()
+	verifier, err := n.cfg.domain.Verifier()
 	if err != nil {
 		return err
 	}
@@ -244,16 +244,16 @@ func (n *Node) Cut() { n.network.Cut() }
 // the expiry of tokens.
 func (n *Node) Outage() {
 	n.Cut()
-	n.clock.setAhead(time.Hour + n.cfg.client.MaxStaleness)
+	n.clock.setWallOffset(time.Hour + n.cfg.client.MaxStaleness)
 }
 
 // Restore ends a [Node.Cut] or [Node.Outage]. It returns when checks and writes work again.
 func (n *Node) Restore() {
 	n.t.Helper()
-	n.clock.setAhead(0)
+	n.clock.setWallOffset(0)
 	n.network.Restore()
 
-	for _, c := range append(n.otherClients(), n.Client) {
+	for _, c := range append(n.copyURLClients(), n.Client) {
 		if err := n.awaitFresh(c); err != nil {
 			n.t.Fatalf("revokdtest: %v", err)
 		}

@@ -22,8 +22,8 @@ func (n *Node) Token(user any, claims ...Claims) string {
 	c := &n.cfg
 	now := time.Now()
 	all := jwt.MapClaims{
-		cmp.Or(c.tokens.UserClaim, "sub"): user, cmp.Or(c.tokens.SessionClaim, "sid"): rand.Text(), "jti": rand.Text(),
-		"iat": now.Unix(), "exp": now.Add(cmp.Or(c.tokens.TokenLifetime, time.Hour)).Unix(),
+		cmp.Or(c.domain.UserClaim, "sub"): user, cmp.Or(c.domain.SessionClaim, "sid"): rand.Text(), "jti": rand.Text(),
+		"iat": now.Unix(), "exp": now.Add(cmp.Or(c.domain.TokenLifetime, time.Hour)).Unix(),
 	}
 	maps.Copy(all, c.claims)
 	for _, more := range claims {
@@ -39,7 +39,7 @@ func (n *Node) Token(user any, claims ...Claims) string {
 	return raw
 }
 
-var curveMethods = map[string]jwt.SigningMethod{
+var signingMethodByCurve = map[string]jwt.SigningMethod{
 	"P-256": jwt.SigningMethodES256, "P-384": jwt.SigningMethodES384, "P-521": jwt.SigningMethodES512,
 }
 
@@ -48,11 +48,11 @@ var curveMethods = map[string]jwt.SigningMethod{
 func (c *config) methodAndKey() (jwt.SigningMethod, any) {
 	switch key := c.signer.(type) {
 	case nil:
-		return jwt.SigningMethodHS256, c.tokens.Secret
+		return jwt.SigningMethodHS256, c.domain.Secret
 	case *rsa.PrivateKey:
 		return jwt.SigningMethodRS256, key
 	case *ecdsa.PrivateKey:
-		return curveMethods[key.Params().Name], key
+		return signingMethodByCurve[key.Params().Name], key
 	}
 	return jwt.SigningMethodEdDSA, c.signer
 }

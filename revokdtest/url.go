@@ -20,7 +20,7 @@ import (
 // only loses its connection, and gets stale by its own clock.
 func (n *Node) URL() string {
 	n.t.Helper()
-	url, err := n.url()
+	url, err := n.listenOnce()
 	if err != nil {
 		n.t.Fatalf("revokdtest: %v", err)
 	}
@@ -37,7 +37,7 @@ func (n *Node) listen() (url string, err error) {
 	forwarding.Go(func() { n.network.Forward(port) })
 
 	// A client that this process opens for the port gets the clock that Outage moves, and is added to n.urlClients.
-	unhook := clientapi.SetHooks(port.Addr().String(), clientapi.Hooks{Clock: n.clock, Opened: n.addClient})
+	unhook := clientapi.SetHooks(port.Addr().String(), clientapi.Hooks{Clock: n.clock, Opened: n.addURLClient})
 	n.onClose(func() error {
 		unhook()
 		defer forwarding.Wait()
@@ -46,13 +46,13 @@ func (n *Node) listen() (url string, err error) {
 	return "http://" + port.Addr().String(), nil
 }
 
-func (n *Node) addClient(c any) {
+func (n *Node) addURLClient(c any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.urlClients = append(n.urlClients, c.(*client.Client))
 }
 
-func (n *Node) otherClients() []*client.Client {
+func (n *Node) copyURLClients() []*client.Client {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.urlClients)
@@ -69,7 +69,7 @@ type writeBarrier struct {
 func (b writeBarrier) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := b.RoundTripper.RoundTrip(r)
 	if err == nil && strings.Contains(r.URL.Path, revokdv1connect.RevocationServiceName) {
-		for _, c := range b.node.otherClients() {
+		for _, c := range b.node.copyURLClients() {
 			_ = client.Inside(c).ReadNow(r.Context()) // fails at once for a closed client
 		}
 	}

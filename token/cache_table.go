@@ -16,20 +16,20 @@ type digest struct {
 	b uint32
 }
 
-// record is what the cache knows about a verified token.
-type record struct {
+// cacheRecord is what the cache knows about a verified token.
+type cacheRecord struct {
 	digest                digest
 	validFrom, validUntil uint32 // Unix seconds; the token is valid in [validFrom, validUntil)
 	userOffset            uint16 // offset of the user's id in the decoded payload
 	userLen               uint8
-	kid                   uint8 // for a token without a kid: 1 + the index of its key's id in cache.kids; else 0
+	kidNumber             uint8 // for a token without a kid: 1 + the index of its key's id in cache.signerKIDs; else 0
 	summary               revocation.Summary
 }
 
-// slot is a [record] packed into 64 bytes, one CPU cache line. Its words are atomic because readers take no lock.
+// slot is a [cacheRecord] packed into 64 bytes, one CPU cache line. Its words are atomic because readers take no lock.
 type slot [8]atomic.Uint64
 
-func (s *slot) load(r *record) {
+func (s *slot) load(r *cacheRecord) {
 	second := s[1].Load()
 	times := s[2].Load()
 	r.digest = digest{s[0].Load(), uint32(second >> 32)}
@@ -37,15 +37,15 @@ func (s *slot) load(r *record) {
 	r.validUntil = uint32(times)
 	r.userOffset = uint16(second >> 16)
 	r.userLen = uint8(second >> 8)
-	r.kid = uint8(second)
+	r.kidNumber = uint8(second)
 	for i := range r.summary {
 		r.summary[i] = s[3+i].Load()
 	}
 }
 
-func (s *slot) store(r *record) {
+func (s *slot) store(r *cacheRecord) {
 	s[0].Store(r.digest.a)
-	s[1].Store(uint64(r.digest.b)<<32 | uint64(r.userOffset)<<16 | uint64(r.userLen)<<8 | uint64(r.kid))
+	s[1].Store(uint64(r.digest.b)<<32 | uint64(r.userOffset)<<16 | uint64(r.userLen)<<8 | uint64(r.kidNumber))
 	s[2].Store(uint64(r.validFrom)<<32 | uint64(r.validUntil))
 	for i, w := range r.summary {
 		s[3+i].Store(w)
@@ -57,8 +57,8 @@ const (
 	bucketSlots = 8
 	bucketBytes = bucketSlots * (64 + 1) // each slot takes 64 bytes, and one more for its tag
 
-	eachByte = 0x0101010101010101 // multiplying a byte by this repeats it in all bytes of a word
-	usedBit  = 0x80               // set in a slot's tag when the record is read, and cleared by the eviction scan
+	repeatByte = 0x0101010101010101 // multiplying a byte by this repeats it in all bytes of a word
+	usedBit    = 0x80               // set in a slot's tag when the record is read, and cleared by the eviction scan
 )
 
 // recordTable is a hash table of records with a size limit. A record is in one of two buckets (two-choice hashing),
@@ -99,12 +99,12 @@ func (b *buckets) candidateBuckets(d digest) [2]int {
 // matchTag compares each of the eight bytes in tags with tag, ignoring usedBit. In the result, the top bit of each
 // matching byte is set.
 func matchTag(tags, tag uint64) uint64 {
-	differ := tags&^(usedBit*eachByte) ^ tag*eachByte
-	return ^(differ + 0x7f*eachByte) & (usedBit * eachByte)
+	differ := tags&^(usedBit*repeatByte) ^ tag*repeatByte
+	return ^(differ + 0x7f*repeatByte) & (usedBit * repeatByte)
 }
 
 // find loads the record with digest d into *r and returns its slot's index, or -1.
-func (b *buckets) find(d digest, r *record) int {
+func (b *buckets) find(d digest, r *cacheRecord) int {
 	at := b.candidateBuckets(d)
 	tags := [2]uint64{b.tags[at[0]].Load(), b.tags[at[1]].Load()} // load both now, so that their cache misses overlap
 	for c := range at {
@@ -137,7 +137,7 @@ func (t *recordTable) prefetch(d digest) {
 }
 
 // get loads the record with digest d into *r, and reports whether there is one.
-func (t *recordTable) get(d digest, r *record) bool {
+func (t *recordTable) get(d digest, r *cacheRecord) bool {
 	s := &t.shards[d.a%shardCount]
 	seq := s.seq.Load()
 	b := s.buckets.Load()
@@ -168,7 +168,7 @@ func (t *recordTable) get(d digest, r *record) bool {
 }
 
 // put adds or replaces a record. now is in Unix milliseconds.
-func (t *recordTable) put(r *record, now int64) {
+func (t *recordTable) put(r *cacheRecord, now int64) {
 	s := &t.shards[r.digest.a%shardCount]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +181,7 @@ func (t *recordTable) put(r *record, now int64) {
 
 	// If the token has a slot already, overwrite it. Otherwise allocate one. If both of its buckets are full, first
 	// resize the shard, unless it has reached its limit.
-	var old record
+	var old cacheRecord
 	i := b.find(r.digest, &old)
 	if i < 0 {
 		if b.freeSlot(r.digest) < 0 && len(b.tags) < t.maxBuckets {
@@ -217,7 +217,7 @@ func (b *buckets) freeSlot(d digest) int {
 func (b *buckets) allocSlot(d digest) int {
 	i := b.freeSlot(d)
 	if i < 0 {
-		i = b.victim(d)
+		i = b.slotToEvict(d)
 	}
 	tags := &b.tags[i/bucketSlots]
 	shift := i % bucketSlots * 8
@@ -226,10 +226,10 @@ func (b *buckets) allocSlot(d digest) int {
 	return i
 }
 
-// victim returns the index of the slot to evict to make room for d. It scans both candidate buckets from a pseudorandom
-// position, and stops at the first slot without usedBit. It clears usedBit in the slots that it passes (the CLOCK
-// algorithm).
-func (b *buckets) victim(d digest) (i int) {
+// slotToEvict returns the index of the slot to evict to make room for d. It scans both candidate buckets from a
+// pseudorandom position, and stops at the first slot without usedBit. It clears usedBit in the slots that it passes
+// (the CLOCK algorithm).
+func (b *buckets) slotToEvict(d digest) (i int) {
 	at := b.candidateBuckets(d)
 	start := int(d.a >> 24 & 15)
 	for n := start; n <= start+2*bucketSlots; n++ {
@@ -256,7 +256,7 @@ func (b *buckets) resized(maxBuckets int, now int64) *buckets {
 	}
 
 	next := newBuckets(min(n/5+1, maxBuckets))
-	var r record
+	var r cacheRecord
 	for i := range b.slots {
 		if live(i) {
 			b.slots[i].load(&r)

@@ -131,11 +131,11 @@ func TestCacheMatchesOnlyExactToken(t *testing.T) {
 
 // testRecord returns a record that never expires. Its digest depends on n. Its summary is version, followed by four
 // copies of digest.a + version, so that a mix of two records can be detected.
-func testRecord(n, version uint64) *record {
+func testRecord(n, version uint64) *cacheRecord {
 	r := rand.New(rand.NewPCG(n, 1))
 	d := digest{r.Uint64(), r.Uint32()}
 	w := d.a + version
-	return &record{digest: d, validUntil: math.MaxUint32, summary: revocation.Summary{version, w, w, w, w}}
+	return &cacheRecord{digest: d, validUntil: math.MaxUint32, summary: revocation.Summary{version, w, w, w, w}}
 }
 
 func (t *recordTable) bytes() (n int) {
@@ -157,7 +157,7 @@ func TestFullCacheKeepsHotToken(t *testing.T) {
 		if i == 10_000 { // the table has stopped growing
 			table.put(hot, 0)
 		}
-		if i >= 10_000 && !table.get(hot.digest, new(record)) {
+		if i >= 10_000 && !table.get(hot.digest, new(cacheRecord)) {
 			t.Fatalf("get(frequently read record) = false after %d other records, want true", i)
 		}
 	}
@@ -177,7 +177,7 @@ func TestCacheNeeds85BytesPerToken(t *testing.T) {
 
 		missed := 0
 		for i := range uint64(tokens) {
-			var got record
+			var got cacheRecord
 			if want := testRecord(i, 0); !table.get(want.digest, &got) || got != *want {
 				missed++
 			}
@@ -209,7 +209,7 @@ func TestCacheReadIsNeverTorn(t *testing.T) {
 	table := newRecordTable(1) // one bucket for each shard
 
 	// Collect records that compete for the 8 slots of shard 0: six digests in two versions, and twelve more digests.
-	var records []*record
+	var records []*cacheRecord
 	for n := uint64(0); len(records) < 12; n++ {
 		if testRecord(n, 0).digest.a%shardCount == 0 {
 			records = append(records, testRecord(n, 0), testRecord(n, 1))
@@ -232,7 +232,7 @@ func TestCacheReadIsNeverTorn(t *testing.T) {
 	defer done.Store(true)
 
 	for i := range sweep.Size(t, 200_000, 10_000_000) {
-		var r record
+		var r cacheRecord
 		if d := records[i%len(records)].digest; table.get(d, &r) {
 			if w := d.a + r.summary[0]; r.summary != (revocation.Summary{r.summary[0], w, w, w, w}) {
 				t.Fatalf("get() = %x, want the summary words %x that belong to its digest and version", r, w)
@@ -271,9 +271,9 @@ func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
 				if n := testing.AllocsPerRun(20, func() { v.Find(raw, now.UnixMilli(), &e) }); n != 0 {
 					t.Errorf("Find made %v allocations, want 0", n)
 				}
-				if !e.verified || (e.Summary[0] == 1) != c.keepsSummary {
+				if !e.cacheHit || (e.Summary[0] == 1) != c.keepsSummary {
 					t.Fatalf("user %s: Find() = %t with summary %x, want true, with a summary: %t",
-						c.user, e.verified, e.Summary, c.keepsSummary)
+						c.user, e.cacheHit, e.Summary, c.keepsSummary)
 				}
 
 				if got := must(v.VerifyEntry(t.Context(), &e)); !reflect.DeepEqual(got, want) {

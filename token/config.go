@@ -57,8 +57,8 @@ type Issuer struct {
 	SecretFiles []string
 	KeysJSON    []byte // a JWK set (RFC 7517)
 	Secret      []byte // the HMAC key, byte for byte; a public key is refused
-	// PublicKey is an *rsa.PublicKey, an *ecdsa.PublicKey or an ed25519.PublicKey, or a string or []byte with public keys
-	// or certificates in PEM or DER, also in base64 or hex.
+	// PublicKey is an *rsa.PublicKey, an *ecdsa.PublicKey or an ed25519.PublicKey, or a string or []byte with public
+	// keys or certificates in PEM or DER, also in base64 or hex.
 	PublicKey any
 	// KeyID is the id of Secret or of the one key in PublicKey. Tokens that name another key are refused, and those
 	// without a kid get this id. Default: the key has no id, and a token may have any kid.
@@ -118,16 +118,16 @@ var hmacAlgorithms = []string{"HS256", "HS384", "HS512"}
 // Verifier verifies the signature, times, type and audience of tokens from the configured issuers. It may be used
 // concurrently. Create one with [NewVerifier].
 type Verifier struct {
-	issuers    atomic.Pointer[issuerSet]
-	replaced   chan struct{} // signals Run to restart with the new issuers; capacity 1
-	client     *http.Client
-	log        hclog.Logger
-	refresh    time.Duration         // the interval between regular reads of a key set
-	cacheBytes int64                 // the size limit of cache; 0 turns caching off
-	cache      atomic.Pointer[cache] // verified tokens; nil if caching is off
-	headers    headerCache
-	proofs     *proofSet   // which keys and settings have accepted a token so far
-	ready      atomic.Bool // Ready has returned true, and so will always do
+	issuers         atomic.Pointer[issuerSet]
+	issuersReplaced chan struct{} // signals Run to restart with the new issuers; capacity 1
+	client          *http.Client
+	log             hclog.Logger
+	refreshInterval time.Duration         // the interval between regular reads of a key set
+	cacheBytes      int64                 // the size limit of cache; 0 turns caching off
+	cache           atomic.Pointer[cache] // verified tokens; nil if caching is off
+	headers         headerCache
+	proofs          *proofSet   // which keys and settings have accepted a token so far
+	ready           atomic.Bool // Ready has returned true, and so will always do
 }
 
 // NewVerifier validates cfg, and loads all keys that need no network. It starts no goroutine. Errors are
@@ -141,21 +141,22 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	}
 
 	if cfg.Refresh < time.Second {
-		return nil, invalid("refresh", "out_of_range", "at least 1 s")
+		return nil, newFieldError("refresh", "out_of_range", "at least 1 s")
 	}
 	if cfg.Remember < 0 {
-		return nil, invalid("remember", "out_of_range", "must not be negative")
+		return nil, newFieldError("remember", "out_of_range", "must not be negative")
 	}
 	if cfg.Together && len(cfg.Issuers) == 0 {
-		return nil, invalid("issuers", "missing", "at least one")
+		return nil, newFieldError("issuers", "missing", "at least one")
 	}
 	if len(cfg.Issuers) > MaxIssuers {
-		return nil, invalid("issuers", "too_large", fmt.Sprintf("at most %d", MaxIssuers))
+		return nil, newFieldError("issuers", "too_large", fmt.Sprintf("at most %d", MaxIssuers))
 	}
 
 	v := &Verifier{
-		replaced: make(chan struct{}, 1), client: keyClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
-		refresh: cfg.Refresh, cacheBytes: cfg.Remember, headers: headerCache{seed: maphash.MakeSeed()},
+		issuersReplaced: make(chan struct{}, 1),
+		client:          newNoRedirectClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
+		refreshInterval: cfg.Refresh, cacheBytes: cfg.Remember, headers: headerCache{seed: maphash.MakeSeed()},
 		proofs: &proofSet{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
 	}
 	v.proofs.load()
@@ -173,18 +174,18 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 			return nil, withIssuer(err)
 		}
 		if c.NoKeys && (!cfg.Together || len(cfg.Issuers) > 1) {
-			return nil, withIssuer(invalid("keys", "conflict",
+			return nil, withIssuer(newFieldError("keys", "conflict",
 				"an issuer without keys is the only one, and needs Together"))
 		}
 
 		i := v.newIssuer(c)
-		i.stored.dir = cfg.KeyDir
+		i.saved.dir = cfg.KeyDir
 		i.acceptsAnyIss = cfg.Together && c.Name == ""
 		i.slashOptional = cfg.Together && c.Discovery
 		if err := i.readLocalKeys(); err != nil {
 			return nil, withIssuer(err)
 		}
-		if isPlaintextURL(i.url()) {
+		if isPlaintextURL(i.keySourceURL()) {
 			v.log.Warn("keys are fetched without TLS: anybody who can change traffic in this network can forge tokens",
 				"issuer", i.Name, "condition", health.KeysWithoutTLS.Name)
 		}
@@ -198,7 +199,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	for _, i := range list {
 		for _, name := range i.LogoutFor {
 			if issuers.byName[name] == nil || strings.Contains(name, "*") {
-				return nil, invalid("logout_for", "out_of_range", "names of entries, without *")
+				return nil, newFieldError("logout_for", "out_of_range", "names of entries, without *")
 			}
 		}
 	}
@@ -211,7 +212,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		return nil, err
 	}
 	if encoded, _ := json.Marshal(p); len(encoded) > maxPolicyBytes { // cannot fail for strings and numbers
-		return nil, invalid("issuers", "too_large", "at most 2 MiB of names, claims and pools in all, as JSON")
+		return nil, newFieldError("issuers", "too_large", "at most 2 MiB of names, claims and pools in all, as JSON")
 	}
 
 	for _, i := range list {
@@ -220,14 +221,14 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	return v, nil
 }
 
-func invalid(field, kind, limit string) error {
+func newFieldError(field, kind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: kind, Limit: limit}
 }
 
 // validate checks the settings, fills in the default algorithms, and normalizes algorithms and types.
 func (i *Issuer) validate() error {
 	if revocation.String(i.Name).Kind() != revocation.KindString {
-		return invalid("issuer", "out_of_range", "at most 512 bytes of UTF-8")
+		return newFieldError("issuer", "out_of_range", "at most 512 bytes of UTF-8")
 	}
 
 	sources := 0
@@ -240,12 +241,12 @@ func (i *Issuer) validate() error {
 		}
 	}
 	if sources != 1 {
-		return invalid("keys", "conflict",
+		return newFieldError("keys", "conflict",
 			"exactly one of a JWKS URL, discovery, a file of keys, files of secrets and inline keys")
 	}
 	if i.KeyID != "" && (!i.hasDirectKey() || i.UnknownKeyID ||
 		revocation.String(i.KeyID).Kind() != revocation.KindString) {
-		return invalid("key_id", "conflict", "at most 512 bytes of UTF-8, and only for a secret or a public key")
+		return newFieldError("key_id", "conflict", "at most 512 bytes of UTF-8, and only for a secret or a public key")
 	}
 
 	if i.JWKSURL != "" {
@@ -255,7 +256,7 @@ func (i *Issuer) validate() error {
 	}
 	if i.Discovery {
 		if strings.Contains(i.Name, "*") {
-			return invalid("issuer", "conflict", "discovery does not work with *: set the URL of the key set")
+			return newFieldError("issuer", "conflict", "discovery does not work with *: set the URL of the key set")
 		}
 		if err := validateURL("issuer", i.Name); err != nil {
 			return err
@@ -274,7 +275,7 @@ func (i *Issuer) validate() error {
 		a = canonicalAlgorithm(a)
 		i.Algorithms[n] = a
 		if !slices.Contains(asymmetricAlgorithms, a) && !slices.Contains(hmacAlgorithms, a) {
-			return invalid("algorithms", "out_of_range",
+			return newFieldError("algorithms", "out_of_range",
 				fmt.Sprintf("one of %v or, if listed, %v", asymmetricAlgorithms, hmacAlgorithms))
 		}
 	}
@@ -284,7 +285,7 @@ func (i *Issuer) validate() error {
 	}
 
 	if i.Leeway < 0 || i.Leeway > maxLeeway {
-		return invalid("leeway", "out_of_range", "0 to 5 min")
+		return newFieldError("leeway", "out_of_range", "0 to 5 min")
 	}
-	return i.validateEvents()
+	return i.validateEventSources()
 }

@@ -9,7 +9,7 @@ import (
 // Decoder reads tokens like [ParseUnverified], for a caller that verifies the signature itself and so needs all parts.
 // The zero Decoder is ready, and may be used concurrently.
 type Decoder struct {
-	last atomic.Pointer[header] // the last header parsed; the next token often has the same one
+	lastHeader atomic.Pointer[header] // the last header parsed; the next token often has the same one
 }
 
 // Unverified is a token that a [Decoder] has read.
@@ -23,13 +23,13 @@ type Unverified struct {
 
 // Decode reads a token. It does not verify the signature.
 func (d *Decoder) Decode(raw string) (Unverified, error) {
-	last := d.last.Load()
+	last := d.lastHeader.Load()
 	p := parsedToken{wantObjects: true, header: last}
 	if err := p.read(raw); err != nil {
 		return Unverified{}, err
 	}
 	if p.header != last {
-		d.last.Store(p.header)
+		d.lastHeader.Store(p.header)
 	}
 	return Unverified{
 		Claims: p.claims, Header: p.header.members, Members: p.members,

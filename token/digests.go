@@ -48,7 +48,7 @@ func (v *Verifier) Digests(secret []byte) map[string]string {
 
 // encodedKeys returns an encoding of each key in use, or the URL that the keys come from.
 func (i *issuer) encodedKeys() (texts []string) {
-	if i.url() != "" {
+	if i.keySourceURL() != "" {
 		// With discovery, JWKSURL is empty. The keys then depend only on the issuer's name, which Digests hashes
 		// anyway.
 		return []string{i.JWKSURL}

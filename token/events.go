@@ -36,15 +36,15 @@ type Keycloak struct {
 // RealmsPath separates the server URL from the realm in a Keycloak issuer name.
 const RealmsPath = "/realms/"
 
-func (i *Issuer) validateEvents() error {
+func (i *Issuer) validateEventSources() error {
 	k := i.Keycloak
 	switch {
 	case (k != nil || i.Webhook != nil) && strings.Contains(i.Name, "*"):
-		return invalid("issuer", "conflict", "webhook and keycloak need the exact name of one issuer, without *")
+		return newFieldError("issuer", "conflict", "webhook and keycloak need the exact name of one issuer, without *")
 	case k == nil:
 		return nil
 	case !strings.Contains(i.Name, RealmsPath):
-		return invalid("issuer", "conflict", "with keycloak, a realm such as https://id.example/realms/shop")
+		return newFieldError("issuer", "conflict", "with keycloak, a realm such as https://id.example/realms/shop")
 	case k.URL != "":
 		return validateURL("keycloak.url", k.URL)
 	}
@@ -87,7 +87,7 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 	case len(signers) == 1:
 		return signers[0].newReport(p, signers[0].Name), nil
 	case len(signers) > 1:
-		return nil, invalid("token", "conflict", "a key of one realm: several realms have this one")
+		return nil, newFieldError("token", "conflict", "a key of one realm: several realms have this one")
 	}
 
 	// The key may be new, so refetch the key sets. ErrKeysUnavailable wins over other errors, because the realm whose

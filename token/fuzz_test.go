@@ -44,7 +44,7 @@ func FuzzKeySet(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, b []byte, fetched bool) {
 		v := &Verifier{
-			client: keyClient(&http.Client{Transport: staticTransport{"/keys": b}}),
+			client: newNoRedirectClient(&http.Client{Transport: staticTransport{"/keys": b}}),
 			log:    hclog.NewNullLogger(),
 		}
 		i := v.newIssuer(Issuer{Name: iss, KeysJSON: slices.Concat([]byte{' '}, b)})
@@ -70,7 +70,7 @@ func FuzzKeySet(f *testing.F) {
 		}
 		for _, k := range *keys {
 			k.alg = ""
-			if !slices.ContainsFunc(slices.Concat(asymmetricAlgorithms, hmacAlgorithms), k.supports) {
+			if !slices.ContainsFunc(slices.Concat(asymmetricAlgorithms, hmacAlgorithms), k.supportsAlg) {
 				t.Fatalf("updateKeys accepted a %T, want a key for a supported algorithm", k.key)
 			}
 			switch k := k.key.(type) {
@@ -99,12 +99,12 @@ func FuzzDiscovery(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		i := &issuer{
 			resetCache: func() {}, Issuer: Issuer{Name: iss, Discovery: true},
-			client: keyClient(&http.Client{Transport: staticTransport{"/.well-known/openid-configuration": b}}),
+			client: newNoRedirectClient(&http.Client{Transport: staticTransport{"/.well-known/openid-configuration": b}}),
 		}
 		const document = iss + "/.well-known/openid-configuration"
 		var url string
 		var err error
-		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discover(t.Context(), document) })
+		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discoverJWKSURL(t.Context(), document) })
 		if err == nil && validateURL("jwks_uri", url) != nil {
 			t.Fatalf("discover() = %q, nil, want an error for that URL", url)
 		}

@@ -28,7 +28,7 @@ func newIssuerSet(list []*issuer, together bool) (*issuerSet, error) {
 			continue
 		}
 		if s.byName[i.Name] != nil {
-			return nil, invalid("issuer", "conflict", "each issuer once")
+			return nil, newFieldError("issuer", "conflict", "each issuer once")
 		}
 		s.byName[i.Name] = i
 		if strings.Contains(i.Name, "*") {
@@ -133,7 +133,7 @@ func (v *Verifier) Replace(next *Verifier) {
 	v.issuers.Store(newSet)
 	v.resetCache()
 	select {
-	case v.replaced <- struct{}{}:
+	case v.issuersReplaced <- struct{}{}:
 	default:
 	}
 }
@@ -143,14 +143,14 @@ func (v *Verifier) Replace(next *Verifier) {
 func (v *Verifier) Policy() revocation.Policy {
 	s := v.issuers.Load()
 	if s.together {
-		all := s.first.settings()
+		all := s.first.revocationSettings()
 		all.AgesOut = true
 		return revocation.Policy{Together: true, Default: all}
 	}
 
 	p := revocation.Policy{Issuers: make(map[string]revocation.Settings, len(s.byName))}
 	for name, i := range s.byName {
-		p.Issuers[name] = i.settings()
+		p.Issuers[name] = i.revocationSettings()
 		// A revocation is kept as long as tokens of its issuer can live. For issuers that are not configured, assume
 		// the longest lifetime of all. If such an issuer is added later, its revocations have been kept long enough, so
 		// checks of its older tokens need not answer Unknown.
@@ -164,11 +164,11 @@ func (v *Verifier) Policy() revocation.Policy {
 var entraHosts = []string{"login.microsoftonline.com", "sts.windows.net"}
 
 const (
-	entraUserClaim = "oid"           // names the user in place of sub, which Entra makes different in each application
-	entraBackdated = 5 * time.Minute // how far Entra sets iat before the real time of issue
+	entraUserClaim     = "oid"           // names the user, because sub differs between applications
+	entraIATBackdating = 5 * time.Minute // how far Entra sets iat before the real time of issue
 )
 
-func (i *Issuer) settings() revocation.Settings {
+func (i *Issuer) revocationSettings() revocation.Settings {
 	s := revocation.Settings{
 		MaxTokenLifetime: i.MaxTokenLifetime, MaxSessionLifetime: i.MaxSessionLifetime, Skew: i.Skew,
 		SessionClaim: i.SessionClaim, UserClaim: i.UserClaim, ClientClaim: i.ClientClaim, TenantClaim: i.TenantClaim,
@@ -181,7 +181,7 @@ func (i *Issuer) settings() revocation.Settings {
 	for _, raw := range []string{i.Name, i.JWKSURL} {
 		if u, err := url.Parse(raw); err == nil && slices.Contains(entraHosts, strings.ToLower(u.Hostname())) {
 			s.UserClaim = cmp.Or(s.UserClaim, entraUserClaim)
-			s.Backdated = entraBackdated
+			s.Backdated = entraIATBackdating
 		}
 	}
 	return s

@@ -176,7 +176,7 @@ func TestIssuerSettingsGetDefaults(t *testing.T) {
 			revocation.Settings{MaxTokenLifetime: 24 * time.Hour, UserClaim: "sub", Backdated: 5 * time.Minute},
 		},
 	} {
-		got := c.i.settings()
+		got := c.i.revocationSettings()
 		c.want.OneDate = true
 		if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", c.want) {
 			t.Errorf("%s: settings() = %+v, want %+v", name, got, c.want)

@@ -96,31 +96,31 @@ func jjwtKeys(text []byte) (keys [3]jjwtKey) {
 	return keys
 }
 
-// Lower limits for accepting jjwt's decoding of a secret that consists mostly of = signs: see addJJWT.
+// Lower limits for accepting jjwt's decoding of a secret that consists mostly of = signs: see addJJWTKey.
 const (
-	minLetters       = 6 // decoded characters other than =
-	minDistinctBytes = 5 // distinct byte values in the key; six letters decode to four, and the = signs add one
+	minJJWTLetters       = 6 // decoded characters other than =
+	minJJWTDistinctBytes = 5 // distinct byte values in the key; six letters decode to four, and the = signs add one
 )
 
-// addJJWT adds secret, a key that the Java library jjwt derives from text, unless it is much easier to guess than text.
-// jjwt skips punctuation, so a strong text can yield a key of a few bytes, which the verifier would accept even if the
-// application does not use jjwt. letters is the number of characters that jjwt used. They must make up half of text, or
-// decode to at least minSecretBytes.
+// addJJWTKey adds secret, a key that the Java library jjwt derives from text, unless it is much easier to guess than
+// text. jjwt skips punctuation, so a strong text can yield a key of a few bytes, which the verifier would accept even
+// if the application does not use jjwt. letters is the number of characters that jjwt used. They must make up half of
+// text, or decode to at least minSecretBytes.
 //
 // There is one exception, for the secrets in Spring tutorials, which are a few words padded with many = signs. The
 // padding adds no strength. So such a key is accepted if it uses three quarters of the other characters, and does not
 // just repeat a few byte values.
-func (s *keyring) addJJWT(secret []byte, letters int, text []byte) {
+func (s *keyring) addJJWTKey(secret []byte, letters int, text []byte) {
 	unpadded := len(text) - bytes.Count(text, []byte("="))
 	distinct := len(slices.Compact(slices.Sorted(slices.Values(secret))))
 	switch {
 	case len(secret) == 0 || s.hasSecret(secret):
 	case 2*letters >= len(text) || letters*3/4 >= minSecretBytes:
-		s.keys = append(s.keys, key{key: secret, altDecoding: true, shortJJWT: len(secret) < minSecretBytes})
-	case 4*letters >= 3*unpadded && letters >= minLetters && distinct >= minDistinctBytes:
-		s.keys = append(s.keys, key{key: secret, altDecoding: true, shortJJWT: true})
+		s.keys = append(s.keys, key{key: secret, isSecretVariant: true, isShortJJWTKey: len(secret) < minSecretBytes})
+	case 4*letters >= 3*unpadded && letters >= minJJWTLetters && distinct >= minJJWTDistinctBytes:
+		s.keys = append(s.keys, key{key: secret, isSecretVariant: true, isShortJJWTKey: true})
 	default:
-		s.skip("the secret as jjwt reads it, which is less than half of it. " +
+		s.addSkipReason("the secret as jjwt reads it, which is less than half of it. " +
 			"If the application uses jjwt, save the bytes that jjwt decodes from the secret, as base64")
 	}
 }

@@ -29,6 +29,6 @@ func (v *Verifier) KeyName(raw string) string {
 	// Number the key by its position in the list. One configured secret yields several consecutive keys, one for each
 	// way to decode it, and these count as one.
 	keys = slices.Clone(keys[:slices.IndexFunc(keys, k.equal)+1])
-	keys = slices.DeleteFunc(keys, func(k key) bool { return k.altDecoding })
+	keys = slices.DeleteFunc(keys, func(k key) bool { return k.isSecretVariant })
 	return fmt.Sprintf("%s key %d", p.alg, len(keys))
 }

@@ -24,35 +24,37 @@ const (
 	maxKeys        = 200
 	minSecretBytes = 32   // a shorter HMAC secret is accepted with a warning (RFC 7518, section 3.2)
 	minRSABits     = 2048 // a smaller RSA key is skipped
-	// maxCandidates is the number of keys that are tried for a token without a key id.
-	maxCandidates = 64
+	// maxKeysTried is the number of keys that are tried for a token without a key id.
+	maxKeysTried = 64
 )
 
 // key is a key that verifies signatures.
 type key struct {
-	kid, alg    string // alg is empty if the set does not name one
-	key         any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
-	shortJJWT   bool   // the key is a secret as the Java library jjwt decodes it, and short enough to be guessed
-	altDecoding bool   // the key is a variant of a configured secret, such as its base64 decoding
+	kid, alg        string // alg is empty if the set does not name one
+	key             any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
+	isShortJJWTKey  bool   // the key is a secret as the Java library jjwt decodes it, and short enough to be guessed
+	isSecretVariant bool   // the key is a variant of a configured secret, such as its base64 decoding
 
 	// These fields are set by [issuer.setKeys].
-	macs       *hmacPools       // reusable HMAC states, if the key is a secret
+	hmacStates *hmacPools       // reusable HMAC states, if the key is a secret
 	rejections *rejectionCounts // shared by all keys of the set
 	proofID    string           // the id under which [proofSet] records that the key has verified a token
 }
 
 // verifies reports whether the token's signature is valid for k. k must support the token's algorithm.
 func (k key) verifies(p *parsedToken) bool {
-	if secret, ok := k.key.([]byte); ok && k.macs != nil {
-		return k.macs.verify(p, secret)
+	if secret, ok := k.key.([]byte); ok && k.hmacStates != nil {
+		return k.hmacStates.verify(p, secret)
 	}
 	return jwt.GetSigningMethod(p.alg).Verify(p.signingInput, p.signature, k.key) == nil
 }
 
 // equal reports whether two keys accept the same tokens.
-func (k key) equal(o key) bool { return k.kid == o.kid && k.alg == o.alg && sameMaterial(k.key, o.key) }
+func (k key) equal(o key) bool {
+	return k.kid == o.kid && k.alg == o.alg && sameKeyMaterial(k.key, o.key)
+}
 
-func sameMaterial(a, b any) bool {
+func sameKeyMaterial(a, b any) bool {
 	if secret, ok := a.([]byte); ok {
 		other, ok := b.([]byte)
 		return ok && bytes.Equal(secret, other)
@@ -63,9 +65,9 @@ func sameMaterial(a, b any) bool {
 
 var curveBits = map[string]int{"ES256": 256, "ES384": 384, "ES512": 521}
 
-// supports reports whether a key is for an algorithm. The type of the key decides, so a public key is never used as a
-// secret.
-func (k key) supports(alg string) bool {
+// supportsAlg reports whether a key is for an algorithm. The type of the key decides, so a public key is never used as
+// a secret.
+func (k key) supportsAlg(alg string) bool {
 	if k.alg != "" && k.alg != alg {
 		return false
 	}
@@ -85,24 +87,24 @@ func (k key) supports(alg string) bool {
 // keyring holds the keys that were parsed from a file, a URL or the configuration, and what was noticed about them.
 type keyring struct {
 	keys           []key
-	skipped        []string // the reasons why keys were unusable, for the log; they contain no key material
+	skipReasons    []string // the reasons why keys were unusable, for the log; they contain no key material
 	hasShortSecret bool     // a secret is shorter than minSecretBytes
 	multiTenant    bool     // the provider signs the tokens of many tenants with one of these keys
 	isCertMap      bool     // the source maps key ids to certificates, and is not a JWK set
 }
 
-// add adds a key, or records in s.skipped why it is unusable.
+// add adds a key, or records in s.skipReasons why it is unusable.
 func (s *keyring) add(k key) {
 	switch pub := publicKey(k.key).(type) {
 	case *rsa.PublicKey:
 		if pub.N.BitLen() < minRSABits {
-			s.skip(fmt.Sprintf("an RSA key of %d bits, fewer than %d", pub.N.BitLen(), minRSABits))
+			s.addSkipReason(fmt.Sprintf("an RSA key of %d bits, fewer than %d", pub.N.BitLen(), minRSABits))
 			return
 		}
 		k.key = pub
 	case []byte:
 		if len(pub) == 0 {
-			s.skip("an empty secret")
+			s.addSkipReason("an empty secret")
 			return
 		}
 		s.hasShortSecret = s.hasShortSecret || len(pub) < minSecretBytes
@@ -110,15 +112,15 @@ func (s *keyring) add(k key) {
 	case *ecdsa.PublicKey, ed25519.PublicKey:
 		k.key = pub
 	default:
-		s.skip("a key that is not for signatures")
+		s.addSkipReason("a key that is not for signatures")
 		return
 	}
 	s.keys = append(s.keys, k)
 }
 
-func (s *keyring) skip(why string) {
-	if !slices.Contains(s.skipped, why) {
-		s.skipped = append(s.skipped, why)
+func (s *keyring) addSkipReason(why string) {
+	if !slices.Contains(s.skipReasons, why) {
+		s.skipReasons = append(s.skipReasons, why)
 	}
 }
 
@@ -128,10 +130,10 @@ func (s *keyring) checkNotEmpty() error {
 		return nil
 	}
 	limit := "at least one usable signature key"
-	if len(s.skipped) > 0 {
-		limit += "; skipped: " + strings.Join(s.skipped, "; ")
+	if len(s.skipReasons) > 0 {
+		limit += "; skipped: " + strings.Join(s.skipReasons, "; ")
 	}
-	return invalid("keys", "missing", limit)
+	return newFieldError("keys", "missing", limit)
 }
 
 // jwk has the members of a key that this package uses (RFC 7517, section 4). It ignores certificates and private parts.
@@ -178,10 +180,10 @@ func parseKeySet(b []byte) (s keyring, err error) {
 		JWKSURI string            `json:"jwks_uri"`
 	}
 	if err := json.Unmarshal(b, &set); err != nil {
-		return s, invalid("keys", "malformed", "a JWK set (RFC 7517)")
+		return s, newFieldError("keys", "malformed", "a JWK set (RFC 7517)")
 	}
 	if set.Keys == nil && set.JWKSURI != "" {
-		return s, invalid("keys", "malformed",
+		return s, newFieldError("keys", "malformed",
 			"a JWK set (RFC 7517): this is the discovery document of an issuer, whose jwks_uri is the URL of the set")
 	}
 
@@ -191,7 +193,7 @@ func parseKeySet(b []byte) (s keyring, err error) {
 		_ = json.Unmarshal(b, &certificates) // a member of another type becomes "", and is skipped below
 	}
 	if len(set.Keys)+len(certificates) > maxKeys {
-		return s, invalid("keys", "too_large", fmt.Sprintf("at most %d keys", maxKeys))
+		return s, newFieldError("keys", "too_large", fmt.Sprintf("at most %d keys", maxKeys))
 	}
 
 	for _, raw := range set.Keys {
@@ -202,7 +204,7 @@ func parseKeySet(b []byte) (s keyring, err error) {
 		if first, _ := pem.Decode([]byte(certificates[kid])); first != nil {
 			s.add(key{kid: kid, key: keyformat.ParseDER(first.Bytes)})
 		} else {
-			s.skip("a member that is neither a list of JWKs nor a certificate in PEM")
+			s.addSkipReason("a member that is neither a list of JWKs nor a certificate in PEM")
 		}
 	}
 	return s, nil
@@ -215,7 +217,7 @@ var toURLAlphabet = strings.NewReplacer("+", "-", "/", "_")
 func (s *keyring) addJWK(raw json.RawMessage) {
 	var j jwk
 	if j.read(raw) != nil {
-		s.skip("a malformed key")
+		s.addSkipReason("a malformed key")
 		return
 	}
 
@@ -223,10 +225,10 @@ func (s *keyring) addJWK(raw json.RawMessage) {
 	case j.Use == "enc":
 		return // encryption keys are normal in a set, so skip them without a warning
 	case j.Use != "" && j.Use != "sig":
-		s.skip("a key with another use than sig")
+		s.addSkipReason("a key with another use than sig")
 		return
 	case len(j.KeyOps) > 0 && !slices.Contains(j.KeyOps, "verify") && !slices.Contains(j.KeyOps, "sign"):
-		s.skip("a key whose key_ops lack verify")
+		s.addSkipReason("a key whose key_ops lack verify")
 		return
 	}
 
@@ -240,11 +242,11 @@ func (s *keyring) addJWK(raw json.RawMessage) {
 		jwkset.JWKMarshal{KTY: j.KTY, CRV: j.CRV, X: j.X, Y: j.Y, N: j.N, E: j.E, K: j.K},
 		jwkset.JWKMarshalOptions{Private: true}, jwkset.JWKValidateOptions{SkipAll: true})
 	if err != nil {
-		s.skip("a malformed key, or one of an unknown type")
+		s.addSkipReason("a malformed key, or one of an unknown type")
 		return
 	}
 	if secret, ok := k.Key().([]byte); ok && keyformat.CheckSecret(secret) != nil {
-		s.skip("a secret that is a public key, with which anybody could sign")
+		s.addSkipReason("a secret that is a public key, with which anybody could sign")
 		return
 	}
 	s.add(key{kid: j.KID, alg: canonicalAlgorithm(j.Alg), key: k.Key()})

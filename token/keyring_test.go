@@ -121,7 +121,7 @@ func TestSkippedKeysAreLoggedOnce(t *testing.T) {
 	var log logtest.Buffer
 	body := []byte(`{"keys":[` + editedJWK(ed, map[string]any{"use": "tls"}) + `,` + editedJWK(rs, nil) + `]}`)
 	v := &Verifier{
-		client: keyClient(&http.Client{Transport: staticTransport{"/keys": body}}),
+		client: newNoRedirectClient(&http.Client{Transport: staticTransport{"/keys": body}}),
 		log:    hclog.New(&hclog.LoggerOptions{Output: &log}),
 	}
 	i := v.newIssuer(Issuer{Name: iss, JWKSURL: iss + "/keys"})
@@ -139,7 +139,7 @@ func TestSkippedKeysAreLoggedOnce(t *testing.T) {
 // A token without a kid gets the id of the key that verifies it, before the callback of VerifyWith sees the claims.
 func TestTokenWithoutKeyIDGetsIDOfItsKey(t *testing.T) {
 	var many []signer
-	for n := range maxCandidates {
+	for n := range maxKeysTried {
 		many = append(many, newSigner("HS256", fmt.Sprint("k", n), []byte(fmt.Sprint("secret ", n))))
 	}
 	v := newVerifier(t, func(i *Issuer) { i.KeysJSON = keySet(many...) })

@@ -56,34 +56,34 @@ type issuer struct {
 	slashOptional  bool                   // Name may differ from the tokens' iss by a trailing slash
 	discoveredName atomic.Pointer[string] // the issuer's name as its discovery document spells it; may be nil
 
-	readSem         chan struct{} // semaphore held during a read of the key set; waiters share the result
-	refetchLimiter  *rate.Limiter // limits the reads outside the regular refresh; call Allow only while holding readSem
-	refetchRequests chan struct{} // asks refreshLoop for an early read; capacity 1
-	fileInfos       []os.FileInfo // state of the files at the last read; guarded by readSem
-	lastWarning     string        // the last warning about the set; guarded by readSem
-	comparedKeys    *[]key        // the set that warnSameKeys has checked last; guarded by readSem
+	readSem          chan struct{} // semaphore held during a read of the key set; waiters share the result
+	refetchLimiter   *rate.Limiter // limits unscheduled reads; call Allow only while holding readSem
+	refetchRequests  chan struct{} // asks refreshLoop for an early read; capacity 1
+	fileInfos        []os.FileInfo // state of the files at the last read; guarded by readSem
+	lastWarning      string        // the last warning about the set; guarded by readSem
+	lastComparedKeys *[]key        // the set that warnSameKeys has checked last; guarded by readSem
 
-	lastErr        atomic.Pointer[string] // the error of the last read; nil or empty if there was none
-	hasShortSecret atomic.Bool            // a secret is shorter than minSecretBytes
-	firstHost      atomic.Pointer[string] // with acceptsAnyIss: the first host seen in a verified token's iss
-	severalHosts   atomic.Bool            // verified tokens have named more than one host in their iss
-	lastIss        atomic.Pointer[string] // the last iss that warnSeveralHosts has parsed
+	lastReadErr     atomic.Pointer[string] // the error of the last read; nil or empty if there was none
+	hasShortSecret  atomic.Bool            // a secret is shorter than minSecretBytes
+	firstIssHost    atomic.Pointer[string] // with acceptsAnyIss: the first host seen in a verified token's iss
+	sawSeveralHosts atomic.Bool            // verified tokens have named more than one host in their iss
+	lastIss         atomic.Pointer[string] // the last iss that warnSeveralHosts has parsed
 
 	lastReadCanceled atomic.Bool // the last read failed because its caller's context ended
 	claimsProofID    string      // the id under which [proofSet] records that a token had the right audience and type
 	unknownKeyTokens unknownKeyTokens
-	stored           keyFile
+	saved            savedKeysState
 }
 
 func (v *Verifier) newIssuer(c Issuer) *issuer {
 	i := &issuer{
-		Issuer: c, client: v.client, log: v.log, resetCache: v.resetCache, userClaim: c.settings().UserClaim,
+		Issuer: c, client: v.client, log: v.log, resetCache: v.resetCache, userClaim: c.revocationSettings().UserClaim,
 		readSem: make(chan struct{}, 1), refetchRequests: make(chan struct{}, 1),
 		claimsProofID: proofID(c.Name, c.Audiences, c.Types),
 	}
 
 	every := minRefetchInterval
-	if i.url() == "" {
+	if i.keySourceURL() == "" {
 		every = time.Second // reading a file is cheap
 	}
 	i.refetchLimiter = rate.NewLimiter(rate.Every(every), 1)
@@ -106,7 +106,7 @@ func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToke
 	v.proofs.add(k.proofID)
 	// The key that the Java library jjwt would derive from a secret is loaded for every application. So warn that it is
 	// short only now, when a token shows that the application signs with it.
-	if k.shortJJWT && !i.hasShortSecret.Load() && !i.hasShortSecret.Swap(true) {
+	if k.isShortJJWTKey && !i.hasShortSecret.Load() && !i.hasShortSecret.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens",
 			"issuer", i.Name, "condition", health.ShortSecret.Name)
@@ -120,10 +120,10 @@ var errNamedKeyMismatch = fmt.Errorf("%w: not made with the key that the token n
 
 // matchesKey reports whether k may have signed the token: it fits the algorithm, and has the token's key id or none.
 func (p *parsedToken) matchesKey(k key) bool {
-	return k.supports(p.alg) && (p.kid == "" || k.kid == "" || k.kid == p.kid)
+	return k.supportsAlg(p.alg) && (p.kid == "" || k.kid == "" || k.kid == p.kid)
 }
 
-// findSigner returns the key that has signed the token. It tries at most maxCandidates keys.
+// findSigner returns the key that has signed the token. It tries at most maxKeysTried keys.
 func (p *parsedToken) findSigner(keys []key) (key, error) {
 	err := ErrUnknownKey
 	tried := 0
@@ -132,7 +132,7 @@ func (p *parsedToken) findSigner(keys []key) (key, error) {
 			continue
 		}
 		tried++
-		if tried > maxCandidates {
+		if tried > maxKeysTried {
 			break
 		}
 
@@ -150,7 +150,7 @@ func (p *parsedToken) findSigner(keys []key) (key, error) {
 
 // lastReadFailed reports whether the last attempt to read the set failed.
 func (i *issuer) lastReadFailed() bool {
-	err := i.lastErr.Load()
+	err := i.lastReadErr.Load()
 	return err != nil && *err != ""
 }
 
@@ -162,8 +162,8 @@ func (i *issuer) requestRefetch() {
 	}
 }
 
-// url returns the configured URL from which the keys are fetched or discovered, or "" if they need no network.
-func (i *issuer) url() string {
+// keySourceURL returns the configured URL from which the keys are fetched or discovered, or "" if they need no network.
+func (i *issuer) keySourceURL() string {
 	if i.Discovery {
 		return i.Name
 	}
@@ -178,14 +178,14 @@ func (i *Issuer) hasFixedKeys() bool { return i.hasDirectKey() || i.KeysJSON != 
 
 // readLocalKeys reads keys that do not need the network.
 func (i *issuer) readLocalKeys() error {
-	if i.url() != "" || i.NoKeys {
+	if i.keySourceURL() != "" || i.NoKeys {
 		return nil
 	}
 	return i.readKeys(context.Background())
 }
 
 // readKeys reads the key set from its source, and starts to use it if it is valid. It also records the outcome in
-// i.lastErr, and saves or restores the copy in [Config.KeyDir].
+// i.lastReadErr, and saves or restores the copy in [Config.KeyDir].
 func (i *issuer) readKeys(ctx context.Context) error {
 	i.unknownKeyTokens.readStarted()
 	err := i.updateKeys(ctx)
@@ -202,7 +202,7 @@ func (i *issuer) readKeys(ctx context.Context) error {
 	} else {
 		i.unknownKeyTokens.readSucceeded()
 	}
-	i.lastErr.Store(&message)
+	i.lastReadErr.Store(&message)
 	i.saveOrRestoreKeys(err == nil)
 	return err
 }
@@ -220,7 +220,7 @@ func (i *issuer) updateKeys(ctx context.Context) error {
 		return err
 	}
 	if set.multiTenant && i.acceptsAnyIss {
-		return invalid("keys", "not_allowed",
+		return newFieldError("keys", "not_allowed",
 			"keys of one issuer: the provider uses these for all its customers, so configure the issuer")
 	}
 
@@ -228,8 +228,8 @@ func (i *issuer) updateKeys(ctx context.Context) error {
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.equal) {
 		i.setKeys(set.keys)
 		// Do not log the first load of local keys, because the startup message lists them already.
-		if old != nil || i.url() != "" {
-			i.log.Info("signing keys loaded", "issuer", i.Name, "keys", i.keyKinds())
+		if old != nil || i.keySourceURL() != "" {
+			i.log.Info("signing keys loaded", "issuer", i.Name, "keys", i.describeKeys())
 		}
 	}
 	return nil
@@ -244,7 +244,7 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 		set, err = directKeys(i.Secret, i.PublicKey)
 		if i.KeyID != "" && len(set.keys) > 1 {
 			return set, false,
-				invalid("key_id", "conflict", "the id of one key: for several keys with ids, use a key set")
+				newFieldError("key_id", "conflict", "the id of one key: for several keys with ids, use a key set")
 		}
 		if len(set.keys) == 1 {
 			set.keys[0].kid = i.KeyID
@@ -298,7 +298,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 	for _, path := range files {
 		b, err := read(path, maxKeySetBytes)
 		if errors.Is(err, textfile.ErrTooLarge) {
-			err = fmt.Errorf("%s: %w", path, invalid("keys_file", "too_large", "at most 1 MiB"))
+			err = fmt.Errorf("%s: %w", path, newFieldError("keys_file", "too_large", "at most 1 MiB"))
 		}
 		if err != nil {
 			return set, false, fmt.Errorf("%s: %w", what, err)
@@ -308,7 +308,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 			return set, false, fmt.Errorf("%s: %s: %w", what, path, err)
 		}
 		set.keys = append(set.keys, one.keys...)
-		set.skipped = append(set.skipped, one.skipped...)
+		set.skipReasons = append(set.skipReasons, one.skipReasons...)
 		set.hasShortSecret = set.hasShortSecret || one.hasShortSecret
 	}
 
@@ -318,7 +318,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 
 // logWarnings logs the warnings about a key set, each only once.
 func (i *issuer) logWarnings(set *keyring) {
-	noted := strings.Join(set.skipped, "; ")
+	noted := strings.Join(set.skipReasons, "; ")
 	if noted != "" && noted != i.lastWarning {
 		i.log.Warn("some keys of the set cannot be used", "issuer", i.Name, "skipped", noted)
 	}
@@ -351,24 +351,24 @@ func (i *issuer) fetch(ctx context.Context) (set keyring, err error) {
 	from := i.JWKSURL
 	if i.Discovery {
 		document := strings.TrimSuffix(i.Name, "/") + "/.well-known/openid-configuration"
-		if from, err = i.discover(ctx, document); err != nil {
-			return set, fmt.Errorf("discovery: %s: %w", redact(document), err)
+		if from, err = i.discoverJWKSURL(ctx, document); err != nil {
+			return set, fmt.Errorf("discovery: %s: %w", redactURL(document), err)
 		}
 	}
 
-	b, err := i.get(ctx, from)
+	b, err := i.httpGet(ctx, from)
 	if err == nil {
 		set, err = parseKeySet(b)
 	}
 	if err = cmp.Or(err, set.checkNotEmpty()); err != nil {
-		return set, fmt.Errorf("fetch the key set: %s: %w", redact(from), err)
+		return set, fmt.Errorf("fetch the key set: %s: %w", redactURL(from), err)
 	}
 	return set, nil
 }
 
-// get fetches a document over HTTP, and truncates it at maxKeySetBytes. Its errors omit the requested URL, which may
-// contain secrets.
-func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
+// httpGet fetches a document over HTTP, and truncates it at maxKeySetBytes. Its errors omit the requested URL, which
+// may contain secrets.
+func (i *issuer) httpGet(ctx context.Context, from string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
 	if err != nil {
 		return nil, err
@@ -386,7 +386,7 @@ func (i *issuer) get(ctx context.Context, from string) ([]byte, error) {
 	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // a date in place of seconds is ignored
 	status := &statusError{resp.StatusCode, time.Duration(min(max(seconds, 0), maxRetryAfter)) * time.Second}
 	if to, err := req.URL.Parse(resp.Header.Get("Location")); err == nil && resp.StatusCode/100 == 3 {
-		return nil, fmt.Errorf("%w, a redirect to %s, which is not followed", status, redact(to.String()))
+		return nil, fmt.Errorf("%w, a redirect to %s, which is not followed", status, redactURL(to.String()))
 	}
 	return nil, status
 }
@@ -399,9 +399,9 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("status %d", e.code) }
 
-// discover asks the issuer for the URL of its key set (OpenID Connect Discovery 1.0, section 4).
-func (i *issuer) discover(ctx context.Context, document string) (string, error) {
-	b, err := i.get(ctx, document)
+// discoverJWKSURL asks the issuer for the URL of its key set (OpenID Connect Discovery 1.0, section 4).
+func (i *issuer) discoverJWKSURL(ctx context.Context, document string) (string, error) {
+	b, err := i.httpGet(ctx, document)
 	if err != nil {
 		return "", err
 	}
@@ -423,13 +423,13 @@ func (i *issuer) discover(ctx context.Context, document string) (string, error) 
 
 	// Allow no downgrade to plain HTTP, unless the issuer itself uses it.
 	if isPlaintextURL(doc.JWKSURI) && !isPlaintextURL(i.Name) {
-		return "", invalid("jwks_uri", "not_allowed", "https, or http on loopback")
+		return "", newFieldError("jwks_uri", "not_allowed", "https, or http on loopback")
 	}
 	return doc.JWKSURI, validateURL("jwks_uri", doc.JWKSURI)
 }
 
-// keyClient returns a client that follows no redirects.
-func keyClient(given *http.Client) *http.Client {
+// newNoRedirectClient returns a client that follows no redirects.
+func newNoRedirectClient(given *http.Client) *http.Client {
 	transport := http.DefaultTransport
 	if given != nil && given.Transport != nil {
 		transport = given.Transport
@@ -445,7 +445,7 @@ func keyClient(given *http.Client) *http.Client {
 // [Verifier.Run] learns of a wrong URL at its start, and has the keys for its first request.
 func (v *Verifier) Fetch(ctx context.Context) (err error) {
 	for _, i := range v.issuers.Load().byName {
-		if i.url() != "" {
+		if i.keySourceURL() != "" {
 			i.readSem <- struct{}{} // waits at most as long as a fetch takes
 			err = errors.Join(err, i.readKeys(ctx))
 			<-i.readSem
@@ -454,8 +454,8 @@ func (v *Verifier) Fetch(ctx context.Context) (err error) {
 	return err
 }
 
-// errReplaced cancels the goroutines that refresh the key sets of former issuers.
-var errReplaced = errors.New("the issuers were replaced")
+// errIssuersReplaced cancels the goroutines that refresh the key sets of former issuers.
+var errIssuersReplaced = errors.New("the issuers were replaced")
 
 // Run fetches key sets and refreshes them until ctx ends. It retries a failed fetch after a second, and then at most
 // every 5 s, with exponential backoff once the verifier is ready.
@@ -475,20 +475,20 @@ func (v *Verifier) Run(ctx context.Context) error {
 					v.proofs.save(id)
 					continue
 				case <-ctx.Done():
-				case <-v.replaced:
+				case <-v.issuersReplaced:
 				}
-				return errReplaced // ends the other goroutines too
+				return errIssuersReplaced // ends the other goroutines too
 			}
 		})
-		_ = g.Wait() // the error is always errReplaced
+		_ = g.Wait() // the error is always errIssuersReplaced
 	}
 	return nil
 }
 
 // refreshLoop reads the key set of i regularly, on request, and after failures, until ctx ends.
 func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
-	every := v.refresh
-	if i.url() == "" {
+	every := v.refreshInterval
+	if i.keySourceURL() == "" {
 		every = min(every, filePollInterval)
 	}
 
@@ -554,14 +554,14 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 	}
 }
 
-// sleep waits for d, or for a signal on wanted. It returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration, wanted <-chan struct{}) bool {
+// sleep waits for d, or for a signal on wake. It returns false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-wanted:
+	case <-wake:
 	case <-t.C:
 	}
 	return true
@@ -570,7 +570,7 @@ func sleep(ctx context.Context, d time.Duration, wanted <-chan struct{}) bool {
 // warnSeveralHosts warns once if an issuer that accepts any iss has verified tokens from several hosts. Different users
 // may then have the same id, and a revocation could not tell them apart.
 func (i *issuer) warnSeveralHosts(iss string) {
-	if !i.acceptsAnyIss || iss == "" || i.severalHosts.Load() {
+	if !i.acceptsAnyIss || iss == "" || i.sawSeveralHosts.Load() {
 		return
 	}
 	if last := i.lastIss.Load(); last != nil && *last == iss { // parsing a URL is slow
@@ -584,14 +584,14 @@ func (i *issuer) warnSeveralHosts(iss string) {
 		return
 	}
 
-	if host := strings.ToLower(u.Host); !i.firstHost.CompareAndSwap(nil, &host) && *i.firstHost.Load() != host &&
-		i.severalHosts.CompareAndSwap(false, true) {
+	if host := strings.ToLower(u.Host); !i.firstIssHost.CompareAndSwap(nil, &host) && *i.firstIssHost.Load() != host &&
+		i.sawSeveralHosts.CompareAndSwap(false, true) {
 		health.SeveralHosts.New().Log(i.log, hclog.Warn)
 	}
 }
 
 func (v *Verifier) keyState(i *issuer) KeyState {
-	s := KeyState{Issuer: i.Name, WithoutTLS: isPlaintextURL(i.url())}
+	s := KeyState{Issuer: i.Name, WithoutTLS: isPlaintextURL(i.keySourceURL())}
 	s.Verified = v.hasVerifiedToken(i)
 	s.Accepted = v.proofs.has(i.claimsProofID)
 	if keys := i.keys.Load(); keys != nil {
@@ -600,10 +600,10 @@ func (v *Verifier) keyState(i *issuer) KeyState {
 		s.NoneVerified = v.keysLookWrong(i, u)
 		s.NoneMatched = !s.Verified && !s.NoneVerified && u.total.Load() >= rejectionThreshold
 	}
-	if err := i.lastErr.Load(); err != nil {
+	if err := i.lastReadErr.Load(); err != nil {
 		s.Err = *err
 	}
 	s.ShortSecret = i.hasShortSecret.Load()
-	s.SeveralHosts = i.severalHosts.Load()
+	s.SeveralHosts = i.sawSeveralHosts.Load()
 	return s
 }

@@ -18,13 +18,13 @@ func (v *Verifier) KeyKinds() []string {
 		if name != "" {
 			name += ": "
 		}
-		lines = append(lines, name+i.keyKinds())
+		lines = append(lines, name+i.describeKeys())
 	}
 	slices.Sort(lines)
 	return lines
 }
 
-func (i *issuer) keyKinds() string {
+func (i *issuer) describeKeys() string {
 	keys := i.keys.Load()
 	if keys == nil {
 		return "not fetched yet"
@@ -32,7 +32,7 @@ func (i *issuer) keyKinds() string {
 
 	counts := map[string]int{}
 	for _, k := range *keys {
-		if !k.altDecoding {
+		if !k.isSecretVariant {
 			counts[k.kind()]++
 		}
 	}

@@ -113,7 +113,7 @@ func (i *issuer) findSigner(ctx context.Context, p *parsedToken, keys *[]key, ma
 // succeeded; its errors match [ErrKeysUnavailable]. With mayWait, key files are reread regardless of the rate limit,
 // which costs one stat for each unchanged file.
 func (i *issuer) refetch(ctx context.Context, arrival uint64, mayWait bool) error {
-	fromURL := i.url() != ""
+	fromURL := i.keySourceURL() != ""
 
 	// Do not make requests wait for a provider that is down or slow. The background goroutine retries.
 	if fromURL && (i.lastReadFailed() || i.lastReadCanceled.Load()) {

@@ -40,7 +40,7 @@ func shareKey(a, b *[]key) bool {
 		for m := range *b {
 			k, o := &(*a)[n], &(*b)[m]
 			// A missing id matches any id, because the same key has none when it is read from PEM.
-			if (k.kid == o.kid || k.kid == "" || o.kid == "") && sameMaterial(k.key, o.key) {
+			if (k.kid == o.kid || k.kid == "" || o.kid == "") && sameKeyMaterial(k.key, o.key) {
 				return true
 			}
 		}
@@ -50,10 +50,10 @@ func shareKey(a, b *[]key) bool {
 
 // warnSameKeys logs the result of [Verifier.SameKeys], once for each key set. The caller holds i.readSem.
 func (v *Verifier) warnSameKeys(i *issuer) {
-	if i.comparedKeys == i.keys.Load() {
+	if i.lastComparedKeys == i.keys.Load() {
 		return
 	}
-	i.comparedKeys = i.keys.Load()
+	i.lastComparedKeys = i.keys.Load()
 	if others := v.SameKeys(i.Name); len(others) > 0 {
 		v.log.Warn("two issuers have the same key, and a logout at one does not reach the other: give them the same "+
 			"user_pool if they have the same users, and otherwise different ones", "issuer", i.Name, "other", others[0])

@@ -28,7 +28,7 @@ func parseSecret(b []byte) (s keyring, err error) {
 	}
 	text := bytes.TrimSpace(b)
 	if len(text) == 0 {
-		return s, invalid("secret_file", "missing", "a secret, or a public key in PEM: the file is empty")
+		return s, newFieldError("secret_file", "missing", "a secret, or a public key in PEM: the file is empty")
 	}
 
 	switch v := keyformat.Classify(b); {
@@ -39,7 +39,7 @@ func parseSecret(b []byte) (s keyring, err error) {
 	case v.Format != keyformat.None:
 		return parseKeys(v)
 	case v.Public != "":
-		return s, invalid("secret_file", "malformed", "the file has "+v.Public+
+		return s, newFieldError("secret_file", "malformed", "the file has "+v.Public+
 			", in a form that cannot be used or among other data. Save the whole key alone, as PEM")
 	}
 
@@ -48,13 +48,13 @@ func parseSecret(b []byte) (s keyring, err error) {
 	line := bytes.TrimRight(b, "\r\n")
 	for n, secret := range [][]byte{line, text, b, keyformat.DecodeBase64(text), decodeHex(text)} {
 		if len(secret) > 0 && !s.hasSecret(secret) {
-			s.keys = append(s.keys, key{key: secret, altDecoding: n > 0})
+			s.keys = append(s.keys, key{key: secret, isSecretVariant: n > 0})
 		}
 	}
 	s.hasShortSecret = len(line) < minSecretBytes
 
 	for _, k := range jjwtKeys(text) {
-		s.addJJWT(k.secret, k.letters, text)
+		s.addJJWTKey(k.secret, k.letters, text)
 	}
 	return s, nil
 }
@@ -63,7 +63,7 @@ func parseSecret(b []byte) (s keyring, err error) {
 func directKeys(secret []byte, public any) (s keyring, err error) {
 	if secret != nil {
 		if err := keyformat.CheckSecret(secret); err != nil {
-			return s, invalid("secret", "malformed", "a secret: "+err.Error())
+			return s, newFieldError("secret", "malformed", "a secret: "+err.Error())
 		}
 		s.add(key{key: bytes.Clone(secret)})
 		return s, nil
@@ -71,9 +71,9 @@ func directKeys(secret []byte, public any) (s keyring, err error) {
 
 	switch k := public.(type) {
 	case string:
-		return parsePublic([]byte(k))
+		return parsePublicKeys([]byte(k))
 	case []byte:
-		return parsePublic(k)
+		return parsePublicKeys(k)
 	case *rsa.PublicKey:
 		if k != nil && k.N != nil {
 			s.add(key{key: k})
@@ -87,18 +87,19 @@ func directKeys(secret []byte, public any) (s keyring, err error) {
 			s.add(key{key: k})
 		}
 	default:
-		s.skip("a value that is neither a public key of RSA, ECDSA or Ed25519 nor PEM")
+		s.addSkipReason("a value that is neither a public key of RSA, ECDSA or Ed25519 nor PEM")
 	}
 	return s, nil
 }
 
-// parsePublic parses the text of [Issuer.PublicKey]. It refuses JWKs, which have ids of their own and may be secrets.
-func parsePublic(b []byte) (s keyring, err error) {
+// parsePublicKeys parses the text of [Issuer.PublicKey]. It refuses JWKs, which have ids of their own and may be
+// secrets.
+func parsePublicKeys(b []byte) (s keyring, err error) {
 	v := keyformat.Classify(b)
 	if v.Format == keyformat.PEM || v.Format == keyformat.DER {
 		return parseKeys(v)
 	}
-	s.skip(cmp.Or(v.Public, "a value") + " that is not a whole key in PEM or DER")
+	s.addSkipReason(cmp.Or(v.Public, "a value") + " that is not a whole key in PEM or DER")
 	return s, nil
 }
 
@@ -140,7 +141,7 @@ var pemBlockPattern = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-
 func (s *keyring) addPEM(text []byte) {
 	blocks := pemBlockPattern.FindAllSubmatch(text, maxKeys)
 	if blocks == nil {
-		s.skip("a PEM block without its END line")
+		s.addSkipReason("a PEM block without its END line")
 	}
 	for _, m := range blocks {
 		body := strings.NewReplacer(`\n`, "", `\r`, "").Replace(string(m[2]))
@@ -148,6 +149,6 @@ func (s *keyring) addPEM(text []byte) {
 			s.add(key{key: k})
 			continue
 		}
-		s.skip("a PEM block without a public key, a certificate or an unencrypted private key")
+		s.addSkipReason("a PEM block without a public key, a certificate or an unencrypted private key")
 	}
 }

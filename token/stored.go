@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	storedVersion = 1
+	storedSetVersion = 1
 	// maxStoredAge is the age, counted from its fetch, above which a saved key set is no longer restored.
 	maxStoredAge = 24 * time.Hour
 	// storeInterval is the interval at which an unchanged set is written again, to renew its date.
@@ -36,8 +36,8 @@ type storedKey struct {
 	PKIX []byte `json:"pkix"`
 }
 
-// keyFile records where and when an issuer's key set was last saved. It is guarded by issuer.readSem.
-type keyFile struct {
+// savedKeysState records where and when an issuer's key set was last saved. It is guarded by issuer.readSem.
+type savedKeysState struct {
 	dir     string
 	keys    *[]key // the set that was last written
 	written time.Time
@@ -46,8 +46,8 @@ type keyFile struct {
 // storedPath returns the name of the file with the saved keys. It depends on the keys' URL, so that keys of a former
 // configuration are never used.
 func (i *issuer) storedPath() string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %t", i.Name, i.url(), i.Discovery))
-	return filepath.Join(i.stored.dir, fmt.Sprintf("%x.keys.json", sum[:16]))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %t", i.Name, i.keySourceURL(), i.Discovery))
+	return filepath.Join(i.saved.dir, fmt.Sprintf("%x.keys.json", sum[:16]))
 }
 
 // saveOrRestoreKeys is called after each read of the key set; fetched says whether the read succeeded. After a success
@@ -56,12 +56,12 @@ func (i *issuer) storedPath() string {
 func (i *issuer) saveOrRestoreKeys(fetched bool) {
 	keys := i.keys.Load()
 	switch {
-	case i.stored.dir == "" || i.url() == "":
+	case i.saved.dir == "" || i.keySourceURL() == "":
 	case !fetched && keys == nil:
 		i.restoreKeys()
-	case fetched && (keys != i.stored.keys || time.Since(i.stored.written) >= storeInterval):
-		i.stored.keys = keys
-		i.stored.written = time.Now()
+	case fetched && (keys != i.saved.keys || time.Since(i.saved.written) >= storeInterval):
+		i.saved.keys = keys
+		i.saved.written = time.Now()
 		if err := i.saveKeys(*keys); err != nil {
 			_ = os.Remove(i.storedPath()) // the old file may hold a key that the provider has removed
 			i.log.Warn("the key set cannot be saved, so a restart needs the provider", "issuer", i.Name, "error", err)
@@ -70,7 +70,7 @@ func (i *issuer) saveOrRestoreKeys(fetched bool) {
 }
 
 func (i *issuer) saveKeys(keys []key) error {
-	set := storedSet{Version: storedVersion, Issuer: i.discoveredName.Load(), Fetched: i.stored.written.UTC()}
+	set := storedSet{Version: storedSetVersion, Issuer: i.discoveredName.Load(), Fetched: i.saved.written.UTC()}
 	for _, k := range keys {
 		if der, err := x509.MarshalPKIXPublicKey(k.key); err == nil { // fails for secrets, which must not be saved
 			set.Keys = append(set.Keys, storedKey{k.kid, k.alg, der})
@@ -81,7 +81,7 @@ func (i *issuer) saveKeys(keys []key) error {
 		return err
 	}
 
-	if err := atomicfile.MkdirAll(i.stored.dir); err != nil {
+	if err := atomicfile.MkdirAll(i.saved.dir); err != nil {
 		return err
 	}
 	return atomicfile.Write(i.storedPath(), b)
@@ -92,7 +92,7 @@ func (i *issuer) saveKeys(keys []key) error {
 func (i *issuer) restoreKeys() {
 	var set storedSet
 	b, err := textfile.ReadBytes(i.storedPath(), maxKeySetBytes)
-	if err != nil || json.Unmarshal(b, &set) != nil || set.Version != storedVersion ||
+	if err != nil || json.Unmarshal(b, &set) != nil || set.Version != storedSetVersion ||
 		time.Since(set.Fetched).Abs() > maxStoredAge || i.Discovery && set.Issuer == nil {
 		return
 	}

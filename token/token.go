@@ -85,7 +85,7 @@ func (v *Verifier) VerifyWith(
 	var e Entry
 	v.Find(raw, now, &e)
 	t, err := v.verify(ctx, &e, begin)
-	if err == nil && !e.verified {
+	if err == nil && !e.cacheHit {
 		e.Keep(t)
 	}
 	return t, err
@@ -116,8 +116,8 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 
 	// Verify the signature, unless the cache says that this was done before.
-	signerKID := e.kid()
-	if !e.verified {
+	signerKID := e.signerKID()
+	if !e.cacheHit {
 		k, err := v.verifySignature(ctx, iss, p, false)
 		if err != nil {
 			return nil, err
@@ -144,13 +144,13 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 
 	t := p.token(UserOf(p.claims, iss.userClaim))
-	if e.verified {
+	if e.cacheHit {
 		return t, nil
 	}
 	switch err := iss.checkClaims(p, e.now); {
 	case err == nil:
 		v.proofs.add(iss.claimsProofID)
-		e.setValid(p, iss, signerKID)
+		e.prepareRecord(p, iss, signerKID)
 		return t, nil
 	case errors.Is(err, ErrExpired):
 		return t, err
@@ -376,7 +376,7 @@ func (i *issuer) checkClaims(p *parsedToken, now int64) error {
 	// HasAudience is the fast path. If it fails, decode aud from the JSON, to tell a malformed aud from a wrong one and
 	// to find values that Claims cannot represent.
 	if len(i.Audiences) > 0 && !p.claims.HasAudience(i.Audiences) {
-		aud, err := audiences(p.payload)
+		aud, err := parseAudiences(p.payload)
 		if err != nil {
 			return err
 		}
@@ -389,7 +389,7 @@ func (i *issuer) checkClaims(p *parsedToken, now int64) error {
 	if err := p.claims.CheckExpiresAt(); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	switch nbf, present, err := notBefore(p); {
+	switch nbf, present, err := parseNotBefore(p); {
 	case err != nil:
 		return err
 	case present && nbf > float64(now+max(leeway, MaxEarly.Milliseconds()))/1000:
@@ -403,8 +403,8 @@ func (i *issuer) checkClaims(p *parsedToken, now int64) error {
 	return nil
 }
 
-// notBefore returns nbf in seconds, possibly with a fraction (RFC 7519, section 2).
-func notBefore(p *parsedToken) (seconds float64, present bool, err error) {
+// parseNotBefore returns nbf in seconds, possibly with a fraction (RFC 7519, section 2).
+func parseNotBefore(p *parsedToken) (seconds float64, present bool, err error) {
 	nbf := p.claims.Lookup("nbf")
 	if n, ok := nbf.AsInt(); ok || nbf.Kind() == revocation.KindMissing {
 		return float64(n), ok, nil
@@ -425,8 +425,8 @@ func canonicalType(typ string) string {
 	return strings.TrimPrefix(typ, "application/")
 }
 
-// audiences reads aud: a string or an array of them (RFC 7519, section 4.1.3).
-func audiences(payload []byte) ([]string, error) {
+// parseAudiences reads aud: a string or an array of them (RFC 7519, section 4.1.3).
+func parseAudiences(payload []byte) ([]string, error) {
 	var members map[string]json.RawMessage // a struct would accept "AUD" for aud
 	if err := json.Unmarshal(payload, &members); err != nil {
 		return nil, ErrMalformed

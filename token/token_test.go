@@ -148,7 +148,7 @@ func TestAlgorithmNeedsMatchingKeyType(t *testing.T) {
 	for _, alg := range slices.Concat(asymmetricAlgorithms, hmacAlgorithms) {
 		for _, s := range signers {
 			s.alg = alg
-			fits := key{key: publicKey(s.key)}.supports(alg)
+			fits := key{key: publicKey(s.key)}.supportsAlg(alg)
 			if !fits {
 				raw := ed.sign(s.header(), payload("")) // any signature: the key must not even be tried
 				expectVerify(t, v, alg+" with key "+s.kid, raw, ErrUnknownKey)
@@ -607,7 +607,7 @@ func FuzzVerify(f *testing.F) {
 	v := newVerifier(f, nil)
 	keyfunc := func(t *jwt.Token) (any, error) {
 		for _, s := range signers {
-			if k := publicKey(s.key); (key{key: k}).supports(t.Method.Alg()) {
+			if k := publicKey(s.key); (key{key: k}).supportsAlg(t.Method.Alg()) {
 				return k, nil
 			}
 		}

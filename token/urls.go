@@ -37,18 +37,20 @@ func isPlaintextURL(raw string) bool {
 func validateURL(field, raw string) error {
 	u, err := url.Parse(raw)
 	if err != nil || u.Host == "" || strings.Contains(u.Host, ",") || u.User != nil || u.Fragment != "" {
-		return invalid(field, "malformed", "an absolute URL such as https://id.example, without user and fragment")
+		return newFieldError(field, "malformed",
+			"an absolute URL such as https://id.example, without user and fragment")
 	}
 	if u.Scheme != "https" && (u.Scheme != "http" || !bearer.Loopback(u.Hostname()) && !isPrivateHost(u.Hostname())) {
-		return invalid(field, "not_allowed", "https, or http on loopback or in a private network: a private address, "+
-			"a name without a dot, or one that ends in "+strings.Join(privateSuffixes, ", "))
+		return newFieldError(field, "not_allowed",
+			"https, or http on loopback or in a private network: a private address, "+
+				"a name without a dot, or one that ends in "+strings.Join(privateSuffixes, ", "))
 	}
 	return nil
 }
 
-// redact makes a URL safe for an error message. It removes the user, query and fragment, which may hold secrets, and
+// redactURL makes a URL safe for an error message. It removes the user, query and fragment, which may hold secrets, and
 // cuts the rest to 300 characters.
-func redact(raw string) string {
+func redactURL(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil {
 		return "a malformed URL"

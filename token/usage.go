@@ -38,12 +38,12 @@ type proofSet struct {
 	unsaved chan string // ids for [Verifier.Run] to save, because a check must not wait for the disk
 }
 
-const proofSuffix = ".verified"
+const proofFileSuffix = ".verified"
 
 // proofID returns the id in a [proofSet] of the key or settings that the values describe. The id is their hash, cut to
 // 6 bytes because the values may include a secret.
 func proofID(values ...any) string {
-	return fmt.Sprintf("%.6x%s", sha256.Sum256(fmt.Appendf(nil, "%q", values)), proofSuffix)
+	return fmt.Sprintf("%.6x%s", sha256.Sum256(fmt.Appendf(nil, "%q", values)), proofFileSuffix)
 }
 
 func (p *proofSet) load() {
@@ -116,9 +116,9 @@ func (i *issuer) setKeys(keys []key) {
 	counts := new(rejectionCounts)
 	for n := range keys {
 		k := &keys[n]
-		k.macs = new(hmacPools)
+		k.hmacStates = new(hmacPools)
 		k.rejections = counts
-		k.proofID = proofID(i.Name, cmp.Or(i.url(), k.encode()))
+		k.proofID = proofID(i.Name, cmp.Or(i.keySourceURL(), k.encode()))
 	}
 	i.keys.Store(&keys)
 	i.resetCache()
@@ -148,6 +148,6 @@ func (v *Verifier) countRejection(i *issuer, keys []key, p *parsedToken, err err
 	}
 	if !u.logged.Load() && v.keysLookWrong(i, u) && !u.logged.Swap(true) {
 		v.log.Error("the signing keys have rejected many tokens and verified none: "+health.WrongKeys.Remedy,
-			"issuer", i.Name, "keys", i.keyKinds(), "error", err, "condition", health.WrongKeys.Name)
+			"issuer", i.Name, "keys", i.describeKeys(), "error", err, "condition", health.WrongKeys.Name)
 	}
 }

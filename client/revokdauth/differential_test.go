@@ -139,7 +139,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 			Algorithms: algorithms, HTTPClient: keys, CacheBytes: bytes,
 		}))
 		v.now = w.clock.Now
-		w.verifiers = append(w.verifiers, v.tokens)
+		w.verifiers = append(w.verifiers, v.tokenVerifier)
 		return askService(v.Verify)
 	}
 	byCheck := func(bytes int64) ask {

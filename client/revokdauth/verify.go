@@ -25,12 +25,12 @@ var (
 
 // Verifier verifies tokens and checks that they are not revoked. The zero Verifier is not usable.
 type Verifier struct {
-	client    *client.Client
-	host      clientapi.Host      // the internal API of client
-	freshness clientapi.Freshness // how up to date the replica must be to accept a token
-	tokens    *token.Verifier     // verifies signatures, and holds the cache of verified tokens
-	rules     *claimRules
-	now       func() time.Time // replaced in tests
+	client        *client.Client
+	host          clientapi.Host      // the internal API of client
+	freshness     clientapi.Freshness // how up to date the replica must be to accept a token
+	tokenVerifier *token.Verifier     // verifies signatures, and holds the cache of verified tokens
+	rules         *claimRules
+	now           func() time.Time // replaced in tests
 }
 
 // New returns a Verifier that checks tokens with c. With a JWKSURL it waits up to 10 s for the keys. Errors match
@@ -75,7 +75,9 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 	}
 
 	now := func() time.Time { return time.Now() }
-	return &Verifier{client: c, host: host, freshness: host.Freshness(), tokens: tokens, rules: rules, now: now}, nil
+	return &Verifier{
+		client: c, host: host, freshness: host.Freshness(), tokenVerifier: tokens, rules: rules, now: now,
+	}, nil
 }
 
 // Verify verifies a token and checks that it is not revoked. It returns the context for the request's handler, or ctx
@@ -89,7 +91,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	}
 
 	var e token.Entry
-	v.tokens.Locate(raw, &e)
+	v.tokenVerifier.Locate(raw, &e)
 	if len(after) > 0 {
 		ctx = client.WithAfter(ctx, after...)
 	}
@@ -103,7 +105,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 		return r, nil
 	}
 
-	t, err := v.tokens.VerifyEntry(ctx, &e)
+	t, err := v.tokenVerifier.VerifyEntry(ctx, &e)
 	if err == nil {
 		err = v.rules.check(t.Claims) // before e.Keep, so that a token which breaks a rule is never cached
 	}

@@ -15,7 +15,7 @@ import (
 //
 // Check looks at the token only once, so it would not end a stream after a logout. For streams, use [CheckStream].
 func Check(ctx context.Context, c *client.Client, raw string) (context.Context, error) {
-	ctx, err := revokdauth.Check(withIncomingAfter(ctx), c, raw)
+	ctx, err := revokdauth.Check(withIncomingConsistencyTokens(ctx), c, raw)
 	return ctx, RefusalOf(err)
 }
 

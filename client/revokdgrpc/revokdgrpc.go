@@ -134,8 +134,8 @@ func New(cfg Config) (*Interceptors, error) {
 func (i *Interceptors) Unary(
 	ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
-	ctx = withIncomingAfter(ctx)
-	if i.skip(info.FullMethod) {
+	ctx = withIncomingConsistencyTokens(ctx)
+	if i.needsNoToken(info.FullMethod) {
 		return handler(ctx, req)
 	}
 
@@ -150,8 +150,8 @@ func (i *Interceptors) Unary(
 func (i *Interceptors) Stream(
 	srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler,
 ) error {
-	ctx := withIncomingAfter(s.Context())
-	if i.skip(info.FullMethod) {
+	ctx := withIncomingConsistencyTokens(s.Context())
+	if i.needsNoToken(info.FullMethod) {
 		return handler(srv, uncheckedStream{s, ctx})
 	}
 
@@ -214,13 +214,15 @@ func (s *checkedStream) RecvMsg(m any) error {
 }
 
 func (s *checkedStream) check() error {
-	if err := s.interceptors.allow(s.ctx, s.claims); err != nil {
+	if err := s.interceptors.checkRevocation(s.ctx, s.claims); err != nil {
 		return s.interceptors.toStatusError(err)
 	}
 	return nil
 }
 
-func (i *Interceptors) skip(method string) bool { return i.cfg.Skip != nil && i.cfg.Skip(method) }
+func (i *Interceptors) needsNoToken(method string) bool {
+	return i.cfg.Skip != nil && i.cfg.Skip(method)
+}
 
 // authenticate checks the token of a call, and returns the context for its method.
 func (i *Interceptors) authenticate(ctx context.Context) (context.Context, error) {
@@ -243,15 +245,15 @@ func (i *Interceptors) checkClaims(ctx context.Context) (*revocation.Claims, err
 	case err == nil && claims == nil:
 		return nil, ErrNoToken
 	case err == nil:
-		return claims, i.allow(ctx, claims)
+		return claims, i.checkRevocation(ctx, claims)
 	case errors.Is(err, ErrNoToken), errors.Is(err, client.ErrUnknown), errors.Is(err, client.ErrRevoked):
 		return nil, err
 	}
 	return nil, fmt.Errorf("%w: %w", ErrInvalidToken, err)
 }
 
-// allow calls Config.AllowContext, and wraps an unexpected error in [ErrNotDecided].
-func (i *Interceptors) allow(ctx context.Context, claims *revocation.Claims) error {
+// checkRevocation calls Config.AllowContext, and wraps an unexpected error in [ErrNotDecided].
+func (i *Interceptors) checkRevocation(ctx context.Context, claims *revocation.Claims) error {
 	err := i.cfg.AllowContext(ctx, claims)
 	if err == nil || errors.Is(err, client.ErrRevoked) || errors.Is(err, client.ErrUnknown) {
 		return err

@@ -13,10 +13,10 @@ import (
 type Option func(*options)
 
 type options struct {
-	findToken   func(*http.Request) (string, error)
-	onError     func(http.ResponseWriter, *http.Request, Refusal, error)
-	optional    bool
-	clearHeader string // the Set-Cookie value that deletes the token's cookie; empty without [Cookie]
+	findToken         func(*http.Request) (string, error)
+	onError           func(http.ResponseWriter, *http.Request, Refusal, error)
+	optional          bool
+	clearCookieHeader string // the Set-Cookie value that deletes the token's cookie; empty without [Cookie]
 }
 
 // Optional lets a request without a token pass. For its handler revokdauth.Claims is nil. A token that is present must
@@ -35,7 +35,7 @@ func TokenFrom(find func(*http.Request) string) Option {
 func tokenFrom(find func(*http.Request) string, removal string) Option {
 	return func(o *options) {
 		o.findToken = func(r *http.Request) (string, error) { return find(r), nil }
-		o.clearHeader = removal
+		o.clearCookieHeader = removal
 	}
 }
 
@@ -91,8 +91,9 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 			} else if err == nil {
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
-			if o.clearHeader != "" && raw != "" {
-				ctx = (&tokenCookie{clearHeader: o.clearHeader, raw: raw, verifier: v}).track(ctx, w.Header(), err)
+			if o.clearCookieHeader != "" && raw != "" {
+				ctx = (&tokenCookie{clearHeader: o.clearCookieHeader, raw: raw, verifier: v}).
+					track(ctx, w.Header(), err)
 			}
 
 			switch {

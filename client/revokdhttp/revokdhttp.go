@@ -83,8 +83,8 @@ type Config struct {
 	OnError func(http.ResponseWriter, *http.Request, Refusal, error)
 }
 
-// validate checks c, and fills in its defaults.
-func (c *Config) validate() error {
+// validateAndSetDefaults checks c, and fills in its defaults.
+func (c *Config) validateAndSetDefaults() error {
 	if c.Allow == nil && c.AllowContext == nil || c.Claims == nil {
 		return fmt.Errorf("%w: Claims, and AllowContext or Allow: required", ErrConfig)
 	}
@@ -109,7 +109,7 @@ func (c *Config) validate() error {
 // New returns middleware for credentials that the caller verifies. For JWTs, use [Protect]. Errors
 // match [ErrConfig].
 func New(cfg Config) (func(http.Handler) http.Handler, error) {
-	if err := cfg.validate(); err != nil {
+	if err := cfg.validateAndSetDefaults(); err != nil {
 		return nil, err
 	}
 
@@ -184,7 +184,7 @@ func (c *Config) Refusal(err error) Refusal {
 	case errors.Is(err, ErrInvalidToken), errors.Is(err, revokdauth.ErrInvalidToken):
 		r.Description = "The access token is not valid"
 	case errors.Is(err, client.ErrUnknown), errors.Is(err, ErrNotDecided): // even if they wrap an error listed below
-		return c.unavailable("It is not known at the moment whether the access token is valid")
+		return c.unavailableRefusal("It is not known at the moment whether the access token is valid")
 	case errors.Is(err, client.ErrInvalid):
 		r.Description = "The token is not valid"
 	case errors.Is(err, client.ErrRefused), errors.Is(err, client.ErrKeyChanged), errors.Is(err, client.ErrConfig),
@@ -192,14 +192,14 @@ func (c *Config) Refusal(err error) Refusal {
 		const description = "The request has failed, and a retry will not help"
 		return Refusal{Status: http.StatusInternalServerError, Code: "server_error", Description: description}
 	default:
-		return c.unavailable("The request cannot be completed at the moment")
+		return c.unavailableRefusal("The request cannot be completed at the moment")
 	}
 
 	r.Challenge = bearerChallenge(c.Realm, r.Code, r.Description)
 	return r
 }
 
-func (c *Config) unavailable(description string) Refusal {
+func (c *Config) unavailableRefusal(description string) Refusal {
 	return Refusal{
 		Status: http.StatusServiceUnavailable, Code: "temporarily_unavailable",
 		Description: description, RetryAfter: max(c.RetryAfter, time.Second),

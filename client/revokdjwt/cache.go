@@ -64,11 +64,11 @@ func (m *tokenCache) copyKey(signer any) *keyCopy {
 type cacheEntry struct {
 	raw string
 	key atomic.Pointer[keyCopy] // the key that verified the signature; nil: not verified
-	// reusable is a jwt.Token from an earlier request, kept for reuse because building its maps would take most of a
-	// request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
-	reusable atomic.Pointer[jwt.Token]
-	method   jwt.SigningMethod
-	validity validityPeriod // zero if the claims must be validated for each request
+	// reusableToken is a jwt.Token from an earlier request, kept for reuse because building its maps would take most of
+	// a request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
+	reusableToken atomic.Pointer[jwt.Token]
+	method        jwt.SigningMethod
+	validity      validityPeriod // zero if the claims must be validated for each request
 	token.Unverified
 }
 
@@ -94,10 +94,10 @@ func (e *cacheEntry) newToken(newClaims func() jwt.Claims) (*jwt.Token, error) {
 	return t, nil
 }
 
-// sameSignature reports whether a signature check of t must give the same result as one of e. That requires that
+// signatureUnchanged reports whether a signature check of t must give the same result as one of e. That requires that
 // Config.Keys has not modified the token's signature or method, and that the method is one of golang-jwt's own. A
 // custom method may answer differently each time.
-func (e *cacheEntry) sameSignature(t *jwt.Token) bool {
+func (e *cacheEntry) signatureUnchanged(t *jwt.Token) bool {
 	switch e.method.(type) {
 	case *jwt.SigningMethodHMAC, *jwt.SigningMethodECDSA, *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS,
 		*jwt.SigningMethodEd25519:
@@ -106,10 +106,10 @@ func (e *cacheEntry) sameSignature(t *jwt.Token) bool {
 	return false
 }
 
-// sameClaims reports whether Config.Keys has left the claims of t unchanged. reused says that t comes from e.reusable,
-// and so has passed a full comparison in an earlier request. In that case only the number of claims is compared,
-// because a full comparison would make a request 50% slower.
-func (e *cacheEntry) sameClaims(t *jwt.Token, reused bool) bool {
+// claimsUnchanged reports whether Config.Keys has left the claims of t unchanged. reused says that t comes from
+// e.reusableToken, and so has passed a full comparison in an earlier request. In that case only the number of claims is
+// compared, because a full comparison would make a request 50% slower.
+func (e *cacheEntry) claimsUnchanged(t *jwt.Token, reused bool) bool {
 	m, _ := t.Claims.(jwt.MapClaims)
 	if reused {
 		return m != nil && len(m) == len(e.Members)

@@ -67,12 +67,12 @@ func (v *Verifier) checkSecret(signer any) error {
 // keyCopy is a copy of a verification key, compared by value. Comparing pointers would not do: applications change keys
 // in place, and parse key sets again. Only the fields of one algorithm are set.
 type keyCopy struct {
-	secret []byte            // HMAC
-	ed     ed25519.PublicKey // EdDSA
-	curve  elliptic.Curve    // ECDSA
-	x, y   *big.Int          // the ECDSA point
-	n      *big.Int          // the RSA modulus
-	e      int               // the RSA exponent
+	secret     []byte            // HMAC
+	ed25519Key ed25519.PublicKey // EdDSA
+	curve      elliptic.Curve    // ECDSA
+	x, y       *big.Int          // the ECDSA point
+	n          *big.Int          // the RSA modulus
+	e          int               // the RSA exponent
 }
 
 // newKeyCopy copies a key that has verified a signature. It returns nil for a type that it does not know.
@@ -81,7 +81,7 @@ func newKeyCopy(signer any) *keyCopy {
 	case []byte:
 		return &keyCopy{secret: append([]byte{}, k...)}
 	case ed25519.PublicKey:
-		return &keyCopy{ed: slices.Clone(k)}
+		return &keyCopy{ed25519Key: slices.Clone(k)}
 	case *ecdsa.PublicKey:
 		if slices.Contains([]elliptic.Curve{elliptic.P256(), elliptic.P384(), elliptic.P521()}, k.Curve) {
 			return &keyCopy{curve: k.Curve, x: new(big.Int).Set(k.X), y: new(big.Int).Set(k.Y)}
@@ -109,7 +109,7 @@ func (k *keyCopy) equals(other any) bool {
 	case []byte:
 		return k.secret != nil && bytes.Equal(k.secret, o)
 	case ed25519.PublicKey:
-		return k.ed != nil && bytes.Equal(k.ed, o)
+		return k.ed25519Key != nil && bytes.Equal(k.ed25519Key, o)
 	case *ecdsa.PublicKey:
 		return o != nil && sameNumber(k.x, o.X) && sameNumber(k.y, o.Y) && k.curve == o.Curve
 	case *rsa.PublicKey:
@@ -122,7 +122,7 @@ func sameNumber(a, b *big.Int) bool { return a != nil && b != nil && a.Cmp(b) ==
 
 // size returns an upper bound on the memory of k, in bytes.
 func (k *keyCopy) size() int {
-	size := 128 + len(k.secret) + len(k.ed)
+	size := 128 + len(k.secret) + len(k.ed25519Key)
 	for _, n := range []*big.Int{k.x, k.y, k.n} {
 		if n != nil {
 			size += 80 + n.BitLen()/8

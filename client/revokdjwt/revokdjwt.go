@@ -111,12 +111,12 @@ const DefaultRemember = 32 << 20
 
 // Verifier verifies tokens with golang-jwt and checks that they are not revoked.
 type Verifier struct {
-	cfg       Config
-	methods   []string // cfg.Algorithms, with aliases replaced by golang-jwt's own names
-	decoder   token.Decoder
-	parser    *jwt.Parser // used only to produce golang-jwt's own errors
-	validator *jwt.Validator
-	cache     *tokenCache // nil if the cache is off
+	cfg        Config
+	algorithms []string // cfg.Algorithms, with aliases replaced by golang-jwt's own names
+	decoder    token.Decoder
+	parser     *jwt.Parser // used only to produce golang-jwt's own errors
+	validator  *jwt.Validator
+	cache      *tokenCache // nil if the cache is off
 
 	// checkedSecrets remembers the HMAC secrets that have passed checkSecret, because that check takes longer than
 	// verifying a token. The index is the low byte of the secret's CRC-32.
@@ -147,7 +147,7 @@ func New(cfg Config) (*Verifier, error) {
 		return bad("Issuer", "only one of Issuer, AnyIssuer and NoIssuer")
 	case cfg.Leeway < 0 || cfg.Leeway > 5*time.Minute:
 		return bad("Leeway", "0 to 5 min")
-	case cfg.NewClaims != nil && !decodable(cfg.NewClaims()):
+	case cfg.NewClaims != nil && !canDecodeInto(cfg.NewClaims()):
 		return bad("NewClaims", "must return a pointer, such as &MyClaims{}, or jwt.MapClaims")
 	}
 
@@ -179,13 +179,13 @@ func New(cfg Config) (*Verifier, error) {
 	}
 
 	return &Verifier{
-		cfg: cfg, methods: methods, parser: jwt.NewParser(options...), validator: jwt.NewValidator(options...),
+		cfg: cfg, algorithms: methods, parser: jwt.NewParser(options...), validator: jwt.NewValidator(options...),
 		cache: newTokenCache(cmp.Or(cfg.Remember, DefaultRemember)),
 	}, nil
 }
 
-// decodable reports whether a payload can be decoded into claims.
-func decodable(claims jwt.Claims) bool {
+// canDecodeInto reports whether a payload can be decoded into claims.
+func canDecodeInto(claims jwt.Claims) bool {
 	_, isMap := claims.(jwt.MapClaims)
 	v := reflect.ValueOf(claims)
 	return isMap || v.Kind() == reflect.Pointer && !v.IsNil()
@@ -282,7 +282,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	// If the caller does not keep the jwt.Token, borrow the one that an earlier call has left in the entry.
 	var t *jwt.Token
 	if !keep {
-		t = e.reusable.Swap(nil)
+		t = e.reusableToken.Swap(nil)
 	}
 	reused := t != nil
 	if !reused {
@@ -297,8 +297,8 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	}
 
 	// Keys may have changed the token. Cached results do not apply to a changed token, and it is not reused.
-	sameSignature := e.sameSignature(t)
-	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, reused)
+	sameSignature := e.signatureUnchanged(t)
+	sameClaims := v.cfg.NewClaims == nil && e.claimsUnchanged(t, reused)
 
 	// Verify the signature, unless the key that verified it earlier is still among those that Config.Keys returns.
 	if !sameSignature || !e.key.Load().matchesAny(keys) {
@@ -343,7 +343,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 		if !sameHeader {
 			t.Header = e.Header.Map()
 		}
-		e.reusable.Store(t)
+		e.reusableToken.Store(t)
 	}
 	return t, claims, nil
 }
@@ -364,7 +364,8 @@ func (v *Verifier) parse(raw string) (*cacheEntry, error) {
 			e.method = jwt.GetSigningMethod(alg)
 		}
 	}
-	if e.method != nil && slices.Contains(v.methods, e.method.Alg()) && (e.Members != nil || v.cfg.NewClaims != nil) {
+	if e.method != nil && slices.Contains(v.algorithms, e.method.Alg()) &&
+		(e.Members != nil || v.cfg.NewClaims != nil) {
 		if v.cfg.NewClaims == nil {
 			e.Payload = nil
 		}

@@ -73,7 +73,7 @@ func TestParseRejectsInvalidFiles(t *testing.T) {
 	next, _ := parse(t, good).Next()
 	five := good + "\n"
 	for i := range maxSecrets {
-		five += (&secret{seed: [32]byte{1, byte(i)}, key: parse(t, good).Key()}).line()
+		five += (&secret{seed: [32]byte{1, byte(i)}, fingerprintKey: parse(t, good).Key()}).line()
 	}
 
 	for _, c := range []struct{ name, text, want string }{
@@ -87,7 +87,7 @@ func TestParseRejectsInvalidFiles(t *testing.T) {
 		{"wrapped", good[:40] + "\n" + good[40:], "mistyped or truncated"},
 		{"joined", good + next, "mistyped or truncated"},
 		{"later format", "rvs2" + good[4:], "later release"},
-		{"zero seed", (&secret{key: [16]byte{1}}).line(), "not random"},
+		{"zero seed", (&secret{fingerprintKey: [16]byte{1}}).line(), "not random"},
 		{"zero key", (&secret{seed: [32]byte{1}}).line(), "not random"},
 		{"twice", good + "\n" + next + good, "line 3: conflict: the secret occurs twice"},
 		{"two clusters", good + "\n" + New([16]byte{}), "line 2: conflict: the secret is of another cluster"},
@@ -156,7 +156,7 @@ func TestReadAcceptsAnyTextEncoding(t *testing.T) {
 // also holds when the generation wraps around.
 func TestTokenComesFromNewestSecret(t *testing.T) {
 	for _, generation := range []uint8{0, 127, 255} {
-		old := (&secret{seed: [32]byte{1}, key: [16]byte{2}, generation: generation}).line()
+		old := (&secret{seed: [32]byte{1}, fingerprintKey: [16]byte{2}, generation: generation}).line()
 		next, err := parse(t, old).Next()
 		if err != nil {
 			t.Fatal(err)

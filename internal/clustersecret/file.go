@@ -65,9 +65,9 @@ type File struct {
 
 // secret is one secret of a file. The package comment describes its encoding.
 type secret struct {
-	seed       [32]byte // all credentials are derived from it
-	key        [16]byte // the key with which nodes hash claim values; the same in all secrets of a file
-	generation uint8    // one more than that of the previous secret; wraps around
+	seed           [32]byte // all credentials are derived from it
+	fingerprintKey [16]byte // the key with which nodes hash claim values; the same in all secrets of a file
+	generation     uint8    // one more than that of the previous secret; wraps around
 
 	authority *pki.Authority // derived from seed
 }
@@ -81,10 +81,10 @@ type caller struct {
 // New returns the text of a new file, with one secret and one application. key becomes the fingerprint key, with which
 // nodes hash claim values. If key is zero, a random one is used.
 func New(key [16]byte) string {
-	s := secret{key: key}
+	s := secret{fingerprintKey: key}
 	rand.Read(s.seed[:])
 	if key == [16]byte{} {
-		rand.Read(s.key[:])
+		rand.Read(s.fingerprintKey[:])
 	}
 	return s.line() + newCaller(App, DefaultCaller).line()
 }
@@ -94,7 +94,7 @@ func (f *File) Next() (string, error) {
 	if len(f.secrets) == maxSecrets {
 		return "", fmt.Errorf("too large: the file has %d secrets already: delete an old one first", maxSecrets)
 	}
-	s := secret{key: f.Key(), generation: f.newest().generation + 1}
+	s := secret{fingerprintKey: f.Key(), generation: f.newest().generation + 1}
 	rand.Read(s.seed[:])
 	return s.line(), nil
 }
@@ -109,7 +109,7 @@ func (f *File) Add(kind Kind, name string) (string, error) {
 }
 
 // Key returns the fingerprint key, with which nodes hash the claim values of revocations.
-func (f *File) Key() [16]byte { return f.secrets[0].key }
+func (f *File) Key() [16]byte { return f.secrets[0].fingerprintKey }
 
 // newest returns the secret with the highest generation; in a tie, the one that comes last in the file. Generations
 // wrap around, so they are compared as serial numbers (RFC 1982).
@@ -125,7 +125,7 @@ func (f *File) newest() *secret {
 
 // line returns the secret as a line of the file, with its checksum and a newline.
 func (s *secret) line() string {
-	b := slices.Concat(s.seed[:], s.key[:], []byte{s.generation})
+	b := slices.Concat(s.seed[:], s.fingerprintKey[:], []byte{s.generation})
 	sum := sha256.Sum256(append([]byte(secretPrefix), b...))
 	return secretPrefix + base64.RawURLEncoding.EncodeToString(append(b, sum[:3]...)) + "\n"
 }
@@ -165,7 +165,7 @@ func Parse(text []byte) (*File, error) {
 		switch words := strings.Fields(line); len(words) {
 		case 0:
 		case 1:
-			err = f.parseSecret(textfile.Value(words[0]))
+			err = f.parseAndAddSecret(textfile.Value(words[0]))
 		case 3:
 			err = f.addCaller(caller{Kind(words[0]), words[1], words[2]})
 		default:
@@ -183,15 +183,15 @@ func Parse(text []byte) (*File, error) {
 }
 
 var (
-	laterFormat     = regexp.MustCompile(`^rvs[2-9]`)
-	validNameOrSalt = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+	laterFormatPattern = regexp.MustCompile(`^rvs[2-9]`)
+	validNameOrSalt    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 )
 
-// parseSecret decodes and validates a secret, and adds it to f.
-func (f *File) parseSecret(word string) error {
+// parseAndAddSecret decodes and validates a secret, and adds it to f.
+func (f *File) parseAndAddSecret(word string) error {
 	encoded, ok := strings.CutPrefix(word, secretPrefix)
 	switch {
-	case laterFormat.MatchString(word):
+	case laterFormatPattern.MatchString(word):
 		return errors.New("malformed: the secret is from a later release of revokd")
 	case !ok:
 		return errors.New("malformed: want a secret from revokd secret new; a password or another key is not accepted")
@@ -199,17 +199,17 @@ func (f *File) parseSecret(word string) error {
 
 	// Decoding errors need no check here, because the result is encoded again and compared with the input.
 	var s secret
-	if b, _ := base64.RawURLEncoding.DecodeString(encoded); len(b) > len(s.seed)+len(s.key) {
-		s = secret{seed: [32]byte(b), key: [16]byte(b[32:]), generation: b[48]}
+	if b, _ := base64.RawURLEncoding.DecodeString(encoded); len(b) > len(s.seed)+len(s.fingerprintKey) {
+		s = secret{seed: [32]byte(b), fingerprintKey: [16]byte(b[32:]), generation: b[48]}
 	}
 	switch {
 	case s.line() != word+"\n": // checks the length, the encoding and the checksum
 		return errors.New("malformed: the secret is mistyped or truncated: copy it again")
-	case s.seed == [32]byte{} || s.key == [16]byte{}:
+	case s.seed == [32]byte{} || s.fingerprintKey == [16]byte{}:
 		return errors.New("malformed: the secret is not random")
 	case len(f.secrets) == maxSecrets:
 		return fmt.Errorf("too large: at most %d secrets", maxSecrets)
-	case len(f.secrets) > 0 && s.key != f.Key():
+	case len(f.secrets) > 0 && s.fingerprintKey != f.Key():
 		return errors.New("conflict: the secret is of another cluster than the first: use revokd secret next")
 	case slices.ContainsFunc(f.secrets, func(other secret) bool { return other.seed == s.seed }):
 		// Refuse a duplicate: an operator who deleted only one of its lines would believe that the secret is gone.

@@ -21,8 +21,8 @@ import (
 // Limits on the number of concurrent scrapes of /metrics, and on the duration of one. They are needed because a scrape
 // can block on the node's locks.
 const (
-	maxScrapes    = 4
-	scrapeTimeout = 10 * time.Second
+	maxConcurrentScrapes = 4
+	scrapeTimeout        = 10 * time.Second
 )
 
 // Serve adds the route /metrics to s. The route serves the server's own metrics and those of the collector more. Serve
@@ -58,7 +58,7 @@ func (m emitter) emitConditions(l health.List) {
 
 // handler serves the metrics of c in the format that the scraper asks for.
 func handler(c meter.Collector) http.HandlerFunc {
-	scrapes := make(chan struct{}, maxScrapes)
+	scrapes := make(chan struct{}, maxConcurrentScrapes)
 	return func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case scrapes <- struct{}{}:

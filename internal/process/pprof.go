@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
-// maxProfiles limits the profiles that are made at once.
-const maxProfiles = 2
+// maxConcurrentProfiles limits the profiles that are made at once.
+const maxConcurrentProfiles = 2
 
 // Profiles returns the handler of /debug/pprof/, which answers only requests for a loopback address.
 func Profiles() http.Handler {
@@ -20,7 +20,7 @@ func Profiles() http.Handler {
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 
-	slots := make(chan struct{}, maxProfiles)
+	slots := make(chan struct{}, maxConcurrentProfiles)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Reject DNS rebinding and cross-site requests, by which a web page could reach this port through a local
 		// browser.

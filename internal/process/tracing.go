@@ -134,7 +134,7 @@ func (c *TraceConfig) Start(
 			sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(fraction))))
 	}
 
-	otel.SetErrorHandler(&traceErrorHandler{log: log, mono: clock.System().Mono})
+	otel.SetErrorHandler(&traceErrorHandler{log: log, monotonicNow: clock.System().Mono})
 	log.Info("writes are traced")
 	provider := sdktrace.NewTracerProvider(providerOptions...)
 	return provider.Tracer("github.com/revokd/revokd"), func() {
@@ -167,8 +167,8 @@ func (c *TraceConfig) envResource(ctx context.Context, log hclog.Logger) *resour
 // traceErrorHandler logs the errors of the OpenTelemetry SDK at most once per traceErrorLogInterval. An unreachable
 // collector causes one every few seconds.
 type traceErrorHandler struct {
-	log  hclog.Logger
-	mono func() time.Duration // reads the monotonic clock
+	log          hclog.Logger
+	monotonicNow func() time.Duration // reads the monotonic clock
 
 	mu         sync.Mutex    // guards the fields below
 	lastLogged time.Duration // monotonic time of the last warning; 0 if there was none
@@ -180,7 +180,7 @@ func (e *traceErrorHandler) Handle(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	now := e.mono()
+	now := e.monotonicNow()
 	if e.lastLogged != 0 && now-e.lastLogged < traceErrorLogInterval {
 		e.suppressed++
 		return

@@ -54,7 +54,7 @@ func TestTraceErrorsAreLoggedOnceAMinute(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Second
 	log := hclog.New(&hclog.LoggerOptions{Output: &out})
-	e := &traceErrorHandler{log: log, mono: func() time.Duration { return now }}
+	e := &traceErrorHandler{log: log, monotonicNow: func() time.Duration { return now }}
 	for range 121 {
 		e.Handle(errors.New("away"))
 		now += time.Second

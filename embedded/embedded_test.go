@@ -97,7 +97,7 @@ func start(t *testing.T, cfg Config) (n *Node, verify func(token string) error) 
 
 // Start fails if JWTSecretFile does not exist. Otherwise the node verifies logouts with the secret in that file,
 // without its line ending.
-func TestJWTSecretFile(t *testing.T) {
+func TestNodeVerifiesLogoutsWithJWTSecretFile(t *testing.T) {
 	t.Parallel()
 	cfg := singleNodeConfig(t)
 	cfg.JWTSecret, cfg.JWTSecretFile = nil, filepath.Join(t.TempDir(), "secret.txt")
@@ -116,7 +116,7 @@ func TestJWTSecretFile(t *testing.T) {
 
 // A node serves logouts and metrics until Close, reports ErrStopped afterwards, and keeps its revocations across a
 // restart.
-func TestLifecycle(t *testing.T) {
+func TestNodeServesUntilCloseAndKeepsRevocations(t *testing.T) {
 	t.Parallel()
 	cfg := singleNodeConfig(t)
 	n, verify := start(t, cfg)
@@ -174,17 +174,18 @@ func TestLogSuggestsNoAppNetwork(t *testing.T) {
 }
 
 // Start does not wait for the other instances. Checks are Unknown without them, and Ready says why.
-func TestStartBeforeTheOthers(t *testing.T) {
+func TestStartDoesNotWaitForOtherInstances(t *testing.T) {
 	t.Parallel()
-	stranger, err := net.Listen("tcp", "127.0.0.1:0")
+	// Join gets an address that accepts connections, but is not a node.
+	notANode, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := singleNodeConfig(t)
 	cfg.Alone, cfg.GossipAddr = false, "127.0.0.1:0"
-	cfg.Join, cfg.FirstVoters = []string{stranger.Addr().String()}, []string{"a", "b", "c"}
+	cfg.Join, cfg.FirstVoters = []string{notANode.Addr().String()}, []string{"a", "b", "c"}
 	n, verify := start(t, cfg)
-	defer stranger.Close()
+	defer notANode.Close()
 
 	if err := verify(sign("alice")); !errors.Is(err, client.ErrUnknown) {
 		t.Errorf("Verify without the other instances = %v, want ErrUnknown", err)

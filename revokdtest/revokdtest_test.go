@@ -82,10 +82,10 @@ func TestOutageFollowsOnUnknownUntilRestore(t *testing.T) {
 		cfg  client.Config
 		want error // for a valid token during the outage
 	}{
-		"deny":       {client.Config{}, client.ErrUnknown},
-		"patient":    {client.Config{MaxStaleness: 24 * time.Hour}, client.ErrUnknown},
-		"deny after": {client.Config{OnUnknown: client.DenyAfter(time.Minute)}, client.ErrUnknown},
-		"allow":      {client.Config{OnUnknown: client.Allow()}, nil},
+		"deny":              {cfg: client.Config{}, want: client.ErrUnknown},
+		"long MaxStaleness": {cfg: client.Config{MaxStaleness: 24 * time.Hour}, want: client.ErrUnknown},
+		"deny after":        {cfg: client.Config{OnUnknown: client.DenyAfter(time.Minute)}, want: client.ErrUnknown},
+		"allow":             {cfg: client.Config{OnUnknown: client.Allow()}, want: nil},
 	} {
 		scenario := func(t *testing.T) {
 			node := revokdtest.New(t, revokdtest.WithClient(test.cfg))

@@ -77,7 +77,7 @@ func TestClientOpenedWithURLFollowsNode(t *testing.T) {
 }
 
 // A client that fails open can be opened during an outage. It has the earlier revocations when Restore returns.
-func TestOpenDuringOutage(t *testing.T) {
+func TestClientOpenedDuringOutageCatchesUp(t *testing.T) {
 	t.Parallel()
 	node := revokdtest.New(t)
 	token := node.Token("alice")

@@ -182,6 +182,7 @@ func TestCacheNeeds85BytesPerToken(t *testing.T) {
 				missed++
 			}
 		}
+		// Allow 0.2% of the records to be evicted, and 100 bytes for each token.
 		if missed > tokens/500 || table.bytes() > 100*tokens {
 			t.Errorf("limit %d: get missed %d records and the table takes %d bytes, want at most %d and %d",
 				limit, missed, table.bytes(), tokens/500, 100*tokens)
@@ -248,15 +249,15 @@ func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
 		user         string // as JSON
 		keepsSummary bool   // the cache can store the user as a position in the payload, and so keeps the summary
 	}{
-		{`"a"`, true},
-		{`"an"`, true},
-		{`"ann"`, true},
-		{`"Zoë"`, true},
-		{`-7`, true},
-		{`null`, true},
-		{`"` + strings.Repeat("ab", 127) + `c"`, true},
-		{`"` + strings.Repeat("ab", 128) + `"`, false},
-		{`"a\/b"`, false},
+		{user: `"a"`, keepsSummary: true},
+		{user: `"an"`, keepsSummary: true},
+		{user: `"ann"`, keepsSummary: true},
+		{user: `"Zoë"`, keepsSummary: true},
+		{user: `-7`, keepsSummary: true},
+		{user: `null`, keepsSummary: true},
+		{user: `"` + strings.Repeat("ab", 127) + `c"`, keepsSummary: true},
+		{user: `"` + strings.Repeat("ab", 128) + `"`, keepsSummary: false},
+		{user: `"a\/b"`, keepsSummary: false},
 	} {
 		for pad := range 3 { // shift the user through the three byte positions of a base64 group
 			for _, header := range []string{ed.header(), `{"alg":"EdDSA"}`} {
@@ -352,12 +353,17 @@ func TestVerifyRefusesNonAccessTokens(t *testing.T) {
 // Token.User comes only from the issuer's UserClaim if that is set, and otherwise from a usual claim such as sub.
 func TestUserComesFromUserClaim(t *testing.T) {
 	for _, c := range []struct{ claims, claim, want string }{
-		{`{"iss":"` + iss + `","sub":"ann","exp":9999999999}`, "", "ann"},
-		{`{"iss":"` + iss + `","user_id":7,"exp":9999999999}`, "", "7"},
-		{`{"iss":"` + iss + `","sub":"p","oid":"ann","exp":9999999999}`, "oid", "ann"},
-		{`{"iss":"` + iss + `","sub":"p","exp":9999999999}`, "oid", ""}, // p may be the oid of another user
-		{`{"iss":"` + iss + `","sub":"p","oid":9223372036854775813,"exp":9999999999}`, "oid", "9223372036854775813"},
-		{`{"iss":"` + iss + `","exp":9999999999}`, "", ""},
+		{claims: `{"iss":"` + iss + `","sub":"ann","exp":9999999999}`, want: "ann"},
+		{claims: `{"iss":"` + iss + `","user_id":7,"exp":9999999999}`, want: "7"},
+		{claims: `{"iss":"` + iss + `","sub":"p","oid":"ann","exp":9999999999}`, claim: "oid", want: "ann"},
+		{
+			claims: `{"iss":"` + iss + `","sub":"p","exp":9999999999}`, claim: "oid", want: "",
+		}, // p may be the oid of another user
+		{
+			claims: `{"iss":"` + iss + `","sub":"p","oid":9223372036854775813,"exp":9999999999}`, claim: "oid",
+			want: "9223372036854775813",
+		},
+		{claims: `{"iss":"` + iss + `","exp":9999999999}`, want: ""},
 	} {
 		v := newVerifier(t, func(i *Issuer) { i.UserClaim = c.claim })
 		tok, err := v.Verify(t.Context(), ed.sign(ed.header(), c.claims), now.UnixMilli())

@@ -86,7 +86,11 @@ func TestCertificateMapOfGoogleNeedsIssuer(t *testing.T) {
 	for _, c := range []struct {
 		name, host string
 		refused    bool
-	}{{"", "identitytoolkit.googleapis.com", true}, {iss, "www.googleapis.com", false}, {"", "id.example", false}} {
+	}{
+		{host: "identitytoolkit.googleapis.com", refused: true},
+		{name: iss, host: "www.googleapis.com"},
+		{host: "id.example"},
+	} {
 		err := must(NewVerifier(Config{
 			Issuers:  []Issuer{{Name: c.name, JWKSURL: "https://" + c.host + "/keys"}},
 			Together: true, HTTPClient: &http.Client{Transport: provider},

@@ -99,7 +99,8 @@ func FuzzDiscovery(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		i := &issuer{
 			resetCache: func() {}, Issuer: Issuer{Name: iss, Discovery: true},
-			client: newNoRedirectClient(&http.Client{Transport: staticTransport{"/.well-known/openid-configuration": b}}),
+			client: newNoRedirectClient(
+				&http.Client{Transport: staticTransport{"/.well-known/openid-configuration": b}}),
 		}
 		const document = iss + "/.well-known/openid-configuration"
 		var url string

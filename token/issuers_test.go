@@ -29,20 +29,20 @@ func TestIssClaimSelectsIssuer(t *testing.T) {
 		by   signer
 		want error
 	}{
-		{`"iss":"https://id.example"`, ed, nil},
-		{`"iss":"https://id.example/"`, ed, ErrUnknownIssuer},
-		{`"iss":"https://id.example"`, rs, ErrUnknownKey},
-		{`"x":1`, rs, nil},
-		{`"iss":null`, rs, nil},
-		{`"iss":""`, rs, nil},
-		{`"iss":7`, rs, ErrUnknownIssuer},
-		{`"iss":[]`, rs, ErrUnknownIssuer},
-		{`"x":1`, ed, ErrUnknownKey},
-		{`"iss":"https://login.example/t1/v2.0"`, ec256, nil},
-		{`"iss":"https://login.example/t1/x/v2.0"`, ec256, ErrUnknownIssuer},
-		{`"iss":"https://login.example/a1/v2.0"`, ec384, nil},
-		{`"iss":"https://login.example/a1/v2.0"`, ec256, ErrUnknownKey},
-		{`"iss":"https://login.example/abc/v2.0"`, ec521, nil},
+		{iss: `"iss":"https://id.example"`, by: ed, want: nil},
+		{iss: `"iss":"https://id.example/"`, by: ed, want: ErrUnknownIssuer},
+		{iss: `"iss":"https://id.example"`, by: rs, want: ErrUnknownKey},
+		{iss: `"x":1`, by: rs, want: nil},
+		{iss: `"iss":null`, by: rs, want: nil},
+		{iss: `"iss":""`, by: rs, want: nil},
+		{iss: `"iss":7`, by: rs, want: ErrUnknownIssuer},
+		{iss: `"iss":[]`, by: rs, want: ErrUnknownIssuer},
+		{iss: `"x":1`, by: ed, want: ErrUnknownKey},
+		{iss: `"iss":"https://login.example/t1/v2.0"`, by: ec256, want: nil},
+		{iss: `"iss":"https://login.example/t1/x/v2.0"`, by: ec256, want: ErrUnknownIssuer},
+		{iss: `"iss":"https://login.example/a1/v2.0"`, by: ec384, want: nil},
+		{iss: `"iss":"https://login.example/a1/v2.0"`, by: ec256, want: ErrUnknownKey},
+		{iss: `"iss":"https://login.example/abc/v2.0"`, by: ec521, want: nil},
 	} {
 		tok, err := v.Verify(t.Context(), c.by.sign(c.by.header(), fmt.Sprintf(`{%s,"exp":%d}`, c.iss, now.Unix()+9)),
 			now.UnixMilli())
@@ -138,8 +138,8 @@ func TestIssMustEqualDiscoveredName(t *testing.T) {
 	}
 }
 
-// Unlisted issuers get the longest configured token lifetime. So when an issuer with that lifetime is added, the policy
-// records no shorter earlier lifetime for it, which would make its older tokens Unknown.
+// A policy remembers in Settings.Earlier if an issuer's token lifetime used to be shorter, which makes its older tokens
+// Unknown. That must not happen when an issuer is added with the same lifetime as an existing one.
 func TestAddedIssuerHasNoShorterEarlierLifetime(t *testing.T) {
 	const week = 7 * 24 * time.Hour
 	a := Issuer{Name: "https://a.example", KeysJSON: keySet(ed), MaxTokenLifetime: week}

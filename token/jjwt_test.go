@@ -27,7 +27,7 @@ func savedByJJWT(t *testing.T, program string) (secrets, tokens []string) {
 }
 
 // Tokens that the Java library jjwt has signed verify with the text of their own secret, and not with another.
-func TestTokensOfJJWT(t *testing.T) {
+func TestTokensSignedByJJWTVerify(t *testing.T) {
 	for _, program := range []string{"Old", "Current", "Base64Text"} {
 		secrets, tokens := savedByJJWT(t, program)
 		for i, secret := range secrets {
@@ -67,6 +67,7 @@ func TestShortJJWTKeyIsReportedWhenUsed(t *testing.T) {
 	}
 
 	for range 2 {
+		// jjwt skips the dashes, and drops the last letter, which does not complete a group of four.
 		err := verifyHS256(t, v, must(base64.StdEncoding.DecodeString("ourshopsignsitstokenswiththislongtex")))
 		if err != nil || !v.Keys()[0].ShortSecret || strings.Count(log.String(), "fewer than 32 bytes") != 1 {
 			t.Errorf("Verify(signed as by jjwt) = %v with log %q, want nil, ShortSecret and one warning", err, log)
@@ -87,7 +88,7 @@ func TestTinyJJWTKeyIsRefused(t *testing.T) {
 
 // An application that really signs with a tiny jjwt key can save that key in base64. It is reported as short.
 func TestTinyKeyWorksIfSavedAsBase64(t *testing.T) {
-	v, _ := verifierWithLog(t, "abcd")
+	v, _ := verifierWithLog(t, "abcd") // the base64 of the three bytes below
 	if err := verifyHS256(t, v, []byte{0x69, 0xb7, 0x1d}); err != nil || !v.Keys()[0].ShortSecret {
 		t.Errorf("Verify(signed with the decoded bytes) = %v with %+v, want nil and ShortSecret", err, v.Keys())
 	}
@@ -103,7 +104,7 @@ func TestJJWTReadsNoPublicKey(t *testing.T) {
 }
 
 // Spring tutorials pad a few words with = to the length that jjwt demands. Such a secret works, and counts as short.
-func TestJJWTPaddedSecret(t *testing.T) {
+func TestPaddedJJWTSecretWorksAndCountsAsShort(t *testing.T) {
 	const secret = "====================ShopOf=Flowers=============================="
 	v, log := verifierWithLog(t, secret)
 	// jjwt reads = as zero bits, like A, and drops two of the 48 bytes for the = signs at the end.

@@ -52,29 +52,34 @@ func TestUnusualJWKIsUsedOrSkipped(t *testing.T) {
 		used bool
 	}{
 		"x5t of something else (Auth0)": {
-			editedJWK(ed, map[string]any{"x5c": []string{certificate}, "x5t": "NEZGOTlBNzBC"}), true,
+			key: editedJWK(ed, map[string]any{"x5c": []string{certificate}, "x5t": "NEZGOTlBNzBC"}), used: true,
 		},
 		"Ed25519 with x5c": {
-			editedJWK(ed, map[string]any{"x5c": []string{certificate}, "alg": nil}), true,
+			key: editedJWK(ed, map[string]any{"x5c": []string{certificate}, "alg": nil}), used: true,
 		},
-		"a certificate that is none": {editedJWK(ed, map[string]any{"x5c": "x", "x5u": 7}), true},
-		"alg Ed25519 (RFC 9864)":     {editedJWK(ed, map[string]any{"alg": "Ed25519"}), true},
-		"alg EdDSA":                  {editedJWK(ed, map[string]any{"alg": "EdDSA"}), true},
-		"no use":                     {editedJWK(ed, map[string]any{"use": nil}), true},
-		"key_ops verify and another": {editedJWK(ed, map[string]any{"key_ops": []string{"verify", "attest"}}), true},
-		"unknown members":            {editedJWK(ed, map[string]any{"issuer": "x", "KID": "y", "exp": 1}), true},
-		"the other alphabet": {
-			editedJWK(ed, map[string]any{"x": inBase64(string(publicKey(ed.key).(ed25519.PublicKey)))}), true,
+		"malformed x5c and x5u":  {key: editedJWK(ed, map[string]any{"x5c": "x", "x5u": 7}), used: true},
+		"alg Ed25519 (RFC 9864)": {key: editedJWK(ed, map[string]any{"alg": "Ed25519"}), used: true},
+		"alg EdDSA":              {key: editedJWK(ed, map[string]any{"alg": "EdDSA"}), used: true},
+		"no use":                 {key: editedJWK(ed, map[string]any{"use": nil}), used: true},
+		"key_ops verify and another": {
+			key: editedJWK(ed, map[string]any{"key_ops": []string{"verify", "attest"}}), used: true,
 		},
-		"unknown use":             {editedJWK(ed, map[string]any{"use": "tls"}), false},
-		"unknown key_ops":         {editedJWK(ed, map[string]any{"key_ops": []string{"attest"}}), false},
-		"key_ops of another type": {editedJWK(ed, map[string]any{"key_ops": "verify"}), false},
-		"for encryption":          {editedJWK(ed, map[string]any{"use": "enc"}), false},
-		"unknown type":            {editedJWK(ed, map[string]any{"kty": "AKP"}), false},
-		"unknown curve":           {editedJWK(ed, map[string]any{"crv": "Ed448"}), false},
-		"a member is missing":     {editedJWK(ed, map[string]any{"x": nil}), false},
-		"small":                   {editedJWK(small, nil), false},
-		"no object":               {`7`, false},
+		"unknown members": {
+			key: editedJWK(ed, map[string]any{"issuer": "x", "KID": "y", "exp": 1}), used: true,
+		},
+		"base64 instead of base64url": {
+			key:  editedJWK(ed, map[string]any{"x": inBase64(string(publicKey(ed.key).(ed25519.PublicKey)))}),
+			used: true,
+		},
+		"unknown use":             {key: editedJWK(ed, map[string]any{"use": "tls"}), used: false},
+		"unknown key_ops":         {key: editedJWK(ed, map[string]any{"key_ops": []string{"attest"}}), used: false},
+		"key_ops of another type": {key: editedJWK(ed, map[string]any{"key_ops": "verify"}), used: false},
+		"for encryption":          {key: editedJWK(ed, map[string]any{"use": "enc"}), used: false},
+		"unknown type":            {key: editedJWK(ed, map[string]any{"kty": "AKP"}), used: false},
+		"unknown curve":           {key: editedJWK(ed, map[string]any{"crv": "Ed448"}), used: false},
+		"a member is missing":     {key: editedJWK(ed, map[string]any{"x": nil}), used: false},
+		"1024-bit RSA":            {key: editedJWK(small, nil), used: false},
+		"no object":               {key: `7`, used: false},
 	} {
 		// As the only key of a set, it either verifies tokens or makes the set invalid.
 		alone, err := NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysJSON: []byte(`{"keys":[` + c.key + `]}`)}}})
@@ -146,16 +151,17 @@ func TestTokenWithoutKeyIDGetsIDOfItsKey(t *testing.T) {
 	last := many[len(many)-1]
 
 	for _, header := range []string{`{"alg":"HS256"}`, `{"alg":"HS256","kid":""}`, `{"alg":"HS256","kid":null}`} {
-		var began string
+		var callbackKID string
 		tok, err := v.VerifyWith(t.Context(), last.sign(header, payload("")), now.UnixMilli(),
 			func(c *revocation.Claims) {
-				began, _ = c.Lookup(revocation.HeaderKID).AsString()
+				callbackKID, _ = c.Lookup(revocation.HeaderKID).AsString()
 			})
 		if err != nil {
 			t.Fatalf("VerifyWith(header %s) = %v, want nil", header, err)
 		}
-		if kid, _ := tok.Claims.Lookup(revocation.HeaderKID).AsString(); kid != last.kid || began != kid {
-			t.Errorf("VerifyWith(header %s) gave kid %q, and %q in the callback, want %q", header, kid, began, last.kid)
+		if kid, _ := tok.Claims.Lookup(revocation.HeaderKID).AsString(); kid != last.kid || callbackKID != kid {
+			t.Errorf("VerifyWith(header %s) gave kid %q, and %q in the callback, want %q",
+				header, kid, callbackKID, last.kid)
 		}
 	}
 }
@@ -238,7 +244,7 @@ func TestNewKeyIsUndecidedDuringOutage(t *testing.T) {
 			}
 
 			// Retries obey the rate limit, or else the Retry-After of 20 s that comes with status 429.
-			maxFetches := int32(14)
+			maxFetches := int32(14) // one every 5 s for a minute, counting both ends, and the initial fetch
 			retryWithin := minRefetchInterval + time.Second
 			if status == http.StatusTooManyRequests {
 				maxFetches = 8

@@ -221,7 +221,7 @@ func TestEncodedPrivateKeyIsBothKeyAndSecret(t *testing.T) {
 }
 
 // KeyKinds counts each issuer's keys by type. A secret counts once, however many decodings it has.
-func TestKeyKinds(t *testing.T) {
+func TestKeyKindsCountsKeysByType(t *testing.T) {
 	files := must(secretFilesVerifier(t, inBase64("the old secret")+"\n", publicForms(rs)["PEM"], "the new secret\n"))
 	issuers := must(NewVerifier(Config{Issuers: []Issuer{
 		{Name: "a", KeysJSON: keySet(ec256, ed)}, {Name: "b", JWKSURL: "https://id.example/keys"},

@@ -26,8 +26,9 @@ func startVerifier(t *testing.T, provider *fakeProvider, issuers ...Issuer) *Ver
 	return v
 }
 
-// rotateWhileRateLimited returns a running verifier whose provider has added the keys rs and ec256 just after a forged
-// token has used up the rate limit for refetches. That token has guessed the id of rs. It needs a synctest bubble.
+// rotateWhileRateLimited returns a running verifier that may not refetch its keys yet, because a token with the then
+// unknown key id of rs has just caused a refetch. Afterwards the provider has added the keys rs and ec256. It needs a
+// synctest bubble.
 func rotateWhileRateLimited(t *testing.T) (*Verifier, *fakeProvider) {
 	provider := new(fakeProvider)
 	provider.keys.Store(new(keySet(ed)))
@@ -82,6 +83,7 @@ func TestMadeUpKeyIDsHaveBoundedCost(t *testing.T) {
 			time.Sleep(10 * time.Millisecond) // virtual: half a minute in all
 		}
 
+		// The rate limit allows one fetch every 5 s, which makes 7 in 30 s, counting both ends.
 		if n := provider.requests.Load() - before; n > 7 {
 			t.Errorf("the provider saw %d fetches in half a minute, want at most 7", n)
 		}
@@ -117,6 +119,7 @@ func TestPlainHTTPNeedsPrivateNetwork(t *testing.T) {
 
 // A discovery document may name a key set without TLS only if the issuer's own URL has no TLS either.
 func TestDiscoveryKeepsTLS(t *testing.T) {
+	// Both issuers name a key set at an http URL. want is the number of keys that get loaded.
 	for name, want := range map[string]int{"http://keycloak:8080": 1, "https://id.example": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			provider := new(fakeProvider) // serves one JSON object that is both the discovery document and the key set
@@ -206,7 +209,7 @@ func TestEndedContextRefetchesInBackground(t *testing.T) {
 }
 
 // If the issuer replaces its key and keeps the id, the first wrong signature triggers a refetch that finds the new key.
-func TestNewKeyUnderSameID(t *testing.T) {
+func TestNewKeyUnderSameIDIsRefetched(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		provider := new(fakeProvider)
@@ -225,6 +228,7 @@ func TestNewKeyUnderSameID(t *testing.T) {
 				t.Fatalf("Verify(%s) = %v, want %v", what, err, want)
 			}
 		}
+		// next publishes a new key under the old id.
 		next := func() signer {
 			s := newSigner("EdDSA", ed.kid, must(ed25519Key()))
 			provider.keys.Store(new(keySet(s)))
@@ -262,6 +266,7 @@ func TestRefetchesShareOneLimit(t *testing.T) {
 		forger.token(), forger.sign(`{"alg":"EdDSA"}`, payload("")),
 		forger.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload("")),
 	}
+	// first is the HTTP status of the initial fetch, and then that of all later ones. 0 means unreachable.
 	for _, c := range []struct{ first, then int32 }{{200, 200}, {200, 500}, {200, 0}, {500, 500}} {
 		synctest.Test(t, func(t *testing.T) {
 			provider := new(fakeProvider)
@@ -274,11 +279,13 @@ func TestRefetchesShareOneLimit(t *testing.T) {
 			synctest.Wait()
 
 			provider.status.Store(c.then)
-			for n := range 118 {
+			const rounds = 2 * 59 // two a second, for 59 s
+			for n := range rounds {
 				_, _ = v.Verify(t.Context(), tokens[n%len(tokens)], now.UnixMilli())
 				v.Refetch(iss)
 				time.Sleep(time.Second / 2) // virtual: just under a minute in all
 			}
+			// Not counting the initial fetch, there must be one every 5 s.
 			if got := provider.requests.Load() - 1; got < 11 || got > 12 {
 				t.Errorf("status %d, then %d: %d refetches in a minute, want 11 or 12", c.first, c.then, got)
 			}
@@ -321,7 +328,7 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 
 // A verifier that starts during a long outage is ready within seconds of its end. It must not back off, because it gets
 // no tokens that would trigger a refetch.
-func TestReadySoonAfterIssuer(t *testing.T) {
+func TestVerifierIsReadySoonAfterOutageEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		provider := new(fakeProvider)
@@ -343,6 +350,7 @@ func TestReadySoonAfterIssuer(t *testing.T) {
 // An outage of the provider is logged once, and the warning says whether earlier keys are still in use.
 func TestOutageLogSaysWhetherKeysRemain(t *testing.T) {
 	t.Parallel()
+	// If the first fetch fails (status 0: unreachable), there are no keys. If it succeeds, its keys remain.
 	for status, want := range map[int32]string{0: "tokens cannot be verified", http.StatusOK: "the last good one"} {
 		var log strings.Builder
 		synctest.Test(t, func(t *testing.T) {
@@ -374,14 +382,23 @@ func TestFetchErrorNamesURL(t *testing.T) {
 		status               int // 0: not reachable
 		location, body, want string
 	}{
-		{byURL, 0, "", "", iss + "/keys: connection refused"},
-		{byURL, 404, "", "", iss + "/keys: status 404"},
-		{byURL, 301, "keys/?key=canary", "", iss + "/keys: status 301, a redirect to " + iss + "/keys/,"},
-		{byURL, 302, "https://a:canary@sso.example/in?s=canary#canary", "", "a redirect to https://sso.example/in,"},
-		{byURL, 200, "", "<html>", iss + "/keys: keys: malformed"},
-		{byURL, 200, "", `{"keys":[]}`, iss + "/keys: keys: missing"},
-		{discovery, 404, "", "", iss + "/.well-known/openid-configuration: status 404"},
-		{discovery, 200, "", "<html>", iss + "/.well-known/openid-configuration: the document is not JSON"},
+		{issuer: byURL, status: 0, want: iss + "/keys: connection refused"},
+		{issuer: byURL, status: 404, want: iss + "/keys: status 404"},
+		{
+			issuer: byURL, status: 301, location: "keys/?key=canary",
+			want: iss + "/keys: status 301, a redirect to " + iss + "/keys/,",
+		},
+		{
+			issuer: byURL, status: 302, location: "https://a:canary@sso.example/in?s=canary#canary",
+			want: "a redirect to https://sso.example/in,",
+		},
+		{issuer: byURL, status: 200, body: "<html>", want: iss + "/keys: keys: malformed"},
+		{issuer: byURL, status: 200, body: `{"keys":[]}`, want: iss + "/keys: keys: missing"},
+		{issuer: discovery, status: 404, want: iss + "/.well-known/openid-configuration: status 404"},
+		{
+			issuer: discovery, status: 200, body: "<html>",
+			want: iss + "/.well-known/openid-configuration: the document is not JSON",
+		},
 	} {
 		answer := roundTripper(func(*http.Request) (*http.Response, error) {
 			if c.status == 0 {
@@ -416,7 +433,7 @@ func TestReportReadsFileAtOnce(t *testing.T) {
 			t.Errorf("VerifyReport before the change = %v, want ErrSignature", err)
 		}
 
-		publish(string(keySet(next)) + "\n")
+		publish(string(keySet(next)) + "\n") // the newline changes the size, so that the change is noticed
 		if _, err := v.VerifyReport(t.Context(), raw); err != nil || time.Since(began) > 0 {
 			t.Errorf("VerifyReport = %v after %s, want nil at once", err, time.Since(began))
 		}
@@ -424,7 +441,7 @@ func TestReportReadsFileAtOnce(t *testing.T) {
 }
 
 // If Verify has already triggered a refetch for a forged token, VerifyReport rejects it without waiting for another.
-func TestReportAfterFailedSignature(t *testing.T) {
+func TestVerifyReportReusesEarlierRefetch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		provider := new(fakeProvider)

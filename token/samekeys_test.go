@@ -25,16 +25,19 @@ func TestSameKeysAreLogged(t *testing.T) {
 	}
 
 	for _, c := range []struct {
-		a, b   Issuer
-		secret string // the secret of b; that of a is "x"
-		lines  int    // the expected number of warnings
+		a, b     Issuer
+		secret   string // the secret of b; that of a is "x"
+		warnings int    // the expected number of warnings
 	}{
-		{Issuer{Name: "a"}, Issuer{Name: "b"}, "x", 2},
-		{Issuer{Name: "a"}, Issuer{Name: "b"}, "y", 0},
-		{Issuer{Name: "a/*"}, Issuer{Name: "a/b"}, "x", 0},
-		{Issuer{Name: "a", UserPool: "shop"}, Issuer{Name: "b", UserPool: "shop"}, "x", 0},
-		{Issuer{Name: "a", UserPool: "shop"}, Issuer{Name: "b", UserPool: "staff"}, "x", 0},
-		{Issuer{Name: "https://sts.windows.net/t/"}, Issuer{Name: "https://sts.windows.net/u/"}, "x", 0},
+		{a: Issuer{Name: "a"}, b: Issuer{Name: "b"}, secret: "x", warnings: 2},
+		{a: Issuer{Name: "a"}, b: Issuer{Name: "b"}, secret: "y", warnings: 0},
+		{a: Issuer{Name: "a/*"}, b: Issuer{Name: "a/b"}, secret: "x", warnings: 0},
+		{a: Issuer{Name: "a", UserPool: "shop"}, b: Issuer{Name: "b", UserPool: "shop"}, secret: "x", warnings: 0},
+		{a: Issuer{Name: "a", UserPool: "shop"}, b: Issuer{Name: "b", UserPool: "staff"}, secret: "x", warnings: 0},
+		{
+			a: Issuer{Name: "https://sts.windows.net/t/"}, b: Issuer{Name: "https://sts.windows.net/u/"},
+			secret: "x", warnings: 0,
+		},
 	} {
 		c.a.SecretFiles, c.b.SecretFiles = file("x"), file(c.secret)
 		synctest.Test(t, func(t *testing.T) {
@@ -47,9 +50,9 @@ func TestSameKeysAreLogged(t *testing.T) {
 
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if err := v.Run(ctx); err != nil || strings.Count(log.String(), "same key") != c.lines {
+			if err := v.Run(ctx); err != nil || strings.Count(log.String(), "same key") != c.warnings {
 				t.Errorf("%s and %s: Run() = %v with log %q, want nil and %d warnings",
-					c.a.Name, c.b.Name, err, &log, c.lines)
+					c.a.Name, c.b.Name, err, &log, c.warnings)
 			}
 		})
 	}

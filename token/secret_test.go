@@ -166,8 +166,8 @@ func TestChangedSecretFileIsReloaded(t *testing.T) {
 	}
 
 	// The order matters: the token of the new secret is what triggers the read.
-	wait.For(t, 10*time.Second, "the new secret is accepted", func() bool {
-		return verifyHS256(t, v, []byte("another one")) == nil
+	wait.ForSuccess(t, 10*time.Second, "the new secret is accepted", func() error {
+		return verifyHS256(t, v, []byte("another one"))
 	})
 	wait.For(t, 10*time.Second, "the old secret is refused", func() bool {
 		return errors.Is(verifyHS256(t, v, []byte("the first secret")), ErrSignature)

@@ -329,7 +329,7 @@ func TestExpiredTokenIsReturnedWithError(t *testing.T) {
 }
 
 // Verify accepts a token of MaxSize bytes, and nothing longer.
-func TestSizeLimit(t *testing.T) {
+func TestVerifyAcceptsUpToMaxSize(t *testing.T) {
 	v := newVerifier(t, nil)
 
 	// Search for a token of exactly that size. Base64 skips some lengths, so pad both the header and the payload.
@@ -353,11 +353,12 @@ func TestSizeLimit(t *testing.T) {
 
 // The callback of VerifyWith gets the same Claims that the returned token has.
 func TestVerifyWithPassesClaimsToCallback(t *testing.T) {
-	var began *revocation.Claims
+	var callbackClaims *revocation.Claims
 	tok, err := newVerifier(t, nil).VerifyWith(t.Context(), ed.token(), now.UnixMilli(),
-		func(c *revocation.Claims) { began = c })
-	if err != nil || began != tok.Claims {
-		t.Fatalf("VerifyWith() = %v, %v, want a token with the claims %p that the callback got", tok, err, began)
+		func(c *revocation.Claims) { callbackClaims = c })
+	if err != nil || callbackClaims != tok.Claims {
+		t.Fatalf("VerifyWith() = %v, %v, want a token with the claims %p that the callback got",
+			tok, err, callbackClaims)
 	}
 }
 
@@ -489,7 +490,7 @@ func TestNewKeyTriggersOneRefetch(t *testing.T) {
 		raw := ed.sign(fmt.Sprintf(`{"alg":"EdDSA","kid":"made-up-%d"}`, n), payload(""))
 		expectVerify(t, v, "a made-up key id", raw, ErrKeysUnavailable)
 	}
-	if got := s.fetches.Load(); got != 2 {
+	if got := s.fetches.Load(); got != 2 { // the initial fetch and one refetch
 		t.Fatalf("the server saw %d fetches, want 2", got)
 	}
 }
@@ -511,7 +512,7 @@ func TestFailedFetchKeepsLastGoodKeys(t *testing.T) {
 	}
 	for name, body := range map[string][]byte{
 		"redirect": nil, "garbage": []byte("x"), "empty": []byte(`{"keys":[]}`),
-		"huge": append(huge, keySet(ed)[9:]...), "many": keySet(many...),
+		"too large": append(huge, keySet(ed)[len(`{"keys":[`):]...), "too many keys": keySet(many...),
 	} {
 		s.body.Store(&body)
 		if err := i.readKeys(t.Context()); err == nil {
@@ -690,7 +691,7 @@ func TestReplaceKeepsKeysOfUnchangedSource(t *testing.T) {
 }
 
 // Run fetches the keys of issuers that Replace installs while it is running.
-func TestReplaceWhileRunning(t *testing.T) {
+func TestRunFetchesKeysAfterReplace(t *testing.T) {
 	s := newKeyServer(t, keySet(ed))
 	v := newVerifier(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -21,6 +21,7 @@ func sendTokens(t *testing.T, v *Verifier, s signer, n int) {
 	}
 }
 
+// expectNoneVerified checks whether the keys of v's first issuer are reported as probably wrong.
 func expectNoneVerified(t *testing.T, v *Verifier, when string, want bool) {
 	t.Helper()
 	if got := v.Keys()[0].NoneVerified; got != want {
@@ -109,7 +110,7 @@ func TestVerifiedKeyOutlivesARestart(t *testing.T) {
 		v := start(ed)
 		go v.Run(t.Context())
 		sendTokens(t, v, ed, 1)
-		synctest.Wait()
+		synctest.Wait() // Run saves in KeyDir that the key has verified a token
 	})
 
 	v := start(rs, ed)
@@ -151,11 +152,14 @@ func TestIdleKeyIsNotBlamed(t *testing.T) {
 		}
 	}
 
-	for range rejectionThreshold { // such a token names no issuer, and is tried on all realms
+	// A Keycloak action has no iss, so it is tried on all realms. Its rejection must count against none.
+	for range rejectionThreshold {
 		_, _ = v.VerifyAction(t.Context(), forger.sign(forger.header(), `{"action":"LOGOUT"}`))
 	}
 	expectNoneVerified(t, v, "messages of another realm", false)
 
+	// Once the busy issuer has verified a token, tokens with other algorithms or key ids do not count against the idle
+	// one.
 	sendAs(busy, rs)
 	sendAs(idle, oct)
 	sendAs(idle, newSigner("EdDSA", "made-up", must(ed25519Key())))
@@ -209,7 +213,7 @@ func TestCanceledRefetchIsNotAnOutage(t *testing.T) {
 }
 
 // LearnVerified clears the report of wrong keys only if the other instance has verified a token with the same key.
-func TestLearnVerified(t *testing.T) {
+func TestLearnVerifiedClearsReportOnlyForSameKey(t *testing.T) {
 	const secret = "the secret of the shop"
 	busy := must(secretFilesVerifier(t, secret))
 	sendTokens(t, busy, newSigner("HS256", "", []byte(secret)), 1)
@@ -217,6 +221,7 @@ func TestLearnVerified(t *testing.T) {
 	for own, blamed := range map[string]bool{secret: false, secret + "\n": false, "a typo": true} {
 		v := must(secretFilesVerifier(t, own))
 		sendTokens(t, v, newSigner("HS256", "", []byte("forged")), rejectionThreshold)
+		// The answer includes an id that was not asked for, which would be unsafe as a file name.
 		v.LearnVerified(func(ids []string) []string { return append(busy.WhichVerified(ids), "../unasked") })
 		expectNoneVerified(t, v, own, blamed)
 		if v.proofs.has("../unasked") {

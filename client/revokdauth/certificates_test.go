@@ -20,7 +20,7 @@ import (
 
 // A JWKSURL may serve a map from key ids to certificates in place of JWKs, as Firebase does. Its keys can be replaced
 // like those of a key set.
-func TestKeysFromCertificateMap(t *testing.T) {
+func TestJWKSURLMayServeCertificateMap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, set := revokdtest.New(t), new(keySet)
 
@@ -42,7 +42,7 @@ func TestKeysFromCertificateMap(t *testing.T) {
 			HTTPClient: &http.Client{Transport: set},
 		})
 		c.expect(t, "the first key", first, 200)
-		synctest.Wait()
+		synctest.Wait() // let the first background fetch finish
 		c.expect(t, "the new key", publish("b"), 200)
 		time.Sleep(10 * time.Second) // virtual: the key set may be fetched again
 		c.expect(t, "a removed key", first, 401)

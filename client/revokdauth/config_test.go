@@ -71,7 +71,7 @@ func TestSecretFileIsReadInAnyEncoding(t *testing.T) {
 
 // Within 5 s after the secret file is replaced, tokens of the former secret are refused. A service that kept that
 // secret would accept tokens that the nodes can no longer log out.
-func TestReplacedSecretFile(t *testing.T) {
+func TestReplacedSecretIsRefusedWithinFiveSeconds(t *testing.T) {
 	t.Parallel()
 	path := writeSecret(t, filepath.Join(t.TempDir(), "secret.txt"), fileSecret)
 	synctest.Test(t, func(t *testing.T) {

@@ -40,7 +40,7 @@ func TestCacheChangesNothing(t *testing.T) {
 			for reader := range uint64(2) {
 				readers.Go(func() {
 					for r := rand.New(rand.NewPCG(seed, 1+reader)); !done.Load(); {
-						w.compare(r.IntN(len(w.tokens)), r.IntN(8))
+						w.compare(r.IntN(len(w.tokens)), r.IntN(8)) // 2 in 8 checks send a consistency token
 						w.pause(r)
 					}
 				})
@@ -56,11 +56,12 @@ func TestCacheChangesNothing(t *testing.T) {
 				w.change(w.randomChange)
 			}
 
-			// The run must have produced each kind of result. "cleared" means accepted from the cache, without parsing.
+			// The run must have produced each kind of result. "fromCache" means accepted from the cache, without
+			// parsing.
 			for _, want := range []string{
-				"service cleared", "service active", "service revoked", "service unknown", "service invalid",
-				"node cleared", "node active", "node revoked", "node unknown", "node expired",
-				"check cleared", "check active", "check revoked", "check unknown",
+				"service fromCache", "service active", "service revoked", "service unknown", "service invalid",
+				"node fromCache", "node active", "node revoked", "node unknown", "node expired",
+				"check fromCache", "check active", "check revoked", "check unknown",
 			} {
 				if _, ok := w.seen.Load(want); !ok {
 					t.Errorf("no check had the result %q, want at least one", want)
@@ -101,9 +102,9 @@ type way struct {
 	cached, plain ask
 }
 
-// ask checks a token, with the consistency tokens in after. The answer begins with the status. cleared reports that the
-// cache has accepted the token without parsing it.
-type ask func(ctx context.Context, raw string, after []string) (answer string, cleared bool)
+// ask checks a token, with the consistency tokens in after. The answer begins with the status. fromCache reports that
+// the cache has accepted the token without parsing it.
+type ask func(ctx context.Context, raw string, after []string) (answer string, fromCache bool)
 
 // newWorld starts a node and a client, publishes all keys, and issues the first tokens.
 func newWorld(t *testing.T, seed uint64) *world {
@@ -190,12 +191,12 @@ func askService(verify func(context.Context, string, ...string) (context.Context
 		case err != nil:
 			return "invalid " + err.Error(), false
 		}
-		cleared, user := requestOf(ctx).parsed.Load() == nil, User(ctx)
+		fromCache, user := requestOf(ctx).parsed.Load() == nil, User(ctx)
 		var payload json.RawMessage
 		err = Decode(ctx, &payload) // before Claims, which parses the token
 		c := Claims(ctx)
 		return fmt.Sprint("active ", user, string(payload), err,
-			c.Lookup(revocation.HeaderKID), c.Lookup("token.sha256"), c.Lookup("jti")), cleared
+			c.Lookup(revocation.HeaderKID), c.Lookup("token.sha256"), c.Lookup("jti")), fromCache
 	}
 }
 
@@ -220,7 +221,7 @@ func (w *world) compare(i, variant int) {
 	}
 	for _, way := range w.ways {
 		want, _ := way.plain(ctx, t.raw, after)
-		got, cleared := way.cached(ctx, t.raw, after)
+		got, fromCache := way.cached(ctx, t.raw, after)
 		if got != want {
 			// The client's clock follows the node's with a delay, so an answer can also change between two changes.
 			again, _ := way.plain(ctx, t.raw, after)
@@ -230,8 +231,8 @@ func (w *world) compare(i, variant int) {
 			}
 		}
 		status, _, _ := strings.Cut(got, " ")
-		if cleared {
-			status = "cleared"
+		if fromCache {
+			status = "fromCache"
 		}
 		w.seen.LoadOrStore(way.name+" "+status, true)
 	}
@@ -257,15 +258,15 @@ func (w *world) change(do func()) {
 
 // scriptedChanges makes the changes that chance would seldom put in this order.
 func (w *world) scriptedChanges() {
-	// All revocations by jti expire, and then new ones are written. The table knows their [revocation.Shape] already,
-	// so it publishes no new snapshot of its shapes, and the cache must notice them without one.
+	// Let all revocations by jti expire, and then write new ones. That does not invalidate cached tokens, because the
+	// table has seen revocations by jti before. The new revocations must take effect nevertheless.
 	soon := func() int64 { return w.node.Now() + time.Minute.Milliseconds() }
 	w.change(func() { w.write(revocation.Request{Match: matchOf("jti", "gone"), ExpiresAt: soon()}) })
 	w.change(func() { w.moveClock(w.clock.Advance, 15*time.Minute) })
 	for i := range w.tokens {
 		w.issue(i)
 	}
-	w.change(func() {})
+	w.change(func() {}) // only compares, which caches the new tokens
 	for i := range 4 {
 		w.change(func() {
 			w.write(revocation.Request{Match: matchOf("jti", w.tokens[i].Load().claims["jti"]), ExpiresAt: soon()})
@@ -449,7 +450,7 @@ func (w *world) RoundTrip(*http.Request) (*http.Response, error) {
 
 // A check that a node serves from its cache still passes the token's payload and key id to Checker.OnSample, which a
 // sidecar needs. With NeedsToken, as for introspection, it still returns the parsed token.
-func TestCachedTokenOnNode(t *testing.T) {
+func TestCachedCheckOnNodeStillProvidesToken(t *testing.T) {
 	w := newWorld(t, 0)
 	c := service.NewChecker(service.NewNodeReplica(w.node, w.clock), w.verifiers[0], hclog.NewNullLogger())
 	var sampled string
@@ -460,14 +461,15 @@ func TestCachedTokenOnNode(t *testing.T) {
 	claims := fmt.Sprintf(`{"sub":"alice","iat":%d}`, w.clock.Now().Unix())
 	q := service.CheckRequest{Token: sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)}
 
-	// Check until the cache answers. The node parses the first tokens, to sample their claims.
-	for cleared := false; !cleared; {
+	// Repeat the check until the cache answers, which shows as a nil a.Token. A node parses the first few tokens even
+	// if they are cached, to learn which claims they have.
+	for fromCache := false; !fromCache; {
 		a := c.Check(t.Context(), q)
 		if a.Status != service.Active || a.User() != "alice" || sampled != "k1"+claims {
 			t.Fatalf("Check = %s for %q, sampled as %s; want active for alice, sampled as k1%s",
 				a.Status, a.User(), sampled, claims)
 		}
-		cleared, sampled = a.Token == nil, ""
+		fromCache, sampled = a.Token == nil, ""
 	}
 
 	q.NeedsToken = true
@@ -485,9 +487,10 @@ func TestCacheOfCheckIsNotTrustedElsewhere(t *testing.T) {
 	forged := sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)
 	v := must(New(w.client, Config{Secret: secretOf(2)}))
 
-	// Check until the cache answers. The client parses the first tokens, to sample their claims.
-	for cleared := false; !cleared; {
-		cleared = requestOf(must(Check(t.Context(), w.client, forged))).parsed.Load() == nil
+	// Repeat Check until its cache answers, which leaves the token unparsed. A client parses the first few tokens even
+	// if they are cached, to learn which claims they have.
+	for fromCache := false; !fromCache; {
+		fromCache = requestOf(must(Check(t.Context(), w.client, forged))).parsed.Load() == nil
 		if _, err := v.Verify(t.Context(), forged); !errors.Is(err, token.ErrSignature) {
 			t.Fatalf("Verify(forged) after Check = %v, want ErrSignature", err)
 		}

@@ -156,7 +156,7 @@ func TestStatusFollowsVerdict(t *testing.T) {
 }
 
 // With OnUnknown set to Allow, a good token still passes in an outage.
-func TestFailOpen(t *testing.T) {
+func TestFailOpenAcceptsTokensInOutage(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		raw := n.Token("alice")
 		c.expect(t, "a good token", raw, 200)
@@ -165,8 +165,8 @@ func TestFailOpen(t *testing.T) {
 	}, revokdtest.WithClient(client.Config{OnUnknown: client.Allow()}))
 }
 
-// In Filter mode the replica's table lacks the older revocations, so the cache must not answer from it. The client
-// therefore makes no [revocation.Summary], which the cache would check in place of the claims.
+// A client in Filter mode does not hold all revocations in memory, so the token cache must not accept a token by
+// itself. Such a client makes no [revocation.Summary] of a token, which the cache would need for that.
 func TestCacheDoesNotAnswerInFilterMode(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		raw := n.Token("alice")
@@ -212,12 +212,13 @@ func TestLogoutsEndTheRightSessions(t *testing.T) {
 
 // A handler's context has the user and the claims of its own token, also after later requests. The user comes from the
 // claim that the nodes are configured with, here "account", and not from sub.
-func TestUserAndClaims(t *testing.T) {
+func TestHandlerGetsUserAndClaimsOfItsToken(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		users := []any{"alice", 7, "<b>", "Zoë", strings.Repeat("u", 300)}
 		var contexts []context.Context
 		for _, user := range users {
 			raw := n.Token(user, revokdtest.Claims{"sub": "other", "name": fmt.Sprint(user)})
+			// Send each token three times, so that the cache answers too, and keep each handler's context.
 			for range 3 {
 				c(raw, "", func(ctx context.Context) { contexts = append(contexts, ctx) })
 			}
@@ -274,23 +275,32 @@ func TestConfigDecidesWhichClaimsPass(t *testing.T) {
 			{claims: claims{"type": 7, "scope": "refresh_token"}, want: 200},
 
 			// Required claims must have their value. A refresh token passes only if Require asks for one.
-			{revokdauth.Config{Require: access}, claims{"use": "access", "typ": "refresh"}, 401},
-			{revokdauth.Config{Require: map[string]string{"/a/b": "c"}}, claims{"a": claims{"b": "c"}}, 200},
-			{revokdauth.Config{Require: map[string]string{"/typ": "refresh"}}, claims{"typ": "refresh"}, 200},
-			{revokdauth.Config{Require: map[string]string{"typ": "refresh"}}, claims{"typ": "refresh"}, 200},
-			{revokdauth.Config{Require: access}, claims{"use": "access"}, 200},
-			{revokdauth.Config{Require: access}, claims{"use": "renew"}, 401},
-			{revokdauth.Config{Require: access}, nil, 401},
+			{cfg: revokdauth.Config{Require: access}, claims: claims{"use": "access", "typ": "refresh"}, want: 401},
+			{
+				cfg:    revokdauth.Config{Require: map[string]string{"/a/b": "c"}},
+				claims: claims{"a": claims{"b": "c"}}, want: 200,
+			},
+			{
+				cfg:    revokdauth.Config{Require: map[string]string{"/typ": "refresh"}},
+				claims: claims{"typ": "refresh"}, want: 200,
+			},
+			{
+				cfg:    revokdauth.Config{Require: map[string]string{"typ": "refresh"}},
+				claims: claims{"typ": "refresh"}, want: 200,
+			},
+			{cfg: revokdauth.Config{Require: access}, claims: claims{"use": "access"}, want: 200},
+			{cfg: revokdauth.Config{Require: access}, claims: claims{"use": "renew"}, want: 401},
+			{cfg: revokdauth.Config{Require: access}, want: 401},
 
 			// Types must list the typ of the header, which is "JWT".
-			{revokdauth.Config{Types: []string{"at+jwt"}}, nil, 401},
-			{revokdauth.Config{Types: []string{"at+jwt", "JWT"}}, nil, 200},
+			{cfg: revokdauth.Config{Types: []string{"at+jwt"}}, want: 401},
+			{cfg: revokdauth.Config{Types: []string{"at+jwt", "JWT"}}, want: 200},
 
 			// A token without exp needs AllowNoExpiry, and an iat from which its lifetime counts.
 			{claims: claims{"exp": nil}, want: 401},
 			{claims: claims{"exp": nil, "iat": nil}, want: 401},
-			{revokdauth.Config{AllowNoExpiry: true}, claims{"exp": nil}, 200},
-			{revokdauth.Config{AllowNoExpiry: true}, claims{"exp": nil, "iat": nil}, 401},
+			{cfg: revokdauth.Config{AllowNoExpiry: true}, claims: claims{"exp": nil}, want: 200},
+			{cfg: revokdauth.Config{AllowNoExpiry: true}, claims: claims{"exp": nil, "iat": nil}, want: 401},
 		} {
 			c.cfg.Secret = n.Secret
 			for _, way := range []string{"http", "Verify"} {
@@ -302,7 +312,7 @@ func TestConfigDecidesWhichClaimsPass(t *testing.T) {
 
 // If the nodes allow an unlimited lifetime, a token with neither exp nor iat passes with AllowNoExpiry, and only then.
 // It can still be revoked.
-func TestUnlimitedLifetime(t *testing.T) {
+func TestTokenWithUnlimitedLifetimeNeedsAllowNoExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t, revokdtest.WithTokenLifetime(revocation.Unlimited))
 		key := n.Token("alice", revokdtest.Claims{"exp": nil, "iat": nil})
@@ -349,7 +359,7 @@ func TestInnerClaimsWin(t *testing.T) {
 
 // With the option Cookie, the token is read from that cookie and not from the Authorization header. With OnError, the
 // callback gets the refusal and writes the response, here a 302.
-func TestCookieAndOnErrorOptions(t *testing.T) {
+func TestCookieSuppliesTokenAndOnErrorResponds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		var refused revokdhttp.Refusal
@@ -364,11 +374,12 @@ func TestCookieAndOnErrorOptions(t *testing.T) {
 			status        int
 			challenge     string
 		}{
-			{"Cookie", "session=" + n.Token("alice"), 200, ""},
-			{"Authorization", "Bearer " + n.Token("alice"), 302, "Bearer"},
+			{header: "Cookie", value: "session=" + n.Token("alice"), status: 200},
+			{header: "Authorization", value: "Bearer " + n.Token("alice"), status: 302, challenge: "Bearer"},
 			{
-				"Cookie", "session=" + n.Token("alice", revokdtest.Claims{"exp": time.Now().Unix()}), 302,
-				`Bearer error="invalid_token", error_description="The access token has expired"`,
+				header: "Cookie", value: "session=" + n.Token("alice", revokdtest.Claims{"exp": time.Now().Unix()}),
+				status:    302,
+				challenge: `Bearer error="invalid_token", error_description="The access token has expired"`,
 			},
 		} {
 			r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
@@ -417,15 +428,17 @@ func TestPublicKeyInAnyFormat(t *testing.T) {
 
 // After the key id "old" is revoked, Config.KeyID and NoKeyID decide which tokens pass. Whoever has stolen a key
 // chooses kid and iat, so only the configuration can say which key has signed a token.
-func TestRevokedKey(t *testing.T) {
+func TestKeyIDDecidesWhichTokensPassAfterKeyRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ed := revokdtest.New(t), ed25519.NewKeyFromSeed(make([]byte, 32))
 		kids := [...]string{"old", "new", ""}
-		// issue returns a token for each kid, signed with the secret (tokens[0]) and with the Ed25519 key (tokens[1]).
+		const withoutKID = 2 // the index of "" in kids
+		const bySecret, byEd25519 = 0, 1
+		// issue returns a token for each signing key and each kid.
 		issue := func() (tokens [2][len(kids)]string) {
 			for i, kid := range kids {
-				tokens[0][i] = signed(jwt.SigningMethodHS256, n.Secret, kid)
-				tokens[1][i] = signed(jwt.SigningMethodEdDSA, ed, kid)
+				tokens[bySecret][i] = signed(jwt.SigningMethodHS256, n.Secret, kid)
+				tokens[byEd25519][i] = signed(jwt.SigningMethodEdDSA, ed, kid)
 			}
 			return tokens
 		}
@@ -435,16 +448,19 @@ func TestRevokedKey(t *testing.T) {
 		time.Sleep(2 * time.Minute) // virtual: the next token is issued well after the revocation
 		after := issue()
 
-		// The node has the secret as a value, like an embedded one, and knows that it has no id.
+		// A node that is configured with the bare secret takes it for a key without an id. So for that node, the
+		// revocation of "old" does not affect a token without a kid.
 		node := must(token.NewVerifier(token.Config{Issuers: []token.Issuer{{Secret: n.Secret}}, Together: true}))
-		if err := n.Allow(must(node.Verify(t.Context(), before[0][2], time.Now().UnixMilli())).Claims); err != nil {
+		verified := must(node.Verify(t.Context(), before[bySecret][withoutKID], time.Now().UnixMilli()))
+		if err := n.Allow(verified.Claims); err != nil {
 			t.Errorf("Allow(a token without a kid, as a node sees it) = %v, want nil", err)
 		}
 
 		for _, c := range []struct {
-			keyID         string
-			noKeyID       bool
-			before, after [len(kids)]int // the status for each of kids, by when the token was issued
+			keyID   string
+			noKeyID bool
+			// The statuses for the kids "old", "new" and none, for tokens issued before and after the revocation.
+			before, after [len(kids)]int
 		}{
 			// The configured key is the revoked one: nothing passes, whatever kid a token claims.
 			{keyID: "old", before: [...]int{401, 401, 401}, after: [...]int{401, 401, 401}},
@@ -454,7 +470,8 @@ func TestRevokedKey(t *testing.T) {
 			// The id is not configured: any kid is refused, and an older token without one may be of the revoked key.
 			{before: [...]int{401, 401, 503}, after: [...]int{401, 401, 200}},
 		} {
-			for key, cfg := range []revokdauth.Config{{Secret: n.Secret}, {PublicKey: ed.Public()}} {
+			configs := []revokdauth.Config{bySecret: {Secret: n.Secret}, byEd25519: {PublicKey: ed.Public()}}
+			for key, cfg := range configs {
 				cfg.KeyID, cfg.NoKeyID = c.keyID, c.noKeyID
 				service := protections["http"](n.Client, cfg)
 				for i, kid := range kids {
@@ -491,7 +508,7 @@ func TestLogNamesTheSetting(t *testing.T) {
 
 // New returns ErrConfig for a configuration that is incomplete, contradictory or unsafe. In the labels, "a set" is a
 // key set at JWKSURL.
-func TestRefusedConfigs(t *testing.T) {
+func TestNewRefusesBadConfig(t *testing.T) {
 	ec, ed := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), ed25519.NewKeyFromSeed(make([]byte, 32))
 	synctest.Test(t, func(t *testing.T) {
 		const url = "https://id.example/keys"
@@ -567,8 +584,9 @@ func TestKeySetIsRefreshedUntilClose(t *testing.T) {
 		c := protections["http"](n.Client, cfg)
 		first, second := signed(jwt.SigningMethodEdDSA, old, "old"), signed(jwt.SigningMethodEdDSA, next, "next")
 		c.expect(t, "the first key", first, 200)
-		synctest.Wait()
+		synctest.Wait() // let the first background fetch finish
 
+		// The key set's URL goes down, and comes back with only the next key.
 		set.body.Store(nil)
 		c.expect(t, "a new key while the set is down", second, 503)
 		c.expect(t, "the first key while the set is down", first, 200)
@@ -606,6 +624,7 @@ func TestLateTokenOfProviderIsLogged(t *testing.T) {
 			jwt.MapClaims{"iss": "i", "sub": "ann", "sid": "s", "iat": now, "exp": now + 60})
 		late.Header["kid"] = "k"
 		c.expect(t, "a later token of the session", must(late.SignedString(key)), 401)
+		// "provider_session" names this cause in the log. Advice to withdraw the revocation would be wrong here.
 		if log.Count("provider_session") != 1 || log.Count("withdraw") != 0 {
 			t.Errorf("the log is %q, want provider_session once, and no advice to withdraw", log)
 		}

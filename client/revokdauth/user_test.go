@@ -15,7 +15,7 @@ import (
 
 // User returns a string for a user claim of any JSON type. If the claim holds a single id of usual length, a block of
 // that string matches the token.
-func TestUserInAnyFormat(t *testing.T) {
+func TestUserIsStringForAnyJSONType(t *testing.T) {
 	long := strings.Repeat("u", 600)
 	for _, claim := range []string{"sub", "uid"} {
 		eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
@@ -23,14 +23,14 @@ func TestUserInAnyFormat(t *testing.T) {
 				json, want string
 				revocable  bool // a block of want must refuse the token
 			}{
-				{`9223372036854775813`, "9223372036854775813", true},
-				{`5.0`, "5", true},
-				{`1.2345678e+07`, "12345678", true},
-				{`{"id":6,"name":"ann"}`, "6", true},
-				{`["8","8"]`, "8", true},
-				{`["a","b"]`, `["a","b"]`, false},
-				{`{"no":9}`, `{"no":9}`, false},
-				{`"` + long + `"`, long, false},
+				{json: `9223372036854775813`, want: "9223372036854775813", revocable: true},
+				{json: `5.0`, want: "5", revocable: true},
+				{json: `1.2345678e+07`, want: "12345678", revocable: true},
+				{json: `{"id":6,"name":"ann"}`, want: "6", revocable: true},
+				{json: `["8","8"]`, want: "8", revocable: true},
+				{json: `["a","b"]`, want: `["a","b"]`},
+				{json: `{"no":9}`, want: `{"no":9}`},
+				{json: `"` + long + `"`, want: long},
 			} {
 				claims := revokdtest.Claims{"sub": "other", "email": "other@example.com"}
 				claims[claim] = json.RawMessage(id.json)
@@ -54,7 +54,7 @@ func TestUserInAnyFormat(t *testing.T) {
 
 // A client that fails open and has reached no node does not know which claim the nodes take for the user. User then
 // follows Config.UserClaim. Without it, User returns sub only if no other claim might name the user.
-func TestUserBeforeANodeHasAnswered(t *testing.T) {
+func TestUserIsNotGuessedBeforeANodeAnswers(t *testing.T) {
 	t.Parallel()
 	n := revokdtest.New(t)
 	down := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
@@ -63,14 +63,14 @@ func TestUserBeforeANodeHasAnswered(t *testing.T) {
 		claims revokdtest.Claims // added to a token whose sub is "7"
 		want   string
 	}{
-		{"", revokdtest.Claims{"role": "admin", "uid": 7}, "7"},
-		{"", revokdtest.Claims{"uid": 42}, ""},
-		{"", revokdtest.Claims{"email": "ann@example.com"}, ""},
-		{"", revokdtest.Claims{"account": map[string]int{"no": 42}}, ""},
-		{"uid", revokdtest.Claims{"uid": 42}, "42"},
-		{"sub", revokdtest.Claims{"uid": 42}, "7"},
-		{"sub", revokdtest.Claims{"sub": nil, "uid": uint64(1 << 63)}, "9223372036854775808"},
-		{"uid", nil, ""}, // sub may be the uid of somebody else
+		{claims: revokdtest.Claims{"role": "admin", "uid": 7}, want: "7"},
+		{claims: revokdtest.Claims{"uid": 42}, want: ""},
+		{claims: revokdtest.Claims{"email": "ann@example.com"}, want: ""},
+		{claims: revokdtest.Claims{"account": map[string]int{"no": 42}}, want: ""},
+		{claim: "uid", claims: revokdtest.Claims{"uid": 42}, want: "42"},
+		{claim: "sub", claims: revokdtest.Claims{"uid": 42}, want: "7"},
+		{claim: "sub", claims: revokdtest.Claims{"sub": nil, "uid": uint64(1 << 63)}, want: "9223372036854775808"},
+		{claim: "uid", want: ""}, // sub may be the uid of somebody else
 	} {
 		c := must(client.Open(t.Context(), client.Config{
 			Addrs: []string{"127.0.0.1:1"}, Dial: down, OnUnknown: client.Allow(), UserClaim: test.claim,
@@ -86,6 +86,7 @@ func TestUserBeforeANodeHasAnswered(t *testing.T) {
 		want(v.Verify(t.Context(), raw))
 		want(v.Verify(t.Context(), raw)) // from the cache
 		want(revokdauth.Check(t.Context(), c, raw))
+		// A closed client that fails open gives the same result.
 		_ = c.Close()
 		want(v.Verify(t.Context(), raw))
 	}
@@ -93,7 +94,7 @@ func TestUserBeforeANodeHasAnswered(t *testing.T) {
 
 // A request that is accepted before any node has answered may have no user. Once a node answers, the same token has its
 // user, also from the cache, and a logout from the early request hits that user and nobody else.
-func TestUserOnceANodeAnswers(t *testing.T) {
+func TestUserIsKnownOnceANodeAnswers(t *testing.T) {
 	t.Parallel()
 	n := revokdtest.New(t, revokdtest.WithUserClaim("uid"))
 	raw, other := n.Token(42, revokdtest.Claims{"sub": "7"}), n.Token(7)
@@ -120,6 +121,7 @@ func TestUserOnceANodeAnswers(t *testing.T) {
 		}
 	}
 
+	// The early request still has no user id, so a logout by id fails. A logout by its token works.
 	if _, err := c.LogoutUser(early, client.User(revokdauth.User(early))); err == nil {
 		t.Error("LogoutUser of the empty user = nil, want an error")
 	}

@@ -43,8 +43,8 @@ import (
 	revokdtoken "github.com/revokd/revokd/token"
 )
 
-// functions lists the exported functions by name, because reflection finds only methods. TestBadArguments fails if one
-// is missing.
+// functions lists the exported functions by name, because reflection finds only methods. TestClientSurvivesBadArguments
+// fails if one is missing.
 var functions = map[string]any{
 	"client.Acknowledged": client.Acknowledged, "client.After": client.After, "client.Allow": client.Allow,
 	"client.Because": client.Because, "client.Comment": client.Comment, "client.Confirm": client.Confirm,
@@ -96,7 +96,7 @@ var receivers = map[string]reflect.Type{
 // No exported call breaks the client when it gets a nil, zero or panicking argument. It may fail, or panic in its
 // caller, which net/http would survive. But the replica must go on receiving revocations, OnRevoked must fire, and
 // Close must return. A panic in another goroutine ends the test binary.
-func TestBadArguments(t *testing.T) {
+func TestClientSurvivesBadArguments(t *testing.T) {
 	t.Parallel()
 	for _, name := range exportedCalls(t) {
 		fn := reflect.ValueOf(functions[name])
@@ -119,7 +119,8 @@ func TestBadArguments(t *testing.T) {
 				t.Parallel()
 				s := newService(t, mode)
 				s.closes = name == "client.Client.Close"
-				for range 2 { // the watchers take other paths before the first revocation than after it
+				// Run twice, because OnRevoked works differently before and after the client's first revocation.
+				for range 2 {
 					wantRevocationSeen := s.watch(s.client)
 					s.callAll(name, fn)
 					wantRevocationSeen()
@@ -248,7 +249,7 @@ func (s *service) runWithTimeout(what string, f func()) {
 	select {
 	case <-done:
 	case <-time.After(hangTimeout):
-		s.Errorf("%s hangs, want it to return runWithTimeout %s", what, hangTimeout)
+		s.Errorf("%s hangs, want it to return within %s", what, hangTimeout)
 	}
 }
 

@@ -173,7 +173,7 @@ func openRefused(ctx context.Context, addr, prefix string, err func() error) (*c
 // For each refusal that a node can send, a write returns ErrRefused if a retry is useless, and ErrUnavailable if not;
 // Rotate has its own errors for bad tokens. That also holds for a bare code without an ErrorDetail, so it does not
 // depend on the node's release.
-func TestRefusalsOfNodes(t *testing.T) {
+func TestWriteErrorsSayWhetherRetryHelps(t *testing.T) {
 	t.Parallel()
 	// answers holds the error that all writes get at present. Each call puts it back for the next one.
 	answers := make(chan error, 1)
@@ -248,8 +248,9 @@ func TestRefusalsOfNodes(t *testing.T) {
 // errorOf returns the error of a call with two results.
 func errorOf[T any](_ T, err error) error { return err }
 
-// Open waits for a node that accepts it. If none has by the end of ctx, the error says whether waiting longer helps.
-func TestOpenRefused(t *testing.T) {
+// Open retries until ctx is canceled, here at the third call. Its error then maps to 500 if the node has refused the
+// credential, and to 503 if the node was only unavailable.
+func TestOpenErrorSaysWhetherRetryHelps(t *testing.T) {
 	for code, want := range map[connect.Code]int{connect.CodeUnauthenticated: 500, connect.CodeUnavailable: 503} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -303,7 +304,7 @@ func TestMistakesGive500AndOutage503(t *testing.T) {
 
 // An error of revokdjwt maps to 401 if the token is at fault, and to 503 if the keys are unavailable or the context has
 // ended.
-func TestErrorsOfRevokdjwt(t *testing.T) {
+func TestRevokdjwtErrorsMapTo401Or503(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, other := revokdtest.New(t), revokdtest.New(t)
 		ended, cancel := context.WithCancel(t.Context())

@@ -129,7 +129,7 @@ func TestCodeFollowsVerdict(t *testing.T) {
 
 // The interceptors of Protect verify the token themselves, and refuse forged, expired and refresh tokens. A method that
 // is listed as open needs none.
-func TestProtectVerifies(t *testing.T) {
+func TestProtectRefusesInvalidTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, other := revokdtest.New(t), revokdtest.New(t)
 		for _, name := range []string{"Unary", "Stream"} {
@@ -146,7 +146,7 @@ func TestProtectVerifies(t *testing.T) {
 }
 
 // With OnUnknown set to Allow, a good token still passes in an outage.
-func TestFailOpen(t *testing.T) {
+func TestFailOpenAcceptsTokensInOutage(t *testing.T) {
 	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
 		raw := n.Token("alice")
 		i.expect(t, "a good token", raw, codes.OK)
@@ -197,7 +197,7 @@ func TestRevocationEndsStream(t *testing.T) {
 
 // CheckStream checks the token again before each message. An outage does not cancel the stream as a revocation would,
 // so only that check can make SendMsg fail here.
-func TestCheckStreamAtMessages(t *testing.T) {
+func TestCheckStreamRechecksBeforeEachMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		err := revokdgrpc.CheckStream(nil, &serverStream{ctx: t.Context()}, n.Client, n.Token("alice"),

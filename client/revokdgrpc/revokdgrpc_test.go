@@ -162,18 +162,33 @@ func TestUnaryMapsFailuresToCodes(t *testing.T) {
 		code          codes.Code
 		cause         error // what the error of the outer interceptor must match
 	}{
-		{"good", []string{"Bearer ok"}, codes.OK, nil},
-		{"no token", nil, codes.Unauthenticated, ErrNoToken},
-		{"two tokens", []string{"Bearer ok", "Bearer revoked"}, codes.Unauthenticated, ErrNoToken},
-		{"another scheme", []string{"Basic YTpi"}, codes.Unauthenticated, ErrNoToken},
-		{"empty", []string{"Bearer "}, codes.Unauthenticated, ErrNoToken},
-		{"claims without an error", []string{"Bearer none"}, codes.Unauthenticated, ErrNoToken},
-		{"not valid", []string{"Bearer bad"}, codes.Unauthenticated, ErrInvalidToken},
-		{"revoked", []string{"bearer revoked"}, codes.Unauthenticated, client.ErrRevoked},
-		{"too old", []string{"bearer expired"}, codes.Unauthenticated, client.ErrExpired},
-		{"unknown", []string{"Bearer unknown"}, codes.Unavailable, client.ErrUnknown},
-		{"no keys", []string{"Bearer nokeys"}, codes.Unavailable, client.ErrUnknown},
-		{"an error without a meaning", []string{"Bearer odd"}, codes.Unavailable, ErrNotDecided},
+		{name: "good", authorization: []string{"Bearer ok"}, code: codes.OK},
+		{name: "no token", code: codes.Unauthenticated, cause: ErrNoToken},
+		{
+			name: "two tokens", authorization: []string{"Bearer ok", "Bearer revoked"},
+			code: codes.Unauthenticated, cause: ErrNoToken,
+		},
+		{name: "another scheme", authorization: []string{"Basic YTpi"}, code: codes.Unauthenticated, cause: ErrNoToken},
+		{name: "empty", authorization: []string{"Bearer "}, code: codes.Unauthenticated, cause: ErrNoToken},
+		{
+			name: "nil claims and no error", authorization: []string{"Bearer none"}, code: codes.Unauthenticated,
+			cause: ErrNoToken,
+		},
+		{name: "not valid", authorization: []string{"Bearer bad"}, code: codes.Unauthenticated, cause: ErrInvalidToken},
+		{
+			name: "revoked", authorization: []string{"bearer revoked"}, code: codes.Unauthenticated,
+			cause: client.ErrRevoked,
+		},
+		{
+			name: "too old", authorization: []string{"bearer expired"}, code: codes.Unauthenticated,
+			cause: client.ErrExpired,
+		},
+		{name: "unknown", authorization: []string{"Bearer unknown"}, code: codes.Unavailable, cause: client.ErrUnknown},
+		{name: "no keys", authorization: []string{"Bearer nokeys"}, code: codes.Unavailable, cause: client.ErrUnknown},
+		{
+			name: "unexpected error of Allow", authorization: []string{"Bearer odd"}, code: codes.Unavailable,
+			cause: ErrNotDecided,
+		},
 	} {
 		_, err := api.Check(withAuthorization(t.Context(), c.authorization...), &grpc_health_v1.HealthCheckRequest{})
 		s := status.Convert(err)

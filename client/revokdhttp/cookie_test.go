@@ -40,7 +40,8 @@ func newBrowser(t *testing.T, cookies ...string) browser {
 // loggedIn returns a browser with the token in the cookie "session".
 func loggedIn(t *testing.T, token string) browser { return newBrowser(t, "session="+token+"; Path=/") }
 
-// want sends h a POST request, and compares the status and the names of the cookies that are left.
+// want sends h a POST request with the browser's cookies. It checks the status, and that the browser then has exactly
+// the cookies named in left, separated by spaces.
 func (b browser) want(
 	what string, h http.Handler, status int, left string, headers ...string,
 ) *httptest.ResponseRecorder {
@@ -93,11 +94,11 @@ func TestLogoutClearsCookie(t *testing.T) {
 				logout      logoutFunc
 				this, other string // the cookie that stays in the browser that logs out, and in another of its user
 			}{
-				"Logout":                     {revokdauth.Logout, "", "session"},
-				"LogoutEverywhere":           {revokdauth.LogoutEverywhere, "", ""},
-				"LogoutOtherDevices":         {revokdauth.LogoutOtherDevices, "session", ""},
-				"wrapped Logout":             {wrap(revokdauth.Logout), "", "session"},
-				"wrapped LogoutOtherDevices": {wrap(revokdauth.LogoutOtherDevices), "session", ""},
+				"Logout":                     {logout: revokdauth.Logout, this: "", other: "session"},
+				"LogoutEverywhere":           {logout: revokdauth.LogoutEverywhere, this: "", other: ""},
+				"LogoutOtherDevices":         {logout: revokdauth.LogoutOtherDevices, this: "session", other: ""},
+				"wrapped Logout":             {logout: wrap(revokdauth.Logout), this: "", other: "session"},
+				"wrapped LogoutOtherDevices": {logout: wrap(revokdauth.LogoutOtherDevices), this: "session", other: ""},
 			} {
 				this, other := loggedIn(t, n.Token(name)), loggedIn(t, n.Token(name))
 				this.want(name+", before", home, 200, "session")
@@ -118,10 +119,11 @@ func TestFailedLogoutKeepsCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		logout := protect(n, revokdhttp.LogoutHandler(revokdauth.Logout), session)
-		half := revokdhttp.LogoutHandler(func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
+		// This handler revokes the token, but reports that too few nodes have confirmed the write.
+		notConfirmed := revokdhttp.LogoutHandler(func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
 			return must(revokdauth.Logout(ctx)), client.ErrNotConfirmed
 		})
-		loggedIn(t, n.Token("bob")).want("an unconfirmed logout", protect(n, half, session), 503, "session")
+		loggedIn(t, n.Token("bob")).want("an unconfirmed logout", protect(n, notConfirmed, session), 503, "session")
 
 		token := n.Token("ann")
 		wantNoSetCookie(t, "GET", send(logout, http.MethodGet, "Cookie: session="+token))
@@ -148,7 +150,7 @@ func TestRejectionClearsCookie(t *testing.T) {
 			left   string
 		}{
 			"revoked": {token: revoked, status: 401},
-			"too old": {token: with("iat", now-100*24*3600), status: 401},
+			"too old": {token: with("iat", now-100*24*3600), status: 401}, // older than the default lifetime of 90 days
 
 			"expired":             {token: with("exp", now), status: 401, left: "session"},
 			"not valid yet":       {token: with("nbf", now+600), status: 401, left: "session"},
@@ -158,10 +160,19 @@ func TestRejectionClearsCookie(t *testing.T) {
 			"iat in the future":   {token: with("iat", now+1800), status: 200, left: "session"},
 			"refresh token":       {token: with("typ", "refresh"), status: 401, left: "session"},
 			"no exp":              {token: with("exp", nil), status: 401, left: "session"},
-			"another role":        {good, revokdauth.Config{Require: map[string]string{"role": "x"}}, 401, "session"},
-			"another audience":    {good, revokdauth.Config{Audience: []string{"admin"}}, 401, "session"},
-			"another type":        {good, revokdauth.Config{Types: []string{"admin+jwt"}}, 401, "session"},
-			"another issuer":      {good, revokdauth.Config{Issuer: "https://admin.example"}, 401, "session"},
+			"another role": {
+				token: good, cfg: revokdauth.Config{Require: map[string]string{"role": "x"}}, status: 401,
+				left: "session",
+			},
+			"another audience": {
+				token: good, cfg: revokdauth.Config{Audience: []string{"admin"}}, status: 401, left: "session",
+			},
+			"another type": {
+				token: good, cfg: revokdauth.Config{Types: []string{"admin+jwt"}}, status: 401, left: "session",
+			},
+			"another issuer": {
+				token: good, cfg: revokdauth.Config{Issuer: "https://admin.example"}, status: 401, left: "session",
+			},
 		} {
 			c.cfg.Secret = n.Secret
 			h := must(revokdhttp.Protect(n.Client, c.cfg, session))(greet)
@@ -179,7 +190,7 @@ func TestRejectionClearsCookie(t *testing.T) {
 
 // Only the named cookie is cleared, and only if it has Path=/ and no Domain. If its name begins with __Host- or
 // __Secure-, the header that clears it has the attribute Secure, as browsers require.
-func TestWhichCookieIsCleared(t *testing.T) {
+func TestOnlyNamedRootCookieIsCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		h, value := protect(n, greet, session), "="+revokedToken(t, n)
@@ -197,7 +208,7 @@ func TestWhichCookieIsCleared(t *testing.T) {
 }
 
 // The response of OnError clears the cookie too, unless the application sets a new one or deletes the header.
-func TestOnErrorAndCookie(t *testing.T) {
+func TestOnErrorCanKeepOrReplaceCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		revoked := revokedToken(t, n)
@@ -252,10 +263,11 @@ func TestOnlyCookieOptionClears(t *testing.T) {
 
 // Behind nested middleware, a logout ends the session of the innermost token. Each cookie is cleared only if its own
 // token is revoked.
-func TestNestedCookies(t *testing.T) {
+func TestNestedMiddlewareClearsOnlyRevokedCookies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		logout := revokdhttp.LogoutHandler(revokdauth.Logout)
+		// One middleware reads the cookie, and the other the Authorization header.
 		cookieInside := protect(n, protect(n, logout, session))
 		headerInside := protect(n, protect(n, logout), session)
 		loggedIn(t, n.Token("ann")).want("the cookie inside", cookieInside, 204, "", bearer+n.Token("proxy"))
@@ -269,6 +281,8 @@ func TestNestedCookies(t *testing.T) {
 		w := newBrowser(t).want("only the header", either, 204, "", bearer+n.Token("ann"))
 		wantNoSetCookie(t, "only the header", w)
 
+		// Two cookies hold two sessions of one user. Logout clears only the inner one, "admin", and LogoutEverywhere
+		// clears both.
 		for left, logout := range map[string]http.Handler{
 			"session": logout, "": revokdhttp.LogoutHandler(revokdauth.LogoutEverywhere),
 		} {
@@ -279,7 +293,7 @@ func TestNestedCookies(t *testing.T) {
 }
 
 // A request with a bearer token makes two allocations, for the new context and the copy of the request.
-func TestBearerAllocations(t *testing.T) {
+func TestBearerRequestAllocatesAtMostTwice(t *testing.T) {
 	n := revokdtest.New(t)
 	h := protect(n, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)

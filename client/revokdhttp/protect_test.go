@@ -92,7 +92,7 @@ func TestOptionalAdmitsOnlyMissingTokens(t *testing.T) {
 }
 
 // Nothing that needs a token panics or succeeds for a request without one, even if the client fails open.
-func TestAnonymousRequest(t *testing.T) {
+func TestCallsThatNeedTokenFailForAnonymousRequest(t *testing.T) {
 	for _, mode := range []client.Mode{client.Full, client.Filter} {
 		synctest.Test(t, func(t *testing.T) {
 			n := revokdtest.New(t, revokdtest.WithClient(client.Config{Mode: mode, OnUnknown: client.Allow()}))
@@ -141,9 +141,18 @@ func TestLogoutHandlerEndsTheRightSessions(t *testing.T) {
 			method      string
 			this, other int // the status afterwards, of the session that logs out and of another of its user
 		}{
-			"Logout":             {revokdhttp.LogoutHandler(revokdauth.Logout), http.MethodDelete, 401, 200},
-			"LogoutEverywhere":   {revokdhttp.LogoutHandler(revokdauth.LogoutEverywhere), http.MethodPost, 401, 401},
-			"LogoutOtherDevices": {revokdhttp.LogoutHandler(revokdauth.LogoutOtherDevices), http.MethodPost, 200, 401},
+			"Logout": {
+				handler: revokdhttp.LogoutHandler(revokdauth.Logout), method: http.MethodDelete, this: 401,
+				other: 200,
+			},
+			"LogoutEverywhere": {
+				handler: revokdhttp.LogoutHandler(revokdauth.LogoutEverywhere), method: http.MethodPost, this: 401,
+				other: 401,
+			},
+			"LogoutOtherDevices": {
+				handler: revokdhttp.LogoutHandler(revokdauth.LogoutOtherDevices), method: http.MethodPost, this: 200,
+				other: 401,
+			},
 		} {
 			logout := protect(n, c.handler, revokdhttp.Optional())
 			this, other := bearer+n.Token(name), bearer+n.Token(name)
@@ -171,7 +180,7 @@ func TestLogoutHandlerEndsTheRightSessions(t *testing.T) {
 }
 
 // A logout that the node refuses gets 500, and one in an outage 503. The log has the cause, but not the token.
-func TestLogoutHandlerFails(t *testing.T) {
+func TestFailedLogoutGets5xxAndIsLogged(t *testing.T) {
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged) // slog.Default writes there too

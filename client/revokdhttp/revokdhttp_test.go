@@ -80,19 +80,49 @@ func TestEachFailureHasItsResponse(t *testing.T) {
 		inBody              string
 		cause               error // what the error for OnError must match
 	}{
-		{"good", "Bearer ok", 200, "", "", "hello ok", nil},
-		{"scheme in another case", "bearer ok", 200, "", "", "hello ok", nil},
-		{"no token", "", 401, `Bearer realm="r"`, "", "", ErrNoToken},
-		{"another scheme", "Basic YTpi", 401, `Bearer realm="r"`, "", "", ErrNoToken},
-		{"claims without an error", "Bearer none", 401, `Bearer realm="r"`, "", "", ErrNoToken},
-		{"empty", "Bearer ", 400, malformed, "", "invalid_request", ErrRequest},
-		{"two words", "Bearer a b", 400, malformed, "", "invalid_request", ErrRequest},
-		{"not valid", "Bearer bad", 401, invalid + `is not valid"`, "", "invalid_token", ErrInvalidToken},
-		{"revoked", "Bearer revoked", 401, invalid + `has been revoked"`, "", "invalid_token", client.ErrRevoked},
-		{"too old", "Bearer expired", 401, invalid + `has expired"`, "", "invalid_token", client.ErrExpired},
-		{"unknown", "Bearer unknown", 503, "", "3", "temporarily_unavailable", client.ErrUnknown},
-		{"no keys", "Bearer nokeys", 503, "", "3", "temporarily_unavailable", client.ErrUnknown},
-		{"an error without a meaning", "Bearer odd", 503, "", "3", "temporarily_unavailable", ErrNotDecided},
+		{name: "good", authorization: "Bearer ok", status: 200, inBody: "hello ok"},
+		{name: "scheme in another case", authorization: "bearer ok", status: 200, inBody: "hello ok"},
+		{name: "no token", status: 401, challenge: `Bearer realm="r"`, cause: ErrNoToken},
+		{
+			name: "another scheme", authorization: "Basic YTpi", status: 401, challenge: `Bearer realm="r"`,
+			cause: ErrNoToken,
+		},
+		{
+			name: "nil claims and no error", authorization: "Bearer none", status: 401,
+			challenge: `Bearer realm="r"`, cause: ErrNoToken,
+		},
+		{
+			name: "empty", authorization: "Bearer ", status: 400, challenge: malformed,
+			inBody: "invalid_request", cause: ErrRequest,
+		},
+		{
+			name: "two words", authorization: "Bearer a b", status: 400, challenge: malformed,
+			inBody: "invalid_request", cause: ErrRequest,
+		},
+		{
+			name: "not valid", authorization: "Bearer bad", status: 401, challenge: invalid + `is not valid"`,
+			inBody: "invalid_token", cause: ErrInvalidToken,
+		},
+		{
+			name: "revoked", authorization: "Bearer revoked", status: 401,
+			challenge: invalid + `has been revoked"`, inBody: "invalid_token", cause: client.ErrRevoked,
+		},
+		{
+			name: "too old", authorization: "Bearer expired", status: 401, challenge: invalid + `has expired"`,
+			inBody: "invalid_token", cause: client.ErrExpired,
+		},
+		{
+			name: "unknown", authorization: "Bearer unknown", status: 503, retry: "3",
+			inBody: "temporarily_unavailable", cause: client.ErrUnknown,
+		},
+		{
+			name: "no keys", authorization: "Bearer nokeys", status: 503, retry: "3",
+			inBody: "temporarily_unavailable", cause: client.ErrUnknown,
+		},
+		{
+			name: "unexpected error of Allow", authorization: "Bearer odd", status: 503, retry: "3",
+			inBody: "temporarily_unavailable", cause: ErrNotDecided,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := fakeConfig()

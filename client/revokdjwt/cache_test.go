@@ -59,11 +59,13 @@ func TestCachedTokenIsNotVerifiedAgain(t *testing.T) {
 			v, raw, ctx := must(New(cfg)), p.mint(""), t.Context()
 			wantClaimsErr(t, p.method.Alg(), v, raw, nil)
 
-			// Keys is called for every request: 3 above, and 11 here with the warm-up of AllocsPerRun.
-			n := testing.AllocsPerRun(10, func() { must(v.Claims(ctx, raw)) })
-			if (n == 1) != (remember == 0) || calls != 14 {
-				t.Errorf("%s, Remember %d: %v allocations, %d calls of Keys; want 1 only with a cache, and 14",
-					p.method.Alg(), remember, n, calls)
+			// Keys is called for every request: 3 in wantClaimsErr, and the runs of AllocsPerRun with its warm-up.
+			const runs = 10
+			const wantCalls = 3 + runs + 1
+			n := testing.AllocsPerRun(runs, func() { must(v.Claims(ctx, raw)) })
+			if (n == 1) != (remember == 0) || calls != wantCalls {
+				t.Errorf("%s, Remember %d: %v allocations, %d calls of Keys; want 1 only with a cache, and %d",
+					p.method.Alg(), remember, n, calls, wantCalls)
 			}
 		}
 	}
@@ -71,7 +73,7 @@ func TestCachedTokenIsNotVerifiedAgain(t *testing.T) {
 
 // A cached token is refused while its key is overwritten in place with another one, and passes again when the key is
 // restored.
-func TestKeyChangedInPlace(t *testing.T) {
+func TestCachedTokenIsRefusedAfterKeyIsOverwritten(t *testing.T) {
 	for n, p := range keyPairs() {
 		cfg, key := configFor(p), p.clonePublic()
 		cfg.Keys = func(*jwt.Token) (any, error) { return key, nil }
@@ -86,8 +88,8 @@ func TestKeyChangedInPlace(t *testing.T) {
 
 // A cached token is refused once its key is deleted from the key set, and also when another key takes its id. The set
 // is the store that MicahParks/keyfunc uses.
-func TestKeyLeavesItsSet(t *testing.T) {
-	ctx, store, p := t.Context(), jwkset.NewMemoryStorage(), keyPairs()[2]
+func TestCachedTokenIsRefusedAfterKeyIsRemoved(t *testing.T) {
+	ctx, store, p := t.Context(), jwkset.NewMemoryStorage(), keyPairs()[2] // an ECDSA key
 	publish := func(p keyPair) {
 		jwk := must(jwkset.NewJWKFromKey(p.clonePublic(),
 			jwkset.JWKOptions{Metadata: jwkset.JWKMetadataOptions{KID: "k"}}))
@@ -105,12 +107,12 @@ func TestKeyLeavesItsSet(t *testing.T) {
 	wantClaimsErr(t, "published", v, raw, nil)
 	must(store.KeyDelete(ctx, "k"))
 	wantClaimsErr(t, "deleted", v, raw, jwkset.ErrKeyNotFound)
-	publish(keyPairs()[3])
+	publish(keyPairs()[3]) // another ECDSA key, under the same id
 	wantClaimsErr(t, "replaced", v, raw, jwt.ErrTokenSignatureInvalid)
 }
 
-// The exp and nbf of a cached token are checked at each request, to the nanosecond. The token is valid from
-// token.MaxEarly before its nbf until 65 s after it: a minute, and 5 s of leeway.
+// The exp and nbf of a cached token are checked at each request, to the nanosecond. The token has nbf = now and exp =
+// now + 60 s. So with 5 s of leeway it is valid from now - token.MaxEarly until now + 65 s.
 func TestTimesOfCachedTokenAreChecked(t *testing.T) {
 	p, clock := keyPairs()[0], now
 	cfg := configFor(p)
@@ -120,11 +122,11 @@ func TestTimesOfCachedTokenAreChecked(t *testing.T) {
 		at   time.Duration
 		want error
 	}{
-		{0, nil},
-		{65*time.Second - 1, nil},
-		{65 * time.Second, jwt.ErrTokenExpired},
-		{-token.MaxEarly, nil},
-		{-token.MaxEarly - 1, jwt.ErrTokenNotValidYet},
+		{at: 0, want: nil},
+		{at: 65*time.Second - 1, want: nil},
+		{at: 65 * time.Second, want: jwt.ErrTokenExpired},
+		{at: -token.MaxEarly, want: nil},
+		{at: -token.MaxEarly - 1, want: jwt.ErrTokenNotValidYet},
 	} {
 		clock = now.Add(c.at)
 		wantClaimsErr(t, c.at.String(), v, raw, c.want)
@@ -162,7 +164,7 @@ func TestDecodingHidesNoRevokedClaim(t *testing.T) {
 			`,"jti":"revoked","JTI":"good"`:      client.ErrRevoked,
 			`,"\u006ati":"r\u0065voked"`:         client.ErrRevoked,
 			`,"jti":"revoked","\u006ati":"good"`: token.ErrDuplicateClaim,
-			`,"uid":9007199254740993`:            client.ErrRevoked,
+			`,"uid":9007199254740993`:            client.ErrRevoked, // 2^53+1, which a float64 rounds to 2^53
 			`,"uid":9007199254740992`:            nil,
 		} {
 			cfg := configFor(p)
@@ -206,6 +208,7 @@ func TestCacheMatchesOnlyExactToken(t *testing.T) {
 
 // Refused tokens take no room in the cache, so they cannot evict good ones.
 func TestRefusedTokenIsNotCached(t *testing.T) {
+	// The verifier knows the first key. The forged token is signed with the second.
 	v := must(New(configFor(keyPairs()[0])))
 	wantClaimsErr(t, "forged", v, keyPairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
 	wantClaimsErr(t, "early", v, keyPairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
@@ -214,8 +217,9 @@ func TestRefusedTokenIsNotCached(t *testing.T) {
 	}
 }
 
-// Requests with the same token share nothing that Keys or a caller writes to.
-func TestConcurrentRequests(t *testing.T) {
+// Concurrent requests with the same token share no mutable memory. Keys modifies the header, and each caller overwrites
+// its result, but no other request may see either change.
+func TestConcurrentRequestsShareNoMutableState(t *testing.T) {
 	p := keyPairs()[0]
 	cfg := configFor(p)
 	cfg.Keys = func(t *jwt.Token) (any, error) {
@@ -283,10 +287,11 @@ func TestMemoryIsBounded(t *testing.T) {
 	} {
 		v := must(New(cfg))
 		before := heap()
+		// Add about enough tokens to fill the cache. The divisor is a rough size of one entry.
 		for i := range room / (2000 + 10*len(more)) {
 			raw := p.mint(fmt.Sprintf(`,"jti":"%d"%s`, i, more))
 			must(v.Claims(t.Context(), raw))
-			must(v.Claims(t.Context(), raw)) // leaves a spare token
+			must(v.Claims(t.Context(), raw)) // the second call adds a reusable jwt.Token to the entry
 		}
 
 		used, counted := heap()-before, v.cache.entries.Size()

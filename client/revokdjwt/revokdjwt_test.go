@@ -143,61 +143,65 @@ func TestVerifyRefusesBadTokens(t *testing.T) {
 	good := i.mint(t, nil)
 	other := newTestIssuer(t)
 	for _, c := range []struct {
-		name, raw string
-		want      error
-		asked     bool // whether Allow is called
+		name, raw  string
+		want       error
+		callsAllow bool // whether Allow is called
 	}{
-		{"revoked", i.mint(t, jwt.MapClaims{"jti": "revoked"}), client.ErrRevoked, true},
-		{"unknown", i.mint(t, jwt.MapClaims{"jti": "unknown"}), client.ErrUnknown, true},
+		{name: "revoked", raw: i.mint(t, jwt.MapClaims{"jti": "revoked"}), want: client.ErrRevoked, callsAllow: true},
+		{name: "unknown", raw: i.mint(t, jwt.MapClaims{"jti": "unknown"}), want: client.ErrUnknown, callsAllow: true},
 		{
-			"expired and revoked",
-			i.mint(t, jwt.MapClaims{"jti": "revoked", "exp": now.Unix() - 1}),
-			jwt.ErrTokenExpired, false,
+			name: "expired and revoked",
+			raw:  i.mint(t, jwt.MapClaims{"jti": "revoked", "exp": now.Unix() - 1}),
+			want: jwt.ErrTokenExpired,
 		},
-		{"not yet", i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 61}), jwt.ErrTokenNotValidYet, false},
+		{name: "not yet", raw: i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 61}), want: jwt.ErrTokenNotValidYet},
 		{
-			"a minute early, revoked",
-			i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 60, "jti": "revoked"}),
-			client.ErrRevoked, true,
+			name: "a minute early, revoked",
+			raw:  i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 60, "jti": "revoked"}),
+			want: client.ErrRevoked, callsAllow: true,
 		},
-		{"without exp", i.mint(t, jwt.MapClaims{"exp": nil}), jwt.ErrTokenRequiredClaimMissing, false},
-		{"another issuer", i.mint(t, jwt.MapClaims{"iss": "https://other.test"}), jwt.ErrTokenInvalidIssuer, false},
-		{"another audience", i.mint(t, jwt.MapClaims{"aud": "mobile"}), jwt.ErrTokenInvalidAudience, false},
-		{"another key", other.mint(t, nil), jwt.ErrTokenSignatureInvalid, false},
-		{"no token", "", token.ErrMalformed, false},
+		{name: "without exp", raw: i.mint(t, jwt.MapClaims{"exp": nil}), want: jwt.ErrTokenRequiredClaimMissing},
 		{
-			"none",
-			base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(good, ".")[1] + ".",
-			token.ErrUnsigned, false,
+			name: "another issuer", raw: i.mint(t, jwt.MapClaims{"iss": "https://other.test"}),
+			want: jwt.ErrTokenInvalidIssuer,
 		},
-		{"another spelling of the signature", flipUnusedBit(good), token.ErrMalformed, false},
+		{name: "another audience", raw: i.mint(t, jwt.MapClaims{"aud": "mobile"}), want: jwt.ErrTokenInvalidAudience},
+		{name: "another key", raw: other.mint(t, nil), want: jwt.ErrTokenSignatureInvalid},
+		{name: "no token", raw: "", want: token.ErrMalformed},
 		{
-			"jti twice",
-			i.sign(t, `{"alg":"ES256"}`,
+			name: "none",
+			raw: base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." +
+				strings.Split(good, ".")[1] + ".",
+			want: token.ErrUnsigned,
+		},
+		{name: "another spelling of the signature", raw: flipUnusedBit(good), want: token.ErrMalformed},
+		{
+			name: "jti twice",
+			raw: i.sign(t, `{"alg":"ES256"}`,
 				fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d,"jti":"revoked","jti":"t"}`, issuer, exp)),
-			token.ErrDuplicateClaim, false,
+			want: token.ErrDuplicateClaim,
 		},
 		{
-			"alg twice",
-			i.sign(t, `{"alg":"none","alg":"ES256"}`,
+			name: "alg twice",
+			raw: i.sign(t, `{"alg":"none","alg":"ES256"}`,
 				fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d}`, issuer, exp)),
-			token.ErrDuplicateClaim, false,
+			want: token.ErrDuplicateClaim,
 		},
 		{
-			"crit",
-			i.sign(t, `{"alg":"ES256","crit":["b64"],"b64":false}`,
+			name: "crit",
+			raw: i.sign(t, `{"alg":"ES256","crit":["b64"],"b64":false}`,
 				fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d}`, issuer, exp)),
-			token.ErrMalformed, false,
+			want: token.ErrMalformed,
 		},
-		{"too long", i.mint(t, jwt.MapClaims{"pad": strings.Repeat("x", 64<<10)}), token.ErrTooLarge, false},
+		{name: "too long", raw: i.mint(t, jwt.MapClaims{"pad": strings.Repeat("x", 64<<10)}), want: token.ErrTooLarge},
 	} {
 		i.checked = nil
 		got, err := v.Verify(t.Context(), c.raw)
 		if !errors.Is(err, c.want) || got != nil {
 			t.Errorf("%s: Verify = %v, want %v", c.name, err, c.want)
 		}
-		if (len(i.checked) > 0) != c.asked {
-			t.Errorf("%s: Allow was called %d times, want a call: %t", c.name, len(i.checked), c.asked)
+		if (len(i.checked) > 0) != c.callsAllow {
+			t.Errorf("%s: Allow was called %d times, want a call: %t", c.name, len(i.checked), c.callsAllow)
 		}
 	}
 
@@ -242,15 +246,21 @@ func TestIssuerSettingsSelectTokens(t *testing.T) {
 		iss    any // nil: none
 		ok     bool
 	}{
-		{"any", func(c *Config) { c.Issuer, c.AnyIssuer = "", true }, nil, true},
-		{"any", func(c *Config) { c.Issuer, c.AnyIssuer = "", true }, "https://shop.test/api/login", true},
-		{"none", func(c *Config) { c.Issuer, c.NoIssuer = "", true }, nil, true},
-		{"none", func(c *Config) { c.Issuer, c.NoIssuer = "", true }, "", true},
-		{"none", func(c *Config) { c.Issuer, c.NoIssuer = "", true }, issuer, false},
-		{"none", func(c *Config) { c.Issuer, c.NoIssuer = "", true }, 7, false},
-		{"pattern", func(c *Config) { c.Issuer = tenants }, "https://login.test/t1/v2.0", true},
-		{"pattern", func(c *Config) { c.Issuer = tenants }, "https://login.test/t1/x/v2.0", false},
-		{"one", func(*Config) {}, nil, false},
+		{name: "any", change: func(c *Config) { c.Issuer, c.AnyIssuer = "", true }, iss: nil, ok: true},
+		{
+			name: "any", change: func(c *Config) { c.Issuer, c.AnyIssuer = "", true },
+			iss: "https://shop.test/api/login", ok: true,
+		},
+		{name: "none", change: func(c *Config) { c.Issuer, c.NoIssuer = "", true }, iss: nil, ok: true},
+		{name: "none", change: func(c *Config) { c.Issuer, c.NoIssuer = "", true }, iss: "", ok: true},
+		{name: "none", change: func(c *Config) { c.Issuer, c.NoIssuer = "", true }, iss: issuer, ok: false},
+		{name: "none", change: func(c *Config) { c.Issuer, c.NoIssuer = "", true }, iss: 7, ok: false},
+		{name: "pattern", change: func(c *Config) { c.Issuer = tenants }, iss: "https://login.test/t1/v2.0", ok: true},
+		{
+			name: "pattern", change: func(c *Config) { c.Issuer = tenants }, iss: "https://login.test/t1/x/v2.0",
+			ok: false,
+		},
+		{name: "one", change: func(*Config) {}, iss: nil, ok: false},
 	} {
 		i := newTestIssuer(t)
 		c.change(&i.cfg)
@@ -303,7 +313,7 @@ func TestEdDSAHasTwoNames(t *testing.T) {
 }
 
 // If Keys fails with ErrUnknown, so does Verify. The middleware can then respond with 503 instead of 401.
-func TestKeysUnavailable(t *testing.T) {
+func TestVerifyPassesOnErrUnknownFromKeys(t *testing.T) {
 	i := newTestIssuer(t)
 	i.cfg.Keys = func(*jwt.Token) (any, error) { return nil, fmt.Errorf("%w: no keys yet", client.ErrUnknown) }
 	if _, err := i.verifier(t).Verify(t.Context(), i.mint(t, nil)); !errors.Is(err, client.ErrUnknown) {
@@ -349,13 +359,13 @@ func TestNewClaimsMustBeDecodable(t *testing.T) {
 		claims jwt.Claims
 		want   error
 	}{
-		{nil, ErrConfig},
-		{jwt.RegisteredClaims{}, ErrConfig},
-		{named{jwt.MapClaims{}}, ErrConfig},
-		{(*jwt.RegisteredClaims)(nil), ErrConfig},
-		{&jwt.RegisteredClaims{}, nil},
-		{jwt.MapClaims{}, nil},
-		{&jwt.MapClaims{}, nil},
+		{claims: nil, want: ErrConfig},
+		{claims: jwt.RegisteredClaims{}, want: ErrConfig},
+		{claims: named{jwt.MapClaims{}}, want: ErrConfig},
+		{claims: (*jwt.RegisteredClaims)(nil), want: ErrConfig},
+		{claims: &jwt.RegisteredClaims{}, want: nil},
+		{claims: jwt.MapClaims{}, want: nil},
+		{claims: &jwt.MapClaims{}, want: nil},
 	} {
 		i := newTestIssuer(t)
 		i.cfg.NewClaims = func() jwt.Claims { return c.claims }
@@ -380,7 +390,7 @@ func TestPublicKeyIsNoSecret(t *testing.T) {
 		t.Fatalf("New: %v", err)
 	}
 
-	const public = "MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE="
+	const public = "MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=" // an Ed25519 public key
 	want := map[string]error{public: jwt.ErrTokenUnverifiable}
 	for n, text := range []string{"a secret", public, public, "a secret"} {
 		secret = []byte(text)

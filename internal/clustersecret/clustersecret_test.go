@@ -53,7 +53,7 @@ func TestDerivationMatchesVectors(t *testing.T) {
 		"secret":          strings.TrimSpace(f.secrets[0].line()),
 		"fingerprint-key": hex.EncodeToString(key[:]),
 		"gossip-key":      hex.EncodeToString(f.GossipKeys()[0]),
-		"ca-public-key":   hex.EncodeToString(authority[len(authority)-65:]),
+		"ca-public-key":   hex.EncodeToString(authority[len(authority)-65:]), // the P-256 point: the last 65 bytes
 		"ca-sha256":       hex.EncodeToString(sum[:]),
 	}
 	for i, c := range f.callers {
@@ -71,6 +71,7 @@ func TestDerivationMatchesVectors(t *testing.T) {
 func TestParseRejectsInvalidFiles(t *testing.T) {
 	good := vectors(t)["secret"]
 	next, _ := parse(t, good).Next()
+	// Build a file with one secret more than the limit.
 	five := good + "\n"
 	for i := range maxSecrets {
 		five += (&secret{seed: [32]byte{1, byte(i)}, fingerprintKey: parse(t, good).Key()}).line()
@@ -99,6 +100,7 @@ func TestParseRejectsInvalidFiles(t *testing.T) {
 		{"name twice", good + "\napp a b\nadmin a c", "line 3: conflict"},
 	} {
 		_, err := Parse([]byte(c.text))
+		// good[4:20] is the start of the secret, after its prefix "rvs1".
 		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), good[4:20]) {
 			t.Errorf("%s: Parse = %v, want an error with %q and without the secret", c.name, err, c.want)
 		}
@@ -162,6 +164,7 @@ func TestTokenComesFromNewestSecret(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// The file after the rotation has only the new secret, and the caller "a" with the salt "b".
 		last := parse(t, next+"app a b")
 		if last.Key() != [16]byte{2} || last.Tokens()[0] == parse(t, old+"app a b").Tokens()[0] {
 			t.Errorf("Next gives the fingerprint key %x and the token %v, want the old key and a new token",

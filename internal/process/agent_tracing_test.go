@@ -22,8 +22,8 @@ import (
 
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/process"
-	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -87,9 +87,10 @@ func TestSampledWritesAreTraced(t *testing.T) {
 		Trace: &process.TraceConfig{Endpoint: r.URL, Sample: "0"},
 	})
 	service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, a.url)
-	apitest.Eventually(t, "it is ready", func() bool {
-		_, err := service.RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revokeCanary()}}))
-		return err == nil
+	wait.ForSuccess(t, 20*time.Second, "the agent accepts writes", func() error {
+		batch := &revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revokeCanary()}}
+		_, err := service.RevokeBatch(t.Context(), connect.NewRequest(batch))
+		return err
 	})
 
 	// Make four sampled calls: a write, a refused write, a batch, and a check, which is never traced.
@@ -154,8 +155,9 @@ func TestSampledWritesAreTraced(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("spans:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if len(r.spans) != 9 {
-		t.Errorf("%d spans, want 9", len(r.spans))
+	const wantSpans = 3 + 2*3 // three calls, two of them with three stages each
+	if len(r.spans) != wantSpans {
+		t.Errorf("the collector got %d spans, want %d", len(r.spans), wantSpans)
 	}
 
 	for _, s := range r.spans {
@@ -198,14 +200,15 @@ func TestTracingBlocksNothing(t *testing.T) {
 
 	service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, a.url)
 	done := 0
-	apitest.Eventually(t, "500 writes", func() bool {
+	// These writes make far more spans than the queue of 16 can hold.
+	wait.ForSuccess(t, 20*time.Second, "500 writes succeed", func() error {
 		for done < 500 {
 			if _, err := service.Revoke(t.Context(), connect.NewRequest(revokeCanary())); err != nil {
-				return false // not ready yet
+				return err // the agent may not be ready yet
 			}
 			done++
 		}
-		return true
+		return nil
 	})
 
 	http.DefaultClient.CloseIdleConnections()

@@ -54,47 +54,47 @@ func TestMemoryLimitIsReadFromCgroups(t *testing.T) {
 
 // Without --max-memory, records get three quarters of a small cgroup limit. An explicit value is kept, with a warning
 // if it is close to the limit.
-func TestFitMemory(t *testing.T) {
+func TestRecordBudgetFitsCgroupLimit(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "off") // keeps fitMemory from limiting the heap of the test process
 	for _, c := range []struct {
-		given, limit, want int64  // --max-memory, the cgroup's limit, and the budget; 0 means not set
-		says               string // a text that the log must contain; empty: nothing is logged
+		maxMemory, limit, want int64  // --max-memory, the cgroup's limit, and the budget; 0 means not set
+		wantLog                string // a text that the log must contain; empty: nothing is logged
 	}{
-		{0, 0, 0, ""},
-		{0, 512 * mib, 384 * mib, "three quarters"},
-		{0, 8 * mib, 16 * mib, "three quarters"},
-		{0, 64 << 30, 0, ""}, // the default fits
-		{100 * mib, 512 * mib, 100 * mib, ""},
-		{512 * mib, 512 * mib, 512 * mib, "may kill"},
+		{limit: 0, want: 0},
+		{limit: 512 * mib, want: 384 * mib, wantLog: "three quarters"},
+		{limit: 8 * mib, want: 16 * mib, wantLog: "three quarters"},
+		{limit: 64 << 30, want: 0}, // the default fits
+		{maxMemory: 100 * mib, limit: 512 * mib, want: 100 * mib},
+		{maxMemory: 512 * mib, limit: 512 * mib, want: 512 * mib, wantLog: "may kill"},
 	} {
 		logged := new(strings.Builder)
 		log := hclog.New(&hclog.LoggerOptions{Output: logged})
-		got := fitMemory(c.given, c.limit, log)
-		if got != c.want || !strings.Contains(logged.String(), c.says) || c.says == "" && logged.String() != "" {
+		got := fitMemory(c.maxMemory, c.limit, log)
+		if got != c.want || !strings.Contains(logged.String(), c.wantLog) || c.wantLog == "" && logged.String() != "" {
 			t.Errorf("fitMemory(%d, %d) = %d and logs %q, want %d and %q",
-				c.given, c.limit, got, logged, c.want, c.says)
+				c.maxMemory, c.limit, got, logged, c.want, c.wantLog)
 		}
 	}
 }
 
 // limitHeap sets the runtime's memory limit, but not below minHeapLimit. It does nothing for 0, or if GOMEMLIMIT is
 // set.
-func TestLimitHeap(t *testing.T) {
+func TestLimitHeapRespectsMinimumAndGOMEMLIMIT(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	for _, c := range []struct {
 		share, want int64
-		set         string // the value of GOMEMLIMIT
+		env         string // the value of GOMEMLIMIT
 	}{
-		{0, math.MaxInt64, ""},
-		{128 * mib, 128 * mib, ""},
-		{mib, minHeapLimit, ""},
-		{128 * mib, math.MaxInt64, "off"},
+		{share: 0, want: math.MaxInt64},
+		{share: 128 * mib, want: 128 * mib},
+		{share: mib, want: minHeapLimit},
+		{share: 128 * mib, want: math.MaxInt64, env: "off"},
 	} {
-		t.Setenv("GOMEMLIMIT", c.set)
+		t.Setenv("GOMEMLIMIT", c.env)
 		debug.SetMemoryLimit(math.MaxInt64)
 		limitHeap(c.share)
 		if got := debug.SetMemoryLimit(-1); got != c.want {
-			t.Errorf("limitHeap(%d) with GOMEMLIMIT=%s leaves the limit at %d, want %d", c.share, c.set, got, c.want)
+			t.Errorf("limitHeap(%d) with GOMEMLIMIT=%s leaves the limit at %d, want %d", c.share, c.env, got, c.want)
 		}
 	}
 }

@@ -67,15 +67,15 @@ func TestProfilesRefuseWebPagesAndOverload(t *testing.T) {
 		method, host, site string
 		want               int
 	}{
-		{"GET", "127.0.0.1:6060", "", http.StatusOK},
-		{"GET", "[::1]:6060", "none", http.StatusOK},
-		{"GET", "localhost:6060", "same-origin", http.StatusOK},
-		{"GET", "evil.example:6060", "", http.StatusForbidden},
-		{"GET", "127.0.0.1.evil.example:6060", "", http.StatusForbidden},
-		{"GET", "", "", http.StatusForbidden},
-		{"GET", "127.0.0.1:6060", "cross-site", http.StatusForbidden},
-		{"GET", "127.0.0.1:6060", "same-site", http.StatusForbidden},
-		{"POST", "127.0.0.1:6060", "", http.StatusMethodNotAllowed},
+		{method: "GET", host: "127.0.0.1:6060", want: http.StatusOK},
+		{method: "GET", host: "[::1]:6060", site: "none", want: http.StatusOK},
+		{method: "GET", host: "localhost:6060", site: "same-origin", want: http.StatusOK},
+		{method: "GET", host: "evil.example:6060", want: http.StatusForbidden},
+		{method: "GET", host: "127.0.0.1.evil.example:6060", want: http.StatusForbidden},
+		{method: "GET", host: "", want: http.StatusForbidden},
+		{method: "GET", host: "127.0.0.1:6060", site: "cross-site", want: http.StatusForbidden},
+		{method: "GET", host: "127.0.0.1:6060", site: "same-site", want: http.StatusForbidden},
+		{method: "POST", host: "127.0.0.1:6060", want: http.StatusMethodNotAllowed},
 	} {
 		r := httptest.NewRequest(c.method, "/debug/pprof/goroutine?debug=1", nil)
 		r.Host = c.host

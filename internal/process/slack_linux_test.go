@@ -9,7 +9,7 @@ import (
 )
 
 // RelaxTimers raises the timer slack, except with GOMAXPROCS=1 or in a build with cgo.
-func TestRelaxTimers(t *testing.T) {
+func TestRelaxTimersRaisesSlackWithSeveralProcessors(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	slack := func() time.Duration {
 		n, _, _ := syscall.RawSyscall(syscall.SYS_PRCTL, syscall.PR_GET_TIMERSLACK, 0, 0)

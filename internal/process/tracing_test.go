@@ -12,7 +12,7 @@ import (
 
 // Tracing is on with --trace-endpoint, or if the OTEL_ variables have an endpoint and do not disable it. Validate
 // rejects a malformed endpoint or sample ratio, without quoting a password.
-func TestTraceConfig(t *testing.T) {
+func TestTracingNeedsValidEndpointAndSampleRatio(t *testing.T) {
 	for _, c := range []struct {
 		cfg     TraceConfig
 		env     map[string]string
@@ -55,6 +55,7 @@ func TestTraceErrorsAreLoggedOnceAMinute(t *testing.T) {
 	now := time.Second
 	log := hclog.New(&hclog.LoggerOptions{Output: &out})
 	e := &traceErrorHandler{log: log, monotonicNow: func() time.Duration { return now }}
+	// Report one error a second. Those after 0, 60 and 120 s are logged, and the 59 between two of them are suppressed.
 	for range 121 {
 		e.Handle(errors.New("away"))
 		now += time.Second

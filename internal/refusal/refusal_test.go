@@ -160,13 +160,19 @@ func TestOfTranslatesWrappedErrors(t *testing.T) {
 		code               Code
 		kind, field, limit string
 	}{
-		{field, InvalidArgument, "out_of_range", "expires_at", "at most 1 h"},
-		{fmt.Errorf("%w: %w", token.ErrMalformed, field), InvalidArgument, "malformed", "token", "at most 1 h"},
-		{&inFieldError{"keep.token", token.ErrSignature}, InvalidArgument, "signature", "keep.token", ""},
-		{fmt.Errorf("a: %w", context.Canceled), Canceled, "canceled", "", ""},
-		{context.DeadlineExceeded, DeadlineExceeded, "timeout", "", ""},
-		{errors.New("canary"), Internal, "internal", "", ""},
-		{&inFieldError{"token", errors.New("canary")}, Internal, "internal", "", ""},
+		{err: field, code: InvalidArgument, kind: "out_of_range", field: "expires_at", limit: "at most 1 h"},
+		{
+			err: fmt.Errorf("%w: %w", token.ErrMalformed, field), code: InvalidArgument, kind: "malformed",
+			field: "token", limit: "at most 1 h",
+		},
+		{
+			err: &inFieldError{"keep.token", token.ErrSignature}, code: InvalidArgument, kind: "signature",
+			field: "keep.token",
+		},
+		{err: fmt.Errorf("a: %w", context.Canceled), code: Canceled, kind: "canceled"},
+		{err: context.DeadlineExceeded, code: DeadlineExceeded, kind: "timeout"},
+		{err: errors.New("canary"), code: Internal, kind: "internal"},
+		{err: &inFieldError{"token", errors.New("canary")}, code: Internal, kind: "internal"},
 	} {
 		o := Of(c.err)
 		if o.Code != c.code || o.Kind != c.kind || o.Field != c.field || o.Limit != c.limit {

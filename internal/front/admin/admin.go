@@ -3,9 +3,9 @@
 //
 // # Goroutines
 //
-// [Front.Run] uses two goroutines until its context is done. One samples the metrics every 10 s. The other installs the
-// gossip keys that a returning member lacks, but never a key that was removed. A call that fans out to all nodes starts
-// one goroutine per member. These end with the call, after 2 s at most.
+// [Front.Run] uses two goroutines until its context is done. One samples the metrics every 10 s. The other sends the
+// gossip encryption keys to members that missed a new key while they were down; it never sends a removed key. A call
+// that fans out to all nodes starts one goroutine per member. These exit with the call, after 2 s at most.
 package admin
 
 import (
@@ -28,10 +28,13 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Agent holds the settings and callbacks that the program around the node supplies. All fields may be zero.
+// Agent holds the settings and callbacks from the program that runs the node, such as revokd agent. All fields may be
+// zero.
 type Agent struct {
-	KeyFile         string                      // path of the fingerprint key, sent in a header of each backup
-	LastBackupFile  string                      // stores the time of the last good backup; empty: a restart forgets it
+	KeyFile string // path of the fingerprint key, sent in a header of each backup
+	// LastBackupFile is the path of the file that stores the time of the last complete backup. If it is empty, that
+	// time is lost at a restart.
+	LastBackupFile  string
 	CertificateEnds func() time.Time            // returns when the node's certificate expires; nil without TLS
 	Identity        func() *pb.IdentityResponse // returns the secrets for a client replica or a joining node
 	Leave           func()                      // called after the node has left its cluster on request
@@ -49,10 +52,10 @@ type Config struct {
 	Verifier *token.Verifier
 	Audit    *audit.Log      // may be nil
 	Dev      bool            // the node was started with --dev
-	Recent   meter.Collector // the metrics that are sampled for Load
+	Recent   meter.Collector // the metrics from which [Front.Sample] builds the load history
 
-	// ProviderLogouts returns a note for the status with the number of logouts that identity providers have sent, or
-	// "".
+	// ProviderLogouts returns a sentence for the node's status that says how many logouts identity providers have sent.
+	// If it returns "", the status has no such note.
 	ProviderLogouts func() string
 }
 
@@ -62,7 +65,7 @@ type Front struct {
 	node      *node.Node
 	Backups   server.Slots // semaphore: one backup at a time
 	history   loadHistory
-	scanSlots chan struct{} // semaphore: one table scan for Blocks at a time
+	scanSlots chan struct{} // semaphore: one call of the API method Blocks scans the table at a time
 
 	lastBackup atomic.Int64 // time of the last good backup in Unix seconds, or 0 if there was none
 }
@@ -96,7 +99,7 @@ func (f *Front) Routes() []server.Route {
 	}
 }
 
-// Run samples the load and shares gossip keys until ctx is done.
+// Run samples the node's load, and sends gossip encryption keys to the members that lack them, until ctx is done.
 func (f *Front) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -117,7 +120,8 @@ func (f *Front) Run(ctx context.Context) {
 	}
 }
 
-// runAudited runs do and records it in the audit log. A valid request without c.Action only reads, and is not recorded.
+// runAudited runs do and records it in the audit log as the change c. An empty c.Action marks a read-only request,
+// which is recorded only if it is invalid.
 func (f *Front) runAudited(
 	ctx context.Context, r *server.Request, c service.ClusterChange, do func(context.Context) error,
 ) error {

@@ -21,16 +21,19 @@ import (
 
 // The response headers of a backup.
 const (
-	// headerKeyFile has the escaped path of the node's fingerprint key. A backup is useless without that key.
+	// headerKeyFile has the URL-escaped path of the node's fingerprint key. A backup stores claims only as hashes under
+	// that key (fingerprints), so it is useless without the key.
 	headerKeyFile = "Revokd-Key-File"
-	// headerComplete is true if the backup has every acknowledged revocation, and false if it was forced.
+	// headerComplete is "true" if the backup has every acknowledged revocation. It is "false" if the caller has skipped
+	// that guarantee with force=true.
 	headerComplete = "Revokd-Complete"
 )
 
 // backup streams a backup, one at a time. It is plain HTTP instead of an RPC, so that curl and pipes can handle it.
 //
-// With force=true even a stale node sends a backup, but does not update the time of the last good one. With
-// confirm=true that time is updated only when the caller reports to [Front.backupStored] that it has stored the file.
+// It takes two URL parameters. With force=true, even a node that may lack revocations sends a backup, which does not
+// update f.lastBackup. With confirm=true, f.lastBackup is not updated until the caller has stored the file and calls
+// POST /backup/stored.
 func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	force := r.URL.Query().Get("force") == "true"
 	confirm := r.URL.Query().Get("confirm") == "true"
@@ -59,9 +62,9 @@ func (f *Front) writeBackup(ctx context.Context, out io.Writer, force bool) erro
 	}
 	defer f.Backups.Free()
 
-	// After a quorum read, the node holds every write that was acknowledged before. It may then fall behind without
-	// harm, because the content of a backup is fixed at its start. But a backup is read from the disk, and if that has
-	// failed, some writes may be stored only on other nodes.
+	// After ReadNow, a quorum read, the node holds every write that has been acknowledged so far. Later writes do not
+	// matter, because a backup is a snapshot. But the backup is read from the disk, so a node whose disk has failed
+	// refuses too: some acknowledged writes may be only on the disks of other nodes.
 	if !force && (f.node.ReadNow(ctx) != nil || f.node.DiskFailed() && !f.node.Alone()) {
 		return refusal.ErrStaleBackup
 	}
@@ -75,7 +78,8 @@ func (f *Front) writeBackup(ctx context.Context, out io.Writer, force bool) erro
 	return nil
 }
 
-// backupStored records that a good backup was made just now.
+// backupStored sets the time of the last good backup to now, in memory and in LastBackupFile. It is also the handler of
+// POST /backup/stored.
 func (f *Front) backupStored(http.ResponseWriter, *http.Request) {
 	f.lastBackup.Store(time.Now().Unix())
 	if f.cfg.LastBackupFile == "" {

@@ -24,16 +24,17 @@ import (
 
 // Limits of the method Blocks.
 const (
-	defaultRecords    = 100             // per page
-	maxRecords        = 1000            // per page
+	defaultRecords    = 100             // records per page if the request sets no limit
+	maxRecords        = 1000            // the most records per page that a request may ask for
 	auditSearchBudget = 3 * time.Second // time budget for finding the rules' claim values in the audit logs
 	// maxAuditSkew is how much earlier an audit line can be dated than the record it describes, because a record's
 	// timestamp may be ahead of the clock.
 	maxAuditSkew = revocation.MaxAheadAbsolute + 5*time.Second
 )
 
-// listBlocks lists the standing rules, which also reject later logins: blocks, revoked signing keys and thresholds. The
-// table holds only fingerprints, so names, authors and comments come from the audit logs of all nodes.
+// listBlocks serves the method Blocks. It lists the [revocation.Standing] rules, which reject even newly issued tokens:
+// blocks, revoked signing keys, and minimum values of a claim (thresholds). The node's table stores only keyed hashes
+// of the claims (fingerprints), so claim values, authors and comments come from the audit logs of all nodes.
 func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksRequest) (*pb.BlocksResponse, error) {
 	if r.Caller.Unnamed() {
 		return nil, refusal.ErrNotForApps
@@ -50,9 +51,9 @@ func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksR
 		return nil, err
 	}
 
-	// Leave out the rules that the caller may not see, and those that were lifted under the other key of a key
-	// rotation. A rule whose claim values are unknown cannot be compared with the caller's grants, so only admins see
-	// it.
+	// Leave out the rules that the caller may not see. That depends on a rule's claim values, so only admins see a rule
+	// whose values were not found. Also leave out overruled rules: during a key rotation the node has two fingerprint
+	// keys, and a rule stored under one of them may have been lifted by a write under the other.
 	for _, e := range entriesOf(rules, lines) {
 		admin := r.Caller == nil || r.Caller.Admin
 		switch {
@@ -69,14 +70,15 @@ func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksR
 	return list, nil
 }
 
-// newerFirst is the order of the list. The records for equivalent values (1 and "1") share a write time, so they are
-// adjacent.
+// newerFirst orders rules by write time, newest first, and then by fingerprint. One write may store several records, as
+// for the equivalent claim values 1 and "1". They share a write time, so they sort together.
 func newerFirst(a, b revocation.Standing) int {
 	return cmp.Or(cmp.Compare(b.Written, a.Written),
 		cmp.Compare(a.Fingerprint.Hi, b.Fingerprint.Hi), cmp.Compare(a.Fingerprint.Lo, b.Fingerprint.Lo))
 }
 
-// ruleFilter returns a filter for the rules that m asks for, or nil if there can be none. It also normalizes m.Id.
+// ruleFilter returns a predicate that selects the rules that m asks for. The predicate is nil on an error, or if m.Id
+// names no rule. If m.Id is set, ruleFilter also normalizes it and raises m.Most to the maximum.
 func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool, error) {
 	class, known := map[pb.RuleKind]revocation.Class{
 		pb.RuleKind_RULE_KIND_UNSPECIFIED: 0, pb.RuleKind_RULE_KIND_BLOCK: revocation.ClassBlock,
@@ -102,7 +104,7 @@ func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool,
 			return nil, nil
 		}
 
-		// Select all records that were written at the same time, because one entry may consist of several.
+		// One rule may be stored as several records, which share a write time. Select all with that time.
 		within = func(s revocation.Standing) bool {
 			return s.Written == one.Written && (s.Written != 0 || s.Fingerprint == id)
 		}
@@ -122,8 +124,8 @@ func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool,
 	return func(s revocation.Standing) bool { return (class == 0 || s.Class == class) && within(s) }, nil
 }
 
-// pageOfRules returns one page of standing rules (those that also reject later logins), and the cursor of the next
-// page.
+// pageOfRules returns the page of rules that m asks for, newest first. next is the cursor of the following page, or ""
+// on the last page.
 func (f *Front) pageOfRules(
 	ctx context.Context, m *pb.BlocksRequest,
 ) (page []revocation.Standing, next string, _ error) {
@@ -143,8 +145,9 @@ func (f *Front) pageOfRules(
 		return nil, "", ctx.Err()
 	}
 
-	// The scan is unordered. To bound its memory, sort now and then and keep only the newest records: one page, the
-	// rest of the page's last write, and one more record that shows whether another page follows.
+	// The scan yields records in no order. To bound its memory, periodically sort them and keep only the newest
+	// maxKept. That is enough for a page, for extending it to the end of a write (see below), and for one more record,
+	// which shows that another page follows.
 	pageSize := cmp.Or(int(m.GetMost()), defaultRecords)
 	maxKept := pageSize + revocation.MaxRecords + 1
 	shorten := func() {
@@ -192,7 +195,8 @@ func (f *Front) auditLinesOf(
 		q.From = timestamppb.New(time.UnixMilli(oldest).Add(-maxAuditSkew))
 	}
 
-	// Read page after page. The time budget is checked only between pages, so that running out of it is no error.
+	// Read all pages of the search. The time budget is checked only between pages, so running out of it gives a partial
+	// result instead of an error.
 	budget, cancel := context.WithTimeout(ctx, auditSearchBudget)
 	defer cancel()
 	for {
@@ -216,7 +220,8 @@ func (f *Front) auditLinesOf(
 	}
 }
 
-// blockEntry is one item of the list: a rule, all records that were written for it, and its details from the audit log.
+// blockEntry is one item in the response of Blocks: a rule, the records that store it, and its details from the audit
+// log.
 type blockEntry struct {
 	revocation.Standing
 	records []string          // the fingerprints in hex; never empty
@@ -224,7 +229,8 @@ type blockEntry struct {
 	match   *revocation.Match // the claim values; nil if no audit line has them
 }
 
-// entriesOf groups the rules that one audit line has written. A record without an audit line is an entry of its own,
+// entriesOf groups records (rules) into entries, and adds the details from the audit lines. Records belong together if
+// one audit line lists them. A record without an audit line is an entry of its own: equal write times prove nothing,
 // because two users can be blocked in the same millisecond.
 func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []blockEntry) {
 	byID := map[string]revocation.Standing{}
@@ -237,7 +243,8 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []block
 	for i := range lines {
 		l := &lines[i]
 		s, ok := byID[l.Match]
-		if !ok { // the line is for another rule, and was found only through its "about" field
+		// The search also matches the field About, so it may return lines of rules that are not on this page.
+		if !ok {
 			continue
 		}
 
@@ -263,7 +270,8 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []block
 		}
 	}
 
-	// Return each entry once, at the position of its main record.
+	// Return the entries in the order of rules. An entry with several records is returned only once, for the record
+	// that it embeds.
 	for _, s := range rules {
 		e := cmp.Or(entryByID[s.Fingerprint.Hex()], &blockEntry{Standing: s, records: []string{s.Fingerprint.Hex()}})
 		if len(s.Shape.Names) == 0 { // a rule for all tokens has no claim values to find in the audit log

@@ -42,7 +42,8 @@ func (f *Front) listMembers(context.Context, *server.Request, *pb.MembersRequest
 	return f.members(g), nil
 }
 
-// members describes each member of the cluster, from the state of gossip, of the voters and of replication.
+// members describes each member of the cluster. It combines the gossip member list g, the list of voters (the nodes
+// that count for a quorum) and the statistics of the replication sessions.
 func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 	self := f.node.Status()
 	st := f.node.Voters()
@@ -90,7 +91,8 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 	return m
 }
 
-// formatEpoch formats a node's epoch in hex. It returns "" for 0, which stands for a release that sends no epoch.
+// formatEpoch formats an epoch, the id of one run of a node, in hex. It returns "" for 0, which means that the node
+// runs an earlier release that reports no epoch.
 func formatEpoch(epoch uint64) string {
 	if epoch == 0 {
 		return ""
@@ -178,7 +180,8 @@ func changeName(m proto.Message) string {
 	return ""
 }
 
-// changeTimeout converts the time limit of a change. It returns 0, meaning the default, for nil.
+// changeTimeout validates and converts the field timeout of a request to change voters or keys. If the field is unset,
+// it returns 0, which selects the default.
 func changeTimeout(d *durationpb.Duration) (time.Duration, error) {
 	return connectapi.Duration("timeout", d, time.Minute)
 }
@@ -257,7 +260,8 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 		case err != nil:
 		case m.GetName() == "":
 			err = refusal.Bad("name", "missing", "string", "the name of a member")
-		case m.GetLocal(): // the coordinating node has already asked all members
+		// Another node coordinates this removal, and has already checked that all members agree.
+		case m.GetLocal():
 			err = council.ForgetHere(m.GetName())
 		default:
 			answer.Nodes, err = council.Forget(ctx, m.GetName())
@@ -266,12 +270,12 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 	})
 }
 
-// identity returns the fingerprint key and the issuer policy, which a replica needs to check tokens. On loopback
-// without TLS anybody may have them, because anybody there can check every token anyway. A development node adds the
-// key of its issuer.
+// identity returns the fingerprint key and the issuer policy, which a replica needs to check tokens. A development node
+// adds the key of its token issuer. A server on loopback without TLS gives all this to any caller, because such callers
+// can check every token anyway.
 func (f *Front) identity(_ context.Context, r *server.Request, q *pb.IdentityRequest) (*pb.IdentityResponse, error) {
-	// A caller may instead ask which of the given keys have verified a token on this node. That is no secret: checks
-	// of forged tokens would reveal as much.
+	// If the request lists ids of signing keys, answer only which of those keys have verified a token on this node.
+	// That is no secret: the caller could also find it out by checking forged tokens.
 	if ids := q.GetUnverified(); len(ids) > 0 {
 		return &pb.IdentityResponse{Verified: f.cfg.Verifier.WhichVerified(ids)}, nil
 	}
@@ -287,8 +291,8 @@ func (f *Front) identity(_ context.Context, r *server.Request, q *pb.IdentityReq
 	m.Policy = policy
 	m.Slack = durationpb.New(f.node.Slack())
 
-	// The digests of the settings are keyed with the fingerprint key. A client replica has that key, and could use the
-	// digests to test guesses of a JWT secret.
+	// Do not send the digests of the node's settings to client replicas. The digests cover JWT secrets and are keyed
+	// with the fingerprint key. A replica has that key, so it could test guesses of a secret against them.
 	if r.Caller == nil || r.Caller.Admin {
 		m.Digests = f.node.Digests()
 	}

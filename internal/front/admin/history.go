@@ -25,11 +25,12 @@ import (
 const (
 	defaultLines    = 100      // default number of lines in an answer
 	fingerprintSize = 16       // bytes
-	maxFingerprints = 16_384   // in one request
+	maxFingerprints = 16_384   // fingerprints in one request
 	maxCursorBytes  = 16 << 10 // bytes of AuditRequest.before
 )
 
-// searchAudit searches the audit logs of all nodes and merges the lines. Each node has recorded only its own callers.
+// searchAudit searches the audit logs of all nodes and merges the lines. Audit logs are not replicated: each node logs
+// only the requests that it has served.
 func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditRequest) (*pb.AuditResponse, error) {
 	switch {
 	case m.GetMost() == 0:
@@ -160,7 +161,7 @@ var errCursor = refusal.Bad("before", "malformed", "string", "the next of anothe
 
 // cursor is the pagination state of a search across all nodes.
 type cursor struct {
-	Until time.Time         // time of the last line returned; nodes without a position resume there
+	Until time.Time         // time of the last line returned; a node that is not in Nodes resumes at this time
 	Nodes map[string]string // by node name: the audit.Mark at which to resume, or cursorEnd
 }
 
@@ -186,8 +187,8 @@ func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	one.Local = true
 	one.Before = p.Nodes[node]
 
-	// A node without a position resumes by time. The bound is exclusive, so it must lie just after the last line's
-	// time.
+	// If the cursor has no position in this node's log, resume at the time of the last line returned. The request's
+	// Until is exclusive, so add a microsecond to include other lines with that same time.
 	next := p.Until.Add(time.Microsecond)
 	if one.GetBefore() == "" && !p.Until.IsZero() && (m.GetUntil() == nil || next.Before(m.GetUntil().AsTime())) {
 		one.Until = timestamppb.New(next)
@@ -202,8 +203,9 @@ type nodeResults struct {
 	merged int // number of lines that were merged into the response
 }
 
-// head returns the time of the node's next unmerged line. If the node's results are used up but its search is
-// unfinished, incomplete is true and t is how far back it has searched. The merge must stop there.
+// head returns the time of the node's next unmerged line, or the zero time if its log has no more. If all lines are
+// merged but the node has not searched its whole log, incomplete is true and t is how far back it has searched. The
+// merge must stop at t, because this node's older lines are still unknown.
 func (p *nodeResults) head() (t time.Time, incomplete bool) {
 	if p.merged < len(p.GetLines()) {
 		return p.GetLines()[p.merged].GetTime().AsTime(), false
@@ -241,7 +243,8 @@ func mergeResults(found *pb.AuditResponse, parts []*nodeResults, from cursor, ma
 		next.Until = when
 	}
 
-	// Note where each node resumes: after the last of its lines that was merged, or else where it began this time.
+	// Build the next cursor. Each node resumes after its last merged line. A node whose lines are all still unmerged
+	// keeps its previous position.
 	more := false
 	for _, p := range parts {
 		switch {

@@ -55,8 +55,8 @@ func (f *Front) gossipKeys(
 	return answer, err
 }
 
-// fingerprintKeys lists or changes the fingerprint keys. A call never contains a key: this node generates it, and the
-// others receive it through replication.
+// fingerprintKeys lists or changes the fingerprint keys, with which nodes hash claims. Requests and responses contain
+// only the ids of keys. This node generates a new key itself, and the other nodes receive it through replication.
 func (f *Front) fingerprintKeys(
 	ctx context.Context, r *server.Request, req *pb.FingerprintKeysRequest,
 ) (*pb.FingerprintKeysResponse, error) {

@@ -81,7 +81,8 @@ func (f *Front) Samples() []*pb.LoadSample {
 	return slices.Clone(l.samples)
 }
 
-// totalsOf sums the metrics of all protocols.
+// totalsOf reads the current metrics from recent, and sums the checks and latencies over all protocols. routes tells
+// which API paths are revocations.
 func totalsOf(recent meter.Collector, routes []server.Route) totals {
 	t := totals{checkTimes: histogram{}, writeTimes: histogram{}}
 	for _, f := range meter.Gather(recent) {
@@ -112,7 +113,7 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 				continue
 			}
 
-			// The buckets of the metric are cumulative, and ours are not.
+			// A Prometheus bucket includes the counts of all lower buckets. Subtract those.
 			before := uint64(0)
 			for _, b := range metric.GetHistogram().GetBucket() {
 				into[b.GetUpperBound()] += b.GetCumulativeCount() - before
@@ -123,9 +124,9 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 	return t
 }
 
-// isRevocation reports whether a call of path that ended with code counts for the revocation latency. Anybody can call
-// the routes of OAuth and identity providers (Detached). Their invalid requests are left out, because many quick
-// refusals would hide slow logouts.
+// isRevocation reports whether a call of path with the result code is included in the revocation latency. The Detached
+// routes are those for OAuth clients and identity providers, which anybody can call. Their invalid requests are left
+// out, because many quick refusals would hide slow logouts in the percentiles.
 func isRevocation(routes []server.Route, path, code string) bool {
 	return slices.ContainsFunc(routes, func(r server.Route) bool {
 		return r.Path == path && (r.Revokes || r.Detached && code != "invalid_argument" && code != "unauthenticated")
@@ -143,8 +144,8 @@ func (t *totals) addChecks(verdict string, n uint64) {
 	t.checks += n
 }
 
-// percentilesSince returns the p50 and p99 latency of the calls counted in t but not in the older histogram before; nil
-// if none.
+// percentilesSince returns the p50 and p99 latency of the calls since the snapshot before, each rounded up to the bound
+// of its bucket. Both are nil if there were no calls.
 func (t histogram) percentilesSince(before histogram) (p50, p99 *durationpb.Duration) {
 	calls := uint64(0)
 	for bound, n := range t {

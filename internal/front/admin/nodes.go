@@ -144,7 +144,8 @@ func printable(text string) string {
 	}, text)
 }
 
-// statusCall returns the call that fetches a member's status, optionally with its client replicas.
+// statusCall returns a call that fetches a member's status. If followers is true, the status also lists the client
+// replicas that are connected to that member.
 func statusCall(followers bool) memberCall[*pb.NodeStatus] {
 	return func(ctx context.Context, _ string, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
 		res, err := api.Nodes(ctx, connect.NewRequest(&pb.NodesRequest{Local: true, Followers: followers}))

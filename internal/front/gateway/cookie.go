@@ -7,7 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// cookie is a value that an application may read from the Cookie header under a name given in --gateway-cookie.
+// cookie is one occurrence, in the Cookie header, of a cookie that --gateway-cookie names. Frameworks split a large
+// cookie into numbered chunks, such as session.0 and session.1, so it may be only a chunk.
 type cookie struct {
 	suffix string // for a chunk of a split cookie: the suffix of its name, such as ".0"
 	number int    // the number in suffix
@@ -31,7 +32,7 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 			chunks = append(chunks, c)
 		default:
 			// After an unbalanced quote, Python's cookie parser reads past the semicolon, so append the rest of the
-			// header. Once is enough: that value includes all later ones.
+			// header to the value. Do so only for the first such cookie, whose value then contains all later ones.
 			if !appendedRest && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
 				c.value = c.value + ";" + rest
 				appendedRest = true
@@ -59,8 +60,9 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	return append(list, cookie{suffix: chunks[0].suffix, value: joined.String()}), true
 }
 
-// hidesChunk reports whether c's value contains another cookie of this name, and either is a chunk of a split cookie.
-// That is ambiguous: applications that also split the header at commas would join different chunks than the others.
+// hidesChunk reports whether c's value contains another cookie of this name, and at least one of the two is a chunk, as
+// in "session.0=a, session.1=b". That is ambiguous: an application that splits the header at commas sees two chunks,
+// and any other sees one.
 func hidesChunk(c cookie, name string) bool {
 	for range maxTokens {
 		next, found := readCookie(c.value, name)
@@ -95,7 +97,8 @@ func readCookie(pair, name string) (c cookie, ok bool) {
 	return cookie{}, false
 }
 
-// chunkNumber reads the suffix of a chunk: ".0" of Supabase and Auth.js, "_0", "-1", or "C1" of ASP.NET.
+// chunkNumber returns the number in the name suffix of a cookie chunk, and whether suffix has such a form: ".0"
+// (Supabase, Auth.js), "_0", "-1", or "C1" (ASP.NET).
 func chunkNumber(suffix string) (int, bool) {
 	if len(suffix) < 2 || len(suffix) > 4 || !strings.Contains("._-Cc", suffix[:1]) {
 		return 0, false

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// encodedAlgs are the base64 encodings of `"alg"` at its three possible alignments. Every JWT header contains one of
-// them.
+// encodedAlgs are the ways in which `"alg"` appears in base64, which depend on its byte offset modulo 3. An encoded JWT
+// header contains one of them, unless it spells that key with JSON escapes.
 var encodedAlgs = [...]string{"JhbGci", "ImFsZy", "iYWxnI"}
 
 // fillerPattern matches the substrings that applications and libraries are known to strip from a credential.
@@ -23,15 +23,17 @@ const pieceSeparator = `",`
 // from it. An attacker could otherwise pad a revoked token so that only the application recognizes it.
 //
 // Applications strip spaces, quotes, or every "Bearer ", and no list of such fillers is complete. But stripping keeps
-// the order of the remaining characters. So text is damaged if the characters that every JWT has occur in it as a
-// subsequence. An opaque token has too few dots for that, or its segments are too short.
+// the order of the remaining characters. So the function looks for the typical characters of a JWT as a subsequence: an
+// encoded "alg", a dot, the start of a payload, a dot and a signature. An opaque token has too few dots for that, or
+// its segments are too short.
 func hasDamagedToken(text string) bool {
 	for _, alg := range encodedAlgs {
 		if _, ok := afterSubsequence(text, alg); !ok {
 			continue
 		}
 
-		// A token in the JSON serialization (RFC 7515, section 7.2) has no dots, so the header alone must suffice.
+		// A token in the JSON serialization (RFC 7515, section 7.2) has no dots. So it is enough that an encoded "alg"
+		// appears once the known fillers are removed.
 		if strings.Contains(fillerPattern.ReplaceAllString(text, ""), alg) {
 			return true
 		}
@@ -46,9 +48,9 @@ func hasDamagedToken(text string) bool {
 	return false
 }
 
-// hasPayloadAndSignature reports whether text, which follows the "e" that starts a JWT payload, contains in this order,
-// with any gaps: two base64 characters that complete the start of a JSON object, a dot, and enough characters for a
-// signature.
+// hasPayloadAndSignature reports whether text could be the rest of a JWT after the "e" with which its payload starts.
+// For that, text must contain the next two characters of a base64 JSON object (such as "yJ"), a dot, and enough
+// characters for a signature, in this order. Other characters may lie between them.
 func hasPayloadAndSignature(text string) bool {
 	const shortestSignature = 43
 	for _, second := range []byte("yw") {

@@ -23,7 +23,8 @@ const EnvoyPath = "/envoy.service.auth.v3.Authorization/Check"
 // send it.
 const maxEnvoyRequest = 1 << 20
 
-// untrustedKey is the context key for the result of [Gateway.untrusted].
+// untrustedKey is the context key under which the HTTP handler passes the result of [Gateway.untrusted] to
+// [Gateway.checkEnvoy], which cannot see the connection.
 type untrustedKey struct{}
 
 func (g *Gateway) envoyHandler() http.HandlerFunc {
@@ -43,7 +44,9 @@ const causeMode = "mode"
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
 	name := cmp.Or(m.GetAttributes().GetContextExtensions()["revokd"], "check")
 	at := slices.IndexFunc(modePaths[:], func(p string) bool { return path.Base(p) == name })
-	if at < 0 { // deny explicitly: with failure_mode_allow, Envoy would let the request pass on a gRPC error
+	// The mode does not exist. Send a denial and not a gRPC error, because Envoy lets a request pass after an error if
+	// its option failure_mode_allow is set.
+	if at < 0 {
 		d := decision{answer: service.Unknown, cause: causeMode}
 		g.count(d)
 		return g.envoyAnswer(d), nil
@@ -64,7 +67,7 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 		add(name, value)
 	}
 	for _, h := range sent.GetHeaderMap().GetHeaders() {
-		add(h.GetKey(), h.GetValue()+string(h.GetRawValue())) // one of them is empty
+		add(h.GetKey(), h.GetValue()+string(h.GetRawValue())) // Envoy sets only one of Value and RawValue
 	}
 
 	q := authRequest{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}

@@ -15,20 +15,20 @@ import (
 
 // Limits of a search. A request that exceeds one is rejected.
 const (
-	maxTokens     = 8        // in one request
+	maxTokens     = 8        // JWTs in one request
 	maxLookalikes = 32       // substrings of one value that only look like the start of a JWT
 	maxInflated   = 64 << 10 // decompressed bytes in one request
 )
 
 const (
-	minTokenLength  = 60 // characters of a signed JWT; the signature alone has 43
-	maxBase64Layers = 2  // layers of base64; Rails and gorilla/securecookie use two
-	maxEscapeLayers = 3  // layers of escapes: JSON in a quoted cookie that is URL-encoded
+	minTokenLength  = 60 // shorter text cannot be a signed JWT, whose signature alone has at least 43 characters
+	maxBase64Layers = 2  // how many nested base64 encodings are decoded; Rails and gorilla/securecookie use two
+	maxEscapeLayers = 3  // how often text is unescaped; JSON in a quoted, URL-encoded cookie needs three passes
 )
 
 // tokenSearch finds the JWTs in the header values of one request. Applications differ in where they look: some take
-// everything after a space, others everything from the eighth character on. So the search looks everywhere for the part
-// that only the issuer can change: a JOSE header, which is a base64 JSON object with "alg".
+// everything after a space, others skip len("Bearer ") characters. So the search looks at every offset for a JWT
+// header, which is a base64 JSON object with "alg". A client cannot alter that header without breaking the signature.
 type tokenSearch struct {
 	tokens        []foundToken
 	refused       bool // a value has an obfuscated token (see [hasDamagedToken]), or exceeds a limit
@@ -38,7 +38,7 @@ type tokenSearch struct {
 // foundToken is a JWT that a search has found.
 type foundToken struct {
 	raw      string
-	inBase64 bool // the token was inside base64
+	inBase64 bool // the token was found by decoding base64, as in an encoded session cookie
 }
 
 // scan searches text for tokens. wraps is the number of base64 layers that were decoded to get text.
@@ -60,8 +60,8 @@ func (s *tokenSearch) scan(text string, wraps int) {
 		s.scanBase64(run, wraps+1)
 	}
 
-	// Lenient base64 decoders skip invalid characters. No framework writes such characters, so a token that only
-	// appears after skipping them counts as damaged.
+	// Some base64 decoders skip invalid characters, so search the text again without them. No framework writes such
+	// characters, so a token that only this second search finds was hidden on purpose, and the request is rejected.
 	if joined := strings.Map(onlyBase64, rest); len(joined) < len(rest) {
 		lenient := tokenSearch{inflatedBytes: s.inflatedBytes}
 		lenient.scanBase64(joined, wraps+1)
@@ -74,10 +74,11 @@ func (s *tokenSearch) scan(text string, wraps int) {
 	}
 }
 
-// extractTokens records the tokens that appear literally in text, and returns text without their headers and payloads.
-// An encrypted token (JWE) cannot be checked, and is only removed.
+// extractTokens appends to s.tokens the tokens that appear literally in text, and returns text without their headers
+// and payloads. An encrypted token (JWE) cannot be checked, and is only removed. inBase64 says that text was decoded
+// from base64.
 func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
-	// rest is built piece by piece, and so far covers the text before the offset taken.
+	// Invariant: text[:taken] has been processed, and the parts of it to keep have been appended to rest.
 	lookalikes := 0
 	taken := 0
 	for at := 0; at+3 <= len(text) && !s.refused; at++ {
@@ -95,7 +96,8 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 		signed, encrypted := readHeader(parts[0])
 		end := at + len(run)
 		switch {
-		case signed: // take three segments; a fourth would be the signature of a signed cookie
+		// A JWT has three segments. Ignore a fourth: frameworks append the signature of a cookie after a dot.
+		case signed:
 			s.tokens = append(s.tokens, foundToken{strings.Join(parts[:min(3, len(parts))], "."), inBase64})
 			end = at + len(strings.Join(parts[:min(2, len(parts))], "."))
 		case encrypted && len(parts) == 5:
@@ -109,7 +111,8 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 			rest = rest + text[taken:max(at, taken)] + pieceSeparator
 			taken = end
 			if signed && len(parts) > 2 {
-				// Separate the signature from the rest, or its random text could help to match [hasDamagedToken].
+				// Keep the signature, but as a separate piece. Joined with the text after it, its random characters
+				// could cause a false positive in [hasDamagedToken].
 				taken += len(".") + len(parts[2])
 				rest += text[end:taken] + pieceSeparator
 			}
@@ -165,7 +168,7 @@ func (s *tokenSearch) inflate(b []byte) []byte {
 	return text
 }
 
-// notBase64 reports whether a character is in neither alphabet of base64.
+// notBase64 reports whether r is in neither the standard nor the URL-safe base64 alphabet.
 func notBase64(r rune) bool { return r >= utf8.RuneSelf || !isBase64URLChar(r) && r != '+' && r != '/' }
 
 // onlyBase64 is a mapping for [strings.Map] that drops all characters but those of base64.
@@ -178,7 +181,7 @@ func onlyBase64(r rune) rune {
 
 var urlAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
-// decodeBase64 decodes a run of base64 in either alphabet.
+// decodeBase64 decodes unpadded base64 in the standard or the URL-safe alphabet. run must have no other characters.
 func decodeBase64(run string) []byte {
 	if len(run)%4 == 1 { // a single trailing character encodes no whole byte
 		run = run[:len(run)-1]

@@ -19,7 +19,8 @@ const (
 	OpenPath    = "/gateway/open"
 )
 
-// mode says which requests pass besides those with active tokens.
+// mode is the policy that a proxy selects by the URL path. Requests with active tokens pass in every mode. The modes
+// differ in how they treat missing tokens, expired tokens and outages.
 type mode uint8
 
 const (
@@ -32,7 +33,8 @@ const (
 // modePaths holds the URL path of each [mode], indexed by mode.
 var modePaths = [...]string{CheckPath, RequirePath, RenewPath, OpenPath}
 
-// Gateway answers proxies. It is also the collector of its metrics.
+// Gateway tells reverse proxies whether to let a request pass. It implements [server.Front], and collects its own
+// metrics.
 type Gateway struct {
 	settings Settings
 	checker  *service.Checker
@@ -75,7 +77,7 @@ func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 		return false
 	}
 
-	// Unlike a health probe, a proxy sends its client's URL or JWT.
+	// Tell a proxy from a health probe: only a proxy sends a forwarded URL or a JWT.
 	var s tokenSearch
 	s.extractTokens(strings.Join(r.Header["Authorization"], " "), false)
 	fromProxy := r.Header["X-Forwarded-Uri"] != nil || r.Header["X-Original-Uri"] != nil || s.tokens != nil
@@ -111,8 +113,9 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 	}
 }
 
-// untrusted reports whether --gateway-verified is set, so that the proxy is relied on to verify tokens, but the sender
-// of r cannot be trusted with that: it is not on loopback and has no client certificate.
+// untrusted reports whether the sender of r must be denied verdicts under --gateway-verified. That flag turns off
+// signature verification, so a sender could ask about any user. Only senders on loopback or with a client certificate
+// may do that. Without the flag, the result is always false.
 func (g *Gateway) untrusted(r *http.Request) bool {
 	return g.settings.Verified && !access.Sender{TLS: r.TLS}.Certified() && !access.AddrOf(r.RemoteAddr).IsLoopback()
 }

@@ -22,8 +22,8 @@ type decision struct {
 	origin          []string       // the request's Origin if --gateway-origins lists it; for the CORS headers
 }
 
-// severity ranks the answers. A request with several tokens gets the most severe one, because the application
-// may use any of them. So a token with an unknown verdict does not hide a revoked one.
+// severity ranks the answers; a higher number is more severe. A request with several tokens gets the most severe of
+// their answers, because the application may use any of them.
 var severity = [len(responses)]uint8{
 	service.NoToken: 0, statusRefresh: 0, service.Active: 1, statusUnchecked: 2, service.Unknown: 3, service.Expired: 4,
 	service.Invalid: 5, service.Revoked: 6,
@@ -37,7 +37,7 @@ type evaluation struct {
 	settings   *Settings
 	search     tokenSearch
 	tokenCount int  // number of tokens checked so far
-	userSet    bool // decision.user was taken from an access token; it may still be empty
+	userSet    bool // the first verified access token has set decision.user, possibly to ""
 }
 
 // canceledCtx is a canceled context, for checks that must not wait.
@@ -53,8 +53,8 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 		decision: decision{answer: service.NoToken}, request: *q, checker: g.checker, settings: &g.settings,
 	}
 
-	// Check each place that may hold a token. With several Authorization headers, it is unknown which one the
-	// application reads.
+	// Check each place that may hold a token. A request with several Authorization headers is rejected, because it is
+	// unknown which one the application reads.
 	if q.authorizations > 1 {
 		e.merge(service.Invalid)
 	} else {
@@ -78,7 +78,8 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 	return e.decision
 }
 
-// merge merges answer into the request's decision, and returns answer.
+// merge makes answer the answer of the whole request if it is more severe than the current one. It returns its
+// argument.
 func (e *evaluation) merge(answer service.Status) service.Status {
 	e.answer = moreSevere(e.answer, answer)
 	return answer
@@ -97,7 +98,8 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 	var buf [2]cookie
 	list, ok := readCookies(buf[:0], e.request.cookies, name)
 	for _, c := range list {
-		if e.search.refused { // an earlier value ended the search, so this cookie is unchecked
+		// The request is already rejected, and no more values are checked. Do not delete a cookie unchecked.
+		if e.search.refused {
 			return
 		}
 
@@ -106,7 +108,8 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 			answer = e.checkValue(ctx, c.value, false)
 		}
 
-		// Do not delete a cookie that may hold more than the expired token: it could have the refresh token too.
+		// A cookie with commas or base64 may hold several values. Keep it if its token has merely expired, because it
+		// may also hold the refresh token that the application needs for a new one.
 		shared := answer == service.Expired && (strings.Contains(c.value, ",") ||
 			slices.ContainsFunc(e.search.tokens, func(f foundToken) bool { return f.inBase64 }))
 		if severity[e.merge(answer)] >= severity[service.Expired] && !shared && e.cookieToDelete == "" {
@@ -137,8 +140,8 @@ func (e *evaluation) checkValue(ctx context.Context, text string, header bool) s
 	}
 
 	for _, f := range tokens {
-		// A token of an unconfigured issuer may be ignored, but not if it contains "bearer": an application that strips
-		// that word reads a different payload, and so perhaps a configured issuer.
+		// Tokens of issuers that are not configured are ignored in most places. A token that contains "bearer" is never
+		// ignored: an application that strips this word decodes a different token, whose issuer may be configured.
 		doubtful := strings.Contains(strings.ToLower(f.raw), "bearer")
 		others := (!header || f.inBase64 || e.settings.OtherIssuers) && !doubtful
 		text := service.Text{Value: f.raw, IsBareToken: true, IgnoreOtherIssuers: others}
@@ -147,14 +150,17 @@ func (e *evaluation) checkValue(ctx context.Context, text string, header bool) s
 	return answer
 }
 
-// checkToken runs one check on the service, applies the mode, and merges the answer into the decision.
+// checkToken checks one token, adjusts the answer to the request's [mode], and merges it into the decision. header says
+// that the token is from the Authorization header.
 func (e *evaluation) checkToken(ctx context.Context, text service.Text, header bool) service.Status {
 	text.Verified = e.settings.Verified
 	text.Untrusted = e.request.untrusted
-	// Only the first token of a request waits for the writes that Revokd-After names.
+	// The header Revokd-After makes a check wait until the replica has certain writes. Wait only once per request.
 	q := service.CheckRequest{Text: text, After: e.request.after, NoWait: e.tokenCount > 0}
 	checkCtx := ctx
-	if e.request.mode == modeOpen { // never wait: a client could provoke a timeout and so fail open
+	// Never wait in this mode. A proxy that fails open lets a request pass on a timeout, which a client could provoke
+	// by making the check wait.
+	if e.request.mode == modeOpen {
 		q.After = nil
 		checkCtx = canceledCtx
 	}
@@ -182,11 +188,12 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	case e.request.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
 		return service.NoToken
 	case isRefresh && header && e.request.mode == modeRequire:
-		// The application would use this refresh token as the credential, whatever other tokens come with it. One in
-		// a cookie is tolerated, because browsers send it along with the access token.
+		// Reject a refresh token in Authorization even if the request also has an access token, because the application
+		// would authenticate by this header. A refresh token in a cookie is tolerated, because browsers always send it.
 		return e.merge(moreSevere(a.Status, service.Invalid))
 	case isRefresh && a.Status == service.Active:
-		// A spent refresh token passes too. It must reach the application, whose call of Rotate detects the reuse.
+		// This includes a refresh token that was already exchanged for a new one. It must reach the application, whose
+		// call of Rotate then detects the reuse and revokes the session.
 		return statusRefresh
 	case e.request.mode == modeOpen && a.Status == service.Unknown &&
 		(cause == revocation.CauseNotReady || cause == revocation.CauseStale):

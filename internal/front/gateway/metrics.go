@@ -10,8 +10,9 @@ import (
 
 // counters holds the gateway's metrics. They count requests, not checks: a request may have several tokens or none.
 type counters struct {
-	answers      *meter.CounterVec
-	byAnswer     [len(responses)]*meter.Counter // the series of answers with an empty cause label, looked up in advance
+	answers *meter.CounterVec
+	// byAnswer caches, for each answer, its counter in answers with an empty cause. That saves a lookup per request.
+	byAnswer     [len(responses)]*meter.Counter
 	latency      *meter.Histogram
 	lastSampleAt atomic.Int64 // when an answer was last timed, in Unix nanoseconds
 }
@@ -40,7 +41,8 @@ func (c *counters) count(d decision) {
 	}
 }
 
-// sampleInterval is the minimum interval between latency samples. Recording one costs more than some answers do.
+// sampleInterval is the minimum interval between latency samples. Not every request is timed, because recording a
+// latency can cost more than answering the request.
 const sampleInterval = 10 * time.Millisecond
 
 // sampleLatency records the latency of an answer, at most once per sampleInterval.

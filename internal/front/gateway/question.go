@@ -9,7 +9,7 @@ import (
 // authRequest holds the parts of a proxied request that can affect the decision, for both HTTP and Envoy's gRPC.
 type authRequest struct {
 	mode      mode
-	untrusted bool // see [Gateway.untrusted]
+	untrusted bool // --gateway-verified is set, but the proxy is remote and has no client certificate
 
 	authorization  string
 	authorizations int    // number of Authorization headers
@@ -17,7 +17,7 @@ type authRequest struct {
 	urls           string // the request's URLs or queries, joined by ampersands
 	protocols      string // WebSocket subprotocols
 	origin         string
-	after          []string // the consistency tokens in the Revokd-After headers
+	after          []string // the Revokd-After headers, which name writes that the check must see
 }
 
 // headerID identifies a request header that the gateway reads.
@@ -34,8 +34,9 @@ const (
 	headerAfter
 )
 
-// headerNames holds the canonical name of each header that the gateway reads. Proxies differ in which of three headers
-// carries the URL. All three are searched, so a client cannot hide a token by sending one of them itself.
+// headerNames holds the canonical name of each header that the gateway reads, indexed by [headerID]. Proxies differ in
+// which of three headers carries the client's URL. All three are searched, so that a client cannot hide the real URL by
+// sending one of the other two itself.
 var headerNames = [...]string{
 	"Authorization", "Cookie", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "Sec-Websocket-Protocol",
 	"Origin", server.HeaderAfter,

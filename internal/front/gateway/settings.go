@@ -9,7 +9,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Settings describe the proxy. The zero Settings are the defaults. [Settings.Flags] explains the fields.
+// Settings configure a [Gateway]. The zero value holds the defaults. Each field is set by a --gateway-* flag, whose
+// help text in [Settings.Flags] describes it.
 type Settings struct {
 	Cookie       string // Cookie, Query and Origins are comma-separated lists
 	Query        string

@@ -23,7 +23,7 @@ type response struct {
 	challenge    []string // WWW-Authenticate, sent only with status 401
 }
 
-// responses is indexed by answer.
+// responses holds the HTTP response for each answer, indexed by [service.Status].
 var responses = [statusUnchecked + 1]response{
 	service.NoToken: newResponse(http.StatusOK, "none", ""),
 	service.Active:  newResponse(http.StatusOK, "active", ""),
@@ -71,13 +71,15 @@ func (g *Gateway) setHeaders(d decision, set func(name string, value []string)) 
 		setRefusalHeaders(d, set)
 	case header != "" && d.user != "":
 		set(header, []string{encodeUser(d.user)})
-	case header != "": // send it empty: Caddy 2.6 would forward its placeholder's name for a missing header
+	// There is no user, but send the header anyway. If it is missing, Caddy 2.6 passes the unexpanded placeholder from
+	// its configuration to the application as the user.
+	case header != "":
 		set(header, emptyUser)
 	}
 }
 
-// setRefusalHeaders sets the headers of a rejection, which a proxy forwards to the client. None echoes arbitrary client
-// input, because a proxy treats an oversized response as an outage.
+// setRefusalHeaders sets the headers of a rejection, which a proxy forwards to the client. They never echo arbitrary
+// client input: a client could then make the response too large, which a proxy treats as an outage of the gateway.
 func setRefusalHeaders(d decision, set func(name string, value []string)) {
 	switch {
 	case d.answer == service.Unknown:

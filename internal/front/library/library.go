@@ -21,11 +21,11 @@ import (
 // Path is the URL path of the endpoint.
 const Path = "/v1/sync"
 
-// Limits of the call.
+// Limits of /v1/sync.
 const (
-	MaxTokens  = 100
-	MaxWait    = 10 * time.Second
-	MaxWaiting = 4096 // concurrent long polls; further ones return at once and tell the client to pause
+	MaxTokens  = 100              // tokens in one request
+	MaxWait    = 10 * time.Second // duration of a long poll
+	MaxWaiting = 4096             // concurrent long polls; further ones return at once and tell the client to pause
 )
 
 // Front serves /v1/sync. It is also the collector of its metrics.
@@ -82,7 +82,8 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(answer) // fails only if the caller has disconnected
 }
 
-// wait blocks until the revocations change or q.wait passes. It returns how long the client must pause afterwards.
+// wait is the long poll. It blocks until the revocations change, q.wait passes, or the poll is interrupted. It returns
+// how long the client must pause before its next poll.
 func (f *Front) wait(ctx context.Context, q *syncRequest) time.Duration {
 	next := f.checker.NextChange(q.from)
 	if next == nil {
@@ -96,15 +97,17 @@ func (f *Front) wait(ctx context.Context, q *syncRequest) time.Duration {
 
 	over := time.NewTimer(q.wait)
 	defer over.Stop()
-	// End the wait if the caller's credential ends. This context is not derived from ctx, because the fast path reuses
-	// ctx for the next request.
+	// allowed is canceled if the caller's API token is removed during the wait. It is not derived from ctx, because the
+	// server's HTTP/1.1 fast path reuses ctx for the next request.
 	allowed, done := f.server.Guard.CallContext(context.Background(), server.RequestOf(ctx).Caller)
 	defer done()
 
 	select {
 	case <-next:
 		return f.pacer.pause(time.Now())
-	case <-f.server.Stopping(): // the server still accepts requests for a while, so clients must pause or would spin
+	// A stopping server still accepts polls for a while, and answers them at once. Without a pause, clients would poll
+	// in a busy loop.
+	case <-f.server.Stopping():
 		return stoppingPause
 	case <-server.Shed(ctx):
 	case <-allowed.Done():

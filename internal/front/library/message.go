@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// causeMalformed is the cause of an Unknown verdict for a token that the node cannot parse. The verdict is not Invalid,
-// because the caller has verified the token, and a new login would not help.
+// causeMalformed is the cause of an Unknown verdict for a token that the node cannot parse. The application has already
+// verified that token. The verdict Invalid would make the user log in again, only to get another such token.
 const causeMalformed = "malformed"
 
 // syncRequest is a decoded and validated request.
@@ -46,7 +46,8 @@ type requestBody struct {
 	Tokens   []verifiedToken `json:"tokens"`
 }
 
-// verifiedToken is a token whose signature the application has verified. It has either Signed or Payload.
+// verifiedToken is a token whose signature the application has verified. Exactly one of Signed (the JWT without its
+// signature) and Payload (its claims as JSON) is set.
 type verifiedToken struct {
 	Signed  string  `json:"signed"`
 	Payload string  `json:"payload"`
@@ -137,7 +138,8 @@ func readVerifiedToken(r *quickjson.Reader) (v verifiedToken) {
 	return v
 }
 
-// encode returns the JSON response. Durations are rounded down, because a library may cache for their full length.
+// encode returns the JSON response. Durations are rounded down to milliseconds, so that a library never caches a
+// verdict for longer than it may.
 func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
 	b := make([]byte, 0, 192+8*len(s.ChangedSlots)+96*len(s.Results))
 	b = append(append(b, `{"run":"`...), s.FeedID...)

@@ -9,10 +9,12 @@ import (
 // clients are told to pause, so that their polls arrive pollSpacing apart. Pauses delay revocations, so a burst of up
 // to maxPollBurst polls is not paused.
 const (
-	pollSpacing   = 400 * time.Microsecond
-	maxPollBurst  = 128
-	maxPause      = 500 * time.Millisecond // this plus two polls of 1 s is the 2.5 s that a library trusts its cache
-	stoppingPause = 100 * time.Millisecond
+	pollSpacing  = 400 * time.Microsecond
+	maxPollBurst = 128
+	// maxPause is the longest pause. A library trusts its cache for 2.5 s, which must cover a pause and two long polls
+	// of 1 s each.
+	maxPause      = 500 * time.Millisecond
+	stoppingPause = 100 * time.Millisecond // the pause while the server shuts down
 )
 
 // pacer is a leaky bucket that spaces out the clients' polls.

@@ -11,7 +11,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// introspect answers a resource server that does not verify tokens itself.
+// introspect serves token introspection (RFC 7662): it tells a resource server whether a token is active, and if so
+// returns its standard claims.
 func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 	req := server.RequestOf(r.Context())
 	q := service.CheckRequest{After: r.Header[server.HeaderAfter], NeedsToken: true}

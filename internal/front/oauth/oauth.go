@@ -67,7 +67,8 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	req := server.RequestOf(r.Context())
 
-	// Browser applications revoke their own tokens, so CORS allows every origin. That is safe without cookies.
+	// Browser applications revoke their own tokens, so CORS allows every origin. That is safe, because this endpoint
+	// does not authenticate by cookies.
 	h.Set("Access-Control-Allow-Origin", "*")
 	h.Set("Access-Control-Allow-Methods", http.MethodPost)
 	h.Set("Access-Control-Allow-Headers", "*, Authorization")
@@ -116,7 +117,8 @@ func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
 	switch {
 	case r.Kind == "grant", r.Kind == "action":
 		refuse(w, r, "unauthorized_client")
-	case r.Kind == "not_yet_valid": // the token will become valid, so the client must retry then
+	// The token is not valid yet but will be. A 200 would claim that it is revoked, so ask the client to retry.
+	case r.Kind == "not_yet_valid":
 		respondUnavailable(w)
 	case slices.Contains(unverifiableTokenKinds, r.Kind), r.Kind == "malformed" && r.Field == "token",
 		r.Kind == "signature" && refresh: // refresh tokens are often signed with a separate secret
@@ -134,14 +136,15 @@ var invalidTokenKinds = strings.Fields("expired signature unsigned duplicate_cla
 // For example, Keycloak does not publish the key of its refresh tokens.
 var unverifiableTokenKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
 
-// isRefresh reports whether a token that may be unverifiable says that it is a refresh token.
+// isRefresh reports whether the claims of raw mark it as a refresh token. It does not verify the signature.
 func isRefresh(raw string) bool {
 	raw, _ = revocation.Clean("token", raw) // on error, parsing fails below
 	claims, err := token.ParseUnverified(raw)
 	return err == nil && claims.IsRefresh()
 }
 
-// refuse responds with 400 and the OAuth error code if a retry cannot succeed, and otherwise with 503.
+// refuse writes the OAuth error response for r. A permanent error gets 400 with code, and a temporary one gets 503 with
+// temporarily_unavailable.
 func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {
 	status := http.StatusBadRequest
 	body := map[string]any{"error": code}
@@ -149,7 +152,8 @@ func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {
 		status = http.StatusServiceUnavailable
 		body["error"] = "temporarily_unavailable"
 	}
-	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" { // the message names the limit
+	// OAuth has no error codes for exceeded limits, so add the message, which names the limit.
+	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" {
 		body["error_description"] = r.Message
 	}
 	server.JSON(w, status, body)

@@ -1,10 +1,11 @@
-// Package peer serves replication: the streams of other nodes and of Go clients, their reports on tokens, and the Bloom
-// filter and the lookups for clients that hold no full replica.
+// Package peer serves the API for other nodes and for Go clients. It has the replication stream (Exchange), and reports
+// about which claims the callers' tokens have. For clients that hold no full replica, it also serves a Bloom filter of
+// all records, and lookups of single records.
 //
 // # Goroutines
 //
-// The handler of Exchange reads its stream. A second goroutine ends the session when the server stops, or when a
-// lagging node sheds its clients so that they reconnect to another one.
+// The handler of Exchange reads its stream. A second goroutine cancels the session when the server stops, or when the
+// node lags behind the cluster and disconnects (sheds) its clients so that they move to another node.
 package peer
 
 import (
@@ -30,11 +31,13 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Headers of Exchange that name the caller.
+// Request headers of Exchange. A node sends its name in HeaderNode, and a Go client in HeaderClient.
 const (
-	HeaderNode         = "Revokd-Node"
-	HeaderClient       = "Revokd-Client"
-	headerClaimSupport = "Revokd-Finds" // sent by clients that recognize fallback user claims; older ones omit it
+	HeaderNode   = "Revokd-Node"
+	HeaderClient = "Revokd-Client"
+	// headerClaimSupport has the version of the rules by which a client finds users and sessions in claims. Clients of
+	// earlier releases, which know only standard claims such as sub and sid, omit it.
+	headerClaimSupport = "Revokd-Finds"
 )
 
 // sendTimeout is how long a peer may take to accept a message.
@@ -44,7 +47,8 @@ const sendTimeout = 10 * time.Second
 // each extension wakes the connection's goroutine.
 const extendDeadlineEvery = time.Second
 
-// A session is assumed to be copying the table if it has sent a message of at least minCopyBytes within maxCopyPause.
+// A new client first copies the node's whole table, in large messages. A session is assumed to be in that phase if it
+// has sent a message of at least minCopyBytes within the last maxCopyPause.
 const (
 	minCopyBytes = 8 << 10
 	maxCopyPause = 2 * time.Second
@@ -75,8 +79,8 @@ func (f *Front) Routes() []server.Route {
 	}
 }
 
-// mayExchange compares the name of a caller with its certificate. A node must use the name in the certificate. A client
-// may use any name, because several processes may share a certificate.
+// mayExchange returns an error unless caller may open a replication session under the name in peer. A node must use the
+// name in its certificate. A client may use any name, because several processes may share a certificate.
 func mayExchange(caller *access.Caller, peer node.SessionPeer) error {
 	if peer.Name == "" || len(peer.Name) > 64 {
 		return refusal.Bad(HeaderNode, "missing", "", "the name of the calling node, 1 to 64 bytes")
@@ -116,12 +120,14 @@ type deadlines interface {
 func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadlines) error {
 	call := server.RequestOf(ctx)
 	peer := peerOf(call)
-	if !peer.Client { // nodes lower TCP's retransmission timeout at both ends; clients keep the default
+	// Between nodes, lower TCP's retransmission timeout, so that a lost packet delays replication less. The dialing
+	// node does the same on its side.
+	if !peer.Client {
 		server.LowerRTO(ctx)
 	}
 
-	// End the session when the server stops or sheds its clients. Other nodes are not shed, because a lagging node
-	// needs them to catch up.
+	// Cancel the session when the server stops. A client's session is also canceled (shed) when this node lags, so that
+	// the client moves to another node. Sessions with nodes stay, because this node needs them to catch up.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s := &session{call: call, stream: stream, deadlines: limits}
@@ -129,9 +135,9 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	if peer.Client {
 		shed = server.Shed(ctx)
 	}
-	go func() { cancel(s.awaitEnd(ctx, f.server.Stopping(), shed)) }() // the deferred cancel ends it
+	go func() { cancel(s.awaitEnd(ctx, f.server.Stopping(), shed)) }() // exits when serve returns, at the latest
 
-	// The server's deadlines are meant for unary calls.
+	// Clear the server's default deadlines, which suit unary calls but would break off a long-lived stream.
 	_ = limits.SetReadDeadline(time.Time{})
 	_ = limits.SetWriteDeadline(time.Time{})
 	// This sends the headers, so that the other side knows that the session has begun.
@@ -147,12 +153,12 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	return err
 }
 
-// greeting returns the first message of a session. It saves a client the call for the policy, which would need a second
-// connection, and behind a load balancer might reach another node.
+// greeting returns the first message of a session. For a client it includes the issuer policy. The client would
+// otherwise have to fetch that over a second connection, which a load balancer might route to another node.
 func (f *Front) greeting(peer node.SessionPeer) *pb.ExchangeMessage {
 	policy, err := f.node.PolicyJSON()
 	if !peer.Client || err != nil || len(policy) > replication.MaxMessage {
-		return &pb.ExchangeMessage{} // a client then makes the call
+		return &pb.ExchangeMessage{} // a client then fetches the policy itself
 	}
 	return &pb.ExchangeMessage{Policy: policy, KeyId: uint64(f.node.Ring().Name())}
 }
@@ -162,13 +168,14 @@ type session struct {
 	call       *server.Request
 	stream     exchange.Stream
 	deadlines  deadlines
-	closeOnce  sync.Once    // for Close
+	closeOnce  sync.Once    // makes Close idempotent
 	extendAt   time.Time    // when to extend the write deadline next; owned by Send
 	lastCopyAt atomic.Int64 // when the last message of at least minCopyBytes was sent, in Unix milliseconds
 	reportedAge
 }
 
-// awaitEnd waits until the server wants a session to end, and returns the reason. It returns nil if ctx ends first.
+// awaitEnd blocks until the session must be closed, and returns the error for the peer. stopping is closed when the
+// server shuts down, and shed when the node lags and wants its clients to move. It returns nil if ctx is done first.
 func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) error {
 	var recheck <-chan time.Time
 	for {
@@ -181,8 +188,8 @@ func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) 
 		case <-recheck:
 		}
 
-		// The client is to be shed, but not while it copies the table. It would have to begin again, and might never
-		// finish while all nodes lag.
+		// Postpone the disconnect while the client is copying the table. It would have to restart the copy at another
+		// node, and might never finish if all nodes lag.
 		left := time.Until(time.UnixMilli(e.lastCopyAt.Load()).Add(maxCopyPause))
 		if left <= 0 {
 			return connect.NewError(connect.CodeUnavailable, errLagging)

@@ -26,8 +26,9 @@ const (
 	maxLookup       = 256 // fingerprints in one request
 )
 
-// filter sends a Bloom filter of all records; see [view.Filtered]. The URL parameter max_age limits its age. With the
-// parameter brief, the response is small and cheap ([view.Brief]), and does not count against maxFilterDownloads.
+// filter serves GET /filter: a Bloom filter of all records, encoded as a [view.Filtered]. The URL parameter max_age
+// says how old a cached filter may be. With the parameter brief, a large filter is left out ([view.Brief]), so such a
+// request does not count against maxFilterDownloads.
 func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 	server.SendFile(w, r, func(out io.Writer) error {
 		maxAge, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("max_age"), "0s"))
@@ -68,7 +69,8 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, req *pb.LookupReq
 		list = append(list, revocation.Fingerprint{Hi: binary.BigEndian.Uint64(b), Lo: binary.BigEndian.Uint64(b[8:])})
 	}
 
-	holds := f.node.Holds(ctx, req.GetAfter()) // before Lookup, so that its records include the awaited writes
+	// Wait for the writes that the request names before the lookup, so that the result includes them.
+	holds := f.node.Holds(ctx, req.GetAfter())
 	records, quorum, all, err := f.node.Lookup(list)
 	if err != nil {
 		return nil, err

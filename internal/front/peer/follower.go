@@ -30,7 +30,7 @@ func clientPeer(name string, call *server.Request) node.SessionPeer {
 	return peer
 }
 
-// reportedAge is the staleness that a client replica has last reported.
+// reportedAge holds the staleness that a client replica has last reported: the time since it was known to be in sync.
 type reportedAge struct {
 	ms atomic.Int64 // staleness in milliseconds, plus 1; 0 if none was reported
 }

@@ -9,9 +9,11 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// report records which claims the caller's tokens have. If the caller is a node, it gets this node's report in return.
+// report merges the caller's statistics about which claims its tokens have into those of this node. If a node or an
+// admin sets m.Mutual, the response has this node's statistics.
 func (f *Front) report(_ context.Context, call *server.Request, m *pb.ReportRequest) (*pb.ReportResponse, error) {
-	// The node does not trust the report of a caller that may not revoke every user, and needs that caller's id.
+	// A report is trusted only if the caller may revoke every user. For any other caller, pass its id to Learn, which
+	// marks the report as untrusted.
 	caller := call.Caller
 	limitedID := ""
 	if caller != nil && !caller.Admin &&

@@ -15,11 +15,12 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// lastFrameTimeout limits the write of the last frame, because a stopping server waits for it.
+// lastFrameTimeout is the write timeout for the frame that tells the peer why its stream is closed. It is short,
+// because a server that shuts down waits for this write.
 const lastFrameTimeout = 500 * time.Millisecond
 
-// withUpgrade lets the route of Exchange serve its stream after an HTTP/1.1 upgrade too. A caller that may not exchange
-// gets no upgrade, and learns the reason when it falls back to gRPC.
+// withUpgrade extends the gRPC route of Exchange, so that it also serves the stream on an upgraded HTTP/1.1 connection.
+// A caller that [mayExchange] rejects gets no upgrade. It then retries with gRPC, and receives the error there.
 func (f *Front) withUpgrade(route server.Route) server.Route {
 	grpc := route.Handler
 	route.Handler = func(w http.ResponseWriter, r *http.Request) {
@@ -49,7 +50,8 @@ func (f *Front) withUpgrade(route server.Route) server.Route {
 	return route
 }
 
-// upgradedStream reports a broken connection as a canceled call, as HTTP/2 does, and not as an internal error.
+// upgradedStream is an Exchange stream on an upgraded HTTP/1.1 connection. Like an HTTP/2 stream, it reports a broken
+// connection as [context.Canceled], so that the server does not log it as an internal error.
 type upgradedStream struct{ *exchange.Framed }
 
 func (s upgradedStream) Send(m *pb.ExchangeMessage) error { return asCanceled(s.Framed.Send(m)) }

@@ -42,7 +42,8 @@ func (f *Front) Routes() []server.Route {
 // requestHeaders are the request headers that are copied from the caller to the node. Authorization is not among them.
 var requestHeaders = []string{server.HeaderAfter, "Traceparent"}
 
-// unary returns the route of a forwarded unary method. The node authorizes it by the sidecar's credential.
+// unary returns a route that forwards a unary method, with request type Q and response type A, to the nodes that choose
+// selects. A node authorizes the call by the sidecar's credential, not by the caller's.
 func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
 	handle := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
 		if connectapi.Revokes[procedure] {
@@ -59,7 +60,8 @@ func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
 			return nil, f.awaitReplica(ctx, &o, nil)
 		}
 
-		// Wait until the sidecar's own checks see a write. For a rotation, awaitReuse decides whether to wait.
+		// A response with a receipt means that something was written. Wait until the sidecar's replica has that write,
+		// so that the caller's next check sees it. Refresh token rotations are left to awaitReuse.
 		theirs := o.Value.(*connect.Response[A])
 		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok && !f.awaitReuse(ctx, &o, m) {
 			if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
@@ -67,7 +69,7 @@ func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
 			}
 		}
 
-		// Count the failed items of a batch, and add the sidecar's own conditions to a status.
+		// Count the failed items of RevokeBatch, and add the sidecar's own health warnings to the response of Status.
 		if m, ok := theirs.Any().(*pb.RevokeBatchResponse); ok {
 			for _, r := range m.GetResults() {
 				f.recordItem(procedure, r.GetError())
@@ -92,8 +94,9 @@ func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
 	}
 }
 
-// delayUsableAfter postpones usable_after, the time from which new tokens are accepted, in a response. After a
-// failover, a second node may have applied the same write with a later cutoff.
+// delayUsableAfter adds by to the field usable_after of a response, the time from which newly issued tokens are
+// accepted. This is needed if the write was also sent to a second node, which may have revoked tokens up to a later
+// time than the response says.
 func delayUsableAfter(answer any, by time.Duration) {
 	switch m := answer.(type) {
 	case *pb.RevokeResponse:
@@ -107,8 +110,8 @@ func delayUsableAfter(answer any, by time.Duration) {
 	}
 }
 
-// writeIfResponsive sends a write only to a node that has just answered a status call. Unblocks need that: a paused
-// node would apply one when it resumes, and might lift a newer block.
+// writeIfResponsive is a [strategy] that sends a write only to a node that has just answered a status call. It is for
+// Unblock: a frozen node would apply a queued unblock when it resumes, and might lift a block that was set meanwhile.
 func writeIfResponsive(nodes clientapi.Nodes, ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return nodes.Write(ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		if _, err := fetchStatus(ctx, n); err != nil {

@@ -32,7 +32,8 @@ func take[T any](field *T) (value T) {
 	return value
 }
 
-// checkAllEncoded returns an error that names the first non-zero field of a struct, or nil if there is none.
+// checkAllEncoded returns an error that names the first non-zero field of the struct rest, or nil if there is none.
+// Encoders clear each field that they encode, so a non-zero field is one that the node would not receive.
 func checkAllEncoded(rest any) error {
 	v := reflect.ValueOf(rest)
 	if v.IsZero() {
@@ -50,7 +51,7 @@ func checkAllEncoded(rest any) error {
 func checkOptions(o service.Options) error {
 	o.FirstItem = 0                              // the node sets this itself for every batch
 	o.WaitForRateLimit, o.NoAfter = false, false // Write uses them to choose between a batch and a stream
-	o.GroupCommit = false                        // only an optimisation
+	o.GroupCommit = false                        // safe to ignore: it affects only performance
 	return checkAllEncoded(o)
 }
 
@@ -117,11 +118,13 @@ func encodeMatch(m revocation.Match) (*pb.Match, error) {
 	return &pb.Match{Claims: claims}, nil
 }
 
-// encodeWho encodes the ids that a write names. Each id that is set must be a non-empty string.
+// encodeWho encodes the user, session, client and tenant whose tokens a write revokes. Each of these ids that is set
+// must be a non-empty string.
 func encodeWho(w revocation.Who) (m *pb.Who, err error) {
 	id := func(v *revocation.Value) string {
 		s, _ := v.AsString()
-		// An empty id stays in w, and so is refused. The node would treat it as missing, and revoke more tokens.
+		// Leave an empty id in w, so that checkAllEncoded fails. If it were sent, the node would treat it as unset, and
+		// might revoke a whole tenant instead of one user.
 		if s != "" {
 			take(v)
 		}

@@ -33,7 +33,8 @@ func (f *Front) Conditions(l *health.List) {
 	}
 }
 
-// recordWrite counts and logs the failure of a revocation, unless err is nil.
+// recordWrite records the outcome of a revocation. It counts and logs a failure. A nil err clears the health warning
+// about the last failure.
 func (f *Front) recordWrite(method string, err error) {
 	if err == nil {
 		f.lastFailure.Store(nil)
@@ -57,7 +58,7 @@ func (f *Front) recordWrite(method string, err error) {
 	}
 }
 
-// recordItem is recordWrite for an item of a batch. e may be nil.
+// recordItem counts and logs the error of one item of a batch. It does nothing if e is nil.
 func (f *Front) recordItem(method string, e *pb.ItemError) {
 	if e != nil {
 		f.recordWrite(method, refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail())))

@@ -24,8 +24,8 @@ type reply struct {
 	body   []byte
 }
 
-// failure returns an error if r has an error status. r may be nil. The responses to OAuth clients and identity
-// providers have no error kind, so the HTTP status is used as the kind.
+// failure converts an HTTP error status to an error for [Front.recordWrite]. It returns nil if r is nil or successful.
+// Unlike API errors, these responses have no field that names the kind of error, so the status serves as the kind.
 func (r *reply) failure() error {
 	if r == nil || r.status < http.StatusBadRequest {
 		return nil
@@ -93,7 +93,8 @@ func (f *Front) post(
 		return nil, o.Err
 	}
 
-	// A 401 is about the sidecar's credential if that was sent. After a write, wait until the replica holds it.
+	// If the request carried the sidecar's credential, a 401 rejects the sidecar and not the caller. A Revokd-After
+	// header means that the node has stored a write, so wait until the sidecar's replica has it too.
 	answer := o.Value.(*reply)
 	switch after := answer.header[server.HeaderAfter]; {
 	case credential && answer.status == http.StatusUnauthorized:

@@ -11,7 +11,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Logout is [service.Writer.Logout] for the Redis protocol. A result has only the fields that this protocol shows.
+// Logout forwards a logout that arrived over the Redis protocol to a node. It stands in for [service.Writer.Logout],
+// but fills in only the result fields that a Redis reply needs.
 func (f *Front) Logout(
 	ctx context.Context, _ service.Call, l service.LogoutRequest, options service.Options,
 ) (none service.Result, receipt service.Receipt, err error) {

@@ -68,8 +68,8 @@ func nodeClient(n clientapi.Node) rpc.RevocationServiceClient {
 // strategy chooses the nodes for a call, as [clientapi.Nodes.Write] and [clientapi.Nodes.Read] do.
 type strategy func(clientapi.Nodes, context.Context, clientapi.Call) clientapi.Outcome
 
-// forward runs call against the nodes. The outcome's error is ready for the sidecar's caller: it is a node's refusal,
-// or the sidecar's own.
+// forward runs call against the nodes that choose selects. If that fails, it converts the outcome's error to the one
+// that the sidecar's caller should get: a node's error response if there is one, and otherwise an error of the sidecar.
 func (f *Front) forward(ctx context.Context, choose strategy, call clientapi.Call) clientapi.Outcome {
 	nodes := f.nodes()
 	if nodes == nil {
@@ -91,7 +91,8 @@ func (f *Front) forward(ctx context.Context, choose strategy, call clientapi.Cal
 		o.Err = errorForCaller(o.Err)
 	case ctx.Err() != nil:
 		o.Err = ctx.Err()
-	case lastRefusal.Load() != nil: // such as a rate limit or a full disk, which the caller must see
+	// No node took the call, but one gave a reason, such as a rate limit or a full disk. Pass that on.
+	case lastRefusal.Load() != nil:
 		o.Err = errorForCaller(lastRefusal.Load())
 	case errors.Is(o.Err, clientapi.ErrNoLogout):
 		o.Err = refusal.ErrNoLogout
@@ -116,14 +117,16 @@ func errorForCaller(err error) error {
 	switch {
 	case theirs == nil:
 		return refusal.ErrNoNode
-	case theirs.Code() == connect.CodeUnauthenticated: // the caller would blame its own credential, not the sidecar's
+	// The node has rejected the sidecar's credential. Given the same code, the caller would blame its own.
+	case theirs.Code() == connect.CodeUnauthenticated:
 		return refusal.ErrSidecarRefused
 	}
 
 	// Build a new error, because Connect does not send the headers of an error that it has received.
 	ours := connect.NewError(theirs.Code(), errors.New(theirs.Message()))
 	for _, d := range theirs.Details() {
-		if m, err := d.Value(); err == nil { // decoded, so that JSON shows the fields
+		// Decode the detail and wrap it again, so that a JSON response shows its fields and not just base64.
+		if m, err := d.Value(); err == nil {
 			d, _ = connect.NewErrorDetail(m)
 		}
 		ours.AddDetail(d)
@@ -143,7 +146,8 @@ func copyHeaders(to, from map[string][]string, names []string) {
 	}
 }
 
-// asRefusal converts a Connect error for a caller that uses another protocol, such as Redis.
+// asRefusal converts a Connect error to a protocol-independent [refusal.Refusal], from which a Redis reply can be made.
+// It returns other errors unchanged.
 func asRefusal(err error) error {
 	coded, ok := errors.AsType[*connect.Error](err)
 	if !ok {
@@ -161,8 +165,9 @@ func refusalOf(code, message string, d *pb.ErrorDetail) refusal.Refusal {
 	}
 }
 
-// awaitReplica waits until the sidecar's replica holds a write that a node has accepted, and returns the error for the
-// caller. r is the receipt of a successful write. A write that missed its quorum has its receipt in o.Err.
+// awaitReplica waits until the sidecar's replica holds a write that a node has stored. The receipt r identifies the
+// write. If o.Err is set, the receipt is taken from its details instead, because a write that missed its quorum is
+// stored too. It returns o.Err if that is set, and otherwise [refusal.ErrNotHere] if the wait fails.
 func (f *Front) awaitReplica(ctx context.Context, o *clientapi.Outcome, r *pb.Receipt) error {
 	if o.Err != nil {
 		r = wire.Detail[pb.Receipt](o.Err)
@@ -172,8 +177,8 @@ func (f *Front) awaitReplica(ctx context.Context, o *clientapi.Outcome, r *pb.Re
 	}
 
 	if failed, ok := errors.AsType[*connect.Error](o.Err); ok {
-		// Withhold the consistency token. A client library would send it with every check, and get no verdict until
-		// the write reaches the replica.
+		// Remove the header Revokd-After, which names the write. A client library would send it with every check, and
+		// all those checks would answer unknown until the write reaches the replica.
 		failed.Meta().Del(server.HeaderAfter)
 	}
 	return cmp.Or(o.Err, refusal.ErrNotHere)

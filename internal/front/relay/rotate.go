@@ -13,7 +13,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Rotate is [service.Writer.Rotate] for the Redis protocol. A result has only the fields that this protocol shows.
+// Rotate forwards refresh token rotations that arrived over the Redis protocol to a node. It stands in for
+// [service.Writer.Rotate], but fills in only the result fields that a Redis reply needs.
 func (f *Front) Rotate(
 	ctx context.Context, _ service.Call, list []service.Renewal,
 ) ([]service.Rotation, service.Receipt, error) {
@@ -49,9 +50,9 @@ func (f *Front) Rotate(
 	return answers, service.Receipt{After: m.GetReceipt().GetAfter()}, nil
 }
 
-// awaitReuse reports whether answer is the response to a refresh token rotation. If the node has detected reuse and
-// revoked the session, it first waits until the replica holds that revocation. A failed wait is ignored, because the
-// tokens are already spent and the caller needs the response.
+// awaitReuse waits for the sidecar's replica if answer says that a refresh token was reused, because the node has then
+// revoked the session. A failed wait is ignored: the node has already marked the tokens as used, so the caller needs
+// the response. The result reports whether answer is a response of Rotate or RotateBatch at all.
 func (f *Front) awaitReuse(ctx context.Context, o *clientapi.Outcome, answer any) (rotation bool) {
 	reused := func(m *pb.RotateResponse) bool { return m.GetOutcome() == pb.Rotation_ROTATION_REUSED }
 	switch m := answer.(type) {

@@ -13,8 +13,9 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// A dry run estimates its effect from the node's recent checks. Behind sidecars a node would see none, so each sidecar
-// forwards a sample of its own, limited by a token bucket.
+// A node estimates the effect of a dry run of a revocation from the tokens that it has recently checked. Sidecars
+// answer checks themselves, so the node would see no tokens. Each sidecar therefore forwards a sample of its checks,
+// rate-limited by a token bucket.
 const (
 	sampleBurst   = 32              // size of the bucket
 	sampleEvery   = time.Second     // the bucket gains one sample per interval
@@ -54,7 +55,8 @@ func (f *Front) Sample(s service.Sample) {
 	}
 }
 
-// Run sends the samples to every node until ctx ends, because any node may get the next write.
+// Run sends the checks that [Front.Sample] has queued, until ctx is done. Every node gets them, because any node may
+// have to estimate the effect of the next write.
 func (f *Front) Run(ctx context.Context) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()

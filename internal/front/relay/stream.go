@@ -73,10 +73,11 @@ func (f *Front) revokeStream(ctx context.Context, caller *callerStream) error {
 		<-sent
 		<-stopped
 		_ = node.CloseResponse()
-		_ = r.Control.SetWriteDeadline(f.now().Add(f.server.Limits.Read)) // for the end of the stream
+		_ = r.Control.SetWriteDeadline(f.now().Add(f.server.Limits.Read)) // time to send the trailers
 	}()
 
-	// Forward the node's responses. One with a receipt is held back until the replica has the writes.
+	// Forward the node's responses. The last one has a receipt for the writes, and is held back until the sidecar's
+	// replica has them.
 	for first := true; ; first = false {
 		m, err := node.Receive()
 		switch {
@@ -106,7 +107,9 @@ func (f *Front) revokeStream(ctx context.Context, caller *callerStream) error {
 func (f *Front) forwardMessages(ctx context.Context, r *server.Request, caller *callerStream, node *nodeStream) error {
 	for {
 		_ = r.Control.SetReadDeadline(time.Time{})
-		if ctx.Err() != nil { // the line above may have cleared the deadline by which the handler interrupts us
+		// The handler stops this goroutine by canceling ctx and setting a past read deadline. The line above may have
+		// just cleared that deadline, so check ctx before blocking.
+		if ctx.Err() != nil {
 			return nil
 		}
 

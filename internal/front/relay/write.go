@@ -17,10 +17,11 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// redisMethod stands for all commands of the Redis protocol in the log.
+// redisMethod is the method name under which failed Redis commands are logged.
 const redisMethod = "redis"
 
-// Write is [service.Writer.Write] for the Redis protocol. A result has only the fields that this protocol shows.
+// Write forwards writes that arrived over the Redis protocol to a node. It stands in for [service.Writer.Write], but
+// fills in only the result fields that a Redis reply needs.
 func (f *Front) Write(
 	ctx context.Context, _ service.Call, requests []service.WriteRequest, o service.Options,
 ) (results []service.Result, receipt service.Receipt, err error) {
@@ -37,7 +38,8 @@ func (f *Front) Write(
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
 
-	// Encode the requests. One that cannot be encoded fails alone, so note the position of each item in results.
+	// Encode the requests. A request that cannot be encoded gets its error and is not sent, so positions maps each
+	// index in items to its index in results.
 	results = make([]service.Result, len(requests))
 	var items []*pb.RevokeRequest
 	var positions []int
@@ -50,7 +52,8 @@ func (f *Front) Write(
 		}
 	}
 
-	// Send as many batches as the size limit requires, and join their consistency tokens with commas.
+	// Send as many batches as the size limit requires. Each returns a Revokd-After value that names its write. Join
+	// these with commas, so that a later check can wait for all batches.
 	for len(items) > 0 {
 		n := f.countFitting(items)
 		answer, err := f.sendBatch(ctx, items[:n], o.WaitForRateLimit && o.NoAfter)
@@ -76,7 +79,8 @@ func (f *Front) Write(
 // AuditRefusal does nothing, because a sidecar has no audit log.
 func (*Front) AuditRefusal(context.Context, service.Call, error) {}
 
-// countFitting returns how many of the first items fit into one message. An item that is too large is sent alone.
+// countFitting returns how many of the first items fit into one batch. If even the first is too large, it returns 1, so
+// that the caller makes progress.
 func (f *Front) countFitting(items []*pb.RevokeRequest) int {
 	const framing = 8 // bytes for the protobuf tag and length of an item
 	room := f.server.Limits.Batch
@@ -89,9 +93,9 @@ func (f *Front) countFitting(items []*pb.RevokeRequest) int {
 	return len(items)
 }
 
-// sendBatch sends items to a node as one batch. If that exceeds the sidecar's rate limit and waitForRateLimit is true,
-// they are sent again as a stream, which has a higher limit and applies backpressure. The results then carry only
-// errors.
+// sendBatch sends items to a node as one batch, and waits until the sidecar's replica has them. If the node's rate
+// limit refuses them and waitForRateLimit is true, they are sent again through RevokeStream, which slows down instead
+// of refusing. A stream reports only failed items, so the results of the others are then nil.
 func (f *Front) sendBatch(
 	ctx context.Context, items []*pb.RevokeRequest, waitForRateLimit bool,
 ) (*pb.RevokeBatchResponse, error) {

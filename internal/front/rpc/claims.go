@@ -28,8 +28,8 @@ var (
 		"numbers here are doubles: an integer beyond 2^53 may have been rounded; use payload")
 )
 
-// claimsOf converts claims from a Struct by the rules for a token's payload. Numbers in a Struct are doubles, so an
-// integer that may have been rounded is refused.
+// claimsOf converts a protobuf Struct to claims. It encodes s as JSON and parses that, so the same limits apply as to a
+// token's payload. Numbers in a Struct are doubles, so an integer that may have been rounded is refused.
 func claimsOf(s *structpb.Struct) (*revocation.Claims, error) {
 	b, err := appendObject(make([]byte, 0, 256), s, 1)
 	if err != nil {

@@ -40,7 +40,7 @@ func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenR
 		p.IssuedAt = time.UnixMilli(iat)
 	}
 
-	if _, err := claimsOf(m.GetClaims()); err != nil { // the limits are the same as for a check
+	if _, err := claimsOf(m.GetClaims()); err != nil { // only validates: refuse claims that a check would refuse
 		return nil, err
 	}
 	if len(m.GetClaims().GetFields()) > 0 {

@@ -13,7 +13,9 @@ import (
 func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutRequest) (*pb.RevokeResponse, error) {
 	options, err := connectapi.WriteOptions(m.GetOptions())
 	r.Err = cmp.Or(r.Err, err)
-	r.Body.Release(math.MaxInt64) // free the request's share of the memory budget, because a logout may wait
+	// A logout may block for seconds, until newly issued tokens would be accepted. Return the request's bytes to the
+	// server's memory budget first.
+	r.Body.Release(math.MaxInt64)
 
 	result, receipt, err := f.writer.Logout(ctx, r.Call, connectapi.LogoutOf(m), options)
 	if err != nil {

@@ -48,7 +48,7 @@ func (f *Front) auxiliaryRoutes() []server.Route {
 	return routes
 }
 
-// index shows a short introduction.
+// index serves GET /, a plain text page with example calls and a list of the endpoints.
 func (f *Front) index(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	url := "http://" + r.Host

@@ -46,8 +46,8 @@ func revokeRequests(items []*pb.RevokeRequest) []service.WriteRequest {
 	return requests
 }
 
-// revokeRequest converts a revocation. Like the other converters of writes, it reports an invalid message in the
-// field Err, so that the service audits the refusal.
+// revokeRequest converts a revocation from the API's form to the service's. If m is invalid, the error is put in the
+// field Err of the result instead of being returned, so that the request still reaches the service and its audit log.
 func revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
 	switch m.GetTarget().(type) {
 	case *pb.RevokeRequest_Token:

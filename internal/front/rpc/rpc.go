@@ -72,9 +72,10 @@ func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest
 	return f.checkOne(ctx, r, m, false, nil)
 }
 
-// checkOne runs one check. An expired token is an error, as in any JWT verifier, because its revocation may already
-// have been evicted. noWait says that the wait for the Revokd-After consistency token has already timed out.
-// read, if not nil, lets the items of a batch share one quorum read.
+// checkOne runs one check. An expired token gets an error instead of a verdict, because its revocation may already have
+// been evicted. The last two parameters are for batches. If noWait is true, the check does not wait for the writes that
+// the header Revokd-After names, because the batch has already waited in vain. read, if not nil, lets the items share
+// one quorum read.
 func (f *Front) checkOne(
 	ctx context.Context, r *server.Request, m *pb.CheckRequest, noWait bool, read *service.FreshRead,
 ) (*pb.CheckResponse, error) {
@@ -143,7 +144,8 @@ func (f *Front) withdraw(ctx context.Context, r *server.Request, m *pb.WithdrawR
 	return f.writeOne(ctx, r.Call, f.withdrawRequest(ctx, m), m.GetOptions())
 }
 
-// writeOne carries out a single write, and returns its result with the receipt.
+// writeOne carries out the single write o with the options m. The response includes a receipt, which says how durably
+// the write is stored.
 func (f *Front) writeOne(
 	ctx context.Context, by service.Call, o service.WriteRequest, m *pb.WriteOptions,
 ) (*pb.RevokeResponse, error) {

@@ -40,7 +40,7 @@ type stream struct {
 	begun     bool                    // a message has been received, so options may no longer be set
 	totals    pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
 	written   bool                    // some item was stored, so the stream ends with a receipt
-	positions []service.Position      // per replication log, the last position that the receipt must cover
+	positions []service.Position      // per replication log, the highest sequence number that finish waits for
 }
 
 // revokeStream writes the items of a stream in order. Buffered messages are batched into one durable write, up to the
@@ -69,7 +69,7 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 		close(quit)
 		_ = r.Control.SetReadDeadline(time.Unix(1, 0))
 		<-ended
-		_ = r.Control.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // for the end of the stream
+		_ = r.Control.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
 	}()
 
 	for {
@@ -91,7 +91,9 @@ func (s *stream) receive(out chan<- streamMessage, quit <-chan struct{}) {
 	for {
 		_ = s.request.Control.SetReadDeadline(time.Now().Add(s.front.server.Limits.Idle))
 		select {
-		case <-quit: // the handler interrupts reads with a past deadline, which the line above may have replaced
+		// The handler stops this goroutine by closing quit and setting a past read deadline. The line above may have
+		// just replaced that deadline, so check quit before blocking.
+		case <-quit:
 			return
 		default:
 		}
@@ -161,7 +163,8 @@ func (s *stream) handleMessages(
 	return false, m.err
 }
 
-// validate validates the item count and the options of a message. Items are validated when they are written.
+// validate checks the item count of a message, and stores its write options in s.options. Only the first message may
+// have options. The items themselves are validated when they are written.
 func (s *stream) validate(m *pb.RevokeStreamRequest) error {
 	err := connectapi.Count(len(m.GetItems()), 0)
 	switch o := m.GetOptions(); {
@@ -178,8 +181,8 @@ func (s *stream) validate(m *pb.RevokeStreamRequest) error {
 	return err
 }
 
-// write makes items durable on this node, and responds. Only finish waits for other nodes, because waiting here would
-// cost a round trip per batch.
+// write stores items durably on this node, and sends the updated totals. It does not wait for replication, which would
+// cost a round trip per batch. [stream.finish] waits once, for the whole stream.
 func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	t := &s.totals
 	o := s.options
@@ -191,7 +194,7 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 		return connectapi.WriteError(err, &receipt)
 	}
 
-	// Note how far the other nodes must get before finish can confirm the stream.
+	// Keep the highest sequence number of each replication log. finish waits until other nodes have reached them.
 	s.written = s.written || connectapi.Written(&receipt)
 	for _, p := range receipt.Positions {
 		if i := slices.IndexFunc(s.positions, func(q service.Position) bool { return q.Origin == p.Origin }); i >= 0 {
@@ -252,7 +255,8 @@ func (s *stream) sendTotals() error {
 	return s.conn.Send(&s.totals)
 }
 
-// countNote counts an item with the note n. The totals keep only the first message of each kind of note.
+// countNote adds n, a warning or remark about one item, to the totals t. Notes are counted by kind, and only the text
+// of the first note of each kind is kept.
 func countNote(t *pb.RevokeStreamResponse, n revocation.Note) {
 	for _, counted := range t.GetNotes() {
 		if counted.GetNote().GetKind() == n.Kind {

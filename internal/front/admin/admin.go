@@ -67,7 +67,7 @@ type Front struct {
 	history   loadHistory
 	scanSlots chan struct{} // semaphore: one call of the API method Blocks scans the table at a time
 
-	lastBackup atomic.Int64 // time of the last good backup in Unix seconds, or 0 if there was none
+	lastBackupUnix atomic.Int64 // time of the last good backup in Unix seconds, or 0 if there was none
 }
 
 // New returns a Front. It starts no goroutine.
@@ -83,9 +83,9 @@ func (f *Front) Routes() []server.Route {
 	return []server.Route{
 		connectapi.Unary(s, rpc.RevocationServiceStatusProcedure, access.Readers, f.status),
 		connectapi.Unary(s, rpc.ClusterServiceMembersProcedure, access.Readers, f.listMembers),
-		connectapi.Unary(s, rpc.ClusterServiceNodesProcedure, access.Readers, f.nodes),
-		connectapi.Unary(s, rpc.ClusterServiceLoadProcedure, access.Readers, f.load),
-		connectapi.Unary(s, rpc.ClusterServiceIdentityProcedure, access.Followers, f.identity),
+		connectapi.Unary(s, rpc.ClusterServiceNodesProcedure, access.Readers, f.listNodes),
+		connectapi.Unary(s, rpc.ClusterServiceLoadProcedure, access.Readers, f.serveLoad),
+		connectapi.Unary(s, rpc.ClusterServiceIdentityProcedure, access.Followers, f.serveIdentity),
 		connectapi.Unary(s, rpc.ClusterServiceAuditProcedure, access.AdminsAndNodes, f.searchAudit),
 		connectapi.Unary(s, rpc.ClusterServiceBlocksProcedure, access.Writers, f.listBlocks),
 		connectapi.Audited(s, rpc.ClusterServiceJoinProcedure, access.Admins, f.join),
@@ -95,7 +95,7 @@ func (f *Front) Routes() []server.Route {
 		connectapi.Audited(s, rpc.ClusterServiceGossipKeysProcedure, access.AdminsAndNodes, f.gossipKeys),
 		connectapi.Audited(s, rpc.ClusterServiceFingerprintKeysProcedure, access.Admins, f.fingerprintKeys),
 		{Path: "/backup", Method: http.MethodPost, Roles: access.Admins, Audit: "backup", Handler: f.backup},
-		{Path: "/backup/stored", Method: http.MethodPost, Roles: access.Admins, Handler: f.backupStored},
+		{Path: "/backup/stored", Method: http.MethodPost, Roles: access.Admins, Handler: f.recordBackupTime},
 	}
 }
 
@@ -103,7 +103,7 @@ func (f *Front) Routes() []server.Route {
 func (f *Front) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	if council, err := f.council(); err == nil && council.Peer != nil {
+	if council, err := f.newCouncil(); err == nil && council.Peer != nil {
 		running.Go(func() { council.ShareKeys(ctx) })
 	}
 

@@ -32,8 +32,8 @@ const (
 // backup streams a backup, one at a time. It is plain HTTP instead of an RPC, so that curl and pipes can handle it.
 //
 // It takes two URL parameters. With force=true, even a node that may lack revocations sends a backup, which does not
-// update f.lastBackup. With confirm=true, f.lastBackup is not updated until the caller has stored the file and calls
-// POST /backup/stored.
+// update f.lastBackupUnix. With confirm=true, f.lastBackupUnix is not updated until the caller has stored the file and
+// calls POST /backup/stored.
 func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	force := r.URL.Query().Get("force") == "true"
 	confirm := r.URL.Query().Get("confirm") == "true"
@@ -49,7 +49,7 @@ func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 		}
 
 		if !force && !confirm {
-			f.backupStored(w, r)
+			f.recordBackupTime(w, r)
 		}
 		return nil
 	})
@@ -78,14 +78,14 @@ func (f *Front) writeBackup(ctx context.Context, out io.Writer, force bool) erro
 	return nil
 }
 
-// backupStored sets the time of the last good backup to now, in memory and in LastBackupFile. It is also the handler of
-// POST /backup/stored.
-func (f *Front) backupStored(http.ResponseWriter, *http.Request) {
-	f.lastBackup.Store(time.Now().Unix())
+// recordBackupTime sets the time of the last good backup to now, in memory and in LastBackupFile. It is also the
+// handler of POST /backup/stored.
+func (f *Front) recordBackupTime(http.ResponseWriter, *http.Request) {
+	f.lastBackupUnix.Store(time.Now().Unix())
 	if f.cfg.LastBackupFile == "" {
 		return
 	}
-	if err := atomicfile.Write(f.cfg.LastBackupFile, fmt.Appendln(nil, f.lastBackup.Load())); err != nil {
+	if err := atomicfile.Write(f.cfg.LastBackupFile, fmt.Appendln(nil, f.lastBackupUnix.Load())); err != nil {
 		f.cfg.Server.Logger.Warn("the time of the last backup is lost at the next start", "error", err)
 	}
 }
@@ -95,12 +95,12 @@ func (f *Front) backupStored(http.ResponseWriter, *http.Request) {
 func (f *Front) loadLastBackup() {
 	text, _ := os.ReadFile(f.cfg.LastBackupFile)
 	seconds, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-	f.lastBackup.Store(seconds)
+	f.lastBackupUnix.Store(seconds)
 }
 
 // Collect implements [meter.Collector].
 func (f *Front) Collect(p *meter.Page) {
 	p.Gauge("revokd_backup_last_success_timestamp_seconds",
 		"Time of the last good backup of this node; 0 if none. It survives a restart.",
-		float64(f.lastBackup.Load()))
+		float64(f.lastBackupUnix.Load()))
 }

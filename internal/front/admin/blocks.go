@@ -24,9 +24,9 @@ import (
 
 // Limits of the method Blocks.
 const (
-	defaultRecords    = 100             // records per page if the request sets no limit
-	maxRecords        = 1000            // the most records per page that a request may ask for
-	auditSearchBudget = 3 * time.Second // time budget for finding the rules' claim values in the audit logs
+	defaultPageRecords = 100             // records per page if the request sets no limit
+	maxPageRecords     = 1000            // the most records per page that a request may ask for
+	auditSearchBudget  = 3 * time.Second // time budget for finding the rules' claim values in the audit logs
 	// maxAuditSkew is how much earlier an audit line can be dated than the record it describes, because a record's
 	// timestamp may be ahead of the clock.
 	maxAuditSkew = revocation.MaxAheadAbsolute + 5*time.Second
@@ -54,13 +54,13 @@ func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksR
 	// Leave out the rules that the caller may not see. That depends on a rule's claim values, so only admins see a rule
 	// whose values were not found. Also leave out overruled rules: during a key rotation the node has two fingerprint
 	// keys, and a rule stored under one of them may have been lifted by a write under the other.
-	for _, e := range entriesOf(rules, lines) {
+	for _, e := range groupIntoEntries(rules, lines) {
 		admin := r.Caller == nil || r.Caller.Admin
 		switch {
 		case e.match == nil && !admin, e.match != nil && !admin && !r.Caller.Sees(*e.match):
 		case e.match != nil && f.node.Overruled(e.Standing, *e.match):
 		default:
-			one := e.message()
+			one := e.toProto()
 			one.Uncertain = e.match == nil && f.node.Rotating()
 			if m.GetId() == "" || slices.Contains(one.GetRecords(), m.GetId()) {
 				list.Entries = append(list.Entries, one)
@@ -99,7 +99,7 @@ func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool,
 		}
 		one, ok := f.node.Standing(id)
 		m.Id = id.Hex()
-		m.Most = maxRecords
+		m.Most = maxPageRecords
 		if !ok {
 			return nil, nil
 		}
@@ -116,7 +116,7 @@ func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool,
 		last.Written, errs[0] = strconv.ParseInt(written, 10, 64)
 		last.Fingerprint, errs[1] = revocation.ParseFingerprint(id)
 		if cmp.Or(errs[:]...) != nil {
-			return nil, errCursor
+			return nil, errMalformedCursor
 		}
 		within = func(s revocation.Standing) bool { return newerFirst(last, s) < 0 }
 	}
@@ -129,7 +129,7 @@ func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool,
 func (f *Front) pageOfRules(
 	ctx context.Context, m *pb.BlocksRequest,
 ) (page []revocation.Standing, next string, _ error) {
-	if m.GetMost() < 0 || m.GetMost() > maxRecords {
+	if m.GetMost() < 0 || m.GetMost() > maxPageRecords {
 		return nil, "", refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
 	}
 
@@ -148,7 +148,7 @@ func (f *Front) pageOfRules(
 	// The scan yields records in no order. To bound its memory, periodically sort them and keep only the newest
 	// maxKept. That is enough for a page, for extending it to the end of a write (see below), and for one more record,
 	// which shows that another page follows.
-	pageSize := cmp.Or(int(m.GetMost()), defaultRecords)
+	pageSize := cmp.Or(int(m.GetMost()), defaultPageRecords)
 	maxKept := pageSize + revocation.MaxRecords + 1
 	shorten := func() {
 		slices.SortFunc(page, newerFirst)
@@ -224,15 +224,15 @@ func (f *Front) auditLinesOf(
 // log.
 type blockEntry struct {
 	revocation.Standing
-	records []string          // the fingerprints in hex; never empty
-	latest  *audit.Line       // the audit line of the latest write; nil if none was found
-	match   *revocation.Match // the claim values; nil if no audit line has them
+	fingerprints    []string          // the fingerprints in hex; never empty
+	latestAuditLine *audit.Line       // the audit line of the latest write; nil if none was found
+	match           *revocation.Match // the claim values; nil if no audit line has them
 }
 
-// entriesOf groups records (rules) into entries, and adds the details from the audit lines. Records belong together if
-// one audit line lists them. A record without an audit line is an entry of its own: equal write times prove nothing,
-// because two users can be blocked in the same millisecond.
-func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []blockEntry) {
+// groupIntoEntries groups records (rules) into entries, and adds the details from the audit lines. Records belong
+// together if one audit line lists them. A record without an audit line is an entry of its own: equal write times prove
+// nothing, because two users can be blocked in the same millisecond.
+func groupIntoEntries(rules []revocation.Standing, lines []audit.Line) (entries []blockEntry) {
 	byID := map[string]revocation.Standing{}
 	entryByID := map[string]*blockEntry{}
 	for _, s := range rules {
@@ -253,12 +253,12 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []block
 			e = &blockEntry{Standing: s}
 			// A line that is older than the record describes an earlier write, with another author and comment.
 			if !l.Time.Before(time.UnixMilli(s.Written).Add(-maxAuditSkew)) {
-				e.latest = l
+				e.latestAuditLine = l
 			}
 			for _, id := range append([]string{l.Match}, l.Also...) {
 				if other, ok := byID[id]; ok && entryByID[id] == nil && other.Written == s.Written {
 					entryByID[id] = e
-					e.records = append(e.records, id)
+					e.fingerprints = append(e.fingerprints, id)
 				}
 			}
 		}
@@ -273,7 +273,8 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []block
 	// Return the entries in the order of rules. An entry with several records is returned only once, for the record
 	// that it embeds.
 	for _, s := range rules {
-		e := cmp.Or(entryByID[s.Fingerprint.Hex()], &blockEntry{Standing: s, records: []string{s.Fingerprint.Hex()}})
+		e := cmp.Or(entryByID[s.Fingerprint.Hex()],
+			&blockEntry{Standing: s, fingerprints: []string{s.Fingerprint.Hex()}})
 		if len(s.Shape.Names) == 0 { // a rule for all tokens has no claim values to find in the audit log
 			e.match = new(revocation.Match)
 		}
@@ -284,17 +285,17 @@ func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []block
 	return entries
 }
 
-func (e *blockEntry) message() *pb.BlockEntry {
-	m := &pb.BlockEntry{Id: e.records[0], Records: e.records, Rule: connectapi.Rule(e.Rule)}
+func (e *blockEntry) toProto() *pb.BlockEntry {
+	m := &pb.BlockEntry{Id: e.fingerprints[0], Records: e.fingerprints, Rule: connectapi.Rule(e.Rule)}
 	if e.Written != 0 {
 		m.Rule.Since = timestamppb.New(time.UnixMilli(e.Written))
 	}
 	if e.match != nil {
 		m.Match = wire.MatchMessage(*e.match)
 	}
-	if e.latest != nil {
-		m.Author = e.latest.Who
-		m.Comment = e.latest.Comment
+	if e.latestAuditLine != nil {
+		m.Author = e.latestAuditLine.Who
+		m.Comment = e.latestAuditLine.Comment
 	}
 	return m
 }

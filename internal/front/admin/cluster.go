@@ -26,8 +26,8 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// gossip returns the node's member list, or an error if the node is not in a cluster.
-func (f *Front) gossip() (*cluster.Members, error) {
+// gossipMembers returns the node's member list, or an error if the node is not in a cluster.
+func (f *Front) gossipMembers() (*cluster.Members, error) {
 	if g := f.node.Gossip(); g != nil {
 		return g, nil
 	}
@@ -35,19 +35,19 @@ func (f *Front) gossip() (*cluster.Members, error) {
 }
 
 func (f *Front) listMembers(context.Context, *server.Request, *pb.MembersRequest) (*pb.MembersResponse, error) {
-	g, err := f.gossip()
+	g, err := f.gossipMembers()
 	if err != nil {
 		return nil, err
 	}
-	return f.members(g), nil
+	return f.describeMembers(g), nil
 }
 
-// members describes each member of the cluster. It combines the gossip member list g, the list of voters (the nodes
-// that count for a quorum) and the statistics of the replication sessions.
-func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
+// describeMembers describes each member of the cluster. It combines the gossip member list g, the list of voters (the
+// nodes that count for a quorum) and the statistics of the replication sessions.
+func (f *Front) describeMembers(g *cluster.Members) *pb.MembersResponse {
 	self := f.node.Status()
 	st := f.node.Voters()
-	m := &pb.MembersResponse{Voters: f.voters()}
+	m := &pb.MembersResponse{Voters: f.describeVoters()}
 	peers := f.node.Peers()
 
 	for _, p := range g.Members() {
@@ -113,7 +113,7 @@ func lagProto(l replication.Lag) *pb.Lag {
 	return &pb.Lag{Count: l.Count, P50: p50, P99: p99, Last: durationpb.New(l.Last)}
 }
 
-func (f *Front) voters() *pb.Voters {
+func (f *Front) describeVoters() *pb.Voters {
 	st := f.node.Voters()
 	v := &pb.Voters{Number: st.Config.Number, Hash: strconv.FormatUint(st.Hash, 16)}
 	v.Pending = strings.Join(st.Waits, "; ")
@@ -126,7 +126,7 @@ func (f *Front) voters() *pb.Voters {
 func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) (*pb.JoinResponse, error) {
 	c := service.ClusterChange{Action: "join", Name: strings.Join(m.GetAddresses(), ",")}
 	return &pb.JoinResponse{}, f.runAudited(ctx, r, c, func(context.Context) error {
-		g, err := f.gossip()
+		g, err := f.gossipMembers()
 		switch {
 		case err != nil:
 			return err
@@ -141,7 +141,7 @@ func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) 
 func (f *Front) leave(ctx context.Context, r *server.Request, _ *pb.LeaveRequest) (*pb.LeaveResponse, error) {
 	c := service.ClusterChange{Action: "leave"}
 	return &pb.LeaveResponse{}, f.runAudited(ctx, r, c, func(ctx context.Context) error {
-		g, err := f.gossip()
+		g, err := f.gossipMembers()
 		if err == nil {
 			err = g.Leave(ctx)
 		}
@@ -159,20 +159,20 @@ func (f *Front) changeVoters(
 	if change == (node.VoterChange{}) && r.Err == nil {
 		r.Err = refusal.Bad("change", "missing", "", "one of add, remove, accept_loss with the name of a node")
 	}
-	c := service.ClusterChange{Action: changeName(m), Name: change.Add + change.Remove + change.AcceptLoss}
+	c := service.ClusterChange{Action: changeFieldName(m), Name: change.Add + change.Remove + change.AcceptLoss}
 
 	err := f.runAudited(ctx, r, c, func(ctx context.Context) error {
-		limit, err := changeTimeout(m.GetTimeout())
+		limit, err := parseChangeTimeout(m.GetTimeout())
 		if err != nil {
 			return err
 		}
 		return f.node.ChangeVoters(ctx, change, limit)
 	})
-	return &pb.ChangeVotersResponse{Voters: f.voters()}, err
+	return &pb.ChangeVotersResponse{Voters: f.describeVoters()}, err
 }
 
-// changeName returns the name of the field that is set in the oneof "change" of a request, or "".
-func changeName(m proto.Message) string {
+// changeFieldName returns the name of the field that is set in the oneof "change" of a request, or "".
+func changeFieldName(m proto.Message) string {
 	r := m.ProtoReflect()
 	if field := r.WhichOneof(r.Descriptor().Oneofs().ByName("change")); field != nil {
 		return string(field.Name())
@@ -180,21 +180,21 @@ func changeName(m proto.Message) string {
 	return ""
 }
 
-// changeTimeout validates and converts the field timeout of a request to change voters or keys. If the field is unset,
-// it returns 0, which selects the default.
-func changeTimeout(d *durationpb.Duration) (time.Duration, error) {
+// parseChangeTimeout validates and converts the field timeout of a request to change voters or keys. If the field is
+// unset, it returns 0, which selects the default.
+func parseChangeTimeout(d *durationpb.Duration) (time.Duration, error) {
 	return connectapi.Duration("timeout", d, time.Minute)
 }
 
-// council returns a [cluster.Council], which coordinates changes that involve all members through their APIs.
-func (f *Front) council() (*cluster.Council, error) {
-	g, err := f.gossip()
+// newCouncil returns a [cluster.Council], which coordinates changes that involve all members through their APIs.
+func (f *Front) newCouncil() (*cluster.Council, error) {
+	g, err := f.gossipMembers()
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster.Council{
-		Members: g, Logger: f.cfg.Server.Logger, Voters: func() []string { return f.voters().GetNames() },
-		Seen: func(name string) cluster.Seen { return memberState(f.members(g), name) },
+		Members: g, Logger: f.cfg.Server.Logger, Voters: func() []string { return f.describeVoters().GetNames() },
+		Seen: func(name string) cluster.Seen { return memberState(f.describeMembers(g), name) },
 	}
 	if f.cfg.Peer != nil {
 		c.Peer = func(m cluster.Member) cluster.Peer { return peerClient{f.cfg.Peer(m)} }
@@ -255,7 +255,7 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 	answer := &pb.ForgetResponse{Nodes: []string{f.node.Status().Name}}
 	c := service.ClusterChange{Action: "forget", Name: m.GetName()}
 	return answer, f.runAudited(ctx, r, c, func(ctx context.Context) error {
-		council, err := f.council()
+		council, err := f.newCouncil()
 		switch {
 		case err != nil:
 		case m.GetName() == "":
@@ -270,10 +270,12 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 	})
 }
 
-// identity returns the fingerprint key and the issuer policy, which a replica needs to check tokens. A development node
-// adds the key of its token issuer. A server on loopback without TLS gives all this to any caller, because such callers
-// can check every token anyway.
-func (f *Front) identity(_ context.Context, r *server.Request, q *pb.IdentityRequest) (*pb.IdentityResponse, error) {
+// serveIdentity returns the fingerprint key and the issuer policy, which a replica needs to check tokens. A development
+// node adds the key of its token issuer. A server on loopback without TLS gives all this to any caller, because such
+// callers can check every token anyway.
+func (f *Front) serveIdentity(
+	_ context.Context, r *server.Request, q *pb.IdentityRequest,
+) (*pb.IdentityResponse, error) {
 	// If the request lists ids of signing keys, answer only which of those keys have verified a token on this node.
 	// That is no secret: the caller could also find it out by checking forged tokens.
 	if ids := q.GetUnverified(); len(ids) > 0 {

@@ -23,10 +23,10 @@ import (
 
 // Limits of the method Audit.
 const (
-	defaultLines    = 100      // default number of lines in an answer
-	fingerprintSize = 16       // bytes
-	maxFingerprints = 16_384   // fingerprints in one request
-	maxCursorBytes  = 16 << 10 // bytes of AuditRequest.before
+	defaultAuditLines = 100      // default number of lines in an answer
+	fingerprintSize   = 16       // bytes
+	maxFingerprints   = 16_384   // fingerprints in one request
+	maxCursorBytes    = 16 << 10 // bytes of AuditRequest.before
 )
 
 // searchAudit searches the audit logs of all nodes and merges the lines. Audit logs are not replicated: each node logs
@@ -34,11 +34,11 @@ const (
 func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditRequest) (*pb.AuditResponse, error) {
 	switch {
 	case m.GetMost() == 0:
-		m.Most = defaultLines
+		m.Most = defaultAuditLines
 	case m.GetMost() < 0 || m.GetMost() > audit.MaxFound:
 		return nil, refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
 	}
-	if err := f.toFingerprints(ctx, r.Caller, m); err != nil {
+	if err := f.replaceClaimsWithFingerprints(ctx, r.Caller, m); err != nil {
 		return nil, err
 	}
 	if m.GetLocal() {
@@ -50,7 +50,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 		return nil, err
 	}
 	self := f.node.Status().Name
-	own, err := f.searchLocalAudit(ctx, at.request(m, self))
+	own, err := f.searchLocalAudit(ctx, at.requestForNode(m, self))
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 	found := &pb.AuditResponse{}
 	parts := []*nodeResults{{node: self, AuditResponse: own}}
 	ask := func(ctx context.Context, name string, api rpc.ClusterServiceClient) (*pb.AuditResponse, error) {
-		res, err := api.Audit(ctx, connect.NewRequest(at.request(m, name)))
+		res, err := api.Audit(ctx, connect.NewRequest(at.requestForNode(m, name)))
 		if err != nil {
 			return nil, err
 		}
@@ -77,8 +77,9 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 	return found, nil
 }
 
-// toFingerprints replaces m.Match or m.Who by fingerprints, the keyed hashes under which the audit log records claims.
-func (f *Front) toFingerprints(ctx context.Context, by *access.Caller, m *pb.AuditRequest) error {
+// replaceClaimsWithFingerprints replaces m.Match or m.Who by fingerprints, the keyed hashes under which the audit log
+// records claims.
+func (f *Front) replaceClaimsWithFingerprints(ctx context.Context, by *access.Caller, m *pb.AuditRequest) error {
 	given := m.GetFingerprints()
 	if len(given)%fingerprintSize != 0 || len(given) > maxFingerprints*fingerprintSize {
 		return refusal.Bad("fingerprints", "out_of_range", "bytes", "16 bytes each, at most 16384")
@@ -117,7 +118,7 @@ func (f *Front) searchLocalAudit(ctx context.Context, m *pb.AuditRequest) (*pb.A
 	q := audit.Query{Who: m.GetCaller(), Outcomes: m.GetOutcomes(), Most: int(m.GetMost())}
 	var err error
 	if q.Before, err = audit.ParseMark(m.GetBefore()); err != nil {
-		return nil, errCursor
+		return nil, errMalformedCursor
 	}
 	for _, t := range []struct {
 		field string
@@ -157,32 +158,32 @@ func (f *Front) searchLocalAudit(ctx context.Context, m *pb.AuditRequest) (*pb.A
 // cursorEnd is the cursor position of a node that has no older lines.
 const cursorEnd = "end"
 
-var errCursor = refusal.Bad("before", "malformed", "string", "the next of another answer")
+var errMalformedCursor = refusal.Bad("before", "malformed", "string", "the next of another answer")
 
-// cursor is the pagination state of a search across all nodes.
-type cursor struct {
+// auditCursor is the pagination state of a search across all nodes.
+type auditCursor struct {
 	Until time.Time         // time of the last line returned; a node that is not in Nodes resumes at this time
 	Nodes map[string]string // by node name: the audit.Mark at which to resume, or cursorEnd
 }
 
-func parseCursor(text string) (p cursor, err error) {
+func parseCursor(text string) (p auditCursor, err error) {
 	if text == "" {
 		return p, nil
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if len(text) > maxCursorBytes || err != nil || json.Unmarshal(b, &p) != nil {
-		return p, errCursor
+		return p, errMalformedCursor
 	}
 	return p, nil
 }
 
-func (p cursor) String() string {
+func (p auditCursor) String() string {
 	b, _ := json.Marshal(p) // times from the audit log and strings always encode
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// request returns a copy of m that searches only the named node's log, resuming at the cursor.
-func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
+// requestForNode returns a copy of m that searches only the named node's log, resuming at the cursor.
+func (p auditCursor) requestForNode(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	one := proto.CloneOf(m)
 	one.Local = true
 	one.Before = p.Nodes[node]
@@ -200,15 +201,15 @@ func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 type nodeResults struct {
 	node string
 	*pb.AuditResponse
-	merged int // number of lines that were merged into the response
+	mergedLines int // number of lines that were merged into the response
 }
 
-// head returns the time of the node's next unmerged line, or the zero time if its log has no more. If all lines are
-// merged but the node has not searched its whole log, incomplete is true and t is how far back it has searched. The
+// nextLineTime returns the time of the node's next unmerged line, or the zero time if its log has no more. If all lines
+// are merged but the node has not searched its whole log, incomplete is true and t is how far back it has searched. The
 // merge must stop at t, because this node's older lines are still unknown.
-func (p *nodeResults) head() (t time.Time, incomplete bool) {
-	if p.merged < len(p.GetLines()) {
-		return p.GetLines()[p.merged].GetTime().AsTime(), false
+func (p *nodeResults) nextLineTime() (t time.Time, incomplete bool) {
+	if p.mergedLines < len(p.GetLines()) {
+		return p.GetLines()[p.mergedLines].GetTime().AsTime(), false
 	}
 	if p.GetNext() == "" {
 		return time.Time{}, false
@@ -218,15 +219,15 @@ func (p *nodeResults) head() (t time.Time, incomplete bool) {
 
 // mergeResults merges up to maxLines of the newest lines of all parts into found, and sets the next cursor. The lines
 // of one node keep their order.
-func mergeResults(found *pb.AuditResponse, parts []*nodeResults, from cursor, maxLines int) {
-	next := cursor{Until: from.Until, Nodes: map[string]string{}}
+func mergeResults(found *pb.AuditResponse, parts []*nodeResults, from auditCursor, maxLines int) {
+	next := auditCursor{Until: from.Until, Nodes: map[string]string{}}
 	for len(found.GetLines()) < maxLines {
 		// Pick the node whose next line is the newest.
 		var newest *nodeResults
 		var when time.Time
 		stop := false
 		for _, p := range parts {
-			if t, incomplete := p.head(); !t.IsZero() && (newest == nil || t.After(when)) {
+			if t, incomplete := p.nextLineTime(); !t.IsZero() && (newest == nil || t.After(when)) {
 				newest, when, stop = p, t, incomplete
 			}
 		}
@@ -238,8 +239,8 @@ func mergeResults(found *pb.AuditResponse, parts []*nodeResults, from cursor, ma
 		if stop {
 			break
 		}
-		found.Lines = append(found.Lines, newest.GetLines()[newest.merged])
-		newest.merged++
+		found.Lines = append(found.Lines, newest.GetLines()[newest.mergedLines])
+		newest.mergedLines++
 		next.Until = when
 	}
 
@@ -248,13 +249,13 @@ func mergeResults(found *pb.AuditResponse, parts []*nodeResults, from cursor, ma
 	more := false
 	for _, p := range parts {
 		switch {
-		case p.merged == len(p.GetLines()) && p.GetNext() == "":
+		case p.mergedLines == len(p.GetLines()) && p.GetNext() == "":
 			next.Nodes[p.node] = cursorEnd
 			continue
-		case p.merged == len(p.GetLines()):
+		case p.mergedLines == len(p.GetLines()):
 			next.Nodes[p.node] = p.GetNext()
-		case p.merged > 0:
-			next.Nodes[p.node] = p.GetLines()[p.merged-1].GetPlace()
+		case p.mergedLines > 0:
+			next.Nodes[p.node] = p.GetLines()[p.mergedLines-1].GetPlace()
 		case from.Nodes[p.node] != "":
 			next.Nodes[p.node] = from.Nodes[p.node]
 		}

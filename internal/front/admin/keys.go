@@ -21,7 +21,7 @@ func (f *Front) gossipKeys(
 	ctx context.Context, r *server.Request, m *pb.GossipKeysRequest,
 ) (*pb.GossipKeysResponse, error) {
 	change := cluster.KeyChange{Use: m.GetUse(), Remove: m.GetRemove()}
-	c := service.ClusterChange{Action: changeName(m), Name: change.Use + change.Remove}
+	c := service.ClusterChange{Action: changeFieldName(m), Name: change.Use + change.Remove}
 	key, decodeErr := base64.StdEncoding.DecodeString(m.GetInstall())
 	if m.GetInstall() != "" && decodeErr == nil {
 		change.Install = key
@@ -30,7 +30,7 @@ func (f *Front) gossipKeys(
 
 	var results []cluster.NodeKeys
 	err := f.runAudited(ctx, r, c, func(ctx context.Context) error {
-		council, err := f.council()
+		council, err := f.newCouncil()
 		switch {
 		case err != nil:
 		case decodeErr != nil:
@@ -60,13 +60,13 @@ func (f *Front) gossipKeys(
 func (f *Front) fingerprintKeys(
 	ctx context.Context, r *server.Request, req *pb.FingerprintKeysRequest,
 ) (*pb.FingerprintKeysResponse, error) {
-	c := service.ClusterChange{Action: changeName(req), Name: req.GetUse() + req.GetDrop()}
+	c := service.ClusterChange{Action: changeFieldName(req), Name: req.GetUse() + req.GetDrop()}
 	err := f.runAudited(ctx, r, c, func(ctx context.Context) error {
-		limit, err := changeTimeout(req.GetTimeout())
+		limit, err := parseChangeTimeout(req.GetTimeout())
 		if err != nil || c.Action == "" {
 			return err
 		}
-		change, err := keyChange(req)
+		change, err := parseKeyChange(req)
 		if err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (f *Front) fingerprintKeys(
 	return m, nil
 }
 
-func keyChange(m *pb.FingerprintKeysRequest) (c node.KeyChange, err error) {
+func parseKeyChange(m *pb.FingerprintKeysRequest) (c node.KeyChange, err error) {
 	id := func(field, text string) (revocation.KeyID, error) {
 		v, err := strconv.ParseUint(text, 16, 64)
 		if err != nil || len(text) != 16 || v == 0 {

@@ -28,16 +28,16 @@ const (
 // metrics, so it adds no work to requests.
 type loadHistory struct {
 	mu      sync.Mutex       // guards the fields below
-	last    totals           // the metrics at the end of the last sample; zero before the first call of Sample
+	last    metricsSnapshot  // the metrics at the end of the last sample; zero before the first call of Sample
 	samples []*pb.LoadSample // oldest first, at most maxSamples
 }
 
-// totals is a snapshot of the node's metrics. The counters are cumulative since the process started.
-type totals struct {
-	at                                    time.Time
-	checks, refused, unknown, revocations uint64
-	checkTimes, writeTimes                histogram
-	memory                                int64 // resident bytes
+// metricsSnapshot holds the node's metrics at one time. The counters are cumulative since the process started.
+type metricsSnapshot struct {
+	at                                                time.Time
+	checks, revokedChecks, unknownChecks, revocations uint64
+	checkLatencies, writeLatencies                    histogram
+	residentBytes                                     int64 // resident bytes
 }
 
 // histogram is a latency histogram: the number of calls per bucket, keyed by the bucket's upper bound in seconds.
@@ -46,7 +46,7 @@ type histogram map[float64]uint64
 // Sample adds the period since its previous call to the load history. The first call only starts a period.
 func (f *Front) Sample(now time.Time) {
 	l := &f.history
-	next := totalsOf(f.cfg.Recent, f.cfg.Server.Routes())
+	next := snapshotMetrics(f.cfg.Recent, f.cfg.Server.Routes())
 	status := f.node.Status()
 	next.at = now
 	next.revocations = status.Writes.Revoked + status.Writes.Covered + status.Writes.Unblocked
@@ -61,11 +61,13 @@ func (f *Front) Sample(now time.Time) {
 
 	sample := &pb.LoadSample{
 		Until: timestamppb.New(now), Period: durationpb.New(now.Sub(last.at)),
-		Checks: next.checks - last.checks, Refused: next.refused - last.refused, Unknown: next.unknown - last.unknown,
-		Revocations: next.revocations - last.revocations, Records: int64(status.Table.Items), MemoryBytes: next.memory,
+		Checks: next.checks - last.checks, Refused: next.revokedChecks - last.revokedChecks,
+		Unknown:     next.unknownChecks - last.unknownChecks,
+		Revocations: next.revocations - last.revocations, Records: int64(status.Table.Items),
+		MemoryBytes: next.residentBytes,
 	}
-	sample.CheckP50, sample.CheckP99 = next.checkTimes.percentilesSince(last.checkTimes)
-	sample.RevocationP50, sample.RevocationP99 = next.writeTimes.percentilesSince(last.writeTimes)
+	sample.CheckP50, sample.CheckP99 = next.checkLatencies.percentilesSince(last.checkLatencies)
+	sample.RevocationP50, sample.RevocationP99 = next.writeLatencies.percentilesSince(last.writeLatencies)
 
 	if len(l.samples) == maxSamples {
 		l.samples = slices.Delete(l.samples, 0, 1)
@@ -81,10 +83,10 @@ func (f *Front) Samples() []*pb.LoadSample {
 	return slices.Clone(l.samples)
 }
 
-// totalsOf reads the current metrics from recent, and sums the checks and latencies over all protocols. routes tells
-// which API paths are revocations.
-func totalsOf(recent meter.Collector, routes []server.Route) totals {
-	t := totals{checkTimes: histogram{}, writeTimes: histogram{}}
+// snapshotMetrics reads the current metrics from recent, and sums the checks and latencies over all protocols. routes
+// tells which API paths are revocations.
+func snapshotMetrics(recent meter.Collector, routes []server.Route) metricsSnapshot {
+	t := metricsSnapshot{checkLatencies: histogram{}, writeLatencies: histogram{}}
 	for _, f := range meter.Gather(recent) {
 		for _, metric := range f.GetMetric() {
 			labels := map[string]string{}
@@ -98,16 +100,17 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 			case "revokd_checks_total":
 				t.addChecks(labels["verdict"], n)
 			case "revokd_gateway_answer_seconds":
-				into = t.checkTimes
+				into = t.checkLatencies
 			case "revokd_api_request_seconds":
 				switch method := labels["method"]; {
 				case method == rpc.RevocationServiceCheckProcedure, method == rpc.RevocationServiceCheckBatchProcedure:
-					into = t.checkTimes
-				case method == rpc.RevocationServiceUnblockProcedure, isRevocation(routes, method, labels["code"]):
-					into = t.writeTimes
+					into = t.checkLatencies
+				case method == rpc.RevocationServiceUnblockProcedure,
+					countsInRevocationLatency(routes, method, labels["code"]):
+					into = t.writeLatencies
 				}
 			case "process_resident_memory_bytes":
-				t.memory = int64(metric.GetGauge().GetValue())
+				t.residentBytes = int64(metric.GetGauge().GetValue())
 			}
 			if into == nil {
 				continue
@@ -124,22 +127,22 @@ func totalsOf(recent meter.Collector, routes []server.Route) totals {
 	return t
 }
 
-// isRevocation reports whether a call of path with the result code is included in the revocation latency. The Detached
-// routes are those for OAuth clients and identity providers, which anybody can call. Their invalid requests are left
-// out, because many quick refusals would hide slow logouts in the percentiles.
-func isRevocation(routes []server.Route, path, code string) bool {
+// countsInRevocationLatency reports whether a call of path with the result code is included in the revocation latency.
+// The Detached routes are those for OAuth clients and identity providers, which anybody can call. Their invalid
+// requests are left out, because many quick refusals would hide slow logouts in the percentiles.
+func countsInRevocationLatency(routes []server.Route, path, code string) bool {
 	return slices.ContainsFunc(routes, func(r server.Route) bool {
 		return r.Path == path && (r.Revokes || r.Detached && code != "invalid_argument" && code != "unauthenticated")
 	})
 }
 
 // addChecks counts n checks with this verdict.
-func (t *totals) addChecks(verdict string, n uint64) {
+func (t *metricsSnapshot) addChecks(verdict string, n uint64) {
 	switch verdict {
 	case "revoked":
-		t.refused += n
+		t.revokedChecks += n
 	case "unknown":
-		t.unknown += n
+		t.unknownChecks += n
 	}
 	t.checks += n
 }
@@ -169,8 +172,8 @@ func (t histogram) percentilesSince(before histogram) (p50, p99 *durationpb.Dura
 	return p50, p50
 }
 
-// load returns this node's load history, or fetches that of the node that m names.
-func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) (*pb.LoadResponse, error) {
+// serveLoad returns this node's load history, or fetches that of the node that m names.
+func (f *Front) serveLoad(ctx context.Context, _ *server.Request, m *pb.LoadRequest) (*pb.LoadResponse, error) {
 	self := f.node.Status().Name
 	if name := m.GetNode(); name != "" && name != self {
 		api, err := f.memberClient(name)

@@ -22,8 +22,8 @@ import (
 // nodeTimeout limits a call to another node.
 const nodeTimeout = 2 * time.Second
 
-// reply is the result of a call to another node.
-type reply[T any] struct {
+// memberReply is the result of a call to another node.
+type memberReply[T any] struct {
 	node   string
 	answer T
 	err    error
@@ -34,7 +34,7 @@ type memberCall[T any] func(ctx context.Context, name string, api rpc.ClusterSer
 
 // callOtherMembers calls all other members concurrently, except those that have left. Dead members get an error without
 // a call.
-func callOtherMembers[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T] {
+func callOtherMembers[T any](ctx context.Context, f *Front, call memberCall[T]) []memberReply[T] {
 	g := f.node.Gossip()
 	if g == nil || f.cfg.Peer == nil {
 		return nil
@@ -42,12 +42,12 @@ func callOtherMembers[T any](ctx context.Context, f *Front, call memberCall[T]) 
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 
-	var list []reply[T]
+	var list []memberReply[T]
 	members := g.Members()
 	self := f.node.Status().Name
 	for _, m := range members {
 		if m.Name != self && m.Status != cluster.Left {
-			list = append(list, reply[T]{node: m.Name})
+			list = append(list, memberReply[T]{node: m.Name})
 		}
 	}
 
@@ -66,7 +66,7 @@ func callOtherMembers[T any](ctx context.Context, f *Front, call memberCall[T]) 
 
 // memberClient returns an API client for another member, or an error if that member is dead or has left.
 func (f *Front) memberClient(name string) (rpc.ClusterServiceClient, error) {
-	g, err := f.gossip()
+	g, err := f.gossipMembers()
 	if err != nil {
 		return nil, err
 	}
@@ -100,8 +100,8 @@ func failureReason(err error) string {
 	return "it cannot be reached"
 }
 
-// nodes returns the status of this node and of all others.
-func (f *Front) nodes(ctx context.Context, _ *server.Request, req *pb.NodesRequest) (*pb.NodesResponse, error) {
+// listNodes returns the status of this node and of all others.
+func (f *Front) listNodes(ctx context.Context, _ *server.Request, req *pb.NodesRequest) (*pb.NodesResponse, error) {
 	own := f.ownStatus()
 	m := &pb.NodesResponse{Nodes: []*pb.NodeStatus{{Name: own.GetNode(), Status: own}}}
 	if req.GetFollowers() {
@@ -126,16 +126,17 @@ func (f *Front) followers() *pb.Followers {
 	all := new(pb.Followers)
 	for _, one := range f.node.Followers() {
 		all.List = append(all.List, &pb.Follower{
-			Name: printable(one.Name), Version: printable(one.Version), Address: one.Address, Credential: one.Credential,
+			Name: replaceUnprintable(one.Name), Version: replaceUnprintable(one.Version),
+			Address: one.Address, Credential: one.Credential,
 			Connected: durationpb.New(one.Connected), ViewAge: ageProto(one.ViewAge),
 		})
 	}
 	return all
 }
 
-// printable replaces unprintable characters in a string that a client has supplied. A single byte of invalid UTF-8
-// would make the whole protobuf response invalid.
-func printable(text string) string {
+// replaceUnprintable replaces unprintable characters in a string that a client has supplied. A single byte of invalid
+// UTF-8 would make the whole protobuf response invalid.
+func replaceUnprintable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return unicode.ReplacementChar

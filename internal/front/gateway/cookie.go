@@ -10,9 +10,9 @@ import (
 // cookie is one occurrence, in the Cookie header, of a cookie that --gateway-cookie names. Frameworks split a large
 // cookie into numbered chunks, such as session.0 and session.1, so it may be only a chunk.
 type cookie struct {
-	suffix string // for a chunk of a split cookie: the suffix of its name, such as ".0"
-	number int    // the number in suffix
-	value  string
+	suffix     string // for a chunk of a split cookie: the suffix of its name, such as ".0"
+	chunkIndex int    // the number in suffix
+	value      string
 }
 
 // readCookies appends to list the cookies in header that have this name. The chunks of a split cookie are joined, and
@@ -26,7 +26,7 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 		header = rest
 		switch {
 		case !found:
-		case hidesChunk(c, name):
+		case hasAmbiguousChunk(c, name):
 			return append(list[:0], c), false
 		case c.suffix != "":
 			chunks = append(chunks, c)
@@ -45,14 +45,14 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	}
 
 	// Join the chunks in the order of their numbers.
-	slices.SortFunc(chunks, func(a, b cookie) int { return a.number - b.number })
-	if chunks[0].number == 1 && len(list) > 0 { // numbering starts at 1, so the unnumbered cookie is chunk 0
+	slices.SortFunc(chunks, func(a, b cookie) int { return a.chunkIndex - b.chunkIndex })
+	if chunks[0].chunkIndex == 1 && len(list) > 0 { // numbering starts at 1, so the unnumbered cookie is chunk 0
 		chunks = slices.Insert(chunks, 0, list...)
 		list = list[:0]
 	}
 	var joined strings.Builder
 	for i, c := range chunks {
-		if i > 0 && c.number == chunks[i-1].number {
+		if i > 0 && c.chunkIndex == chunks[i-1].chunkIndex {
 			return chunks[i : i+1], false
 		}
 		joined.WriteString(strings.Trim(c.value, ` "`))
@@ -60,10 +60,10 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	return append(list, cookie{suffix: chunks[0].suffix, value: joined.String()}), true
 }
 
-// hidesChunk reports whether c's value contains another cookie of this name, and at least one of the two is a chunk, as
-// in "session.0=a, session.1=b". That is ambiguous: an application that splits the header at commas sees two chunks,
-// and any other sees one.
-func hidesChunk(c cookie, name string) bool {
+// hasAmbiguousChunk reports whether c's value contains another cookie of this name, and at least one of the two is a
+// chunk, as in "session.0=a, session.1=b". That is ambiguous: an application that splits the header at commas sees two
+// chunks, and any other sees one.
+func hasAmbiguousChunk(c cookie, name string) bool {
 	for range maxTokens {
 		next, found := readCookie(c.value, name)
 		if !found || c.suffix != "" || next.suffix != "" {
@@ -121,4 +121,4 @@ func matchesCookieName(text, name string) bool {
 	return true
 }
 
-func isCookieNameChar(r rune) bool { return r < utf8.RuneSelf && isName(string(r)) }
+func isCookieNameChar(r rune) bool { return r < utf8.RuneSelf && isHeaderOrCookieName(string(r)) }

@@ -12,11 +12,11 @@ var encodedAlgs = [...]string{"JhbGci", "ImFsZy", "iYWxnI"}
 // fillerPattern matches the substrings that applications and libraries are known to strip from a credential.
 var fillerPattern = regexp.MustCompile(`(?i:bearer|token|jwt)|\\[nrt]|[^A-Za-z0-9]+`)
 
-// endOfString matches the end of a JSON string that is followed by more JSON.
-var endOfString = regexp.MustCompile(`"[,:]`)
+// jsonStringEnd matches the end of a JSON string that is followed by more JSON.
+var jsonStringEnd = regexp.MustCompile(`"[,:]`)
 
 // pieceSeparator is inserted between pieces of text so that [hasDamagedToken] does not combine characters from both
-// into one token. It looks like the end of a JSON string (endOfString), where that function splits its input.
+// into one token. It looks like the end of a JSON string (jsonStringEnd), where that function splits its input.
 const pieceSeparator = `",`
 
 // hasDamagedToken reports whether text, which contains no intact token, could become a JWT if characters were removed
@@ -39,7 +39,7 @@ func hasDamagedToken(text string) bool {
 		}
 
 		// Search each JSON string separately. A long JSON document would contain the subsequence by chance.
-		for _, part := range endOfString.Split(text, -1) {
+		for _, part := range jsonStringEnd.Split(text, -1) {
 			if rest, ok := afterSubsequence(part, alg+".e"); ok && hasPayloadAndSignature(rest) {
 				return true
 			}
@@ -55,7 +55,9 @@ func hasPayloadAndSignature(text string) bool {
 	const shortestSignature = 43
 	for _, second := range []byte("yw") {
 		_, rest, _ := strings.Cut(text, string(second))
-		third := strings.IndexFunc(rest, func(r rune) bool { return !notBase64(r) && opensObject(second, byte(r)) })
+		third := strings.IndexFunc(rest, func(r rune) bool {
+			return !notBase64(r) && encodesJSONObjectStart(second, byte(r))
+		})
 		if _, signature, _ := strings.Cut(rest[third+1:], "."); third >= 0 && len(signature) >= shortestSignature {
 			return true
 		}

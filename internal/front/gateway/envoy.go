@@ -23,7 +23,7 @@ const EnvoyPath = "/envoy.service.auth.v3.Authorization/Check"
 // send it.
 const maxEnvoyRequest = 1 << 20
 
-// untrustedKey is the context key under which the HTTP handler passes the result of [Gateway.untrusted] to
+// untrustedKey is the context key under which the HTTP handler passes the result of [Gateway.isUntrustedProxy] to
 // [Gateway.checkEnvoy], which cannot see the connection.
 type untrustedKey struct{}
 
@@ -33,12 +33,13 @@ func (g *Gateway) envoyHandler() http.HandlerFunc {
 		connectapi.ForeignCodecs())
 	return func(w http.ResponseWriter, r *http.Request) {
 		defer g.sampleLatency(time.Now())
-		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), untrustedKey{}, g.untrusted(r))))
+		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), untrustedKey{}, g.isUntrustedProxy(r))))
 	}
 }
 
-// causeMode is the cause reported with an Unknown verdict if Envoy's configuration names a [mode] that does not exist.
-const causeMode = "mode"
+// causeUnknownMode is the cause reported with an Unknown verdict if Envoy's configuration names a [mode] that does not
+// exist.
+const causeUnknownMode = "mode"
 
 // checkEnvoy answers a request of Envoy. The context extension "revokd" in Envoy's configuration selects the mode.
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
@@ -47,7 +48,7 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 	// The mode does not exist. Send a denial and not a gRPC error, because Envoy lets a request pass after an error if
 	// its option failure_mode_allow is set.
 	if at < 0 {
-		d := decision{answer: service.Unknown, cause: causeMode}
+		d := decision{answer: service.Unknown, cause: causeUnknownMode}
 		g.count(d)
 		return g.envoyAnswer(d), nil
 	}
@@ -72,7 +73,7 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 
 	q := authRequest{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
 	for p := range values {
-		q.add(headerID(p), values[p]...)
+		q.addHeader(headerID(p), values[p]...)
 	}
 	return g.envoyAnswer(g.decide(ctx, &q)), nil
 }

@@ -31,7 +31,7 @@ const (
 // header, which is a base64 JSON object with "alg". A client cannot alter that header without breaking the signature.
 type tokenSearch struct {
 	tokens        []foundToken
-	refused       bool // a value has an obfuscated token (see [hasDamagedToken]), or exceeds a limit
+	mustReject    bool // a value has an obfuscated token (see [hasDamagedToken]), or exceeds a limit
 	inflatedBytes int  // bytes decompressed so far
 }
 
@@ -47,12 +47,12 @@ func (s *tokenSearch) scan(text string, wraps int) {
 		text = unescape(text)
 	}
 	rest := s.extractTokens(text, wraps > 0)
-	if s.refused || len(rest) < minTokenLength {
+	if s.mustReject || len(rest) < minTokenLength {
 		return
 	}
 
 	// The remaining text may hide more tokens, obfuscated or encoded in base64.
-	s.refused = hasDamagedToken(rest)
+	s.mustReject = hasDamagedToken(rest)
 	if wraps == maxBase64Layers {
 		return
 	}
@@ -67,9 +67,9 @@ func (s *tokenSearch) scan(text string, wraps int) {
 		lenient.scanBase64(joined, wraps+1)
 		for _, t := range lenient.tokens {
 			known := slices.ContainsFunc(s.tokens, func(k foundToken) bool { return strings.HasPrefix(t.raw, k.raw) })
-			s.refused = s.refused || !known
+			s.mustReject = s.mustReject || !known
 		}
-		s.refused = s.refused || lenient.refused
+		s.mustReject = s.mustReject || lenient.mustReject
 		s.inflatedBytes = lenient.inflatedBytes
 	}
 }
@@ -81,8 +81,8 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 	// Invariant: text[:taken] has been processed, and the parts of it to keep have been appended to rest.
 	lookalikes := 0
 	taken := 0
-	for at := 0; at+3 <= len(text) && !s.refused; at++ {
-		if text[at] != 'e' || !opensObject(text[at+1], text[at+2]) {
+	for at := 0; at+3 <= len(text) && !s.mustReject; at++ {
+		if text[at] != 'e' || !encodesJSONObjectStart(text[at+1], text[at+2]) {
 			continue
 		}
 
@@ -93,7 +93,7 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 			run = run[:end]
 		}
 		parts := strings.SplitN(run, ".", 5)
-		signed, encrypted := readHeader(parts[0])
+		signed, encrypted := classifyJWTHeader(parts[0])
 		end := at + len(run)
 		switch {
 		// A JWT has three segments. Ignore a fourth: frameworks append the signature of a cookie after a dot.
@@ -121,7 +121,7 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 		if signed { // skip only the header: the payload may itself be the header of another token
 			at += len(parts[0])
 		}
-		s.refused = len(s.tokens) > maxTokens || lookalikes > maxLookalikes
+		s.mustReject = len(s.tokens) > maxTokens || lookalikes > maxLookalikes
 	}
 	return rest + text[taken:]
 }
@@ -129,14 +129,14 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 // scanBase64 decodes a run of base64 characters and searches the result. It tries all four alignments, because a prefix
 // such as "base64-" hides where the encoding starts.
 func (s *tokenSearch) scanBase64(run string, wraps int) {
-	for skip := 0; skip < 4 && len(run)-skip >= minTokenLength && !s.refused; skip++ {
+	for skip := 0; skip < 4 && len(run)-skip >= minTokenLength && !s.mustReject; skip++ {
 		b := decodeBase64(run[skip:])
 		if b[0] == 0x78 { // the first byte of zlib, with which Flask and Django compress their cookies
 			b = append(b, s.inflate(b)...)
 		}
 
 		// Search only runs of valid UTF-8. Random bytes would occasionally look like an obfuscated token.
-		for len(b) >= minTokenLength && !s.refused {
+		for len(b) >= minTokenLength && !s.mustReject {
 			end := 0
 			for end < len(b) {
 				r, size := utf8.DecodeRune(b[end:])
@@ -163,7 +163,7 @@ func (s *tokenSearch) inflate(b []byte) []byte {
 	text, _ := io.ReadAll(io.LimitReader(r, int64(maxInflated-s.inflatedBytes+1))) // partial output is searched too
 	s.inflatedBytes += len(text)
 	if s.inflatedBytes > maxInflated {
-		s.refused = true
+		s.mustReject = true
 	}
 	return text
 }
@@ -179,26 +179,26 @@ func onlyBase64(r rune) rune {
 	return r
 }
 
-var urlAlphabet = strings.NewReplacer("+", "-", "/", "_")
+var toURLAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
 // decodeBase64 decodes unpadded base64 in the standard or the URL-safe alphabet. run must have no other characters.
 func decodeBase64(run string) []byte {
 	if len(run)%4 == 1 { // a single trailing character encodes no whole byte
 		run = run[:len(run)-1]
 	}
-	b, _ := base64.RawURLEncoding.DecodeString(urlAlphabet.Replace(run)) // the length and all characters are valid
+	b, _ := base64.RawURLEncoding.DecodeString(toURLAlphabet.Replace(run)) // the length and all characters are valid
 	return b
 }
 
-// opensObject reports whether the base64 characters 'e', second and third encode the start of a JSON object: a brace,
-// followed by a quote or white space.
-func opensObject(second, third byte) bool {
+// encodesJSONObjectStart reports whether the base64 characters 'e', second and third encode the start of a JSON object:
+// a brace, followed by a quote or white space.
+func encodesJSONObjectStart(second, third byte) bool {
 	return second == 'y' && ('I' <= third && third <= 'L' || 'A' <= third && third <= 'D') ||
 		second == 'w' && ('k' <= third && third <= 'r' || '0' <= third && third <= '3')
 }
 
-// readHeader reports whether run is the base64 header of a signed token (JWS) or of an encrypted one (JWE).
-func readHeader(run string) (signed, encrypted bool) {
+// classifyJWTHeader reports whether run is the base64 header of a signed token (JWS) or of an encrypted one (JWE).
+func classifyJWTHeader(run string) (signed, encrypted bool) {
 	b := decodeBase64(run)
 	var header struct{ Alg, Enc json.RawMessage }
 	if !bytes.Contains(b, []byte("alg")) || json.Unmarshal(b, &header) != nil || header.Alg == nil {

@@ -39,7 +39,7 @@ type Gateway struct {
 	settings Settings
 	checker  *service.Checker
 
-	cookies, parameters, origins []string // parsed from settings
+	cookieNames, tokenParameters, allowedOrigins []string // parsed from settings
 
 	*counters
 }
@@ -48,11 +48,11 @@ type Gateway struct {
 func New(s Settings, c *service.Checker) *Gateway {
 	s.UserHeader = http.CanonicalHeaderKey(s.UserHeader)
 	g := &Gateway{settings: s, checker: c, counters: newCounters()}
-	g.cookies = splitList(s.Cookie)
-	g.parameters = slices.Clone(defaultParameters)
-	g.origins = splitList(s.Origins)
+	g.cookieNames = splitList(s.Cookie)
+	g.tokenParameters = slices.Clone(defaultTokenParameters)
+	g.allowedOrigins = splitList(s.Origins)
 	for _, name := range splitList(s.Query) {
-		g.parameters = append(g.parameters, string(appendLetters(nil, name)))
+		g.tokenParameters = append(g.tokenParameters, string(appendNormalizedName(nil, name)))
 	}
 	return g
 }
@@ -99,9 +99,9 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 			h["Connection"] = connectionClose
 		}
 
-		q := authRequest{mode: m, untrusted: g.untrusted(r), urls: r.URL.RawQuery}
+		q := authRequest{mode: m, untrusted: g.isUntrustedProxy(r), urls: r.URL.RawQuery}
 		for p, name := range headerNames {
-			q.add(headerID(p), r.Header[name]...)
+			q.addHeader(headerID(p), r.Header[name]...)
 		}
 		d := g.decide(r.Context(), &q)
 
@@ -113,9 +113,9 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 	}
 }
 
-// untrusted reports whether the sender of r must be denied verdicts under --gateway-verified. That flag turns off
-// signature verification, so a sender could ask about any user. Only senders on loopback or with a client certificate
-// may do that. Without the flag, the result is always false.
-func (g *Gateway) untrusted(r *http.Request) bool {
+// isUntrustedProxy reports whether the sender of r must be denied verdicts under --gateway-verified. That flag turns
+// off signature verification, so a sender could ask about any user. Only senders on loopback or with a client
+// certificate may do that. Without the flag, the result is always false.
+func (g *Gateway) isUntrustedProxy(r *http.Request) bool {
 	return g.settings.Verified && !access.Sender{TLS: r.TLS}.Certified() && !access.AddrOf(r.RemoteAddr).IsLoopback()
 }

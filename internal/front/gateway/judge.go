@@ -14,7 +14,7 @@ import (
 
 // decision is the result of checking a request.
 type decision struct {
-	answer          service.Status // may also be one of the gateway's own values, such as statusRequired
+	answer          service.Status // may also be one of the gateway's own values, such as statusTokenRequired
 	cause           string         // why the answer is Unknown
 	exceedsLifetime bool           // the token is older than the configured lifetime, although its exp has not passed
 	user            string         // the verified user, if --gateway-user-header is set
@@ -25,8 +25,8 @@ type decision struct {
 // severity ranks the answers; a higher number is more severe. A request with several tokens gets the most severe of
 // their answers, because the application may use any of them.
 var severity = [len(responses)]uint8{
-	service.NoToken: 0, statusRefresh: 0, service.Active: 1, statusUnchecked: 2, service.Unknown: 3, service.Expired: 4,
-	service.Invalid: 5, service.Revoked: 6,
+	service.NoToken: 0, statusRefreshToken: 0, service.Active: 1, statusUnchecked: 2, service.Unknown: 3,
+	service.Expired: 4, service.Invalid: 5, service.Revoked: 6,
 }
 
 // evaluation is the state of one request while its tokens are checked.
@@ -55,12 +55,12 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 
 	// Check each place that may hold a token. A request with several Authorization headers is rejected, because it is
 	// unknown which one the application reads.
-	if q.authorizations > 1 {
-		e.merge(service.Invalid)
+	if q.authorizationCount > 1 {
+		e.mergeAnswer(service.Invalid)
 	} else {
 		e.checkValue(ctx, q.authorization, true)
 	}
-	for _, name := range g.cookies {
+	for _, name := range g.cookieNames {
 		e.checkCookies(ctx, name)
 	}
 	for pair := range strings.SplitSeq(q.urls, "&") {
@@ -69,18 +69,18 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 	e.checkValue(ctx, q.protocols, false)
 
 	if e.answer == service.NoToken && q.mode == modeRequire {
-		e.answer = statusRequired
+		e.answer = statusTokenRequired
 	}
-	if i := slices.Index(g.origins, q.origin); i >= 0 {
-		e.origin = g.origins[i : i+1]
+	if i := slices.Index(g.allowedOrigins, q.origin); i >= 0 {
+		e.origin = g.allowedOrigins[i : i+1]
 	}
 	g.count(e.decision)
 	return e.decision
 }
 
-// merge makes answer the answer of the whole request if it is more severe than the current one. It returns its
+// mergeAnswer makes answer the answer of the whole request if it is more severe than the current one. It returns its
 // argument.
-func (e *evaluation) merge(answer service.Status) service.Status {
+func (e *evaluation) mergeAnswer(answer service.Status) service.Status {
 	e.answer = moreSevere(e.answer, answer)
 	return answer
 }
@@ -99,7 +99,7 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 	list, ok := readCookies(buf[:0], e.request.cookies, name)
 	for _, c := range list {
 		// The request is already rejected, and no more values are checked. Do not delete a cookie unchecked.
-		if e.search.refused {
+		if e.search.mustReject {
 			return
 		}
 
@@ -112,7 +112,7 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 		// may also hold the refresh token that the application needs for a new one.
 		shared := answer == service.Expired && (strings.Contains(c.value, ",") ||
 			slices.ContainsFunc(e.search.tokens, func(f foundToken) bool { return f.inBase64 }))
-		if severity[e.merge(answer)] >= severity[service.Expired] && !shared && e.cookieToDelete == "" {
+		if severity[e.mergeAnswer(answer)] >= severity[service.Expired] && !shared && e.cookieToDelete == "" {
 			e.cookieToDelete = name + c.suffix
 		}
 	}
@@ -122,7 +122,7 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 // Authorization header. That may hold only one token, whose issuer must be configured unless --gateway-other-issuers is
 // set.
 func (e *evaluation) checkValue(ctx context.Context, text string, header bool) service.Status {
-	if text == "" || e.search.refused {
+	if text == "" || e.search.mustReject {
 		return service.NoToken
 	}
 
@@ -135,8 +135,8 @@ func (e *evaluation) checkValue(ctx context.Context, text string, header bool) s
 	before := len(e.search.tokens)
 	e.search.scan(text, 0)
 	tokens := e.search.tokens[before:]
-	if e.search.refused || header && len(tokens) > 1 {
-		return e.merge(service.Invalid)
+	if e.search.mustReject || header && len(tokens) > 1 {
+		return e.mergeAnswer(service.Invalid)
 	}
 
 	for _, f := range tokens {
@@ -156,7 +156,7 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	text.Verified = e.settings.Verified
 	text.Untrusted = e.request.untrusted
 	// The header Revokd-After makes a check wait until the replica has certain writes. Wait only once per request.
-	q := service.CheckRequest{Text: text, After: e.request.after, NoWait: e.tokenCount > 0}
+	q := service.CheckRequest{Text: text, After: e.request.awaitedWrites, NoWait: e.tokenCount > 0}
 	checkCtx := ctx
 	// Never wait in this mode. A proxy that fails open lets a request pass on a timeout, which a client could provoke
 	// by making the check wait.
@@ -171,8 +171,8 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 
 	e.tokenCount++
 	if e.tokenCount > maxTokens {
-		e.search.refused = true
-		return e.merge(service.Invalid)
+		e.search.mustReject = true
+		return e.mergeAnswer(service.Invalid)
 	}
 
 	isRefresh := a.IsRefresh()
@@ -190,18 +190,18 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	case isRefresh && header && e.request.mode == modeRequire:
 		// Reject a refresh token in Authorization even if the request also has an access token, because the application
 		// would authenticate by this header. A refresh token in a cookie is tolerated, because browsers always send it.
-		return e.merge(moreSevere(a.Status, service.Invalid))
+		return e.mergeAnswer(moreSevere(a.Status, service.Invalid))
 	case isRefresh && a.Status == service.Active:
 		// This includes a refresh token that was already exchanged for a new one. It must reach the application, whose
 		// call of Rotate then detects the reuse and revokes the session.
-		return statusRefresh
+		return statusRefreshToken
 	case e.request.mode == modeOpen && a.Status == service.Unknown &&
 		(cause == revocation.CauseNotReady || cause == revocation.CauseStale):
-		return e.merge(statusUnchecked) // fail open only for these causes, which a client cannot provoke
+		return e.mergeAnswer(statusUnchecked) // fail open only for these causes, which a client cannot provoke
 	case a.Status == service.Unknown:
 		e.cause = a.Cause
 	case cause == revocation.CauseExpired:
 		e.exceedsLifetime = e.exceedsLifetime || e.checker.Hint(&a) != ""
 	}
-	return e.merge(a.Status)
+	return e.mergeAnswer(a.Status)
 }

@@ -6,16 +6,16 @@ import (
 	"unicode"
 )
 
-// defaultParameters are the URL parameters from which gateways and frameworks take a token, normalized by
-// [appendLetters]. Other parameters are ignored: id_token_hint, for example, holds an expired token by design.
-var defaultParameters = []string{
+// defaultTokenParameters are the URL parameters from which gateways and frameworks take a token, normalized by
+// [appendNormalizedName]. Other parameters are ignored: id_token_hint, for example, holds an expired token by design.
+var defaultTokenParameters = []string{
 	"accesstoken", "apitoken", "auth", "authorization", "authtoken", "bearer", "bearertoken", "idtoken", "jwt",
 	"jwttoken", "token",
 }
 
-// appendLetters normalizes a parameter name: it appends only the letters, in lower case. Applications ignore case, and
-// read access_token[] or access.token as access_token.
-func appendLetters(to []byte, name string) []byte {
+// appendNormalizedName normalizes a parameter name: it appends only the letters, in lower case. Applications ignore
+// case, and read access_token[] or access.token as access_token.
+func appendNormalizedName(to []byte, name string) []byte {
 	for _, r := range unescape(name) {
 		r = unicode.ToLower(unicode.ToUpper(r))
 		if 'a' <= r && r <= 'z' {
@@ -35,8 +35,8 @@ func (g *Gateway) parameterValue(pair string) string {
 			return ""
 		}
 
-		have := appendLetters(buf[:0], name[strings.LastIndexAny(name, "?;")+1:])
-		if slices.ContainsFunc(g.parameters, func(want string) bool { return string(have) == want }) {
+		have := appendNormalizedName(buf[:0], name[strings.LastIndexAny(name, "?;")+1:])
+		if slices.ContainsFunc(g.tokenParameters, func(want string) bool { return string(have) == want }) {
 			return value
 		}
 

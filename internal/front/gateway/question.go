@@ -11,13 +11,13 @@ type authRequest struct {
 	mode      mode
 	untrusted bool // --gateway-verified is set, but the proxy is remote and has no client certificate
 
-	authorization  string
-	authorizations int    // number of Authorization headers
-	cookies        string // all Cookie headers, joined by semicolons
-	urls           string // the request's URLs or queries, joined by ampersands
-	protocols      string // WebSocket subprotocols
-	origin         string
-	after          []string // the Revokd-After headers, which name writes that the check must see
+	authorization      string
+	authorizationCount int    // number of Authorization headers
+	cookies            string // all Cookie headers, joined by semicolons
+	urls               string // the request's URLs or queries, joined by ampersands
+	protocols          string // WebSocket subprotocols
+	origin             string
+	awaitedWrites      []string // the Revokd-After headers, which name writes that the check must see
 }
 
 // headerID identifies a request header that the gateway reads.
@@ -52,8 +52,8 @@ func headerIDOf(name string) headerID {
 	return -1
 }
 
-// add records the values of a header.
-func (q *authRequest) add(p headerID, values ...string) {
+// addHeader records the values of a header.
+func (q *authRequest) addHeader(p headerID, values ...string) {
 	if len(values) == 0 {
 		return
 	}
@@ -61,21 +61,21 @@ func (q *authRequest) add(p headerID, values ...string) {
 	switch p {
 	case headerAuthorization:
 		q.authorization = values[0]
-		q.authorizations = q.authorizations + len(values)
+		q.authorizationCount = q.authorizationCount + len(values)
 	case headerCookie:
-		q.cookies = join(q.cookies, values, ";")
+		q.cookies = appendJoined(q.cookies, values, ";")
 	case headerProtocol:
-		q.protocols = join(q.protocols, values, ",")
+		q.protocols = appendJoined(q.protocols, values, ",")
 	case headerOrigin:
 		q.origin = values[0]
 	case headerAfter:
-		q.after = append(q.after, values...)
+		q.awaitedWrites = append(q.awaitedWrites, values...)
 	case headerForwardedURI, headerOriginalURI, headerOriginalURL:
-		q.urls = join(q.urls, values, "&")
+		q.urls = appendJoined(q.urls, values, "&")
 	}
 }
 
-func join(first string, more []string, separator string) string {
+func appendJoined(first string, more []string, separator string) string {
 	if first == "" {
 		return strings.Join(more, separator)
 	}

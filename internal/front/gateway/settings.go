@@ -45,14 +45,16 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 // Validate checks the settings. The error names the offending flag.
 func (s Settings) Validate() error {
 	switch {
-	case !allValid(s.Cookie, isName):
+	case !allValid(s.Cookie, isHeaderOrCookieName):
 		return errors.New("--gateway-cookie: malformed: the name of a cookie")
-	case !allValid(s.Query, func(name string) bool { return isName(name) && appendLetters(nil, name) != nil }):
+	case !allValid(s.Query, func(name string) bool {
+		return isHeaderOrCookieName(name) && appendNormalizedName(nil, name) != nil
+	}):
 		return errors.New("--gateway-query: malformed: the name of a parameter, with a letter in it")
 	case !allValid(s.Origins, isOrigin):
 		return errors.New("--gateway-origins: malformed: an origin as browsers send it, such as https://app.example: " +
 			"in lower case, and without a path, a wildcard or the default port")
-	case !isName(s.UserHeader):
+	case !isHeaderOrCookieName(s.UserHeader):
 		return errors.New("--gateway-user-header: malformed: the name of a header")
 	case s.UserHeader != "" && s.Verified:
 		return errors.New("--gateway-user-header: conflict: with --gateway-verified the gateway knows the user itself")
@@ -84,8 +86,9 @@ func isOrigin(text string) bool {
 		!(u.Scheme == "https" && u.Port() == "443" || u.Scheme == "http" && u.Port() == "80")
 }
 
-// isName reports whether text has only characters that may occur in a header or cookie name (RFC 9110, section 5.6.2).
-func isName(text string) bool {
+// isHeaderOrCookieName reports whether text has only characters that may occur in a header or cookie name (RFC 9110,
+// section 5.6.2).
+func isHeaderOrCookieName(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool {
 		return (r > '~' || !isBase64URLChar(r)) && !strings.ContainsRune("!#$%&'*+./^`|~", r)
 	})

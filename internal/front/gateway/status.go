@@ -10,9 +10,9 @@ import (
 
 // The gateway's own answers, which extend [service.Status].
 const (
-	statusRequired  = service.NoToken + 1 + iota // the request has no JWT and needs one
-	statusRefresh                                // an active refresh token, which counts as no JWT
-	statusUnchecked                              // modeOpen let a validly signed token pass without a revocation check
+	statusTokenRequired = service.NoToken + 1 + iota // the request has no JWT and needs one
+	statusRefreshToken                               // an active refresh token, which counts as no JWT
+	statusUnchecked                                  // modeOpen let a verified token pass without a revocation check
 )
 
 // response is the HTTP representation of an answer. A proxy may forward the headers to the client. 401 with a challenge
@@ -25,20 +25,20 @@ type response struct {
 
 // responses holds the HTTP response for each answer, indexed by [service.Status].
 var responses = [statusUnchecked + 1]response{
-	service.NoToken: newResponse(http.StatusOK, "none", ""),
-	service.Active:  newResponse(http.StatusOK, "active", ""),
-	service.Revoked: newResponse(http.StatusUnauthorized, "revoked", "The access token has been revoked"),
-	service.Expired: newResponse(http.StatusUnauthorized, "expired", "The access token has expired"),
-	service.Invalid: newResponse(http.StatusUnauthorized, "invalid", "The access token is not valid"),
-	statusRequired:  newResponse(http.StatusUnauthorized, "required", ""),
-	statusRefresh:   newResponse(http.StatusOK, "none", ""),
-	statusUnchecked: newResponse(http.StatusOK, "unchecked", ""),
-	service.Unknown: newResponse(http.StatusServiceUnavailable, "unknown", ""),
+	service.NoToken:     newResponse(http.StatusOK, "none", ""),
+	service.Active:      newResponse(http.StatusOK, "active", ""),
+	service.Revoked:     newResponse(http.StatusUnauthorized, "revoked", "The access token has been revoked"),
+	service.Expired:     newResponse(http.StatusUnauthorized, "expired", "The access token has expired"),
+	service.Invalid:     newResponse(http.StatusUnauthorized, "invalid", "The access token is not valid"),
+	statusTokenRequired: newResponse(http.StatusUnauthorized, "required", ""),
+	statusRefreshToken:  newResponse(http.StatusOK, "none", ""),
+	statusUnchecked:     newResponse(http.StatusOK, "unchecked", ""),
+	service.Unknown:     newResponse(http.StatusServiceUnavailable, "unknown", ""),
 }
 
-// lifetimeResponse is the response for a token that is older than the configured lifetime, although its exp has not
-// passed.
-var lifetimeResponse = newResponse(http.StatusUnauthorized, "expired",
+// lifetimeExceededResponse is the response for a token that is older than the configured lifetime, although its exp has
+// not passed.
+var lifetimeExceededResponse = newResponse(http.StatusUnauthorized, "expired",
 	"The access token has expired: it is older than the server's --token-lifetime or max_token_lifetime")
 
 func newResponse(status int, word, why string) response {
@@ -86,7 +86,7 @@ func setRefusalHeaders(d decision, set func(name string, value []string)) {
 		set("Retry-After", retryAfterOneSecond)
 		set("X-Revokd-Cause", []string{d.cause})
 	case d.answer == service.Expired && d.exceedsLifetime:
-		set("Www-Authenticate", lifetimeResponse.challenge)
+		set("Www-Authenticate", lifetimeExceededResponse.challenge)
 	default:
 		set("Www-Authenticate", responses[d.answer].challenge)
 	}

@@ -31,16 +31,16 @@ const (
 // Front serves /v1/sync. It is also the collector of its metrics.
 type Front struct {
 	metrics
-	server    *server.Server
-	checker   *service.Checker
-	longPolls server.Slots
-	pacer     pacer
+	server        *server.Server
+	checker       *service.Checker
+	longPollSlots server.Slots
+	pacer         pacer
 }
 
 // New returns a Front.
 func New(s *server.Server, c *service.Checker) *Front {
-	f := &Front{server: s, checker: c, longPolls: make(server.Slots, MaxWaiting)}
-	f.metrics.init(func() int { return len(f.longPolls) })
+	f := &Front{server: s, checker: c, longPollSlots: make(server.Slots, MaxWaiting)}
+	f.metrics.init(func() int { return len(f.longPollSlots) })
 	return f
 }
 
@@ -59,21 +59,21 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	req := server.RequestOf(ctx)
 	q, err := readRequest(&req.Body, r.ContentLength)
 	if err != nil {
-		refuse(w, req, err)
+		respondError(w, req, err)
 		return
 	}
-	q.after = append(q.after, r.Header[server.HeaderAfter]...)
+	q.awaitedWrites = append(q.awaitedWrites, r.Header[server.HeaderAfter]...)
 
 	// A request is a long poll only if it asks for no verdict and awaits no write.
 	var pause time.Duration
-	if q.wait > 0 && len(q.tokens) == 0 && len(q.after) == 0 {
-		pause = f.wait(ctx, q)
+	if q.wait > 0 && len(q.tokens) == 0 && len(q.awaitedWrites) == 0 {
+		pause = f.longPoll(ctx, q)
 	}
 
 	req.Decoded() // start the latency metric here, to exclude the long poll
-	s := f.checker.Sync(ctx, q.from, q.after, q.tokens)
+	s := f.checker.Sync(ctx, q.from, q.awaitedWrites, q.tokens)
 	f.recordMetrics(q, &s)
-	answer := f.encode(&s, pause)
+	answer := f.encodeResponse(&s, pause)
 	req.Done(nil)
 
 	h := w.Header()
@@ -82,18 +82,18 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(answer) // fails only if the caller has disconnected
 }
 
-// wait is the long poll. It blocks until the revocations change, q.wait passes, or the poll is interrupted. It returns
-// how long the client must pause before its next poll.
-func (f *Front) wait(ctx context.Context, q *syncRequest) time.Duration {
+// longPoll blocks until the revocations change, q.wait passes, or the poll is interrupted. It
+// returns how long the client must pause before its next poll.
+func (f *Front) longPoll(ctx context.Context, q *syncRequest) time.Duration {
 	next := f.checker.NextChange(q.from)
 	if next == nil {
-		return f.pacer.pause(time.Now())
+		return f.pacer.reservePoll(time.Now())
 	}
-	if !f.longPolls.Take() {
+	if !f.longPollSlots.Take() {
 		f.rejectedLongPolls.Inc()
 		return maxPause
 	}
-	defer f.longPolls.Free()
+	defer f.longPollSlots.Free()
 
 	over := time.NewTimer(q.wait)
 	defer over.Stop()
@@ -104,7 +104,7 @@ func (f *Front) wait(ctx context.Context, q *syncRequest) time.Duration {
 
 	select {
 	case <-next:
-		return f.pacer.pause(time.Now())
+		return f.pacer.reservePoll(time.Now())
 	// A stopping server still accepts polls for a while, and answers them at once. Without a pause, clients would poll
 	// in a busy loop.
 	case <-f.server.Stopping():
@@ -121,9 +121,9 @@ func (f *Front) wait(ctx context.Context, q *syncRequest) time.Duration {
 func (f *Front) recordMetrics(q *syncRequest, s *service.SyncResult) {
 	if len(s.ChangedSlots) > 0 && s.ChangedSlots[0] == revocation.Everything && q.from.FeedID != "" {
 		if q.from.FeedID == s.FeedID {
-			f.resetsByChanges.Inc()
+			f.cacheResetsByChanges.Inc()
 		} else {
-			f.resetsByOtherRun.Inc()
+			f.cacheResetsByFeedID.Inc()
 		}
 	}
 
@@ -136,8 +136,8 @@ func (f *Front) recordMetrics(q *syncRequest, s *service.SyncResult) {
 	}
 }
 
-// refuse writes an error with the HTTP status and the JSON members that the Connect API would use.
-func refuse(w http.ResponseWriter, req *server.Request, err error) {
+// respondError writes an error with the HTTP status and the JSON members that the Connect API would use.
+func respondError(w http.ResponseWriter, req *server.Request, err error) {
 	coded := req.Done(err)
 	status := http.StatusBadRequest
 	switch refusal.Code(coded.Code().String()) {

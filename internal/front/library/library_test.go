@@ -32,7 +32,7 @@ func TestLongPollEndsEarly(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := New(s, service.NewChecker(idleReplica{}, nil, log))
-	f.longPolls = make(server.Slots, 3)
+	f.longPollSlots = make(server.Slots, 3)
 	if err := s.Mount(f); err != nil {
 		t.Fatal(err)
 	}
@@ -54,20 +54,20 @@ func TestLongPollEndsEarly(t *testing.T) {
 	// A caller that hangs up frees its slot.
 	ctx, hangUp := context.WithCancel(t.Context())
 	go call(ctx, run)
-	for len(f.longPolls) == 0 && len(answers) == 0 {
+	for len(f.longPollSlots) == 0 && len(answers) == 0 {
 		runtime.Gosched()
 	}
 	hangUp()
 	want("after hanging up", "[]", 0)
 
 	// With all slots taken, one more poll returns at once. So does a poll with the id of another run of the node.
-	for range cap(f.longPolls) + 1 {
+	for range cap(f.longPollSlots) + 1 {
 		go call(t.Context(), run)
 	}
 	want("beyond the limit", "[]", maxPause)
 	call(t.Context(), "other")
 	want("another run", "[0]", 0)
-	if crowded, other := counterValue(f.rejectedLongPolls), counterValue(f.resetsByOtherRun); crowded != 1 ||
+	if crowded, other := counterValue(f.rejectedLongPolls), counterValue(f.cacheResetsByFeedID); crowded != 1 ||
 		other != 1 {
 		t.Errorf("the metrics count %v rejected polls and %v resets for another run, want 1 each", crowded, other)
 	}
@@ -80,7 +80,7 @@ func TestLongPollEndsEarly(t *testing.T) {
 	if err := s.Serve(ctx, ln); err != nil { // ctx has ended
 		t.Fatal(err)
 	}
-	for range cap(f.longPolls) {
+	for range cap(f.longPollSlots) {
 		want("at the end", "[]", stoppingPause)
 	}
 }

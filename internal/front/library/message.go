@@ -22,19 +22,21 @@ const causeMalformed = "malformed"
 
 // syncRequest is a decoded and validated request.
 type syncRequest struct {
-	from   service.Cursor
-	wait   time.Duration
-	after  []string
-	tokens []service.VerifiedToken
+	from          service.Cursor
+	wait          time.Duration
+	awaitedWrites []string
+	tokens        []service.VerifiedToken
 }
 
 // These errors quote nothing from the request, because any part of it may contain a token.
 var (
-	errBody = refusal.Bad("body", "malformed", "",
+	errMalformedBody = refusal.Bad("body", "malformed", "",
 		"a JSON object in UTF-8, with no other members than run, position, wait_ms, after and tokens")
-	errWait          = refusal.Bad("wait_ms", "out_of_range", "integer", fmt.Sprintf("0 to %d", MaxWait.Milliseconds()))
+	errWaitOutOfRange = refusal.Bad("wait_ms", "out_of_range", "integer",
+		fmt.Sprintf("0 to %d", MaxWait.Milliseconds()))
 	errTooManyTokens = refusal.Bad("tokens", "too_large", "array", fmt.Sprintf("at most %d", MaxTokens))
-	errToken         = refusal.Bad("tokens", "malformed", "object", "either signed, or payload with an optional key_id")
+	errTokenFields   = refusal.Bad("tokens", "malformed", "object",
+		"either signed, or payload with an optional key_id")
 )
 
 // requestBody is the JSON body of a request.
@@ -67,20 +69,20 @@ func readRequest(body *server.Body, size int64) (*syncRequest, error) {
 	}
 	switch {
 	case !ok:
-		return nil, errBody
+		return nil, errMalformedBody
 	case m.Wait < 0 || m.Wait > MaxWait.Milliseconds():
-		return nil, errWait
+		return nil, errWaitOutOfRange
 	case len(m.Tokens) > MaxTokens:
 		return nil, errTooManyTokens
 	}
 
 	q := &syncRequest{
 		from: service.Cursor{FeedID: m.Run, Position: m.Position}, wait: time.Duration(m.Wait) * time.Millisecond,
-		after: m.After, tokens: make([]service.VerifiedToken, len(m.Tokens)),
+		awaitedWrites: m.After, tokens: make([]service.VerifiedToken, len(m.Tokens)),
 	}
 	for i, t := range m.Tokens {
 		if (t.Signed == "") == (t.Payload == "") || t.Signed != "" && t.KeyID != nil {
-			return nil, errToken
+			return nil, errTokenFields
 		}
 		q.tokens[i] = service.VerifiedToken(t)
 	}
@@ -100,14 +102,14 @@ func decode(text []byte) (_ requestBody, ok bool) {
 }
 
 var (
-	requestMembers = []string{"run", "position", "wait_ms", "after", "tokens"}
-	tokenMembers   = []string{"signed", "payload", "key_id"}
+	requestJSONKeys = []string{"run", "position", "wait_ms", "after", "tokens"}
+	tokenJSONKeys   = []string{"signed", "payload", "key_id"}
 )
 
 // decodeQuickly is a fast path of decode for the messages that libraries usually send. It returns false for all others.
 func decodeQuickly(text []byte) (m requestBody, ok bool) {
 	r := quickjson.New(text)
-	r.Object(requestMembers, func(name string) {
+	r.Object(requestJSONKeys, func(name string) {
 		switch name {
 		case "run":
 			m.Run = r.Text()
@@ -125,7 +127,7 @@ func decodeQuickly(text []byte) (m requestBody, ok bool) {
 }
 
 func readVerifiedToken(r *quickjson.Reader) (v verifiedToken) {
-	r.Object(tokenMembers, func(name string) {
+	r.Object(tokenJSONKeys, func(name string) {
 		switch name {
 		case "signed":
 			v.Signed = r.Text()
@@ -138,9 +140,9 @@ func readVerifiedToken(r *quickjson.Reader) (v verifiedToken) {
 	return v
 }
 
-// encode returns the JSON response. Durations are rounded down to milliseconds, so that a library never caches a
-// verdict for longer than it may.
-func (f *Front) encode(s *service.SyncResult, pause time.Duration) []byte {
+// encodeResponse returns the JSON response. Durations are rounded down to milliseconds, so that a library never caches
+// a verdict for longer than it may.
+func (f *Front) encodeResponse(s *service.SyncResult, pause time.Duration) []byte {
 	b := make([]byte, 0, 192+8*len(s.ChangedSlots)+96*len(s.Results))
 	b = append(append(b, `{"run":"`...), s.FeedID...)
 	b = strconv.AppendUint(append(b, `","position":`...), s.Position, 10)

@@ -6,7 +6,7 @@ import (
 
 type metrics struct {
 	meter.Group
-	cacheableVerdicts, uncacheableVerdicts, resetsByChanges, resetsByOtherRun, rejectedLongPolls *meter.Counter
+	cacheableVerdicts, uncacheableVerdicts, cacheResetsByChanges, cacheResetsByFeedID, rejectedLongPolls *meter.Counter
 }
 
 func (m *metrics) init(waiting func() int) {
@@ -20,8 +20,8 @@ func (m *metrics) init(waiting func() int) {
 		"cause")
 	m.cacheableVerdicts = verdicts.WithLabelValues("yes")
 	m.uncacheableVerdicts = verdicts.WithLabelValues("no")
-	m.resetsByChanges = resets.WithLabelValues("changes")
-	m.resetsByOtherRun = resets.WithLabelValues("other_run")
+	m.cacheResetsByChanges = resets.WithLabelValues("changes")
+	m.cacheResetsByFeedID = resets.WithLabelValues("other_run")
 	m.rejectedLongPolls = meter.NewCounter("revokd_sync_crowded_total",
 		"Long polls of libraries that could not wait, because 4096 were open.")
 	m.Group = meter.Group{verdicts, resets, m.rejectedLongPolls, meter.NewGaugeFunc("revokd_sync_waiting",

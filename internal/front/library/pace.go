@@ -19,15 +19,15 @@ const (
 
 // pacer is a leaky bucket that spaces out the clients' polls.
 type pacer struct {
-	mu   sync.Mutex
-	next time.Time // the next free time for a poll; guarded by mu
+	mu         sync.Mutex
+	nextPollAt time.Time // the next free time for a poll; guarded by mu
 }
 
-// pause reserves the next free time for a poll, and returns how long the client must wait for it.
-func (p *pacer) pause(now time.Time) time.Duration {
+// reservePoll reserves the next free time for a poll, and returns how long the client must wait for it.
+func (p *pacer) reservePoll(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	pause := min(max(p.next.Sub(now), -maxPollBurst*pollSpacing), maxPause)
-	p.next = now.Add(pause + pollSpacing)
+	pause := min(max(p.nextPollAt.Sub(now), -maxPollBurst*pollSpacing), maxPause)
+	p.nextPollAt = now.Add(pause + pollSpacing)
 	return max(pause, 0)
 }

@@ -26,7 +26,7 @@ func TestPacerSpacesOutPolls(t *testing.T) {
 		for now := time.Duration(0); now < run; now += c.every {
 			for i := range back {
 				if back[i] <= now {
-					pause := p.pause(time.Unix(1e9, 0).Add(now))
+					pause := p.reservePoll(time.Unix(1e9, 0).Add(now))
 					back[i], longest = now+pause, max(longest, pause)
 					calls++
 				}

@@ -22,7 +22,7 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		req.Done(err)
-		refuse(w, refusal.Of(err), "invalid_request")
+		respondError(w, refusal.Of(err), "invalid_request")
 		return
 	}
 

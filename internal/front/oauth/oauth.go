@@ -34,17 +34,17 @@ func New(g *access.Guard, c *service.Checker, w *service.Writer) *Front { return
 // Routes implements [server.Front].
 func (f *Front) Routes() []server.Route {
 	return []server.Route{{
-		Path: RevokePath, Open: server.Signed, Authorization: authorization,
+		Path: RevokePath, Open: server.Signed, Authorization: authorizationAsBearer,
 		MaxBody: server.MaxForm, Detached: true, Audit: RevokePath, Handler: f.revoke,
 	}, {
-		Path: IntrospectPath, Method: http.MethodPost, Roles: access.Readers, Authorization: authorization,
+		Path: IntrospectPath, Method: http.MethodPost, Roles: access.Readers, Authorization: authorizationAsBearer,
 		MaxBody: server.MaxForm, Handler: f.introspect,
 	}}
 }
 
-// authorization returns the request's Authorization values, with an HTTP Basic password rewritten as a bearer token.
-// The client id is ignored. A client with an empty password counts as having no credential.
-func authorization(r *http.Request) []string {
+// authorizationAsBearer returns the request's Authorization values, with an HTTP Basic password rewritten as a bearer
+// token. The client id is ignored. A client with an empty password counts as having no credential.
+func authorizationAsBearer(r *http.Request) []string {
 	header := r.Header["Authorization"]
 	_, password, basic := r.BasicAuth()
 	switch {
@@ -105,7 +105,7 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		h.Set(server.HeaderAfter, receipt.After)
 	}
 	if req.Done(err) != nil {
-		refuseRevocation(w, refusal.Of(err), hinted || isRefresh(raw))
+		refuseRevocation(w, refusal.Of(err), hinted || isRefreshToken(raw))
 		return
 	}
 	server.MarkAuthenticated(r.Context())
@@ -116,16 +116,16 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
 	switch {
 	case r.Kind == "grant", r.Kind == "action":
-		refuse(w, r, "unauthorized_client")
+		respondError(w, r, "unauthorized_client")
 	// The token is not valid yet but will be. A 200 would claim that it is revoked, so ask the client to retry.
 	case r.Kind == "not_yet_valid":
 		respondUnavailable(w)
 	case slices.Contains(unverifiableTokenKinds, r.Kind), r.Kind == "malformed" && r.Field == "token",
 		r.Kind == "signature" && refresh: // refresh tokens are often signed with a separate secret
-		refuse(w, r, "unsupported_token_type") // not 200: the token may still be valid elsewhere
+		respondError(w, r, "unsupported_token_type") // not 200: the token may still be valid elsewhere
 	case slices.Contains(invalidTokenKinds, r.Kind): // RFC 7009 requires 200 for a token that is invalid anyway
 	default:
-		refuse(w, r, "invalid_request")
+		respondError(w, r, "invalid_request")
 	}
 }
 
@@ -136,16 +136,16 @@ var invalidTokenKinds = strings.Fields("expired signature unsigned duplicate_cla
 // For example, Keycloak does not publish the key of its refresh tokens.
 var unverifiableTokenKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
 
-// isRefresh reports whether the claims of raw mark it as a refresh token. It does not verify the signature.
-func isRefresh(raw string) bool {
+// isRefreshToken reports whether the claims of raw mark it as a refresh token. It does not verify the signature.
+func isRefreshToken(raw string) bool {
 	raw, _ = revocation.Clean("token", raw) // on error, parsing fails below
 	claims, err := token.ParseUnverified(raw)
 	return err == nil && claims.IsRefresh()
 }
 
-// refuse writes the OAuth error response for r. A permanent error gets 400 with code, and a temporary one gets 503 with
-// temporarily_unavailable.
-func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {
+// respondError writes the OAuth error response for r. A permanent error gets 400 with code, and a temporary one gets
+// 503 with temporarily_unavailable.
+func respondError(w http.ResponseWriter, r refusal.Refusal, code string) {
 	status := http.StatusBadRequest
 	body := map[string]any{"error": code}
 	if !r.Final() {

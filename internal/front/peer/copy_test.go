@@ -13,7 +13,7 @@ func TestShedWaitsForACopy(t *testing.T) {
 		shed, s := make(chan struct{}), new(session)
 		s.lastCopyAt.Store(time.Now().UnixMilli())
 		ended := make(chan error, 1)
-		go func() { ended <- s.awaitEnd(t.Context(), nil, shed) }()
+		go func() { ended <- s.awaitCloseReason(t.Context(), nil, shed) }()
 
 		// Shed the client while large messages keep being sent.
 		close(shed)
@@ -22,11 +22,11 @@ func TestShedWaitsForACopy(t *testing.T) {
 			s.lastCopyAt.Store(time.Now().UnixMilli())
 		}
 		if len(ended) > 0 {
-			t.Fatalf("awaitEnd returned %v during the copy, want it to wait", <-ended)
+			t.Fatalf("awaitCloseReason returned %v during the copy, want it to wait", <-ended)
 		}
 
 		if err := <-ended; !errors.Is(err, errLagging) {
-			t.Fatalf("awaitEnd after the copy = %v, want %v", err, errLagging)
+			t.Fatalf("awaitCloseReason after the copy = %v, want %v", err, errLagging)
 		}
 	})
 }

@@ -74,14 +74,14 @@ func (f *Front) Routes() []server.Route {
 	return []server.Route{
 		f.withUpgrade(stream),
 		connectapi.Unary(f.server, rpc.ReplicationServiceLookupProcedure, access.Followers, f.lookup),
-		connectapi.Unary(f.server, rpc.ReplicationServiceReportProcedure, access.Followers, f.report),
-		{Path: "/filter", Method: http.MethodGet, Roles: access.Followers, Handler: f.filter},
+		connectapi.Unary(f.server, rpc.ReplicationServiceReportProcedure, access.Followers, f.mergeClaimReport),
+		{Path: "/filter", Method: http.MethodGet, Roles: access.Followers, Handler: f.serveFilter},
 	}
 }
 
-// mayExchange returns an error unless caller may open a replication session under the name in peer. A node must use the
-// name in its certificate. A client may use any name, because several processes may share a certificate.
-func mayExchange(caller *access.Caller, peer node.SessionPeer) error {
+// checkPeerName returns an error unless caller may open a replication session under the name in peer. A node must use
+// the name in its certificate. A client may use any name, because several processes may share a certificate.
+func checkPeerName(caller *access.Caller, peer node.SessionPeer) error {
 	if peer.Name == "" || len(peer.Name) > 64 {
 		return refusal.Bad(HeaderNode, "missing", "", "the name of the calling node, 1 to 64 bytes")
 	}
@@ -104,20 +104,20 @@ func (f *Front) exchange(
 	ctx context.Context, stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage],
 ) error {
 	call := server.RequestOf(ctx)
-	if err := mayExchange(call.Caller, peerOf(call)); err != nil {
+	if err := checkPeerName(call.Caller, peerOf(call)); err != nil {
 		return err
 	}
-	return f.serve(ctx, stream, call.Control)
+	return f.runSession(ctx, stream, call.Control)
 }
 
-// deadlines sets the read and write deadlines of an HTTP/2 stream or of an upgraded connection.
-type deadlines interface {
+// deadlineSetter sets the read and write deadlines of an HTTP/2 stream or of an upgraded connection.
+type deadlineSetter interface {
 	SetReadDeadline(time.Time) error
 	SetWriteDeadline(time.Time) error
 }
 
-// serve runs a replication session with another node or a client, until either side ends it.
-func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadlines) error {
+// runSession runs a replication session with another node or a client, until either side ends it.
+func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits deadlineSetter) error {
 	call := server.RequestOf(ctx)
 	peer := peerOf(call)
 	// Between nodes, lower TCP's retransmission timeout, so that a lost packet delays replication less. The dialing
@@ -135,7 +135,7 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	if peer.Client {
 		shed = server.Shed(ctx)
 	}
-	go func() { cancel(s.awaitEnd(ctx, f.server.Stopping(), shed)) }() // exits when serve returns, at the latest
+	go func() { cancel(s.awaitCloseReason(ctx, f.server.Stopping(), shed)) }() // exits at the deferred cancel
 
 	// Clear the server's default deadlines, which suit unary calls but would break off a long-lived stream.
 	_ = limits.SetReadDeadline(time.Time{})
@@ -165,18 +165,19 @@ func (f *Front) greeting(peer node.SessionPeer) *pb.ExchangeMessage {
 
 // session adapts the server's side of an Exchange stream for [node.Node.Session].
 type session struct {
-	call       *server.Request
-	stream     exchange.Stream
-	deadlines  deadlines
-	closeOnce  sync.Once    // makes Close idempotent
-	extendAt   time.Time    // when to extend the write deadline next; owned by Send
-	lastCopyAt atomic.Int64 // when the last message of at least minCopyBytes was sent, in Unix milliseconds
+	call             *server.Request
+	stream           exchange.Stream
+	deadlines        deadlineSetter
+	closeOnce        sync.Once    // makes Close idempotent
+	extendDeadlineAt time.Time    // when to extend the write deadline next; owned by Send
+	lastCopyAt       atomic.Int64 // when the last message of at least minCopyBytes was sent, in Unix milliseconds
 	reportedAge
 }
 
-// awaitEnd blocks until the session must be closed, and returns the error for the peer. stopping is closed when the
-// server shuts down, and shed when the node lags and wants its clients to move. It returns nil if ctx is done first.
-func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) error {
+// awaitCloseReason blocks until the session must be closed, and returns the error for the peer. stopping is closed when
+// the server shuts down, and shed when the node lags and wants its clients to move. It returns nil if ctx is done
+// first.
+func (e *session) awaitCloseReason(ctx context.Context, stopping, shed <-chan struct{}) error {
 	var recheck <-chan time.Time
 	for {
 		select {
@@ -204,9 +205,9 @@ func (e *session) Send(message []byte) error {
 	if len(message) >= minCopyBytes {
 		e.lastCopyAt.Store(now.UnixMilli())
 	}
-	if now.After(e.extendAt) {
+	if now.After(e.extendDeadlineAt) {
 		_ = e.deadlines.SetWriteDeadline(now.Add(sendTimeout))
-		e.extendAt = now.Add(extendDeadlineEvery)
+		e.extendDeadlineAt = now.Add(extendDeadlineEvery)
 	}
 	return e.stream.Send(&pb.ExchangeMessage{Frames: message})
 }

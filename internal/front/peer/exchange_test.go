@@ -29,12 +29,12 @@ func TestNodeMustUseNameInCertificate(t *testing.T) {
 		{reader, node.SessionPeer{Name: "n1"}, refusal.ErrRole},
 		{reader, node.SessionPeer{Name: "edge-7", Client: true}, nil},
 	} {
-		if err := mayExchange(c.caller, c.peer); !errors.Is(err, c.want) {
-			t.Errorf("mayExchange(%+v, %+v) = %v, want %v", c.caller, c.peer, err, c.want)
+		if err := checkPeerName(c.caller, c.peer); !errors.Is(err, c.want) {
+			t.Errorf("checkPeerName(%+v, %+v) = %v, want %v", c.caller, c.peer, err, c.want)
 		}
 	}
 
-	if err := mayExchange(node1, node.SessionPeer{}); err == nil {
-		t.Errorf("mayExchange(peer without a name) = nil, want an error")
+	if err := checkPeerName(node1, node.SessionPeer{}); err == nil {
+		t.Errorf("checkPeerName(peer without a name) = nil, want an error")
 	}
 }

@@ -22,14 +22,14 @@ const (
 	// maxFilterDownloads is how many callers can receive a filter at the same time. Others retry, or ask another node.
 	maxFilterDownloads = 16
 
-	fingerprintSize = 16  // bytes
-	maxLookup       = 256 // fingerprints in one request
+	fingerprintSize       = 16  // bytes
+	maxLookupFingerprints = 256 // fingerprints in one request
 )
 
-// filter serves GET /filter: a Bloom filter of all records, encoded as a [view.Filtered]. The URL parameter max_age
-// says how old a cached filter may be. With the parameter brief, a large filter is left out ([view.Brief]), so such a
-// request does not count against maxFilterDownloads.
-func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
+// serveFilter serves GET /filter: a Bloom filter of all records, encoded as a [view.Filtered]. The URL parameter
+// max_age says how old a cached filter may be. With the parameter brief, a large filter is left out ([view.Brief]), so
+// such a request does not count against maxFilterDownloads.
+func (f *Front) serveFilter(w http.ResponseWriter, r *http.Request) {
 	server.SendFile(w, r, func(out io.Writer) error {
 		maxAge, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("max_age"), "0s"))
 		if err != nil {
@@ -58,7 +58,7 @@ func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 func (f *Front) lookup(ctx context.Context, _ *server.Request, req *pb.LookupRequest) (*pb.LookupResponse, error) {
 	b := req.GetFingerprints()
 	switch {
-	case len(b)%fingerprintSize != 0 || len(b) == 0 || len(b) > maxLookup*fingerprintSize:
+	case len(b)%fingerprintSize != 0 || len(b) == 0 || len(b) > maxLookupFingerprints*fingerprintSize:
 		return nil, refusal.Bad("fingerprints", "out_of_range", "bytes", "16 bytes each, 1 to 256")
 	case req.GetKeyId() != uint64(f.node.KeyID()):
 		return nil, refusal.ErrOtherKey

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	headerVersion = "Revokd-Version" // a client's version; earlier releases do not send it
-	maxVersion    = 64               // longer versions are truncated
+	headerVersion   = "Revokd-Version" // a client's version; earlier releases do not send it
+	maxVersionBytes = 64               // longer versions are truncated
 	// maxViewAge caps the staleness that a client reports, to prevent an overflow.
 	maxViewAge = 100 * 365 * 24 * time.Hour
 )
@@ -21,7 +21,7 @@ func clientPeer(name string, call *server.Request) node.SessionPeer {
 	version := call.Header.Get(headerVersion)
 	peer := node.SessionPeer{
 		Name: name, Client: true, Earlier: call.Header.Get(headerClaimSupport) == "",
-		Version: version[:min(len(version), maxVersion)], Address: call.From,
+		Version: version[:min(len(version), maxVersionBytes)], Address: call.From,
 		UniqueIDsOnly: call.Header.Get(headerClaimSupport) < "2",
 	}
 	if call.Caller != nil {
@@ -32,7 +32,7 @@ func clientPeer(name string, call *server.Request) node.SessionPeer {
 
 // reportedAge holds the staleness that a client replica has last reported: the time since it was known to be in sync.
 type reportedAge struct {
-	ms atomic.Int64 // staleness in milliseconds, plus 1; 0 if none was reported
+	millisPlusOne atomic.Int64 // staleness in milliseconds, plus 1; 0 if none was reported
 }
 
 var _ node.AgedStream = (*session)(nil)
@@ -40,12 +40,12 @@ var _ node.AgedStream = (*session)(nil)
 // update stores the staleness that m reports, if any. A negative value counts as unknown.
 func (a *reportedAge) update(m *pb.ExchangeMessage) {
 	if m.ViewAgeMs != nil {
-		a.ms.Store(min(max(m.GetViewAgeMs(), -1), maxViewAge.Milliseconds()) + 1)
+		a.millisPlusOne.Store(min(max(m.GetViewAgeMs(), -1), maxViewAge.Milliseconds()) + 1)
 	}
 }
 
 // ViewAge implements [node.AgedStream].
 func (a *reportedAge) ViewAge() (time.Duration, bool) {
-	ms := a.ms.Load()
+	ms := a.millisPlusOne.Load()
 	return time.Duration(ms-1) * time.Millisecond, ms > 0
 }

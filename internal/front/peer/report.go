@@ -9,9 +9,11 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// report merges the caller's statistics about which claims its tokens have into those of this node. If a node or an
-// admin sets m.Mutual, the response has this node's statistics.
-func (f *Front) report(_ context.Context, call *server.Request, m *pb.ReportRequest) (*pb.ReportResponse, error) {
+// mergeClaimReport merges the caller's statistics about which claims its tokens have into those of this node. If a node
+// or an admin sets m.Mutual, the response has this node's statistics.
+func (f *Front) mergeClaimReport(
+	_ context.Context, call *server.Request, m *pb.ReportRequest,
+) (*pb.ReportResponse, error) {
 	// A report is trusted only if the caller may revoke every user. For any other caller, pass its id to Learn, which
 	// marks the report as untrusted.
 	caller := call.Caller

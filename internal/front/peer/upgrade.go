@@ -20,12 +20,12 @@ import (
 const lastFrameTimeout = 500 * time.Millisecond
 
 // withUpgrade extends the gRPC route of Exchange, so that it also serves the stream on an upgraded HTTP/1.1 connection.
-// A caller that [mayExchange] rejects gets no upgrade. It then retries with gRPC, and receives the error there.
+// A caller that [checkPeerName] rejects gets no upgrade. It then retries with gRPC, and receives the error there.
 func (f *Front) withUpgrade(route server.Route) server.Route {
 	grpc := route.Handler
 	route.Handler = func(w http.ResponseWriter, r *http.Request) {
 		call := server.RequestOf(r.Context())
-		if r.ProtoMajor != 1 || mayExchange(call.Caller, peerOf(call)) != nil {
+		if r.ProtoMajor != 1 || checkPeerName(call.Caller, peerOf(call)) != nil {
 			grpc(w, r)
 			return
 		}
@@ -42,7 +42,7 @@ func (f *Front) withUpgrade(route server.Route) server.Route {
 		defer conn.Close()
 
 		stream := upgradedStream{exchange.NewFramed(conn)}
-		if reason := call.Done(f.serve(r.Context(), stream, conn)); reason != nil {
+		if reason := call.Done(f.runSession(r.Context(), stream, conn)); reason != nil {
 			_ = conn.SetWriteDeadline(time.Now().Add(lastFrameTimeout))
 			_ = stream.End(reason) // fails only if the caller has gone
 		}

@@ -18,41 +18,44 @@ import (
 // Routes implements [server.Front]. It returns the API methods that are forwarded.
 func (f *Front) Routes() []server.Route {
 	read, write := clientapi.Nodes.Read, clientapi.Nodes.Write
-	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
-	rotations := unary[pb.RotateBatchRequest, pb.RotateBatchResponse](
+	batch := unaryRoute[pb.RevokeBatchRequest, pb.RevokeBatchResponse](
+		f, rpc.RevocationServiceRevokeBatchProcedure, write)
+	rotations := unaryRoute[pb.RotateBatchRequest, pb.RotateBatchResponse](
 		f, rpc.RevocationServiceRotateBatchProcedure, write)
 	batch.MaxBody = f.server.Limits.Batch
 	rotations.MaxBody = f.server.Limits.Batch
 
 	return []server.Route{
 		batch, rotations,
-		unary[pb.LogoutRequest, pb.RevokeResponse](f, rpc.RevocationServiceLogoutProcedure, clientapi.Nodes.Logout),
-		unary[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, write),
-		unary[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
-		unary[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
-		unary[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfResponsive),
-		unary[pb.RehearseRequest, pb.RehearseResponse](f, rpc.RevocationServiceRehearseProcedure, read),
-		unary[pb.DiagnoseRequest, pb.DiagnoseResponse](f, rpc.RevocationServiceDiagnoseProcedure, read),
-		unary[pb.CheckRequest, pb.ExplainResponse](f, rpc.RevocationServiceExplainProcedure, read),
-		unary[pb.StatusRequest, pb.StatusResponse](f, rpc.RevocationServiceStatusProcedure, read),
+		unaryRoute[pb.LogoutRequest, pb.RevokeResponse](
+			f, rpc.RevocationServiceLogoutProcedure, clientapi.Nodes.Logout),
+		unaryRoute[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, write),
+		unaryRoute[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
+		unaryRoute[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
+		unaryRoute[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfResponsive),
+		unaryRoute[pb.RehearseRequest, pb.RehearseResponse](f, rpc.RevocationServiceRehearseProcedure, read),
+		unaryRoute[pb.DiagnoseRequest, pb.DiagnoseResponse](f, rpc.RevocationServiceDiagnoseProcedure, read),
+		unaryRoute[pb.CheckRequest, pb.ExplainResponse](f, rpc.RevocationServiceExplainProcedure, read),
+		unaryRoute[pb.StatusRequest, pb.StatusResponse](f, rpc.RevocationServiceStatusProcedure, read),
 		connectapi.Stream(f.server, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream),
 	}
 }
 
-// requestHeaders are the request headers that are copied from the caller to the node. Authorization is not among them.
-var requestHeaders = []string{server.HeaderAfter, "Traceparent"}
+// forwardedRequestHeaders are the request headers that are copied from the caller to the node. Authorization is not
+// among them.
+var forwardedRequestHeaders = []string{server.HeaderAfter, "Traceparent"}
 
-// unary returns a route that forwards a unary method, with request type Q and response type A, to the nodes that choose
-// selects. A node authorizes the call by the sidecar's credential, not by the caller's.
-func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
+// unaryRoute returns a route that forwards a unary method, with request type Q and response type A, to the
+// nodes that choose selects. A node authorizes the call by the sidecar's credential, not by the caller's.
+func unaryRoute[Q, A any](f *Front, procedure string, choose nodeSelector) server.Route {
 	handle := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
 		if connectapi.Revokes[procedure] {
-			defer func() { f.recordWrite(procedure, err) }()
+			defer func() { f.recordWriteOutcome(procedure, err) }()
 		}
 
 		o := f.forward(ctx, choose, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 			req := connect.NewRequest(r.Msg)
-			copyHeaders(req.Header(), r.Header(), requestHeaders)
+			copyHeaders(req.Header(), r.Header(), forwardedRequestHeaders)
 			return connect.NewClient[Q, A](n.HTTP, n.URL+procedure, connect.WithReadMaxBytes(maxResponseBytes)).
 				CallUnary(ctx, req)
 		})
@@ -61,9 +64,9 @@ func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
 		}
 
 		// A response with a receipt means that something was written. Wait until the sidecar's replica has that write,
-		// so that the caller's next check sees it. Refresh token rotations are left to awaitReuse.
+		// so that the caller's next check sees it. Refresh token rotations are left to awaitReplicaIfReused.
 		theirs := o.Value.(*connect.Response[A])
-		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok && !f.awaitReuse(ctx, &o, m) {
+		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok && !f.awaitReplicaIfReused(ctx, &o, m) {
 			if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
 				return nil, err
 			}
@@ -72,7 +75,7 @@ func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
 		// Count the failed items of RevokeBatch, and add the sidecar's own health warnings to the response of Status.
 		if m, ok := theirs.Any().(*pb.RevokeBatchResponse); ok {
 			for _, r := range m.GetResults() {
-				f.recordItem(procedure, r.GetError())
+				f.recordItemError(procedure, r.GetError())
 			}
 		}
 		if m, ok := theirs.Any().(*pb.StatusResponse); ok {
@@ -83,7 +86,7 @@ func unary[Q, A any](f *Front, procedure string, choose strategy) server.Route {
 		delayUsableAfter(theirs.Any(), o.Later)
 
 		ours := connect.NewResponse(theirs.Msg)
-		copyHeaders(ours.Header(), theirs.Header(), responseHeaders)
+		copyHeaders(ours.Header(), theirs.Header(), forwardedResponseHeaders)
 		return ours, nil
 	}
 
@@ -110,8 +113,9 @@ func delayUsableAfter(answer any, by time.Duration) {
 	}
 }
 
-// writeIfResponsive is a [strategy] that sends a write only to a node that has just answered a status call. It is for
-// Unblock: a frozen node would apply a queued unblock when it resumes, and might lift a block that was set meanwhile.
+// writeIfResponsive is a [nodeSelector] that sends a write only to a node that has just answered a status call. It is
+// for Unblock: a frozen node would apply a queued unblock when it resumes, and might lift a block that was set
+// meanwhile.
 func writeIfResponsive(nodes clientapi.Nodes, ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return nodes.Write(ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		if _, err := fetchStatus(ctx, n); err != nil {

@@ -21,13 +21,14 @@ import (
 
 // This file encodes the writes of the Redis protocol as API requests. It encodes only the fields that this protocol
 // sets, but never silently drops any other field: each function works on a copy of its input, clears every field that
-// it encodes with [take], and fails if anything is left. A new field is therefore refused until it is encoded here.
+// it encodes with [getAndClear], and fails if anything is left. A new field is therefore refused until it is encoded
+// here.
 
 // errNotEncoded reports a bug: a write has a field or a value that the node would not receive.
 var errNotEncoded = errors.New("a sidecar cannot forward this part of a write")
 
-// take returns the value of a field and clears the field.
-func take[T any](field *T) (value T) {
+// getAndClear returns the value of a field and clears the field.
+func getAndClear[T any](field *T) (value T) {
 	value, *field = *field, value
 	return value
 }
@@ -55,7 +56,7 @@ func checkOptions(o service.Options) error {
 	return checkAllEncoded(o)
 }
 
-var scopes = map[service.Scope]pb.Scope{
+var protoScopes = map[service.Scope]pb.Scope{
 	service.ScopeDefault: pb.Scope_SCOPE_UNSPECIFIED, service.ScopeToken: pb.Scope_SCOPE_TOKEN,
 	service.ScopeSession: pb.Scope_SCOPE_SESSION, service.ScopeUser: pb.Scope_SCOPE_SUBJECT,
 }
@@ -67,28 +68,28 @@ func encodeWrite(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 	}
 
 	m = &pb.RevokeRequest{
-		Reason: pb.Reason(take(&o.Reason)), Attachment: connectapi.Attachment(take(&o.Attachment)),
-		ExpiresAt: timestampOf(take(&o.ExpiresAt)), IssuedBefore: timestampOf(take(&o.IssuedBefore)),
+		Reason: pb.Reason(getAndClear(&o.Reason)), Attachment: connectapi.Attachment(getAndClear(&o.Attachment)),
+		ExpiresAt: timestampOf(getAndClear(&o.ExpiresAt)), IssuedBefore: timestampOf(getAndClear(&o.IssuedBefore)),
 	}
-	if scope, ok := scopes[o.Scope]; ok {
+	if scope, ok := protoScopes[o.Scope]; ok {
 		m.Scope = scope
 		o.Scope = 0
 	}
 
-	switch take(&o.Target) {
+	switch getAndClear(&o.Target) {
 	case service.ByToken:
 		if !utf8.ValidString(o.Token) { // a protobuf string cannot carry it
 			_, err := revocation.Clean("token", o.Token)
 			return nil, cmp.Or(err, refusal.Bad("token", "malformed", "string", "must be valid UTF-8"))
 		}
-		m.Target = &pb.RevokeRequest_Token{Token: take(&o.Token)}
+		m.Target = &pb.RevokeRequest_Token{Token: getAndClear(&o.Token)}
 	case service.ByWho:
 		target := &pb.RevokeRequest_Who{}
-		target.Who, err = encodeWho(*take(&o.Who))
+		target.Who, err = encodeWho(*getAndClear(&o.Who))
 		m.Target = target
 	case service.ByMatch:
 		target := &pb.RevokeRequest_Match{}
-		target.Match, err = encodeMatch(take(&o.Match))
+		target.Match, err = encodeMatch(getAndClear(&o.Match))
 		m.Target = target
 	default:
 		err = fmt.Errorf("%w: service.WriteRequest.Target", errNotEncoded)
@@ -126,7 +127,7 @@ func encodeWho(w revocation.Who) (m *pb.Who, err error) {
 		// Leave an empty id in w, so that checkAllEncoded fails. If it were sent, the node would treat it as unset, and
 		// might revoke a whole tenant instead of one user.
 		if s != "" {
-			take(v)
+			getAndClear(v)
 		}
 		return s
 	}
@@ -136,7 +137,7 @@ func encodeWho(w revocation.Who) (m *pb.Who, err error) {
 		m.Issuer = &issuer
 		w.Issuer = revocation.Value{}
 	}
-	if match := take(&w.Match); len(match.Names()) > 0 {
+	if match := getAndClear(&w.Match); len(match.Names()) > 0 {
 		m.Match, err = encodeMatch(match)
 	}
 	return m, cmp.Or(err, checkAllEncoded(w))
@@ -144,13 +145,13 @@ func encodeWho(w revocation.Who) (m *pb.Who, err error) {
 
 func encodeRenewal(r service.Renewal) (*pb.RotateRequest, error) {
 	m := &pb.RotateRequest{
-		Subject: &pb.RotateRequest_Token{Token: strings.ToValidUTF8(take(&r.Token), "?")},
-		Grace:   durationpb.New(take(&r.Grace)),
+		Subject: &pb.RotateRequest_Token{Token: strings.ToValidUTF8(getAndClear(&r.Token), "?")},
+		Grace:   durationpb.New(getAndClear(&r.Grace)),
 	}
 	return m, checkAllEncoded(r)
 }
 
-var logoutScopes = map[service.LogoutScope]pb.LogoutScope{
+var protoLogoutScopes = map[service.LogoutScope]pb.LogoutScope{
 	service.LogoutSession:      pb.LogoutScope_LOGOUT_SCOPE_SESSION,
 	service.LogoutEverywhere:   pb.LogoutScope_LOGOUT_SCOPE_EVERYWHERE,
 	service.LogoutOtherDevices: pb.LogoutScope_LOGOUT_SCOPE_OTHER_DEVICES,
@@ -162,19 +163,19 @@ func encodeLogout(l service.LogoutRequest) (m *pb.LogoutRequest, err error) {
 	}
 
 	m = &pb.LogoutRequest{
-		RefreshToken: strings.ToValidUTF8(take(&l.RefreshToken), "?"), Reason: pb.Reason(take(&l.Reason)),
+		RefreshToken: strings.ToValidUTF8(getAndClear(&l.RefreshToken), "?"), Reason: pb.Reason(getAndClear(&l.Reason)),
 	}
-	if scope, ok := logoutScopes[l.Scope]; ok {
+	if scope, ok := protoLogoutScopes[l.Scope]; ok {
 		m.Scope = scope
 		l.Scope = 0
 	}
 
 	if l.Who != nil {
 		target := &pb.LogoutRequest_Who{}
-		target.Who, err = encodeWho(*take(&l.Who))
+		target.Who, err = encodeWho(*getAndClear(&l.Who))
 		m.Target = target
 	} else {
-		m.Target = &pb.LogoutRequest_Token{Token: strings.ToValidUTF8(take(&l.Token), "?")}
+		m.Target = &pb.LogoutRequest_Token{Token: strings.ToValidUTF8(getAndClear(&l.Token), "?")}
 	}
 	return m, cmp.Or(err, checkAllEncoded(l))
 }

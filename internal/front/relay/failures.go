@@ -24,31 +24,31 @@ func newFailureCounter(name, help string) failureCounter {
 }
 
 // Collect implements [meter.Collector].
-func (f *Front) Collect(p *meter.Page) { meter.Group{f.failed, f.invalid}.Collect(p) }
+func (f *Front) Collect(p *meter.Page) { meter.Group{f.failedWrites, f.invalidWrites}.Collect(p) }
 
 // Conditions is a [health.Source] that says whether the last revocation has failed.
 func (f *Front) Conditions(l *health.List) {
-	if kind := f.lastFailure.Load(); kind != nil {
+	if kind := f.lastFailureKind.Load(); kind != nil {
 		l.Add(health.LogoutsLost.New(*kind))
 	}
 }
 
-// recordWrite records the outcome of a revocation. It counts and logs a failure. A nil err clears the health warning
-// about the last failure.
-func (f *Front) recordWrite(method string, err error) {
+// recordWriteOutcome records the outcome of a revocation. It counts and logs a failure. A nil err clears the health
+// warning about the last failure.
+func (f *Front) recordWriteOutcome(method string, err error) {
 	if err == nil {
-		f.lastFailure.Store(nil)
+		f.lastFailureKind.Store(nil)
 		return
 	}
 
 	r := refusal.Of(asRefusal(err))
-	counter := f.failed
+	counter := f.failedWrites
 	// Any visitor can cause a failure with a bad token. Such failures are counted separately, so that they neither
 	// trigger an alert nor use up the rate limit for logging real ones.
 	if r.BadInput() {
-		counter = f.invalid
+		counter = f.invalidWrites
 	} else {
-		f.lastFailure.Store(&r.Kind)
+		f.lastFailureKind.Store(&r.Kind)
 	}
 
 	counter.Inc()
@@ -58,9 +58,9 @@ func (f *Front) recordWrite(method string, err error) {
 	}
 }
 
-// recordItem counts and logs the error of one item of a batch. It does nothing if e is nil.
-func (f *Front) recordItem(method string, e *pb.ItemError) {
+// recordItemError counts and logs the error of one item of a batch. It does nothing if e is nil.
+func (f *Front) recordItemError(method string, e *pb.ItemError) {
 	if e != nil {
-		f.recordWrite(method, refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail())))
+		f.recordWriteOutcome(method, refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail())))
 	}
 }

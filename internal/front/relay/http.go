@@ -17,16 +17,17 @@ import (
 	"github.com/revokd/revokd/internal/shared/clientapi"
 )
 
-// reply is a node's response to a plain HTTP request.
-type reply struct {
+// httpReply is a node's response to a plain HTTP request.
+type httpReply struct {
 	status int
 	header http.Header
 	body   []byte
 }
 
-// failure converts an HTTP error status to an error for [Front.recordWrite]. It returns nil if r is nil or successful.
-// Unlike API errors, these responses have no field that names the kind of error, so the status serves as the kind.
-func (r *reply) failure() error {
+// statusError converts an HTTP error status to an error for [Front.recordWriteOutcome]. It returns nil if r is nil or
+// successful. Unlike API errors, these responses have no field that names the kind of error, so the status serves as
+// the kind.
+func (r *httpReply) statusError() error {
 	if r == nil || r.status < http.StatusBadRequest {
 		return nil
 	}
@@ -54,8 +55,8 @@ func (f *Front) Pass(route server.Route, credential bool) server.Route {
 			return
 		}
 
-		answer, err := f.post(ctx, r, body, credential, route.ProofHeaders)
-		f.recordWrite(route.Path, cmp.Or(err, answer.failure()))
+		answer, err := f.postWithFailover(ctx, r, body, credential, route.ProofHeaders)
+		f.recordWriteOutcome(route.Path, cmp.Or(err, answer.statusError()))
 		if req.Done(err) != nil {
 			if credential { // allow CORS, as a node does
 				w.Header().Set("Access-Control-Allow-Origin", "*")
@@ -73,11 +74,12 @@ func (f *Front) Pass(route server.Route, credential bool) server.Route {
 	return route
 }
 
-// post forwards a request until a node answers with a status other than 503. If none does, it returns the last 503.
-func (f *Front) post(
+// postWithFailover forwards a request until a node answers with a status other than 503. If none does, it returns the
+// last 503.
+func (f *Front) postWithFailover(
 	ctx context.Context, r *http.Request, body []byte, credential bool, proof []string,
-) (*reply, error) {
-	var last503 atomic.Pointer[reply]
+) (*httpReply, error) {
+	var last503 atomic.Pointer[httpReply]
 	o := f.forward(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		answer, err := postTo(ctx, n, r, body, credential, proof)
 		if err == nil && answer.status == http.StatusServiceUnavailable {
@@ -95,7 +97,7 @@ func (f *Front) post(
 
 	// If the request carried the sidecar's credential, a 401 rejects the sidecar and not the caller. A Revokd-After
 	// header means that the node has stored a write, so wait until the sidecar's replica has it too.
-	answer := o.Value.(*reply)
+	answer := o.Value.(*httpReply)
 	switch after := answer.header[server.HeaderAfter]; {
 	case credential && answer.status == http.StatusUnauthorized:
 		return nil, refusal.ErrSidecarRefused
@@ -109,7 +111,7 @@ func (f *Front) post(
 // the sidecar's credential.
 func postTo(
 	ctx context.Context, n clientapi.Node, r *http.Request, body []byte, credential bool, proof []string,
-) (*reply, error) {
+) (*httpReply, error) {
 	req, err := http.NewRequestWithContext(ctx, r.Method, n.URL+r.URL.Path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -127,5 +129,5 @@ func postTo(
 	}
 	defer res.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(res.Body, server.MaxForm))
-	return &reply{res.StatusCode, res.Header, text}, err
+	return &httpReply{res.StatusCode, res.Header, text}, err
 }

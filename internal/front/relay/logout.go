@@ -16,7 +16,7 @@ import (
 func (f *Front) Logout(
 	ctx context.Context, _ service.Call, l service.LogoutRequest, options service.Options,
 ) (none service.Result, receipt service.Receipt, err error) {
-	defer func() { f.recordWrite(redisMethod, err) }()
+	defer func() { f.recordWriteOutcome(redisMethod, err) }()
 
 	if err := checkAllEncoded(options); err != nil {
 		return none, receipt, err

@@ -37,23 +37,24 @@ import (
 
 // Front forwards requests to the nodes.
 type Front struct {
-	server  *server.Server
-	nodes   func() clientapi.Nodes // returns nil until the sidecar has reached a node
-	now     func() time.Time       // for the deadlines of connections
-	streams server.Slots           // semaphore for the calls of RevokeStream
-	samples sampleQueue
+	server      *server.Server
+	nodes       func() clientapi.Nodes // returns nil until the sidecar has reached a node
+	now         func() time.Time       // for the deadlines of connections
+	streamSlots server.Slots           // semaphore for the calls of RevokeStream
+	samples     sampleQueue
 
-	failed, invalid failureCounter         // invalid counts the writes with bad input, failed all other failures
-	lastFailure     atomic.Pointer[string] // the error kind of the last failed write; nil after a success
+	// invalidWrites counts the writes that were refused for bad input, and failedWrites all other failures.
+	failedWrites, invalidWrites failureCounter
+	lastFailureKind             atomic.Pointer[string] // the error kind of the last failed write; nil after a success
 }
 
 // New returns a Front. The function nodes returns nil until the sidecar has reached a node.
 func New(s *server.Server, nodes func() clientapi.Nodes, now func() time.Time) *Front {
 	return &Front{
-		server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSampleQueue(),
-		failed: newFailureCounter("revokd_sidecar_writes_failed_total",
+		server: s, nodes: nodes, now: now, streamSlots: make(server.Slots, s.Limits.Streams), samples: newSampleQueue(),
+		failedWrites: newFailureCounter("revokd_sidecar_writes_failed_total",
 			"Logouts, revocations and blocks through a sidecar that failed, excluding RevokeStream."),
-		invalid: newFailureCounter("revokd_sidecar_writes_invalid_total",
+		invalidWrites: newFailureCounter("revokd_sidecar_writes_invalid_total",
 			"Writes through a sidecar that were refused for a bad token or request."),
 	}
 }
@@ -65,12 +66,12 @@ func nodeClient(n clientapi.Node) rpc.RevocationServiceClient {
 	return rpc.NewRevocationServiceClient(n.HTTP, n.URL, connect.WithReadMaxBytes(maxResponseBytes))
 }
 
-// strategy chooses the nodes for a call, as [clientapi.Nodes.Write] and [clientapi.Nodes.Read] do.
-type strategy func(clientapi.Nodes, context.Context, clientapi.Call) clientapi.Outcome
+// nodeSelector chooses the nodes for a call, as [clientapi.Nodes.Write] and [clientapi.Nodes.Read] do.
+type nodeSelector func(clientapi.Nodes, context.Context, clientapi.Call) clientapi.Outcome
 
 // forward runs call against the nodes that choose selects. If that fails, it converts the outcome's error to the one
 // that the sidecar's caller should get: a node's error response if there is one, and otherwise an error of the sidecar.
-func (f *Front) forward(ctx context.Context, choose strategy, call clientapi.Call) clientapi.Outcome {
+func (f *Front) forward(ctx context.Context, choose nodeSelector, call clientapi.Call) clientapi.Outcome {
 	nodes := f.nodes()
 	if nodes == nil {
 		return clientapi.Outcome{Err: refusal.ErrNoNode}
@@ -131,12 +132,12 @@ func errorForCaller(err error) error {
 		}
 		ours.AddDetail(d)
 	}
-	copyHeaders(ours.Meta(), theirs.Meta(), responseHeaders)
+	copyHeaders(ours.Meta(), theirs.Meta(), forwardedResponseHeaders)
 	return ours
 }
 
-// responseHeaders are the response headers that are copied from the node to the caller.
-var responseHeaders = []string{server.HeaderAfter, server.HeaderRequestID, "Retry-After"}
+// forwardedResponseHeaders are the response headers that are copied from the node to the caller.
+var forwardedResponseHeaders = []string{server.HeaderAfter, server.HeaderRequestID, "Retry-After"}
 
 func copyHeaders(to, from map[string][]string, names []string) {
 	for _, name := range names {

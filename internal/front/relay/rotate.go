@@ -38,7 +38,7 @@ func (f *Front) Rotate(
 		return answers, service.Receipt{}, asRefusal(o.Err)
 	}
 	m := o.Value.(*connect.Response[pb.RotateBatchResponse]).Msg
-	f.awaitReuse(ctx, &o, m)
+	f.awaitReplicaIfReused(ctx, &o, m)
 
 	for i, r := range m.GetResults() {
 		answers[i] = connectapi.RotationOf(r.GetResponse())
@@ -50,10 +50,10 @@ func (f *Front) Rotate(
 	return answers, service.Receipt{After: m.GetReceipt().GetAfter()}, nil
 }
 
-// awaitReuse waits for the sidecar's replica if answer says that a refresh token was reused, because the node has then
-// revoked the session. A failed wait is ignored: the node has already marked the tokens as used, so the caller needs
-// the response. The result reports whether answer is a response of Rotate or RotateBatch at all.
-func (f *Front) awaitReuse(ctx context.Context, o *clientapi.Outcome, answer any) (rotation bool) {
+// awaitReplicaIfReused waits for the sidecar's replica if answer says that a refresh token was reused, because the node
+// has then revoked the session. A failed wait is ignored: the node has already marked the tokens as used, so the caller
+// needs the response. The result reports whether answer is a response of Rotate or RotateBatch at all.
+func (f *Front) awaitReplicaIfReused(ctx context.Context, o *clientapi.Outcome, answer any) (rotation bool) {
 	reused := func(m *pb.RotateResponse) bool { return m.GetOutcome() == pb.Rotation_ROTATION_REUSED }
 	switch m := answer.(type) {
 	case *pb.RotateResponse:

@@ -25,10 +25,10 @@ var errNotReady = connect.NewError(connect.CodeUnavailable, errors.New("the node
 // revokeStream proxies a stream to a node that is ready. If that node fails, the stream ends, and the caller resumes
 // after the last acknowledged item.
 func (f *Front) revokeStream(ctx context.Context, caller *callerStream) error {
-	if !f.streams.Take() {
+	if !f.streamSlots.Take() {
 		return refusal.ErrStreams
 	}
-	defer f.streams.Free()
+	defer f.streamSlots.Free()
 
 	// Choose the node by a status call, because a stream cannot fail over once it has begun.
 	o := f.forward(ctx, clientapi.Nodes.Read, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
@@ -46,7 +46,7 @@ func (f *Front) revokeStream(ctx context.Context, caller *callerStream) error {
 	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's write timeout is meant for unary calls
 	streamCtx, cancel := context.WithCancelCause(ctx)
 	node := nodeClient(o.Node).RevokeStream(streamCtx)
-	copyHeaders(node.RequestHeader(), r.Header, requestHeaders)
+	copyHeaders(node.RequestHeader(), r.Header, forwardedRequestHeaders)
 	_ = node.Send(nil) // opens the stream; Receive reports any error
 
 	// One goroutine forwards the caller's messages, and another ends the stream when the server stops.
@@ -82,14 +82,14 @@ func (f *Front) revokeStream(ctx context.Context, caller *callerStream) error {
 		m, err := node.Receive()
 		switch {
 		case isCleanEOF(err):
-			copyHeaders(caller.ResponseTrailer(), node.ResponseTrailer(), responseHeaders)
+			copyHeaders(caller.ResponseTrailer(), node.ResponseTrailer(), forwardedResponseHeaders)
 			return nil
 		case streamCtx.Err() != nil:
 			return context.Cause(streamCtx)
 		case err != nil:
 			return errorForCaller(err)
 		case first:
-			copyHeaders(caller.ResponseHeader(), node.ResponseHeader(), responseHeaders)
+			copyHeaders(caller.ResponseHeader(), node.ResponseHeader(), forwardedResponseHeaders)
 		}
 
 		if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {

@@ -26,9 +26,9 @@ func (f *Front) Write(
 	ctx context.Context, _ service.Call, requests []service.WriteRequest, o service.Options,
 ) (results []service.Result, receipt service.Receipt, err error) {
 	defer func() {
-		f.recordWrite(redisMethod, err)
+		f.recordWriteOutcome(redisMethod, err)
 		for i := range results {
-			f.recordWrite(redisMethod, results[i].Err)
+			f.recordWriteOutcome(redisMethod, results[i].Err)
 		}
 	}()
 
@@ -103,7 +103,7 @@ func (f *Front) sendBatch(
 		res, err := nodeClient(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
 		switch {
 		case waitForRateLimit && isRateLimited(res, err):
-			return streamTo(ctx, n, items, alive)
+			return sendAsStream(ctx, n, items, alive)
 		case err != nil:
 			return nil, err
 		case len(res.Msg.GetResults()) != len(items):
@@ -129,9 +129,9 @@ func isRateLimited(res *connect.Response[pb.RevokeBatchResponse], err error) boo
 	})
 }
 
-// streamTo sends items through RevokeStream, and returns the outcome as a *pb.RevokeBatchResponse. It calls alive
+// sendAsStream sends items through RevokeStream, and returns the outcome as a *pb.RevokeBatchResponse. It calls alive
 // before it waits for each response, to report that the node is making progress.
-func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
+func sendAsStream(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
 	stream := nodeClient(n).RevokeStream(ctx)
 	defer stream.CloseResponse()
 	_ = stream.Send(&pb.RevokeStreamRequest{Items: items}) // Receive reports any error

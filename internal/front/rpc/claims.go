@@ -22,9 +22,9 @@ const maxClaimDepth = revocation.MaxDepth + revocation.MaxActors
 const maxExactInteger = 1 << 53
 
 var (
-	errLongClaims = refusal.Bad("claims", "too_large", "object",
+	errClaimsTooLarge = refusal.Bad("claims", "too_large", "object",
 		fmt.Sprintf("at most %d bytes as JSON", revocation.MaxPayloadBytes))
-	errRounded = refusal.Bad("claims", "out_of_range", "number",
+	errInexactNumber = refusal.Bad("claims", "out_of_range", "number",
 		"numbers here are doubles: an integer beyond 2^53 may have been rounded; use payload")
 )
 
@@ -65,7 +65,7 @@ func appendObject(b []byte, s *structpb.Struct, depth int) ([]byte, error) {
 			return nil, err
 		}
 		if len(b) > revocation.MaxPayloadBytes {
-			return nil, errLongClaims
+			return nil, errClaimsTooLarge
 		}
 	}
 	return append(b, '}'), nil
@@ -85,7 +85,7 @@ func appendValue(b []byte, v *structpb.Value, depth int) ([]byte, error) {
 		f := v.NumberValue
 		switch {
 		case math.IsNaN(f) || math.Abs(f) >= maxExactInteger:
-			return nil, errRounded
+			return nil, errInexactNumber
 		case f == math.Trunc(f) && (f != 0 || !math.Signbit(f)): // an integer, but not negative zero
 			return strconv.AppendInt(b, int64(f), 10), nil
 		}
@@ -108,7 +108,7 @@ func appendValue(b []byte, v *structpb.Value, depth int) ([]byte, error) {
 				return nil, err
 			}
 			if len(b) > revocation.MaxPayloadBytes {
-				return nil, errLongClaims
+				return nil, errClaimsTooLarge
 			}
 		}
 		return append(b, ']'), nil

@@ -48,7 +48,7 @@ func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenR
 	}
 
 	wall, _ := f.checker.Clocks()
-	t, err := f.dev.Mint(p, time.UnixMilli(wall))
+	t, err := f.devIssuer.Mint(p, time.UnixMilli(wall))
 	return &pb.MintTokenResponse{Token: t}, err
 }
 

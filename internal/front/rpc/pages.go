@@ -21,11 +21,11 @@ import (
 func (f *Front) auxiliaryRoutes() []server.Route {
 	s := f.server
 	options := connectapi.Options(f.server)
-	routes := []server.Route{{Path: "/", Method: http.MethodGet, Open: server.Anybody, Handler: f.index}}
+	routes := []server.Route{{Path: "/", Method: http.MethodGet, Open: server.Anybody, Handler: f.serveIndex}}
 	services := []string{
 		rpc.RevocationServiceName, rpc.ClusterServiceName, rpc.ReplicationServiceName, grpchealth.HealthV1ServiceName,
 	}
-	if f.dev != nil {
+	if f.devIssuer != nil {
 		services = append(services, rpc.DevServiceName)
 		routes = append(routes, connectapi.Unary(s, rpc.DevServiceMintTokenProcedure, access.Readers, f.mintToken),
 			server.Route{Path: "/.well-known/jwks.json", Method: http.MethodGet, Open: server.Anybody, Handler: f.jwks})
@@ -48,8 +48,8 @@ func (f *Front) auxiliaryRoutes() []server.Route {
 	return routes
 }
 
-// index serves GET /, a plain text page with example calls and a list of the endpoints.
-func (f *Front) index(w http.ResponseWriter, r *http.Request) {
+// serveIndex serves GET /, a plain text page with example calls and a list of the endpoints.
+func (f *Front) serveIndex(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	url := "http://" + r.Host
 	if f.server.TLS != nil {
@@ -73,7 +73,7 @@ Revoke a token, then check it:
   POST /backup    everything that is durable, as one file
 `, url)
 
-	if f.dev != nil {
+	if f.devIssuer != nil {
 		fmt.Fprintf(w, `
 This is a development node. It signs tokens:
 
@@ -85,7 +85,7 @@ This is a development node. It signs tokens:
 
 func (f *Front) jwks(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/jwk-set+json")
-	_, _ = w.Write(f.dev.JWKS())
+	_, _ = w.Write(f.devIssuer.JWKS())
 }
 
 // healthChecker implements grpc.health.v1. It reports the readiness of the node for every service.

@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// checkRequest converts a check from the API's form to the service's.
-func checkRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
+// toCheckRequest converts a check from the API's form to the service's.
+func toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
 		return q, err
 	}

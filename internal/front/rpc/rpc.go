@@ -29,18 +29,18 @@ import (
 // Front serves the API for applications. It is also the collector of its metrics.
 type Front struct {
 	meter.Collector
-	server  *server.Server
-	checker *service.Checker
-	writer  *service.Writer
-	dev     *devissuer.Issuer // nil unless this is a development node
-	streams server.Slots      // semaphore for the calls of RevokeStream
+	server      *server.Server
+	checker     *service.Checker
+	writer      *service.Writer
+	devIssuer   *devissuer.Issuer // nil unless this is a development node
+	streamSlots server.Slots      // semaphore for the calls of RevokeStream
 }
 
 // New returns a Front. If dev is nil, DevService is not served.
 func New(s *server.Server, c *service.Checker, w *service.Writer, dev *devissuer.Issuer) *Front {
-	f := &Front{server: s, checker: c, writer: w, dev: dev, streams: make(server.Slots, s.Limits.Streams)}
+	f := &Front{server: s, checker: c, writer: w, devIssuer: dev, streamSlots: make(server.Slots, s.Limits.Streams)}
 	f.Collector = meter.NewGaugeFunc("revokd_api_streams", "Calls of RevokeStream that are open.",
-		func() float64 { return float64(len(f.streams)) })
+		func() float64 { return float64(len(f.streamSlots)) })
 	return f
 }
 
@@ -79,7 +79,7 @@ func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest
 func (f *Front) checkOne(
 	ctx context.Context, r *server.Request, m *pb.CheckRequest, noWait bool, read *service.FreshRead,
 ) (*pb.CheckResponse, error) {
-	q, err := checkRequest(r, m)
+	q, err := toCheckRequest(r, m)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (f *Front) checkBatch(
 }
 
 func (f *Front) explain(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.ExplainResponse, error) {
-	q, err := checkRequest(r, m)
+	q, err := toCheckRequest(r, m)
 	if err != nil {
 		return nil, err
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// readAhead is the number of a stream's messages that are buffered while earlier ones are being written.
-const readAhead = 4
+// readAheadMessages is the number of a stream's messages that are buffered while earlier ones are being written.
+const readAheadMessages = 4
 
 type bidiStream = connect.BidiStream[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
 
@@ -36,28 +36,28 @@ type stream struct {
 	conn    *bidiStream
 
 	// The handler's goroutine owns the fields below.
-	options   service.Options
-	begun     bool                    // a message has been received, so options may no longer be set
-	totals    pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
-	written   bool                    // some item was stored, so the stream ends with a receipt
-	positions []service.Position      // per replication log, the highest sequence number that finish waits for
+	options         service.Options
+	gotFirstMessage bool                    // a message has been received, so options may no longer be set
+	totals          pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
+	anyItemStored   bool                    // some item was stored, so the stream ends with a receipt
+	positions       []service.Position      // per replication log, the highest sequence number that finish waits for
 }
 
 // revokeStream writes the items of a stream in order. Buffered messages are batched into one durable write, up to the
 // size limit of a write.
 func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 	r := server.RequestOf(ctx)
-	if !f.streams.Take() {
+	if !f.streamSlots.Take() {
 		r.Refuse(ctx, refusal.ErrStreams)
 		return refusal.ErrStreams
 	}
-	defer f.streams.Free()
+	defer f.streamSlots.Free()
 
 	s := &stream{front: f, request: r, conn: conn}
 	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's deadline is for unary calls; sendTotals sets its own
 
 	// Read in another goroutine, so that messages queue up while a write waits for the disk.
-	messages := make(chan streamMessage, readAhead)
+	messages := make(chan streamMessage, readAheadMessages)
 	quit := make(chan struct{})
 	ended := make(chan struct{})
 	go func() {
@@ -134,7 +134,7 @@ func (s *stream) handleMessages(
 	for {
 		bytes += m.bytes
 		if m.err == nil {
-			m.err = s.validate(m.msg)
+			m.err = s.validateAndSetOptions(m.msg)
 		}
 		if m.err != nil {
 			break
@@ -163,13 +163,13 @@ func (s *stream) handleMessages(
 	return false, m.err
 }
 
-// validate checks the item count of a message, and stores its write options in s.options. Only the first message may
-// have options. The items themselves are validated when they are written.
-func (s *stream) validate(m *pb.RevokeStreamRequest) error {
+// validateAndSetOptions checks the item count of a message, and stores its write options in s.options. Only the first
+// message may have options. The items themselves are validated when they are written.
+func (s *stream) validateAndSetOptions(m *pb.RevokeStreamRequest) error {
 	err := connectapi.Count(len(m.GetItems()), 0)
 	switch o := m.GetOptions(); {
 	case err != nil || o == nil:
-	case s.begun:
+	case s.gotFirstMessage:
 		err = refusal.Bad("options", "not_allowed", "", "in the first message of a stream only")
 	case o.GetIdempotencyKey() != "":
 		const limit = "not in a stream: set issued_before in its items and resume at acknowledged"
@@ -177,7 +177,7 @@ func (s *stream) validate(m *pb.RevokeStreamRequest) error {
 	default:
 		s.options, err = connectapi.WriteOptions(o)
 	}
-	s.begun = true
+	s.gotFirstMessage = true
 	return err
 }
 
@@ -195,7 +195,7 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	}
 
 	// Keep the highest sequence number of each replication log. finish waits until other nodes have reached them.
-	s.written = s.written || connectapi.Written(&receipt)
+	s.anyItemStored = s.anyItemStored || connectapi.Written(&receipt)
 	for _, p := range receipt.Positions {
 		if i := slices.IndexFunc(s.positions, func(q service.Position) bool { return q.Origin == p.Origin }); i >= 0 {
 			s.positions[i].Number = max(s.positions[i].Number, p.Number)
@@ -231,7 +231,7 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 
 // finish waits until enough nodes hold all items, and sends the receipt.
 func (s *stream) finish(ctx context.Context) error {
-	if !s.written {
+	if !s.anyItemStored {
 		return s.sendTotals()
 	}
 

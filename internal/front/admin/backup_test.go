@@ -16,6 +16,7 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
+// postBackup sends POST /backup, and returns the response and its body. header is empty, or one name and its value.
 func postBackup(f *apitest.Fixture, header ...string) (*http.Response, string) {
 	f.Helper()
 	r, err := http.NewRequestWithContext(f.Context(), http.MethodPost, f.URL+"/backup", nil)

@@ -35,7 +35,7 @@ func runClock(f *apitest.Fixture) (stop func()) {
 }
 
 // A refused change of the voters gives the reason. One that times out says what it was waiting for.
-func TestChangeVotersSaysWhy(t *testing.T) {
+func TestChangeVotersErrorGivesReason(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
 	defer runClock(f)()
@@ -48,22 +48,26 @@ func TestChangeVotersSaysWhy(t *testing.T) {
 		limit, prefix string // prefix is the start of the error message
 	}{
 		{
-			"no change", &revokdv1.ChangeVotersRequest{},
-			"missing", "change", "one of add, remove, accept_loss with the name of a node", "change: missing",
+			name: "no change", req: &revokdv1.ChangeVotersRequest{}, kind: "missing", field: "change",
+			limit: "one of add, remove, accept_loss with the name of a node", prefix: "change: missing",
 		},
 		{
-			"remove the last voter",
-			&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: "n1"}},
-			"voters", "remove", "", "the last voter cannot be removed",
+			name: "remove the last voter",
+			req:  &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Remove{Remove: "n1"}},
+			kind: "voters", field: "remove", prefix: "the last voter cannot be removed",
 		},
 		{
-			"accept the loss of an unknown voter",
-			&revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_AcceptLoss{AcceptLoss: "n7"}},
-			"voters", "accept_loss", "", "no voter has that name",
+			name: "accept the loss of an unknown voter",
+			req:  &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_AcceptLoss{AcceptLoss: "n7"}},
+			kind: "voters", field: "accept_loss", prefix: "no voter has that name",
 		},
 		{
-			"a node that is not there", &revokdv1.ChangeVotersRequest{Change: &revokdv1.ChangeVotersRequest_Add{Add: "n7"}, Timeout: durationpb.New(time.Second)},
-			"voters", "", "it waits for the node to be seen", "the voters were not changed in time; the change may still come into force",
+			name: "a node that is not there",
+			req: &revokdv1.ChangeVotersRequest{
+				Change: &revokdv1.ChangeVotersRequest_Add{Add: "n7"}, Timeout: durationpb.New(time.Second),
+			},
+			kind: "voters", limit: "it waits for the node to be seen",
+			prefix: "the voters were not changed in time; the change may still come into force",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -78,8 +82,9 @@ func TestChangeVotersSaysWhy(t *testing.T) {
 	}
 }
 
-// On the only voter of a cluster, Status reports a quorum that is always current, and Members agrees with Status.
-func TestStatusAndMembersOfOnlyVoter(t *testing.T) {
+// A cluster's only voter is a quorum by itself, so Status reports that it is always in sync with the quorum (a
+// quorum_age of 0). Members shows the same epoch and record count as Status.
+func TestOnlyVoterReportsItselfAsQuorum(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
 	var r *revokdv1.ReplicationStatus
@@ -94,7 +99,7 @@ func TestStatusAndMembersOfOnlyVoter(t *testing.T) {
 		t.Errorf("Status.Replication = %v, want n1 as the only voter in configuration 1, and no clients", r)
 	}
 	if r.GetQuorumAge() == nil || r.GetQuorumAge().AsDuration() != 0 ||
-		r.GetAllAge() == nil { // it is a majority by itself
+		r.GetAllAge() == nil {
 		t.Errorf("Status.Replication = %v, want a quorum_age of 0, and an all_age", r)
 	}
 
@@ -115,7 +120,7 @@ func TestStatusAndMembersOfOnlyVoter(t *testing.T) {
 }
 
 // A node without a cluster is a quorum by itself, and refuses to list members.
-func TestStatusAndMembersWithoutCluster(t *testing.T) {
+func TestStandaloneNodeIsQuorumAndHasNoMemberList(t *testing.T) {
 	t.Parallel()
 	lone := apitest.Start(t)
 	r := lone.Post("Status", "{}").Message.(*revokdv1.StatusResponse).GetReplication()
@@ -134,7 +139,7 @@ type fakePeer struct {
 	revokdv1connect.ClusterServiceClient
 	members               *revokdv1.MembersResponse
 	membersErr, forgetErr error
-	forgets               []string // the fields Name and Local of each call of Forget
+	forgets               []string // one entry per call of Forget, such as "n3 local=true"
 }
 
 func (p *fakePeer) Members(
@@ -146,7 +151,7 @@ func (p *fakePeer) Members(
 func (p *fakePeer) Forget(
 	_ context.Context, c *connect.Request[revokdv1.ForgetRequest],
 ) (*connect.Response[revokdv1.ForgetResponse], error) {
-	p.forgets = append(p.forgets, fmt.Sprint(c.Msg.GetName(), " ", c.Msg.GetLocal()))
+	p.forgets = append(p.forgets, fmt.Sprint(c.Msg.GetName(), " local=", c.Msg.GetLocal()))
 	return connect.NewResponse(&revokdv1.ForgetResponse{}), p.forgetErr
 }
 
@@ -201,7 +206,7 @@ func TestForgetAsksAllMembersFirst(t *testing.T) {
 		}
 	}
 
-	// Call Forget on n1, each time with another view of n3 on n2.
+	// Call Forget on n1. In each case, the fake n2 reports a different member list, or fails.
 	service := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
 	sees := func(status string, voters ...string) *revokdv1.MembersResponse {
 		return &revokdv1.MembersResponse{Members: []*revokdv1.Member{{Name: "n3", Status: status}}, Voters: &revokdv1.Voters{Names: voters}}
@@ -210,10 +215,10 @@ func TestForgetAsksAllMembersFirst(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		n2          fakePeer
-		member      string // to forget
+		member      string // the name of the member to forget
 		local       bool
 		wantRefusal string   // empty: success
-		wantForgets []string // see fakePeer.forgets
+		wantForgets []string // the calls of Forget that n1 must send to n2
 	}{
 		{name: "alive for n2", n2: fakePeer{members: sees("alive")}, member: "n3", wantRefusal: "for n2 it is alive"},
 		{
@@ -226,11 +231,11 @@ func TestForgetAsksAllMembersFirst(t *testing.T) {
 		{name: "no name", n2: fakePeer{members: dead}, wantRefusal: "the name of a member"},
 		{
 			name: "Forget fails on n2", n2: fakePeer{members: dead, forgetErr: refused}, member: "n3",
-			wantRefusal: "not yet on n2: refused", wantForgets: []string{"n3 true"},
+			wantRefusal: "not yet on n2: refused", wantForgets: []string{"n3 local=true"},
 		},
-		{name: "gone for all", n2: fakePeer{members: dead}, member: "n3", wantForgets: []string{"n3 true"}},
+		{name: "gone for all", n2: fakePeer{members: dead}, member: "n3", wantForgets: []string{"n3 local=true"}},
 		{
-			name: "listed only by n2", member: "n5", wantForgets: []string{"n5 true"},
+			name: "listed only by n2", member: "n5", wantForgets: []string{"n5 local=true"},
 			n2: fakePeer{members: &revokdv1.MembersResponse{Members: []*revokdv1.Member{{Name: "n5", Status: "dead"}}}},
 		},
 		{name: "local, alive", member: "n2", local: true, wantRefusal: "for n1 it is alive"},

@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/front/peer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -34,7 +35,8 @@ func TestNodesListsFollowersOfAllNodes(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	// Connect three replicas to n2.
+	// Connect three replicas to n2: one without a version, an ordinary one, and one with an unprintable name and a
+	// version whose last character is cut in half by the limit of 64 bytes.
 	follow := func(f *apitest.Fixture, name, version string) {
 		t.Helper()
 		ex := revokdv1connect.NewReplicationServiceClient(f.H2C(), f.URL, connect.WithGRPC()).Exchange(ctx)
@@ -49,11 +51,9 @@ func TestNodesListsFollowersOfAllNodes(t *testing.T) {
 	follow(n2, "go", "v1")
 	follow(n2, "latin-\xe4\t1", strings.Repeat("v", 63)+"ä")
 
-	// Ask n1. Each replica is formatted as its name, its version and its view age.
+	// Ask n1. Each replica is formatted as its name, its version and its staleness, which none has reported.
 	want := "n1:; n2: earlier  none, go v1 none, latin-\ufffd\ufffd1 " + strings.Repeat("v", 63) + "\ufffd none"
-	var got string
-	defer func() { t.Log(got) }()
-	apitest.Eventually(t, "all are listed", func() bool {
+	wait.ForSuccess(t, 20*time.Second, "all replicas are listed", func() error {
 		res, err := clusterClient(n1).Nodes(ctx, connect.NewRequest(&revokdv1.NodesRequest{Followers: true}))
 		if err != nil {
 			t.Fatal(err)
@@ -70,8 +70,10 @@ func TestNodesListsFollowersOfAllNodes(t *testing.T) {
 			}
 			nodes = append(nodes, n.GetName()+":"+strings.Join(list, ","))
 		}
-		got = strings.Join(nodes, "; ")
-		return got == want
+		if got := strings.Join(nodes, "; "); got != want {
+			return fmt.Errorf("Nodes = %q, want %q", got, want)
+		}
+		return nil
 	})
 }
 
@@ -92,7 +94,7 @@ func startTwoNodes(t *testing.T) (n1, n2 *apitest.Fixture, disconnect func(error
 	})
 	t.Cleanup(runClock(n1))
 
-	// The fixture n2 has no cluster, so a bare gossip member takes its name.
+	// The fixture n2 serves an API but does not gossip. Start a separate gossip member named n2, so that n1 lists it.
 	m, err := cluster.New(cluster.Config{
 		Name: "n2", Bind: "127.0.0.1:0", Seeds: []string{n1.Node.Gossip().Local().Addr.String()}, Meta: func() cluster.Meta { return cluster.Meta{State: cluster.Ready} },
 	})
@@ -185,8 +187,12 @@ func TestSingleVoterWarnsOnlyInCluster(t *testing.T) {
 	}
 
 	n1, lone, _ := startTwoNodes(t)
-	apitest.Eventually(t, "n1 warns", func() bool {
-		return strings.HasPrefix(readyz(n1), `{"ready":true,"warnings":["only one of 2 nodes votes`)
+	wait.ForSuccess(t, 20*time.Second, "n1 warns", func() error {
+		const want = `{"ready":true,"warnings":["only one of 2 nodes votes`
+		if got := readyz(n1); !strings.HasPrefix(got, want) {
+			return fmt.Errorf("GET /readyz = %s, want the prefix %s", got, want)
+		}
+		return nil
 	})
 	if got := readyz(lone); got != `{"ready":true}`+"\n" {
 		t.Errorf("GET /readyz without a cluster = %s, want ready without warnings", got)
@@ -198,7 +204,8 @@ func TestLoadSamplesCountAllProtocols(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Gateway = &gateway.Settings{} })
 	now := apitest.Noon
-	l := admin.New(admin.Config{Server: f.Server.Server, Node: f.Node, Recent: f.Server.Recent}) // samples only when told
+	// Use a second Front that is not running, so that only this test takes samples. The first call starts a period.
+	l := admin.New(admin.Config{Server: f.Server.Server, Node: f.Node, Recent: f.Server.Recent})
 	l.Sample(now)
 
 	// Make one revocation and four checks through the API.
@@ -209,8 +216,7 @@ func TestLoadSamplesCountAllProtocols(t *testing.T) {
 	}
 	f.Post("Check", `{"token":"`+bad+`"}`)
 
-	// Make 200 checks of the revoked token at the gateway, which times only some. A request without a token is no
-	// check.
+	// Check the revoked token 200 times at the gateway. The 200 requests without a token must not count as checks.
 	for range 200 {
 		for _, token := range []string{bad, ""} {
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.URL+gateway.CheckPath, nil)
@@ -233,6 +239,7 @@ func TestLoadSamplesCountAllProtocols(t *testing.T) {
 		t.Fatalf("Samples = %v, want one sample for the 10 s after noon", list)
 	}
 
+	// The checks are 4 of the API plus 200 of the gateway. All but the 3 checks of the good token were refused.
 	s := list[0]
 	if s.GetChecks() != 204 || s.GetRefused() != 201 || s.GetRevocations() != 1 || s.GetRecords() != 1 ||
 		s.GetMemoryBytes() == 0 {
@@ -250,7 +257,7 @@ func TestLoadSamplesCountAllProtocols(t *testing.T) {
 		t.Errorf("sample = %v, want CheckP50 <= CheckP99", s)
 	}
 
-	// The history keeps only the last 360 samples.
+	// The history keeps only the last 360 samples: one hour at the usual interval of 10 s.
 	for i := range 2 * 360 {
 		l.Sample(now.Add(time.Duration(i) * time.Minute))
 	}
@@ -276,6 +283,7 @@ func TestAuditSearchMergesAllNodes(t *testing.T) {
 	want := []string{}
 	for i := range 12 {
 		f := []*apitest.Fixture{n1, n2, n2}[i%3]
+		// Only the clock of n1 runs, so set that of n2 to the same time.
 		n2.Clock.Advance(n1.Clock.Now().Sub(n2.Clock.Now()))
 		if r := f.Post("Revoke", fmt.Sprintf(`{"who":{"user":"user-%d"},"comment":"ticket %d"}`, i%4, i)); r.Code != "ok" {
 			t.Fatalf("Revoke = %+v, want ok", r)

@@ -27,7 +27,8 @@ func TestMergeResultsReturnsEachLineOnceInOrder(t *testing.T) {
 		}
 
 		time := func(i int) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: int64(i)} }
-		// search answers as a node does: with at most as many lines as asked for, or fewer if it has read enough.
+		// search fakes one node's search. It resumes at the index before or the time until, and returns up to most
+		// lines. At each line it stops early with a chance of 1 in 5, as a node does when it has read too much.
 		search := func(node, before string, until, most int) *revokdv1.AuditResponse {
 			lines, from, m := nodes[node], 0, &revokdv1.AuditResponse{}
 			if before != "" {
@@ -48,7 +49,8 @@ func TestMergeResultsReturnsEachLineOnceInOrder(t *testing.T) {
 		}
 
 		// Read all pages, with 7 lines each.
-		seen, last, before := 0, 1001, ""
+		seen, before := 0, ""
+		last := 1001 // the time of the previous line; at first later than all lines
 		for pages := 0; ; pages++ {
 			from, err := parseCursor(before)
 			if err != nil || pages > 1000 {

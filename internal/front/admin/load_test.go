@@ -15,29 +15,32 @@ import (
 func TestRevocationLatencyCountsOnlyRevocations(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	l := admin.New(admin.Config{Server: f.Server.Server, Node: f.Node, Recent: f.Server.Recent})
-	l.Sample(apitest.Noon)
+	front := admin.New(admin.Config{Server: f.Server.Server, Node: f.Node, Recent: f.Server.Recent})
+	front.Sample(apitest.Noon)
 
 	const api, json, form = apitest.RevocationPath, "application/json", "application/x-www-form-urlencoded"
 	token := func() string { return f.Mint(devissuer.Params{Sub: "ann"}) }
 	for i, c := range []struct {
 		path, contentType, body string
-		timed                   bool
+		wantTimed               bool
 	}{
-		{api + "Logout", json, `{"token":"` + token() + `"}`, true},
-		{api + "RevokeBatch", json, `{"items":[{"token":"` + token() + `"}]}`, true},
-		{api + "Diagnose", json, `{"tokens":["` + token() + `"]}`, false},
-		{"/oauth2/revoke", form, "token=" + token(), true},
-		{"/oauth2/revoke", form, "token=junk", false},
-		{"/oauth2/revoke", form, "token=" + token() + "AAAA", false},
-		{"/logout/backchannel", form, "logout_token=junk", false},
-		{"/logout/webhook", json, "{}", false},
-		{"/global-token-revocation", json, "{}", false},
+		{path: api + "Logout", contentType: json, body: `{"token":"` + token() + `"}`, wantTimed: true},
+		{
+			path: api + "RevokeBatch", contentType: json,
+			body: `{"items":[{"token":"` + token() + `"}]}`, wantTimed: true,
+		},
+		{path: api + "Diagnose", contentType: json, body: `{"tokens":["` + token() + `"]}`, wantTimed: false},
+		{path: "/oauth2/revoke", contentType: form, body: "token=" + token(), wantTimed: true},
+		{path: "/oauth2/revoke", contentType: form, body: "token=junk", wantTimed: false},
+		{path: "/oauth2/revoke", contentType: form, body: "token=" + token() + "AAAA", wantTimed: false},
+		{path: "/logout/backchannel", contentType: form, body: "logout_token=junk", wantTimed: false},
+		{path: "/logout/webhook", contentType: json, body: "{}", wantTimed: false},
+		{path: "/global-token-revocation", contentType: json, body: "{}", wantTimed: false},
 	} {
 		f.Send(http.MethodPost, c.path, c.contentType, c.body)
-		l.Sample(apitest.Noon.Add(time.Duration(i+1) * time.Minute))
-		if timed := l.Samples()[i].GetRevocationP50() != nil; timed != c.timed {
-			t.Errorf("call %d, of %s: in the revocation latency: %v, want %v", i, c.path, timed, c.timed)
+		front.Sample(apitest.Noon.Add(time.Duration(i+1) * time.Minute))
+		if timed := front.Samples()[i].GetRevocationP50() != nil; timed != c.wantTimed {
+			t.Errorf("call %d, of %s: in the revocation latency: %v, want %v", i, c.path, timed, c.wantTimed)
 		}
 	}
 }

@@ -22,7 +22,8 @@ import (
 // A revocation that names no issuer applies to all. If there are several issuers, Status counts such records in a note.
 func TestStatusNotesRevocationsForAllIssuers(t *testing.T) {
 	t.Parallel()
-	notes := func(f *apitest.Fixture) string {
+	// statusAfterRevocations revokes a user once without and once with an issuer, and returns the status as text.
+	statusAfterRevocations := func(f *apitest.Fixture) string {
 		for _, body := range []string{`{"match":{"claims":{"sub":"canary"}}}`, `{"match":{"claims":{"iss":"https://b.example","sub":"canary"}}}`} {
 			if r := f.Post("Revoke", body); r.Code != "ok" {
 				t.Fatalf("Revoke(%s) = %+v, want ok", body, r)
@@ -32,11 +33,13 @@ func TestStatusNotesRevocationsForAllIssuers(t *testing.T) {
 		return fmt.Sprint(f.Post("Status", "{}").Message)
 	}
 
-	if text := notes(apitest.Start(t)); strings.Contains(text, "all_issuers") {
+	if text := statusAfterRevocations(apitest.Start(t)); strings.Contains(text, "all_issuers") {
 		t.Errorf("Status with one issuer = %s, want no note all_issuers", text)
 	}
 
-	text := notes(apitest.Start(t, func(c *apitest.Setup) { c.Others = []string{"https://b.example"} }))
+	text := statusAfterRevocations(apitest.Start(t, func(c *apitest.Setup) {
+		c.Others = []string{"https://b.example"}
+	}))
 	if !strings.Contains(text, "all_issuers") || !strings.Contains(text, "sub (records: 1, until 2") ||
 		strings.Contains(text, "iss and") {
 		t.Errorf("Status with two issuers = %s, want a note all_issuers for only the record without iss", text)
@@ -55,7 +58,7 @@ func TestStatusWarnsOfKeysWithoutTLS(t *testing.T) {
 }
 
 // The status says where the journal is, how large, and why it refuses writes.
-func TestJournalInStatus(t *testing.T) {
+func TestStatusReportsJournalSizeAndFailure(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	f := apitest.Start(t, apitest.OnDisk(dir))
@@ -86,7 +89,7 @@ func TestJournalInStatus(t *testing.T) {
 }
 
 // The status announces the next eviction, and counts the record when that time has come.
-func TestEvictionInStatus(t *testing.T) {
+func TestStatusReportsNextAndPastEvictions(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Node.SweepEvery = 10 * time.Millisecond })
 	status := func() *revokdv1.StatusResponse {
@@ -110,6 +113,7 @@ func TestEvictionInStatus(t *testing.T) {
 			t.Fatalf("Revoke(%s) = %+v, want ok", body, r)
 		}
 	}
+	// A record outlives its token by a safety margin (the slack), and is evicted in the second after that.
 	due := expires.Add(revocation.DefaultSlack + time.Second)
 	if s := status(); s.GetRecords() != 2 || !s.GetStore().GetNextEviction().AsTime().Equal(due) {
 		t.Fatalf("Status has %d records and %v, want 2 and the next eviction at %v", s.GetRecords(), s.GetStore(), due)

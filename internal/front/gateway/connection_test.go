@@ -40,7 +40,8 @@ func TestGatewayAcceptsWhatProxiesForward(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil { // less than the server waits for a body
+		// The server would wait longer than this for a body, so a test case fails if the gateway reads the body.
+		if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := fmt.Fprintf(conn, "%s\r\n%s\r\n\r\n", line, strings.Join(headers, "\r\n")); err != nil {
@@ -65,10 +66,10 @@ func TestGatewayAcceptsWhatProxiesForward(t *testing.T) {
 		{"a length without a body", "POST " + path + " HTTP/1.1", []string{"Host: a", "Content-Length: 1000000", auth}},
 		{"chunks that do not come", "PUT " + path + " HTTP/1.1", []string{"Host: a", "Transfer-Encoding: chunked", auth}},
 		{"HEAD", "HEAD " + path + " HTTP/1.1", []string{"Host: a", auth}},
-		{"a method of its own", "PURGE " + path + " HTTP/1.1", []string{"Host: a", auth}},
+		{"a nonstandard method", "PURGE " + path + " HTTP/1.1", []string{"Host: a", auth}},
 		{"HTTP/1.0", "GET " + path + " HTTP/1.0", []string{auth}},
 		{"60 KiB of cookies", "GET " + path + " HTTP/1.1", []string{"Host: a", "Cookie: a=" + strings.Repeat("x", 60<<10), auth}},
-		{"the client's path behind it", "GET " + path + "//a/../b%2f?c HTTP/1.1", []string{"Host: a", auth}},
+		{"the client's path appended", "GET " + path + "//a/../b%2f?c HTTP/1.1", []string{"Host: a", auth}},
 	}
 	for _, c := range requests {
 		if res := send(c.line, c.headers...); res.StatusCode != 200 || res.Header.Get("X-Revokd-Status") != "active" {
@@ -196,8 +197,8 @@ func startInBubble(t *testing.T, limits server.Limits) (conn net.Conn, raw strin
 	return conn, apitest.Sign(t, `{"sub":"ann"}`)
 }
 
-// When the HTTP/1.1 fast path hands a gateway's connection back to net/http, the next request gets its full read
-// timeout, and no byte is lost or read twice.
+// The server answers simple HTTP/1.1 requests in a loop of its own, the fast path, and hands the connection back to
+// net/http for all others. The next request must then get its full read timeout, and no byte may be lost or read twice.
 func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -225,7 +226,7 @@ func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
 		// The fast path waits readTimeout/16 for the rest of a request, and then hands the connection back.
 		awaitHandBack := func() { time.Sleep(readTimeout / 10) } // virtual time
 
-		// Keep the connection on the fast path for longer than one request may take.
+		// Keep the connection on the fast path for 700 ms, which is longer than readTimeout.
 		check := "GET /gateway/check HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer " + raw + "\r\n\r\n"
 		for range 70 {
 			time.Sleep(10 * time.Millisecond) // virtual time
@@ -250,6 +251,7 @@ func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
 		send(check[20:])
 		expect("a check with a pause in its first line", "200 OK")
 
+		// Each gateway check was counted once: 70 in the loop, 2 pipelined and 1 with a pause.
 		send("GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		expect("GET /metrics", `revokd_gateway_answers_total{answer="active",cause=""} 73`)
 	})

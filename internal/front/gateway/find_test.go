@@ -20,16 +20,18 @@ import (
 func urlBase64(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 func stdBase64(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 
-func compressed(text string) string {
+// zlibBase64 returns text compressed with zlib and encoded in base64, as in a cookie of Flask.
+func zlibBase64(text string) string {
 	var b bytes.Buffer
 	w := zlib.NewWriter(&b)
-	_, _ = w.Write([]byte(text)) // to memory
+	_, _ = w.Write([]byte(text)) // writing to a buffer cannot fail
 	_ = w.Close()
 	return urlBase64(b.String())
 }
 
+// foreignToken returns a token of an issuer that the gateway is not configured for.
 func foreignToken() string {
-	return unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`)
+	return zeroSignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`)
 }
 
 // Wherever a framework may put a token, an active one passes, a revoked one is refused, and one of another issuer is
@@ -66,7 +68,7 @@ func TestTokenIsFoundWhereFrameworksPutIt(t *testing.T) {
 		"Express, JSON": cookie(func(raw string) string { return "=" + url.QueryEscape("j:"+object(raw)) }),
 		"Koa":           cookie(func(raw string) string { return "=" + stdBase64(object(raw)) }),
 		"Tornado":       cookie(func(raw string) string { return `="2|1:0|7:session|9:` + stdBase64(raw) + `|abcdef"` }),
-		"Flask":         cookie(func(raw string) string { return "=." + compressed(object(raw)) + ".aU5cXA.c2ln" }),
+		"Flask":         cookie(func(raw string) string { return "=." + zlibBase64(object(raw)) + ".aU5cXA.c2ln" }),
 		"Rails": cookie(func(raw string) string {
 			return "=" + url.QueryEscape(stdBase64(`{"_rails":{"message":"`+stdBase64(`"`+raw+`"`)+`"}}`)) + "--0a1b"
 		}),
@@ -74,8 +76,10 @@ func TestTokenIsFoundWhereFrameworksPutIt(t *testing.T) {
 			value := "base64-" + urlBase64(object(raw))
 			return ".1=" + value[99:] + "; session.0=" + value[:99]
 		}),
-		"ASP.NET":         cookie(func(raw string) string { return "=chunks-2; sessionC1=" + raw[:9] + "; sessionC2=" + raw[9:] }),
-		"a chunk without": cookie(func(raw string) string { return "=" + raw[:50] + "; session-1=" + raw[50:] }),
+		"ASP.NET": cookie(func(raw string) string {
+			return "=chunks-2; sessionC1=" + raw[:9] + "; sessionC2=" + raw[9:]
+		}),
+		"first chunk unnumbered": cookie(func(raw string) string { return "=" + raw[:50] + "; session-1=" + raw[50:] }),
 	} {
 		for raw, want := range map[string]string{f.mint("ann"): "200 active", f.mint("revoked"): "401 revoked", foreignToken(): "200 none"} {
 			if got := f.summary(f.ask(CheckPath, place(raw)...)); got != want {
@@ -98,24 +102,24 @@ func TestRevokedTokenCannotBeHidden(t *testing.T) {
 	f := start(t, Settings{Cookie: "session"})
 	good, revoked, foreign := f.mint("ann"), f.mint("revoked"), strings.Split(foreignToken(), ".")
 	wrapped := urlBase64(`{"a":"` + good + `","b":"` + revoked + `"}`)
-	split := (len(good) + 16) * 4 / 3
+	split := (len(good) + 16) * 4 / 3 // an offset in wrapped just after the start of the revoked token
 
 	for name, value := range map[string]string{
-		"as a signature":         foreign[0] + "." + foreign[1] + "." + revoked,
-		"as a payload":           foreign[0] + "." + revoked,
-		"in an encrypted token":  urlBase64(`{"alg":"dir","enc":"A256GCM"}`) + ".." + revoked,
-		"behind half an escape":  "%6" + revoked,
-		"foreign, with a filler": foreign[0] + "." + foreign[1] + ".BearerAA" + foreign[2],
-		"with escaped breaks":    `"` + revoked[:4] + `\n` + revoked[4:] + `"`,
-		"damaged, by a good one": good + " e " + revoked[1:],
-		"in broken base64":       wrapped[:split] + "!" + wrapped[split:],
-		"in a second chunk 0":    "; session.0=" + foreignToken() + "; session.0=x",
-		"in chunks with a quote": "; session.1=" + revoked[6:50] + `"` + revoked[50:] + "; session.0=" + revoked[:6],
-		"in chunks behind quote": `"; session.1=` + revoked[6:] + "; session.0=" + revoked[:6],
-		"in chunks with commas":  "chunks-2, sessionC2=" + revoked[6:] + ", sessionC1=" + revoked[:6],
-		"among many":             strings.Repeat(good+",", maxTokens) + revoked,
-		"among many cookies":     strings.Repeat(good+"; session=", maxTokens) + revoked,
-		"in a bomb":              "." + compressed(strings.Repeat(" ", maxInflated+1)+revoked),
+		"as a signature":            foreign[0] + "." + foreign[1] + "." + revoked,
+		"as a payload":              foreign[0] + "." + revoked,
+		"in an encrypted token":     urlBase64(`{"alg":"dir","enc":"A256GCM"}`) + ".." + revoked,
+		"behind half an escape":     "%6" + revoked,
+		"foreign, with a filler":    foreign[0] + "." + foreign[1] + ".BearerAA" + foreign[2],
+		"with escaped breaks":       `"` + revoked[:4] + `\n` + revoked[4:] + `"`,
+		"damaged, after a good one": good + " e " + revoked[1:],
+		"in broken base64":          wrapped[:split] + "!" + wrapped[split:],
+		"in a second chunk 0":       "; session.0=" + foreignToken() + "; session.0=x",
+		"in chunks with a quote":    "; session.1=" + revoked[6:50] + `"` + revoked[50:] + "; session.0=" + revoked[:6],
+		"in chunks behind quote":    `"; session.1=` + revoked[6:] + "; session.0=" + revoked[:6],
+		"in chunks with commas":     "chunks-2, sessionC2=" + revoked[6:] + ", sessionC1=" + revoked[:6],
+		"among many":                strings.Repeat(good+",", maxTokens) + revoked,
+		"among many cookies":        strings.Repeat(good+"; session=", maxTokens) + revoked,
+		"beyond the zlib limit":     "." + zlibBase64(strings.Repeat(" ", maxInflated+1)+revoked),
 	} {
 		if got := f.summary(f.ask(CheckPath, "Cookie", "session="+value)); !strings.HasPrefix(got, "401") {
 			t.Errorf("revoked token %s: check = %s, want 401", name, got)
@@ -135,7 +139,8 @@ func TestTokenWithFillersIsRejected(t *testing.T) {
 		inJSON:  {" ", "\u00a0", "Bearer "},
 	} {
 		for range 400 {
-			// Insert from right to left, starting in the first 12 or 30 characters of the header, or anywhere after it.
+			// Insert the filler at several offsets, from right to left. Two thirds of the runs stay within the first 12
+			// or 30 characters of the JWT header, by which the gateway recognizes a token.
 			text, filler := raw, fillers[r.IntN(len(fillers))]
 			from := strings.Index(raw, parts[0])
 			for at := from + r.IntN([]int{12, 30, len(raw) - from}[r.IntN(3)]); at >= from; at -= 1 + r.IntN(1+at/2) {
@@ -176,8 +181,9 @@ func TestOpaqueCredentialsPass(t *testing.T) {
 // Each mode lets the right requests pass, with the same status over HTTP and over Envoy's gRPC.
 func TestModesAgreeOverHTTPAndEnvoy(t *testing.T) {
 	f := start(t, Settings{})
-	expired := f.expired()
-	forged := unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)
+	expired := f.mintExpired()
+	// The gateway knows this issuer but has no keys for it, so it cannot verify the token.
+	forged := zeroSignedToken(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)
 
 	for _, c := range []struct {
 		name          string
@@ -185,19 +191,28 @@ func TestModesAgreeOverHTTPAndEnvoy(t *testing.T) {
 		after         string // "b" asks for a write that the replica lacks; see fixture.CheckAfter
 		want          string // the statuses in the modes check, require, renew and open
 	}{
-		{"nothing", "", "", "", "200 401 200 200"},
-		{"active", "", f.mint("ann"), "", "200 200 200 200"},
-		{"revoked", f.mint("revoked"), "", "", "401 401 401 401"},
-		{"expired", expired, "", "", "401 401 200 401"},
-		{"too old, which no verifier knows", f.mint("old"), "", "", "401 401 401 401"},
-		{"an outage", f.mint("stale"), "", "", "503 503 503 200"},
-		{"revoked beside an outage", f.mint("stale"), f.mint("revoked"), "", "401 401 401 401"},
-		{"revoked beside expired", expired, f.mint("revoked"), "", "401 401 401 401"},
-		{"no keys", forged, "", "", "503 503 503 503"},
-		{"no keys beside an outage", f.mint("stale"), forged, "", "503 503 503 503"},
-		{"revoked beside no keys", forged, f.mint("revoked"), "", "401 401 401 401"},
-		{"lives too long", f.mint("long"), "", "", "503 503 503 503"},
-		{"Revokd-After", f.mint("ann"), "", "b", "503 503 503 200"},
+		{name: "nothing", want: "200 401 200 200"},
+		{name: "active", query: f.mint("ann"), want: "200 200 200 200"},
+		{name: "revoked", header: f.mint("revoked"), want: "401 401 401 401"},
+		{name: "expired", header: expired, want: "401 401 200 401"},
+		{name: "older than the configured lifetime", header: f.mint("old"), want: "401 401 401 401"},
+		{name: "stale replica", header: f.mint("stale"), want: "503 503 503 200"},
+		{
+			name: "revoked token and stale replica", header: f.mint("stale"), query: f.mint("revoked"),
+			want: "401 401 401 401",
+		},
+		{
+			name: "revoked and expired tokens", header: expired, query: f.mint("revoked"),
+			want: "401 401 401 401",
+		},
+		{name: "no keys", header: forged, want: "503 503 503 503"},
+		{name: "no keys and stale replica", header: f.mint("stale"), query: forged, want: "503 503 503 503"},
+		{
+			name: "revoked token and no keys", header: forged, query: f.mint("revoked"),
+			want: "401 401 401 401",
+		},
+		{name: "lives too long", header: f.mint("long"), want: "503 503 503 503"},
+		{name: "Revokd-After", header: f.mint("ann"), after: "b", want: "503 503 503 200"},
 	} {
 		var byHTTP, toEnvoy []string
 		for _, mode := range []string{"check", "require", "renew", "open"} {
@@ -217,7 +232,7 @@ func TestModesAgreeOverHTTPAndEnvoy(t *testing.T) {
 	}
 }
 
-func (f *fixture) expired() string {
+func (f *fixture) mintExpired() string {
 	raw, err := f.issuer.Mint(devissuer.Params{Sub: "ann", TTL: time.Hour}, now.Add(-2*time.Hour))
 	if err != nil {
 		f.Fatal(err)
@@ -225,7 +240,8 @@ func (f *fixture) expired() string {
 	return raw
 }
 
-// askEnvoy returns the status that the client of Envoy gets.
+// askEnvoy sends a request as Envoy does, and returns the HTTP status that Envoy would give its client. headers
+// alternates names and values.
 func (f *fixture) askEnvoy(mode string, headers ...string) string {
 	sent := new(envoyv1.HeaderMap)
 	for i := 0; i < len(headers); i += 2 {
@@ -252,7 +268,7 @@ func (f *fixture) askEnvoy(mode string, headers ...string) string {
 // A refusal has CORS headers, and deletes a cookie whose token can never be accepted.
 func TestRefusalSetsCORSAndDeletesCookie(t *testing.T) {
 	f := start(t, Settings{Cookie: "session,__Host-id", Origins: "https://a.example, http://localhost:3000"})
-	good, revoked, expired := f.mint("ann"), f.mint("revoked"), f.expired()
+	good, revoked, expired := f.mint("ann"), f.mint("revoked"), f.mintExpired()
 
 	// Only a configured origin is named, and may send credentials.
 	for origin, want := range map[string]string{
@@ -270,25 +286,25 @@ func TestRefusalSetsCORSAndDeletesCookie(t *testing.T) {
 	// A cookie stays if its own token was not rejected, or if it may also hold a refresh token.
 	const gone = "=; Max-Age=0; Path=/"
 	for _, c := range []struct{ header, cookie, want string }{
-		{"", "session=" + revoked, "session" + gone},
-		{revoked, "session=" + revoked, "session" + gone},
-		{"", "session=" + expired, "session" + gone},
-		{"", "session=" + good[:100], "session" + gone},
-		{"", "session=" + f.mint("ann", "nbf", now.Unix()+600), "session" + gone},
-		{"", "session=" + good + "; __Host-id=" + revoked, "__Host-id" + gone + "; Secure"},
-		{"", "session.0=" + revoked[:300] + "; session.1=" + revoked[300:], "session.0" + gone},
-		{"", `session=["` + expired + `","refresh"]`, ""},
-		{"", "session=" + urlBase64(`["`+expired+`","refresh"]`), ""},
-		{"", "session=" + f.mint("stale"), ""},
-		{revoked, "session=" + good, ""},
-		{"e " + revoked[1:], "session=" + good, ""},
+		{cookie: "session=" + revoked, want: "session" + gone},
+		{header: revoked, cookie: "session=" + revoked, want: "session" + gone},
+		{cookie: "session=" + expired, want: "session" + gone},
+		{cookie: "session=" + good[:100], want: "session" + gone},
+		{cookie: "session=" + f.mint("ann", "nbf", now.Unix()+600), want: "session" + gone},
+		{cookie: "session=" + good + "; __Host-id=" + revoked, want: "__Host-id" + gone + "; Secure"},
+		{cookie: "session.0=" + revoked[:300] + "; session.1=" + revoked[300:], want: "session.0" + gone},
+		{cookie: `session=["` + expired + `","refresh"]`},
+		{cookie: "session=" + urlBase64(`["`+expired+`","refresh"]`)},
+		{cookie: "session=" + f.mint("stale")},
+		{header: revoked, cookie: "session=" + good},
+		{header: "e " + revoked[1:], cookie: "session=" + good},
 	} {
 		if got := f.ask(CheckPath, "Authorization", c.header, "Cookie", c.cookie).Header.Get("Set-Cookie"); got != c.want {
 			t.Errorf("Authorization %.20s, Cookie %.20s: Set-Cookie = %q, want %q", c.header, c.cookie, got, c.want)
 		}
 	}
 
-	// Deleting the first chunk of a split cookie is enough.
+	// The gateway deletes only the first chunk of a split cookie. That suffices: the rest is not taken for a token.
 	if got := f.summary(f.ask(CheckPath, "Cookie", "session.1="+revoked[300:])); got != "200 none" {
 		t.Errorf("check of a cookie without its first chunk = %s, want 200 none", got)
 	}

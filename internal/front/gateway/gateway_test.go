@@ -42,7 +42,7 @@ type fixture struct {
 	server         *server.Server
 	policy         revocation.Policy
 	issuer         *devissuer.Issuer
-	wall, filtered time.Time
+	wall, filtered time.Time // the system clock, and the replica's clock that ignores sudden jumps
 	log            bytes.Buffer
 }
 
@@ -78,7 +78,8 @@ var verdicts = map[string]revocation.Verdict{
 	"stale": {Cause: revocation.CauseStale}, "long": {Cause: revocation.CauseLifetime},
 }
 
-// CheckAfter returns the verdict for the sub. The consistency tokens "a" and "b" together stand for a missing write.
+// CheckAfter returns the verdict for the token's sub. If the Revokd-After values are exactly "a" and "b", it pretends
+// that the replica lacks the writes that they name.
 func (f *fixture) CheckAfter(
 	_ context.Context, c *revocation.Claims, _ service.Freshness, after []string,
 ) revocation.Verdict {
@@ -92,7 +93,7 @@ func (f *fixture) CheckAfter(
 	return revocation.Verdict{Status: revocation.Active}
 }
 
-// No summary clears a token, so each check reaches CheckAfter.
+// Clears never gives a verdict, which disables the shortcut for cached tokens. Every check thus reaches CheckAfter.
 func (*fixture) Clears(revocation.Summary, service.Freshness) (v revocation.Verdict) { return v }
 
 func (*fixture) Summarize(_ *revocation.Claims, s revocation.Summary) revocation.Summary { return s }
@@ -101,6 +102,7 @@ func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wal
 func (f *fixture) Now() int64                 { return f.filtered.UnixMilli() }
 func (f *fixture) Policy() *revocation.Policy { return &f.policy }
 
+// mint signs a token for sub that is valid for an hour. claims alternates names and values.
 func (f *fixture) mint(sub string, claims ...any) string {
 	f.Helper()
 	p := devissuer.Params{Sub: sub, TTL: time.Hour, Claims: map[string]any{}}
@@ -130,8 +132,8 @@ func (f *fixture) ask(path string, headers ...string) *http.Response {
 	return w.Result()
 }
 
-// unsignedToken returns a token whose signature is all zeros.
-func unsignedToken(header, payload string) string {
+// zeroSignedToken returns a token whose signature is all zeros.
+func zeroSignedToken(header, payload string) string {
 	e := base64.RawURLEncoding
 	return e.EncodeToString([]byte(header)) + "." + e.EncodeToString([]byte(payload)) + "." + e.EncodeToString(make([]byte, 64))
 }
@@ -152,7 +154,7 @@ func TestReadCookieAcceptsLenientSpellings(t *testing.T) {
 
 // /gateway/check and /gateway/require answer by the token's verdict, however it is written in Authorization or in the
 // cookie. They differ only for a request without a JWT.
-func TestCheckAndRequireAnswers(t *testing.T) {
+func TestCheckAndRequireAnswerByTokenVerdict(t *testing.T) {
 	f := start(t, Settings{Cookie: "session"})
 	good, revoked := f.mint("ann"), f.mint("revoked")
 	event := map[string]any{"http://schemas.openid.net/event/backchannel-logout": map[string]any{}}
@@ -172,9 +174,9 @@ func TestCheckAndRequireAnswers(t *testing.T) {
 		{"nothing", nil, "200 none, 401 required"},
 		{"active", auth("Bearer " + good), "200 active"},
 		{"revoked", auth("Bearer " + revoked), "401 revoked"},
-		{"another word", auth("JWT " + revoked), "401 revoked"},
-		{"small letters", auth("bearer " + revoked), "401 revoked"},
-		{"no word", auth(revoked), "401 revoked"},
+		{"another scheme", auth("JWT " + revoked), "401 revoked"},
+		{"lower-case scheme", auth("bearer " + revoked), "401 revoked"},
+		{"no scheme", auth(revoked), "401 revoked"},
 		{"two blanks", auth("Bearer  " + revoked), "401 revoked"},
 		{"a tab", auth("Bearer\t" + revoked), "401 revoked"},
 		{"in quotes", auth(`Token token="` + revoked + `"`), "401 revoked"},
@@ -188,31 +190,32 @@ func TestCheckAndRequireAnswers(t *testing.T) {
 		{"basic", auth("Basic YW5uOnNlY3JldA=="), "200 none, 401 required"},
 		{"opaque", auth("Bearer 12|abcdefgh"), "200 none, 401 required"},
 		{"opaque in three parts", auth("Bearer abc.def.ghi"), "200 none, 401 required"},
-		{"signed in another way", auth("Bearer " + unsignedToken(`{"user":1}`, "x")), "200 none, 401 required"},
+		{"header without alg", auth("Bearer " + zeroSignedToken(`{"user":1}`, "x")), "200 none, 401 required"},
 		{
-			"encrypted", auth("Bearer " + unsignedToken(`{"alg":"dir","enc":"A256GCM"}`, "x") + ".a.b"),
+			"encrypted", auth("Bearer " + zeroSignedToken(`{"alg":"dir","enc":"A256GCM"}`, "x") + ".a.b"),
 			"200 none, 401 required",
 		},
 		{"many lookalikes", auth("Bearer " + strings.Repeat("eyJ", 20_000)), "401 invalid"},
-		{"not signed", auth("Bearer " + unsignedToken(`{"alg":"none"}`, `{"sub":"ann"}`)), "401 invalid"},
-		{"padded", auth("Bearer " + unsignedToken(`{"alg":"HS256"}`, `{"sub":"ann"}`) + "=="), "401 invalid"},
+		{"not signed", auth("Bearer " + zeroSignedToken(`{"alg":"none"}`, `{"sub":"ann"}`)), "401 invalid"},
+		{"padded", auth("Bearer " + zeroSignedToken(`{"alg":"HS256"}`, `{"sub":"ann"}`) + "=="), "401 invalid"},
 		{"a wrong signature", auth("Bearer " + good[:len(good)-8] + "AAAAAAAA"), "401 invalid"},
 		{"half a token", auth("Bearer " + good[:strings.LastIndexByte(good, '.')]), "401 invalid"},
 		{
-			"another issuer", auth("Bearer " + unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`)),
+			"another issuer", auth("Bearer " + zeroSignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`)),
 			"401 invalid",
 		},
 		{
-			"keys away", auth("Bearer " + unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)),
+			"issuer's keys unavailable",
+			auth("Bearer " + zeroSignedToken(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)),
 			"503 unknown keys",
 		},
 		{"a logout token", auth("Bearer " + f.mint("ann", "events", event)), "401 invalid"},
-		{"as old as tokens get", auth("Bearer " + f.mint("old")), "401 expired"},
+		{"older than the configured lifetime", auth("Bearer " + f.mint("old")), "401 expired"},
 		{"stale", auth("Bearer " + f.mint("stale")), "503 unknown stale"},
 		{"lives too long", auth("Bearer " + f.mint("long")), "503 unknown lifetime"},
 		{"in the cookie", cookie("a=b; session=" + revoked + "; c=d"), "401 revoked"},
 		{"active in the cookie", cookie("session=" + good), "200 active"},
-		{"in the cookie, with a word", cookie(`session="Bearer ` + revoked + `"`), "401 revoked"},
+		{"in the cookie, with a scheme", cookie(`session="Bearer ` + revoked + `"`), "401 revoked"},
 		{"in the cookie, escaped", cookie("session=Bearer%20" + revoked), "401 revoked"},
 		{"cookie with an escaped letter", cookie("session=%65" + revoked[1:]), "401 revoked"},
 		{"cookie with an escaped letter in quotes", cookie(`session="\145` + revoked[1:] + `"`), "401 revoked"},
@@ -270,7 +273,7 @@ func TestRoutingIgnoresClientPathAndQuery(t *testing.T) {
 		"/gateway/check": 200, "/gateway/require": 200, "/gateway/check?x=/gateway/require": 200,
 		"/gateway/check/orders/1": 200, "/gateway/check//a/../b": 200, "/gateway/check/%2e%2e/%2e%2e/healthz": 200,
 		"/": 421, "/healthz": 421, "/readyz": 421, "/?a": 421,
-		// The gateway does not handle these.
+		// 0 means that the gateway does not handle the path.
 		"/gateway/checkout": 0, "/gateway": 0, "/gateway/": 0, "//gateway/check": 0, "/metrics": 0,
 	} {
 		got := 0
@@ -287,10 +290,10 @@ func TestRoutingIgnoresClientPathAndQuery(t *testing.T) {
 		headers     []string
 		intercepted bool
 	}{
-		{nil, false},
-		{[]string{"Authorization", "Bearer rvk_abc"}, false},
-		{[]string{"X-Forwarded-Uri", "/orders"}, true},
-		{[]string{"X-Original-URI", "/orders"}, true},
+		{headers: nil, intercepted: false},
+		{headers: []string{"Authorization", "Bearer rvk_abc"}, intercepted: false},
+		{headers: []string{"X-Forwarded-Uri", "/orders"}, intercepted: true},
+		{headers: []string{"X-Original-URI", "/orders"}, intercepted: true},
 	} {
 		if res := f.ask("/", c.headers...); (res != nil) != c.intercepted {
 			t.Errorf("GET / with %v = %v, want intercepted: %t", c.headers, res, c.intercepted)
@@ -330,7 +333,7 @@ func TestOtherIssuersPass(t *testing.T) {
 func TestVerifiedTrustsOnlyLocalProxy(t *testing.T) {
 	f := start(t, Settings{Verified: true})
 	for sub, want := range map[string]string{"ann": "200 active", "revoked": "401 revoked"} {
-		raw := unsignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example","sub":"`+sub+`"}`)
+		raw := zeroSignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example","sub":"`+sub+`"}`)
 		if got := f.summary(f.ask(CheckPath, "Authorization", "Bearer "+raw)); got != want {
 			t.Errorf("check(%s) from loopback = %s, want %s", sub, got, want)
 		}
@@ -366,8 +369,8 @@ func TestValidateRefusesBadSettings(t *testing.T) {
 	}
 }
 
-// After a jump of the wall clock, the answer is unknown if a token has expired by only one of wall time and
-// jump-filtered time. The token lives for an hour.
+// A replica has two clocks: the system's (wall), and one that ignores sudden jumps (filtered). If a token has expired
+// by only one of them, the answer is unknown. The token here is valid for an hour.
 func TestExpiryIsUnknownIfClocksDisagree(t *testing.T) {
 	f := start(t, Settings{})
 	good := "Bearer " + f.mint("ann")
@@ -375,11 +378,11 @@ func TestExpiryIsUnknownIfClocksDisagree(t *testing.T) {
 		wall, filtered time.Duration
 		want           string
 	}{
-		{0, time.Minute, "200 active"},
-		{2 * time.Hour, 2 * time.Hour, "401 expired"},
-		{2 * time.Hour, 0, "503 unknown clock"},
-		{0, 2 * time.Hour, "503 unknown clock"},
-		{2 * time.Hour, 3 * time.Hour, "401 expired"},
+		{wall: 0, filtered: time.Minute, want: "200 active"},
+		{wall: 2 * time.Hour, filtered: 2 * time.Hour, want: "401 expired"},
+		{wall: 2 * time.Hour, filtered: 0, want: "503 unknown clock"},
+		{wall: 0, filtered: 2 * time.Hour, want: "503 unknown clock"},
+		{wall: 2 * time.Hour, filtered: 3 * time.Hour, want: "401 expired"},
 	} {
 		f.wall, f.filtered = now.Add(c.wall), now.Add(c.filtered)
 		if got := f.summary(f.ask(CheckPath, "Authorization", good)); got != c.want {
@@ -403,15 +406,16 @@ func BenchmarkServe(b *testing.B) {
 // examples/gateway/envoy.
 func TestEnvoyAnswerHasStatusAndHeaders(t *testing.T) {
 	f := start(t, Settings{UserHeader: "X-User"})
+	const grpcUnavailable, grpcUnauthenticated = 14, 16
 	for a, want := range map[service.Status]struct {
 		code, status int32  // of gRPC and of HTTP; 0 if the request passes
 		header       string // the header to set, or with "-" to remove
 	}{
 		service.Active:  {header: "X-User"},
 		service.NoToken: {header: "-X-User"},
-		service.Revoked: {16, 401, "www-authenticate"},
-		service.Invalid: {16, 401, "www-authenticate"},
-		service.Unknown: {14, 503, "retry-after"},
+		service.Revoked: {code: grpcUnauthenticated, status: 401, header: "www-authenticate"},
+		service.Invalid: {code: grpcUnauthenticated, status: 401, header: "www-authenticate"},
+		service.Unknown: {code: grpcUnavailable, status: 503, header: "retry-after"},
 	} {
 		m := f.envoyAnswer(decision{answer: a, user: map[service.Status]string{service.Active: "ann"}[a]})
 		got := ""

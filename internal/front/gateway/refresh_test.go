@@ -19,12 +19,14 @@ func startGateway(t *testing.T, s gateway.Settings) *apitest.Fixture {
 	return apitest.Start(t, func(c *apitest.Setup) { c.Gateway, c.Tokens.Remember = &s, 1<<20 })
 }
 
+// refreshToken mints a refresh token of the user rita. gen is the number of rotations that the session sid has had.
 func refreshToken(f *apitest.Fixture, sid string, gen int) string {
 	return f.Mint(devissuer.Params{Sub: "rita", Sid: sid, Claims: map[string]any{"type": "refresh", "gen": gen}})
 }
 
-// ask returns the status, X-Revokd-Status and user of the answer, and the cookie that it clears. It asks often enough
-// to reach the token cache, and expects the same from Envoy's protocol.
+// ask sends a request to the gateway path mode, and summarizes the response: the HTTP status, X-Revokd-Status, and the
+// user or the name of a deleted cookie, as in "200 active ann". It asks three times, so that the token cache is used
+// too, and fails the test if the answers differ or Envoy's protocol gives another one.
 func ask(t *testing.T, f *apitest.Fixture, mode string, headers ...string) (answer string) {
 	t.Helper()
 	envoy := connect.NewClient[envoyv1.CheckRequest, envoyv1.CheckResponse](
@@ -69,42 +71,84 @@ func TestRefreshTokenPassesButDoesNotAuthenticate(t *testing.T) {
 	f := startGateway(t, gateway.Settings{UserHeader: "X-User", Cookie: "first,second"})
 	access, refresh, revoked := f.Mint(devissuer.Params{Sub: "ann"}), refreshToken(f, "s1", 0), refreshToken(f, "s2", 0)
 	f.LogOut(t, revoked)
-	marked := func(name, value string) []string {
+	authWithClaim := func(name, value string) []string {
 		return []string{"Authorization", f.Mint(devissuer.Params{Sub: "rita", Claims: map[string]any{name: value}})}
 	}
 	cookies := func(text string) []string { return []string{"Cookie", text} }
 
 	for _, c := range []struct {
-		name            string
-		headers         []string
-		others, require string // the expected answers in all other modes, and in the mode require
+		name                        string
+		headers                     []string
+		wantOtherModes, wantRequire string // the expected answers in all other modes, and in the mode require
 	}{
-		{"an access token", marked("type", "access"), "200 active rita", "200 active rita"},
-		{"as bearer token", []string{"Authorization", "Bearer " + refresh}, "200 none", "401 invalid"},
-		{"in quotes", []string{"Authorization", `Token token="` + refresh + `"`}, "200 none", "401 invalid"},
-		{"typ", marked("typ", "Refresh"), "200 none", "401 invalid"},
-		{"token_type", marked("token_type", "refresh"), "200 none", "401 invalid"},
-		{"tokenType", marked("tokenType", "refresh-token"), "200 none", "401 invalid"},
-		{"token_use", marked("token_use", "refresh"), "200 none", "401 invalid"},
-		{"revoked", []string{"Authorization", "Bearer " + revoked}, "401 revoked", "401 revoked"},
-		{"in the URL", []string{"X-Forwarded-Uri", "/?token=" + refresh}, "200 none", "401 required"},
-		{"as subprotocol", []string{"Sec-WebSocket-Protocol", "chat, " + refresh}, "200 none", "401 required"},
-		{"in a cookie, which stays", cookies("first=" + refresh), "200 none", "401 required"},
-		{"before a login", cookies("first=" + refresh + "; second=" + access), "200 active ann", "200 active ann"},
-		{"after a login", cookies("first=" + access + "; second=" + refresh), "200 active ann", "200 active ann"},
-		{"in one cookie", cookies(`first=["` + refresh + `","` + access + `"]`), "200 active ann", "200 active ann"},
 		{
-			"revoked, beside an access token", cookies("first=" + access + "; second=" + revoked),
-			"401 revoked second", "401 revoked second",
+			name: "an access token", headers: authWithClaim("type", "access"), wantOtherModes: "200 active rita",
+			wantRequire: "200 active rita",
 		},
 		{
-			"as bearer token, beside an access token", append(cookies("first="+access), "Authorization", refresh),
-			"200 active ann", "401 invalid",
+			name: "as bearer token", headers: []string{"Authorization", "Bearer " + refresh},
+			wantOtherModes: "200 none", wantRequire: "401 invalid",
+		},
+		{
+			name: "in quotes", headers: []string{"Authorization", `Token token="` + refresh + `"`},
+			wantOtherModes: "200 none", wantRequire: "401 invalid",
+		},
+		{name: "typ", headers: authWithClaim("typ", "Refresh"), wantOtherModes: "200 none", wantRequire: "401 invalid"},
+		{
+			name: "token_type", headers: authWithClaim("token_type", "refresh"), wantOtherModes: "200 none",
+			wantRequire: "401 invalid",
+		},
+		{
+			name: "tokenType", headers: authWithClaim("tokenType", "refresh-token"), wantOtherModes: "200 none",
+			wantRequire: "401 invalid",
+		},
+		{
+			name: "token_use", headers: authWithClaim("token_use", "refresh"), wantOtherModes: "200 none",
+			wantRequire: "401 invalid",
+		},
+		{
+			name: "revoked", headers: []string{"Authorization", "Bearer " + revoked},
+			wantOtherModes: "401 revoked", wantRequire: "401 revoked",
+		},
+		{
+			name: "in the URL", headers: []string{"X-Forwarded-Uri", "/?token=" + refresh},
+			wantOtherModes: "200 none", wantRequire: "401 required",
+		},
+		{
+			name: "as subprotocol", headers: []string{"Sec-WebSocket-Protocol", "chat, " + refresh},
+			wantOtherModes: "200 none", wantRequire: "401 required",
+		},
+		{
+			name: "in a cookie, which stays", headers: cookies("first=" + refresh), wantOtherModes: "200 none",
+			wantRequire: "401 required",
+		},
+		{
+			name: "before an access token", headers: cookies("first=" + refresh + "; second=" + access),
+			wantOtherModes: "200 active ann", wantRequire: "200 active ann",
+		},
+		{
+			name: "after an access token", headers: cookies("first=" + access + "; second=" + refresh),
+			wantOtherModes: "200 active ann", wantRequire: "200 active ann",
+		},
+		{
+			name: "in one cookie", headers: cookies(`first=["` + refresh + `","` + access + `"]`),
+			wantOtherModes: "200 active ann", wantRequire: "200 active ann",
+		},
+		{
+			name:    "revoked, beside an access token",
+			headers: cookies("first=" + access + "; second=" + revoked), wantOtherModes: "401 revoked second",
+			wantRequire: "401 revoked second",
+		},
+		{
+			name:           "as bearer token, beside an access token",
+			headers:        append(cookies("first="+access), "Authorization", refresh),
+			wantOtherModes: "200 active ann", wantRequire: "401 invalid",
 		},
 	} {
 		for mode, want := range map[string]string{
-			gateway.CheckPath: c.others, gateway.RenewPath: c.others, gateway.OpenPath: c.others,
-			gateway.RequirePath: c.require,
+			gateway.CheckPath: c.wantOtherModes, gateway.RenewPath: c.wantOtherModes,
+			gateway.OpenPath:    c.wantOtherModes,
+			gateway.RequirePath: c.wantRequire,
 		} {
 			if got := ask(t, f, mode, c.headers...); got != want {
 				t.Errorf("%s: GET %s = %q, want %q", c.name, mode, got, want)
@@ -113,7 +157,8 @@ func TestRefreshTokenPassesButDoesNotAuthenticate(t *testing.T) {
 	}
 }
 
-// A spent refresh token passes the gateway, so that the application's Rotate detects the reuse and revokes the session.
+// A spent refresh token is one that was already exchanged for a new one. It passes the gateway, so that the
+// application's call of Rotate detects the reuse and revokes the session.
 func TestSpentRefreshTokenPassesUntilReuse(t *testing.T) {
 	t.Parallel()
 	f := startGateway(t, gateway.Settings{UserHeader: "X-User"})
@@ -131,18 +176,20 @@ func TestSpentRefreshTokenPassesUntilReuse(t *testing.T) {
 		}
 	}
 
+	// Rotate the token and then its successor, so that another use of the first cannot pass for a retry.
 	rotate(spent, "ROTATION_ROTATED")
 	rotate(refreshToken(f, "s1", 1), "ROTATION_ROTATED")
 	expect(gateway.RequirePath, "401 invalid")
 	expect(gateway.CheckPath, "200 none")
 	expect(gateway.RenewPath, "200 none")
 
+	// Reusing the spent token revokes its session.
 	rotate(spent, "ROTATION_REUSED")
 	expect(gateway.CheckPath, "401 revoked")
 }
 
 // With --gateway-verified too, a refresh token does not authenticate a request.
-func TestRefreshTokenVerifiedByProxy(t *testing.T) {
+func TestProxyVerifiedRefreshTokenDoesNotAuthenticate(t *testing.T) {
 	t.Parallel()
 	f := startGateway(t, gateway.Settings{Verified: true})
 	for mode, want := range map[string]string{gateway.CheckPath: "200 none", gateway.RequirePath: "401 invalid"} {
@@ -153,7 +200,7 @@ func TestRefreshTokenVerifiedByProxy(t *testing.T) {
 }
 
 // While the node is not ready, a refresh token still names no user and does not satisfy the mode require.
-func TestRefreshTokenInOutage(t *testing.T) {
+func TestRefreshTokenDoesNotAuthenticateWhileNotReady(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.Gateway, c.NoRun = &gateway.Settings{UserHeader: "X-User", Cookie: "session"}, true

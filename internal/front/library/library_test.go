@@ -23,8 +23,8 @@ func counterValue(c meter.Collector) float64 {
 	return meter.Gather(c)[0].GetMetric()[0].GetCounter().GetValue()
 }
 
-// A long poll returns early if the caller hangs up, too many polls wait, its cursor is from another run, or the node
-// stops.
+// A long poll returns before its timeout if the caller hangs up, if too many polls are waiting, if its run id is from
+// another node or from before a restart, or if the node shuts down.
 func TestLongPollEndsEarly(t *testing.T) {
 	log := hclog.NewNullLogger()
 	s, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now}), Logger: log})
@@ -43,7 +43,8 @@ func TestLongPollEndsEarly(t *testing.T) {
 		s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "http://localhost"+Path, body))
 		answers <- w.Body.String()
 	}
-	want := func(what, changed string, pause time.Duration) {
+	// wantResponse checks the next response. changed lists the cache slots to invalidate: "[]" is none, "[0]" is all.
+	wantResponse := func(what, changed string, pause time.Duration) {
 		t.Helper()
 		text := fmt.Sprintf(`"changed":%s,"fresh_ms":0,"holds":true,"pause_ms":%d,`, changed, pause.Milliseconds())
 		if got := <-answers; !strings.Contains(got, text) {
@@ -58,15 +59,15 @@ func TestLongPollEndsEarly(t *testing.T) {
 		runtime.Gosched()
 	}
 	hangUp()
-	want("after hanging up", "[]", 0)
+	wantResponse("after hanging up", "[]", 0)
 
 	// With all slots taken, one more poll returns at once. So does a poll with the id of another run of the node.
 	for range cap(f.longPollSlots) + 1 {
 		go call(t.Context(), run)
 	}
-	want("beyond the limit", "[]", maxPause)
+	wantResponse("beyond the limit", "[]", maxPause)
 	call(t.Context(), "other")
-	want("another run", "[0]", 0)
+	wantResponse("another run", "[0]", 0)
 	if crowded, other := counterValue(f.rejectedLongPolls), counterValue(f.cacheResetsByFeedID); crowded != 1 ||
 		other != 1 {
 		t.Errorf("the metrics count %v rejected polls and %v resets for another run, want 1 each", crowded, other)
@@ -77,11 +78,11 @@ func TestLongPollEndsEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Serve(ctx, ln); err != nil { // ctx has ended
+	if err := s.Serve(ctx, ln); err != nil { // ctx is already canceled, so Serve shuts down at once
 		t.Fatal(err)
 	}
 	for range cap(f.longPollSlots) {
-		want("at the end", "[]", stoppingPause)
+		wantResponse("at shutdown", "[]", stoppingPause)
 	}
 }
 

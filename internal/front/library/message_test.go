@@ -18,7 +18,7 @@ var quickDecodeCases = map[string]bool{
 }
 
 // decodeQuickly accepts the plain JSON that libraries send, and leaves everything unusual to the full decoder.
-func TestDecodeQuickly(t *testing.T) {
+func TestDecodeQuicklyAcceptsOnlyPlainJSON(t *testing.T) {
 	for text, want := range quickDecodeCases {
 		if _, got := decodeQuickly([]byte(text)); got != want {
 			t.Errorf("decodeQuickly(%s) succeeds: %t, want %t", text, got, want)

@@ -9,34 +9,36 @@ import (
 // A few clients poll without pauses. Many clients get pauses that limit the total rate of polls, up to maxPause.
 func TestPacerSpacesOutPolls(t *testing.T) {
 	for _, c := range []struct {
-		followers int
-		every     time.Duration // the time between two changes
-		pause     time.Duration // the longest acceptable pause
+		clients     int
+		changeEvery time.Duration // the time between two changes
+		pauseLimit  time.Duration // the longest acceptable pause
 	}{
-		{16, 10 * time.Millisecond, 0},
-		{128, time.Second, 0},
-		{1000, 10 * time.Millisecond, 400 * time.Millisecond},
-		{4000, 10 * time.Millisecond, maxPause},
+		{clients: 16, changeEvery: 10 * time.Millisecond, pauseLimit: 0},
+		{clients: 128, changeEvery: time.Second, pauseLimit: 0},
+		{clients: 1000, changeEvery: 10 * time.Millisecond, pauseLimit: 400 * time.Millisecond},
+		{clients: 4000, changeEvery: 10 * time.Millisecond, pauseLimit: maxPause},
 	} {
 		// At each change, every client whose pause is over polls and gets a new pause.
 		var p pacer
 		var longest time.Duration
-		back, calls := make([]time.Duration, c.followers), 0
+		nextPollAt, calls := make([]time.Duration, c.clients), 0
 		const run = 5 * time.Second
-		for now := time.Duration(0); now < run; now += c.every {
-			for i := range back {
-				if back[i] <= now {
+		for now := time.Duration(0); now < run; now += c.changeEvery {
+			for i := range nextPollAt {
+				if nextPollAt[i] <= now {
 					pause := p.reservePoll(time.Unix(1e9, 0).Add(now))
-					back[i], longest = now+pause, max(longest, pause)
+					nextPollAt[i], longest = now+pause, max(longest, pause)
 					calls++
 				}
 			}
 		}
 
-		most := max(int(run/pollSpacing), c.followers*int(run/maxPause)) + 2*c.followers
-		if longest > c.pause || calls > most || slices.Min(back) < run-c.every-c.pause {
+		// The rate is at most one poll per pollSpacing, unless there are so many clients that even pauses of maxPause
+		// exceed that. Allow two more polls per client for the start and the end.
+		maxPolls := max(int(run/pollSpacing), c.clients*int(run/maxPause)) + 2*c.clients
+		if longest > c.pauseLimit || calls > maxPolls || slices.Min(nextPollAt) < run-c.changeEvery-c.pauseLimit {
 			t.Errorf("%d clients make %d polls with pauses of up to %s, want at most %d and %s, and none starved",
-				c.followers, calls, longest, most, c.pause)
+				c.clients, calls, longest, maxPolls, c.pauseLimit)
 		}
 	}
 }

@@ -33,7 +33,8 @@ type syncResponse struct {
 	}
 }
 
-// callSync calls /v1/sync from the position of an earlier answer. members begins with a comma.
+// callSync calls /v1/sync, continuing at the position of the earlier response from. members holds further JSON fields
+// for the request, with a leading comma.
 func callSync(f *apitest.Fixture, t testing.TB, from syncResponse, members string) (s syncResponse) {
 	t.Helper()
 	body := fmt.Sprintf(`{"run":%q,"position":%d%s}`, from.Run, from.Position, members)
@@ -53,14 +54,15 @@ func hasMetric(f *apitest.Fixture, line string) bool {
 }
 
 // A node with peers says so in its sync response.
-func TestSyncInCluster(t *testing.T) {
+func TestSyncReportsThatNodeHasPeers(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
 	apitest.Eventually(t, "the node has peers", func() bool { return callSync(f, t, syncResponse{}, "").Cluster })
 }
 
-// A sync returns cacheable verdicts, and later ones say which cache slots the new revocations invalidate.
-func TestSync(t *testing.T) {
+// /v1/sync returns verdicts that a library may cache, each with the hash buckets (slots) of its token. Later responses
+// list the slots that new revocations have invalidated.
+func TestSyncInvalidatesCachedVerdictsAfterLogout(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	alice, bob := f.Mint(devissuer.Params{Sub: "alice"}), f.Mint(devissuer.Params{Sub: "bob"})
@@ -73,7 +75,7 @@ func TestSync(t *testing.T) {
 		t.Fatalf("first sync = %+v, want slot 0, fresh for 30 s, and active for 5 min", first)
 	}
 
-	// So does the first revocation with a new combination of claims.
+	// The first revocation by a new set of claim names also invalidates the whole cache.
 	f.LogOut(t, bob)
 	second := callSync(f, t, first, apitest.SyncTokens(alice, bob))
 	if !slices.Equal(second.Changed, []int{0}) || second.Answers[0].Verdict != "active" ||
@@ -100,7 +102,7 @@ func TestSync(t *testing.T) {
 }
 
 // Each token in a request gets its own verdict and cache time. A malformed token does not affect the others.
-func TestSyncAnswers(t *testing.T) {
+func TestSyncGivesEachTokenItsVerdictAndCacheTime(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	write := func(match string) {
@@ -123,24 +125,27 @@ func TestSyncAnswers(t *testing.T) {
 		return fmt.Sprintf(`{"payload":%q%s}`, fmt.Sprintf(`{"iss":%q,"jti":"j","sub":%s,"iat":%d,"exp":%d}`,
 			devissuer.Name, sub, apitest.Noon.Add(from).Unix(), apitest.Noon.Add(to).Unix()), more)
 	}
-	const key, m = `,"key_id":"good"`, time.Minute
+	const key, minute = `,"key_id":"good"`, time.Minute
 	rows := []struct {
 		token, verdict, cause string
-		keep                  int // keep_ms; the clock is at a half second, so an exp in a minute leaves 59.5 s
+		keepMS                int // keep_ms; the clock is at a half second, so an exp in a minute leaves 59.5 s
 	}{
-		{payload(`"u"`, -m, m, key), "active", "", 59_500},
-		{`{"signed":"canary-1"}`, "unknown", "malformed", 0},
-		{`{"signed":"` + whole + `"}`, "unknown", "malformed", 0},
-		{`{"payload":"canary-1"}`, "unknown", "malformed", 0},
-		{payload(`9007199254740993`, -m, m, key), "revoked", "", 59_500},
-		{payload(`9007199254740992`, -m, m, key), "active", "", 59_500},
-		{payload(`"u"`, -m, m, `,"key_id":"stolen"`), "revoked", "", 59_500},
-		{payload(`"u"`, -m, m, ""), "unknown", "text", 0},
-		{payload(`1.5`, -m, m, key), "active", "", 0},
-		{payload(`{"no":9007199254740993}`, -m, m, key), "unknown", "claim", 0},
-		{payload(`"u"`, -m, 1000*time.Hour, key), "unknown", "lifetime", 0},
-		{payload(`"u"`, -2*m, -m, key), "active", "", 0},
-		{payload(`"u"`, -30*m, -20*m, key), "expired", "", 0},
+		{token: payload(`"u"`, -minute, minute, key), verdict: "active", keepMS: 59_500},
+		{token: `{"signed":"canary-1"}`, verdict: "unknown", cause: "malformed", keepMS: 0},
+		{token: `{"signed":"` + whole + `"}`, verdict: "unknown", cause: "malformed", keepMS: 0},
+		{token: `{"payload":"canary-1"}`, verdict: "unknown", cause: "malformed", keepMS: 0},
+		{token: payload(`9007199254740993`, -minute, minute, key), verdict: "revoked", keepMS: 59_500},
+		{token: payload(`9007199254740992`, -minute, minute, key), verdict: "active", keepMS: 59_500},
+		{token: payload(`"u"`, -minute, minute, `,"key_id":"stolen"`), verdict: "revoked", keepMS: 59_500},
+		{token: payload(`"u"`, -minute, minute, ""), verdict: "unknown", cause: "text", keepMS: 0},
+		{token: payload(`1.5`, -minute, minute, key), verdict: "active", keepMS: 0},
+		{
+			token: payload(`{"no":9007199254740993}`, -minute, minute, key), verdict: "unknown", cause: "claim",
+			keepMS: 0,
+		},
+		{token: payload(`"u"`, -minute, 1000*time.Hour, key), verdict: "unknown", cause: "lifetime", keepMS: 0},
+		{token: payload(`"u"`, -2*minute, -minute, key), verdict: "active", keepMS: 0},
+		{token: payload(`"u"`, -30*minute, -20*minute, key), verdict: "expired", keepMS: 0},
 	}
 
 	var tokens []string
@@ -150,13 +155,15 @@ func TestSyncAnswers(t *testing.T) {
 	answers := callSync(f, t, syncResponse{}, `,"tokens":[`+strings.Join(tokens, ",")+`]`).Answers
 	for i, r := range rows {
 		a := answers[i]
-		if a.Verdict != r.verdict || a.Cause != r.cause || a.KeepMS != r.keep || (a.Hint == "") != (r.cause == "") {
+		if a.Verdict != r.verdict || a.Cause != r.cause || a.KeepMS != r.keepMS || (a.Hint == "") != (r.cause == "") {
 			t.Errorf("sync of %s = %+v, want %s, cause %q, keep_ms %d, and a hint only with a cause",
-				r.token, a, r.verdict, r.cause, r.keep)
+				r.token, a, r.verdict, r.cause, r.keepMS)
 		}
 		f.NoSecrets("the hint", a.Hint)
 	}
 
+	// The 14 verdicts are the 13 rows and the token revoked by its hash. That token and the 4 rows with a keep_ms are
+	// cacheable. The 3 malformed rows count as invalid.
 	for _, line := range []string{
 		`revokd_sync_verdicts_total{remembered="yes"} 5`, `revokd_sync_verdicts_total{remembered="no"} 9`,
 		`revokd_checks_total{cause="",verdict="invalid"} 3`, `revokd_sync_resets_total{cause="other_run"} 0`,
@@ -226,6 +233,7 @@ func TestSyncReportsMissingAwaitedWrite(t *testing.T) {
 		t.Errorf("sync at the node without the write = %+v, want not holds, the cause after, and keep_ms 0", s)
 	}
 
+	// Too many values in Revokd-After also count as a missing write, even at the node that has it.
 	tooLong := strings.Repeat(after+",", 100)
 	_, body := writer.Send(http.MethodPost, library.Path, "", "{}", "Revokd-After", tooLong)
 	if !strings.Contains(body, `"holds":false`) {
@@ -234,7 +242,7 @@ func TestSyncReportsMissingAwaitedWrite(t *testing.T) {
 }
 
 // A node that is not ready says that it lags, and does not let the library cache its verdict.
-func TestSyncNotReady(t *testing.T) {
+func TestSyncForbidsCachingWhileNotReady(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true })
 	s := callSync(f, t, syncResponse{}, apitest.SyncTokens(f.Mint(devissuer.Params{Sub: "ann"})))

@@ -39,7 +39,7 @@ func TestUnverifiableRefreshTokenIsUnsupported(t *testing.T) {
 
 // Anybody who has a token may revoke it, also from a web page of any origin. A client that presents a credential is
 // limited to its grants.
-func TestOAuthRevoke(t *testing.T) {
+func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 	t.Parallel()
 	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -51,42 +51,72 @@ func TestOAuthRevoke(t *testing.T) {
 	mint := func(claims map[string]any) string {
 		return f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1", Claims: claims})
 	}
+	// refused is the audit line of a refused revocation. SendForm pretends to call from this address.
 	const refused = "refused|token|||network:203.0.113.9"
 	acme := map[string]any{"tenant_id": "acme"}
 	access, other, refresh, hinted := mint(nil), mint(nil), mint(map[string]any{"typ": "Refresh"}), mint(nil)
 	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-3 * time.Hour)})
 
 	for _, c := range []struct {
-		name       string
-		form       string
-		header     []string
-		status     int
-		code, line string // the OAuth error, and the audit line as outcome|target|rule|claims|who
+		name                 string
+		form                 string
+		header               []string
+		wantStatus           int
+		wantError, wantAudit string // the OAuth error, and the audit line as outcome|target|rule|claims|who
 	}{
-		{"an opaque token", "token=2YotnFZFEjr1zCsicMWpAA", nil, 400, "unsupported_token_type", refused},
 		{
-			"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400,
-			"unsupported_token_type", refused,
+			name: "an opaque token", form: "token=2YotnFZFEjr1zCsicMWpAA", wantStatus: 400,
+			wantError: "unsupported_token_type", wantAudit: refused,
 		},
 		{
-			"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." +
-				base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400,
-			"unsupported_token_type", refused,
+			name: "a logout token", form: "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}),
+			wantStatus: 400, wantError: "unsupported_token_type", wantAudit: refused,
 		},
-		{"a forged token", "token=" + access[:len(access)-8] + "AAAAAAAA", nil, 200, "", refused},
-		{"an expired token", "token=" + expired, nil, 200, "", ""},
-		{"no token", "client_id=web", nil, 400, "invalid_request", refused},
-		{"two tokens", "token=a&token=b", nil, 400, "invalid_request", refused},
 		{
-			"an access token", "client_id=web&token=" + access, nil, 200, "",
-			"revoked|token|deny|[iss jti]|network:203.0.113.9",
+			name: "another issuer",
+			form: "token=" + "eyJhbGciOiJFZERTQSJ9." +
+				base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA",
+			wantStatus: 400, wantError: "unsupported_token_type", wantAudit: refused,
 		},
-		{"again, with a wrong hint", "token_type_hint=saml2_bearer&token=" + access, nil, 200, "", ""},
-		{"a public client", "token=" + access, []string{"Authorization", apitest.BasicAuth("web", "")}, 200, "", ""},
-		{"a wrong password", "token=" + other, []string{"Authorization", apitest.BasicAuth("web", "secret")}, 401, "invalid_client", ""},
-		{"a wrong secret", "client_secret=secret&token=" + other, nil, 401, "invalid_client", ""},
-		{"a refresh token", "token=" + refresh, nil, 200, "", "revoked|session|deny|[iss sid sub]|network:203.0.113.9"},
-		{"one by its hint", "token_type_hint=refresh_token&token=" + hinted, nil, 200, "", ""},
+		{
+			name: "a forged token", form: "token=" + access[:len(access)-8] + "AAAAAAAA", wantStatus: 200,
+			wantAudit: refused,
+		},
+		{name: "an expired token", form: "token=" + expired, wantStatus: 200},
+		{name: "no token", form: "client_id=web", wantStatus: 400, wantError: "invalid_request", wantAudit: refused},
+		{
+			name: "two tokens", form: "token=a&token=b", wantStatus: 400, wantError: "invalid_request",
+			wantAudit: refused,
+		},
+		{
+			name: "an access token", form: "client_id=web&token=" + access, wantStatus: 200,
+			wantAudit: "revoked|token|deny|[iss jti]|network:203.0.113.9",
+		},
+		{
+			name: "again, with a wrong hint", form: "token_type_hint=saml2_bearer&token=" + access,
+			wantStatus: 200,
+		},
+		{
+			name: "a public client", form: "token=" + access,
+			header: []string{"Authorization", apitest.BasicAuth("web", "")}, wantStatus: 200,
+		},
+		{
+			name: "a wrong password", form: "token=" + other,
+			header: []string{"Authorization", apitest.BasicAuth("web", "secret")}, wantStatus: 401,
+			wantError: "invalid_client",
+		},
+		{
+			name: "a wrong secret", form: "client_secret=secret&token=" + other, wantStatus: 401,
+			wantError: "invalid_client",
+		},
+		{
+			name: "a refresh token", form: "token=" + refresh, wantStatus: 200,
+			wantAudit: "revoked|session|deny|[iss sid sub]|network:203.0.113.9",
+		},
+		{
+			name: "a refresh token known by its hint",
+			form: "token_type_hint=refresh_token&token=" + hinted, wantStatus: 200,
+		},
 	} {
 		before := len(f.AuditOf("write"))
 		form, err := url.ParseQuery(c.form)
@@ -100,9 +130,11 @@ func TestOAuthRevoke(t *testing.T) {
 				t.Errorf("%s: the response is %s, want JSON", c.name, text)
 			}
 		}
-		if res.StatusCode != c.status || said.Error != c.code || res.Header.Get("Access-Control-Allow-Origin") != "*" || res.Header.Get("Cache-Control") != "no-store" || (c.status == 401) != (res.Header.Get("WWW-Authenticate") != "") {
+		if res.StatusCode != c.wantStatus || said.Error != c.wantError ||
+			res.Header.Get("Access-Control-Allow-Origin") != "*" || res.Header.Get("Cache-Control") != "no-store" ||
+			(c.wantStatus == 401) != (res.Header.Get("WWW-Authenticate") != "") {
 			t.Errorf("%s: POST = %s %s %v, want %d %q with CORS, no-store, and a challenge only for 401",
-				c.name, res.Status, text, res.Header, c.status, c.code)
+				c.name, res.Status, text, res.Header, c.wantStatus, c.wantError)
 		}
 
 		line := ""
@@ -110,8 +142,8 @@ func TestOAuthRevoke(t *testing.T) {
 			line += fmt.Sprintf("%v|%v|%v|%v|%v", l["outcome"], l["target"], l["rule"], l["claims"], l["who"])
 		}
 		line = strings.ReplaceAll(line, "<nil>", "")
-		if line != c.line {
-			t.Errorf("%s: the audit has %q, want %q", c.name, line, c.line)
+		if line != c.wantAudit {
+			t.Errorf("%s: the audit has %q, want %q", c.name, line, c.wantAudit)
 		}
 	}
 
@@ -135,7 +167,7 @@ func TestOAuthRevoke(t *testing.T) {
 
 // Introspection returns the claims of an active token, only active:false for any other, and 503 if the verdict is
 // unknown.
-func TestIntrospect(t *testing.T) {
+func TestIntrospectionReturnsClaimsOnlyForActiveToken(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
@@ -165,49 +197,75 @@ func TestIntrospect(t *testing.T) {
 		apitest.Noon.Unix(), devissuer.Name)
 	for _, c := range []struct {
 		name, form, auth string
-		status           int
-		body             string
+		wantStatus       int
+		wantBody         string
 	}{
 		{
-			"active", "token=" + active, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200,
-			`{"active":true,"aud":["api"],"client_id":"web",` + times +
+			name: "active", form: "token=" + active,
+			auth: apitest.BasicAuth("api", apitest.TokenOf("reader")), wantStatus: 200,
+			wantBody: `{"active":true,"aud":["api"],"client_id":"web",` + times +
 				`,"scope":"read write","sub":"canary-ann","token_type":"Bearer"}`,
 		},
-		{"bound to a key", "token_type_hint=access_token&token=" + bound, "Bearer " + apitest.TokenOf("reader"), 200, `{"active":true,"cnf":{"jkt":"x"},` + times + `,"scope":"read","sub":"7","token_type":"DPoP"}`},
 		{
-			"a refresh token", "token=" + refresh, "Bearer " + apitest.TokenOf("reader"), 200,
-			`{"active":true,` + times + `,"sub":"7"}`,
+			name: "bound to a key", form: "token_type_hint=access_token&token=" + bound,
+			auth: "Bearer " + apitest.TokenOf("reader"), wantStatus: 200,
+			wantBody: `{"active":true,"cnf":{"jkt":"x"},` + times + `,"scope":"read","sub":"7","token_type":"DPoP"}`,
 		},
 		{
-			"a bound refresh token", "token=" + boundRefresh, "Bearer " + apitest.TokenOf("reader"), 200,
-			`{"active":true,"cnf":{"jkt":"x"},` + times + `,"sub":"7"}`,
-		},
-		{"revoked", "token=" + revoked, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
-		{
-			"expired", "token=" + f.Mint(devissuer.Params{IssuedAt: apitest.Noon.Add(-3 * time.Hour)}),
-			apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`,
-		},
-		{"opaque", "token=abc", apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
-		{
-			"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}),
-			apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`,
+			name: "a refresh token", form: "token=" + refresh,
+			auth: "Bearer " + apitest.TokenOf("reader"), wantStatus: 200,
+			wantBody: `{"active":true,` + times + `,"sub":"7"}`,
 		},
 		{
-			"cannot be judged", "token=" + f.Mint(devissuer.Params{Sub: "canary-ann", TTL: 300 * 24 * time.Hour}),
-			apitest.BasicAuth("api", apitest.TokenOf("reader")), 503, `{"error":"temporarily_unavailable"}`,
+			name: "a bound refresh token", form: "token=" + boundRefresh,
+			auth: "Bearer " + apitest.TokenOf("reader"), wantStatus: 200,
+			wantBody: `{"active":true,"cnf":{"jkt":"x"},` + times + `,"sub":"7"}`,
 		},
-		{"no token", "", apitest.BasicAuth("api", apitest.TokenOf("reader")), 400, `{"error":"invalid_request"}`},
-		{"nobody", "token=" + active, "", 401, ""},
-		{"a wrong password", "token=" + active, apitest.BasicAuth("api", "secret"), 401, ""},
+		{
+			name: "revoked", form: "token=" + revoked,
+			auth: apitest.BasicAuth("api", apitest.TokenOf("reader")), wantStatus: 200,
+			wantBody: `{"active":false}`,
+		},
+		{
+			name: "expired",
+			form: "token=" + f.Mint(devissuer.Params{IssuedAt: apitest.Noon.Add(-3 * time.Hour)}),
+			auth: apitest.BasicAuth("api", apitest.TokenOf("reader")), wantStatus: 200,
+			wantBody: `{"active":false}`,
+		},
+		{
+			name: "opaque", form: "token=abc", auth: apitest.BasicAuth("api", apitest.TokenOf("reader")),
+			wantStatus: 200, wantBody: `{"active":false}`,
+		},
+		{
+			name: "a logout token", form: "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}),
+			auth: apitest.BasicAuth("api", apitest.TokenOf("reader")), wantStatus: 200,
+			wantBody: `{"active":false}`,
+		},
+		{
+			name: "unknown verdict: lifetime too long",
+			form: "token=" + f.Mint(devissuer.Params{Sub: "canary-ann", TTL: 300 * 24 * time.Hour}),
+			auth: apitest.BasicAuth("api", apitest.TokenOf("reader")), wantStatus: 503,
+			wantBody: `{"error":"temporarily_unavailable"}`,
+		},
+		{
+			name: "no token", auth: apitest.BasicAuth("api", apitest.TokenOf("reader")), wantStatus: 400,
+			wantBody: `{"error":"invalid_request"}`,
+		},
+		{name: "no credential", form: "token=" + active, wantStatus: 401},
+		{
+			name: "a wrong password", form: "token=" + active, auth: apitest.BasicAuth("api", "secret"),
+			wantStatus: 401,
+		},
 	} {
 		header := []string{"Content-Type", apitest.FormType}
 		if c.auth != "" {
 			header = append(header, "Authorization", c.auth)
 		}
 		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.IntrospectPath, c.form, header...)
-		if w.Code != c.status || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body ||
+		if w.Code != c.wantStatus || c.wantBody != "" && strings.TrimSpace(w.Body.String()) != c.wantBody ||
 			w.Header().Get("Cache-Control") != "no-store" {
-			t.Errorf("%s: introspection = %d %s, want %d %s with no-store", c.name, w.Code, w.Body, c.status, c.body)
+			t.Errorf("%s: introspection = %d %s, want %d %s with no-store", c.name, w.Code, w.Body, c.wantStatus,
+				c.wantBody)
 		}
 	}
 }
@@ -217,7 +275,7 @@ func TestIntrospect(t *testing.T) {
 func TestRevokeNamesTheLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	// Use up all 64 combinations of claim names.
+	// A node allows 64 different sets of claim names in its revocations (revocation.MaxLiveShapes). Use them all up.
 	for i := range 64 {
 		f.Post("Revoke", fmt.Sprintf(`{"match":{"claims":{"claim%d":"x"}}}`, i))
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // A lagging node disconnects (sheds) a client only after that client has finished copying the table.
-func TestShedWaitsForACopy(t *testing.T) {
+func TestLaggingNodeKeepsClientUntilTableIsCopied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shed, s := make(chan struct{}), new(session)
 		s.lastCopyAt.Store(time.Now().UnixMilli())

@@ -23,11 +23,11 @@ func TestNodeMustUseNameInCertificate(t *testing.T) {
 		peer   node.SessionPeer
 		want   error
 	}{
-		{nil, node.SessionPeer{Name: "n1"}, nil},
-		{node1, node.SessionPeer{Name: "n1"}, nil},
-		{node1, node.SessionPeer{Name: "n2"}, refusal.ErrRole},
-		{reader, node.SessionPeer{Name: "n1"}, refusal.ErrRole},
-		{reader, node.SessionPeer{Name: "edge-7", Client: true}, nil},
+		{caller: nil, peer: node.SessionPeer{Name: "n1"}, want: nil},
+		{caller: node1, peer: node.SessionPeer{Name: "n1"}, want: nil},
+		{caller: node1, peer: node.SessionPeer{Name: "n2"}, want: refusal.ErrRole},
+		{caller: reader, peer: node.SessionPeer{Name: "n1"}, want: refusal.ErrRole},
+		{caller: reader, peer: node.SessionPeer{Name: "edge-7", Client: true}, want: nil},
 	} {
 		if err := checkPeerName(c.caller, c.peer); !errors.Is(err, c.want) {
 			t.Errorf("checkPeerName(%+v, %+v) = %v, want %v", c.caller, c.peer, err, c.want)

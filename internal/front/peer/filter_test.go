@@ -23,7 +23,7 @@ func getFilter(f *apitest.Fixture, query string) (*http.Response, string) {
 }
 
 // GET /filter sends a Bloom filter of the records without claim values, to a limited number of callers at a time.
-func TestFilterDownload(t *testing.T) {
+func TestFilterIsServedToLimitedNumberOfCallers(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	f.Post("Revoke", `{"token":"`+f.Mint(devissuer.Params{Sub: apitest.Canary})+`"}`)
@@ -84,6 +84,7 @@ func TestLookupNeedsValidRequestAndReadyNode(t *testing.T) {
 	if code, text := lookup(id+1, fp); code != http.StatusForbidden || !strings.Contains(text, "incompatible") {
 		t.Errorf("Lookup(another key id) = %d %s, want 403 incompatible", code, text)
 	}
+	// Send no fingerprint, an incomplete one (each has 16 bytes), and one more than the limit.
 	for _, n := range []int{0, 15, 16 * (256 + 1)} {
 		if code, text := lookup(id, make([]byte, n)); code != http.StatusBadRequest ||
 			!strings.Contains(text, "fingerprints") {

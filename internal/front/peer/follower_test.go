@@ -15,12 +15,12 @@ func TestReportedAgeIsClamped(t *testing.T) {
 		want time.Duration
 		ok   bool
 	}{
-		{nil, 0, false}, // an earlier release
-		{new(int64(-1)), 0, false},
-		{new(int64(math.MinInt64)), 0, false},
-		{new(int64(0)), 0, true},
-		{new(int64(1500)), 1500 * time.Millisecond, true},
-		{new(int64(math.MaxInt64)), maxViewAge, true},
+		{ms: nil, want: 0, ok: false}, // clients of earlier releases report nothing
+		{ms: new(int64(-1)), want: 0, ok: false},
+		{ms: new(int64(math.MinInt64)), want: 0, ok: false},
+		{ms: new(int64(0)), want: 0, ok: true},
+		{ms: new(int64(1500)), want: 1500 * time.Millisecond, ok: true},
+		{ms: new(int64(math.MaxInt64)), want: maxViewAge, ok: true},
 	} {
 		var a reportedAge
 		m := &pb.ExchangeMessage{ViewAgeMs: c.ms}

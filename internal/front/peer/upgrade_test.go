@@ -19,6 +19,7 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
+// dial opens an Exchange stream to the URL base. It sends name in header, which is HeaderNode or HeaderClient.
 func dial(t *testing.T, conn *transport.Transport, base, header, name string) (exchange.Stream, error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -38,8 +39,9 @@ func finalError(s exchange.Stream) (err error) {
 	return err
 }
 
-// The upgrade admits exactly the callers that gRPC admits, and the others learn why.
-func TestUpgradeAuthorization(t *testing.T) {
+// Opening the replication stream by an HTTP/1.1 upgrade needs the same role and name as over gRPC. A rejected caller
+// gets the gRPC error code.
+func TestUpgradeNeedsSameRoleAndNameAsGRPC(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
 	for _, test := range []struct {
@@ -48,12 +50,21 @@ func TestUpgradeAuthorization(t *testing.T) {
 		header, name string
 		want         connect.Code // 0: accepted
 	}{
-		{pki.RoleNode, "n2", peer.HeaderNode, "n2", 0},
-		{pki.RoleSubscriber, "shop", peer.HeaderClient, "any", 0},
-		{pki.RoleNode, "n3", peer.HeaderNode, "n2", connect.CodePermissionDenied},
-		{pki.RoleSubscriber, "n4", peer.HeaderNode, "n4", connect.CodePermissionDenied},
-		{pki.RoleReader, "till", peer.HeaderClient, "till", connect.CodePermissionDenied},
-		{pki.RoleNode, "n5", peer.HeaderNode, "", connect.CodeInvalidArgument},
+		{role: pki.RoleNode, cert: "n2", header: peer.HeaderNode, name: "n2", want: 0},
+		{role: pki.RoleSubscriber, cert: "shop", header: peer.HeaderClient, name: "any", want: 0},
+		{
+			role: pki.RoleNode, cert: "n3", header: peer.HeaderNode, name: "n2",
+			want: connect.CodePermissionDenied,
+		},
+		{
+			role: pki.RoleSubscriber, cert: "n4", header: peer.HeaderNode, name: "n4",
+			want: connect.CodePermissionDenied,
+		},
+		{
+			role: pki.RoleReader, cert: "till", header: peer.HeaderClient, name: "till",
+			want: connect.CodePermissionDenied,
+		},
+		{role: pki.RoleNode, cert: "n5", header: peer.HeaderNode, want: connect.CodeInvalidArgument},
 	} {
 		conn := transport.New(f.Source(t, test.role, test.cert).ClientConfig("n1"), nil)
 		stream, err := dial(t, conn, f.URL, test.header, test.name)
@@ -67,7 +78,7 @@ func TestUpgradeAuthorization(t *testing.T) {
 
 // An upgraded stream ends cleanly: without an error in the log if the client leaves, and with a reason for the client
 // if the node ends it.
-func TestUpgradedStreamEnds(t *testing.T) {
+func TestUpgradedStreamClosesCleanlyFromEitherSide(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	open := func(name string) (exchange.Stream, *transport.Transport) {
@@ -78,20 +89,21 @@ func TestUpgradedStreamEnds(t *testing.T) {
 		}
 		return stream, conn
 	}
-	followers := func(n int) {
+	awaitFollowers := func(n int) {
 		apitest.Eventually(t, "the node lists its replicas", func() bool { return len(f.Node.Followers()) == n })
 	}
 
 	// One of two clients closes its connection.
 	stays, _ := open("stays")
 	_, leaves := open("leaves")
-	followers(2)
+	awaitFollowers(2)
 	_ = leaves.Close()
-	followers(1)
+	awaitFollowers(1)
 	if log := f.Logs.String(); strings.Contains(log, "request failed") {
 		t.Errorf("log after a replica has left = %s, want no failed request", log)
 	}
 
+	// A third client sends a malformed message.
 	broken, _ := open("broken")
 	if err := broken.Send(&pb.ExchangeMessage{Frames: []byte{0xff}}); err != nil {
 		t.Fatal(err)
@@ -100,6 +112,7 @@ func TestUpgradedStreamEnds(t *testing.T) {
 		t.Errorf("Receive after a malformed message = %v, want an error from the node", err)
 	}
 
+	// The node shuts down while the first client is still connected.
 	if err := f.Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +123,7 @@ func TestUpgradedStreamEnds(t *testing.T) {
 }
 
 // Dial falls back to gRPC if a proxy does not forward the upgrade. A node that lacks the upgrade looks the same.
-func TestFallbackToGRPC(t *testing.T) {
+func TestDialFallsBackToGRPCWithoutUpgrade(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	target, err := url.Parse(f.URL)
@@ -182,7 +195,8 @@ func TestUpgradeOnlyOverHTTP1(t *testing.T) {
 	}
 }
 
-// Shed ends the streams of clients. Other nodes keep theirs, because a lagging node needs them to catch up.
+// A lagging node calls Server.Shed to make its callers move to another node. That closes the streams of clients. Other
+// nodes keep theirs, because the lagging node needs them to catch up.
 func TestShedEndsStreamsOfClients(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)

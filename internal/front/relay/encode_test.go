@@ -52,8 +52,9 @@ func setNonZero(t *testing.T, v reflect.Value) {
 	}
 }
 
-// checkFields sets each field of base in turn. That must change the message, or cause an error that names the field.
-func checkFields[T any, M proto.Message](t *testing.T, base T, encode func(T) (M, error), except ...string) {
+// checkNoFieldDropped sets each field of base in turn, but for those in except, and encodes the result. Setting a field
+// must change the encoded message or cause an error, and errNotEncoded must name the field.
+func checkNoFieldDropped[T any, M proto.Message](t *testing.T, base T, encode func(T) (M, error), except ...string) {
 	t.Helper()
 	plain, err := encode(base)
 	if err != nil {
@@ -77,13 +78,13 @@ func checkFields[T any, M proto.Message](t *testing.T, base T, encode func(T) (M
 
 // Each field of a write either changes the forwarded message or causes an error. None is silently dropped.
 func TestNoFieldIsDropped(t *testing.T) {
-	checkFields(t, service.WriteRequest{Target: service.ByToken}, encodeWrite, "Target")
-	checkFields(t, service.WriteRequest{Target: service.ByMatch}, encodeWrite, "Target")
+	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByToken}, encodeWrite, "Target")
+	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByMatch}, encodeWrite, "Target")
 	who := &revocation.Who{User: revocation.String("ann")}
-	checkFields(t, service.WriteRequest{Target: service.ByWho, Who: who}, encodeWrite, "Target")
-	checkFields(t, revocation.Who{}, encodeWho)
-	checkFields(t, service.Renewal{}, encodeRenewal)
-	checkFields(t, revocation.Attachment{}, func(a revocation.Attachment) (proto.Message, error) {
+	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByWho, Who: who}, encodeWrite, "Target")
+	checkNoFieldDropped(t, revocation.Who{}, encodeWho)
+	checkNoFieldDropped(t, service.Renewal{}, encodeRenewal)
+	checkNoFieldDropped(t, revocation.Attachment{}, func(a revocation.Attachment) (proto.Message, error) {
 		return encodeWrite(service.WriteRequest{Target: service.ByToken, Request: revocation.Request{Attachment: &a}})
 	})
 }

@@ -39,7 +39,7 @@ func (s *sidecar) revokeByEachProtocol() int {
 	redis := apitest.DialRedis(s, s.redis)
 	redis.Do("SETEX", "blacklist:canary", "60", "1")
 	redis.Do("REVOKD.REVOKE", "TOKEN", mint(), "LOGOUT", "SESSION")
-	return 7
+	return 7 // four API methods, OAuth and two Redis commands
 }
 
 // In every protocol, a failed revocation shows in the metrics, the log and /readyz.
@@ -100,7 +100,7 @@ func TestBadTokensNeitherAlertNorFloodTheLog(t *testing.T) {
 
 	// A real failure is still logged.
 	s.up.down.Store(true)
-	s.Post("Revoke", ann)
+	s.Post("Revoke", annRequest)
 	if !strings.Contains(s.log.String(), "kind=no_node") {
 		t.Errorf("log after a Revoke while the node is down = %s, want kind=no_node", s.log.String())
 	}

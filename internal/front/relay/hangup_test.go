@@ -20,7 +20,7 @@ import (
 
 const methods = "/revokd.v1.RevocationService/"
 
-func overHTTP1(path, kind, body string) string {
+func rawHTTP1Request(path, kind, body string) string {
 	const format = "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s"
 	return fmt.Sprintf(format, path, kind, len(body), body)
 }
@@ -36,7 +36,7 @@ func cancelledGRPC(t *testing.T, method, body string) string {
 		{":path", methods + method},
 		{"content-type", "application/grpc"},
 	} {
-		_ = fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}) // a buffer takes everything
+		_ = fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}) // writing to a buffer cannot fail
 	}
 	m, _ := proto.Marshal(apitest.Request(t, method, body))
 	_ = frames.WriteSettings()
@@ -46,8 +46,8 @@ func cancelledGRPC(t *testing.T, method, body string) string {
 	return http2.ClientPreface + out.String()
 }
 
-// hangUp sends a request and the end of the connection together.
-func hangUp(t *testing.T, url, request string) {
+// sendAndHangUp sends the raw request, and closes its side of the connection without waiting for the response.
+func sendAndHangUp(t *testing.T, url, request string) {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
@@ -76,7 +76,7 @@ func TestRevocationSurvivesCallerHangingUp(t *testing.T) {
 				for i := range 5 {
 					user := fmt.Sprint(what, i)
 					raw := at.node.Mint(devissuer.Params{Sub: user})
-					hangUp(t, url, request(strings.NewReplacer("$token", raw, "$user", user).Replace(body)))
+					sendAndHangUp(t, url, request(strings.NewReplacer("$token", raw, "$user", user).Replace(body)))
 					apitest.Eventually(t, "the token is revoked", func() bool {
 						return at.node.Post("Check", `{"token":"`+raw+`"}`).Field("verdict") == "VERDICT_REVOKED"
 					})
@@ -88,16 +88,16 @@ func TestRevocationSurvivesCallerHangingUp(t *testing.T) {
 			"Logout": `{"token":"$token"}`, "Revoke": `{"token":"$token"}`,
 			"RevokeBatch": `{"items":[{"token":"$token"}]}`, "Block": `{"who":{"user":"$user"}}`,
 		} {
-			plain := func(body string) string { return overHTTP1(methods+method, "application/json", body) }
+			plain := func(body string) string { return rawHTTP1Request(methods+method, "application/json", body) }
 			try(method, at.url, body, plain)
 			try(method+"-fast-path", at.url, body, func(body string) string {
 				// The checks before the write move the connection to the server's HTTP/1.1 fast path.
-				return strings.Repeat(overHTTP1(apitest.CheckPath, "application/json", "{}"), 3) + plain(body)
+				return strings.Repeat(rawHTTP1Request(apitest.CheckPath, "application/json", "{}"), 3) + plain(body)
 			})
 			try(method+"-gRPC", at.url, body, func(body string) string { return cancelledGRPC(t, method, body) })
 		}
 		try("OAuth", at.url, "token=$token", func(body string) string {
-			return overHTTP1(oauth.RevokePath, apitest.FormType, body)
+			return rawHTTP1Request(oauth.RevokePath, apitest.FormType, body)
 		})
 		try("Redis", at.redis, "REVOKD.REVOKE TOKEN $token LOGOUT SESSION\r\n", strings.Clone)
 	}

@@ -13,6 +13,7 @@ import (
 func TestSidecarReportsLateTokens(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
+	// Revoke a session in the sidecar's replica.
 	session, err := revocation.ParseMatch("sid=canary")
 	if err == nil {
 		_, _, err = s.Node.Write(t.Context(), []revocation.Request{{Match: session}}, node.WriteOptions{})
@@ -21,6 +22,7 @@ func TestSidecarReportsLateTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Check a token that is issued for that session a minute later.
 	s.Advance(time.Minute)
 	s.Post("Check", `{"token":"`+s.MintJSON(`{"sub":"canary","sid":"canary"}`)+`"}`)
 	_, health := s.Get("/readyz")

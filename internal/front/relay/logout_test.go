@@ -13,28 +13,32 @@ import (
 func TestForwardsLogouts(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
-	s.node.Advance(499 * time.Millisecond) // so that a logout hardly waits
+	// A logout waits for the next whole second. The clock starts at a half second, so this leaves only 1 ms to wait.
+	s.node.Advance(499 * time.Millisecond)
 	redis := apitest.DialRedis(t, s.redis)
 
 	// Each case has a new user $U with an access token $A, its refresh token $R, and a token O on another device.
 	for i, c := range []struct {
-		request string // JSON, or the arguments of REVOKD.REVOKE
-		answer  string // a part of the expected response
-		revoked string // the letters of the tokens that are revoked afterwards
+		request     string // JSON, or the arguments of REVOKD.REVOKE
+		wantAnswer  string // a part of the expected response
+		wantRevoked string // the letters of the tokens that are revoked afterwards
 	}{
-		{`{"token":"$A","refreshToken":"$R"}`, "OUTCOME_REVOKED", "AR"},
-		{`{"token":"$A","scope":"LOGOUT_SCOPE_OTHER_DEVICES","reason":"typo"}`, "reason_unknown", "RO"},
-		{`{"token":"$A","refreshToken":"opaque"}`, "refresh token", "A"},
-		{"TOKEN $A LOGOUT SESSION", "revoked", "A"},
-		{"logout session refresh $R token $A REASON typo", "reason_unknown", "AR"},
-		{"TOKEN $A LOGOUT EVERYWHERE", "revoked", "ARO"},
-		{"TOKEN $A LOGOUT OTHER-DEVICES REFRESH $R", "revoked", "O"},
-		{"USER $U LOGOUT EVERYWHERE", "revoked", "ARO"},
-		{"USER $U LOGOUT SESSION", "REFUSED", ""},
-		{"TENANT t LOGOUT EVERYWHERE", "needs TOKEN or USER", ""},
-		{"TOKEN $A LOGOUT ALL", "LOGOUT is", ""},
-		{"TOKEN $A LOGOUT SESSION SCOPE USER", "syntax error", ""},
-		{"TOKEN $A LOGOUT SESSION LOGOUT EVERYWHERE", "syntax error", ""},
+		{request: `{"token":"$A","refreshToken":"$R"}`, wantAnswer: "OUTCOME_REVOKED", wantRevoked: "AR"},
+		{
+			request:    `{"token":"$A","scope":"LOGOUT_SCOPE_OTHER_DEVICES","reason":"typo"}`,
+			wantAnswer: "reason_unknown", wantRevoked: "RO",
+		},
+		{request: `{"token":"$A","refreshToken":"opaque"}`, wantAnswer: "refresh token", wantRevoked: "A"},
+		{request: "TOKEN $A LOGOUT SESSION", wantAnswer: "revoked", wantRevoked: "A"},
+		{request: "logout session refresh $R token $A REASON typo", wantAnswer: "reason_unknown", wantRevoked: "AR"},
+		{request: "TOKEN $A LOGOUT EVERYWHERE", wantAnswer: "revoked", wantRevoked: "ARO"},
+		{request: "TOKEN $A LOGOUT OTHER-DEVICES REFRESH $R", wantAnswer: "revoked", wantRevoked: "O"},
+		{request: "USER $U LOGOUT EVERYWHERE", wantAnswer: "revoked", wantRevoked: "ARO"},
+		{request: "USER $U LOGOUT SESSION", wantAnswer: "REFUSED"},
+		{request: "TENANT t LOGOUT EVERYWHERE", wantAnswer: "needs TOKEN or USER"},
+		{request: "TOKEN $A LOGOUT ALL", wantAnswer: "LOGOUT is"},
+		{request: "TOKEN $A LOGOUT SESSION SCOPE USER", wantAnswer: "syntax error"},
+		{request: "TOKEN $A LOGOUT SESSION LOGOUT EVERYWHERE", wantAnswer: "syntax error"},
 	} {
 		user := "canary-" + string(rune('a'+i))
 		tokens := map[rune]string{
@@ -48,12 +52,12 @@ func TestForwardsLogouts(t *testing.T) {
 		} else {
 			answer = redis.Do(append([]string{"REVOKD.REVOKE"}, strings.Fields(request)...)...)
 		}
-		if !strings.Contains(answer, c.answer) {
-			t.Errorf("logout %s = %s, want %q in it", c.request, answer, c.answer)
+		if !strings.Contains(answer, c.wantAnswer) {
+			t.Errorf("logout %s = %s, want %q in it", c.request, answer, c.wantAnswer)
 		}
 
 		for name, raw := range tokens {
-			if strings.ContainsRune(c.revoked, name) {
+			if strings.ContainsRune(c.wantRevoked, name) {
 				s.wantVerdict(raw, "REVOKED")
 			} else {
 				s.wantVerdict(raw, "ACTIVE")

@@ -29,12 +29,13 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/token"
 )
 
-const ann = `{"who":{"user":"canary-ann"}}`
+const annRequest = `{"who":{"user":"canary-ann"}}`
 
 // upstream stands in for the Go client between a sidecar and one real node. It records the requests, and injects the
 // faults that a test sets.
@@ -42,12 +43,12 @@ type upstream struct {
 	node clientapi.Node
 	base http.RoundTripper
 
-	down     atomic.Bool  // requests fail before they reach the node
-	noLogout atomic.Bool  // the node lacks the method Logout
-	lagging  atomic.Bool  // the sidecar's replica does not catch up with a write
-	noQuorum atomic.Bool  // the node has the write, but too few others confirm it
-	later    atomic.Int64 // [clientapi.Outcome.Later]
-	awaited  atomic.Int64 // the number of waits for the replica
+	down         atomic.Bool  // requests fail before they reach the node
+	noLogout     atomic.Bool  // the node lacks the method Logout
+	lagging      atomic.Bool  // the sidecar's replica does not catch up with a write
+	noQuorum     atomic.Bool  // the node has the write, but too few others confirm it
+	later        atomic.Int64 // a time.Duration by which a second node's cutoff may be later, for Outcome.Later
+	replicaWaits atomic.Int64 // the number of waits for the replica
 
 	mu       sync.Mutex
 	requests []*http.Request
@@ -72,8 +73,8 @@ func (u *upstream) sent() []*http.Request {
 	})
 }
 
-// Write makes one attempt. As in the Go client, the answer of an unavailable node is not final, so Outcome.Node is
-// zero.
+// Write calls the node once. If the node is unreachable or unavailable, it leaves Outcome.Node zero, which is how the
+// Go client reports that no node gave a final answer.
 func (u *upstream) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	v, err := call(ctx, u.node, func() {})
 	if err != nil && (!connect.IsWireError(err) || connect.CodeOf(err) == connect.CodeUnavailable) {
@@ -103,33 +104,34 @@ func (u *upstream) Read(ctx context.Context, call clientapi.Call) clientapi.Outc
 func (u *upstream) All(context.Context) []clientapi.Node { return []clientapi.Node{u.node} }
 
 func (u *upstream) Await(context.Context, clientapi.Node, []*pb.Position, []string) error {
-	u.awaited.Add(1)
+	u.replicaWaits.Add(1)
 	if u.lagging.Load() {
 		return context.DeadlineExceeded
 	}
 	return nil
 }
 
-// sidecar is a running sidecar. The embedded fixture sends its requests to the sidecar. Its node serves as the replica,
-// and receives no writes.
+// sidecar is a running sidecar with a node behind it. The methods of the embedded Fixture send requests to the sidecar.
+// Fixture.Node is a second, unconnected node that stands in for the sidecar's replica, so forwarded writes never reach
+// it.
 type sidecar struct {
 	*apitest.Fixture
-	node  *apitest.Fixture // the node behind the sidecar, called as an admin
-	up    *upstream
-	redis string // the address of the sidecar's Redis protocol
-	log   logtest.Buffer
-	alone atomic.Bool // no node has answered the sidecar yet
+	node      *apitest.Fixture // the node behind the sidecar, called as an admin
+	up        *upstream
+	redis     string // the address of the sidecar's Redis protocol
+	log       logtest.Buffer
+	noNodeYet atomic.Bool // no node has answered the sidecar yet
 }
 
 // startSidecar starts a node that requires credentials, and a sidecar that has the bearer token of a role.
 func startSidecar(t *testing.T, role string, change ...func(*apitest.Setup)) *sidecar {
 	t.Helper()
-	return sidecarOf(t, role, apitest.Start(t, append(change, func(c *apitest.Setup) {
+	return startSidecarFor(t, role, apitest.Start(t, append(change, func(c *apitest.Setup) {
 		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
 	})...))
 }
 
-func sidecarOf(t *testing.T, role string, node *apitest.Fixture) *sidecar {
+func startSidecarFor(t *testing.T, role string, node *apitest.Fixture) *sidecar {
 	t.Helper()
 	node.UseToken(apitest.TokenOf("admin"))
 	replica := *apitest.Start(t)
@@ -141,7 +143,7 @@ func sidecarOf(t *testing.T, role string, node *apitest.Fixture) *sidecar {
 		Health: new(health.Tracker), Status: func() metrics.Replica { return metrics.Replica{} },
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &s.log}),
 		Nodes: func() clientapi.Nodes {
-			if s.alone.Load() {
+			if s.noNodeYet.Load() {
 				return nil
 			}
 			return s.up
@@ -211,8 +213,8 @@ func (s *sidecar) wantWritesFail(message string) {
 	for name, r := range map[string]apitest.Reply{
 		"Revoke":       s.Post("Revoke", `{"token":"`+mint()+`"}`),
 		"RevokeBatch":  s.Post("RevokeBatch", `{"items":[{"token":"`+mint()+`"}]}`),
-		"Block":        s.Post("Block", ann),
-		"Unblock":      s.Post("Unblock", ann),
+		"Block":        s.Post("Block", annRequest),
+		"Unblock":      s.Post("Unblock", annRequest),
 		"RevokeStream": s.ConnectError(streamed),
 	} {
 		if r.Code != "unavailable" || r.Retry == "" || !strings.Contains(r.Text, message) {
@@ -233,7 +235,7 @@ func (s *sidecar) wantWritesFail(message string) {
 
 // The sidecar forwards each unary method to the node, and waits for its replica after those that change verdicts. The
 // calls build on each other.
-func TestForwardsCalls(t *testing.T) {
+func TestForwardsUnaryCallsAndAwaitsReplica(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
@@ -241,37 +243,65 @@ func TestForwardsCalls(t *testing.T) {
 
 	for _, c := range []struct {
 		method, body, field, want string
-		verdict                   string // of raw at the node afterwards
-		waits                     int64  // for the replica
+		wantVerdict               string // the node's verdict on raw after the call
+		wantWaits                 int64  // how often the sidecar waits for its replica
 	}{
-		{"Rehearse", `{"revoke":` + ann + `}`, "result.outcome", "OUTCOME_REVOKED", "ACTIVE", 0},
-		{"Diagnose", `{"tokens":["` + raw + `"]}`, "logouts.0.name", "session", "ACTIVE", 0},
-		{"Block", ann, "outcome", "OUTCOME_REVOKED", "REVOKED", 1},
-		{"Explain", `{"token":"` + raw + `"}`, "verdict.verdict", "VERDICT_REVOKED", "REVOKED", 0},
-		{"Unblock", ann, "outcome", "OUTCOME_UNBLOCKED", "ACTIVE", 1},
-		{"Status", `{}`, "node", "n1", "ACTIVE", 0},
-		{"Rotate", refresh, "outcome", "ROTATION_ROTATED", "ACTIVE", 0},
-		{"RotateBatch", `{"items":[` + refresh + `]}`, "results.0.response.outcome", "ROTATION_REPEATED", "ACTIVE", 0},
-		{"Revoke", `{"token":"` + raw + `"}`, "outcome", "OUTCOME_REVOKED", "REVOKED", 1},
-		{"RevokeBatch", `{"items":[` + ann + `]}`, "results.0.response.outcome", "OUTCOME_REVOKED", "REVOKED", 1},
+		{
+			method: "Rehearse", body: `{"revoke":` + annRequest + `}`, field: "result.outcome",
+			want: "OUTCOME_REVOKED", wantVerdict: "ACTIVE", wantWaits: 0,
+		},
+		{
+			method: "Diagnose", body: `{"tokens":["` + raw + `"]}`, field: "logouts.0.name",
+			want: "session", wantVerdict: "ACTIVE", wantWaits: 0,
+		},
+		{
+			method: "Block", body: annRequest, field: "outcome", want: "OUTCOME_REVOKED", wantVerdict: "REVOKED",
+			wantWaits: 1,
+		},
+		{
+			method: "Explain", body: `{"token":"` + raw + `"}`, field: "verdict.verdict",
+			want: "VERDICT_REVOKED", wantVerdict: "REVOKED", wantWaits: 0,
+		},
+		{
+			method: "Unblock", body: annRequest, field: "outcome", want: "OUTCOME_UNBLOCKED", wantVerdict: "ACTIVE",
+			wantWaits: 1,
+		},
+		{method: "Status", body: `{}`, field: "node", want: "n1", wantVerdict: "ACTIVE", wantWaits: 0},
+		{
+			method: "Rotate", body: refresh, field: "outcome", want: "ROTATION_ROTATED",
+			wantVerdict: "ACTIVE", wantWaits: 0,
+		},
+		{
+			method: "RotateBatch", body: `{"items":[` + refresh + `]}`,
+			field: "results.0.response.outcome", want: "ROTATION_REPEATED", wantVerdict: "ACTIVE", wantWaits: 0,
+		},
+		{
+			method: "Revoke", body: `{"token":"` + raw + `"}`, field: "outcome", want: "OUTCOME_REVOKED",
+			wantVerdict: "REVOKED", wantWaits: 1,
+		},
+		{
+			method: "RevokeBatch", body: `{"items":[` + annRequest + `]}`, field: "results.0.response.outcome",
+			want: "OUTCOME_REVOKED", wantVerdict: "REVOKED", wantWaits: 1,
+		},
 	} {
 		if r := s.Post(c.method, c.body); r.Field(c.field) != c.want {
 			t.Errorf("%s = %+v, want %s in %s", c.method, r, c.want, c.field)
 		}
-		if got := s.up.awaited.Swap(0); got != c.waits {
-			t.Errorf("%s: %d waits for the replica, want %d", c.method, got, c.waits)
+		if got := s.up.replicaWaits.Swap(0); got != c.wantWaits {
+			t.Errorf("%s: %d waits for the replica, want %d", c.method, got, c.wantWaits)
 		}
-		s.wantVerdict(raw, c.verdict)
+		s.wantVerdict(raw, c.wantVerdict)
 	}
 }
 
-// The node gets the sidecar's credential, never the caller's. The caller gets the consistency token and the request id.
-func TestForwardsHeaders(t *testing.T) {
+// The node gets the caller's Revokd-After and Traceparent headers, but not its credential or cookies. The caller gets
+// the node's Revokd-After header and request id.
+func TestForwardsHeadersButNotCallerCredential(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	s.Send(http.MethodPost, apitest.RevocationPath+"Status", "application/json", "{}", server.HeaderAfter, "earlier")
-	res, body := s.Send(http.MethodPost, apitest.RevocationPath+"Revoke", "application/json", ann,
+	res, body := s.Send(http.MethodPost, apitest.RevocationPath+"Revoke", "application/json", annRequest,
 		"Authorization", "Bearer "+apitest.TokenOf("admin"), "Cookie", "a=b", "Traceparent", trace)
 
 	sent, lines := s.up.sent(), s.node.AuditOf("write")
@@ -279,10 +309,12 @@ func TestForwardsHeaders(t *testing.T) {
 		t.Fatalf("the node has %d requests and %d audit lines after Revoke = %s, want 2 and 1",
 			len(sent), len(lines), body)
 	}
-	if got := sent[0].Header.Get(server.HeaderAfter); got != "earlier" {
+	statusRequest, revokeRequest := sent[0], sent[1]
+	if got := statusRequest.Header.Get(server.HeaderAfter); got != "earlier" {
 		t.Errorf("Revokd-After at the node = %q, want %q", got, "earlier")
 	}
-	if h := sent[1].Header; h.Get("Traceparent") != trace || h.Get("Cookie") != "" || lines[0]["role"] != "writer" {
+	if h := revokeRequest.Header; h.Get("Traceparent") != trace || h.Get("Cookie") != "" ||
+		lines[0]["role"] != "writer" {
 		t.Errorf("the node got the headers %v and audited %v, want Traceparent, no Cookie and the role writer",
 			h, lines[0])
 	}
@@ -300,9 +332,10 @@ func TestForwardsStream(t *testing.T) {
 	s := startSidecar(t, "writer")
 	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
 	last, trailer, err := s.stream(raw)
-	if after := trailer.Get(server.HeaderAfter); last.GetRevoked() != 1 || after == "" || s.up.awaited.Load() != 1 {
+	if after := trailer.Get(server.HeaderAfter); last.GetRevoked() != 1 || after == "" ||
+		s.up.replicaWaits.Load() != 1 {
 		t.Errorf("RevokeStream = %v, %v, trailer %v, after %d waits; want 1 revoked, Revokd-After and 1 wait",
-			last, err, trailer, s.up.awaited.Load())
+			last, err, trailer, s.up.replicaWaits.Load())
 	}
 	s.wantVerdict(raw, "REVOKED")
 }
@@ -316,7 +349,7 @@ func TestForwardsRedis(t *testing.T) {
 		"SETEX blacklist:ID 7200 logged-out", "SETEX blacklist:RAW 7200 1", "REVOKD.REVOKE USER ID",
 		"REVOKD.REVOKE SESSION ID", "REVOKD.REVOKE TOKEN RAW SCOPE SESSION",
 	} {
-		id := fmt.Sprint("canary-", s.up.awaited.Load()) // a new id for each command
+		id := fmt.Sprint("canary-", s.up.replicaWaits.Load()) // a new id for each command
 		raw := s.Mint(devissuer.Params{Sub: id, Sid: id, Claims: map[string]any{"jti": id}})
 		s.wantVerdict(raw, "ACTIVE")
 		got := c.Do(strings.Fields(strings.NewReplacer("ID", id, "RAW", raw).Replace(command))...)
@@ -332,8 +365,9 @@ func TestForwardsRedis(t *testing.T) {
 	c.Script("REVOKD.ROTATE " + s.Mint(devissuer.Params{Sub: "canary", Sid: "s1"}) + ` -> ["outcome" "rotated"...`)
 }
 
-// OAuth revocations use the sidecar's credential. A provider's message must prove its own origin, and gets none.
-func TestForwardsForms(t *testing.T) {
+// OAuth revocations are forwarded with the sidecar's credential. A back-channel logout of an identity provider is
+// forwarded without it, because its signature must authenticate it.
+func TestSidecarCredentialIsSentForOAuthButNotProviders(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	one, other := s.Mint(devissuer.Params{Sub: "canary-ann"}), s.Mint(devissuer.Params{Sub: "canary-bob"})
@@ -342,18 +376,24 @@ func TestForwardsForms(t *testing.T) {
 	for i, c := range []struct {
 		path          string
 		form          url.Values
-		status        int
-		authorization string // at the node
+		wantStatus    int
+		authorization string // the Authorization header that the node must get
 	}{
-		{oauth.RevokePath, url.Values{"token": {one}}, 200, "Bearer " + apitest.TokenOf("writer")},
-		{oauth.RevokePath, url.Values{"token": {"opaque"}}, 400, "Bearer " + apitest.TokenOf("writer")},
-		{provider.BackchannelPath, url.Values{"logout_token": {logout}}, 200, ""},
-		{provider.BackchannelPath, url.Values{"logout_token": {one}}, 400, ""},
+		{
+			path: oauth.RevokePath, form: url.Values{"token": {one}}, wantStatus: 200,
+			authorization: "Bearer " + apitest.TokenOf("writer"),
+		},
+		{
+			path: oauth.RevokePath, form: url.Values{"token": {"opaque"}}, wantStatus: 400,
+			authorization: "Bearer " + apitest.TokenOf("writer"),
+		},
+		{path: provider.BackchannelPath, form: url.Values{"logout_token": {logout}}, wantStatus: 200},
+		{path: provider.BackchannelPath, form: url.Values{"logout_token": {one}}, wantStatus: 400},
 	} {
 		res, body := s.Send(http.MethodPost, c.path, apitest.FormType, c.form.Encode())
-		if got := s.up.sent()[i].Header.Get("Authorization"); res.StatusCode != c.status || got != c.authorization {
+		if got := s.up.sent()[i].Header.Get("Authorization"); res.StatusCode != c.wantStatus || got != c.authorization {
 			t.Errorf("POST %s = %s %s, forwarded with the credential %q, want %d and %q",
-				c.path, res.Status, body, got, c.status, c.authorization)
+				c.path, res.Status, body, got, c.wantStatus, c.authorization)
 		}
 	}
 	s.wantVerdict(one, "REVOKED")
@@ -363,7 +403,8 @@ func TestForwardsForms(t *testing.T) {
 // The node verifies a webhook, so the headers that authenticate it must arrive there.
 func TestForwardsWebhook(t *testing.T) {
 	t.Parallel()
-	s := sidecarOf(t, "writer", apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}}))
+	s := startSidecarFor(t, "writer",
+		apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}}))
 	event := fmt.Sprintf(`{"user":"canary","time":%d}`, apitest.Noon.Unix())
 	for secret, want := range map[string]int{"wrong": 401, apitest.OtherSecret: 204} {
 		res, body := s.Send(http.MethodPost, provider.WebhookPath, "application/json", event, "Authorization", secret)
@@ -386,16 +427,19 @@ func TestForwardsWebhook(t *testing.T) {
 }
 
 // A sidecar answers checks itself, and repeats a sample of them at the node without the signature.
-func TestSamplesChecks(t *testing.T) {
+func TestSidecarSendsSampleOfChecksToNode(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
 	if got := s.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_ACTIVE" || len(s.up.sent()) > 0 {
 		t.Errorf("Check = %s after %d requests to the node, want VERDICT_ACTIVE and none", got, len(s.up.sent()))
 	}
-	apitest.Eventually(t, "the node has seen the check", func() bool {
+	wait.ForSuccess(t, 20*time.Second, "the node has seen the check", func() error {
 		_, page := s.node.Get("/metrics")
-		return strings.Contains(page, `revokd_checks_total{cause="",verdict="active"} 1`)
+		if want := `revokd_checks_total{cause="",verdict="active"} 1`; !strings.Contains(page, want) {
+			return fmt.Errorf("GET /metrics = %s, want %s in it", page, want)
+		}
+		return nil
 	})
 }
 
@@ -420,6 +464,7 @@ func TestRefusesAdministration(t *testing.T) {
 		}
 	}
 
+	// The lower bound on tried guards against a filter above that matches too few routes.
 	if sent := s.up.sent(); tried < 15 || len(sent) > 0 {
 		t.Errorf("%d routes were tried and %d requests reached the node, want at least 15 and 0", tried, len(sent))
 	}
@@ -445,13 +490,14 @@ func TestForwardsRefusals(t *testing.T) {
 	}
 
 	s = startSidecar(t, "reader")
-	if r := s.Post("Revoke", ann); r.Code != "permission_denied" {
+	if r := s.Post("Revoke", annRequest); r.Code != "permission_denied" {
 		t.Errorf("Revoke with the credential of a reader = %+v, want permission_denied", r)
 	}
 	apitest.DialRedis(t, s.redis).Script("SETEX blacklist:canary 60 1 -> -NOPERM ...")
 }
 
-// A caller would take 401 for a fault of its own credential, so a rejected sidecar is reported as an outage.
+// If the node rejects the sidecar's credential, the caller gets "unavailable". A 401 would make it blame its own
+// credential.
 func TestRejectedSidecarCredentialIsAnOutage(t *testing.T) {
 	t.Parallel()
 	startSidecar(t, "nobody").wantWritesFail("do not accept the credential of this sidecar")
@@ -463,9 +509,9 @@ func TestWritesFailWhileNodeIsDown(t *testing.T) {
 	s := startSidecar(t, "writer")
 
 	// At first the sidecar has never reached a node. Then it knows one, which is down.
-	s.alone.Store(true)
+	s.noNodeYet.Store(true)
 	s.wantWritesFail("no node has answered")
-	s.alone.Store(false)
+	s.noNodeYet.Store(false)
 	s.up.down.Store(true)
 	s.wantWritesFail("no node has answered")
 	if n := s.node.Node.Status().Table.Items; n != 0 {
@@ -485,7 +531,7 @@ func TestWritesFailWhileNodeIsDown(t *testing.T) {
 	}
 
 	s.up.down.Store(false)
-	if r := s.Post("Revoke", ann); r.Code != "ok" {
+	if r := s.Post("Revoke", annRequest); r.Code != "ok" {
 		t.Errorf("Revoke after the outage = %+v, want ok", r)
 	}
 }
@@ -494,7 +540,8 @@ func TestWritesFailWhileNodeIsDown(t *testing.T) {
 func TestCallerLearnsThatNodeIsNotReady(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer", func(c *apitest.Setup) { c.NoRun = true })
-	if r := s.Post("Revoke", ann); r.Code != "unavailable" || r.Detail.GetKind() != "not_ready" || r.Retry == "" {
+	if r := s.Post("Revoke", annRequest); r.Code != "unavailable" || r.Detail.GetKind() != "not_ready" ||
+		r.Retry == "" {
 		t.Errorf("Revoke = %+v, want unavailable of the kind not_ready, with Retry-After", r)
 	}
 
@@ -512,33 +559,35 @@ func TestWritesFailWhileReplicaLags(t *testing.T) {
 	s.up.lagging.Store(true)
 	s.wantWritesFail("do not see it yet")
 
-	// A reused refresh token is the exception: its session has ended, and the caller must learn that.
+	// Rotate succeeds anyway if it detects a reused refresh token, because the caller must learn that the session is
+	// revoked. The minute between the calls exceeds the grace period for retries.
 	refresh := `{"token":"` + s.Mint(devissuer.Params{Sub: "canary-bob", Sid: "s1"}) + `"}`
 	s.Post("Rotate", refresh)
 	s.node.Advance(time.Minute)
-	s.up.awaited.Store(0)
-	if r := s.Post("Rotate", refresh); r.Field("outcome") != "ROTATION_REUSED" || s.up.awaited.Load() != 1 {
+	s.up.replicaWaits.Store(0)
+	if r := s.Post("Rotate", refresh); r.Field("outcome") != "ROTATION_REUSED" || s.up.replicaWaits.Load() != 1 {
 		t.Errorf("second Rotate = %+v after %d waits for the replica, want ROTATION_REUSED and 1",
-			r, s.up.awaited.Load())
+			r, s.up.replicaWaits.Load())
 	}
 }
 
-// A write that missed its quorum returns a consistency token only if the sidecar's replica has the write. A client
-// library sends that token with every check, and would otherwise get no verdict for any user.
+// A write that missed its quorum returns a Revokd-After header only if the sidecar's replica has the write. A client
+// library sends that header with every check, so a replica without the write would answer unknown for every user.
 func TestUnconfirmedWriteLocksNobodyOut(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	s.up.noQuorum.Store(true)
 	for _, lacks := range []bool{false, true} {
 		s.up.lagging.Store(lacks)
-		res, body := s.Send(http.MethodPost, rpc.RevocationServiceRevokeProcedure, "application/json", ann)
+		res, body := s.Send(http.MethodPost, rpc.RevocationServiceRevokeProcedure, "application/json", annRequest)
 		if res.StatusCode != http.StatusGatewayTimeout || (res.Header.Get(server.HeaderAfter) == "") != lacks {
 			t.Errorf("Revoke = %s %v %s, want 504, with Revokd-After: %t", res.Status, res.Header, body, !lacks)
 		}
 	}
 }
 
-// After a retry, another node may have chosen a later cutoff. usable_after must cover that one too.
+// usable_after is the time from which newly issued tokens are accepted. If a write was also sent to a second node,
+// which may have revoked tokens up to 3 s later, the sidecar adds those 3 s.
 func TestUsableAfterCoversRetries(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -547,7 +596,9 @@ func TestUsableAfterCoversRetries(t *testing.T) {
 	want := direct.AsTime().Add(3 * time.Second).Format(time.RFC3339Nano)
 
 	batch := s.Post("RevokeBatch", `{"items":[{"who":{"user":"canary-bob"}}]}`)
-	for _, got := range []string{s.Post("Revoke", ann).Field("usableAfter"), batch.Field("results.0.response.usableAfter")} {
+	for _, got := range []string{
+		s.Post("Revoke", annRequest).Field("usableAfter"), batch.Field("results.0.response.usableAfter"),
+	} {
 		if got != want {
 			t.Errorf("usableAfter through the sidecar = %s, want %s", got, want)
 		}

@@ -19,7 +19,7 @@ func BenchmarkItems(b *testing.B) {
 	const each = 1000
 	var messages [][]byte
 	for m := range 200 {
-		req := &revokdv1.RevokeBatchRequest{Items: items(m*each, each)}
+		req := &revokdv1.RevokeBatchRequest{Items: jtiRevocations(m*each, each)}
 		raw, err := proto.Marshal(req)
 		if err != nil {
 			b.Fatal(err)

@@ -27,7 +27,7 @@ func confirmationIn(err error) *revokdv1.Confirmation {
 	return nil
 }
 
-func wideRequest(claims map[string]string, options *revokdv1.WriteOptions) *revokdv1.RevokeRequest {
+func revokeByClaims(claims map[string]string, options *revokdv1.WriteOptions) *revokdv1.RevokeRequest {
 	return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: claims}}, Options: options}
 }
 
@@ -39,9 +39,12 @@ func TestWideRevocationNeedsConfirmation(t *testing.T) {
 	admin, other := s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1"), s.Source(t, pki.RoleAdmin, "toor").ClientConfig("n1")
 	s.As(admin)
 	iss := map[string]string{"iss": "https://dev.revokd.test"}
+	// revoke calls Revoke with a confirmation code and an idempotency key, either of which may be empty. It returns the
+	// response, or else the node's request for a confirmation.
 	revoke := func(claims map[string]string, code, key string) (*revokdv1.RevokeResponse, *revokdv1.Confirmation) {
 		t.Helper()
-		r, err := s.Client().Revoke(t.Context(), connect.NewRequest(wideRequest(claims, &revokdv1.WriteOptions{Confirmation: code, IdempotencyKey: key})))
+		r, err := s.Client().Revoke(t.Context(),
+			connect.NewRequest(revokeByClaims(claims, &revokdv1.WriteOptions{Confirmation: code, IdempotencyKey: key})))
 		if err == nil {
 			return r.Msg, nil
 		}
@@ -51,11 +54,11 @@ func TestWideRevocationNeedsConfirmation(t *testing.T) {
 		}
 		return nil, c
 	}
-	live := func() int { return s.Node.Status().Table.Items }
+	recordCount := func() int { return s.Node.Status().Table.Items }
 
 	for name, claims := range map[string]map[string]string{"{}": nil, "{iss}": iss} {
 		// The first call describes the effect, and stores nothing.
-		before := live()
+		before := recordCount()
 		_, c := revoke(claims, "", "")
 		if c.GetCode() == "" || !c.GetExpiresAt().AsTime().Equal(s.Clock.Now().Add(admission.ConfirmTime)) ||
 			c.GetLiveRecords() != int64(before) || len(c.GetIssuers()) != 1 ||
@@ -63,23 +66,23 @@ func TestWideRevocationNeedsConfirmation(t *testing.T) {
 			t.Errorf("first Revoke(%s) = %v, want a code, its expiry, %d live records, one issuer and the effect",
 				name, c, before)
 		}
-		if live() != before {
-			t.Errorf("first Revoke(%s) leaves %d records, want %d as before", name, live(), before)
+		if recordCount() != before {
+			t.Errorf("first Revoke(%s) leaves %d records, want %d as before", name, recordCount(), before)
 		}
 
 		// The code confirms only the same request of the same caller.
-		if _, again := revoke(claims, c.GetCode()+"x", ""); again == nil {
+		if _, challenge := revoke(claims, c.GetCode()+"x", ""); challenge == nil {
 			t.Errorf("Revoke(%s) with a wrong code succeeded, want a refusal", name)
 		}
 		swapped := iss
 		if claims != nil {
 			swapped = nil
 		}
-		if _, again := revoke(swapped, c.GetCode(), ""); again == nil {
+		if _, challenge := revoke(swapped, c.GetCode(), ""); challenge == nil {
 			t.Errorf("Revoke of another match with the code for %s succeeded, want a refusal", name)
 		}
 		s.As(other)
-		if _, again := revoke(claims, c.GetCode(), ""); again == nil {
+		if _, challenge := revoke(claims, c.GetCode(), ""); challenge == nil {
 			t.Errorf("Revoke(%s) with another caller's code succeeded, want a refusal", name)
 		}
 		s.As(admin)
@@ -88,29 +91,31 @@ func TestWideRevocationNeedsConfirmation(t *testing.T) {
 		})); confirmationIn(err) == nil || !strings.Contains(confirmationIn(err).GetEffect(), "old or new, until it is unblocked") {
 			t.Errorf("Block(%s) with the code of Revoke = %v, want a request to confirm the block", name, err)
 		}
-		if r, again := revoke(claims, c.GetCode(), ""); again != nil ||
-			r.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || live() == before {
+		if r, challenge := revoke(claims, c.GetCode(), ""); challenge != nil ||
+			r.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || recordCount() == before {
 			t.Errorf("Revoke(%s) with its code = %v, want OUTCOME_REVOKED and a new record", name, r)
 		}
 
 		// The code stays valid for retries, whatever their idempotency key is.
 		_, c = revoke(claims, "", "k"+name)
 		for _, key := range []string{"k" + name, "k" + name, "k2" + name, ""} {
-			if _, again := revoke(claims, c.GetCode(), key); again != nil {
-				t.Errorf("repeated Revoke(%s) with the idempotency key %q = %v, want success", name, key, again)
+			if _, challenge := revoke(claims, c.GetCode(), key); challenge != nil {
+				t.Errorf("repeated Revoke(%s) with the idempotency key %q = %v, want success", name, key, challenge)
 			}
 		}
 
 		// The code expires after exactly ConfirmTime.
 		_, c = revoke(claims, "", "")
 		s.Advance(admission.ConfirmTime)
-		if _, again := revoke(claims, c.GetCode(), ""); again == nil {
+		if _, challenge := revoke(claims, c.GetCode(), ""); challenge == nil {
 			t.Errorf("Revoke(%s) with an expired code succeeded, want a refusal", name)
 		}
 	}
 
 	// A batch refuses such items. A narrower revocation and an unblock need no confirmation.
-	batch, err := s.Client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{wideRequest(iss, nil), wideRequest(nil, nil)}}))
+	batch, err := s.Client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{
+		Items: []*revokdv1.RevokeRequest{revokeByClaims(iss, nil), revokeByClaims(nil, nil)},
+	}))
 	if err != nil || batch.Msg.GetResults()[0].GetError().GetDetail().GetKind() != "confirm" ||
 		batch.Msg.GetResults()[1].GetError().GetDetail().GetKind() != "confirm" {
 		t.Errorf("RevokeBatch = %v, %v, want the error kind confirm for both items", batch, err)

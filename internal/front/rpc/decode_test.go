@@ -50,6 +50,7 @@ func TestMalformedBodyIsRefused(t *testing.T) {
 	for _, typ := range []string{"application/proto", "application/grpc-web+proto"} {
 		body := "\x0a\xff\xff\xff\xff\x0fcanary"
 		if typ != "application/proto" {
+			// Prepend the frame header of gRPC: one byte of flags, and four of length.
 			body = "\x00\x00\x00\x00" + string(rune(len(body))) + body
 		}
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath, strings.NewReader(body))
@@ -75,7 +76,8 @@ func TestDecodingLimitsValuesAndDepth(t *testing.T) {
 		return `{"claims":` + strings.Repeat(`{"a":`, n) + `1` + strings.Repeat(`}`, n) + `}`
 	}
 
-	// In JSON. A request within these limits is decoded, and then refused for another reason.
+	// In JSON. A request within the decoder's limits is decoded, and then refused for another reason. With its last
+	// element and the values around it, list(4093) is the longest list within the limit of 4096 values.
 	for _, c := range []struct{ name, method, body, limit string }{
 		{"list", "Check", list(4093), "at most 65536 bytes as JSON"}, // decoded, and then too long for claims
 		{"longer list", "Check", list(4094), tooManyLimit},
@@ -218,6 +220,7 @@ func TestUnknownProtobufFieldsAreRefused(t *testing.T) {
 		return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: m}}
 	}
 
+	// Put the unknown field into the options, into a match, and at the top level of requests.
 	options := &revokdv1.WriteOptions{}
 	addUnknownField(options)
 	narrower := match()

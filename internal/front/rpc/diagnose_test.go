@@ -47,14 +47,14 @@ func diagnose(
 	return res.Msg, strings.TrimSpace(kinds)
 }
 
-// Given an application's tokens, Diagnose reports what would go wrong with logouts, and which would reject the next
-// login.
+// Given sample tokens of an application, Diagnose reports the problems that logouts would have with them. It also says
+// which kinds of logout would lock the user out, by rejecting the tokens of the next login too.
 func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 	t.Parallel()
 	at := func(claim string, d time.Duration) string {
 		return fmt.Sprintf(`%q:%d`, claim, apitest.Noon.Add(d).Unix())
 	}
-	const one, two, refresh = `"sid":$1`, `"sid":$2`, `,"typ":"Refresh"`
+	const sid1, sid2, refresh = `"sid":$1`, `"sid":$2`, `,"typ":"Refresh"`
 	shared := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer}) // Diagnose changes nothing
 
 	type list = []string
@@ -65,29 +65,29 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 		problems string // the expected kinds
 		locksOut string // the logouts that are expected to reject the next login
 	}{
-		{name: "careful", claims: list{one, two, one + refresh, two + refresh}},
-		{name: "one token", claims: list{one}},
-		{name: "only a refresh token", claims: list{one + refresh}},
-		{name: "refresh token of the second login", claims: list{one, two, two + refresh}},
-		{name: "unmarked refresh token", claims: list{one, one + "," + at("exp", 20*time.Hour), two}},
-		{name: "a longer login", claims: list{one, two + "," + at("exp", 20*time.Hour)}},
-		{name: "one jti in a login", claims: list{one + `,"jti":$2`, one + `,"jti":$2` + refresh}},
+		{name: "complete tokens", claims: list{sid1, sid2, sid1 + refresh, sid2 + refresh}},
+		{name: "one token", claims: list{sid1}},
+		{name: "only a refresh token", claims: list{sid1 + refresh}},
+		{name: "refresh token of the second login", claims: list{sid1, sid2, sid2 + refresh}},
+		{name: "unmarked refresh token", claims: list{sid1, sid1 + "," + at("exp", 20*time.Hour), sid2}},
+		{name: "a longer login", claims: list{sid1, sid2 + "," + at("exp", 20*time.Hour)}},
+		{name: "one jti in a login", claims: list{sid1 + `,"jti":$2`, sid1 + `,"jti":$2` + refresh}},
 		{name: "no session", claims: list{"", ""}},
 		{name: "no ids", claims: list{`"jti":null`, `"jti":null,` + at("iat", -2*time.Second)}},
 		{name: "row numbers", claims: list{`"sid":41,"jti":51`, `"sid":42,"jti":52`}},
 		{name: "fallbacks", claims: list{`"sub":null,"user_id":7,"session_id":$1`, `"session_id":$2`}},
 		{name: "object as session", claims: list{`"sid":{"id":$1}`, `"sid":{"id":$2}`}},
-		{name: "further claims", claims: list{one + `,"email":"canary@example.com","username":"canary"`}},
+		{name: "further claims", claims: list{sid1 + `,"email":"canary@example.com","username":"canary"`}},
 		{
 			name: "configured claims", issuer: token.Issuer{UserClaim: "/u/id", SessionClaim: "/u/login"},
 			claims: list{`"sub":null,"u":{"id":7,"login":$1}`, `"sub":null,"u":{"id":7,"login":$2}`},
 		},
 		{
 			name: "stated lifetime", issuer: token.Issuer{LifetimeWithoutIAT: time.Hour},
-			claims: list{one + `,"iat":null,` + at("exp", time.Hour)},
+			claims: list{sid1 + `,"iat":null,` + at("exp", time.Hour)},
 		},
 
-		{name: "constant UUID in sid", claims: list{one, one}, problems: "repeated_session", locksOut: "session"},
+		{name: "constant UUID in sid", claims: list{sid1, sid1}, problems: "repeated_session", locksOut: "session"},
 		{
 			name: "constant UUID in jti", claims: list{`"jti":$1`, `"jti":$1,"n":2`},
 			problems: "repeated_jti", locksOut: "session",
@@ -95,31 +95,34 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 		{name: "word in sid", claims: list{`"sid":"web"`}, problems: "repeated_session"},
 		{name: "user in jti", claims: list{`"jti":"7"`}, problems: "repeated_jti"},
 		{name: "identical tokens", claims: list{`"jti":null`, `"jti":null`}, problems: "same_token"},
-		{name: "refresh without session", claims: list{one, refresh[1:]}, problems: "needs_refresh_token"},
-		{name: "refresh with its own session", claims: list{one, two + refresh}, problems: "needs_refresh_token"},
-		{name: "refresh without user", claims: list{one, one + `,"sub":null` + refresh}, problems: "may_miss survives"},
+		{name: "refresh without session", claims: list{sid1, refresh[1:]}, problems: "needs_refresh_token"},
+		{name: "refresh with its own session", claims: list{sid1, sid2 + refresh}, problems: "needs_refresh_token"},
 		{
-			name: "refresh without iat", claims: list{one, one + `,"iat":null` + refresh}, problems: "lockout",
+			name: "refresh without user", claims: list{sid1, sid1 + `,"sub":null` + refresh},
+			problems: "may_miss survives",
+		},
+		{
+			name: "refresh without iat", claims: list{sid1, sid1 + `,"iat":null` + refresh}, problems: "lockout",
 			locksOut: "other_devices everywhere by_id",
 		},
 		{
 			name: "stated lifetime too long", issuer: token.Issuer{LifetimeWithoutIAT: 2 * time.Hour},
-			claims: list{one + `,"iat":null,` + at("exp", time.Hour)}, problems: "needs_iat",
+			claims: list{sid1 + `,"iat":null,` + at("exp", time.Hour)}, problems: "needs_iat",
 		},
-		{name: "no iat", claims: list{one + `,"iat":null`}, problems: "lockout", locksOut: "by_id"},
-		{name: "no user", claims: list{one + `,"sub":null,"who":7`}, problems: "no_user"},
-		{name: "another user", claims: list{one, two + `,"sub":"8"`}, problems: "survives"},
-		{name: "constant user", claims: list{one + `,"sub":"login","username":"canary"`}, problems: "several_claims"},
+		{name: "no iat", claims: list{sid1 + `,"iat":null`}, problems: "lockout", locksOut: "by_id"},
+		{name: "no user", claims: list{sid1 + `,"sub":null,"who":7`}, problems: "no_user"},
+		{name: "another user", claims: list{sid1, sid2 + `,"sub":"8"`}, problems: "survives"},
+		{name: "constant user", claims: list{sid1 + `,"sub":"login","username":"canary"`}, problems: "several_claims"},
 		{name: "list as session", claims: list{`"sid":["a"]`}, problems: "incomplete"},
 		{
-			name: "clock ahead", claims: list{one + "," + at("iat", time.Minute)},
+			name: "clock ahead", claims: list{sid1 + "," + at("iat", time.Minute)},
 			problems: "incomplete may_miss survives",
 		},
-		{name: "no exp", claims: list{one + `,"exp":null`}, problems: "cut_short"},
+		{name: "no exp", claims: list{sid1 + `,"exp":null`}, problems: "cut_short"},
 		{name: "too long", claims: list{at("exp", 48*time.Hour)}, problems: "lifetime"},
 		{name: "expired", claims: list{at("exp", -time.Second)}, problems: "expired"},
 		{name: "early", claims: list{at("nbf", time.Hour)}, problems: "not_yet_valid"},
-		{name: "unknown issuer", claims: list{one, `"iss":"canary"`}, problems: "unknown_issuer"},
+		{name: "unknown issuer", claims: list{sid1, `"iss":"canary"`}, problems: "unknown_issuer"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -136,9 +139,10 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 					locksOut = append(locksOut, l.GetName())
 				}
 
-				// Compare the prediction with a real logout. That by id needs tokens that name the user 7.
-				known := l.GetName() != "by_id" || !strings.HasSuffix(c.name, " user")
-				if known && (sweep.Full(t) || c.name == "careful") {
+				// Compare the prediction with a real logout. The logout by_id is for the user 7, so skip it in the
+				// cases named "... user", whose tokens have another user or none.
+				canCompare := l.GetName() != "by_id" || !strings.HasSuffix(c.name, " user")
+				if canCompare && (sweep.Full(t) || c.name == "complete tokens") {
 					wantLogoutAsPredicted(t, apitest.WithIssuers(t, c.issuer), l, slices.Compact(slices.Clone(tokens)))
 				}
 			}
@@ -163,7 +167,8 @@ func wantLogoutAsPredicted(t *testing.T, f *apitest.Fixture, l *pb.DiagnosedLogo
 		return list
 	}
 	advanceToEndOfSecond(f)
-	revoked() // shows the tokens to the node
+	// Check the tokens once before the logout, because the node learns from checks which claims tokens have.
+	revoked()
 	r := f.Post("Logout", map[string]string{
 		"session":       `{"token":"` + tokens[0] + `"}`,
 		"other_devices": `{"token":"` + tokens[0] + `","scope":"LOGOUT_SCOPE_OTHER_DEVICES"}`,
@@ -179,6 +184,7 @@ func wantLogoutAsPredicted(t *testing.T, f *apitest.Fixture, l *pb.DiagnosedLogo
 func TestDiagnoseChangesNothing(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	// Let the node see a token without sub, so that it has statistics that Diagnose could change.
 	f.Post("Check", `{"token":"`+signAll(t, `"sub":null,"account":7`)[0]+`"}`)
 	state := func() string {
 		table, sample := f.Node.Status().Table, f.Post("Rehearse", `{"revoke":{"who":{"user":"7"}}}`)
@@ -198,7 +204,7 @@ func TestDiagnoseChangesNothing(t *testing.T) {
 }
 
 // Diagnose predicts that all logouts fail if the caller's credential does not allow them.
-func TestDiagnoseWithScopedCredential(t *testing.T) {
+func TestDiagnosePredictsRefusalOfLimitedCredential(t *testing.T) {
 	t.Parallel()
 	const iss = `iss: "https://dev.revokd.test"`
 	for limits, allowed := range map[string]bool{

@@ -27,8 +27,9 @@ const (
 	doubleSecret  = "the secret of the vectors for doubles"
 )
 
-// TestDoubleVectors plays doubleCases on a real node. Its answers are the vectors that the test doubles of the
-// libraries must reproduce; libraries/conformance/README.md has their format.
+// The libraries for other languages include fake nodes (test doubles), which must answer like a real one.
+// TestDoubleVectors runs the script doubleCases on a real node, and checks that the file doubleVectors, against which
+// the doubles are tested, has the same answers. libraries/conformance/README.md describes its format.
 func TestDoubleVectors(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(doubleCases)
@@ -153,7 +154,7 @@ func checkAll(f *apitest.Fixture, tokens map[string]string, wants []string) (req
 	return request, verdicts
 }
 
-// callMethod returns the members of a method's answer that the libraries act on.
+// callMethod calls an API method, and returns its HTTP status and those response fields that the libraries use.
 func callMethod(f *apitest.Fixture, method, request string) map[string]any {
 	res, body := f.Send(http.MethodPost, "/revokd.v1.RevocationService/"+method, "application/json", request)
 	var answer map[string]any

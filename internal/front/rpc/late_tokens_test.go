@@ -12,9 +12,16 @@ import (
 
 const lateTokens = "issued after the logout"
 
-// wantLate checks whether /readyz and Status warn of late tokens, and how many such warnings the log has.
-func (a app) wantLate(when string, shown bool, lines int) {
+// lateWarning is how a node reports tokens that were issued after their session or jti was revoked.
+type lateWarning struct {
+	shown    bool // /readyz and Status have the warning
+	logLines int  // how often it has been logged so far
+}
+
+// wantLateWarning checks the node's warnings about late tokens. when describes the step of the test.
+func (a app) wantLateWarning(when string, want lateWarning) {
 	a.t.Helper()
+	shown, lines := want.shown, want.logLines
 	_, health := a.Get("/readyz")
 	_, status := a.Send(http.MethodPost, "/revokd.v1.RevocationService/Status", "application/json", "{}")
 	for name, text := range map[string]string{"/readyz": health, "Status": status} {
@@ -50,29 +57,32 @@ func TestLateTokensAreReported(t *testing.T) {
 			old := a.signNow(c.claims)
 			a.logout(old, "")
 
+			// A token issued up to 15 s after the logout (the skew of 5 s plus 10 s) may have raced with it, and is not
+			// late.
 			a.Advance(15 * time.Second)
 			raced := a.signNow(c.claims)
 			a.Advance(time.Second)
 			show(old)
 			show(raced)
-			a.wantLate("within the skew and 10 s", false, 0)
+			a.wantLateWarning("within the skew and 10 s", lateWarning{shown: false})
 
+			// Tokens issued from now on are late.
 			for range 3 {
 				show(a.signNow(c.claims))
 			}
-			a.wantLate("after late tokens", true, 1)
+			a.wantLateWarning("after late tokens", lateWarning{shown: true, logLines: 1})
 			a.Advance(time.Minute)
 			show(a.signNow(c.claims))
-			a.wantLate("a minute later", true, 2)
+			a.wantLateWarning("a minute later", lateWarning{shown: true, logLines: 2})
 			a.Advance(10 * time.Minute)
-			a.wantLate("ten minutes later", false, 2)
+			a.wantLateWarning("ten minutes later", lateWarning{shown: false, logLines: 2})
 		})
 	}
 }
 
-// If a late token belongs to a session that continues at an identity provider, the warning says so. It does not advise
-// a withdrawal, which would accept the next tokens of that session.
-func TestLateTokensOfProvider(t *testing.T) {
+// If an identity provider keeps issuing tokens for a revoked sid, the warning says that the session goes on there. It
+// does not advise revokd withdraw, which would undo the logout. For a repeated jti it does advise that.
+func TestLateTokenWarningAdvisesNoWithdrawalForProviderSession(t *testing.T) {
 	t.Parallel()
 	for claim, session := range map[string]bool{"sid": true, "jti": false} {
 		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
@@ -93,14 +103,14 @@ func TestLateTokensOfProvider(t *testing.T) {
 	}
 }
 
-// There is no warning of late tokens for blocks and thresholds, which are meant to reject later tokens, nor for checks
-// without an iat.
+// The node warns of tokens that were issued after their logout (late tokens). It does not warn for blocks and
+// thresholds, which are meant to reject later tokens, nor if a check has no iat.
 func TestOnlyLateTokensAreReported(t *testing.T) {
 	t.Parallel()
 	a := newFastApp(t)
-	a.confirmed("Block", `"who":{"user":"blocked"}`)
-	a.confirmed("Revoke", `"who":{"user":"old"},"below":{"claim":"ver","value":2}`)
-	a.confirmed("Revoke", `"who":{"session":"s"}`)
+	a.postConfirmed("Block", `"who":{"user":"blocked"}`)
+	a.postConfirmed("Revoke", `"who":{"user":"old"},"below":{"claim":"ver","value":2}`)
+	a.postConfirmed("Revoke", `"who":{"session":"s"}`)
 	a.Advance(time.Minute)
 
 	for _, claims := range []string{`"sub":"blocked"`, `"sub":"old","ver":1`, `"sid":"s","iat":null`} {
@@ -110,5 +120,5 @@ func TestOnlyLateTokensAreReported(t *testing.T) {
 	if got := redis.Do("REVOKD.CHECK", "SESSION", "s"); !strings.Contains(got, "revoked") {
 		t.Errorf("REVOKD.CHECK SESSION s = %s, want revoked", got)
 	}
-	a.wantLate("without a late token", false, 0)
+	a.wantLateWarning("without a late token", lateWarning{shown: false})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// app signs tokens and asks a node about them.
+// app plays an application: it signs tokens, and calls a node to check them and log them out.
 type app struct {
 	*apitest.Fixture
 	t *testing.T
@@ -24,7 +24,8 @@ func newApp(t *testing.T) app {
 	return app{f, t}
 }
 
-// sign returns a token without jti, unless claims has one, that is issued this many seconds from the start.
+// sign returns a token with these JSON claims whose iat is apitest.Noon plus seconds. It is valid for an hour, and has
+// no jti unless claims has one.
 func (a app) sign(seconds int64, claims string) string {
 	iat := apitest.Noon.Unix() + seconds
 	return apitest.Sign(a.t, fmt.Sprintf(`{"jti":null,"iat":%d,"exp":%d,%s}`, iat, iat+3600, claims))
@@ -57,7 +58,7 @@ func (a app) oauthRevoke(raw string) int {
 
 // Some applications put a constant or the user's id into sid or jti. A logout must then affect neither other users nor
 // the next login.
-func TestLogoutWithRepeatedIDs(t *testing.T) {
+func TestLogoutOfNonUniqueIDSparesOtherUsersAndNextLogin(t *testing.T) {
 	t.Parallel()
 	const uuid = "7c9e6679-7425-40de-944b-e07fc1f90a$"
 	for _, claims := range []string{ // $ is the user's number
@@ -94,22 +95,23 @@ func TestLogoutWithRepeatedIDs(t *testing.T) {
 
 // A short sid or jti, such as a row number, is revoked for its user and for checks that name no user. Another user's
 // token with the same id stays active.
-func TestLogoutWithShortIDs(t *testing.T) {
+func TestLogoutOfShortIDSparesOtherUsers(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
-	const row = `"sub":"ann","sid":17`
+	// Log out two tokens with a short jti, and a session with a short sid together with its refresh token.
+	const shortSession = `"sub":"ann","sid":17`
 	refresh := a.sign(-900, `"sid":17,"type":"refresh"`)
-	float := fmt.Sprintf(`"sub":"ann","jti":"29","exp":%d.25`, apitest.Noon.Unix()+600)
-	notes := a.logout(a.sign(-60, `"sub":"ann","jti":"28"`), "") + a.logout(a.sign(-60, float), "") +
-		a.logout(a.sign(-60, row), `,"refreshToken":"`+refresh+`"`)
+	fractionalExp := fmt.Sprintf(`"sub":"ann","jti":"29","exp":%d.25`, apitest.Noon.Unix()+600)
+	notes := a.logout(a.sign(-60, `"sub":"ann","jti":"28"`), "") + a.logout(a.sign(-60, fractionalExp), "") +
+		a.logout(a.sign(-60, shortSession), `,"refreshToken":"`+refresh+`"`)
 	if notes != "" {
 		t.Errorf("Logout notes = %q, want none", notes)
 	}
 
-	a.wantVerdict("REVOKED", "an earlier token", a.sign(-900, row))
-	a.wantVerdict("REVOKED", "a later token", a.sign(1, row))
+	a.wantVerdict("REVOKED", "an earlier token", a.sign(-900, shortSession))
+	a.wantVerdict("REVOKED", "a later token", a.sign(1, shortSession))
 	a.wantVerdict("REVOKED", "a token without the user", refresh)
-	a.wantVerdict("REVOKED", "a token with a fraction in exp", a.sign(-60, float))
+	a.wantVerdict("REVOKED", "a token with a fraction in exp", a.sign(-60, fractionalExp))
 	a.wantVerdict("ACTIVE", "another user", a.sign(-60, `"sub":"bob","sid":17`))
 
 	// Checks that have only the ids, or only some claims, find such logouts too.
@@ -134,7 +136,7 @@ func TestLogoutWithShortIDs(t *testing.T) {
 
 // A short sid may be the same on all devices. A logout of the other devices therefore exempts only this login's tokens,
 // and not all with that sid.
-func TestOtherDevicesWithShortSession(t *testing.T) {
+func TestLogoutOfOtherDevicesRevokesThoseWithSameShortSID(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	const ann = `"sub":"ann","sid":41`
@@ -145,10 +147,11 @@ func TestOtherDevicesWithShortSession(t *testing.T) {
 }
 
 // If all logins of a user share a sid, repeating an old OAuth revocation does not revoke a newer login.
-func TestReplayedLogoutEndsNoLaterLogin(t *testing.T) {
+func TestReplayedLogoutSparesLaterLogin(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	const ann = `"sub":"41","sid":"41","type":"refresh"`
+	// Revoke the same token now and a minute later. The login checked below lies between the two calls.
 	for range 2 {
 		if status := a.oauthRevoke(a.sign(-60, ann)); status != http.StatusOK {
 			t.Errorf("POST /oauth2/revoke = %d, want 200", status)
@@ -161,10 +164,10 @@ func TestReplayedLogoutEndsNoLaterLogin(t *testing.T) {
 }
 
 // A logout with a refresh token that was already rotated also revokes the token that replaced it.
-func TestLogoutEndsSuccessors(t *testing.T) {
+func TestLogoutOfSpentRefreshTokenRevokesItsSuccessor(t *testing.T) {
 	t.Parallel()
 	for way, logout := range map[string]func(a app, spent string){
-		"beside the token": func(a app, spent string) {
+		"as refreshToken": func(a app, spent string) {
 			a.logout(a.sign(-9, `"sub":"ann"`), `,"refreshToken":"`+spent+`"`)
 		},
 		"as the token": func(a app, spent string) { a.logout(spent, "") },
@@ -186,7 +189,7 @@ func TestLogoutEndsSuccessors(t *testing.T) {
 }
 
 // OAuth revocation recognizes each usual claim that marks a refresh token, and then revokes the whole session.
-func TestOAuthKnowsEveryRefreshToken(t *testing.T) {
+func TestOAuthRevocationOfRefreshTokenRevokesSession(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
 	for i, mark := range []string{
@@ -202,8 +205,9 @@ func TestOAuthKnowsEveryRefreshToken(t *testing.T) {
 	}
 }
 
-// A logout has notes if the node has seen tokens of a form that the logout may miss.
-func TestLogoutSaysWhatMaySurvive(t *testing.T) {
+// A node learns from checks and rotations which claims tokens have. The response of Logout has warnings (notes) if the
+// node has seen tokens that this logout may miss, such as refresh tokens without a sid.
+func TestLogoutWarnsOfTokensItMayMiss(t *testing.T) {
 	t.Parallel()
 	const (
 		byID    = `{"who":{"user":"7"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`
@@ -217,23 +221,68 @@ func TestLogoutSaysWhatMaySurvive(t *testing.T) {
 		access        string // the claims of the token $A
 		method, other string // before the logout, method is called with a token $R that has the claims other
 		request       string
-		notes         string // the expected kinds
+		wantNotes     string // the expected kinds
 	}{
-		{"careful", ann, "Rotate", ann + `,"type":"refresh"`, byID, ""},
-		{"profile", ann + `,"email":"ann@shop.test","username":"ann"`, "Check", ann, byID, ""},
-		{"no sessions", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, session, "needs_refresh_token "},
-		{"both passed", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, `{"token":"$A","refreshToken":"$R"}`, ""},
-		{"constant", `"sub":"7","sid":"web"`, "Rotate", `"sid":"web"`, session, "repeated_session may_miss "},
-		{"two ids, by token", `"sub":"ann","uid":7`, "Check", `"sub":"bob","uid":8`, byToken, ""},
-		{"constant sub", `"sub":"login","username":"ann"`, "Check", `"sub":"login"`, byToken, "several_claims "},
-		{"user in jti", ann, "Check", `"jti":"7"`, byID, "may_miss "},
-		{"machine", ann, "Check", `"client_id":"cron"`, byID, ""},
-		{"number among names", `"sub":"User:7"`, "Check", `"sub":"ann8"`, byID, "form_not_seen "},
-		{"before sub", ann, "Check", `"account":{"id":7}`, byID, "may_miss "},
-		{"by token", ann, "Check", `"account":{"id":7}`, byToken, "may_miss "},
-		{"rotated without user", ann, "Rotate", `"jti":"r7"`, byID, "may_miss "},
-		{"rotated without session", ann, "Rotate", `"sub":"7"`, session, "needs_refresh_token "},
-		{"refresh token passed", ann, "Rotate", `"sub":"7"`, `{"token":"$A","refreshToken":"$R"}`, ""},
+		{
+			name: "all tokens have sub and sid", access: ann, method: "Rotate",
+			other: ann + `,"type":"refresh"`, request: byID,
+		},
+		{
+			name: "extra profile claims", access: ann + `,"email":"ann@shop.test","username":"ann"`,
+			method: "Check", other: ann, request: byID,
+		},
+		{
+			name: "no sessions", access: `"sub":"7"`, method: "Check",
+			other: `"sub":"7","typ":"Refresh"`, request: session, wantNotes: "needs_refresh_token ",
+		},
+		{
+			name: "both passed", access: `"sub":"7"`, method: "Check",
+			other: `"sub":"7","typ":"Refresh"`, request: `{"token":"$A","refreshToken":"$R"}`,
+		},
+		{
+			name: "constant sid", access: `"sub":"7","sid":"web"`, method: "Rotate",
+			other: `"sid":"web"`, request: session, wantNotes: "repeated_session may_miss ",
+		},
+		{
+			name: "two ids, by token", access: `"sub":"ann","uid":7`, method: "Check",
+			other: `"sub":"bob","uid":8`, request: byToken,
+		},
+		{
+			name: "constant sub", access: `"sub":"login","username":"ann"`, method: "Check",
+			other: `"sub":"login"`, request: byToken, wantNotes: "several_claims ",
+		},
+		{
+			name: "user in jti", access: ann, method: "Check", other: `"jti":"7"`, request: byID,
+			wantNotes: "may_miss ",
+		},
+		{
+			name: "machine token without user", access: ann, method: "Check",
+			other: `"client_id":"cron"`, request: byID,
+		},
+		{
+			name: "number among names", access: `"sub":"User:7"`, method: "Check", other: `"sub":"ann8"`,
+			request: byID, wantNotes: "form_not_seen ",
+		},
+		{
+			name: "user in unknown claim, by id", access: ann, method: "Check",
+			other: `"account":{"id":7}`, request: byID, wantNotes: "may_miss ",
+		},
+		{
+			name: "user in unknown claim, by token", access: ann, method: "Check",
+			other: `"account":{"id":7}`, request: byToken, wantNotes: "may_miss ",
+		},
+		{
+			name: "rotated without user", access: ann, method: "Rotate", other: `"jti":"r7"`,
+			request: byID, wantNotes: "may_miss ",
+		},
+		{
+			name: "rotated without session", access: ann, method: "Rotate", other: `"sub":"7"`,
+			request: session, wantNotes: "needs_refresh_token ",
+		},
+		{
+			name: "refresh token passed", access: ann, method: "Rotate", other: `"sub":"7"`,
+			request: `{"token":"$A","refreshToken":"$R"}`,
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -242,8 +291,8 @@ func TestLogoutSaysWhatMaySurvive(t *testing.T) {
 			a.wantVerdict("ACTIVE", "the token", access)
 			a.Post(c.method, `{"token":"`+other+`"}`)
 			r := a.Post("Logout", strings.NewReplacer("$A", access, "$R", other).Replace(c.request))
-			if r.Code != "ok" || noteKinds(r) != c.notes {
-				t.Errorf("Logout(%s) = %+v, want ok with the notes %q", c.request, r, c.notes)
+			if r.Code != "ok" || noteKinds(r) != c.wantNotes {
+				t.Errorf("Logout(%s) = %+v, want ok with the notes %q", c.request, r, c.wantNotes)
 			}
 		})
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// device is a login whose refresh tokens are rotated.
+// device is one session of the user 7, with its current access and refresh token.
 type device struct {
 	app
 	sid             string // as JSON
@@ -28,6 +28,7 @@ func (a app) login(sid string) *device {
 	return d
 }
 
+// issue gives the device new tokens, and advances the clock by 2 s. next holds extra claims for the refresh token.
 func (d *device) issue(next string) {
 	d.access = d.signNow(`"sub":7,"sid":` + d.sid)
 	d.refresh = d.signNow(`"sub":7,"type":"refresh","sid":` + d.sid + next)
@@ -53,7 +54,8 @@ func (a app) logOutOtherDevices(access, refresh string) (notes string) {
 	return notes
 }
 
-// newFastApp is newApp with a clock at which a logout waits for a millisecond.
+// newFastApp is like newApp, but for the given issuers. A logout waits for the next whole second, so it sets the clock
+// to 1 ms before one.
 func newFastApp(t *testing.T, issuers ...token.Issuer) app {
 	if issuers == nil {
 		issuers = []token.Issuer{{Name: apitest.AppIssuer}}
@@ -64,20 +66,21 @@ func newFastApp(t *testing.T, issuers ...token.Issuer) app {
 }
 
 // After a logout of the other devices, this device can go on rotating its refresh token, whatever form its sid has.
-func TestOtherDevicesKeepsItsRenewals(t *testing.T) {
+func TestDeviceCanRotateAfterLoggingOutOtherDevices(t *testing.T) {
 	t.Parallel()
-	// The other devices share the last three sids. 7 is the user's id, which a row number may equal by chance.
+	// The first three sids belong to this device alone. In the last three cases, all devices have the same sid. The sid
+	// 7 is also the user's id, as a database row number may be by chance.
 	for i, sid := range []string{`"V1StGXR8_Z5jdHi6B-myT"`, `"V1StGXR8_Z5j"`, `4711`, `"WEB"`, `"web"`, `7`} {
 		t.Run(sid, func(t *testing.T) {
 			t.Parallel()
-			a, elsewhere := newFastApp(t), `"other"`
+			a, otherSID := newFastApp(t), `"other"`
 			if i >= 3 {
-				elsewhere = sid
+				otherSID = sid
 			}
 
-			before, d := a.login(elsewhere), a.login(sid)
+			before, d := a.login(otherSID), a.login(sid)
 			for round := range 3 { // at first with the tokens of the login, then with renewed ones
-				after := a.login(elsewhere)
+				after := a.login(otherSID)
 				a.logOutOtherDevices(d.access, d.refresh)
 				for n := range 3 {
 					d.renew(fmt.Sprintf("number %d after logout %d", n+1, round+1))
@@ -97,7 +100,7 @@ func TestOtherDevicesKeepsItsRenewals(t *testing.T) {
 
 // A logout of the other devices keeps this one even if its refresh token has just been rotated, as a middleware may do
 // before the handler runs.
-func TestOtherDevicesWithSpentRefreshToken(t *testing.T) {
+func TestLogoutOfOtherDevicesKeepsJustRotatedToken(t *testing.T) {
 	t.Parallel()
 	a := newFastApp(t)
 	d := a.login(`4711`)
@@ -111,8 +114,9 @@ func TestOtherDevicesWithSpentRefreshToken(t *testing.T) {
 	}
 }
 
-// The refresh token that is issued together with the access token is exempt without being passed.
-func TestOtherDevicesWithoutRefreshToken(t *testing.T) {
+// A logout of the other devices keeps the refresh token that was issued together with the access token, even if the
+// request omits it. If the sid is too short to be unique, the response advises passing the refresh token.
+func TestLogoutOfOtherDevicesKeepsOmittedRefreshToken(t *testing.T) {
 	t.Parallel()
 	for sid, note := range map[string]bool{`"V1StGXR8_Z5jdHi6B-myT"`: false, `4711`: true, `"WEB"`: true} {
 		a := newFastApp(t)
@@ -128,7 +132,7 @@ func TestOtherDevicesWithoutRefreshToken(t *testing.T) {
 		}
 	}
 
-	// Without a session, the note is due once refresh tokens are known to exist.
+	// If tokens have no sid, the advice appears only after the node has seen a refresh token, in the second round.
 	a := newFastApp(t)
 	access := a.signNow(`"sub":7`)
 	for _, want := range []string{"", "needs_refresh_token "} {

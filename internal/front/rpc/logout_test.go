@@ -16,7 +16,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// advanceToEndOfSecond moves the clock to a millisecond before a whole second, so that a logout hardly waits.
+// advanceToEndOfSecond moves a new fixture's clock, which starts at a half second, to 1 ms before a whole second. A
+// logout waits for the next whole second, so this keeps tests fast.
 func advanceToEndOfSecond(f *apitest.Fixture) { f.Advance(499 * time.Millisecond) }
 
 // noteKinds returns the kinds of the notes in r, each followed by a space.
@@ -45,119 +46,152 @@ func TestLogoutRevokesTokensOfItsScope(t *testing.T) {
 	const ann, s1 = `"sub":"7"`, `"sub":"7","sid":"s1"`
 
 	for _, c := range []struct {
-		name, request string
-		a, r          string // the claims of the access token A and the refresh token R
-		// The tokens that are revoked afterwards. Besides A and R: S is of user 7 in session s1, O in s2, and B
-		// of user 8.
-		revoked     string
-		kind, cause string // of the error, and a part of its message
-		note        string
+		name, request   string
+		access, refresh string // the claims of the access token A and the refresh token R
+		// The letters of the tokens that must be revoked afterwards. Besides A and R, there are S (user 7, session s1),
+		// O (user 7, session s2) and B (user 8).
+		revoked          string
+		errKind, errText string // the kind of the expected error, if any, and a part of its message
+		note             string
 	}{
-		{name: "session", request: session, a: s1, r: s1, revoked: "ARS"},
-		{name: "no session", request: session, a: ann, r: ann, revoked: "A"},
-		{name: "empty session", request: session, a: ann + `,"sid":""`, revoked: "A"},
-		{name: "object as session", request: session, a: `"sid":{"id":"a"}`, r: `"sid":{"id":"a"}`, revoked: "AR"},
+		{name: "session", request: session, access: s1, refresh: s1, revoked: "ARS"},
+		{name: "no session", request: session, access: ann, refresh: ann, revoked: "A"},
+		{name: "empty session", request: session, access: ann + `,"sid":""`, revoked: "A"},
 		{
-			name: "object without id", request: session, a: `"sid":{}`,
-			revoked: "A", kind: "incomplete", cause: "--session-claim",
+			name: "object as session", request: session, access: `"sid":{"id":"a"}`, refresh: `"sid":{"id":"a"}`,
+			revoked: "AR",
 		},
-		{name: "list as session", request: session, a: `"sid":["s1"]`, revoked: "A", kind: "incomplete"},
-		{name: "list in a fallback", request: session, a: `"session_id":["s1"]`, revoked: "A", kind: "incomplete"},
-		{name: "fraction as session", request: session, a: `"sid":5.5`, r: `"sid":5.5`, revoked: "AR"},
 		{
-			name: "list in the refresh token", request: session + refresh, a: ann, r: `"sid":[5]`,
-			revoked: "AR", kind: "incomplete",
+			name: "object without id", request: session, access: `"sid":{}`,
+			revoked: "A", errKind: "incomplete", errText: "--session-claim",
 		},
-		{name: "no jti", request: session + refresh, a: ann + `,"jti":null`, r: `"jti":null`, revoked: "AR"},
-		{name: "no iat", request: session, a: ann + `,"jti":null,"iat":null`, r: ann, revoked: "A"},
+		{name: "list as session", request: session, access: `"sid":["s1"]`, revoked: "A", errKind: "incomplete"},
 		{
-			name: "no times", request: session, a: `"jti":null,"iat":null,"exp":null`,
-			kind: "not_allowed", cause: "add exp",
+			name: "list in a fallback", request: session, access: `"session_id":["s1"]`,
+			revoked: "A", errKind: "incomplete",
 		},
-		{name: "expired", request: session, a: s1 + "," + at("exp", -time.Second), r: ann, revoked: "S"},
-		{name: "refresh in the session", request: session + refresh, a: s1, r: s1, revoked: "ARS"},
-		{name: "refresh without session", request: session + refresh, a: s1, r: ann, revoked: "ARS"},
-		{name: "refresh of another session", request: session + refresh, a: ann, r: `"sid":"s2"`, revoked: "ARO"},
-		{name: "refresh of another issuer", request: session + refresh, a: s1, r: s1 + `,"iss":"b"`, revoked: "ARS"},
+		{name: "fraction as session", request: session, access: `"sid":5.5`, refresh: `"sid":5.5`, revoked: "AR"},
 		{
-			name: "refresh expired", request: session + refresh, a: ann, r: s1 + "," + at("exp", -time.Hour),
+			name: "list in the refresh token", request: session + refresh, access: ann, refresh: `"sid":[5]`,
+			revoked: "AR", errKind: "incomplete",
+		},
+		{name: "no jti", request: session + refresh, access: ann + `,"jti":null`, refresh: `"jti":null`, revoked: "AR"},
+		{name: "no iat", request: session, access: ann + `,"jti":null,"iat":null`, refresh: ann, revoked: "A"},
+		{
+			name: "no times", request: session, access: `"jti":null,"iat":null,"exp":null`,
+			errKind: "not_allowed", errText: "add exp",
+		},
+		{name: "expired", request: session, access: s1 + "," + at("exp", -time.Second), refresh: ann, revoked: "S"},
+		{name: "refresh in the session", request: session + refresh, access: s1, refresh: s1, revoked: "ARS"},
+		{name: "refresh without session", request: session + refresh, access: s1, refresh: ann, revoked: "ARS"},
+		{
+			name: "refresh of another session", request: session + refresh, access: ann, refresh: `"sid":"s2"`,
+			revoked: "ARO",
+		},
+		{
+			name: "refresh of another issuer", request: session + refresh, access: s1, refresh: s1 + `,"iss":"b"`,
+			revoked: "ARS",
+		},
+		{
+			name: "refresh expired", request: session + refresh, access: ann, refresh: s1 + "," + at("exp", -time.Hour),
 			revoked: "AS",
 		},
 		{
-			name: "refresh outlives the ceiling", request: session + refresh, a: s1, revoked: "ARS", note: "outlived",
-			r: s1 + `,"iat":null,` + at("exp", 500*24*time.Hour),
+			name: "refresh outlives the ceiling", request: session + refresh, access: s1, revoked: "ARS",
+			note:    "outlived",
+			refresh: s1 + `,"iat":null,` + at("exp", 500*24*time.Hour),
 		},
 		{
-			name: "refresh opaque", request: session + opaque, a: s1,
-			revoked: "AS", kind: "malformed", cause: "refresh token",
+			name: "refresh opaque", request: session + opaque, access: s1,
+			revoked: "AS", errKind: "malformed", errText: "refresh token",
 		},
 		{
-			name: "only the refresh verifies", request: `"token":"a.b.c"` + refresh, r: s1,
-			revoked: "RS", kind: "malformed",
-		},
-
-		{name: "everywhere", request: everywhere + refresh, a: s1, r: `"sub":7`, revoked: "ARSO"},
-		{name: "fallback claim", request: everywhere, a: `"user_id":7`, r: `"id":"7"`, revoked: "ARSO"},
-		{name: "no user", request: everywhere + refresh, a: `"who":7`, kind: "missing", cause: "--user-claim"},
-		{name: "object as user", request: everywhere, a: `"sub":{"name":[]}`, kind: "malformed", cause: "--user-claim"},
-		{name: "undated", request: everywhere, a: ann + `,"iat":null`, kind: "lockout", cause: "--token-lifetime"},
-		{name: "undated refresh", request: everywhere + refresh, a: ann, r: ann + `,"iat":null`, kind: "lockout"},
-		{
-			name: "refresh without user", request: everywhere + refresh, a: s1, revoked: "ARSO",
-			kind: "incomplete", cause: "--user-claim",
-		},
-		{
-			name: "refresh of another user", request: everywhere + refresh, a: s1, r: `"sub":"8"`,
-			revoked: "ARSO", kind: "incomplete",
-		},
-		{name: "everywhere, opaque", request: everywhere + opaque, a: s1, revoked: "ASO", kind: "malformed"},
-		{name: "iat in this millisecond", request: everywhere, a: ann + "," + at("iat", 0) + ".999", revoked: "ASO"},
-		{
-			name: "issuer's clock ahead", request: everywhere, a: ann + "," + at("iat", time.Minute), revoked: "ASO",
-			kind: "incomplete", cause: "skew",
+			name: "only the refresh verifies", request: `"token":"a.b.c"` + refresh, refresh: s1,
+			revoked: "RS", errKind: "malformed",
 		},
 
-		{name: "other devices", request: others, a: s1, r: ann, revoked: "RO"},
-		{name: "other devices, refresh", request: others + refresh, a: s1, r: ann, revoked: "O"},
-		{name: "other tokens", request: others + refresh, a: ann + `,"jti":null`, r: ann, revoked: "SO"},
-		{name: "other devices, expired", request: others, a: s1 + "," + at("exp", -time.Second), revoked: "O"},
+		{name: "everywhere", request: everywhere + refresh, access: s1, refresh: `"sub":7`, revoked: "ARSO"},
+		{name: "fallback claim", request: everywhere, access: `"user_id":7`, refresh: `"id":"7"`, revoked: "ARSO"},
 		{
-			name: "other devices, foreign", request: others + refresh, a: s1, r: `"sub":"8"`,
-			revoked: "O", kind: "incomplete",
+			name: "no user", request: everywhere + refresh, access: `"who":7`,
+			errKind: "missing", errText: "--user-claim",
+		},
+		{
+			name: "object as user", request: everywhere, access: `"sub":{"name":[]}`,
+			errKind: "malformed", errText: "--user-claim",
+		},
+		{
+			name: "undated", request: everywhere, access: ann + `,"iat":null`,
+			errKind: "lockout", errText: "--token-lifetime",
+		},
+		{
+			name: "undated refresh", request: everywhere + refresh, access: ann, refresh: ann + `,"iat":null`,
+			errKind: "lockout",
+		},
+		{
+			name: "refresh without user", request: everywhere + refresh, access: s1, revoked: "ARSO",
+			errKind: "incomplete", errText: "--user-claim",
+		},
+		{
+			name: "refresh of another user", request: everywhere + refresh, access: s1, refresh: `"sub":"8"`,
+			revoked: "ARSO", errKind: "incomplete",
+		},
+		{name: "everywhere, opaque", request: everywhere + opaque, access: s1, revoked: "ASO", errKind: "malformed"},
+		{
+			name: "iat in this millisecond", request: everywhere, access: ann + "," + at("iat", 0) + ".999",
+			revoked: "ASO",
+		},
+		{
+			name: "issuer's clock ahead", request: everywhere, access: ann + "," + at("iat", time.Minute),
+			revoked: "ASO",
+			errKind: "incomplete", errText: "skew",
+		},
+
+		{name: "other devices", request: others, access: s1, refresh: ann, revoked: "RO"},
+		{name: "other devices, refresh", request: others + refresh, access: s1, refresh: ann, revoked: "O"},
+		{name: "other tokens", request: others + refresh, access: ann + `,"jti":null`, refresh: ann, revoked: "SO"},
+		{name: "other devices, expired", request: others, access: s1 + "," + at("exp", -time.Second), revoked: "O"},
+		{
+			name: "other devices, foreign", request: others + refresh, access: s1, refresh: `"sub":"8"`,
+			revoked: "O", errKind: "incomplete",
 		},
 
 		{
-			name: "stated claim", request: everywhere + refresh + `,"userClaim":"n"`, a: ann + `,"n":1`, r: `"n":1`,
+			name: "stated claim", request: everywhere + refresh + `,"userClaim":"n"`, access: ann + `,"n":1`,
+			refresh: `"n":1`,
 			revoked: "AR",
 		},
-		{name: "stated sub", request: others + `,"userClaim":"sub"`, a: s1, revoked: "O"},
+		{name: "stated sub", request: others + `,"userClaim":"sub"`, access: s1, revoked: "O"},
 		{
-			name: "stated claim missing", request: everywhere + `,"userClaim":"n"`, a: ann,
-			kind: "missing", cause: "--user-claim",
+			name: "stated claim missing", request: everywhere + `,"userClaim":"n"`, access: ann,
+			errKind: "missing", errText: "--user-claim",
 		},
 		{
-			name: "stated claim by id", request: byID + `{"issuer":"a","user":7},"userClaim":"n"`, a: `"n":7`,
+			name: "stated claim by id", request: byID + `{"issuer":"a","user":7},"userClaim":"n"`, access: `"n":7`,
 			revoked: "A",
 		},
 		{
 			name: "stated claim in a tenant", request: byID + `{"issuer":"a","user":7,"tenant":"t"},"userClaim":"n"`,
-			a: `"n":7`, r: `"n":7,"tenant_id":"u"`, revoked: "A",
+			access: `"n":7`, refresh: `"n":7,"tenant_id":"u"`, revoked: "A",
 		},
 
-		{name: "by id", request: byID + `{"issuer":"a","user":7}`, a: s1, revoked: "ASO"},
-		{name: "empty user", request: byID + `{"issuer":"a","user":"","tenant":"t"}`, kind: "missing"},
-		{name: "only a tenant", request: byID + `{"issuer":"a","tenant":"t"}`, kind: "missing"},
-		{name: "id and session", request: byID + `{"issuer":"a","user":"7","session":"s1"}`, kind: "conflict"},
-		{name: "id without scope", request: `"who":{"issuer":"a","user":"7"}`, kind: "conflict"},
-		{name: "nothing", kind: "missing"},
-		{name: "unknown scope", request: session + `,"scope":9`, a: s1, kind: "out_of_range"},
-		{name: "misspelled field", request: session + `,"scop":2,"reason":"x"`, a: s1, kind: "malformed"},
+		{name: "by id", request: byID + `{"issuer":"a","user":7}`, access: s1, revoked: "ASO"},
+		{name: "empty user", request: byID + `{"issuer":"a","user":"","tenant":"t"}`, errKind: "missing"},
+		{name: "only a tenant", request: byID + `{"issuer":"a","tenant":"t"}`, errKind: "missing"},
+		{name: "id and session", request: byID + `{"issuer":"a","user":"7","session":"s1"}`, errKind: "conflict"},
+		{name: "id without scope", request: `"who":{"issuer":"a","user":"7"}`, errKind: "conflict"},
+		{name: "nothing", errKind: "missing"},
+		{name: "unknown scope", request: session + `,"scope":9`, access: s1, errKind: "out_of_range"},
+		{name: "misspelled field", request: session + `,"scop":2,"reason":"x"`, access: s1, errKind: "malformed"},
 
 		{
-			name: "misspelled reason", request: `"reason":"pasword",` + session, a: s1,
+			name: "misspelled reason", request: `"reason":"pasword",` + session, access: s1,
 			revoked: "AS", note: "reason_unknown",
 		},
-		{name: "later reason", request: session + `,"reason":257`, a: s1, revoked: "AS", note: "reason_unknown"},
+		{
+			name: "reason of a newer release", request: session + `,"reason":257`, access: s1,
+			revoked: "AS", note: "reason_unknown",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -167,14 +201,16 @@ func TestLogoutRevokesTokensOfItsScope(t *testing.T) {
 				return apitest.Sign(t, strings.TrimSuffix(`{"iss":"a","tid":"t","jti":"`+id+`",`+claims, ",")+"}")
 			}
 			tokens := map[rune]string{
-				'A': sign("A", c.a), 'R': sign("R", c.r), 'S': sign("S", s1), 'O': sign("O", ann+`,"sid":"s2"`),
+				'A': sign("A", c.access), 'R': sign("R", c.refresh), 'S': sign("S", s1),
+				'O': sign("O", ann+`,"sid":"s2"`),
 				'B': sign("B", `"sub":"8","sid":"s3"`),
 			}
 
 			r := f.Post("Logout", strings.NewReplacer("$A", tokens['A'], "$R", tokens['R']).Replace("{"+c.request+"}"))
-			if r.Detail.GetKind() != c.kind || !strings.Contains(r.Text, c.cause) ||
+			if r.Detail.GetKind() != c.errKind || !strings.Contains(r.Text, c.errText) ||
 				!strings.Contains(noteKinds(r), c.note) {
-				t.Errorf("Logout = %+v, want the error kind %q with %q, and the note %q", r, c.kind, c.cause, c.note)
+				t.Errorf("Logout = %+v, want the error kind %q with %q, and the note %q", r, c.errKind, c.errText,
+					c.note)
 			}
 
 			revoked := ""
@@ -215,7 +251,7 @@ func TestLogoutAcceptsAnyReason(t *testing.T) {
 
 // A configured session claim may hold a string, or an object with an id. An empty object or a list makes the logout
 // incomplete.
-func TestLogoutWithConfiguredSessionClaim(t *testing.T) {
+func TestLogoutNeedsIDInConfiguredSessionClaim(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, SessionClaim: "login"})
 	for value, kind := range map[string]string{`"a"`: "", `{"id":"a"}`: "", `{}`: "incomplete", `["a"]`: "incomplete"} {
@@ -226,11 +262,12 @@ func TestLogoutWithConfiguredSessionClaim(t *testing.T) {
 }
 
 // If the user's id is nested in sub, a logout everywhere revokes just that user, by token or by id.
-func TestLogoutOfAnObjectAsUser(t *testing.T) {
+func TestLogoutFindsUserIDNestedInSub(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, UserClaim: "/sub/id"})
 	advanceToEndOfSecond(f)
 	sign := func(id int) string { return apitest.Sign(t, fmt.Sprintf(`{"sub":{"id":%d}}`, id)) }
+	// Each case logs out the user whose id is its index: by token, by token with userClaim, and by id.
 	for id, target := range []string{
 		`"token":"` + sign(0) + `"`, `"token":"` + sign(1) + `","userClaim":"sub"`,
 		`"who":{"issuer":"` + apitest.AppIssuer + `","user":2},"userClaim":"sub"`,
@@ -246,32 +283,33 @@ func TestLogoutOfAnObjectAsUser(t *testing.T) {
 	}
 }
 
-// A logout says when a new login works, or why it does not.
-func TestLogoutAndTheNextLogin(t *testing.T) {
+// If a logout would also revoke a token issued right now, its response says from when new tokens are accepted
+// (usableAfter). If the next login would still fail, it has an error or a note that says why.
+func TestLogoutReportsWhenNextLoginWorks(t *testing.T) {
 	t.Parallel()
 	nextSecond := apitest.Noon.Add(500 * time.Millisecond).Format(time.RFC3339)
 	const everywhere = `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`
 	for _, c := range []struct {
-		name               string
-		issuer             token.Issuer
-		claims, scope      string
-		first              string // a method that is called for the user before the logout
-		usable, kind, note string // the expected usableAfter, error kind and note
+		name                       string
+		issuer                     token.Issuer
+		claims, scope              string
+		callFirst                  string // a method that is called for the user before the logout
+		usableAfter, errKind, note string // the expected usableAfter, error kind and note
 	}{
-		{name: "cutoff", scope: everywhere, usable: nextSecond},
+		{name: "cutoff", scope: everywhere, usableAfter: nextSecond},
 		{name: "jti", claims: `,"jti":"7c9e6679-7425-40de-944b-e07fc1f90ae7"`},
 		{
 			name: "the same token again", claims: fmt.Sprintf(`,"jti":null,"iat":%d`, apitest.Noon.Unix()),
-			usable: nextSecond,
+			usableAfter: nextSecond,
 		},
 		{
 			name: "skew beyond the deadline", issuer: token.Issuer{Skew: 50 * time.Second}, scope: everywhere,
-			kind: "next_login",
+			errKind: "next_login",
 		},
-		{name: "blocked", scope: everywhere, first: "Block", note: "still_blocked"},
+		{name: "blocked", scope: everywhere, callFirst: "Block", note: "still_blocked"},
 		{
 			name: "old token, or wrong lifetime", issuer: token.Issuer{LifetimeWithoutIAT: 24 * time.Hour},
-			claims: `,"iat":null`, scope: everywhere, usable: nextSecond, note: "needs_iat",
+			claims: `,"iat":null`, scope: everywhere, usableAfter: nextSecond, note: "needs_iat",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -279,16 +317,16 @@ func TestLogoutAndTheNextLogin(t *testing.T) {
 			c.issuer.Name = apitest.AppIssuer
 			f := apitest.WithIssuers(t, c.issuer)
 			advanceToEndOfSecond(f)
-			if c.first != "" {
-				f.Post(c.first, `{"who":{"user":"canary"}}`)
+			if c.callFirst != "" {
+				f.Post(c.callFirst, `{"who":{"user":"canary"}}`)
 			}
 
 			raw := apitest.Sign(t, `{"sub":"canary"`+c.claims+`}`)
 			r := f.Post("Logout", `{"token":"`+raw+`"`+c.scope+`}`)
-			if r.Detail.GetKind() != c.kind || !strings.Contains(noteKinds(r), c.note) ||
-				c.kind == "" && r.Field("usableAfter") != c.usable {
+			if r.Detail.GetKind() != c.errKind || !strings.Contains(noteKinds(r), c.note) ||
+				c.errKind == "" && r.Field("usableAfter") != c.usableAfter {
 				t.Errorf("Logout = %+v, want the error kind %q, the note %q and usableAfter %q",
-					r, c.kind, c.note, c.usable)
+					r, c.errKind, c.note, c.usableAfter)
 			}
 			if v := f.Post("Check", `{"token":"`+raw+`"}`); v.Field("verdict") != "VERDICT_REVOKED" {
 				t.Errorf("Check after Logout = %+v, want VERDICT_REVOKED", v)
@@ -297,14 +335,15 @@ func TestLogoutAndTheNextLogin(t *testing.T) {
 	}
 }
 
-// One user revokes many tokens without iat that are about to expire, as if the configured lifetime were wrong. Another
-// user's logout must still work.
-func TestLogoutAfterLateLogouts(t *testing.T) {
+// For a token without iat, the node estimates the issue time as exp minus the configured lifetime. Many tokens close to
+// their exp may suggest that this lifetime is too long. One user who revokes such tokens must not thereby make another
+// user's logout fail.
+func TestRevokingNearlyExpiredTokensDoesNotBreakOtherLogouts(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, LifetimeWithoutIAT: time.Hour})
 	advanceToEndOfSecond(f)
-	sign := func(user string, left int64) string {
-		return apitest.Sign(t, fmt.Sprintf(`{"sub":%q,"iat":null,"exp":%d}`, user, apitest.Noon.Unix()+left))
+	sign := func(user string, secondsToExp int64) string {
+		return apitest.Sign(t, fmt.Sprintf(`{"sub":%q,"iat":null,"exp":%d}`, user, apitest.Noon.Unix()+secondsToExp))
 	}
 	for i := range int64(20) {
 		f.Post("Revoke", `{"token":"`+sign("eve", 100+i)+`"}`)
@@ -320,7 +359,7 @@ func TestLogoutAfterLateLogouts(t *testing.T) {
 
 // If tokens have no iat and no configured lifetime, revoking a user also rejects later logins. The write is stored, but
 // Revoke logs a warning and Logout returns an error.
-func TestWritesThatRefuseLaterLogins(t *testing.T) {
+func TestRevokingUserWithoutIATReportsLockout(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.SingleKey)
 	advanceToEndOfSecond(f)
@@ -328,7 +367,7 @@ func TestWritesThatRefuseLaterLogins(t *testing.T) {
 		claims := fmt.Sprintf(`{"claims":{"sub":%q,"exp":%d}}`, user, f.Node.Now()/1000+600)
 		return f.Post("Check", claims).Field("verdict")
 	}
-	verdict("ann")
+	verdict("ann") // shows the node that tokens have no iat
 
 	r := f.Post("Revoke", `{"who":{"user":"ann"}}`)
 	if r.Code != "ok" || r.Field("usableAfter") != "" || !strings.Contains(f.Logs.String(), "refuses later logins") {
@@ -343,9 +382,9 @@ func TestWritesThatRefuseLaterLogins(t *testing.T) {
 	}
 }
 
-// While a logout waits until a new login would work, it is already in force and blocks no other write. If the caller
-// disconnects, it stays in force.
-func TestLogoutWhileItWaits(t *testing.T) {
+// Logout returns only when new tokens would be accepted, here after the issuer's clock skew of 25 s. That wait blocks
+// no other write, and the token stays revoked if the caller disconnects.
+func TestWaitingLogoutBlocksNoWriteAndSurvivesDisconnect(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Skew: 25 * time.Second})
 	raw := apitest.Sign(t, `{"sub":"canary"}`)
@@ -374,7 +413,7 @@ func TestLogoutWhileItWaits(t *testing.T) {
 }
 
 // An empty or null user in JSON is refused if ignoring it would widen the write to a whole tenant or client.
-func TestEmptyUserInJSON(t *testing.T) {
+func TestEmptyUserInJSONIsRefusedIfItWidensWrite(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for _, who := range []string{
@@ -407,10 +446,11 @@ func TestEmptyUserInJSON(t *testing.T) {
 
 // A write that matches none of the tokens seen so far is stored and logged. Revoke succeeds with a note, and Logout
 // fails.
-func TestWritesThatMatchNoToken(t *testing.T) {
+func TestWriteThatMatchesNoSeenTokenIsStoredAndReported(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
 	advanceToEndOfSecond(f)
+	// The only token that the node sees has its user in a claim that revocations by user do not match.
 	f.Post("Check", `{"token":"`+apitest.Sign(t, `{"account":"canary"}`)+`"}`)
 
 	if r := f.Post("Revoke", `{"who":{"user":"canary"}}`); r.Code != "ok" || !strings.Contains(noteKinds(r), "void_") {
@@ -431,19 +471,19 @@ func TestWritesThatMatchNoToken(t *testing.T) {
 }
 
 // A logout revokes a token only if the grants and actions of the caller's credential allow it.
-func TestLogoutWithScopedCredential(t *testing.T) {
+func TestLogoutObeysLimitsOfCredential(t *testing.T) {
 	t.Parallel()
 	const grant = `, grants: [{iss: "` + devissuer.Name + `", tenant_id: acme}]`
-	for _, c := range []struct{ limits, tenant, more, kind, cause string }{
+	for _, c := range []struct{ limits, tenant, extraFields, errKind, errText string }{
 		{limits: grant, tenant: "acme"},
-		{limits: grant, tenant: "acme", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`},
-		{limits: grant, tenant: "other", kind: "grant"},
-		{limits: grant, tenant: "other", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`, kind: "grant"},
-		{limits: ", actions: [unblock]", kind: "action"},
-		{limits: ", actions: [logout]", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE","userClaim":"sub"`},
+		{limits: grant, tenant: "acme", extraFields: `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`},
+		{limits: grant, tenant: "other", errKind: "grant"},
+		{limits: grant, tenant: "other", extraFields: `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`, errKind: "grant"},
+		{limits: ", actions: [unblock]", errKind: "action"},
+		{limits: ", actions: [logout]", extraFields: `,"scope":"LOGOUT_SCOPE_EVERYWHERE","userClaim":"sub"`},
 		{
-			limits: ", actions: [logout]", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE","userClaim":"account"`,
-			kind: "action", cause: "--user-claim account",
+			limits: ", actions: [logout]", extraFields: `,"scope":"LOGOUT_SCOPE_EVERYWHERE","userClaim":"account"`,
+			errKind: "action", errText: "--user-claim account",
 		},
 	} {
 		f := apitest.LimitedTo(t, c.limits)
@@ -451,11 +491,11 @@ func TestLogoutWithScopedCredential(t *testing.T) {
 		f.UseToken(apitest.TokenOf("writer"))
 		raw := f.Mint(devissuer.Params{Sub: "canary", Claims: map[string]any{"tenant_id": c.tenant, "account": 7}})
 
-		r := f.Post("Logout", `{"token":"`+raw+`"`+c.more+`}`)
+		r := f.Post("Logout", `{"token":"`+raw+`"`+c.extraFields+`}`)
 		revoked := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict") == "VERDICT_REVOKED"
-		if r.Detail.GetKind() != c.kind || !strings.Contains(r.Text, c.cause) || revoked != (c.kind == "") {
+		if r.Detail.GetKind() != c.errKind || !strings.Contains(r.Text, c.errText) || revoked != (c.errKind == "") {
 			t.Errorf("Logout for %+v = %+v, revoked: %t, want the error kind %q, and revoked only without an error",
-				c, r, revoked, c.kind)
+				c, r, revoked, c.errKind)
 		}
 	}
 }

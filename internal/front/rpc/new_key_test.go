@@ -21,7 +21,14 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// keyOf returns the nth signing key of an issuer that gives them all one id.
+// The numbers of the signing keys in these tests. All keys have the same kid.
+const (
+	oldKey    = 1 // the issuer's key that the node has fetched
+	newKey    = 2 // the issuer's replacement for oldKey
+	forgedKey = 3 // never published by the issuer
+)
+
+// keyOf returns the signing key with the number n.
 func keyOf(n byte) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(append(make([]byte, ed25519.SeedSize-1), n))
 }
@@ -40,10 +47,10 @@ func signWith(t *testing.T, key byte, jti int) string {
 	return raw
 }
 
-// afterNewKey starts a node that has fetched key 1, and then has the issuer replace that with key 2.
-func afterNewKey(t *testing.T) *apitest.Fixture {
+// startWithOutdatedKey starts a node that has fetched oldKey, and then has the issuer replace that with newKey.
+func startWithOutdatedKey(t *testing.T) *apitest.Fixture {
 	var published atomic.Uint32
-	published.Store(1)
+	published.Store(oldKey)
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		x := base64.RawURLEncoding.EncodeToString(keyOf(byte(published.Load())).Public().(ed25519.PublicKey))
 		_, _ = io.WriteString(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k","x":"`+x+`"}]}`)
@@ -58,12 +65,12 @@ func afterNewKey(t *testing.T) *apitest.Fixture {
 		keys := f.Config.Verifier.Keys()
 		return !slices.ContainsFunc(keys, func(k token.KeyState) bool { return k.Keys == 0 })
 	})
-	published.Store(2)
+	published.Store(newKey)
 	return f
 }
 
 // A write whose token is signed with a key that the node has not fetched yet refetches the keys and succeeds.
-func TestRevocationWithFirstTokenOfNewKey(t *testing.T) {
+func TestWriteRefetchesKeysForTokenOfNewKey(t *testing.T) {
 	t.Parallel()
 	post := func(method string) func(*apitest.Fixture, string) string {
 		return func(f *apitest.Fixture, raw string) string { return f.Post(method, `{"token":"`+raw+`"}`).Code }
@@ -79,45 +86,53 @@ func TestRevocationWithFirstTokenOfNewKey(t *testing.T) {
 	}
 
 	for _, c := range []struct {
-		name          string
-		call          func(*apitest.Fixture, string) string
-		key           byte // 2 is the issuer's new key, 3 a forger's
-		want, verdict string
+		name              string
+		call              func(*apitest.Fixture, string) string
+		key               byte // signs the token
+		want, wantVerdict string
 	}{
-		{"Logout", post("Logout"), 2, "ok", "VERDICT_REVOKED"},
-		{"Revoke", post("Revoke"), 2, "ok", "VERDICT_REVOKED"},
-		{"Rotate", post("Rotate"), 2, "ok", ""},
-		{"OAuth", oauth, 2, "200", "VERDICT_REVOKED"},
-		{"SET", redis("SET blacklist:$T 1"), 2, "OK", "VERDICT_REVOKED"},
+		{name: "Logout", call: post("Logout"), key: newKey, want: "ok", wantVerdict: "VERDICT_REVOKED"},
+		{name: "Revoke", call: post("Revoke"), key: newKey, want: "ok", wantVerdict: "VERDICT_REVOKED"},
+		{name: "Rotate", call: post("Rotate"), key: newKey, want: "ok"},
+		{name: "OAuth", call: oauth, key: newKey, want: "200", wantVerdict: "VERDICT_REVOKED"},
+		{
+			name: "SET", call: redis("SET blacklist:$T 1"), key: newKey, want: "OK",
+			wantVerdict: "VERDICT_REVOKED",
+		},
 		// These reply that the entry exists, because a token that cannot be verified counts as on the denylist.
-		{"SET NX", redis("SET blacklist:$T 1 NX"), 2, "nil", "VERDICT_REVOKED"},
-		{"SADD", redis("SADD blacklist $T"), 2, "0", "VERDICT_REVOKED"},
-		{"Logout of a forged token", post("Logout"), 3, "invalid_argument", ""},
+		{
+			name: "SET NX", call: redis("SET blacklist:$T 1 NX"), key: newKey, want: "nil",
+			wantVerdict: "VERDICT_REVOKED",
+		},
+		{name: "SADD", call: redis("SADD blacklist $T"), key: newKey, want: "0", wantVerdict: "VERDICT_REVOKED"},
+		{name: "Logout of a forged token", call: post("Logout"), key: forgedKey, want: "invalid_argument"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			f, raw := afterNewKey(t), signWith(t, c.key, 0)
+			f, raw := startWithOutdatedKey(t), signWith(t, c.key, 0)
 			if got := c.call(f, raw); !strings.HasSuffix(got, c.want) {
 				t.Fatalf("%s with a token of key %d = %s, want %s", c.name, c.key, got, c.want)
 			}
-			if r := f.Post("Check", `{"token":"`+raw+`"}`); c.verdict != "" && r.Field("verdict") != c.verdict {
-				t.Errorf("Check = %+v, want %s", r, c.verdict)
+			if r := f.Post("Check", `{"token":"`+raw+`"}`); c.wantVerdict != "" && r.Field("verdict") != c.wantVerdict {
+				t.Errorf("Check = %+v, want %s", r, c.wantVerdict)
 			}
 		})
 	}
 }
 
-// Batches and streams do not wait for a refetch of the keys for each forged token. They would exceed their deadline.
-func TestListsDoNotWaitForNewKey(t *testing.T) {
+// A bad signature makes the node refetch the issuer's keys, in case they have changed. Batches and streams do not wait
+// for a refetch for each forged token, because they would exceed their deadline.
+func TestBatchesAndStreamsDoNotRefetchKeysPerItem(t *testing.T) {
 	t.Parallel()
 	stream := new(revokdv1.RevokeStreamRequest)
 	for jti := range 20 {
-		item := apitest.Request(t, "Revoke", `{"token":"`+signWith(t, 3, jti)+`"}`)
+		item := apitest.Request(t, "Revoke", `{"token":"`+signWith(t, forgedKey, jti)+`"}`)
 		stream.Items = append(stream.Items, item.(*revokdv1.RevokeRequest))
 	}
 
+	// In each batch, item 0 is signed with the new key, and items 1 to 20 are forged.
 	for _, method := range []string{"RevokeBatch", "RotateBatch"} {
-		f, items := afterNewKey(t), `{"token":"`+signWith(t, 2, 0)+`"}`
+		f, items := startWithOutdatedKey(t), `{"token":"`+signWith(t, newKey, 0)+`"}`
 		for _, item := range stream.Items {
 			items += `,{"token":"` + item.GetToken() + `"}`
 		}
@@ -130,7 +145,7 @@ func TestListsDoNotWaitForNewKey(t *testing.T) {
 		}
 	}
 
-	s := afterNewKey(t).Stream()
+	s := startWithOutdatedKey(t).Stream()
 	defer func() { _, _ = s.CloseRequest(), s.CloseResponse() }()
 	if err := s.Send(stream); err != nil {
 		t.Fatal(err)
@@ -141,19 +156,21 @@ func TestListsDoNotWaitForNewKey(t *testing.T) {
 	}
 }
 
-// While the rate limit forbids a refetch, a write does not wait for it. It asks for a retry, because the token may be
-// genuine, and a caller would take "invalid" for logged out.
+// A bad signature makes the node refetch the issuer's keys, at a limited rate. While that limit is used up, a write
+// with a bad signature fails at once with a retryable error. The token may be signed with a new key, and after
+// "invalid" the caller would wrongly assume that it needs no logout.
 func TestWritesDoNotWaitForRateLimitOfRefetch(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"Logout", "Rotate", "Revoke", "/oauth2/revoke"} {
-		f := afterNewKey(t)
-		for range 2 { // the first call uses up the refetch, which settles this token for good
-			if r := f.Post("Logout", `{"token":"`+signWith(t, 3, 0)+`"}`); r.Code != "invalid_argument" {
+		f := startWithOutdatedKey(t)
+		// The first call uses up the refetch. The node remembers that this token is forged, so the second needs none.
+		for range 2 {
+			if r := f.Post("Logout", `{"token":"`+signWith(t, forgedKey, 0)+`"}`); r.Code != "invalid_argument" {
 				t.Fatalf("Logout(a forged token) = %+v, want invalid_argument", r)
 			}
 		}
 
-		if raw := signWith(t, 3, 1); method[0] == '/' {
+		if raw := signWith(t, forgedKey, 1); method[0] == '/' {
 			if res, _ := f.SendForm(method, url.Values{"token": {raw}}); res.StatusCode != 503 {
 				t.Errorf("%s(another forged token) = %s, want 503", method, res.Status)
 			}

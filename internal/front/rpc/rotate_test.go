@@ -11,7 +11,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Rotate refuses invalid claims and grace periods, names the field, and stores nothing (vector 15 of rotation).
+// Rotate refuses invalid claims and grace periods, names the field, and stores nothing.
 func TestRotateRefusesInvalidRequests(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -47,7 +47,7 @@ func TestRotateRefusesInvalidRequests(t *testing.T) {
 		t.Errorf("the table has %d records after the refusals, want 0", records)
 	}
 
-	// The highest generation that has a successor is accepted.
+	// The claim gen counts rotations and must fit an int32, so math.MaxInt32-1 is the last value that can be rotated.
 	r := f.Post("Rotate", "{"+claims(`"sid":"s","gen":2147483646`)+"}")
 	if m, _ := r.Message.(*revokdv1.RotateResponse); m.GetNext().GetGen() != 2147483647 {
 		t.Errorf("Rotate(gen 2147483646) = %+v, want the next gen 2147483647", r)
@@ -70,7 +70,8 @@ func TestRotateIsCountedAndAudited(t *testing.T) {
 		}
 	}
 
-	// After the grace period that is a reuse, which revokes the session.
+	// After the default grace period of 30 s, rotating it again is a reuse, which revokes the session. The batch also
+	// has a fresh token and an invalid item.
 	f.Advance(31 * time.Second)
 	r := f.Post("RotateBatch", `{"items":[`+item("s2")+`,{},`+stolen+`]}`)
 	for field, want := range map[string]string{
@@ -102,7 +103,7 @@ func TestRotateIsCountedAndAudited(t *testing.T) {
 }
 
 // A caller may rotate a token only if its credential allows it to revoke the token's session.
-func TestRotateWithLimitedCredentials(t *testing.T) {
+func TestRotateNeedsPermissionToRevokeSession(t *testing.T) {
 	t.Parallel()
 	claims := fmt.Sprintf(`{"claims":{"iss":%q,"sid":"s","tenant_id":"t1","iat":%d,"exp":%d}}`,
 		devissuer.Name, apitest.Noon.Unix(), apitest.Noon.Unix()+600)
@@ -113,13 +114,13 @@ func TestRotateWithLimitedCredentials(t *testing.T) {
 		tenant string // of a signed token; if empty, the request has bare claims
 		want   string // the outcome, or the kind of error
 	}{
-		{", actions: [logout]", "", "ROTATION_ROTATED"},
-		{", actions: [block]", "", "action"},
-		{`, grants: [{iss: "` + devissuer.Name + `"}]`, "", "ROTATION_ROTATED"},
-		{`, grants: [{iss: other}]`, "", "grant"},
-		{tenant, "", "grant"},
-		{tenant, "t2", "grant"},
-		{tenant, "t1", "ROTATION_ROTATED"},
+		{limits: ", actions: [logout]", want: "ROTATION_ROTATED"},
+		{limits: ", actions: [block]", want: "action"},
+		{limits: `, grants: [{iss: "` + devissuer.Name + `"}]`, want: "ROTATION_ROTATED"},
+		{limits: `, grants: [{iss: other}]`, want: "grant"},
+		{limits: tenant, want: "grant"},
+		{limits: tenant, tenant: "t2", want: "grant"},
+		{limits: tenant, tenant: "t1", want: "ROTATION_ROTATED"},
 	} {
 		f, body := apitest.LimitedTo(t, c.limits), claims
 		f.UseToken(apitest.TokenOf("writer"))

@@ -17,7 +17,7 @@ import (
 )
 
 // The handler of Check, without HTTP, stays within its budget of allocations.
-func TestCheckAllocations(t *testing.T) {
+func TestCheckStaysWithinAllocationBudget(t *testing.T) {
 	n, err := node.New(node.Config{Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}})
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,8 @@ func TestCheckAllocations(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for most, m := range map[float64]*pb.CheckRequest{
+	// Each key is the number of allocations that its request may make.
+	for maxAllocs, m := range map[float64]*pb.CheckRequest{
 		16: {Subject: &pb.CheckRequest_Payload{Payload: text}},
 		48: {Subject: &pb.CheckRequest_Claims{Claims: claims}},
 	} {
@@ -40,8 +41,8 @@ func TestCheckAllocations(t *testing.T) {
 			if _, err := f.check(t.Context(), r, m); err != nil {
 				t.Fatal(err)
 			}
-		}); got > most {
-			t.Errorf("check(%T) makes %.0f allocations, want at most %.0f", m.GetSubject(), got, most)
+		}); got > maxAllocs {
+			t.Errorf("check(%T) makes %.0f allocations, want at most %.0f", m.GetSubject(), got, maxAllocs)
 		}
 	}
 }

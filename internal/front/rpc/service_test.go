@@ -57,6 +57,7 @@ func TestMintTokenSignsRequestedClaims(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// iat is the fixture's time, apitest.Noon, and exp is an hour later.
 	for _, want := range []string{`"ver":7`, `"roles":["a",1]`, `"n":3`, `"sub":"canary-alice"`, `"sid":"canary-s1"`, `"exp":1793624400`, `"iat":1793620800`} {
 		if !bytes.Contains(payload, []byte(want)) {
 			t.Errorf("payload of MintToken = %s, want %s in it", payload, want)
@@ -83,7 +84,9 @@ func TestBatchLimit(t *testing.T) {
 	f := apitest.Start(t)
 	c := f.Client()
 	for n, want := range map[int]string{node.MaxBatch: "ok", node.MaxBatch + 1: "invalid_argument"} {
-		_, err := c.RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items(0, n)}))
+		_, err := c.RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{
+			Items: jtiRevocations(0, n),
+		}))
 		if got := codeOf(err); got != want {
 			t.Errorf("RevokeBatch of %d items = %s, want %s", n, got, want)
 		}

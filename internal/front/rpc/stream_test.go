@@ -19,17 +19,17 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-func jti(i int) *revokdv1.RevokeRequest {
+func jtiRevocation(i int) *revokdv1.RevokeRequest {
 	return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{
 		Claims: map[string]string{"iss": "i", "jti": fmt.Sprintf("canary-%d", i)},
 	}}}
 }
 
-// items returns n revocations of tokens, whose ids are numbered starting at from.
-func items(from, n int) []*revokdv1.RevokeRequest {
+// jtiRevocations returns n revocations of tokens, whose ids are numbered starting at from.
+func jtiRevocations(from, n int) []*revokdv1.RevokeRequest {
 	list := make([]*revokdv1.RevokeRequest, n)
 	for i := range list {
-		list[i] = jti(from + i)
+		list[i] = jtiRevocation(from + i)
 	}
 	return list
 }
@@ -68,10 +68,10 @@ func TestStreamReportsTotalsAndErrors(t *testing.T) {
 	const batches = 7
 	go func() {
 		for i := range batches {
-			m := &revokdv1.RevokeStreamRequest{Items: items(i*300, 300)}
+			m := &revokdv1.RevokeStreamRequest{Items: jtiRevocations(i*300, 300)}
 			if i == 2 {
 				m.Items[17] = &revokdv1.RevokeRequest{}                                         // refused
-				m.Items[18] = jti(0)                                                            // again
+				m.Items[18] = jtiRevocation(0)                                                  // duplicate
 				m.Items[19].ExpiresAt = apitest.Timestamp(apitest.Noon.UnixMilli() - 3600*1000) // expired
 			}
 			if s.Send(m) != nil {
@@ -100,22 +100,25 @@ func TestStreamReportsTotalsAndErrors(t *testing.T) {
 	}
 
 	last := all[len(all)-1]
-	// The duplicate counts as revoked if it is in the same write as the original, and otherwise as covered.
+	// All items but the refused and the expired one succeed. The duplicate counts as revoked if it is in the same write
+	// as the original, and otherwise as covered by an existing record.
 	want := fmt.Sprintf("%d %d 1 1", batches*300, batches*300-2)
 	if got := fmt.Sprint(last.GetAcknowledged(), last.GetRevoked()+last.GetCovered(), last.GetAlreadyExpired(), last.GetRefused()); got != want {
 		t.Errorf("acknowledged, revoked + covered, expired, refused = %s, want %s", got, want)
 	}
-	if len(refused) != 1 || refused[0].GetIndex() != 617 || refused[0].GetError().GetDetail().GetKind() != "missing" {
-		t.Errorf("item errors = %v, want one of the kind missing, at index 617", refused)
+	const refusedIndex = 2*300 + 17 // item 17 of message 2
+	if len(refused) != 1 || refused[0].GetIndex() != refusedIndex ||
+		refused[0].GetError().GetDetail().GetKind() != "missing" {
+		t.Errorf("item errors = %v, want one of the kind missing, at index %d", refused, refusedIndex)
 	}
 	wantRecords(f, batches*300-3)
 	if n := f.Gauge("pending_bytes"); n != 0 {
-		apitest.Eventually(t, "all bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
+		apitest.Eventually(t, "the stream's memory is released", func() bool { return f.Gauge("pending_bytes") == 0 })
 	}
 }
 
 // A stream without items still gets a final response.
-func TestStreamEmpty(t *testing.T) {
+func TestEmptyStreamGetsFinalResponse(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	s := f.Stream()
@@ -129,12 +132,12 @@ func TestStreamEmpty(t *testing.T) {
 }
 
 // Items are acknowledged while the stream is open, so a caller may wait for that before it sends more.
-func TestStreamProgress(t *testing.T) {
+func TestStreamAcknowledgesItemsWhileOpen(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	s := f.Stream()
 	for i := range 3 {
-		if err := s.Send(&revokdv1.RevokeStreamRequest{Items: items(i, 1)}); err != nil {
+		if err := s.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(i, 1)}); err != nil {
 			t.Fatal(err)
 		}
 		m, err := s.Receive()
@@ -163,24 +166,34 @@ func TestStreamEndsAtInvalidMessage(t *testing.T) {
 		kind, field string // of the error
 		stored      int
 	}{
-		{"1001 items", messages{{Items: items(0, 1000)}, {Items: items(1000, 1001)}}, "out_of_range", "items", 1000},
-		{"idempotency key", messages{{Items: items(0, 1), Options: key}}, "not_allowed", "options.idempotency_key", 0},
 		{
-			"late options",
-			messages{{Items: items(0, 1)}, {Options: &revokdv1.WriteOptions{}}},
-			"not_allowed", "options", 1,
-		},
-		{
-			"invalid options",
-			messages{{Options: &revokdv1.WriteOptions{AckTimeout: durationpb.New(time.Hour)}}},
-			"out_of_range", "options.ack_timeout", 0,
-		},
-		{
-			"too many bytes",
-			messages{
-				{Items: items(0, 1)}, {Items: []*revokdv1.RevokeRequest{{Comment: strings.Repeat("canary", 40_000)}}},
+			name: "1001 items", messages: messages{
+				{Items: jtiRevocations(0, 1000)},
+				{Items: jtiRevocations(1000, 1001)},
 			},
-			"too_large", "body", 1,
+			kind: "out_of_range", field: "items", stored: 1000,
+		},
+		{
+			name: "idempotency key", messages: messages{{Items: jtiRevocations(0, 1), Options: key}},
+			kind: "not_allowed", field: "options.idempotency_key", stored: 0,
+		},
+		{
+			name:     "late options",
+			messages: messages{{Items: jtiRevocations(0, 1)}, {Options: &revokdv1.WriteOptions{}}},
+			kind:     "not_allowed", field: "options", stored: 1,
+		},
+		{
+			name:     "invalid options",
+			messages: messages{{Options: &revokdv1.WriteOptions{AckTimeout: durationpb.New(time.Hour)}}},
+			kind:     "out_of_range", field: "options.ack_timeout", stored: 0,
+		},
+		{
+			name: "too many bytes",
+			messages: messages{
+				{Items: jtiRevocations(0, 1)},
+				{Items: []*revokdv1.RevokeRequest{{Comment: strings.Repeat("canary", 40_000)}}},
+			},
+			kind: "too_large", field: "body", stored: 1,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -221,7 +234,7 @@ func TestIdleStreamTimesOut(t *testing.T) {
 		c.API.Limits.Read, c.API.Limits.Deadline, c.API.Limits.Idle = 30*time.Millisecond, 30*time.Millisecond, 200*time.Millisecond
 	})
 	s := f.Stream()
-	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: items(0, 1)}); err != nil {
+	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(0, 1)}); err != nil {
 		t.Fatal(err)
 	}
 	all, err := receiveAll(s)
@@ -235,7 +248,7 @@ func TestStreamLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Streams = 1 })
 	first := f.Stream()
-	if err := first.Send(&revokdv1.RevokeStreamRequest{Items: items(0, 1)}); err != nil {
+	if err := first.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(0, 1)}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := first.Receive(); err != nil {
@@ -255,16 +268,16 @@ func TestStreamLimit(t *testing.T) {
 	if _, err := receiveAll(first); err != nil {
 		t.Fatal(err)
 	}
-	apitest.Eventually(t, "the slot is free", func() bool { return noStreams(f) })
+	apitest.Eventually(t, "the slot is free", func() bool { return hasNoOpenStreams(f) })
 }
 
 // A canceled stream frees its slot and its memory. TestMain checks that no goroutine is left.
-func TestStreamCanceled(t *testing.T) {
+func TestCanceledStreamFreesSlotAndMemory(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	s := revokdv1connect.NewRevocationServiceClient(f.H2C(), f.URL).RevokeStream(ctx)
-	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: items(0, 10)}); err != nil {
+	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(0, 10)}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.Receive(); err != nil {
@@ -272,7 +285,9 @@ func TestStreamCanceled(t *testing.T) {
 	}
 	cancel()
 	_ = s.CloseResponse()
-	apitest.Eventually(t, "the stream has ended", func() bool { return noStreams(f) && f.Gauge("pending_bytes") == 0 })
+	apitest.Eventually(t, "the stream has ended", func() bool {
+		return hasNoOpenStreams(f) && f.Gauge("pending_bytes") == 0
+	})
 }
 
 // A stopping server ends its open streams with a retryable error.
@@ -280,7 +295,7 @@ func TestStreamEndsWhenServerStops(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	s := f.Stream()
-	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: items(0, 10)}); err != nil {
+	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(0, 10)}); err != nil {
 		t.Fatal(err)
 	}
 	if m, err := s.Receive(); err != nil || m.GetAcknowledged() != 10 {
@@ -313,7 +328,7 @@ func TestStreamNeedsHTTP2(t *testing.T) {
 }
 
 // A message that cannot be decoded ends a stream. The items before it are stored.
-func TestStreamMalformed(t *testing.T) {
+func TestStreamEndsAtUndecodableMessage(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	good := `{"items":[{"match":{"claims":{"iss":"i","jti":"canary-1"}}}]}`
@@ -369,7 +384,7 @@ func TestStreamVerifiesEachToken(t *testing.T) {
 	}
 }
 
-func noStreams(f *apitest.Fixture) bool {
+func hasNoOpenStreams(f *apitest.Fixture) bool {
 	_, text := f.Get("/metrics")
 	return strings.Contains(text, "\nrevokd_api_streams 0\n")
 }

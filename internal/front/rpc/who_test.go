@@ -15,7 +15,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// A revocation by who finds the user, client or session in the claims that frameworks usually use.
+// The field who of a revocation names a user, client or session without naming a claim. It matches that id in each of
+// the claims that frameworks commonly use, such as sub, user_id and id.
 func TestWhoFindsIDsInUsualClaims(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.SingleKey)
@@ -29,15 +30,23 @@ func TestWhoFindsIDsInUsualClaims(t *testing.T) {
 		body            string
 		revoked, active claims // of a token that the revocation matches, and of one that it does not
 	}{
-		{`{"who":{"user":"canary1"}}`, claims{"sub": nil, "user_id": "canary1"}, claims{"sub": "canary2"}},
-		{`{"who":{"user":"11"}}`, claims{"sub": 11}, claims{"sub": "011"}},
-		{`{"who":{"user":12}}`, claims{"sub": nil, "id": 12}, claims{"sub": 13}},
-		{`{"who":{"client":"canary-shop"}}`, claims{"azp": "canary-shop"}, claims{"azp": "canary-web"}},
-		{`{"who":{"session":"canary-s"}}`, claims{"session_id": "canary-s"}, claims{"session_id": "canary-t"}},
 		{
-			`{"who":{"user":"canary5","match":{"claims":{"device":"tv"}}}}`,
-			claims{"sub": "canary5", "device": "tv"},
-			claims{"sub": "canary5"},
+			body: `{"who":{"user":"canary1"}}`, revoked: claims{"sub": nil, "user_id": "canary1"},
+			active: claims{"sub": "canary2"},
+		},
+		{body: `{"who":{"user":"11"}}`, revoked: claims{"sub": 11}, active: claims{"sub": "011"}},
+		{body: `{"who":{"user":12}}`, revoked: claims{"sub": nil, "id": 12}, active: claims{"sub": 13}},
+		{
+			body: `{"who":{"client":"canary-shop"}}`, revoked: claims{"azp": "canary-shop"},
+			active: claims{"azp": "canary-web"},
+		},
+		{
+			body: `{"who":{"session":"canary-s"}}`, revoked: claims{"session_id": "canary-s"},
+			active: claims{"session_id": "canary-t"},
+		},
+		{
+			body:    `{"who":{"user":"canary5","match":{"claims":{"device":"tv"}}}}`,
+			revoked: claims{"sub": "canary5", "device": "tv"}, active: claims{"sub": "canary5"},
 		},
 	} {
 		revoked, active := login(c.revoked), login(c.active)
@@ -55,7 +64,7 @@ func TestWhoFindsIDsInUsualClaims(t *testing.T) {
 		}
 	}
 
-	// A who needs an id, and takes no scope.
+	// A request is refused if who has no id, or if it also sets scope.
 	for body, field := range map[string]string{
 		`{"who":{}}`: "who", `{"who":{"match":{"claims":{"a":"b"}}}}`: "who",
 		`{"who":{"user":"a"},"scope":"SCOPE_SESSION"}`: "scope",
@@ -68,7 +77,7 @@ func TestWhoFindsIDsInUsualClaims(t *testing.T) {
 
 // A revocation by who matches each claim that the table in docs/api/who.md lists. TestEveryFallbackClaimFillsItsRole of
 // package revocation shows that the table lacks none.
-func TestWhoIsDocumented(t *testing.T) {
+func TestWhoMatchesEveryDocumentedClaim(t *testing.T) {
 	t.Parallel()
 	doc, err := os.ReadFile("../../../docs/api/who.md")
 	if err != nil {
@@ -79,26 +88,30 @@ func TestWhoIsDocumented(t *testing.T) {
 	// Each row has a field of who, and its claims. Revoke by the field, and check a token with each claim.
 	documented := 0
 	for _, row := range regexp.MustCompile("(?m)^\\| `(user|session|client|tenant)` \\| (`.*`) \\|$").FindAllStringSubmatch(string(doc), -1) {
-		if r := f.Post("Revoke", `{"who":{"`+row[1]+`":"canary"}}`); r.Code != "ok" {
-			t.Fatalf("Revoke(who.%s) = %+v, want ok", row[1], r)
+		field, claimList := row[1], row[2]
+		if r := f.Post("Revoke", `{"who":{"`+field+`":"canary"}}`); r.Code != "ok" {
+			t.Fatalf("Revoke(who.%s) = %+v, want ok", field, r)
 		}
-		for _, claim := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[2], -1) {
+		for _, claim := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(claimList, -1) {
 			documented++
+			name := claim[1]
 			value := `"canary"`
-			if claim[1] == "identity" { // the page says that it needs orig_iat beside it
+			if name == "identity" { // this claim names the user only in tokens that also have orig_iat
 				value += fmt.Sprintf(`,"orig_iat":%d`, apitest.Noon.Add(-time.Minute).Unix())
 			}
-			if path, nested := strings.CutPrefix(claim[1], "/"); nested {
+			// A name such as /user/id is a JSON pointer. Build the nested objects that it refers to.
+			if path, nested := strings.CutPrefix(name, "/"); nested {
 				names := strings.Split(path, "/")
 				for _, inner := range slices.Backward(names[1:]) {
 					value = `{"` + inner + `":` + value + `}`
 				}
-				claim[1] = strings.ReplaceAll(names[0], "~1", "/")
+				name = strings.ReplaceAll(names[0], "~1", "/")
 			}
 
-			body := fmt.Sprintf(`{"claims":{%q:%s,"iat":%d,"exp":%d}}`, claim[1], value, apitest.Noon.Add(-time.Minute).Unix(), apitest.Noon.Add(time.Hour).Unix())
+			body := fmt.Sprintf(`{"claims":{%q:%s,"iat":%d,"exp":%d}}`, name, value,
+				apitest.Noon.Add(-time.Minute).Unix(), apitest.Noon.Add(time.Hour).Unix())
 			if r := f.Post("Check", body); r.Field("verdict") != "VERDICT_REVOKED" {
-				t.Errorf("after Revoke(who.%s), Check with the claim %s = %+v, want revoked", row[1], claim[1], r)
+				t.Errorf("after Revoke(who.%s), Check with the claim %s = %+v, want revoked", field, name, r)
 			}
 		}
 	}
@@ -158,7 +171,7 @@ func TestIssuerIsOptionalIfThereIsOnlyOne(t *testing.T) {
 
 // A token that expires in ten years, or never, can be revoked, and a later retry with the same idempotency key
 // succeeds. The revocation may not expire while the token is still accepted.
-func TestRevokeLongLivedToken(t *testing.T) {
+func TestLongLivedTokenIsRevokedForItsWholeLife(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {

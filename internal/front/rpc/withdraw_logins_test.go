@@ -13,8 +13,9 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// confirmed calls a method, and again with the confirmation code if it asks for one.
-func (a app) confirmed(method, fields string) apitest.Reply {
+// postConfirmed calls a method with these JSON fields, repeats the call with the confirmation code if the node asks for
+// one, and expects success. It then advances the clock by a second.
+func (a app) postConfirmed(method, fields string) apitest.Reply {
 	a.t.Helper()
 	r := a.Post(method, `{`+fields+`}`)
 	if r.Confirm != "" {
@@ -27,71 +28,99 @@ func (a app) confirmed(method, fields string) apitest.Reply {
 	return r
 }
 
+// internalNames matches revokd's internal notation for claims, which must not appear in messages for users.
 var internalNames = regexp.MustCompile(`\{\}|token\.(nouser|family|times|maybe|given)`)
 
-// Each kind of rule that rejects new logins can be taken back, and counts again when it is repeated.
+// Some rules also reject the tokens of new logins, and so lock a user out. Each such rule can be undone by Withdraw or
+// Unblock, and takes effect again if it is written a second time.
 func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 	t.Parallel()
 	const (
-		ann        = `"who":{"issuer":"` + apitest.AppIssuer + `","user":"ann"}`
-		k1         = `"match":{"claims":{"iss":"` + apitest.AppIssuer + `","header.kid":"k1"}}`
-		dated      = `"sub":"ann","jti":"#"`
-		key        = dated + `,"iat":null,"exp":null`
-		newToken   = `"token":"$NEW"`
-		everywhere = `"token":"$DATED","scope":"LOGOUT_SCOPE_EVERYWHERE"`
-		oldReturn  = "That includes the old ones"
+		ann                = `"who":{"issuer":"` + apitest.AppIssuer + `","user":"ann"}`
+		signingKey         = `"match":{"claims":{"iss":"` + apitest.AppIssuer + `","header.kid":"k1"}}`
+		dated              = `"sub":"ann","jti":"#"`
+		undated            = dated + `,"iat":null,"exp":null`
+		newToken           = `"token":"$NEW"`
+		everywhere         = `"token":"$DATED","scope":"LOGOUT_SCOPE_EVERYWHERE"`
+		oldTokensPassAgain = "That includes the old ones"
 	)
 
 	for _, c := range []struct {
-		name, claims  string // of each login, with # for a random id
-		method, write string // the call that creates the rule, and its JSON fields
-		undo, request string // the call that takes it back (by default Withdraw), and its JSON fields
-		effect        string // a part of the expected note about that
-		old, ordinary string // the verdicts afterwards on the login before the rule, and on one with iat
+		name, claims       string // claims are those of each login's token, with # for a unique id
+		method, write      string // the call that creates the rule, and its JSON fields
+		undo, undoFields   string // the call that takes it back (by default Withdraw), and its JSON fields
+		wantNote           string // a part of the expected note in the response to the undo
+		wantOld, wantDated string // verdicts after the undo: on a token from before the rule, and on its twin with iat
 	}{
-		{"block", dated, "Block", ann, "Unblock", ann, "", "ACTIVE", "ACTIVE"},
-		{"signing key", dated + `,"header":{"kid":"k1"}`, "Revoke", k1, "", k1, "old and new ones", "ACTIVE", "ACTIVE"},
 		{
-			"threshold", dated + `,"ver":7`, "Revoke", ann + `,"below":{"claim":"ver","value":7000}`,
-			"", ann + `,"noThreshold":"ver"`, "below 7000", "ACTIVE", "ACTIVE",
+			name: "block", claims: dated, method: "Block", write: ann, undo: "Unblock", undoFields: ann,
+			wantOld: "ACTIVE", wantDated: "ACTIVE",
 		},
 		{
-			"session", dated + `,"sid":"WEB"`, "Logout", `"token":"$OLD"`,
-			"", newToken, "Older tokens stay", "REVOKED", "REVOKED",
+			name: "signing key", claims: dated + `,"header":{"kid":"k1"}`, method: "Revoke", write: signingKey,
+			undoFields: signingKey, wantNote: "old and new ones", wantOld: "ACTIVE", wantDated: "ACTIVE",
 		},
 		{
-			"jti", dated + `,"jti":"J"`, "Revoke", `"token":"$OLD"`,
-			"", newToken, "Older tokens stay", "REVOKED", "REVOKED",
+			name: "threshold", claims: dated + `,"ver":7`, method: "Revoke",
+			write: ann + `,"below":{"claim":"ver","value":7000}`, undoFields: ann + `,"noThreshold":"ver"`,
+			wantNote: "below 7000", wantOld: "ACTIVE", wantDated: "ACTIVE",
 		},
 		{
-			"session without iat", key + `,"sid":"WEB"`, "Logout", `"token":"$OLD"`,
-			"", newToken, oldReturn, "ACTIVE", "REVOKED",
+			name: "session", claims: dated + `,"sid":"WEB"`, method: "Logout", write: `"token":"$OLD"`,
+			undoFields: newToken, wantNote: "Older tokens stay", wantOld: "REVOKED", wantDated: "REVOKED",
 		},
 		{
-			"jti without iat", key + `,"jti":"J"`, "Revoke", `"token":"$OLD"`,
-			"", newToken, oldReturn, "ACTIVE", "REVOKED",
+			name: "jti", claims: dated + `,"jti":"J"`, method: "Revoke", write: `"token":"$OLD"`,
+			undoFields: newToken, wantNote: "Older tokens stay", wantOld: "REVOKED", wantDated: "REVOKED",
 		},
 		{
-			"identical tokens", key + `,"jti":null`, "Revoke", `"token":"$OLD"`,
-			"", newToken, oldReturn, "ACTIVE", "ACTIVE",
-		},
-		{"everywhere, by token", key, "Logout", everywhere, "", newToken, oldReturn, "ACTIVE", "REVOKED"},
-		{"everywhere, by user", key, "Logout", everywhere, "", ann, oldReturn, "ACTIVE", "REVOKED"},
-		{"only exp", dated + `,"iat":null`, "Revoke", ann, "", newToken, oldReturn, "ACTIVE", "REVOKED"},
-		{
-			"other devices", key, "Logout", `"token":"$OTHER","scope":"LOGOUT_SCOPE_OTHER_DEVICES"`,
-			"", ann, oldReturn, "ACTIVE", "REVOKED",
+			name: "session without iat", claims: undated + `,"sid":"WEB"`, method: "Logout",
+			write: `"token":"$OLD"`, undoFields: newToken, wantNote: oldTokensPassAgain, wantOld: "ACTIVE",
+			wantDated: "REVOKED",
 		},
 		{
-			"tenant", key + `,"tid":7`, "Revoke", `"who":{"tenant":"7"}`,
-			"", `"who":{"tenant":"7"}`, oldReturn, "ACTIVE", "REVOKED",
+			name: "jti without iat", claims: undated + `,"jti":"J"`, method: "Revoke",
+			write: `"token":"$OLD"`, undoFields: newToken, wantNote: oldTokensPassAgain, wantOld: "ACTIVE",
+			wantDated: "REVOKED",
 		},
 		{
-			"iat in milliseconds", dated + `,"iat":1793620000000`, "Revoke", ann,
-			"", ann, "in milliseconds", "ACTIVE", "ACTIVE",
+			name: "identical tokens", claims: undated + `,"jti":null`, method: "Revoke",
+			write: `"token":"$OLD"`, undoFields: newToken, wantNote: oldTokensPassAgain, wantOld: "ACTIVE",
+			wantDated: "ACTIVE",
 		},
-		{"iat as a string", dated + `,"iat":"1793620000"`, "Revoke", ann, "", ann, "a string", "ACTIVE", "ACTIVE"},
-		{"issuer", key, "Revoke", `"match":{}`, "", newToken, oldReturn, "ACTIVE", "REVOKED"},
+		{
+			name: "everywhere, by token", claims: undated, method: "Logout", write: everywhere,
+			undoFields: newToken, wantNote: oldTokensPassAgain, wantOld: "ACTIVE", wantDated: "REVOKED",
+		},
+		{
+			name: "everywhere, by user", claims: undated, method: "Logout", write: everywhere, undoFields: ann,
+			wantNote: oldTokensPassAgain, wantOld: "ACTIVE", wantDated: "REVOKED",
+		},
+		{
+			name: "only exp", claims: dated + `,"iat":null`, method: "Revoke", write: ann,
+			undoFields: newToken, wantNote: oldTokensPassAgain, wantOld: "ACTIVE", wantDated: "REVOKED",
+		},
+		{
+			name: "other devices", claims: undated, method: "Logout",
+			write: `"token":"$OTHER","scope":"LOGOUT_SCOPE_OTHER_DEVICES"`, undoFields: ann,
+			wantNote: oldTokensPassAgain, wantOld: "ACTIVE", wantDated: "REVOKED",
+		},
+		{
+			name: "tenant", claims: undated + `,"tid":7`, method: "Revoke", write: `"who":{"tenant":"7"}`,
+			undoFields: `"who":{"tenant":"7"}`, wantNote: oldTokensPassAgain, wantOld: "ACTIVE", wantDated: "REVOKED",
+		},
+		{
+			name: "iat in milliseconds", claims: dated + `,"iat":1793620000000`, method: "Revoke",
+			write: ann, undoFields: ann, wantNote: "in milliseconds", wantOld: "ACTIVE", wantDated: "ACTIVE",
+		},
+		{
+			name: "iat as a string", claims: dated + `,"iat":"1793620000"`, method: "Revoke", write: ann,
+			undoFields: ann, wantNote: "a string", wantOld: "ACTIVE", wantDated: "ACTIVE",
+		},
+		{
+			name: "issuer", claims: undated, method: "Revoke", write: `"match":{}`, undoFields: newToken,
+			wantNote: oldTokensPassAgain, wantOld: "ACTIVE", wantDated: "REVOKED",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -101,12 +130,14 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 				logins++
 				return a.signNow(strings.ReplaceAll(claims, "#", fmt.Sprintf("6f1c2a9e1b7d4c3a%d", logins)))
 			}
+			// Sign the tokens for the placeholders: $OLD has the claims of the case, $DATED also has iat and exp, and
+			// $OTHER is of another device. $NEW, below, is a token that is issued after the rule.
 			old := login(c.claims)
 			ordinary := login(strings.NewReplacer(`,"iat":null`, "", `,"exp":null`, "").Replace(c.claims))
 			write := strings.NewReplacer("$OLD", old, "$DATED", ordinary, "$OTHER", login(dated)).Replace(c.write)
 
 			for range 2 {
-				a.confirmed(c.method, write)
+				a.postConfirmed(c.method, write)
 				rejected := login(c.claims)
 				r := a.Post("Explain", `{"token":"`+rejected+`"}`)
 				if r.Field("verdict.verdict") != "VERDICT_REVOKED" ||
@@ -114,14 +145,14 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 					t.Errorf("Explain of a new login = %+v, want it revoked, with revokd withdraw as the remedy", r)
 				}
 
-				r = a.confirmed(cmp.Or(c.undo, "Withdraw"), strings.Replace(c.request, "$NEW", rejected, 1))
+				r = a.postConfirmed(cmp.Or(c.undo, "Withdraw"), strings.Replace(c.undoFields, "$NEW", rejected, 1))
 				effect := r.Field("notes.0.message")
-				if !strings.Contains(effect, c.effect) || internalNames.MatchString(effect) {
-					t.Errorf("the effect = %q, want %q in it, and no %s", effect, c.effect, internalNames)
+				if !strings.Contains(effect, c.wantNote) || internalNames.MatchString(effect) {
+					t.Errorf("the effect = %q, want %q in it, and no %s", effect, c.wantNote, internalNames)
 				}
 				a.wantVerdict("ACTIVE", "the next login", login(c.claims))
-				a.wantVerdict(c.old, "the old login", old)
-				a.wantVerdict(c.ordinary, "an old token with iat", ordinary)
+				a.wantVerdict(c.wantOld, "the old login", old)
+				a.wantVerdict(c.wantDated, "an old token with iat", ordinary)
 			}
 		})
 	}
@@ -129,10 +160,10 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 
 // If the issuer's token lifetime is unlimited, the note about rejected later logins advises a withdrawal. It does not
 // advise setting a lifetime, which such tokens do not have.
-func TestLogoutUnderUnlimitedAdvisesWithdrawal(t *testing.T) {
+func TestLockoutNoteAdvisesWithdrawalIfLifetimeIsUnlimited(t *testing.T) {
 	t.Parallel()
-	const key, dated = `"sub":"ann","iat":null,"exp":null`, `"sub":"ann"`
-	for _, seen := range [][]string{nil, {key}, {key, dated}} {
+	const undated, dated = `"sub":"ann","iat":null,"exp":null`, `"sub":"ann"`
+	for _, seen := range [][]string{nil, {undated}, {undated, dated}} {
 		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, MaxTokenLifetime: revocation.Unlimited})
 		for _, claims := range seen {
 			a.wantVerdict("ACTIVE", "a login", a.signNow(claims))

@@ -8,7 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// Withdraw lowers a threshold that was set too high, once the caller has confirmed it.
+// A threshold revokes the tokens whose claim, here ver, is below a value. Withdraw lowers a threshold that was set too
+// high, once the caller has confirmed it.
 func TestWithdrawLowersThreshold(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -20,7 +21,7 @@ func TestWithdrawLowersThreshold(t *testing.T) {
 	confirmed := func(request, code string) string {
 		return `{` + request + `,"options":{"confirmation":"` + code + `"}}`
 	}
-	verdicts := func(what, want string) {
+	wantVerdicts := func(what, want string) {
 		t.Helper()
 		var got []string
 		for _, version := range []int{6, 7, 8} {
@@ -36,15 +37,15 @@ func TestWithdrawLowersThreshold(t *testing.T) {
 	if hint := f.Post("Explain", token(7)).Field("verdict.hint"); !strings.Contains(hint, "revokd withdraw") {
 		t.Errorf("hint of Explain = %q, want revokd withdraw in it", hint)
 	}
-	would := f.Post("Rehearse", `{"withdraw":{`+below(7)+`}}`)
-	if would.Field("result.outcome") != "OUTCOME_WITHDRAWN" || would.Field("result.notes.0.kind") != "withdrawn" {
-		t.Errorf("Rehearse = %+v, want OUTCOME_WITHDRAWN with the note withdrawn", would)
+	dryRun := f.Post("Rehearse", `{"withdraw":{`+below(7)+`}}`)
+	if dryRun.Field("result.outcome") != "OUTCOME_WITHDRAWN" || dryRun.Field("result.notes.0.kind") != "withdrawn" {
+		t.Errorf("Rehearse = %+v, want OUTCOME_WITHDRAWN with the note withdrawn", dryRun)
 	}
 	first := f.Post("Withdraw", `{`+below(7)+`}`)
 	if first.Confirm == "" {
 		t.Fatalf("first Withdraw = %+v, want a confirmation code", first)
 	}
-	verdicts("before the second step", "REVOKED REVOKED REVOKED")
+	wantVerdicts("before the second step", "REVOKED REVOKED REVOKED")
 
 	// If the threshold changes meanwhile, the withdrawal needs a new code.
 	f.Post("Revoke", `{`+below(8000)+`}`)
@@ -55,7 +56,7 @@ func TestWithdrawLowersThreshold(t *testing.T) {
 	if r := f.Post("Withdraw", confirmed(below(7), second.Confirm)); r.Field("outcome") != "OUTCOME_WITHDRAWN" {
 		t.Fatalf("Withdraw with the new code = %+v, want OUTCOME_WITHDRAWN", r)
 	}
-	verdicts("after the withdrawal", "REVOKED ACTIVE ACTIVE")
+	wantVerdicts("after the withdrawal", "REVOKED ACTIVE ACTIVE")
 	lines := f.AuditOf("write")
 	if last := lines[len(lines)-1]; last["outcome"] != "withdrawn" || last["compared"] != "ver" {
 		t.Errorf("last audit line = %v, want the outcome withdrawn for the claim ver", last)
@@ -65,7 +66,7 @@ func TestWithdrawLowersThreshold(t *testing.T) {
 	if r := f.Post("Revoke", `{`+below(8)+`}`); r.Field("outcome") != "OUTCOME_REVOKED" {
 		t.Errorf("Revoke after the withdrawal = %+v, want OUTCOME_REVOKED", r)
 	}
-	verdicts("after a later revocation", "REVOKED REVOKED ACTIVE")
+	wantVerdicts("after a later revocation", "REVOKED REVOKED ACTIVE")
 }
 
 // Withdrawals are for admins, even as a dry run.
@@ -80,7 +81,7 @@ func TestWritersCannotRehearseAWithdrawal(t *testing.T) {
 
 // Without iat, a new token cannot be told from an old one. Explain therefore advises --token-lifetime, and Withdraw
 // warns that it does not help such tokens.
-func TestWithdrawWithoutIAT(t *testing.T) {
+func TestExplainAndWithdrawWarnOfTokensWithoutIAT(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	issuer := f.Node.Policy().IssuerNames()[0]

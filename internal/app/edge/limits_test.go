@@ -73,7 +73,7 @@ func limitsOfNode(l server.Limits) []limit {
 		{"values in a request", count(server.ValuesOfOne), "4096", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
 		{"values in a batch", count(server.ValuesOfMany), "100 000", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
 		{"message nesting depth", count(server.MaxNesting), "128", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
-		{"token", size(token.MaxSize), "64 KiB", "", "token TestSizeLimit"},
+		{"token", size(token.MaxSize), "64 KiB", "", "token TestVerifyAcceptsUpToMaxSize"},
 		{"claims of a check", size(revocation.MaxPayloadBytes), "64 KiB", "", "revocation TestParseClaimsRefuses"},
 		{
 			"claim nesting depth, excluding `act`", count(revocation.MaxDepth), "8", "",

@@ -11,14 +11,14 @@ const complaints = `(() => {
 
   if (!document.documentElement.lang) wrong.push("the page has no language");
   for (const e of document.querySelectorAll("input:not([type=hidden]), select, textarea, button, a, summary")) {
-    if (shownStatus(e) && !name(e)) say("no label", e);
+    if (shown(e) && !name(e)) say("no label", e);
     if (e.tabIndex > 0) say("the order of focus is not that of the page", e);
   }
   for (const e of document.querySelectorAll("img:not([alt])")) say("no text for a picture", e);
 
   let level = 0;
   for (const e of document.querySelectorAll("h1, h2, h3, h4")) {
-    if (!shownStatus(e)) continue;
+    if (!shown(e)) continue;
     const next = +e.tagName[1];
     if (next > level + 1 || next === 1 && level > 0) say("a heading of the wrong level", e);
     level = next;
@@ -47,7 +47,7 @@ const complaints = `(() => {
   const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
   while (texts.nextNode()) {
     const e = texts.currentNode.parentElement;
-    if (!texts.currentNode.data.trim() || !shownStatus(e) || e.closest("svg, script, datalist, option")) continue;
+    if (!texts.currentNode.data.trim() || !shown(e) || e.closest("svg, script, datalist, option")) continue;
     const style = getComputedStyle(e), size = parseFloat(style.fontSize);
     const [a, b] = [light(colour(style.color)), light(ground(e))].sort((x, y) => y - x);
     const ratio = (a + .05) / (b + .05);

@@ -136,7 +136,8 @@ func (v *Verifier) hasVerifiedToken(i *issuer) bool {
 // count, because a wrong key set URL yields keys with other ids.
 func (v *Verifier) keysLookWrong(i *issuer, u *rejectionCounts) bool {
 	return u.total.Load() >= rejectionThreshold && !v.hasVerifiedToken(i) &&
-		(u.withMatchingKey.Load() >= rejectionThreshold || !slices.ContainsFunc(v.issuers.Load().list, v.hasVerifiedToken))
+		(u.withMatchingKey.Load() >= rejectionThreshold ||
+			!slices.ContainsFunc(v.issuers.Load().list, v.hasVerifiedToken))
 }
 
 // countRejection counts a token that the keys of i have rejected. It logs once if the keys are probably wrong.

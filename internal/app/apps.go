@@ -31,7 +31,8 @@ func (n AppNetworks) parse() (prefixes []netip.Prefix, attached bool, err error)
 		if err != nil || p.Addr().Is4In6() {
 			ip, ipErr := netip.ParseAddr(text)
 			if ipErr != nil {
-				return nil, false, fmt.Errorf("--app-network %s: malformed: want a network such as 10.0.0.0/8, an address, or %s for the networks of this machine or container", text, attachedKeyword)
+				return nil, false, fmt.Errorf("--app-network %s: malformed: want a network such as 10.0.0.0/8, "+
+					"an address, or %s for the networks of this machine or container", text, attachedKeyword)
 			}
 			p = netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen())
 		}

@@ -149,7 +149,9 @@ var errFailed = errors.New("it failed")
 
 // test runs the full sweep of one test, with the overlay if there is one, and returns the output.
 func test(t mutant.Test, overlay string, flags ...string) (out []byte, err error) {
-	args := []string{"test", "-tags=faults,long,nightly", "-vet=off", "-count=1", "-v", "-timeout=10m", "-overlay=" + overlay}
+	args := []string{
+		"test", "-tags=faults,long,nightly", "-vet=off", "-count=1", "-v", "-timeout=10m", "-overlay=" + overlay,
+	}
 	cmd := exec.Command("go", slices.Concat(args, flags, []string{"-run", "^" + t.Name + "$", t.Package})...)
 	cmd.Env = append(os.Environ(), "REVOKD_SWEEP=full")
 	if overlay != "" { // a program that the test builds gets the bug too

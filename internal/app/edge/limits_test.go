@@ -64,15 +64,27 @@ func limitsOfNode(l server.Limits) []limit {
 			"internal/front/gateway TestGatewayAcceptsWhatProxiesForward",
 		},
 		{"request body", size(l.Message), "1 MiB", "", "internal/app/edge/edgetest TestRequestSizeLimitsAreExact"},
-		{"batch or stream message", size(l.Batch), "8 MiB", "", "internal/app/edge/edgetest TestRequestSizeLimitsAreExact"},
+		{
+			"batch or stream message", size(l.Batch), "8 MiB", "",
+			"internal/app/edge/edgetest TestRequestSizeLimitsAreExact",
+		},
 		{
 			"all requests in flight", size(l.Total), "64 MiB", "",
 			"internal/app/edge TestBodyBeyondSharedBudgetIsRefused",
 		},
 		{"items in a message", count(service.MaxWrites), "1000", "", "internal/front/rpc TestBatchLimit"},
-		{"values in a request", count(server.ValuesOfOne), "4096", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
-		{"values in a batch", count(server.ValuesOfMany), "100 000", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
-		{"message nesting depth", count(server.MaxNesting), "128", "", "internal/front/rpc TestDecodingLimitsValuesAndDepth"},
+		{
+			"values in a request", count(server.ValuesOfOne), "4096", "",
+			"internal/front/rpc TestDecodingLimitsValuesAndDepth",
+		},
+		{
+			"values in a batch", count(server.ValuesOfMany), "100 000", "",
+			"internal/front/rpc TestDecodingLimitsValuesAndDepth",
+		},
+		{
+			"message nesting depth", count(server.MaxNesting), "128", "",
+			"internal/front/rpc TestDecodingLimitsValuesAndDepth",
+		},
 		{"token", size(token.MaxSize), "64 KiB", "", "token TestVerifyAcceptsUpToMaxSize"},
 		{"claims of a check", size(revocation.MaxPayloadBytes), "64 KiB", "", "revocation TestParseClaimsRefuses"},
 		{
@@ -107,7 +119,10 @@ func limitsOfNode(l server.Limits) []limit {
 			"internal/app/edge TestStalledBodyTimesOut",
 		},
 		{"call timeout", span(l.Deadline), "30 s", "", "internal/app/edge TestServerDeadlineOverridesCallerTimeout"},
-		{"idle timeout of connections and streams", span(l.Idle), "2 min", "", "internal/front/rpc TestIdleStreamTimesOut"},
+		{
+			"idle timeout of connections and streams", span(l.Idle), "2 min", "",
+			"internal/front/rpc TestIdleStreamTimesOut",
+		},
 		{
 			"failed authentications from one address", count(access.FailuresPerMinute), "10", " a minute",
 			"internal/app/edge TestFailedAuthenticationsAreLimited",
@@ -141,13 +156,22 @@ func limitsOfNode(l server.Limits) []limit {
 			"addresses, writers and issuers with separate rate limits", count(admission.MaxBuckets), "4096",
 			" of each; the rest share one", "internal/shared/admission TestBucketsAreLimitedInNumber",
 		},
-		{"confirmation code lifetime", span(admission.ConfirmTime), "2 min", "", "internal/shared/admission TestConfirmationCodeIsBoundToCallerAndRequest"},
+		{
+			"confirmation code lifetime", span(admission.ConfirmTime), "2 min", "",
+			"internal/shared/admission TestConfirmationCodeIsBoundToCallerAndRequest",
+		},
 		{
 			"bearer token length", count(bearer.MinBytes) + " to " + count(bearer.MaxBytes) + " characters",
 			"22 to 256 characters", "", "internal/shared/transport/bearer TestNewMakesDistinctValidTokens",
 		},
-		{"credentials of each kind", count(access.MaxEntries), "1000", "", "internal/access TestParseRefusesInvalidFiles"},
-		{"bearer token lifetime", span(access.MaxLifetime), "400 days", "", "internal/access TestParseRefusesInvalidFiles"},
+		{
+			"credentials of each kind", count(access.MaxEntries), "1000", "",
+			"internal/access TestParseRefusesInvalidFiles",
+		},
+		{
+			"bearer token lifetime", span(access.MaxLifetime), "400 days", "",
+			"internal/access TestParseRefusesInvalidFiles",
+		},
 		{
 			"issuers", count(token.MaxIssuers), "1000",
 			", within [the size of their file](../guide/tokens.md#the-issuers-file)",

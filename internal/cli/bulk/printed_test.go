@@ -151,7 +151,10 @@ func TestAmbiguousLinesAreRejected(t *testing.T) {
 		{"redis-cli with escapes", `"\xc3\xa4"`, user, want{"--raw"}},
 		{"nothing in Redis", "(empty array)\n", jti, nil},
 		{"errors of Redis", "NOAUTH Authentication required.\n(error) ERR x\n", user, want{"of Redis", "of Redis"}},
-		{"SCAN", "1) \"0\"\n2) 1) \"a1\"\n   2) \"a2\"\n", jti, want{"all: line 1: malformed (text): " + flatListAdvice}},
+		{
+			"SCAN", "1) \"0\"\n2) 1) \"a1\"\n   2) \"a2\"\n", jti,
+			want{"all: line 1: malformed (text): " + flatListAdvice},
+		},
 		{"numbers in Redis", "1) \"7\"\n2) \"8\"\n", user, want{"{user:7}", "{user:8}"}},
 		{"HGETALL", `1# "a1" => "1"`, jti, want{flatListAdvice}},
 		{"one row without a header", "+-----+\n| ann |\n+-----+\n1 row in set (0.00 sec)\n", user, want{ann}},

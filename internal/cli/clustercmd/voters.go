@@ -131,7 +131,8 @@ func votersAcceptLossCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "accept-loss NAME...",
 		Short: "Continue without a voter when no majority is left",
-		Long: fmt.Sprintf(acceptLossWarning, "NAME") + `The command asks for the name of the voter as a confirmation, unless --yes is given. Run it on one
+		Long: fmt.Sprintf(acceptLossWarning, "NAME") +
+			`The command asks for the name of the voter as a confirmation, unless --yes is given. Run it on one
 node only, the one with the most records. If several voters are gone, name all of them. The node
 logs the change.`,
 		Example: `  revokd voters accept-loss n3

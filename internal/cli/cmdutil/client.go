@@ -250,7 +250,8 @@ func (c *Env) ExplainFailure(err error) error {
 		return fmt.Errorf("%s does not use the secret of --cluster-secret-file, or a clock is wrong: %s",
 			base, rootCauseText(err))
 	case isHandshakeError(err) && errors.As(err, new(*net.OpError)):
-		return fmt.Errorf("%s does not accept the certificate of --tls-cert: is it from the node's CA and cluster, and not expired? (%s)", base, rootCauseText(err))
+		return fmt.Errorf("%s does not accept the certificate of --tls-cert: "+
+			"is it from the node's CA and cluster, and not expired? (%s)", base, rootCauseText(err))
 	case isHandshakeError(err) && c.nodes.tls.CAText != nil:
 		return fmt.Errorf("%s is not accepted as a node of the cluster of REVOKD_URL, which may be out of date: %s",
 			base, rootCauseText(err))

@@ -80,7 +80,9 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 		},
 	}
 
-	cmd.Flags().StringArrayVar(&f.keyLayouts, "redis-key", nil, "layout of keys that revokd does not recognise, such as app:{jti}; repeat the flag for others (default: those of the agent in the same environment)")
+	cmd.Flags().StringArrayVar(&f.keyLayouts, "redis-key", nil,
+		"layout of keys that revokd does not recognise, such as app:{jti}; repeat the flag for others "+
+			"(default: those of the agent in the same environment)")
 	cmd.Flags().StringVar(&f.issuer, "issuer", "", "issuer of the tokens, if the node has several")
 	cmd.Flags().BoolVar(&f.check, "check", false, "write nothing, and say which keys and commands of the application will work")
 	cmd.Flags().DurationVar(&f.watch, "watch", 30*time.Second, "with --check: how long the commands are watched; 0 reads only the keys")

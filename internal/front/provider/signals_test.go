@@ -53,7 +53,8 @@ func TestSignalsRevokeTheirSubject(t *testing.T) {
 		"a session, with LogoutUser": {
 			header: eventHeader,
 			claims: strings.ReplaceAll(payloadOf(revoked,
-				`{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), "id.ex", "wide.ex"),
+				`{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""),
+				"id.ex", "wide.ex"),
 			want: fmt.Sprintf(`{"iss":"https://wide.example","sub":"7"} %d999`, hour),
 		},
 		"all sessions": {

@@ -195,7 +195,8 @@ func (r *reader) readArgLength() (ok bool, err error) {
 	case n < 0:
 		return false, protocolError("invalid bulk length")
 	case n > maxArgument || r.next-r.start+n > maxCommandBytes:
-		return false, protocolError(fmt.Sprintf("invalid bulk length: at most %d bytes, and %d in a command: revokd keeps revocations, and nothing that needs more", maxArgument, maxCommandBytes))
+		return false, protocolError(fmt.Sprintf("invalid bulk length: at most %d bytes, and %d in a command: "+
+			"revokd keeps revocations, and nothing that needs more", maxArgument, maxCommandBytes))
 	}
 	r.argLength = n
 	return true, nil

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"sync/atomic"
 	"time"
 )
 
@@ -25,7 +24,6 @@ type expiryFile struct {
 	readOnly     bool                   // a write may have failed, so the file is never written again
 	maybeDamaged bool                   // its last disk block may be damaged, so it must be rewritten
 	histogram    *[histogramBins]uint32 // number of records by deadline; nil: not counted yet
-	tombstoned   atomic.Bool            // the file was emptied to free space on a full disk
 }
 
 func (f *expiryFile) path() string { return path.Join(expDir, f.name()) }
@@ -401,7 +399,6 @@ type expiryWriter struct {
 	target  *expiryFile
 	file    File
 	entry   manifestEntry // the file's manifest entry, including the frames written so far
-	isNew   bool          // the file was created for this change
 	builder frameBuilder
 }
 
@@ -445,7 +442,7 @@ func (j *Journal) newExpiryFile(c *fileSetChange, b bucket) (*expiryWriter, erro
 
 	c.created = append(c.created, f)
 	c.files = append(c.files, f)
-	w := &expiryWriter{j: j, change: c, target: f, file: file, entry: f.manifestEntry, isNew: true}
+	w := &expiryWriter{j: j, change: c, target: f, file: file, entry: f.manifestEntry}
 	w.builder.recordSize = j.cfg.RecordSize
 	return w, nil
 }
@@ -615,9 +612,7 @@ func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 
 	j.mu.Lock()
 	j.expiryFiles = slices.DeleteFunc(slices.Clone(j.expiryFiles), func(f *expiryFile) bool {
-		gone := slices.Contains(names, f.path())
-		f.tombstoned.Store(gone)
-		return gone
+		return slices.Contains(names, f.path())
 	})
 	j.forgetSegments(upTo)
 	j.mu.Unlock()

@@ -26,14 +26,13 @@ type ReadConfig struct {
 // use by another process. It sees a snapshot of one moment, and perhaps some later records. It can also read a damaged
 // journal. It is not safe for concurrent use.
 type Reading struct {
-	dir            directory
-	format         format
-	meta           metadata
-	tornBytes      int64 // bytes of an incomplete last commit, which are ignored
-	damage         []Damage
-	openedAllFiles bool // the list of valid files was unusable, so all files were opened
-	listing        listing
-	files          []openedFile
+	dir       directory
+	format    format
+	meta      metadata
+	tornBytes int64 // bytes of an incomplete last commit, which are ignored
+	damage    []Damage
+	listing   listing
+	files     []openedFile
 }
 
 // openedFile is an open file. It can still be read after another process has removed its name.
@@ -180,8 +179,6 @@ func (r *Reading) recoverFormat() {
 // openAll opens every segment and expiry file, to salvage a journal whose list of valid files is unusable. Reading an
 // obsolete or uncommitted file does no harm: its records are unacknowledged, duplicates or expired.
 func (r *Reading) openAll() error {
-	r.openedAllFiles = true
-
 	// Scan the segments from the oldest on, to recover the newest metadata and the valid length of each segment.
 	var buf []byte
 	lengths := map[uint64]int64{} // valid length of each segment, which the next segment's head frame records

@@ -41,7 +41,6 @@ type host struct {
 
 	votersMachine  *voters.Machine
 	voters         replication.Voters
-	quorumLosses   uint32
 	isVoter        bool
 	caughtUpEvents []replication.CaughtUp // events not yet passed to votersMachine
 	wiped          bool                   // wiped, and not yet a voter again
@@ -107,7 +106,6 @@ func (h *host) start() {
 	h.pausedUntil = 0
 	h.voters = replication.Voters{}
 	h.isVoter = false
-	h.quorumLosses = 0
 
 	cfg := replication.Config{
 		Name: h.name, Incarnation: h.incarnationID, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
@@ -437,7 +435,6 @@ func (h *host) applyVoters() {
 	}
 	h.voters = v
 	h.isVoter = votes
-	h.quorumLosses = st.Config.Losses
 	if votes {
 		h.wiped = false
 	}

@@ -151,3 +151,18 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 		})
 	}
 }
+
+// A message that violates the protocol ends the session.
+func TestMalformedMessageEndsTheSession(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+		c.mu.Lock()
+		session := c.stream
+		c.mu.Unlock()
+
+		if err := c.receive(session, []byte{0xff}); err == nil {
+			t.Error("receive(a truncated frame) = nil, want an error")
+		}
+	})
+}

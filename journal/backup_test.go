@@ -316,7 +316,7 @@ func TestRestoreRefusesDamagedBackup(t *testing.T) {
 	// Combine valid frames wrongly. A frame has a header of 32 bytes, with the length of the rest at offset 8.
 	first := 32 + int(binary.LittleEndian.Uint32(archive[8:]))
 	expectRefused("the head of one and the rest of another", append(bytes.Clone(archive[:first]), other[first:]...))
-	trailer := bytes.Clone(archive[len(archive)-72:]) // includes the whole last frame, which has 64 bytes
+	trailer := bytes.Clone(archive[len(archive)-64:]) // the last frame
 	expectRefused("without records", append(bytes.Clone(archive[:first]), trailer...))
 
 	// After all these failures, the directory still accepts the intact backup.

@@ -162,7 +162,8 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		s.issuers = appendIssuers(s.issuers, e.grants)
 	}
 
-	// Also index the entries in lower case, so that a certificate cannot escape its limits by the case of its name.
+	// Also index the entries in lower case, for a certificate whose name differs only in case. These copies are not
+	// parsed, so such a certificate gets the entry's rates, but not its grants and actions.
 	for _, e := range in.Certificates {
 		if _, taken := s.certLimits[strings.ToLower(e.Name)]; !taken {
 			s.certLimits[strings.ToLower(e.Name)] = e

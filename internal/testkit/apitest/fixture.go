@@ -78,7 +78,18 @@ type Setup struct {
 }
 
 // devIssuer is shared by all tests, because generating its RSA key takes longer than most of them.
-var devIssuer = sync.OnceValues(devissuer.New)
+var devIssuer = sync.OnceValues(func() (*devissuer.Issuer, error) {
+	for {
+		// A random key can contain these letters by chance, and [Fixture.NoSecrets] would take it for a JWT.
+		issuer, err := devissuer.New()
+		if err != nil || !strings.Contains(string(issuer.JWKS()), jwtPrefix) {
+			return issuer, err
+		}
+	}
+})
+
+// jwtPrefix is how a JWT begins: {" in base64.
+const jwtPrefix = "eyJ"
 
 // processMetrics stands in for process.Metrics. That package imports gRPC, which "go mod tidy" would bring into every
 // application that imports revokdtest.
@@ -233,7 +244,7 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 // NoSecrets fails the test if text contains [Canary] or a JWT. what names the text in the failure.
 func (f *Fixture) NoSecrets(what, text string) {
 	f.Helper()
-	for _, secret := range []string{Canary, "eyJ"} {
+	for _, secret := range []string{Canary, jwtPrefix} {
 		if i := strings.Index(text, secret); i >= 0 {
 			f.Errorf("%s contains a token or an id, want none: ...%.160s", what, text[max(0, i-80):])
 		}

@@ -44,7 +44,7 @@ func withReasons(err error, reasons []string) error {
 
 // Peer is an RPC client for another member of the cluster.
 type Peer interface {
-	// Seen returns the peer's view of the named member.
+	// Seen returns what the peer knows about the named member.
 	Seen(ctx context.Context, name string) (Seen, error)
 	// Forget makes the peer forget the named member: see [Members.Forget].
 	Forget(ctx context.Context, name string) error
@@ -52,7 +52,7 @@ type Peer interface {
 	Keys(ctx context.Context, c KeyChange) (ids []string, err error)
 }
 
-// Seen is one node's view of a member.
+// Seen is what one node knows about a member: whether it is running, connected and a voter.
 type Seen struct {
 	Voter     bool
 	Status    string // a [Status] as a string; empty if the node does not list the member
@@ -77,7 +77,7 @@ func (s Seen) whyPresent(name string) string {
 type Council struct {
 	Members *Members
 	Peer    func(Member) Peer      // returns a client for another member; nil if members cannot be called
-	Seen    func(name string) Seen // returns this node's view of a member
+	Seen    func(name string) Seen // returns what this node knows about a member
 	Voters  func() []string
 	Logger  hclog.Logger
 }
@@ -115,7 +115,7 @@ func (c *Council) otherMembers(ok func(Member) bool) []Member {
 // did. It refuses if any node still sees the member as running, connected or a voter. Errors match [ErrNotForgotten],
 // or are those of [Members.Forget].
 func (c *Council) Forget(ctx context.Context, name string) (told []string, err error) {
-	// Ask each running member for its view of the member that is to be forgotten.
+	// Ask each running member what it knows about the member that is to be forgotten.
 	others := c.otherMembers(func(m Member) bool { return m.Status == Alive || m.Status == Suspect })
 	seen := make([]Seen, len(others))
 	errs := c.callAll(ctx, others, func(ctx context.Context, i int, p Peer) (err error) {
@@ -177,7 +177,7 @@ func (c *Council) ForgetHere(name string) error {
 // KeyChange is a change of the gossip keys. At most one field is set.
 type KeyChange struct {
 	Install     []byte
-	Use, Remove string // key ids
+	Use, Remove string // id of the key to make primary, or to remove
 }
 
 // ChangeKeys changes the keys of this node only.

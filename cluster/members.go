@@ -45,11 +45,11 @@ type Config struct {
 	// Label separates clusters on the same network. It has at most 255 bytes, and gives no protection without a key.
 	// With up to 156 bytes, all packets fit an MTU of 1280.
 	Label string
-	// PeersFile stores the names and addresses of members for the next start. Empty: they are not stored.
+	// PeersFile stores the names and addresses of members for the next start. If it is empty, none are stored.
 	PeersFile string
 	// Resolver resolves Seeds. Default [net.DefaultResolver].
 	Resolver Resolver
-	// Transport carries gossip. Nil: UDP and TCP at Bind. Run shuts it down.
+	// Transport carries gossip. If it is nil, gossip uses UDP and TCP at Bind. Run shuts it down.
 	Transport memberlist.Transport
 	// RejoinEvery is the average time between two rounds of joining. Default 2 s.
 	RejoinEvery time.Duration
@@ -57,7 +57,7 @@ type Config struct {
 	// cover several changes. A slow call delays only later calls.
 	OnChange func([]Member)
 	// OnMessage is called with each message of [Members.Broadcast] that arrives, and may retain it. It must not block.
-	// Any holder of a gossip key can forge messages. Nil: messages are neither sent nor accepted.
+	// Any holder of a gossip key can forge messages. If OnMessage is nil, messages are neither sent nor accepted.
 	OnMessage func([]byte)
 	Clock     clock.Clock
 	Logger    hclog.Logger
@@ -137,7 +137,7 @@ type Members struct {
 	started         chan struct{}               // closed when this node can be reached
 	runDone         chan struct{}               // closed when Run returns
 	leaveRequested  chan struct{}               // closed by Leave
-	leaveOnce       sync.Once                   // closes leave
+	leaveOnce       sync.Once                   // closes leaveRequested
 	joinNow         chan struct{}               // triggers a join round
 	metaChanged     chan struct{}               // triggers an announcement of changed metadata
 	firstRoundDone  atomic.Bool                 // the first join round has ended

@@ -182,7 +182,8 @@ func (r *Replica) beginComparison() {
 	tree := &merkleTree{id: best.lastRequestID, peer: best, expiryHorizon: r.expiryHorizon(), startedAt: r.now.Mono}
 
 	// Include the records that both version vectors cover. If an origin's entry is equal in both and unchanged since
-	// the last comparison, it may be stuck at a gap, so include all records of that origin.
+	// the last comparison, it may be stuck below records that are lost for good. No pull would ever fetch the records
+	// after that gap, so include all records of that origin.
 	tree.maxSeqs = make([]uint64, len(r.origins.byIndex))
 	for i, o := range r.origins.byIndex {
 		if o != nil {

@@ -22,7 +22,7 @@ type clientRounds struct {
 	tree         *merkleTree   // Merkle tree of the last round; nil before the first
 	count        uint64        // number of rounds so far, and id of the latest
 	requested    bool          // a client has asked for a round
-	notBefore    time.Duration // end of the pause after the last round
+	notBefore    time.Duration // earliest start of the next round: see roundPauseFactor
 	nextPeriodic time.Duration // time of the next round for all clients
 }
 
@@ -78,7 +78,7 @@ func (r *Replica) runClientRound() {
 				r.sendHashes(p, s.id, 0, top)
 			}
 		}
-		// The pause also gives the clients time to request the leaves that differ.
+		// The wait between two rounds also gives the clients time to request the leaves that differ.
 		rs.notBefore = r.now.Mono + max(r.cfg.AuditEvery/12, roundPauseFactor*(r.now.Mono-s.startedAt))
 		return
 	}

@@ -11,7 +11,7 @@ const (
 	// signerTTL is how long a disconnected node's datagrams are still accepted, counted from its last session message.
 	// Datagrams carry no certificate, so only a session can show that the node still has access to the cluster.
 	signerTTL = 30 * time.Second
-	// Most datagrams of one node that are buffered until they can be merged.
+	// maxBufferedDatagrams is how many datagrams of one node may wait for earlier records, or the rest of a write.
 	maxBufferedDatagrams = 2 * maxRoundDatagrams
 )
 

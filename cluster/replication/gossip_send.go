@@ -22,7 +22,7 @@ const (
 
 // gossipState is the state of a node's outgoing gossip.
 type gossipState struct {
-	nextRoundAt  time.Duration // time of the next round; 0: none
+	nextRoundAt  time.Duration // time of the next round, or 0 if none is scheduled
 	origin       *origin       // the urgent origin that prevRoundEnd and sentUpTo refer to
 	prevRoundEnd uint64        // the origin's last sequence number at the previous round
 	sentUpTo     uint64        // records up to this sequence number were gossiped or have reached all peers

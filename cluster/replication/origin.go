@@ -10,7 +10,7 @@ import (
 // in each run (process lifetime), one per [Lane].
 type Origin struct {
 	Index uint32   // stands for the origin in a [Dot]; other replicas use other indices
-	ID    OriginID // the same on all replicas
+	ID    OriginID // identifies the origin on all replicas
 	Node  string   // name of the node that writes it
 	// Sealed is the origin's final sequence number, or 0 if more records may follow.
 	Sealed uint64
@@ -57,7 +57,8 @@ type origin struct {
 	chunks   []*chunk
 
 	maxDeadline uint32 // latest known expiry time of its records, in Unix seconds
-	comparedSeq uint64 // 1 + the value of applied when this node last began anti-entropy; 0: never
+	// comparedSeq is 1 plus the value of applied when this node last began anti-entropy, or 0 if it never has.
+	comparedSeq uint64
 
 	lagging       bool   // the origin is in Replica.laggingOrigins
 	progressAt    Now    // when this replica fell behind, or when applied last rose

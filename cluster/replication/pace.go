@@ -45,7 +45,7 @@ type vectorBatching struct {
 type peerBatching struct {
 	supported          bool // the peer has sent a framePace, which older releases never do
 	acceptsBatched     bool // the peer accepts batched vectors
-	modeSent, sentMode bool // whether we have sent a framePace, and its value
+	modeSent, sentMode bool // whether we have sent a framePace, and whether the last one allowed batching
 	unackedRecords     int  // records that the peer has sent since it last got a vector
 }
 

@@ -332,5 +332,5 @@ type pendingClaim struct {
 	peer    PeerID
 	seq     uint64        // the sequence number that the peer claims
 	at      time.Duration // when the claim was noticed, or the writer was probed
-	probeID uint64        // id of the probe to the writer; 0: not sent yet
+	probeID uint64        // id of the probe that asks the writer, or 0 until it is sent
 }

@@ -370,12 +370,12 @@ func (r *Replica) mustJournal(m Merged) bool {
 	return m.Changed || m.Loose && !r.cfg.Client && !r.without("loose-not-kept")
 }
 
-// prefetch passes the keys of the next records in b to Store.Ahead, so that their cache misses overlap. size is the
-// stride of the records in bytes.
+// prefetch passes the keys of the next records in b to Store.Ahead, so that the CPU can load their memory in parallel
+// before they are merged one by one. size is the distance in bytes from one record in b to the next.
 func (r *Replica) prefetch(b []byte, size int) {
 	n := min(len(b)/size, MaxRun)
 	if n < 4 {
-		return // not worth it for so few
+		return // prefetching so few records would not pay off
 	}
 	for i := range n {
 		r.prefetchKeys[i] = (*Record)(b[i*size:]).Key()

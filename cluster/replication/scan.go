@@ -107,7 +107,7 @@ func (r *Replica) runScan() {
 		}
 
 		if p := r.pickScanServer(); p != nil {
-			p.lastRequestID++ // the probe counter also supplies unique scan ids
+			p.lastRequestID++ // scans take their ids from the same counter as probes
 			part.peer = p
 			part.id = p.lastRequestID
 			part.accepted = false

@@ -14,7 +14,7 @@ const permitTimeout = time.Second
 type servedScan struct {
 	id uint64
 	scanIterator
-	shared      *sharedScan   // cache of batches shared with other clients; nil: read the store
+	shared      *sharedScan   // batches shared with other clients; if nil, the scan reads the store
 	nextBatch   int           // number of the next batch to take from shared
 	sentAt      time.Duration // when the last batch was sent, the scan began, or it got its permit
 	hasPermit   bool          // the scan holds one of the Config.Scans permits to read the store

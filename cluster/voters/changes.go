@@ -172,7 +172,7 @@ func (m *Machine) answerProposals() {
 }
 
 // planChange returns the configuration that a proposal leads to. If the proposal must wait, waits says for what. If it
-// is impossible, plan returns an error.
+// is impossible, planChange returns an error.
 func (m *Machine) planChange(p Propose) (next Config, waits string, err error) {
 	_, present := m.cur.find(p.Name)
 	switch {

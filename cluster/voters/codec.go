@@ -183,7 +183,7 @@ func appendConfig(b []byte, c Config) []byte {
 	return b
 }
 
-// reader consumes fields from b. After the first invalid field, bad stays set and all values are zero.
+// reader consumes fields from b. After the first invalid field, malformed stays set and all values are zero.
 type reader struct {
 	b         []byte
 	malformed bool

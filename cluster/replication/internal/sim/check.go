@@ -82,8 +82,8 @@ func (h *host) checkRange(s recordHolder, what string, id replication.OriginID, 
 
 	for n := from; n <= to; n++ {
 		if n > uint64(len(list)) {
-			// Sealed = 0 means "not ended", so an origin that ends without records gets the final sequence number 1.
-			// That is no false claim.
+			// An origin that ends without records gets the final sequence number 1, because Sealed = 0 would mean that
+			// it has not ended. The version vector may then cover a record 1 that never existed, which is not a bug.
 			if from == 1 && len(list) == 0 || h.w.mutant != "" {
 				return to
 			}
@@ -331,7 +331,7 @@ func (w *World) describeDivergence() string {
 		if len(h.journal.queue) > 0 || h.journal.needsBackfill || h.diskFails() {
 			return h.name + " writes to its disk"
 		}
-		// A node that refuses the rogue's records cannot catch up and vote.
+		// A node that refuses the rogue's records cannot catch up and vote, so voting is required only without a rogue.
 		if !w.large && !h.isVoter && (w.rogue == nil || h.replica.Stats().Refused == 0) {
 			return h.name + " does not vote"
 		}

@@ -43,7 +43,7 @@ type host struct {
 	voters         replication.Voters
 	isVoter        bool
 	caughtUpEvents []replication.CaughtUp // events not yet passed to votersMachine
-	wiped          bool                   // wiped, and not yet a voter again
+	wiped          bool                   // the disk was wiped, and the host does not vote again yet
 	wipedDisk      *disk                  // the disk that was last wiped
 	wipedAt        time.Duration
 	hasBitRot      bool                    // the disk has silently lost a record

@@ -17,7 +17,7 @@ type write struct {
 	wait replication.Wait
 
 	dot        replication.Dot                      // dot of the record, or of a stored one that makes it redundant
-	origin     replication.OriginID                 // the origin of that dot
+	origin     replication.OriginID                 // id of the origin that dot refers to
 	journalSeq uint64                               // sequence number of the journal write that it waits for
 	barriers   map[string][]replication.VectorEntry // by voter: its version vector when it acknowledged
 
@@ -86,7 +86,7 @@ func (h *host) reissue(records []replication.Record) {
 
 // applyRecords gives records the next sequence numbers of the lane, merges them into the store, and hands them to the
 // replica, which sends and journals them. If isReissue is set, an equal record that is already stored gets the new dot.
-// apply returns the last dot.
+// applyRecords returns the last dot.
 func (h *host) applyRecords(
 	records []replication.Record, lane replication.Lane, wait replication.Wait, isReissue bool,
 ) replication.Dot {

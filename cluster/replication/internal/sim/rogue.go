@@ -183,7 +183,7 @@ func (h *host) forgeMessage(s *session) []byte {
 		f.origin(forgedIndex, id, 0, 0, honest, byte(rng.IntN(2)))
 		define()
 		f.add(4, uvarints(forgedIndex, 1), run(1, record))
-	case 5: // declare an active origin sealed and long expired
+	case 5: // claim that an origin that is still being written has ended and expired long ago
 		f.origin(forgedIndex, live, 1+rng.Uint64N(number+1), 1, honest, byte(rng.IntN(2)))
 	case 6: // claim that the log has evicted the records, to provoke a scan
 		f.origin(forgedIndex, live, 0, 0, honest, 0)

@@ -93,7 +93,7 @@ type World struct {
 
 	nodes      []*host // the honest nodes; hosts also has the clients and the rogue
 	hosts      []*host
-	rogue      *host // nil if there is none
+	rogue      *host // the host that forges messages, or nil without Options.Rogue
 	byName     map[string]*host
 	links      []*link
 	lastPeerID replication.PeerID
@@ -325,7 +325,7 @@ func (w *World) connectAll() {
 type link struct {
 	w       *World
 	ends    [2]*host
-	dead    bool // permanently down
+	dead    bool // the link is down for the whole run
 	conn    *conn
 	dialing bool // a dial is under way
 }

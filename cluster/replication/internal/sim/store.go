@@ -12,11 +12,11 @@ import (
 // store is a map-based model of revocation.Table that implements replication.Store.
 type store struct {
 	records      map[replication.Key]*dottedRecord
-	keys         []replication.Key // sorted
+	keys         []replication.Key // the keys of all stored records, sorted for scans
 	defs         map[uint64]bool
 	mutant       mutantName
-	full         bool        // new keys are refused
-	clockTrusted func() bool // reports whether Merge should reject records with implausible times; nil: no
+	full         bool        // if true, records with new keys are refused
+	clockTrusted func() bool // if it is set and returns true, Merge rejects records with implausible times
 	onNewKey     func(replication.Key)
 	onMerge      func(*replication.Record) // sees each record that is about to be merged; may be nil
 }

@@ -76,6 +76,7 @@ func TestIncarnationOverflowRemovesNobody(t *testing.T) {
 					nodes := s.startCluster(4)
 					victim := nodes[3]
 					packets, streams := forgedMessages(t, "n3", netip.MustParseAddrPort(victim.addr), incarnation)
+					// The forger has the gossip key, but is at an address that no member uses.
 					cfg := &Config{Label: "test", maxStreams: 1}
 					forger := newTransport(s.net.listen(simAddr(66)), cfg, victim.ring, victim.table, &refusalCounts{})
 					defer forger.Shutdown()
@@ -222,6 +223,7 @@ func TestBusyClusterSendsValidPacketsWithinTheMTU(t *testing.T) {
 			time.Sleep(100 * time.Millisecond) // half a gossip round, so that announcements pile up
 		}
 
+		// No node has refused a packet, and the largest one has filled more than half of the MTU.
 		for _, n := range s.nodes {
 			if st := n.Stats(); st.RefusedKind != 0 || st.RefusedKey != 0 {
 				t.Errorf("%s: RefusedKind = %d, RefusedKey = %d; want 0, 0", n.cfg.Name, st.RefusedKind, st.RefusedKey)
@@ -274,7 +276,7 @@ func TestOnChangeThatHangsDelaysNobody(t *testing.T) {
 	})
 }
 
-// After UpdateMeta, every member has the node's new metadata.
+// After UpdateMeta, every member has the node's new metadata. An update with invalid metadata leaves all members alive.
 func TestMetadataReachesEverybody(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		// Node a reports the latest value that was sent to this channel as its metadata.
@@ -294,6 +296,7 @@ func TestMetadataReachesEverybody(t *testing.T) {
 		}
 		s.waitAllAlive(10*time.Second, s.nodes)
 
+		// Announce new metadata, whose values are arbitrary.
 		want := Meta{
 			State: Ready, APIAddr: "10.0.0.1:7950", Version: "1.2.3", Epoch: 7, Voters: 3,
 			Incarnation: [16]byte{1}, Certificate: [32]byte{2},
@@ -311,11 +314,12 @@ func TestMetadataReachesEverybody(t *testing.T) {
 			return ""
 		})
 
+		// The node's own entry has it too.
 		if got := a.Local(); got.Meta != want || got.Addr.String() != simAddr(0) {
 			t.Errorf("Local() = %+v, want address %s and metadata %+v", got, simAddr(0), want)
 		}
 
-		// A further update that cannot be encoded is not announced, and the node stays a member.
+		// After an update that cannot be encoded, because of the line break, all nodes stay alive.
 		meta <- Meta{State: Ready, APIAddr: "\n"}
 		a.UpdateMeta()
 		time.Sleep(5 * time.Second) // many gossip rounds, in which an announcement would spread

@@ -19,7 +19,7 @@ func TestBroadcastReachesOnlyRecipients(t *testing.T) {
 		var got [3]atomic.Int32 // size of the last message that each node has received
 		for i := range 4 {
 			n := s.start(fmt.Sprint("n", i), simAddr(i), []string{simAddr(0)}, func(c *Config) {
-				c.Label = strings.Repeat("l", memberlist.LabelMaxSize)
+				c.Label = strings.Repeat("l", memberlist.LabelMaxSize) // leaves the least room in a packet
 				if i < len(got) {
 					c.OnMessage = func(b []byte) { got[i].Store(int32(len(b))) }
 				}
@@ -66,7 +66,7 @@ func TestQueueRepeatsTheNewestMessageOfEachNode(t *testing.T) {
 	b.init(nil)
 	sent := map[string]int{}
 	packet := func() {
-		for _, message := range b.GetBroadcasts(0, 2) { // room for one
+		for _, message := range b.GetBroadcasts(0, 2) { // no overhead, and room for one message of 2 bytes
 			sent[string(message)]++
 		}
 	}
@@ -103,7 +103,8 @@ func TestSaltedPacketNeedsTheKeyAndLabel(t *testing.T) {
 	}
 }
 
-// Two packets with the same content get different salts, and so different keys.
+// sealSalted encrypts each packet with a key derived from a random salt, which follows the packet's version byte. Two
+// packets with the same content get different salts.
 func TestEachPacketGetsANewSalt(t *testing.T) {
 	r := newKeyring(t, key16)
 	first := r.sealSalted([]byte("hello"), []byte("label"))

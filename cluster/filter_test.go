@@ -115,6 +115,7 @@ func TestReadRawValueReadsExactlyOneValue(t *testing.T) {
 				t.Fatalf("readRawValue(%.40v) left %d bytes unread, want 1", v, len(rest))
 			}
 
+			// Every proper prefix of the value is an error. To save time, try only the first 300.
 			for n := range min(len(want), 300) {
 				if _, err := readRawValue(bufio.NewReader(bytes.NewReader(want[:n]))); err == nil {
 					t.Fatalf("readRawValue(%d of %d bytes of %.40v) succeeded, want an error", n, len(want), v)

@@ -191,12 +191,13 @@ func TestInvalidKeyFileIsRefused(t *testing.T) {
 		mode    os.FileMode
 		want    error
 	}{
-		"readable": {"AQEBAQEBAQEBAQEBAQEBAQ==\n", 0o644, ErrKeyFile},
-		"writable": {"AQEBAQEBAQEBAQEBAQEBAQ==\n", 0o662, ErrKeyFile},
-		"empty":    {"", 0o600, ErrKeyFile},
-		"garbage":  {"AQEBAQEBAQEBAQEBAQEBAQ==\n!\n", 0o600, ErrKeyFile},
-		"short":    {"AQEB\n", 0o600, ErrKeySize},
-		"large":    {"AQEBAQEBAQEBAQEBAQEBAQ==" + strings.Repeat(" ", maxKeyFileSize), 0o600, ErrKeyFile},
+		// "AQEB...AQ==" is key16 in base64.
+		"readable by others": {"AQEBAQEBAQEBAQEBAQEBAQ==\n", 0o644, ErrKeyFile},
+		"writable by others": {"AQEBAQEBAQEBAQEBAQEBAQ==\n", 0o662, ErrKeyFile},
+		"no keys":            {"", 0o600, ErrKeyFile},
+		"invalid base64":     {"AQEBAQEBAQEBAQEBAQEBAQ==\n!\n", 0o600, ErrKeyFile},
+		"key too short":      {"AQEB\n", 0o600, ErrKeySize},
+		"file too large":     {"AQEBAQEBAQEBAQEBAQEBAQ==" + strings.Repeat(" ", maxKeyFileSize), 0o600, ErrKeyFile},
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(test.content), 0o600); err != nil {
@@ -226,7 +227,8 @@ func TestKeyFileMayBeOpenToItsGroup(t *testing.T) {
 	}
 }
 
-// The number of messages that a key has encrypted is restored after a restart. It may be rounded up, but never down.
+// The number of messages that a key has encrypted (its seal count) is restored after a restart. It may be rounded up by
+// as much as sealCountStep, but never down. Nothing is saved for an unused key.
 func TestMessageCounterSurvivesARestart(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	before := newKeyring(t, key)

@@ -50,7 +50,7 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 			change: func(c *Config) { c.Keys = [][]byte{key[:31]} }, want: ErrKeySize, says: "31",
 		},
 		"too many keys": {change: func(c *Config) {
-			for i := range 9 {
+			for i := range MaxKeys + 1 {
 				c.Keys = append(c.Keys, bytes.Repeat([]byte{byte(i)}, 16))
 			}
 		}, want: ErrKeyLimit},
@@ -62,7 +62,7 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 			change: func(c *Config) { c.Seeds = []string{"dnssrv+host:1"} }, want: ErrSeed, says: "without a port",
 		},
 		"too many seeds": {change: func(c *Config) {
-			for i := range 65 {
+			for i := range MaxSeeds + 1 {
 				c.Seeds = append(c.Seeds, fmt.Sprintf("host:%d", i+1))
 			}
 		}, want: ErrSeed, says: "64"},

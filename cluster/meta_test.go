@@ -70,7 +70,7 @@ func TestInvalidMetaIsNotEncoded(t *testing.T) {
 		{},
 		{State: Ready, APIAddr: "a b"},
 		{State: Ready, Version: "\x1b[2J"},
-		{State: Ready, Version: strings.Repeat("v", 65)},
+		{State: Ready, Version: strings.Repeat("v", MaxVersion+1)},
 	} {
 		if _, err := m.encode(); !errors.Is(err, ErrMeta) {
 			t.Errorf("encode(%+v) = %v, want %v", m, err, ErrMeta)

@@ -122,7 +122,7 @@ func checkStatus(m *Members, name string, want Status) error {
 // without encryption.
 func TestNodesJoinAndLeaveOverRealSockets(t *testing.T) {
 	t.Parallel()
-	for name, keys := range map[string][][]byte{"in the clear": nil, "sealed": {newKey(t)}} {
+	for name, keys := range map[string][][]byte{"unencrypted": nil, "encrypted": {newKey(t)}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			with := func(c *Config) { c.Keys, c.Label = keys, "one" }
@@ -134,6 +134,7 @@ func TestNodesJoinAndLeaveOverRealSockets(t *testing.T) {
 			}
 			eventually(t, "all three are members", func() error { return checkAllAlive(a, b, c) })
 
+			// Node c leaves, and the others notice.
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			if err := c.Leave(ctx); err != nil {
@@ -143,6 +144,7 @@ func TestNodesJoinAndLeaveOverRealSockets(t *testing.T) {
 				return errors.Join(checkStatus(a, "c", Left), checkStatus(b, "c", Left))
 			})
 
+			// The statistics agree. Sealed counts encrypted messages.
 			st := a.Stats()
 			if st.Alive != 2 || st.Left != 1 || st.RefusedKey != 0 || st.RefusedKind != 0 {
 				t.Errorf("Stats() = %+v, want 2 alive, 1 left and no refusals", st)
@@ -150,6 +152,8 @@ func TestNodesJoinAndLeaveOverRealSockets(t *testing.T) {
 			if (st.Sealed > 0) != (keys != nil) {
 				t.Errorf("Stats().Sealed = %d with %d keys, want above 0 exactly with a key", st.Sealed, len(keys))
 			}
+
+			// A node that has left cannot be run again.
 			if err := c.Run(ctx); err == nil {
 				t.Error("Run() after Leave = nil, want an error")
 			}
@@ -288,8 +292,8 @@ func TestInvalidNodeIsNotAdmitted(t *testing.T) {
 		"another cluster": func(c *memberlist.Config) {
 			c.Delegate = stockDelegate{meta: metaBytes(t, Meta{State: Ready, Cluster: [16]byte{2}})}
 		},
-		"name":             func(c *memberlist.Config) { c.Name = "b\nFORGED LINE" },
-		"protocol version": func(c *memberlist.Config) { c.ProtocolVersion = 5 },
+		"line break in the name":    func(c *memberlist.Config) { c.Name = "b\nFORGED LINE" },
+		"protocol version is not 2": func(c *memberlist.Config) { c.ProtocolVersion = 5 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -317,7 +321,7 @@ func TestInvalidNodeIsNotAdmitted(t *testing.T) {
 	}
 }
 
-// Gossip works after every single step of a key rotation, and in the end only the new key is valid.
+// Gossip works after every single step of a key rotation. In the end only the new key is valid, and no key was logged.
 func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 	t.Parallel()
 	old, next := newKey(t), newKey(t)
@@ -402,8 +406,7 @@ func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 	}
 }
 
-// Connections that send nothing, or an invalid header, get no answer and are closed. They cannot keep a node from
-// joining.
+// Connections that send nothing, or an invalid header, get no answer and cannot keep a node from joining.
 func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil, func(c *Config) { c.Keys, c.maxStreams = [][]byte{newKey(t)}, 4 })
@@ -424,6 +427,7 @@ func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 		conns = append(conns, conn)
 	}
 
+	// Node a refuses some for exceeding the limit, and some for their header. Node b still joins.
 	eventually(t, "some connections are refused", func() error {
 		st := a.Stats()
 		return errorUnless(st.RefusedStreams > 0 && st.RefusedKey > 0,
@@ -432,6 +436,7 @@ func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 	b := startNode(t, "b", []string{addr(a)}, func(c *Config) { c.Keys = a.cfg.Keys })
 	eventually(t, "a node joins when they have been dropped", func() error { return checkAllAlive(a, b) })
 
+	// None of the connections was sent any data.
 	for _, conn := range conns {
 		if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)

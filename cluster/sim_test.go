@@ -155,7 +155,8 @@ func statusOf(m *Members, name string) Status {
 	return 0
 }
 
-// memberlist alone never heals a partition that lasts longer than it remembers dead members. The rejoin loop does.
+// A cluster that was split in half, for seconds or minutes, is whole again ten seconds after the network heals. That
+// takes the rejoin loop: memberlist alone never heals a partition that lasts longer than it remembers dead members.
 func TestPartitionOfHalvesHealsWithinTenSeconds(t *testing.T) {
 	t.Parallel()
 	for _, cut := range []time.Duration{5 * time.Second, 20 * time.Second, 60 * time.Second, 5 * time.Minute} {
@@ -390,6 +391,7 @@ func TestSecondNodeWithTheSameNameStops(t *testing.T) {
 			return ""
 		})
 
+		// Start a second n2 at another address. Its error names the address of the first.
 		twin := s.start("n2", simAddr(50), []string{simAddr(0)})
 		err := <-twin.done
 		twin.done <- nil // the simulation's cleanup reads this channel too
@@ -409,14 +411,16 @@ func TestSecondNodeWithTheSameNameStops(t *testing.T) {
 				t.Errorf("n0 lists n2 at %v, want %s", m.Addr, simAddr(2))
 			}
 		}
+
+		// Both the seed and the second n2 have counted the conflict.
 		if seed, own := nodes[0].Stats().Conflicts, twin.Stats().Conflicts; seed == 0 || own == 0 {
 			t.Errorf("Conflicts = %d on the seed and %d on the second n2, want both above 0", seed, own)
 		}
 	})
 }
 
-// A crashed node that returns at another address owns its name only when the members have declared the old address
-// dead. It logs why it waits.
+// A crashed node that returns at another address first waits, and logs why: the members still list its name at the old
+// address (Rival). Within a minute they list it at the new one, and it owns its name (Named).
 func TestMovedNodeWaitsForItsName(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		nodes := s.startCluster(3)

@@ -85,6 +85,7 @@ func TestAntiEntropyRepairsClient(t *testing.T) {
 // A record that only the client holds stays on the client, does not reach the node, and causes no further rounds.
 func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 	p := newNodeAndClient(t)
+	// Delete one of the copied records from the node.
 	lost := testRecord(7, 5)
 	delete(p.store[nodeA].records, lost.Key())
 
@@ -92,6 +93,7 @@ func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 	p.reconnect() // a new session makes the client ask for anti-entropy
 	p.exchange(500 * time.Millisecond)
 
+	// The client has found the difference, but both stores are unchanged.
 	st := p.replicas[nodeB].Stats()
 	if len(p.store[nodeA].records) != copiedRecords-1 || len(p.store[nodeB].records) != copiedRecords ||
 		st.AuditDifferences != 1 {
@@ -104,7 +106,8 @@ func TestAntiEntropyNeverCopiesFromClient(t *testing.T) {
 	}
 }
 
-// A node hashes its store once for all clients that wait for anti-entropy, however often they ask.
+// Clients that wait for anti-entropy share one round, however often they ask. The node therefore hashes its store at
+// most twice for 300 clients, and not once for each.
 func TestClientsShareAntiEntropyRound(t *testing.T) {
 	p := newNodeAndClient(t)
 	node, digests := p.replicas[nodeA], 0

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// When the voters change to a later configuration, FreshSince keeps its value until the new voters answer. After a
-// change to a configuration that is not a successor, the value is dropped.
+// FreshSince is the time as of which a replica has all records of a majority of the voters. When the voters change to
+// a later configuration, it keeps its value until the new voters answer. After a change to a configuration that is not
+// a successor, the value is dropped.
 func TestFreshnessSurvivesChangeOfVoters(t *testing.T) {
 	two, three := []string{"a", "b"}, []string{"a", "b", "c"}
 	config := func(number uint64, names []string) Voters {
@@ -47,7 +48,8 @@ func TestFreshnessSurvivesChangeOfVoters(t *testing.T) {
 			t.Errorf("%s: FreshSince() = %s, want %s", test.name, got, want)
 		}
 
-		// As soon as b learns of it too, a probes b again.
+		// As soon as b learns of it too, its answers count again. View(b), the time as of which a has all records of b,
+		// then advances.
 		p.step(nodeB, SetVoters{Voters: test.next.Voters, Self: true})
 		began := p.now.Mono
 		p.exchange(10 * time.Millisecond)
@@ -60,6 +62,7 @@ func TestFreshnessSurvivesChangeOfVoters(t *testing.T) {
 // A sole voter is always fresh. When a second voter is added, staleness is measured from that moment.
 func TestSoleVoterIsFreshUntilVoterIsAdded(t *testing.T) {
 	p := newPair(t, nil)
+	// Node a is the only voter, and then adds c, which is not connected and so never answers.
 	p.step(nodeA, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: []string{"a"}}, Self: true})
 	p.step(nodeA, SetVoters{Voters: Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a", "c"}}, Self: true})
 	changed := p.now.Mono

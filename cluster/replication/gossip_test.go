@@ -122,12 +122,14 @@ func (p *gossipPair) wantRecords(what string, n int) {
 // Gossiped records are stored and journaled, but neither make the receiver fresher nor acknowledge the write.
 func TestGossipIsNeitherFreshnessNorAcknowledgement(t *testing.T) {
 	p := newGossipPair(t)
+	// End the session, so that only gossip can deliver records.
 	p.step(nodeB, Disconnected{pairSession})
 	fresh, _ := p.replicas[nodeB].FreshSince()
 	if fresh == never {
 		t.Fatal("before the datagram, FreshSince() = never, want a time")
 	}
 
+	// The receiver stores a write of three records, and asks its host to journal them and their origin.
 	p.deliver(p.gossip(3)...)
 	p.wantRecords("the first write of a run", 3)
 	if out := p.replicas[nodeB].out; len(out.Origins) != 1 || len(out.Journal) != 1 ||
@@ -135,6 +137,8 @@ func TestGossipIsNeitherFreshnessNorAcknowledgement(t *testing.T) {
 		t.Errorf("Step(Gossiped) gave Origins %v and Journal %v, want 1 origin and 1 write of 3 records",
 			out.Origins, out.Journal)
 	}
+
+	// It is no fresher, the writer has no acknowledgement, and the records are counted as gossiped.
 	if after, _ := p.replicas[nodeB].FreshSince(); after != fresh {
 		t.Errorf("after the datagram, FreshSince() = %v, want still %v", after, fresh)
 	}
@@ -236,6 +240,8 @@ func TestNewestDatagramIsRelayedOnce(t *testing.T) {
 	if n := p.deliver(newer, older); n != 0 {
 		t.Errorf("a repeat and an older datagram were relayed %d times, want 0", n)
 	}
+
+	// The datagrams brought no new record, and a repeat is not even verified.
 	if n := p.replicas[nodeB].Stats().Gossiped; n != 0 {
 		t.Errorf("Stats().Gossiped = %d, want 0", n)
 	}
@@ -275,11 +281,13 @@ func forgeries(good []byte) [][]byte {
 // A correctly signed datagram cannot add records to the origin of a third node, or of the receiver.
 func TestDatagramCannotWriteToForeignOrigin(t *testing.T) {
 	p := newGossipPair(t)
+	// The receiver starts with one genuine record of node a. The forgeries of its datagram have no effect.
 	good := p.gossip(1)[0]
 	p.deliver(forgeries(good)...)
 	p.deliver(good)
 
-	// Node a signs the same record again under each foreign origin.
+	// Node a signs the same record again under each foreign origin, with a new serial number so that it is no repeat.
+	// The origin must stay empty, and must not be Fenced, that is, abandoned as if a clone had written to it.
 	d, _ := ParseDatagram(good)
 	third, _ := p.replicas[nodeB].admitOrigin(Origin{ID: 98, Node: "c"})
 	for _, o := range []*origin{third, p.replicas[nodeB].ownOrigins[Urgent]} {
@@ -339,7 +347,8 @@ func TestSigningKeyExpires(t *testing.T) {
 	}
 }
 
-// After ForgetSigners, a node's datagrams are accepted while it has a session, and refused as soon as that ends.
+// ForgetSigners tells a replica that some node may have lost its access to the cluster. After that event, a node's
+// datagrams are accepted while it has a session, and refused as soon as that ends.
 func TestForgetSignersDropsKeyOnDisconnect(t *testing.T) {
 	p := newGossipPair(t)
 	p.step(nodeB, ForgetSigners{})
@@ -348,19 +357,19 @@ func TestForgetSignersDropsKeyOnDisconnect(t *testing.T) {
 
 	p.step(nodeB, Disconnected{pairSession})
 	p.deliver(p.gossip(1)[0])
-	p.wantRecords("without one", 1)
+	p.wantRecords("after a second datagram, without a session", 1)
 }
 
 // No datagrams are sent to a release without gossip, for bulk records, or for a write too large for a round or the log.
 func TestGossipSkipsOldPeersAndBulkOrHugeWrites(t *testing.T) {
 	older := newGossipPair(t, func(side int, c *Config) {
 		if side == nodeB {
-			c.Signer = nil
+			c.Signer = nil // like a release without gossip, b announces no signing key
 		}
 	})
 	bulk := newGossipPair(t)
 	bulk.originIndex[nodeA], _ = bulk.replicas[nodeA].NewOrigin(MakeOrigin(77, Bulk))
-	short := newGossipPair(t, func(_ int, c *Config) { c.LogBytes = 600 })
+	short := newGossipPair(t, func(_ int, c *Config) { c.LogBytes = 600 }) // far too small for 600 records
 
 	for name, signed := range map[string][][]byte{
 		"to an older release": older.gossip(1), "bulk": bulk.gossip(1),

@@ -24,6 +24,7 @@ func TestLogReturnsRecordsByNumber(t *testing.T) {
 	l.append(a, 701, logRecords(701, 600))
 	a.applied, b.applied = 1300, 80
 
+	// Read each record of a. Those up to logFloor have been evicted.
 	for n := uint64(1); n <= 1300; n++ {
 		got := a.readLog(n, 1)
 		if n <= a.logFloor {
@@ -37,11 +38,12 @@ func TestLogReturnsRecordsByNumber(t *testing.T) {
 		}
 	}
 
+	// A read stops at the origin's last record, and returns nothing if it begins outside the log.
 	if got := b.readLog(75, 100); len(got) != 6*RecordSize {
 		t.Errorf("readLog(75, 100) returned %d bytes, want the 6 records up to 80", len(got))
 	}
 	if a.readLog(1301, 1) != nil || b.readLog(70, 1) != nil || b.readLog(0, 1) != nil {
-		t.Errorf("read outside the log = %x, %x, %x; want nil each",
+		t.Errorf("a.readLog(1301), b.readLog(70), b.readLog(0) = %x, %x, %x; want nil each",
 			a.readLog(1301, 1), b.readLog(70, 1), b.readLog(0, 1))
 	}
 }
@@ -85,12 +87,14 @@ func TestLogRestartsAfterForget(t *testing.T) {
 	l.append(a, 1, logRecords(1, 600))
 	a.applied = 900 // as if a scan had delivered 601 to 900
 
+	// The log is emptied, and its floor, the number just before its oldest record, moves up to 900.
 	l.forget(a)
 	if l.bytes != 0 || a.logFloor != 900 || a.readLog(5, 1) != nil {
 		t.Errorf("after forget: %d bytes, floor %d, readLog(5, 1) = %x; want 0, 900, nil",
 			l.bytes, a.logFloor, a.readLog(5, 1))
 	}
 
+	// Later records can be appended and read.
 	l.append(a, 901, logRecords(901, 5))
 	if got := a.readLog(901, 9); len(got) != 5*RecordSize {
 		t.Errorf("readLog(901, 9) returned %d bytes, want 5 records", len(got))

@@ -144,7 +144,9 @@ func (f *pacedMesh) countAndFilter(way [2]int, message []byte) []byte {
 		if t == frameVector {
 			f.vectors[way]++
 		}
-		if t != frameAwait && t != framePace || !f.oldRelease[way[0]] && !f.oldRelease[way[1]] {
+		isNewFrame := t == frameAwait || t == framePace
+		hasOldEnd := f.oldRelease[way[0]] || f.oldRelease[way[1]]
+		if !isNewFrame || !hasOldEnd {
 			w.beginFrame(t)
 			w.records(content.b)
 			w.endFrame()
@@ -224,6 +226,8 @@ func TestWriteAsksOnlyNeededVoters(t *testing.T) {
 	for level, want := range peersNeededOfFive {
 		f := newPacedMesh(t, 5)
 		f.wantConfirmed(nodeA, f.write(nodeA, level), want, "with the write")
+
+		// An acknowledgement is a version vector, so no other peer may have sent one.
 		if len(f.vectors) != want {
 			t.Errorf("level %d: vectors sent = %v, want them from %d peers", level, f.vectors, want)
 		}
@@ -234,10 +238,10 @@ func TestWriteAsksOnlyNeededVoters(t *testing.T) {
 func TestAwaitAsksOnlyNeededVoters(t *testing.T) {
 	for level, want := range peersNeededOfFive {
 		f := newPacedMesh(t, 5)
-		d := f.write(nodeA, WaitSelf)
+		d := f.write(nodeA, WaitSelf) // asks no peer for an acknowledgement
 		f.step(nodeA, Await{d, level})
 		f.deliverAll()
-		f.wantConfirmed(nodeA, d, want, "after the write")
+		f.wantConfirmed(nodeA, d, want, "after Await")
 	}
 }
 
@@ -262,9 +266,10 @@ func TestOnlySyncedRecordsAreConfirmed(t *testing.T) {
 	f := newPacedMesh(t, 3)
 	f.diskStalled[nodeB], f.diskStalled[nodeC] = true, true
 	d := f.write(nodeA, WaitAll)
-	f.run(3 * maxVectorDelay)
+	f.run(3 * maxVectorDelay) // long enough for any batched acknowledgement to arrive
 	f.wantConfirmed(nodeA, d, 0, "without a sync")
 
+	// Complete the fsync of b only.
 	f.step(nodeB, Journaled{f.pending[nodeB]})
 	f.deliverAll()
 	f.wantConfirmed(nodeA, d, 1, "after one sync")
@@ -275,14 +280,18 @@ func TestSlowVoterDelaysOnlyOneWrite(t *testing.T) {
 	f := newPacedMesh(t, 3)
 	f.diskStalled[nodeB] = true // b is asked first, because ties go by name
 	d := f.write(nodeA, WaitMajority)
-	f.wantConfirmed(nodeA, d, 0, "the slow voter is asked")
-	f.run(maxSyncDelay)
+	f.wantConfirmed(nodeA, d, 0, "while only the slow voter is asked")
 
-	f.wantConfirmed(nodeA, d, 1, "all are asked")
-	f.wantConfirmed(nodeA, f.write(nodeA, WaitMajority), 1, "the next write")
+	// After maxSyncDelay, c is asked too, and acknowledges.
+	f.run(maxSyncDelay)
+	f.wantConfirmed(nodeA, d, 1, "after all voters were asked")
+
+	// The next write asks c first, so it is acknowledged while no time passes.
+	f.wantConfirmed(nodeA, f.write(nodeA, WaitMajority), 1, "right after the next write")
 }
 
-// While the chosen voter keeps acknowledging earlier writes, no other voter is asked, even if it falls behind.
+// A majority write in a cluster of three asks just one other voter for a prompt acknowledgement. While that voter keeps
+// acknowledging earlier writes, the third is not asked, even if the chosen one falls behind.
 func TestBusyVoterIsNotReplaced(t *testing.T) {
 	f := newPacedMesh(t, 3)
 	// Node b is the chosen voter, and the test completes its fsyncs by hand.
@@ -296,12 +305,14 @@ func TestBusyVoterIsNotReplaced(t *testing.T) {
 		f.run(4 * time.Millisecond)
 	}
 
+	// Had c been asked, it would have acknowledged with a version vector.
 	if n := f.vectors[[2]int{nodeC, nodeA}]; n != 0 {
 		t.Errorf("the other voter sent %d vectors, want 0", n)
 	}
 }
 
-// A majority write asks the voter with the shortest round trip, or all voters if none is near.
+// A majority write asks the voter with the shortest round trip for a prompt acknowledgement. It asks all voters if none
+// can answer within maxSyncDelay. No time passes in the test, so only those that were asked confirm the write.
 func TestWriteAsksNearestVoter(t *testing.T) {
 	const near, far = time.Millisecond, 80 * time.Millisecond
 	for _, tt := range []struct {
@@ -328,12 +339,13 @@ func TestWriteAsksNearestVoter(t *testing.T) {
 func TestOldReleaseIsAcknowledgedPromptly(t *testing.T) {
 	f := newPacedMesh(t, 3, func(f *pacedMesh) { f.oldRelease[nodeA] = true })
 	d := f.write(nodeA, WaitMajority)
-	f.run(f.replicas[nodeA].cfg.VectorEvery)
+	f.run(f.replicas[nodeA].cfg.VectorEvery) // the least time between vectors, far below the batching delay
 	f.wantConfirmed(nodeA, d, 2, "a write of the old release")
 }
 
 // A receiver acknowledges bulk records before the flow-control window is full, so batched vectors never stall them.
 func TestBulkWindowReopensWithoutDelay(t *testing.T) {
+	// Give each node a window of 16 records, and a bulk origin to write to. The origin ids only have to be unused.
 	f := newPacedMesh(t, 2, func(f *pacedMesh) {
 		for i, r := range f.replicas {
 			r.cfg.Window = 16
@@ -380,6 +392,7 @@ func TestRecordsGoAroundADeadLink(t *testing.T) {
 			f.cut = func(from, to int) bool { return from == nodeA && to == nodeC || from == nodeC && to == nodeA }
 			tt.after(f)
 
+			// Write three records, well apart, and check that each reaches c within its limit.
 			for _, limit := range []time.Duration{tt.first, prompt, prompt} {
 				d := f.write(nodeA, WaitSelf)
 				f.run(limit)

@@ -149,6 +149,7 @@ func newPair(t testing.TB, change func(side int, c *Config)) *pair {
 		}
 		p.replicas[i] = r
 		if !cfg.Client {
+			// Any id will do, as long as those of the two sides differ.
 			if p.originIndex[i], err = r.NewOrigin(MakeOrigin(uint64(i+1)<<20, Urgent)); err != nil {
 				t.Fatal(err)
 			}

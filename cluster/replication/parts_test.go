@@ -220,11 +220,13 @@ func (x *partitionCase) run(t *testing.T, mutant string) error {
 	return nil
 }
 
-// A scan is split among peers if there are several, and the replica holds less than an eighth of their records.
+// A replica splits its scan, which copies records from the stores of peers, into parallel parts if there are several
+// peers and it holds less than an eighth of their records.
 func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
 	m := newMesh(t, 3, noMutant)
 	m.exchange(50 * time.Millisecond)
 	r := m.replicas[nodeA]
+	// All records belong to one origin of a former node. Its id is arbitrary.
 	old := r.origins.add(Origin{ID: MakeOrigin(1<<40, Urgent), Node: "gone"})
 
 	// Each peer has 1000 records. A peer counts as a server only if its hello has arrived.

@@ -131,7 +131,7 @@ func TestNewClientIsSentEachRecordOnce(t *testing.T) {
 
 // Records that are written during a client's first scan are pushed after it, so the client need not pull them.
 func TestWritesDuringFirstScanNeedNoPull(t *testing.T) {
-	l := newSlowLink(t, 150_000)
+	l := newSlowLink(t, 150_000)                   // bytes a second, so the scan takes more than a second
 	l.node.log.forget(l.addOrigin(Urgent, 10_000)) // records that only a scan can deliver
 	current := l.addOrigin(Urgent, 1)
 	l.connect()
@@ -149,7 +149,7 @@ func TestWritesDuringFirstScanNeedNoPull(t *testing.T) {
 
 // A client pulls a record whose push it has missed, even if other records keep coming and its list of probes is full.
 func TestClientPullsWhatIsNotPushed(t *testing.T) {
-	l := newSlowLink(t, 100_000_000)
+	l := newSlowLink(t, 100_000_000) // bytes a second, which is no limit in effect
 	busy, lost := l.addOrigin(Bulk, 1), l.addOrigin(Urgent, 1)
 	l.connect()
 	l.runUntilCaughtUp(time.Second)
@@ -165,6 +165,7 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 		l.client.peers[1].probes = append(l.client.peers[1].probes, waiting)
 	}
 
+	// Keep writing to the other origin, in ticks of 10 ms, for twice the time after which the client should pull.
 	for range 2 * pullTimeout / (10 * time.Millisecond) {
 		l.write(busy, 1)
 		l.tick()
@@ -177,7 +178,7 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 
 // Up to release 0.6, a client pulls during its first scan. The node must not send those records twice from its log.
 func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
-	l := newSlowLink(t, 150_000)
+	l := newSlowLink(t, 150_000)                   // bytes a second, so the scan is still running when the pull arrives
 	l.node.log.forget(l.addOrigin(Urgent, 10_000)) // records that only a scan can deliver
 	current := l.addOrigin(Urgent, 5000)           // records that are in the log
 	l.connect()
@@ -185,7 +186,7 @@ func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
 		l.tick()
 	}
 
-	// Send the pull as such a client would.
+	// Pull the logged origin from sequence number 1, as such a client would.
 	node, o := l.client.peers[1], l.client.origins.byID[current.ID]
 	l.client.queueOrigin(node, o)
 	l.client.queueUintFrame(node, framePull, uint64(o.Index), 1)

@@ -32,13 +32,14 @@ func newReplicaWithOrigins(t *testing.T, own, others int, protocol uint64) (*Rep
 	return r, now
 }
 
-// A node that has used three quarters of the limit on origins must pause before it writes. The pause doubles with each
-// further 64th of the limit, and never ends from 63/64 on.
+// Each start of a node that writes adds an origin, and the number of origins is limited. To slow down a crash loop, a
+// node that has used three quarters of the limit must wait a minute after its start before it writes (WritePause). This
+// pause doubles with each further 64th of the limit, and never ends from 63/64 on.
 func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 	const forever = math.MaxInt64
 	for _, c := range []struct {
-		own, others int    // numbers of origins
-		protocol    uint64 // the peer's version; 0: no peer
+		own, others int    // how many origins of this node, and of other nodes, the replica starts with
+		protocol    uint64 // protocol version of the connected peer, or 0 if there is no peer
 		want        time.Duration
 	}{
 		// A peer of version 2 accepts 4096 origins of one node, so a 64th is 64 origins.
@@ -79,12 +80,17 @@ func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 	}
 }
 
-// A node that has begun to write is not paused when its new origins cross the threshold for a pause.
+// A node must wait before its first write (WritePause) if it has three quarters of maxNodeOrigins, or if all nodes
+// together have three quarters of MaxOrigins. Once it has begun to write, neither threshold makes it wait.
 func TestWritingNodeIsNotPaused(t *testing.T) {
-	// The node is one origin below the threshold for one node. All origins together are close to MaxOrigins.
-	const own, others, protocol = maxNodeOrigins*3/4 - 1, 5000, 2
+	const (
+		own      = maxNodeOrigins*3/4 - 1 // one origin below the threshold for one node
+		others   = 5000                   // brings the total close to MaxOrigins
+		protocol = 2                      // a peer of this version accepts maxNodeOrigins origins of one node
+	)
 	r, now := newReplicaWithOrigins(t, own, others, protocol)
 
+	// Cross the threshold by writing to a new origin in each lane. The shift only makes the origin ids unused ones.
 	for lane := range Lane(lanes) {
 		index, err := r.NewOrigin(MakeOrigin(uint64(lane+1)<<20, lane))
 		if err != nil {

@@ -11,7 +11,8 @@ func (m *mesh) readsComplete(i int) bool {
 	return begun == done
 }
 
-// Quorum reads that begin while a probe is in flight cannot use its answer. They all share the next probe.
+// A quorum read asks the voters for their version vectors with a probe, and completes once it has the records that a
+// majority reports. Reads that begin while a probe is in flight cannot use its answer. They all share the next probe.
 func TestConcurrentReadsShareProbe(t *testing.T) {
 	m := newMesh(t, 3, noMutant)
 	m.exchange(20 * time.Millisecond)
@@ -54,6 +55,7 @@ func TestConcurrentReadsShareProbe(t *testing.T) {
 
 // A quorum read counts only the answers of voters with the reader's configuration, however many other nodes answer.
 func TestQuorumReadCountsOnlyVoters(t *testing.T) {
+	// Of many nodes, only a, b and c are voters.
 	const n = MeshSize + 3
 	m, voters := newMesh(t, n, noMutant), Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a", "b", "c"}}
 	for i := range n {
@@ -147,6 +149,7 @@ func TestOverwritesDoNotExhaustQuota(t *testing.T) {
 		p.exchange(2 * time.Millisecond)
 	}
 
+	// The peer has refused nothing, and the writer's own count of its records (Held) is within the quota.
 	if refused, own := p.replicas[nodeB].stats.Refused, p.replicas[nodeA].Held(); refused != 0 || own >= 100 {
 		t.Errorf("the peer's Refused = %d, the writer's Held() = %d; want 0 and below 100", refused, own)
 	}

@@ -74,7 +74,8 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			// Two origins have 24 records each. The replica holds 23 of the first, and all of the second.
+			// Two origins, with arbitrary ids, have ended (are Sealed) after 24 records each. The replica holds 23 of the
+			// first, and all of the second.
 			list := []Origin{
 				{Index: 1, ID: MakeOrigin(1<<40, Bulk), Node: "c", Sealed: 24},
 				{Index: 2, ID: MakeOrigin(2<<40, Bulk), Node: "c", Sealed: 24},
@@ -97,6 +98,7 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 				c.then(w)
 			})})
 
+			// Check the replica's next ten messages, which is more than it has to send.
 			described, describedBoth := describedOrigins{}, false
 			for range 10 {
 				b := r.Fill(now, 1, nil)

@@ -57,6 +57,7 @@ func peerCountsForQuorum(t testing.TB, hash uint64, votes bool, mutant string) (
 // The version vector stops below a record that the store refuses, even if later records arrive. It catches up when the
 // store accepts the record.
 func TestRefusedRecordHoldsTheVector(t *testing.T) {
+	// Node a has written five records, and the store of b has refused the third.
 	p := newPairWithRefusal(t, noMutant)
 	if !p.vectorIsAt(2) {
 		t.Errorf("with record 3 refused, Vector() = %v, want one entry at 2", p.replicas[nodeB].Vector())
@@ -65,6 +66,7 @@ func TestRefusedRecordHoldsTheVector(t *testing.T) {
 		t.Errorf("Stats() has Refused = %d, LastRefused = %v; want above 0, %v", st.Refused, st.LastRefused, errFull)
 	}
 
+	// Let the store accept the record, and wait for b to pull it again.
 	p.store[nodeB].refuse = nil
 	p.exchange(3 * time.Second)
 	if !p.vectorIsAt(5) {
@@ -100,7 +102,8 @@ func (p *pair) vectorIsAt(number uint64) bool {
 	return len(v) == 1 && v[0].Number == number
 }
 
-// A record whose definition is missing ends the session, so that the next session sends the definition again.
+// If the store lacks the definition (schema) that a received record needs, the session ends with ErrDefinition. That
+// is how a replica recovers, because a new session sends all definitions again.
 func TestMissingDefinitionEndsTheSession(t *testing.T) {
 	p := newPair(t, nil)
 	p.store[nodeB].refuse = func(*Record) error { return fmt.Errorf("%w: 7", ErrDefinition) }
@@ -160,18 +163,21 @@ func newPairWithLyingClient(t *testing.T) *pair {
 	return p
 }
 
-// A client's claims cannot seal or add an origin, fence its node, acknowledge a write, or make the node wait for
-// records.
+// A client falsely claims that the node's origin has ended (is Sealed), that another origin exists, and that it holds
+// far more records of both than were written. The node believes none of it.
 func TestNodeIgnoresClaimsOfClient(t *testing.T) {
 	p := newPairWithLyingClient(t)
 	node := p.replicas[nodeA]
 
+	// The node does not take the extra records for those of a clone of itself (Fence), and its origins are unchanged.
 	if out := node.Step(p.now, Tick{}); p.sessionErr != nil || out.Fence {
 		t.Errorf("session error = %v, Fence = %v; want nil, false", p.sessionErr, out.Fence)
 	}
 	if got := node.Origins(); len(got) != 1 || got[0].Sealed != 0 {
 		t.Errorf("Origins() = %+v, want one unsealed origin", got)
 	}
+
+	// The client's claim acknowledges no write, and the node waits for none of the claimed records.
 	if got := node.Confirmed(p.originIndex[nodeA], 1); len(got) != 0 {
 		t.Errorf("Confirmed() = %v, want none", got)
 	}
@@ -183,14 +189,15 @@ func TestNodeIgnoresClaimsOfClient(t *testing.T) {
 	}
 }
 
-// A client that sends a definition, which only nodes may do, loses its session.
+// A client that sends a definition (a record schema), which only nodes may do, loses its session.
 func TestDefinitionFromClientEndsSession(t *testing.T) {
+	// The client's false claims so far have been ignored, so its session is still open.
 	p := newPairWithLyingClient(t)
 	p.step(nodeA, Tick{})
 
 	p.step(nodeA, Received{pairSession, buildMessage(func(w *writer) {
 		w.beginFrame(frameDefine)
-		w.uint(1)
+		w.uint(1) // the content does not matter
 		w.endFrame()
 	})})
 	if !errors.Is(p.sessionErr, ErrProtocol) {
@@ -201,6 +208,7 @@ func TestDefinitionFromClientEndsSession(t *testing.T) {
 // A session ends unless it begins with a hello that has the right fingerprint key, the authenticated name and a valid
 // version.
 func TestIncompatiblePeerIsRejected(t *testing.T) {
+	// The replica is named a and has the key id 0. The transport has authenticated the peer as b.
 	for name, message := range map[string][]byte{
 		"another key": buildMessage(func(w *writer) {
 			w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, supportsKeys: true})
@@ -276,7 +284,8 @@ func TestSecondKeyRejectsSingleKeyPeers(t *testing.T) {
 	}
 }
 
-// A peer that supports several fingerprint keys keeps its session, and is sent new keys before anything else.
+// When a second fingerprint key is added, peers that support several keys stay connected and can still connect. The
+// next message to a connected peer begins with the new keys.
 func TestNewKeysAreSentFirst(t *testing.T) {
 	const multiKey = true // the peers support several keys
 	r, closed := addSecondKey(t, multiKey)
@@ -287,6 +296,7 @@ func TestNewKeysAreSentFirst(t *testing.T) {
 		t.Errorf("the hello of a new peer closed %v, want no session", out.Close)
 	}
 
+	// Peer 1 was connected before addSecondKey set the keys "two".
 	in := reader{b: r.Fill(Now{}, 1, nil)}
 	frame, f, ok := in.next()
 	if keys := f.string(maxKeysBytes); !ok || frame != frameKeys || keys != "two" {
@@ -298,8 +308,9 @@ func TestNewKeysAreSentFirst(t *testing.T) {
 // description that is too long ends the session.
 func TestPeerKeysReachHost(t *testing.T) {
 	p := newPair(t, nil)
-	p.step(nodeA, SetKeys{Keys: []byte("x")})
+	p.step(nodeA, SetKeys{Keys: []byte("x")}) // a's own keys; the replica treats descriptions as opaque bytes
 
+	// The peer describes its keys as "y".
 	message := buildMessage(func(w *writer) {
 		w.beginFrame(frameKeys)
 		w.string("y")
@@ -311,6 +322,7 @@ func TestPeerKeysReachHost(t *testing.T) {
 		t.Errorf("Step gave Keys = %v, Close = %v; want the keys \"y\" and no closing", out.Keys, out.Close)
 	}
 
+	// The peer sends a description that is one byte too long.
 	long := buildMessage(func(w *writer) {
 		w.beginFrame(frameKeys)
 		w.string(string(make([]byte, maxKeysBytes+1)))
@@ -322,11 +334,11 @@ func TestPeerKeysReachHost(t *testing.T) {
 	}
 }
 
-// The answer to a probe says how many records the peer holds.
+// Replicas regularly ask each other for their state with a probe. The answer says how many records the peer holds.
 func TestProbeAnswerReportsRecordCount(t *testing.T) {
 	p := newPair(t, nil)
 	p.write(nodeB, testRecord(1, 1), testRecord(2, 1), testRecord(3, 1))
-	p.exchange(3 * time.Second)
+	p.exchange(3 * time.Second) // long enough for a to get the records, and for both to probe afterwards
 
 	for side := range 2 {
 		if s := p.replicas[side].Peers()[0]; s.Records != 3 || !s.Counted {
@@ -369,6 +381,8 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 			}
 			continue
 		}
+
+		// GuardedAt is when the peer last reported its clock, so it shows that the answer was accepted.
 		s := p.replicas[nodeA].Peers()[0]
 		if p.sessionErr != nil || s.Records != c.records || s.Counted != c.counted || s.GuardedAt != p.now.Mono {
 			t.Errorf("%s: session error %v, Records = %d, Counted = %v, GuardedAt = %v; want nil, %d, %v, %v",
@@ -394,6 +408,7 @@ func TestUnknownFrameIsSkipped(t *testing.T) {
 // Origins are forgotten after their records have expired, so a node that loses its disk every hour does not make them
 // pile up.
 func TestOriginsAreBounded(t *testing.T) {
+	// In this test, a record holds its expiry time at byte 32, in Unix seconds.
 	p := newPair(t, func(_ int, c *Config) {
 		c.Deadline = func(r *Record) uint32 { return binary.BigEndian.Uint32(r[32:]) }
 	})
@@ -437,7 +452,8 @@ func TestOriginsAreBounded(t *testing.T) {
 	}
 }
 
-// When a node detects a clone of itself, it abandons the origins of both lanes, even one without records so far.
+// When a node detects a clone of itself, it fences (abandons) its urgent and its bulk origin, even one without records
+// so far. Later writes count as its own only under a new origin.
 func TestFenceCoversBothLanes(t *testing.T) {
 	r, err := New(testConfig("a"), newMapStore(), nil, nil)
 	if err != nil {
@@ -459,7 +475,7 @@ func TestFenceCoversBothLanes(t *testing.T) {
 		t.Fatalf("NewOrigin() = %d, %v; want a new index", next, err)
 	}
 
-	// A write that was already under way in the old bulk origin is queued for a reissue.
+	// A write that was already under way in the old bulk origin is queued to be written again under a new origin.
 	r.Step(now, Written{Index: index[Bulk], First: 1, Records: []Record{testRecord(2, 2)}})
 	if len(r.reissueQueue) == 0 || len(r.Own()) != 0 {
 		t.Errorf("%d records await a reissue, Own() = %v; want at least 1, none", len(r.reissueQueue), r.Own())
@@ -493,6 +509,7 @@ func TestStalledDiskUsesBoundedMemory(t *testing.T) {
 		t.Errorf("%d vectors wait for an fsync, want at most %d", len(r.pendingVectors), maxPendingVectors)
 	}
 
+	// Complete all writes but the last, and then the last.
 	r.handleJournaled(n - 1)
 	if o.durable >= n-1 {
 		t.Errorf("with all but the last write on disk, durable = %d, want below %d", o.durable, n-1)
@@ -555,11 +572,12 @@ func TestFenceInvalidatesOrigin(t *testing.T) {
 	}
 }
 
-// The replica keeps asking the host to reissue a record of a fenced origin until the record has a new dot.
+// A node that detects a clone of itself fences (abandons) its origin. It then keeps asking the host to reissue each
+// record, that is, to write it again under a new origin, until the host has done so.
 func TestFencedRecordIsReissuedUntilWritten(t *testing.T) {
 	n := newFencedNode(t)
 	r := n.replica
-	r.Step(n.now, Journaled{r.lastJournalSeq})
+	r.Step(n.now, Journaled{r.lastJournalSeq}) // completes the fsync of the original write
 
 	// The host ignores the requests, so they are repeated every reissueRetry (2 s).
 	if got := n.countReissues(5 * time.Second); got < 2 || got > 4 {
@@ -577,16 +595,20 @@ func TestFencedRecordIsReissuedUntilWritten(t *testing.T) {
 	// The requests stop at once, and the queue is empty within four seconds.
 	deadline := n.now.Mono + 4*time.Second
 	for range 50 {
-		if got := n.countReissues(100 * time.Millisecond); got > 0 || len(r.reissueQueue) > 0 && n.now.Mono > deadline {
+		got := n.countReissues(100 * time.Millisecond)
+		queuedTooLong := len(r.reissueQueue) > 0 && n.now.Mono > deadline
+		if got > 0 || queuedTooLong {
 			t.Fatalf("after the write, Step asked for %d reissues with %d queued, want none", got, len(r.reissueQueue))
 		}
 	}
 }
 
-// A node that restarts with a fenced origin reissues that origin's records, and does not claim them under their old
-// dots.
+// A node that restarts with a fenced origin, one that it abandoned because a clone used it too, asks the host to write
+// that origin's records again. It reports them neither as held nor as acknowledged under their old sequence numbers.
 func TestFencedRecordIsReissuedAfterRestart(t *testing.T) {
 	n := newFencedNode(t)
+
+	// Restart with the same store, which holds one record of the fenced origin.
 	origins := []Origin{{Index: n.index, ID: MakeOrigin(100, Urgent), Node: "a", Fenced: true}}
 	r, err := New(testConfig("a"), n.store, origins, nil)
 	if err != nil {
@@ -616,6 +638,8 @@ func TestOwnIncompleteOriginExpires(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
+		// Tell the replica when the last record of each origin expires.
 		r.Seen(1, second)
 		r.Seen(2, second)
 		r.caughtUp = caughtUp
@@ -629,7 +653,9 @@ func TestOwnIncompleteOriginExpires(t *testing.T) {
 		// A second later they may be forgotten. Advance the monotonic clock too, so that the replica looks for them.
 		now.Mono += 2 * originSweepInterval
 		now.Guarded += 1000
-		if out := r.Step(now, Tick{}); caughtUp != (len(out.Dropped) == 1 && out.Dropped[0] == 1) {
+		out := r.Step(now, Tick{})
+		droppedOnlyOwn := len(out.Dropped) == 1 && out.Dropped[0] == 1
+		if droppedOnlyOwn != caughtUp {
 			t.Errorf("caught up: %v; Dropped = %v, want [1] if and only if caught up", caughtUp, out.Dropped)
 		}
 	}

@@ -157,11 +157,12 @@ type rogueCase struct {
 	ok     func(x *rogueTest) bool // nil: it is enough that the honest nodes keep working
 }
 
-// A node that lies about the origins and records of others cannot make an honest node store or claim false records.
+// A rogue, which is an authenticated node that forges messages, lies about the origins and records of others. It cannot
+// make an honest node store or claim false records. runRogueCases also checks that replication still works afterwards.
 func TestRogueCannotSpeakForOthers(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{
-			name: "records of another node, unasked",
+			name: "unrequested records of another node are dropped",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
@@ -174,7 +175,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			},
 		},
 		{
-			name: "records of another node, as its own",
+			name: "claiming to write another node's origin ends the session",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, x.honestOrigin(), "r")
@@ -185,7 +186,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			ok:   endedWithProtocolError,
 		},
 		{
-			name: "more of another node than it has written",
+			name: "a claim to hold more than the writer has written is refuted",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, x.honestOrigin(), "b")
@@ -200,13 +201,13 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			},
 		},
 		{
-			name: "a log that begins above what was written",
+			name: "a false claim that records have left the log causes no scan",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
 					w.beginFrame(frameLogFloor)
 					w.fixed64(uint64(x.honestOrigin()))
-					w.uint(400)
+					w.uint(400) // the last evicted record, far beyond what b has written
 					w.endFrame()
 				})
 				x.exchange(100 * time.Millisecond)
@@ -215,7 +216,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			ok:   func(x *rogueTest) bool { return x.replicas[nodeA].Stats().Scans == 0 },
 		},
 		{
-			name: "claims a record, and ignores the pulls for it",
+			name: "a record that the rogue claims but withholds is fetched from its writer",
 			do: func(x *rogueTest) {
 				// While disconnected, b writes a record and drops its log, so only a scan can fetch the record. The
 				// rogue claims to have it too.
@@ -237,7 +238,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			},
 		},
 		{
-			name: "a scan that nobody asked for",
+			name: "replies to guessed scan ids do not raise the vector",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.relayedOrigin(rogueRef, x.honestOrigin(), "b")
@@ -257,7 +258,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			},
 		},
 		{
-			name: "another node's origin is sealed and has expired",
+			name: "a claim that another node's origin has ended and expired is ignored",
 			do: func(x *rogueTest) {
 				// The rogue says that the origin of b ended with record 2 and expired in 1970. Then enough time passes
 				// for an expired origin to be forgotten.
@@ -273,7 +274,8 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			},
 		},
 		{
-			name: "one report of a clone of this node",
+			// Records that a never wrote suggest a clone of it, so a fences: it abandons its origins.
+			name: "a claim to hold unwritten records of this node causes one fence",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.relayedOrigin(rogueRef, x.replicas[nodeA].ownOrigins[Urgent].ID, "a")
@@ -284,7 +286,7 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 			ok:   func(x *rogueTest) bool { return x.fences == 1 },
 		},
 		{
-			name: "an origin attributed to the wrong node",
+			name: "attributing an origin to the wrong node ends the session",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) { w.ownOrigin(rogueRef, x.honestOrigin(), "c") })
 			},
@@ -298,9 +300,10 @@ func TestRogueCannotSpeakForOthers(t *testing.T) {
 func TestRogueCannotExceedQuotasOrMisnumberRecords(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{
-			name: "more origins than one node may have",
+			name: "origins beyond the quota are ignored",
 			do: func(x *rogueTest) {
 				for i := range uint64(maxNodeOrigins + 50) {
+					// Each origin gets a new index and id. The ids are even, because their lowest bit is the lane.
 					x.rogueSends(func(w *writer) { w.ownOrigin(1+i, OriginID(1000+2*i), "r") })
 				}
 			},
@@ -311,7 +314,7 @@ func TestRogueCannotExceedQuotasOrMisnumberRecords(t *testing.T) {
 			},
 		},
 		{
-			name: "more records than one node may have",
+			name: "records beyond the quota are refused",
 			config: func(c *Config) {
 				c.NodeRecords = 10
 			},
@@ -331,8 +334,8 @@ func TestRogueCannotExceedQuotasOrMisnumberRecords(t *testing.T) {
 			},
 		},
 		{
-			name:   "faster than one node may write",
-			config: func(c *Config) { c.NodeRate = 1 },
+			name:   "records beyond the rate limit are refused",
+			config: func(c *Config) { c.NodeRate = 1 }, // records a second
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, rogueOrigin, "r")
@@ -347,7 +350,7 @@ func TestRogueCannotExceedQuotasOrMisnumberRecords(t *testing.T) {
 			},
 		},
 		{
-			name: "the same number with other content",
+			name: "a second record with the same sequence number is dropped",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, rogueOrigin, "r")
@@ -361,7 +364,7 @@ func TestRogueCannotExceedQuotasOrMisnumberRecords(t *testing.T) {
 			},
 		},
 		{
-			name: "a gap in the numbers",
+			name: "record 7 without records 1 to 6 does not raise the vector",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, rogueOrigin, "r")
@@ -376,11 +379,12 @@ func TestRogueCannotExceedQuotasOrMisnumberRecords(t *testing.T) {
 	})
 }
 
-// A node that poses as a voter can neither make a replica fresh nor acknowledge its writes.
+// A node that only claims to be a voter cannot make a replica look up to date with a real voter. If it claims to vote
+// under another configuration, it cannot acknowledge writes either.
 func TestRogueCannotPoseAsVoter(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{
-			name: "views of the voters",
+			name: "its claim to be current with voter b does not make node a current with b",
 			do: func(x *rogueTest) {
 				x.step(nodeA, Disconnected{pairSession})
 				x.step(nodeB, Disconnected{pairSession})
@@ -391,22 +395,25 @@ func TestRogueCannotPoseAsVoter(t *testing.T) {
 					x.stepNodeA(Tick{})
 					x.rogueSends(func(w *writer) {
 						w.poseAsVoter(testVotersHash)
-						w.vectorEntry(0, 0)
+						w.vectorEntry(0, 0) // no origin has index 0, so this vector gives node a nothing to wait for
 						w.claimFreshViews()
 					})
 					x.now.Mono += time.Second
 				}
 
+				// View(b) is the time as of which node a has all records of b. It must not have advanced.
 				if x.replicas[nodeA].now.Mono-x.replicas[nodeA].View("b") < time.Hour {
 					x.t.Errorf("View(b) is %v old, want at least an hour",
 						x.replicas[nodeA].now.Mono-x.replicas[nodeA].View("b"))
 				}
+
+				// Reconnect a and b, because runRogueCases goes on to check that they replicate.
 				x.step(nodeA, Connected{Peer: pairSession, Name: "b"})
 				x.step(nodeB, Connected{Peer: pairSession, Name: "a"})
 			},
 		},
 		{
-			name: "acknowledgements",
+			name: "its acknowledgement under another voter configuration does not count",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.poseAsVoter(otherVotersHash)
@@ -429,6 +436,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 		{
 			name: "a frame longer than its message",
 			do: func(x *rogueTest) {
+				// The type is followed by a length of 256 MiB as a varint, and no content.
 				x.stepNodeA(Received{roguePeer, []byte{byte(frameRecords), 0xff, 0xff, 0xff, 0x7f}})
 			},
 			want: "ErrProtocol",
@@ -456,8 +464,8 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 					w.ownOrigin(rogueRef, rogueOrigin, "r")
 					w.beginFrame(frameRecords)
 					w.uint(rogueRef)
-					w.uint(1)
-					w.bytes(1, 2, 3)
+					w.uint(1)        // first sequence number
+					w.bytes(1, 2, 3) // fewer than RecordSize bytes
 					w.endFrame()
 				})
 			},
@@ -465,7 +473,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 			ok:   endedWithProtocolError,
 		},
 		{
-			name: "numbers beyond the last",
+			name: "a sequence number above MaxNumber",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					w.ownOrigin(rogueRef, rogueOrigin, "r")
@@ -490,7 +498,7 @@ func TestMalformedMessageEndsOnlyItsSession(t *testing.T) {
 func TestRogueFloodIsContained(t *testing.T) {
 	runRogueCases(t, []rogueCase{
 		{
-			name: "too many definitions",
+			name: "too many definitions end the session",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					for i := range uint64(definitionBurst + 10) {
@@ -504,7 +512,7 @@ func TestRogueFloodIsContained(t *testing.T) {
 			ok:   func(x *rogueTest) bool { return errors.Is(x.rogueErr, ErrQuota) },
 		},
 		{
-			name: "too many control messages",
+			name: "too many control messages end the session",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					for range maxControls + 1 {
@@ -518,7 +526,7 @@ func TestRogueFloodIsContained(t *testing.T) {
 			ok:   endedWithProtocolError,
 		},
 		{
-			name: "20000 probes and pulls",
+			name: "the reply to 20000 probes and pulls stays within the size limit",
 			do: func(x *rogueTest) {
 				x.rogueSends(func(w *writer) {
 					for i := range uint64(20_000) {
@@ -538,7 +546,7 @@ func TestRogueFloodIsContained(t *testing.T) {
 			},
 		},
 		{
-			name: "abandoned comparisons",
+			name: "anti-entropy comparisons that are never finished do no harm",
 			do: func(x *rogueTest) {
 				for i := range uint64(50) {
 					x.rogueSends(func(w *writer) {
@@ -559,7 +567,7 @@ func TestRogueFloodIsContained(t *testing.T) {
 			},
 		},
 		{
-			name: "a replay of another session's message",
+			name: "a copy of b's message that arrives before the original does no harm",
 			do: func(x *rogueTest) {
 				x.write(nodeB, testRecord(50, 1))
 				b := x.replicas[nodeB].Fill(x.now, pairSession, nil)
@@ -584,12 +592,14 @@ func runRogueCases(t *testing.T, cases []rogueCase) {
 				return // fencing has closed the honest session too
 			}
 
+			// Each honest node writes a new key. Node a must get the record of b, and b must acknowledge that of a.
 			x.write(nodeB, testRecord(70, 1))
 			x.write(nodeA, testRecord(71, 1))
 			x.exchange(3 * time.Second)
 			o := x.replicas[nodeA].origins.byID[x.honestOrigin()]
-			if x.sessionErr != nil || !x.hasKey(70) || o.applied != x.nextNumber[nodeB]-1 ||
-				x.replicas[nodeA].ownOrigins[Urgent].applied != x.nextNumber[nodeA]-1 {
+			vectorMatchesWrites := o.applied == x.nextNumber[nodeB]-1 &&
+				x.replicas[nodeA].ownOrigins[Urgent].applied == x.nextNumber[nodeA]-1
+			if x.sessionErr != nil || !x.hasKey(70) || !vectorMatchesWrites {
 				t.Errorf("honest session: error %v, origins %+v and %+v; want no error and exactly the written records",
 					x.sessionErr, o, x.replicas[nodeA].ownOrigins[Urgent])
 			}
@@ -633,8 +643,8 @@ func countFences(t testing.TB, mutant string) int {
 	return x.fences
 }
 
-// Unrequested records, false views and inflated claims of a rogue have no effect. TestMutants runs the same cases to
-// show that each depends on one safety rule.
+// A rogue cannot raise a node's version vector by sending or claiming records of another node, nor make the node look
+// up to date with an absent voter. TestMutants runs the same cases to show that each depends on one safety rule.
 func TestRogueCannotAdvanceVectorOrFreshness(t *testing.T) {
 	for name, holds := range defences {
 		if !holds(newRogueTest(t, nil)) {
@@ -748,11 +758,11 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 				r.Step(now, Received{peer, buildMessage(func(w *writer) {
 					w.beginFrame(frameScanBegin)
 					w.uint(scan)
-					w.flag(true)
+					w.flag(true) // the request is accepted
 					if peer == 1 {
 						w.uint(0) // no version vector entries
 					} else {
-						w.uint(1)
+						w.uint(1) // one version vector entry
 						w.uint(rogueRef)
 						w.uint(holds)
 					}
@@ -800,7 +810,8 @@ func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
 		w.recordsFrame(rogueRef, 1, record)
 	})
 	a.Step(now, Disconnected{1})
-	connectAndSend(2, "r", func(w *writer) { w.describeOrigin(rogueRef, rogueOrigin, "c", 1, 1, false) })
+	const lastSeq, expires = 1, 1 // expires is in Unix seconds
+	connectAndSend(2, "r", func(w *writer) { w.describeOrigin(rogueRef, rogueOrigin, "c", lastSeq, expires, false) })
 
 	// A new client follows node a for a second.
 	a.Step(now, Connected{Peer: 3, Client: true})

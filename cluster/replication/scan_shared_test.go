@@ -245,7 +245,7 @@ const (
 func TestSingleClientScanIsNotCached(t *testing.T) {
 	c := newScanCluster(t, storeSize, largeCache)
 	c.addEmptyClients(1)
-	c.runTicks(20)
+	c.runTicks(20) // the scan is under way, but needs 50 ticks to finish
 
 	if c.store.read == 0 || len(c.sharedScans()) > 0 {
 		t.Errorf("the node has read %d records and has %d shared scans, want some and 0",
@@ -265,6 +265,8 @@ func TestClientsShareScan(t *testing.T) {
 				t.Errorf("50 clients took %d ticks, want at most the %d of a single client", ticks, singleTicks)
 			}
 			c.wantStoreReadsAtMost(2) // one for the first client, which began alone, and one shared by the others
+
+			// The finished scans leave no state behind.
 			if len(c.sharedScans()) > 0 || c.node.servedScans != 0 {
 				t.Errorf("%d shared and %d served scans remain, want none", len(c.sharedScans()), c.node.servedScans)
 			}
@@ -275,7 +277,9 @@ func TestClientsShareScan(t *testing.T) {
 // A client can join a shared scan late, and still gets the records that were written after the scan began.
 func TestLateClientsJoinSharedScan(t *testing.T) {
 	c := newScanCluster(t, storeSize, largeCache)
-	c.addEmptyClients(2)
+	c.addEmptyClients(2) // the second client starts the shared scan
+
+	// Every five ticks, write two records and add a client.
 	for key := range uint64(20) {
 		c.runTicks(5)
 		c.write(2000+key, time.Hour) // a new key
@@ -359,6 +363,8 @@ func TestFastClientLeavesSharedScan(t *testing.T) {
 
 // A client whose version vector already covers some records joins no shared scan, and gets only those that it lacks.
 func TestNonEmptyClientScansOnlyMissingRecords(t *testing.T) {
+	// Five empty clients cause a shared scan. The vector of f covers all but 100 records, but its store starts empty,
+	// so it ends up with exactly what f was sent.
 	c := newScanCluster(t, storeSize, largeCache)
 	c.addEmptyClients(5)
 	f := c.addClientsAt(1, storeSize-100)[0]
@@ -403,7 +409,7 @@ func TestSharedScanOmitsForgottenOrigin(t *testing.T) {
 	// Attribute the first record to a second origin, and let a shared scan cache it.
 	gone := c.node.origins.add(Origin{ID: MakeOrigin(2<<20, Urgent), Node: "gone"})
 	first := c.store.sorted[0]
-	c.store.dots[first] = MakeDot(gone.Index, 7)
+	c.store.dots[first] = MakeDot(gone.Index, 7) // the sequence number and the origin's id are arbitrary
 	c.addEmptyClients(2)
 	c.runTicks(10)
 
@@ -412,6 +418,7 @@ func TestSharedScanOmitsForgottenOrigin(t *testing.T) {
 	f := c.addEmptyClients(1)
 	c.runUntilCaughtUp(f)
 
+	// The client must know neither the origin nor the record's dot, which refers to it.
 	if d := f[0].store.dots[first]; d != 0 || f[0].origins.byID[gone.ID] != nil {
 		t.Errorf("the client has dot %x and origin %v, want 0 and nil", d, f[0].origins.byID[gone.ID])
 	}
@@ -424,6 +431,7 @@ func TestSharedScansLoseNoRecordUnderChurn(t *testing.T) {
 	for seed := range sweep.Size[uint64](t, 6, 24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 38))
+			// The seed also selects the cache size, and whether some records are sent ahead of key order.
 			c := newScanCluster(t, 300, []int{400, 4000, largeCache}[seed%3])
 			if seed%2 == 0 {
 				c.store.early = func(r *Record) bool { return r[earlyFlag] == 1 }

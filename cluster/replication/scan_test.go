@@ -43,7 +43,7 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 			return nil
 		}
 
-		// Reconnect, and run for 1.5 s, which includes the pause after the refusal.
+		// Reconnect as session 2, and run for 1.5 s, which includes the refusalBackoff before the scan resumes.
 		p.step(nodeA, Connected{Peer: 2, Name: "b"})
 		p.step(nodeB, Connected{Peer: 2, Name: "a"})
 		for range 1500 {
@@ -56,6 +56,7 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 			}
 		}
 
+		// Node b has all records, and its vector covers them. The origin id is the one that newPair gives to node a.
 		n, applied := len(p.store[nodeB].records), p.replicas[nodeB].origins.byID[MakeOrigin(1<<20, Urgent)].applied
 		if n != records || applied != records || merges < records+early {
 			t.Fatalf("interrupted at %d: %d records, vector at %d, %d merges; want %d, %d, at least %d",
@@ -64,7 +65,8 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 	}
 }
 
-// A scan of a key range sends the early records of that range, then all records of the range, and none outside it.
+// A scan of a key range sends each record of the range in a frameScanned. Those that Store.Early selects are also sent
+// in a frameEarly. No record outside the range is sent.
 func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.ScanPiece = 10 })
 	p.store[nodeA].early = func(r *Record) bool { return r[earlyFlag] == 1 }
@@ -158,7 +160,7 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 	voters.Self = false
 	p.step(nodeB, voters)
 
-	// Reconnect, and check each message.
+	// Reconnect as session 2, and check the size of each message for four seconds.
 	p.step(nodeA, Connected{Peer: 2, Name: "b"})
 	p.step(nodeB, Connected{Peer: 2, Name: "a"})
 	largest, messages := 0, 0
@@ -178,6 +180,8 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 				t.Fatalf("the session ended with %v, want it kept open", p.sessionErr)
 			}
 		}
+
+		// View(a) is the time as of which b has all records of a.
 		peer := p.replicas[nodeB].sortedPeers[0]
 		if p.replicas[nodeB].View("a") != never && len(peer.applied) <= origins {
 			t.Fatalf("View(a) is set after %d vector entries, want all %d first", len(peer.applied), origins)
@@ -185,6 +189,7 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 		p.now.Mono += time.Millisecond
 	}
 
+	// Every entry has arrived.
 	peer := p.replicas[nodeB].sortedPeers[0]
 	for i := range origins {
 		if o := p.replicas[nodeB].origins.byID[list[i].ID]; o == nil || entryAt(peer.applied, o.Index) != MaxNumber {

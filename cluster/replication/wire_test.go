@@ -26,18 +26,21 @@ func TestScannedRecordsSurviveCompression(t *testing.T) {
 			entries = appendDot(append(entries, last[:]...), d)
 		}
 
+		// Encode them as a frame, and decode it.
+		const scanID = 7
 		var w writer
-		w.scannedRecords(frameScanned, 7, entries)
+		w.scannedRecords(frameScanned, scanID, entries)
 		in := reader{b: w.b}
 		kind, f, ok := in.next()
-		if !ok || kind != frameScanned || f.uint() != 7 {
-			t.Fatalf("next() = type %d, %v; want a frameScanned with scan id 7", kind, ok)
+		if id := f.uint(); !ok || kind != frameScanned || id != scanID {
+			t.Fatalf("next() = type %d with scan id %d, %v; want %d with %d, true", kind, id, ok, frameScanned, scanID)
 		}
 		content := f.b
 		if got := f.scannedRecords(nil); f.err != nil || !bytes.Equal(got, entries) {
-			t.Fatalf("decoding gave %x, %v; want %x", got, f.err, entries)
+			t.Fatalf("scannedRecords() = %x, %v; want %x", got, f.err, entries)
 		}
 
+		// Decode it again without its last byte.
 		if n := len(content); n > 0 {
 			cut := reader{b: content[:n-1]}
 			if got := cut.scannedRecords(nil); cut.err == nil && bytes.Equal(got, entries) {

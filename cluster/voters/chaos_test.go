@@ -30,7 +30,7 @@ func TestRandomFaultsViolateNoGuarantee(t *testing.T) {
 			t.Fatalf("seed %d: violations during the faults = %v, want none", seed, s.errs)
 		}
 
-		// End the faults. All nodes must come to know the same list.
+		// End the faults. Within 20 s of simulated time, all nodes must come to know the same list.
 		s.runWithoutFaults(20_000)
 		if len(s.errs) > 0 {
 			t.Fatalf("seed %d: violations after the faults = %v, want none", seed, s.errs)
@@ -65,7 +65,9 @@ func TestRandomFaultsViolateNoGuarantee(t *testing.T) {
 			t.Fatalf("seed %d: the nodes have no list, want one", seed)
 		}
 		for _, v := range c.Voters {
-			if n := s.nodes[v.Name]; v.Silent || n.inc != v.Incarnation || !n.m.Status().Settled {
+			n := s.nodes[v.Name]
+			votes := !v.Silent && n.inc == v.Incarnation
+			if !votes || !n.m.Status().Settled {
 				t.Fatalf("seed %d: %s: Status() = %+v, want a voter of a settled %v", seed, v.Name, n.m.Status(), c)
 			}
 		}

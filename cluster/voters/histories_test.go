@@ -14,27 +14,30 @@ type history struct {
 }
 
 var histories = []history{
-	{"a count is not a configuration", bootstrapBesideExistingCluster, []rule{ruleBootstrap | ruleSameHash}},
-	{"two names at once", addTwoVotersAtOnce, []rule{ruleOneChange}},
-	{"counts before it caught up", countsBeforeCaughtUp, []rule{ruleCatchUp}},
-	{"two joins without catching up", twoJoins, []rule{ruleCatchUp | ruleSettle}},
-	{"two removals in a row", twoRemovals, []rule{ruleSettle}},
-	{"acks under the old list", acksUnderOldList, []rule{rulePersist, ruleSameHash}},
-	{"a promise is forgotten", promiseForgotten, []rule{rulePersist}},
-	{"two lists of one number", concurrentAcceptLoss, []rule{ruleFence}},
-	{"a list of lost directories", strayList, []rule{ruleUnrelatedList}},
-	{"a restored list", restoredList, nil},
-	{"begun alone", bootstrapAloneInPartition, []rule{ruleUnrelatedList}},
-	{"all are lost", allDirectoriesLost, nil},
-	{"a wiped voter votes", wipedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
-	{"a salvaged voter votes", salvagedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
-	{"the last holder is removed", lastHolderRemoved, []rule{ruleQuorumRemains, ruleQuorumRemains | ruleSettle}},
-	{"caught up with a wiped voter", caughtUpWithWiped, []rule{ruleIncarnation}},
-	{"caught up before recorded", caughtUpBeforeRecorded, []rule{ruleCatchUpSameList}},
+	{"new nodes cannot bootstrap a second list", bootstrapBesideExistingCluster, []rule{ruleBootstrap | ruleSameHash}},
+	{"two voters cannot be added at once", addTwoVotersAtOnce, []rule{ruleOneChange}},
+	{"a new voter must catch up first", countsBeforeCaughtUp, []rule{ruleCatchUp}},
+	{"two empty nodes cannot complete a quorum", twoJoins, []rule{ruleCatchUp | ruleSettle}},
+	{"a second removal waits for catching up", twoRemovals, []rule{ruleSettle}},
+	{"acks under an old list do not count", acksUnderOldList, []rule{rulePersist, ruleSameHash}},
+	{"a Paxos promise survives a crash", promiseForgotten, []rule{rulePersist}},
+	{"a node in two conflicting lists stops voting", concurrentAcceptLoss, []rule{ruleFence}},
+	{"the list of a former cluster is not adopted", strayList, []rule{ruleUnrelatedList}},
+	{"a restored node joins the new cluster", restoredList, nil},
+	{"a node that bootstrapped alone rejoins", bootstrapAloneInPartition, []rule{ruleUnrelatedList}},
+	{"one backup restores the cluster", allDirectoriesLost, nil},
+	{"a wiped voter must catch up", wipedVotes, []rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough}},
+	{
+		"a salvaged voter must catch up", salvagedVotes,
+		[]rule{ruleIncarnation, ruleSilent | ruleOneChange, ruleCatchUpEnough},
+	},
+	{"a record's last holder stays", lastHolderRemoved, []rule{ruleQuorumRemains, ruleQuorumRemains | ruleSettle}},
+	{"catching up with a wiped voter does not count", caughtUpWithWiped, []rule{ruleIncarnation}},
+	{"catching up counts only once a wipe is recorded", caughtUpBeforeRecorded, []rule{ruleCatchUpSameList}},
 }
 
-// With all safety rules in force, no scripted history violates a guarantee. TestMutants, which needs the build tag
-// faults, checks that they do without the rules.
+// No scripted history of crashes and voter changes violates a guarantee, such as that every quorum holds each
+// acknowledged record. TestMutants, which needs the build tag faults, checks that they do without the safety rules.
 func TestHistories(t *testing.T) {
 	for _, h := range histories {
 		t.Run(h.name, func(t *testing.T) {

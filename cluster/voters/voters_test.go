@@ -13,6 +13,9 @@ import (
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
+// testSeed seeds the random numbers of a machine. Its value is arbitrary.
+const testSeed = 1
+
 // inc returns an incarnation whose first byte is b. By convention, the node "A" has inc('A').
 func inc(b byte) (i Incarnation) {
 	i[0] = b
@@ -63,6 +66,7 @@ func TestSilentVoterDoesNotCount(t *testing.T) {
 		t.Errorf("%v: Quorum() = %t, All() = %t; want true, false", c, quorum, all)
 	}
 
+	// With two of three voters silent, no majority is left.
 	c.Voters[2].Silent = true
 	if c.Quorum(allConfirm) {
 		t.Errorf("%v: Quorum() = true, want false", c)
@@ -124,6 +128,8 @@ func TestHashCoversEveryField(t *testing.T) {
 
 // classifyChange names the one change between two lists, and refuses every other kind of successor.
 func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
+	// The voters are A, B and C. C is Silent: it has lost its data, and does not vote until it is promoted. In the
+	// cases, inc(9) stands for a new data directory.
 	base := configOf("ABC")
 	base.Voters[2].Silent = true
 	next := func(edit func([]Voter) []Voter) Config { return base.successor(edit(slices.Clone(base.Voters))) }
@@ -171,6 +177,7 @@ func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
 		}
 	}
 
+	// The first list, which succeeds the zero Config, may not have a silent voter.
 	if _, err := (Config{}).classifyChange(base); !errors.Is(err, ErrChange) {
 		t.Errorf("classifyChange(a first list with a silent voter) = %v, want %v", err, ErrChange)
 	}
@@ -179,7 +186,7 @@ func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
 // singleVoter returns the machine of a node A that has bootstrapped alone, at time 0.
 func singleVoter(t *testing.T) *Machine {
 	t.Helper()
-	m, err := New(Voter{Name: "A", Incarnation: inc('A')}, nil, 1)
+	m, err := New(Voter{Name: "A", Incarnation: inc('A')}, nil, testSeed)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,16 +204,18 @@ func TestNamedBootstrapRefusesOtherFirstLists(t *testing.T) {
 	a, b := Voter{Name: "A", Incarnation: inc('A')}, Voter{Name: "B", Incarnation: inc('B')}
 	c := Voter{Name: "C", Incarnation: inc('C')}
 	for _, named := range []bool{false, true} {
-		m, err := New(b, nil, 1)
+		m, err := New(b, nil, testSeed)
 		if err != nil {
 			t.Fatal(err)
 		}
 		m.Step(Bootstrap{Expect: 2, Seen: []Voter{c}, Named: named})
 
 		own, other := Config{}.successor([]Voter{b, c}), Config{}.successor([]Voter{a, b})
-		if !m.isAcceptor(own) || m.isAcceptor(other) == named {
-			t.Errorf("Named=%t: isAcceptor = %t for B and C, and %t for A and B; want true and %t",
-				named, m.isAcceptor(own), m.isAcceptor(other), !named)
+		if !m.isAcceptor(own) {
+			t.Errorf("Named=%t: isAcceptor(B and C) = false, want true", named)
+		}
+		if got, want := m.isAcceptor(other), !named; got != want {
+			t.Errorf("Named=%t: isAcceptor(A and B) = %t, want %t", named, got, want)
 		}
 	}
 }
@@ -253,7 +262,7 @@ func TestTrivialOrImpossibleProposalIsAnsweredAtOnce(t *testing.T) {
 
 // A node that has no voter list yet refuses a proposal with ErrNoConfig.
 func TestProposalWithoutAListIsRefused(t *testing.T) {
-	m, err := New(Voter{Name: "A"}, nil, 1)
+	m, err := New(Voter{Name: "A"}, nil, testSeed)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -284,16 +293,19 @@ func TestPendingProposalsAreLimited(t *testing.T) {
 
 // Status says what a pending proposal waits for, and so does its error when it expires.
 func TestPendingProposalSaysWhatItWaitsFor(t *testing.T) {
+	// The proposals are to add B, which the machine has not heard of yet.
 	m := withPendingAdds(t)
 	if got, want := m.Status().Waits[0], "B: the node to be seen"; got != want {
 		t.Errorf("Waits[0] = %q, want %q", got, want)
 	}
 
+	// Once B is known, they wait for it to catch up.
 	m.Step(PeerSeen{Name: "B", Incarnation: inc('B')})
 	if got, want := m.Status().Waits[0], "B: the node to catch up with 1 voters, it has with 0"; got != want {
 		t.Errorf("Waits[0] after PeerSeen = %q, want %q", got, want)
 	}
 
+	// They expire at time 1000.
 	got := results(m.Step(Tick{Now: 1000}))
 	if len(got) != maxProposals || !errors.Is(got[0], ErrTimeout) || !strings.Contains(got[0].Error(), "catch up") {
 		t.Errorf("results at the deadline = %v, want %d timeouts that say \"catch up\"", got, maxProposals)
@@ -427,7 +439,7 @@ func largestConfig() Config {
 // machineWith returns the machine of the first voter of c, which has adopted c as a settled list.
 func machineWith(t *testing.T, c Config) *Machine {
 	t.Helper()
-	m, err := New(c.Voters[0], durable{cur: c, settled: true}.encode(c.Voters[0].Name), 1)
+	m, err := New(c.Voters[0], durable{cur: c, settled: true}.encode(c.Voters[0].Name), testSeed)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -437,7 +449,7 @@ func machineWith(t *testing.T, c Config) *Machine {
 // MaxMessage has room for a message, and for a state, with two lists of the largest size.
 func TestLargestMessageAndStateFitTheLimit(t *testing.T) {
 	c := largestConfig()
-	b := ballot{1 << 60, c.Voters[0].Name, inc(1)}
+	b := ballot{1 << 60, c.Voters[0].Name, inc(1)} // a huge Paxos round and the longest name
 	msg := message{kind: kindPromise, cur: c, ballot: b, priorBallot: b, value: c}
 	if n := len(msg.encode()); n > MaxMessage {
 		t.Errorf("message.encode() = %d bytes, want at most %d", n, MaxMessage)
@@ -459,7 +471,8 @@ func TestTooManyVotersAreRefused(t *testing.T) {
 	}
 }
 
-// However many peers appear, the machine remembers a bounded number of them and of their reports.
+// However many peers appear, the machine remembers only maxPeers of them, and maxCatchUpReports of their CaughtUp
+// reports.
 func TestMemoryForPeersIsBounded(t *testing.T) {
 	m := machineWith(t, largestConfig())
 	for i := range maxPeers + 10 {
@@ -467,7 +480,7 @@ func TestMemoryForPeersIsBounded(t *testing.T) {
 		m.Step(CaughtUp{fmt.Sprint("peer", i), inc(1), m.Hash(), nil})
 	}
 	if len(m.peers) != maxPeers || len(m.caughtUpWith) != maxCatchUpReports {
-		t.Errorf("len(peers) = %d, len(evidence) = %d; want %d, %d",
+		t.Errorf("len(peers) = %d, len(caughtUpWith) = %d; want %d, %d",
 			len(m.peers), len(m.caughtUpWith), maxPeers, maxCatchUpReports)
 	}
 }
@@ -475,7 +488,7 @@ func TestMemoryForPeersIsBounded(t *testing.T) {
 // After a restart a machine has its list, its vote and its Paxos round.
 func TestNewResumesFromPersistedState(t *testing.T) {
 	m := singleVoter(t)
-	again, err := New(m.self, m.durable.encode("A"), 1)
+	again, err := New(m.self, m.durable.encode("A"), testSeed)
 	if err != nil {
 		t.Fatalf("New() = %v, want nil", err)
 	}
@@ -488,7 +501,7 @@ func TestNewResumesFromPersistedState(t *testing.T) {
 // A repaired data directory keeps its persisted state, but gets a new incarnation (its random id). The voter list still
 // has the old incarnation, so the node does not vote, and a list with no other voter has no quorum (TooFew).
 func TestNewIncarnationWithOldStateDoesNotVote(t *testing.T) {
-	m, err := New(Voter{Name: "A", Incarnation: inc(9)}, singleVoter(t).durable.encode("A"), 1)
+	m, err := New(Voter{Name: "A", Incarnation: inc(9)}, singleVoter(t).durable.encode("A"), testSeed)
 	if err != nil {
 		t.Fatalf("New() = %v, want nil", err)
 	}
@@ -502,7 +515,7 @@ func TestNewRefusesInvalidState(t *testing.T) {
 	m := singleVoter(t)
 	state := m.durable.encode("A")
 	for n := 1; n < len(state); n++ { // an empty state is valid
-		if _, err := New(m.self, state[:n], 1); !errors.Is(err, ErrState) {
+		if _, err := New(m.self, state[:n], testSeed); !errors.Is(err, ErrState) {
 			t.Errorf("New(the first %d bytes of a state) = %v, want %v", n, err, ErrState)
 		}
 	}
@@ -512,19 +525,19 @@ func TestNewRefusesInvalidState(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"longer": append(slices.Clone(state), 0), "newer": newer, "huge": make([]byte, MaxMessage+1),
 	} {
-		if _, err := New(m.self, b, 1); !errors.Is(err, ErrState) {
+		if _, err := New(m.self, b, testSeed); !errors.Is(err, ErrState) {
 			t.Errorf("New(a %s state) = %v, want %v", name, err, ErrState)
 		}
 	}
 
-	if _, err := New(Voter{Name: "B"}, state, 1); !errors.Is(err, ErrState) {
+	if _, err := New(Voter{Name: "B"}, state, testSeed); !errors.Is(err, ErrState) {
 		t.Errorf("New(B, the state of A) = %v, want %v", err, ErrState)
 	}
 }
 
 // A node must have a name.
 func TestNewRefusesEmptyName(t *testing.T) {
-	if _, err := New(Voter{}, nil, 1); !errors.Is(err, ErrName) {
+	if _, err := New(Voter{}, nil, testSeed); !errors.Is(err, ErrName) {
 		t.Errorf("New() = %v, want %v", err, ErrName)
 	}
 }
@@ -557,6 +570,7 @@ func helloFromX(c Config) Received {
 // Paxos messages from a non-voter do not change the voter list. But if the non-voter announces that it has adopted a
 // newer list, this node adopts that list too.
 func TestNonVoterCanAnnounceButNotDecideAList(t *testing.T) {
+	// X has sent one message of each kind in favour of next, which is list 2, and three invalid messages have arrived.
 	m, next := afterStrayMessages(t)
 	if s := m.Status(); s.Config.Number != 1 || s.Refused != 3 { // only the three invalid messages count as refused
 		t.Errorf("Config.Number = %d, Refused = %d; want 1, 3", s.Config.Number, s.Refused)
@@ -568,8 +582,8 @@ func TestNonVoterCanAnnounceButNotDecideAList(t *testing.T) {
 	}
 }
 
-// A Paxos prepare request from a node with an outdated voter list gets no promise. The only output is one reply to that
-// node, and nothing is persisted.
+// A Paxos prepare request from a node with an outdated voter list causes only one reply to that node. So no promise was
+// made, because a promise would also cause a Persist.
 func TestProposerWithOutdatedListGetsNoPromise(t *testing.T) {
 	m, next := afterStrayMessages(t)
 	m.Step(helloFromX(next)) // m adopts list 2, while Y below still has list 1
@@ -584,7 +598,8 @@ func TestProposerWithOutdatedListGetsNoPromise(t *testing.T) {
 	}
 }
 
-// Another cluster's list with the same number has no effect on a node that is not in it.
+// A node stops voting (is Fenced) if it is in two different voter lists with the same number. But if it is not in the
+// second list, that list is another cluster's: the node keeps its own list and is not Fenced.
 func TestListOfAnotherClusterIsIgnored(t *testing.T) {
 	m, next := afterStrayMessages(t)
 	m.Step(helloFromX(next)) // m adopts list 2, of A and X
@@ -614,7 +629,7 @@ func TestCompetingBootstrapsAgreeOnOneList(t *testing.T) {
 			s.after(int64(name[0]), func() { s.step(s.nodes[name], Bootstrap{Expect: 3, Seen: seen}) })
 		}
 
-		s.run(60_000)
+		s.run(60_000) // one simulated minute
 		c, err := s.agreedConfig(s.names...)
 		if err != nil || c.Number != 1 || s.err() != nil {
 			t.Fatalf("seed %d: agreed list = %v, %v, violations: %v; want list 1 and no errors", seed, c, err, s.err())

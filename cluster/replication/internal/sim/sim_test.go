@@ -117,8 +117,9 @@ func TestSameSeedSameTrace(t *testing.T) {
 // write is acknowledged.
 func TestRecordsReachAllNodesInSmallClusters(t *testing.T) {
 	t.Parallel()
+	const seed, records = 1, 100
 	for _, nodes := range []int{3, 5, 6, 8} {
-		if s := RunSpread(1, nodes, 100); len(s.Failures) > 0 || s.Quorum > 0 {
+		if s := RunSpread(seed, nodes, records); len(s.Failures) > 0 || s.Quorum > 0 {
 			t.Errorf("RunSpread(%d nodes) has Quorum = %d, Failures = %q; want 0, none", nodes, s.Quorum, s.Failures)
 		}
 	}
@@ -128,7 +129,8 @@ func TestRecordsReachAllNodesInSmallClusters(t *testing.T) {
 func TestRecordsSpreadFastInLargeCluster(t *testing.T) {
 	t.Parallel()
 	large := sweep.Size(t, sampleNodes, fullNodes)
-	a := RunSpread(1, large, 500)
+	const seed, records = 1, 500
+	a := RunSpread(seed, large, records)
 	t.Logf("p50 %v, p99 %v, most %v; %d of %d links dead; %v", a.P50, a.P99, a.Max, a.Dead, a.Links, a.Result)
 	if len(a.Failures) > 0 || a.Dead == 0 {
 		t.Fatalf("RunSpread has Failures = %q and %d dead links, want none and some", a.Failures, a.Dead)
@@ -138,7 +140,7 @@ func TestRecordsSpreadFastInLargeCluster(t *testing.T) {
 	}
 
 	// The run must be reproducible.
-	if b := RunSpread(1, large, 500); b.Trace != a.Trace {
+	if b := RunSpread(seed, large, records); b.Trace != a.Trace {
 		t.Errorf("the second RunSpread has Trace = %x, want %x", b.Trace, a.Trace)
 	}
 }

@@ -146,8 +146,8 @@ type Members struct {
 	nameConflict    chan error                  // receives the error if another node has this node's name
 	announceLeaving atomic.Bool                 // announce the state Leaving, whatever Config.Meta returns
 
-	memberlist *memberlist.Memberlist // set before started is closed
-	transport  *transport             // set before started is closed
+	memberlist *memberlist.Memberlist // runs the gossip protocol; set before started is closed
+	transport  *transport             // carries memberlist's traffic; set before started is closed
 
 	hadPeers bool // the peers file listed another member when New read it
 
@@ -159,7 +159,7 @@ type Members struct {
 	metaMu sync.Mutex // held while Config.Meta is called and stored, so that the latest result wins
 
 	mu    sync.Mutex // guards seeds
-	seeds []string   // valid and distinct; the slice is replaced, never modified
+	seeds []string   // validated seeds without duplicates; the slice is replaced, never modified
 }
 
 // New checks the configuration and reads the files of keys and peers. It starts no goroutine.

@@ -67,11 +67,11 @@ type Member struct {
 // suspicion is tracked separately.
 type memberState struct {
 	Member
-	aliveIncarnation uint32 // the highest one seen in an alive message
-	leaveIncarnation uint32 // from the member's leave message; valid only if announcedLeave is set
+	aliveIncarnation uint32 // highest incarnation number in an alive message about the member
+	leaveIncarnation uint32 // incarnation number of its leave message; valid only if announcedLeave is set
 	announcedLeave   bool   // a leave message was seen since the member last joined
 
-	suspectIncarnation uint32        // from the last suspect message
+	suspectIncarnation uint32        // incarnation number of the last suspect message
 	suspected          bool          // the member has not refuted the last suspect message
 	suspectedAtMono    time.Duration // start of the suspicion on the monotonic clock, for its expiry
 	suspectedAtWall    time.Time     // start of the suspicion on the wall clock, for Member.Since
@@ -85,7 +85,7 @@ type memberTable struct {
 	self           string // name of this node
 	loopbackOnly   bool   // gossip is not encrypted, so only loopback addresses are admitted
 	clock          clock.Clock
-	localMeta      atomic.Pointer[Meta]   // set before memberlist starts
+	localMeta      atomic.Pointer[Meta]   // this node's metadata; set before memberlist starts
 	localMetaBytes atomic.Pointer[[]byte] // the encoding of localMeta
 	changed        chan struct{}          // wakes Members.notifyLoop after a change; capacity 1
 	peersChanged   chan struct{}          // signals a change to the rejoin loop, which saves the members' addresses

@@ -157,7 +157,7 @@ var (
 type Voters struct {
 	Number uint64   // rises with each change of the configuration
 	Hash   uint64   // identifies the configuration
-	Names  []string // sorted
+	Names  []string // node names of the voters, in ascending order
 }
 
 // Majority returns the number of voters that form a majority, or 0 if there are no voters.
@@ -271,7 +271,7 @@ type (
 	// Received: a message has arrived in a session.
 	Received struct {
 		Peer    PeerID
-		Message []byte // not retained
+		Message []byte // the host may reuse this slice after Step returns
 	}
 	// Written: this node has added Records to its store. They belong to the origin at Index, and have consecutive
 	// sequence numbers starting at First. The replica sends them to its peers at once, and asks the host to persist
@@ -279,7 +279,7 @@ type (
 	Written struct {
 		Index   uint32
 		First   uint64
-		Records []Record // not retained
+		Records []Record // the host may reuse this slice after Step returns
 		Unnamed []Record
 		Wait    Wait // which nodes are asked to fsync the records at once, as by an [Await] event
 	}
@@ -299,7 +299,7 @@ type (
 	// description in Keys to all peers before any later record. Several is true if more than one key may be in use.
 	// Peers whose release supports only one key are then disconnected.
 	SetKeys struct {
-		Keys    []byte // description of the keys, at most 1 KiB; retained
+		Keys    []byte // description of the keys, at most 1 KiB; the replica retains the slice
 		Several bool
 	}
 	// Tick: time has passed, and nothing else has happened. See [Replica.Deadline].
@@ -373,7 +373,7 @@ type Outputs struct {
 	Close   []Closing
 	// CaughtUp lists the peers that this replica has just caught up with, under the same voter configuration.
 	CaughtUp []CaughtUp
-	Changed  []Record // changed records; only if Config.Client
+	Changed  []Record // records that this step has changed in the store; set only on a client
 	Sync     bool     // the host must fsync all journal writes now
 	Acks     bool     // the result of [Replica.Confirmed] or [Replica.Durable] may have changed
 	Fence    bool     // a copy of this node has used its origins, so the host must call NewOrigin

@@ -8,13 +8,15 @@ import (
 // frameType is the first byte of a frame. A message is a sequence of frames, each with its type, the length of its
 // content as a uvarint, and the content.
 //
-// The comments below list the fields of each type. A size in parentheses is in bytes; numbers without one are uvarints.
-// ref is the sender's index of an origin, which the sender has defined earlier in the session.
+// The comments below list the fields of each type, and any remark follows a semicolon. A size in parentheses is in
+// bytes; numbers without one are uvarints. ref is the sender's index of an origin, which the sender has defined earlier
+// in the session. The flag writing says that the sender is still writing that origin. branch is 0 for the top level of
+// a Merkle tree, and otherwise the index of a tree node plus 1.
 type frameType byte
 
 const (
 	frameHello      frameType = 1  // the fields of the struct hello, in order
-	frameOrigin     frameType = 2  // ref, id (8), sealed, expires, node, sender still writes it (1, optional)
+	frameOrigin     frameType = 2  // ref, id (8), Origin.Sealed, Origin.Expires, node name, writing (1, optional)
 	frameVector     frameType = 3  // n, then n × (ref, applied, durable)
 	frameRecords    frameType = 4  // ref, first sequence number, records
 	frameDefine     frameType = 5  // a record schema, as returned by Store.Definition
@@ -27,23 +29,23 @@ const (
 	frameProbe      frameType = 12 // probe id
 	frameAnswer     frameType = 13 // probe id, Now.Wall, Now.Guarded, n, n × staleness, record count (optional)
 	frameControl    frameType = 14 // the opaque message of a SendControl event
-	frameCompare    frameType = 15 // comparison id, horizon, n, then n × (origin id (8), last number)
-	frameHashes     frameType = 16 // comparison id, tree node + 1 or 0 for the top level, 256 × hash (8)
-	frameLeaf       frameType = 17 // comparison id, leaf, reply wanted (1), then each record with its dot (8)
+	frameCompare    frameType = 15 // comparison id, expiry horizon, n, then n × (origin id (8), last number)
+	frameHashes     frameType = 16 // comparison id, branch, 256 × hash (8)
+	frameLeaf       frameType = 17 // comparison id, leaf, reply flag (1), then each record with its dot (8)
 	frameCompareEnd frameType = 18 // comparison id
 	frameWindow     frameType = 19 // number of scanned records that the sender has handled
 	frameEarly      frameType = 21 // like frameScanned, for records sent ahead of key order: see Store.Early
-	frameVoters     frameType = 20 // configuration hash (8), sender votes (1), number, n, then n names
+	frameVoters     frameType = 20 // configuration hash (8), voter flag (1), Voters.Number, n, then n names
 	frameKeys       frameType = 22 // length, fingerprint keys; only from nodes, before records under these keys
-	frameWantRound  frameType = 23 // nothing; only from clients
+	frameWantRound  frameType = 23 // no fields; a client asks for an anti-entropy round
 	frameRound      frameType = 24 // like frameCompare, to a client; the top-level frameHashes follows
 	frameBranch     frameType = 25 // round id, tree node, 256 × leaf hash (8); only from clients
 	frameRepair     frameType = 26 // round id, n, then n × (record, dot (8))
 	frameWantRead   frameType = 27 // quorum read number; only from clients
 	frameRead       frameType = 28 // quorum read number; to a client, after the node's version vector
 	frameAwait      frameType = 29 // ref, sequence number to fsync and acknowledge; 0: just send the version vector
-	framePace       frameType = 30 // sender accepts batched version vectors (1); older versions never send it
-	frameSigner     frameType = 31 // public key for datagrams (32), serial of the last one; only between nodes
+	framePace       frameType = 30 // flag (1); set if the sender accepts batched vectors; not in older versions
+	frameSigner     frameType = 31 // public key for datagrams (32), last datagram serial; only between nodes
 	frameUnknown    frameType = 32 // this type and all higher ones belong to later versions and are skipped
 )
 

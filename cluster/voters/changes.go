@@ -298,7 +298,7 @@ func (m *Machine) acceptLoss(names []string) error {
 	}
 	switch {
 	case len(list) == 0, len(list) == 1 && list[0].is(m.self.Name, m.self.Incarnation):
-		list = []Voter{m.self} // not silent: no other voter is left to catch up with
+		list = []Voter{m.self} // this node votes at once, because no other voter is left to catch up with
 	case !slices.ContainsFunc(list, func(v Voter) bool { return v.is(m.self.Name, m.self.Incarnation) }):
 		return ErrNotVoter
 	}

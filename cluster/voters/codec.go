@@ -110,7 +110,7 @@ type durable struct {
 	// Paxos acceptor state for the successor of cur.
 	promised ballot // lower ballots are refused; never less than accepted
 	accepted ballot // the ballot in which value was accepted
-	value    Config // zero if nothing was accepted
+	value    Config // the accepted list, or the zero Config if there is none
 }
 
 func (d durable) encode(self string) []byte {

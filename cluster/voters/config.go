@@ -13,7 +13,7 @@ import (
 // Limits of a configuration. A configuration beyond them is refused, whatever its source.
 const (
 	MaxVoters = 64
-	MaxName   = 64 // bytes
+	MaxName   = 64 // longest name of a voter, in bytes
 
 	maxConfigNumber = 1 << 62 // largest Config.Number; low enough that incrementing it cannot overflow
 	maxLosses       = 1 << 30

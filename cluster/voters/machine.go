@@ -97,7 +97,7 @@ type Propose struct {
 	ID          uint64
 	Op          Op
 	Name        string
-	Incarnation Incarnation // zero means the incarnation from PeerSeen
+	Incarnation Incarnation // if zero, Add uses the incarnation of the node's latest PeerSeen
 	Until       int64       // deadline, in milliseconds on the clock of Tick
 }
 

@@ -331,7 +331,7 @@ func (w *World) describeDivergence() string {
 		if len(h.journal.queue) > 0 || h.journal.needsBackfill || h.diskFails() {
 			return h.name + " writes to its disk"
 		}
-		// A node that refuses the rogue's records cannot catch up and vote, so voting is required only without a rogue.
+		// A node that refuses the rogue's records cannot catch up and vote, so it is not required to.
 		if !w.large && !h.isVoter && (w.rogue == nil || h.replica.Stats().Refused == 0) {
 			return h.name + " does not vote"
 		}

@@ -22,15 +22,15 @@ import (
 
 // Limits of an anti-entropy comparison. Its Merkle tree splits the key space into 256 nodes of 256 leaves each.
 const (
-	treeFanout       = 256
-	treeLeaves       = treeFanout * treeFanout
-	expiryMargin     = 5 * 60           // records that expire within this many seconds are not compared
-	maxLeafExchanges = 64               // a comparison stops early once this many leaves were exchanged
-	maxCompareTime   = 2 * time.Minute  // longest time for which a peer's comparison is served
-	compareBatch     = 4096             // records examined in one step
-	comparePause     = time.Millisecond // pause between two batches, which limits the CPU load
-	maxLeafRecords   = 100_000          // most records sent for one leaf
-	compareTimeout   = 10 * time.Second // a comparison is abandoned if the peer is silent for this long
+	treeFanout           = 256
+	treeLeaves           = treeFanout * treeFanout
+	expiryMargin         = 5 * 60           // records that expire within this many seconds are not compared
+	maxLeafExchanges     = 64               // a comparison stops early once this many leaves were exchanged
+	compareTotalTimeout  = 2 * time.Minute  // longest time for which a peer's comparison is served
+	compareBatch         = 4096             // records examined in one step
+	compareBatchInterval = time.Millisecond // pause between two batches, which limits the CPU load
+	maxLeafRecords       = 100_000          // most records sent for one leaf
+	compareIdleTimeout   = 10 * time.Second // a comparison is abandoned if the peer is silent for this long
 )
 
 // merkleTree is the Merkle tree of one anti-entropy comparison. Each leaf is the sum of the keyed hashes of the records
@@ -127,7 +127,7 @@ func (r *Replica) runComparison() {
 		if tree.done && !wasDone {
 			r.sendHashes(tree.peer, tree.id, 0, tree.topLevel())
 		}
-		if r.now.Mono > tree.startedAt+maxCompareTime {
+		if r.now.Mono > tree.startedAt+compareTotalTimeout {
 			r.endServedComparison()
 		}
 	}
@@ -147,7 +147,7 @@ func (r *Replica) runComparison() {
 	if c.done && c.peerHashes != nil && !c.compared {
 		r.compareTopLevel(c)
 	}
-	if r.now.Mono > c.progressAt+compareTimeout {
+	if r.now.Mono > c.progressAt+compareIdleTimeout {
 		r.comparison = nil // the peer is busy or has given up
 	}
 }
@@ -240,7 +240,7 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 		if tree == nil {
 			tree = new(merkleTree)
 		}
-	case tree.peer != p && r.now.Mono < tree.lastMessageAt+compareTimeout:
+	case tree.peer != p && r.now.Mono < tree.lastMessageAt+compareIdleTimeout:
 		return // busy with another peer's comparison; this peer will try again
 	}
 

@@ -177,7 +177,7 @@ func (r *Replica) runClientComparison() {
 		}
 		r.stats.AuditDifferences++
 		r.requestRepair(c)
-	case r.now.Mono > c.progressAt+compareTimeout && (c.compared || r.now.Mono > c.startedAt+maxCompareTime):
+	case r.now.Mono > c.progressAt+compareIdleTimeout && (c.compared || r.now.Mono > c.startedAt+compareTotalTimeout):
 		r.comparison = nil // the node has begun another round, or this replica is far behind
 		c.peer.compareAt = r.now.Mono + r.cfg.AuditEvery
 	}

@@ -27,8 +27,8 @@ type Datagram struct {
 	records     []byte   // encoded records of RecordSize bytes each
 	definitions []string // the schemas that these records refer to
 
-	signed []byte            // the encoding, if the datagram was parsed
-	signer ed25519.PublicKey // the key that Verify has accepted
+	signed      []byte            // the encoding, if the datagram was parsed
+	verifiedKey ed25519.PublicKey // the key that Verify has accepted
 }
 
 // ParseDatagram decodes a signed datagram without verifying it. It retains b. The error matches [ErrProtocol].
@@ -85,7 +85,7 @@ func (d *Datagram) Verify(key ed25519.PublicKey) bool {
 	if key == nil || !ed25519.Verify(key, d.signed[ed25519.SignatureSize:], d.signed[:ed25519.SignatureSize]) {
 		return false
 	}
-	d.signer = key
+	d.verifiedKey = key
 	return true
 }
 

@@ -186,7 +186,7 @@ func (r *Replica) updateFreshness(p *peer) {
 		return // the peer uses another voter configuration
 	}
 	if q.isVoter && p.isVoter || r.without("non-voters") {
-		r.advanceView(p.name, q.sentAt)
+		r.advanceFreshAsOf(p.name, q.sentAt)
 		if slices.Contains(r.voters.Names, p.name) {
 			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.lastRead)
 		}
@@ -201,7 +201,7 @@ func (r *Replica) updateFreshness(p *peer) {
 	}
 	for i, name := range r.voters.Names {
 		if age := q.staleness[i]; age > 0 && age < 1<<40 && name != p.name {
-			r.advanceView(name, q.sentAt-time.Duration(age-1)*time.Millisecond)
+			r.advanceFreshAsOf(name, q.sentAt-time.Duration(age-1)*time.Millisecond)
 		}
 	}
 }
@@ -264,7 +264,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 
 	if changed {
 		// Freshness counts only under the voter configuration in which it was measured.
-		clear(r.views)
+		clear(r.freshAsOfByNode)
 		clear(r.reads.answered)
 		for _, p := range r.sortedPeers {
 			p.probes = nil
@@ -318,14 +318,14 @@ func (r *Replica) coversVector(need []uint64) bool {
 	return true
 }
 
-// advanceView records that this replica holds all that the named node held at the given time, unless a later time is
-// known.
-func (r *Replica) advanceView(name string, at time.Duration) {
-	if old, ok := r.views[name]; !ok || at > old {
-		if !ok && len(r.views) > 4096 {
+// advanceFreshAsOf records that this replica holds all that the named node held at the given time, unless a later
+// time is known.
+func (r *Replica) advanceFreshAsOf(name string, at time.Duration) {
+	if old, ok := r.freshAsOfByNode[name]; !ok || at > old {
+		if !ok && len(r.freshAsOfByNode) > 4096 {
 			return
 		}
-		r.views[name] = at
+		r.freshAsOfByNode[name] = at
 		r.out.Views = true
 	}
 }
@@ -333,7 +333,7 @@ func (r *Replica) advanceView(name string, at time.Duration) {
 // View returns how up to date this replica is with the named node: it holds every record that the node held at the
 // returned monotonic time. If no such time is known, View returns the smallest Duration.
 func (r *Replica) View(name string) time.Duration {
-	if at, ok := r.views[name]; ok {
+	if at, ok := r.freshAsOfByNode[name]; ok {
 		return at
 	}
 	return never

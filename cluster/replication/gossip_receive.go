@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// signerTTL is how long a disconnected node's datagrams are still accepted, counted from its last session message.
+	// gossipPeerTTL is how long a disconnected node's datagrams are still accepted, after its last session message.
 	// Datagrams carry no certificate, so only a session can show that the node still has access to the cluster.
-	signerTTL = 30 * time.Second
+	gossipPeerTTL = 30 * time.Second
 	// maxBufferedDatagrams is how many datagrams of one node may wait for earlier records, or the rest of a write.
 	maxBufferedDatagrams = 2 * maxRoundDatagrams
 )
@@ -26,9 +26,9 @@ type (
 func (Gossiped) event()      {}
 func (ForgetSigners) event() {}
 
-// signer holds the public key and the buffered datagrams of a node that gossips with this one. It is kept for up to
-// signerTTL after the session with that node has ended.
-type signer struct {
+// gossipPeer holds the public key and the buffered datagrams of a node that gossips with this one. It is kept for up to
+// gossipPeerTTL after the session with that node has ended.
+type gossipPeer struct {
 	node          string
 	key           ed25519.PublicKey
 	session       PeerID        // the session in which the node announced key
@@ -39,7 +39,7 @@ type signer struct {
 
 // Signers returns the names of the nodes that exchange datagrams with this one. See [Outputs.Signers].
 func (r *Replica) Signers() (names []string) {
-	for _, s := range r.signers {
+	for _, s := range r.gossipPeers {
 		names = append(names, s.node)
 	}
 	return names
@@ -47,20 +47,20 @@ func (r *Replica) Signers() (names []string) {
 
 // Signer returns the key with which d must be verified, or nil if d is a repeat or its node is not trusted.
 func (r *Replica) Signer(d *Datagram) ed25519.PublicKey {
-	if s := r.signerOf(d); s != nil {
+	if s := r.gossipPeerOf(d); s != nil {
 		return s.key
 	}
 	return nil
 }
 
-// signerOf returns the node that d names as its writer, or nil if that node has announced no key or d is a repeat.
-func (r *Replica) signerOf(d *Datagram) *signer {
-	i := slices.IndexFunc(r.signers, func(s *signer) bool { return s.node == d.node })
+// gossipPeerOf returns the node that d names as its writer, or nil if that node has announced no key or d is a repeat.
+func (r *Replica) gossipPeerOf(d *Datagram) *gossipPeer {
+	i := slices.IndexFunc(r.gossipPeers, func(s *gossipPeer) bool { return s.node == d.node })
 	if i < 0 {
 		return nil
 	}
 
-	s := r.signers[i]
+	s := r.gossipPeers[i]
 	if _, waits := s.find(d); waits || d.serial <= s.serial && !r.needsDatagram(d) {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (r *Replica) signerOf(d *Datagram) *signer {
 }
 
 // find returns the position of d among the buffered datagrams, and whether it is already there.
-func (s *signer) find(d *Datagram) (int, bool) {
+func (s *gossipPeer) find(d *Datagram) (int, bool) {
 	return slices.BinarySearchFunc(s.buffered, d, func(a, b *Datagram) int { return cmp.Compare(a.serial, b.serial) })
 }
 
@@ -79,49 +79,51 @@ func (r *Replica) needsDatagram(d *Datagram) bool {
 	return o != nil && o.Node == d.node && d.lastSeq() > o.applied
 }
 
-// announceSigner sends our signing key to a node that has just connected. It also forgets that node's previous key,
+// announcePublicKey sends our public key to a node that has just connected. It also forgets that node's previous key,
 // because the node may have restarted with a release that does not gossip.
-func (r *Replica) announceSigner(p *peer) {
+func (r *Replica) announcePublicKey(p *peer) {
 	if r.cfg.Signer == nil || p.client {
 		return
 	}
-	r.dropSigners(func(s *signer) bool { return s.node == p.name })
+	r.dropGossipPeers(func(s *gossipPeer) bool { return s.node == p.name })
 	r.queueFrame(p, frameSigner, func(w *writer) {
 		w.bytes(r.cfg.Signer...)
 		w.uint(r.gossip.serial)
 	})
 }
 
-// receiveSigner stores the key with which the peer signs its datagrams. Only the first key of a session counts.
-func (r *Replica) receiveSigner(p *peer, f *reader) {
+// receivePublicKey stores the key with which the peer signs its datagrams. Only the first key of a session counts.
+func (r *Replica) receivePublicKey(p *peer, f *reader) {
 	key := f.take(ed25519.PublicKeySize)
 	serial := f.uint()
-	if f.err != nil || r.cfg.Signer == nil || p.signer != nil {
+	if f.err != nil || r.cfg.Signer == nil || p.gossipPeer != nil {
 		return
 	}
 
-	r.dropSigners(func(s *signer) bool { return s.node == p.name })
-	p.signer = &signer{node: p.name, key: slices.Clone(key), session: p.id, lastMessageAt: r.now.Mono, serial: serial}
-	r.signers = append(r.signers, p.signer)
+	r.dropGossipPeers(func(s *gossipPeer) bool { return s.node == p.name })
+	p.gossipPeer = &gossipPeer{
+		node: p.name, key: slices.Clone(key), session: p.id, lastMessageAt: r.now.Mono, serial: serial,
+	}
+	r.gossipPeers = append(r.gossipPeers, p.gossipPeer)
 	r.out.Signers = true
 }
 
-// signerExpired reports whether the datagrams of s are no longer accepted.
-func (r *Replica) signerExpired(s *signer) bool {
+// gossipPeerExpired reports whether the datagrams of s are no longer accepted.
+func (r *Replica) gossipPeerExpired(s *gossipPeer) bool {
 	return r.peers[s.session] == nil &&
-		(r.now.Mono >= s.lastMessageAt+signerTTL || r.now.Mono < r.gossip.needSessionUntil)
+		(r.now.Mono >= s.lastMessageAt+gossipPeerTTL || r.now.Mono < r.gossip.needSessionUntil)
 }
 
-func (r *Replica) dropSigners(drop func(*signer) bool) {
-	n := len(r.signers)
-	r.signers = slices.DeleteFunc(r.signers, drop)
-	r.out.Signers = r.out.Signers || len(r.signers) < n
+func (r *Replica) dropGossipPeers(drop func(*gossipPeer) bool) {
+	n := len(r.gossipPeers)
+	r.gossipPeers = slices.DeleteFunc(r.gossipPeers, drop)
+	r.out.Signers = r.out.Signers || len(r.gossipPeers) < n
 }
 
 // handleDatagram merges or buffers the records of a verified datagram, and asks the host to relay it if it is new.
 func (r *Replica) handleDatagram(d *Datagram) {
-	s := r.signerOf(d)
-	if s == nil || !s.key.Equal(d.signer) && !r.without("gossip-unsigned") {
+	s := r.gossipPeerOf(d)
+	if s == nil || !s.key.Equal(d.verifiedKey) && !r.without("gossip-unsigned") {
 		return
 	}
 
@@ -149,7 +151,7 @@ func (r *Replica) handleDatagram(d *Datagram) {
 // mergeBuffered merges the records of o from the buffered datagrams of s, as far as they continue the version vector
 // and form complete writes. Records after a gap stay buffered, because clients are sent only consecutive records. An
 // incomplete write stays buffered too, because it could revoke too much: its exemptions may be in the missing part.
-func (r *Replica) mergeBuffered(s *signer, o *origin) {
+func (r *Replica) mergeBuffered(s *gossipPeer, o *origin) {
 	var records []byte
 	whole := 0 // length of the prefix of records that consists of complete writes
 	for _, d := range s.buffered {

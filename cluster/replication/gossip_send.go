@@ -38,7 +38,7 @@ type gossipState struct {
 // gossip every write.
 func (r *Replica) scheduleGossip(o *origin) {
 	g := &r.gossip
-	if o != r.ownOrigins[Urgent] || len(r.signers) == 0 {
+	if o != r.ownOrigins[Urgent] || len(r.gossipPeers) == 0 {
 		return
 	}
 
@@ -98,7 +98,7 @@ func (r *Replica) runGossip() {
 // one of them has no session.
 func (r *Replica) confirmedByAll(o *origin) uint64 {
 	number := o.applied
-	for _, s := range r.signers {
+	for _, s := range r.gossipPeers {
 		if r.peers[s.session] == nil {
 			return 0
 		}

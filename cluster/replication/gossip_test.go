@@ -179,9 +179,9 @@ func TestGossipMergesWholeWritesInOrder(t *testing.T) {
 
 		p.wantRecords("all datagrams", ends[8])
 		// There are two definitions. One may be stored twice, if it first arrives without the other.
-		if p.receiverStore.added > 3 || len(p.replicas[nodeB].signers[0].buffered) > 0 {
+		if p.receiverStore.added > 3 || len(p.replicas[nodeB].gossipPeers[0].buffered) > 0 {
 			t.Fatalf("seed %d: %d calls of Define and %d buffered datagrams, want at most 3 and 0",
-				seed, p.receiverStore.added, len(p.replicas[nodeB].signers[0].buffered))
+				seed, p.receiverStore.added, len(p.replicas[nodeB].gossipPeers[0].buffered))
 		}
 	}
 }
@@ -214,7 +214,7 @@ func TestDatagramsAfterGapWaitForSession(t *testing.T) {
 		p.deliver(p.runWriter(20 * time.Millisecond)...)
 	}
 	p.wantRecords("beyond a gap", 11)
-	if n := len(p.replicas[nodeB].signers[0].buffered); n != maxBufferedDatagrams {
+	if n := len(p.replicas[nodeB].gossipPeers[0].buffered); n != maxBufferedDatagrams {
 		t.Errorf("%d datagrams are buffered, want %d", n, maxBufferedDatagrams)
 	}
 

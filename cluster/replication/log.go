@@ -5,21 +5,21 @@ import "sort"
 // chunkRecords is the capacity of a chunk, which is the unit of eviction.
 const chunkRecords = 512
 
-// chunk holds consecutive records of one origin.
-type chunk struct {
+// logChunk holds consecutive records of one origin.
+type logChunk struct {
 	origin   *origin
 	firstSeq uint64 // sequence number of the first record in data
 	data     []byte
 }
 
-func (c *chunk) lastSeq() uint64 { return c.firstSeq + uint64(len(c.data)/RecordSize) - 1 }
+func (c *logChunk) lastSeq() uint64 { return c.firstSeq + uint64(len(c.data)/RecordSize) - 1 }
 
 // memLog is the in-memory replication log: the latest records of all origins as they were written, including superseded
 // ones. When it is full, it evicts the oldest chunk. A peer that needs evicted records scans the store.
 type memLog struct {
-	limit  int      // capacity in bytes
-	bytes  int      // total size of the records in all chunks
-	chunks []*chunk // oldest first; chunks before head are gone
+	limit  int         // capacity in bytes
+	bytes  int         // total size of the records in all chunks
+	chunks []*logChunk // oldest first; chunks before head are gone
 	head   int
 }
 
@@ -27,13 +27,13 @@ type memLog struct {
 func (l *memLog) append(o *origin, first uint64, records []byte) {
 	for len(records) > 0 {
 		// Continue the origin's last chunk, unless it is full or the numbers do not follow on.
-		var c *chunk
+		var c *logChunk
 		if n := len(o.chunks); n > 0 {
 			c = o.chunks[n-1]
 		}
 		if c == nil || len(c.data) >= chunkRecords*RecordSize || c.lastSeq()+1 != first {
 			full := c != nil && len(c.data) >= chunkRecords*RecordSize
-			c = &chunk{origin: o, firstSeq: first}
+			c = &logChunk{origin: o, firstSeq: first}
 			if full { // an origin that has filled one chunk will probably fill the next
 				c.data = make([]byte, 0, chunkRecords*RecordSize)
 			}

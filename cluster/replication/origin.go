@@ -54,7 +54,7 @@ type origin struct {
 	//
 	// Invariant: logFloor <= applied.
 	logFloor uint64
-	chunks   []*chunk
+	chunks   []*logChunk
 
 	maxDeadline uint32 // latest known expiry time of its records, in Unix seconds
 	// comparedSeq is 1 plus the value of applied when this node last began anti-entropy, or 0 if it never has.

@@ -43,10 +43,10 @@ type vectorBatching struct {
 
 // peerBatching is the state of the batching of version vectors in one session.
 type peerBatching struct {
-	supported          bool // the peer has sent a framePace, which older releases never do
-	acceptsBatched     bool // the peer accepts batched vectors
-	modeSent, sentMode bool // whether we have sent a framePace, and whether the last one allowed batching
-	unackedRecords     int  // records that the peer has sent since it last got a vector
+	supported                    bool // the peer has sent a framePace, which older releases never do
+	acceptsBatched               bool // the peer accepts batched vectors
+	modeSent, sentAcceptsBatched bool // whether we have sent a framePace, and whether the last one allowed batching
+	unackedRecords               int  // records that the peer has sent since it last got a vector
 }
 
 // markChangedNow is like markChanged, but ends the batching delay: this and all earlier changes of the version vector
@@ -137,13 +137,14 @@ func (r *Replica) countReceived(p *peer, records int) {
 
 // owesBatchingMode reports whether the peer has yet to be told if this replica currently accepts batched vectors.
 func (r *Replica) owesBatchingMode(p *peer) bool {
-	return !r.cfg.Client && !p.client && (!p.batching.modeSent || p.batching.sentMode != r.batching.acceptsBatched)
+	return !r.cfg.Client && !p.client &&
+		(!p.batching.modeSent || p.batching.sentAcceptsBatched != r.batching.acceptsBatched)
 }
 
 func (r *Replica) fillBatchingMode(w *writer, p *peer) {
 	if r.owesBatchingMode(p) {
 		p.batching.modeSent = true
-		p.batching.sentMode = r.batching.acceptsBatched
+		p.batching.sentAcceptsBatched = r.batching.acceptsBatched
 		w.beginFrame(framePace)
 		w.flag(r.batching.acceptsBatched)
 		w.endFrame()

@@ -18,7 +18,7 @@ type peer struct {
 	helloSent     bool        // our hello frame has been sent
 	vectorSent    bool        // our first version vector has been sent
 	gotVector     bool        // the peer's first version vector has arrived
-	signer        *signer     // nil until the peer has announced a key for its datagrams
+	gossipPeer    *gossipPeer // nil until the peer has announced a key for its datagrams
 
 	localIndex     []uint32            // maps the peer's origin indices to ours; 0: unknown here
 	unknownOrigins map[uint64]OriginID // origins that a client named but are unknown here, by the client's index

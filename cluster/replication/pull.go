@@ -145,7 +145,7 @@ func (r *Replica) fetchMissingRecords(o *origin) bool {
 	}
 	pending := o.pullPeer != 0 && r.now.Mono < o.pullActiveAt.Mono+pullTimeout
 	// A peer that claims to have the records in its log but sends none must not block a scan from other peers.
-	ignored := o.pullPeer != 0 && !pending && !o.refused && r.now.Mono >= o.progressAt.Mono+scanAfterPulling
+	ignored := o.pullPeer != 0 && !pending && !o.refused && r.now.Mono >= o.progressAt.Mono+scanFallbackDelay
 
 	// Each case with an empty body is a reason to do nothing yet. The next step checks again.
 	switch {

@@ -12,8 +12,8 @@ func (r *Replica) receive(p *peer, message []byte) error {
 		return fmt.Errorf("%w: %d bytes, limit %d", ErrProtocol, len(message), maxMessage)
 	}
 
-	if p.signer != nil {
-		p.signer.lastMessageAt = r.now.Mono
+	if p.gossipPeer != nil {
+		p.gossipPeer.lastMessageAt = r.now.Mono
 	}
 	p.hasBacklog = len(message) >= targetMessageSize
 
@@ -114,7 +114,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	case framePace:
 		r.receiveBatchingMode(p, f)
 	case frameSigner:
-		r.receiveSigner(p, f)
+		r.receivePublicKey(p, f)
 	case frameRepair:
 		return r.receiveRepair(p, f)
 	default: // frames of later versions are skipped
@@ -151,7 +151,7 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	p.name = h.name
 	p.client = h.client
 	p.incarnation = h.incarnation
-	r.announceSigner(p)
+	r.announcePublicKey(p)
 	r.wake(p)
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 // Limits and intervals that need no configuration.
 const (
 	pullTimeout         = 250 * time.Millisecond // wait for a pull's answer before asking another peer
-	scanAfterPulling    = 2 * time.Second        // time without progress by pulls before a scan is tried too
+	scanFallbackDelay   = 2 * time.Second        // time without progress by pulls before a scan is tried too
 	smallGapRecords     = 4096                   // a gap of more records than this is pulled only after a delay
 	refusalBackoff      = time.Second            // pause after the store has refused a record
 	originSweepInterval = time.Minute            // interval between searches for expired origins
@@ -26,7 +26,7 @@ const (
 	recordsPerFrame     = 1024                   // most records from the log in one frame
 	reissueScanBudget   = 20_000                 // records examined per step when searching for any to reissue
 	scanBudget          = 100_000                // most stored records examined to build one message of a scan
-	scanTimeout         = 5 * time.Second        // how long a peer may take to accept a scan request
+	scanAcceptTimeout   = 5 * time.Second        // how long a peer may take to accept a scan request
 	maxJournalBatch     = 4096                   // records after which a new journal write is begun
 	maxVoters           = 256
 	maxPendingVectors   = 4096     // most entries in Replica.pendingVectors
@@ -71,8 +71,8 @@ type Replica struct {
 	// numbers. The version vector does not cover them meanwhile, so this replica does not vote.
 	reissuingFenced bool
 
-	gossip  gossipState
-	signers []*signer // nodes whose datagrams are accepted; at most one entry per node
+	gossip      gossipState
+	gossipPeers []*gossipPeer // nodes whose datagrams are accepted; at most one entry per node
 
 	batching         vectorBatching
 	quorumWaits      []quorumWait  // pending quorum writes, oldest first
@@ -81,22 +81,22 @@ type Replica struct {
 	unsyncedRecords  int           // records journaled since the last fsync request
 
 	scan *scan // the scan that this replica is receiving, or nil
-	// scannedOnce is true after the first complete scan. Only the first scan may be split among several peers. A split
+	// firstScanDone is true after the first complete scan. Only that scan may be split among several peers. A split
 	// scan raises the version vector just to the minimum of those peers' vectors, so if every scan were split, one peer
 	// that withholds records could keep this replica behind forever.
-	scannedOnce bool
-	servedScans int // number of scans that this replica is sending
+	firstScanDone bool
+	servedScans   int // number of scans that this replica is sending
 
 	keyDescription []byte // description of the fingerprint keys: see [SetKeys]
 	keysVersion    uint64 // number of changes of keyDescription; 0: there are no keys to send
 	severalKeys    bool
 
-	voters         Voters
-	isVoter        bool
-	views          map[string]time.Duration // by node name: the time as of which we hold all of its data
-	reads          quorumReads
-	caughtUp       bool // this replica has caught up with some peer since it started
-	priorFreshness priorFreshness
+	voters          Voters
+	isVoter         bool
+	freshAsOfByNode map[string]time.Duration // by node name: the time as of which we hold all of its data
+	reads           quorumReads
+	caughtUp        bool // this replica has caught up with some peer since it started
+	priorFreshness  priorFreshness
 
 	// The following fields are the state of anti-entropy (antientropy.go), and buffers that scans use too.
 	clientRounds  clientRounds
@@ -131,7 +131,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		store:            store,
 		origins:          newRegistry(),
 		peers:            make(map[PeerID]*peer),
-		views:            make(map[string]time.Duration),
+		freshAsOfByNode:  make(map[string]time.Duration),
 		lastEqualAt:      make(map[string]time.Duration),
 		usageByNode:      make(map[string]*quotaUsage),
 		log:              memLog{limit: cfg.LogBytes},
@@ -190,7 +190,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.now = now
 	r.startedAt = cmp.Or(r.startedAt, now.Mono)
 	_, r.inTick = e.(Tick)
-	r.dropSigners(r.signerExpired)
+	r.dropGossipPeers(r.gossipPeerExpired)
 
 	switch e := e.(type) {
 	case Connected:
@@ -209,7 +209,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	case Gossiped:
 		r.handleDatagram(e.Datagram)
 	case ForgetSigners:
-		r.gossip.needSessionUntil = now.Mono + signerTTL
+		r.gossip.needSessionUntil = now.Mono + gossipPeerTTL
 	case Journaled:
 		r.handleJournaled(e.Token)
 	case SetVoters:
@@ -356,7 +356,7 @@ func (r *Replica) Deadline() time.Duration {
 	}
 	if r.recount != nil || r.comparison != nil || r.servedTree.isBuilding() ||
 		!r.cfg.Client && r.clientRounds.tree.isBuilding() {
-		next = min(next, r.now.Mono+comparePause)
+		next = min(next, r.now.Mono+compareBatchInterval)
 	}
 
 	if r.batching.releaseAt != 0 {

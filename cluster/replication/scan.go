@@ -42,7 +42,7 @@ func (r *Replica) releaseScanPart(s *scanPart) {
 func (r *Replica) startScan() {
 	r.scan = &scan{}
 	n := uint64(1)
-	if !r.scannedOnce && r.wantsParallelScan() {
+	if !r.firstScanDone && r.wantsParallelScan() {
 		n = parallelScanParts
 	}
 
@@ -97,9 +97,9 @@ func (r *Replica) runScan() {
 			continue
 		}
 		done = false
-		if part.peer != nil && !part.accepted && r.now.Mono > part.askedAt+scanTimeout {
+		if part.peer != nil && !part.accepted && r.now.Mono > part.askedAt+scanAcceptTimeout {
 			// The peer has not answered, so try another.
-			part.peer.busyUntil = r.now.Mono + scanTimeout
+			part.peer.busyUntil = r.now.Mono + scanAcceptTimeout
 			r.releaseScanPart(part)
 		}
 		if part.peer != nil || r.now.Mono < part.notBefore {
@@ -186,7 +186,7 @@ func (r *Replica) endScan() {
 	}
 
 	r.scan = nil
-	r.scannedOnce = true
+	r.firstScanDone = true
 	var raised []VectorEntry
 	for index := range uint32(len(r.origins.byIndex)) {
 		o := r.origins.get(index)
@@ -294,7 +294,7 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 		r.releaseScanPart(s)
 		s.notBefore = r.now.Mono + refusalBackoff
 		if errors.Is(err, ErrQuota) {
-			p.busyUntil = r.now.Mono + scanTimeout // another peer may not have the refused records
+			p.busyUntil = r.now.Mono + scanAcceptTimeout // another peer may not have the refused records
 		}
 		if errors.Is(err, ErrDefinition) {
 			return err

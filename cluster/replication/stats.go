@@ -62,7 +62,7 @@ func (r *Replica) Stats() Stats {
 	s.Behind = len(r.laggingOrigins)
 
 	// A buffered datagram also shows that records are missing, even if no version vector has said so.
-	for _, from := range r.signers {
+	for _, from := range r.gossipPeers {
 		if slices.ContainsFunc(from.buffered, func(d *Datagram) bool {
 			return r.needsDatagram(d) && !r.origins.byID[d.origin].lagging
 		}) {

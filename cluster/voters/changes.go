@@ -111,7 +111,7 @@ func (m *Machine) propose(p Propose) {
 		m.emitResult(p.ID, fmt.Errorf("%w: %d", ErrBusy, maxProposals))
 	default:
 		m.proposals = append(m.proposals, p)
-		m.catchUpRetry = retry{}
+		m.catchUpRetry = retrySchedule{}
 
 		// After a restore from a backup, this node adds the former voters back by itself. Cancel that for a voter that
 		// the operator removes.

@@ -10,8 +10,8 @@ import (
 // of 64 voters with the longest names, and a few Paxos ballot numbers.
 const MaxMessage = 12 << 10
 
-// version is the format version, the first byte of each message and of the persisted state.
-const version = 1
+// formatVersion is the first byte of each message and of the persisted state.
+const formatVersion = 1
 
 // Errors for data that cannot be decoded.
 var (
@@ -19,17 +19,17 @@ var (
 	ErrState   = errors.New("voters: malformed state")
 )
 
-type kind byte
+type messageKind byte
 
 const (
-	kindHello         kind = iota + 1 // only announces the adopted configuration, which every message carries
-	kindCatchUpQuery                  // asks with which voters the receiver has caught up
-	kindCatchUpReport                 // answers kindCatchUpQuery
-	kindPrepare                       // Paxos phase 1a: starts a ballot
-	kindPromise                       // phase 1b: promises to reject lower ballots, and reports any accepted value
-	kindAccept                        // phase 2a: asks the receiver to accept a value
-	kindAccepted                      // phase 2b: confirms kindAccept
-	kindNack                          // refuses a ballot, because a higher one was promised
+	kindHello         messageKind = iota + 1 // only announces the adopted configuration, which every message carries
+	kindCatchUpQuery                         // asks with which voters the receiver has caught up
+	kindCatchUpReport                        // answers kindCatchUpQuery
+	kindPrepare                              // Paxos phase 1a: starts a ballot
+	kindPromise                              // phase 1b: promises to reject lower ballots; reports any accepted value
+	kindAccept                               // phase 2a: asks the receiver to accept a value
+	kindAccepted                             // phase 2b: confirms kindAccept
+	kindNack                                 // refuses a ballot, because a higher one was promised
 )
 
 // ballot is a Paxos ballot number. It includes the proposer's [Incarnation], because a proposer that lost its disk has
@@ -53,7 +53,7 @@ func (b ballot) less(c ballot) bool {
 // message is the single wire format of the package. Every message carries the sender's adopted configuration, so that a
 // lagging node learns it. A ballot always decides the successor of exactly that configuration.
 type message struct {
-	kind         kind
+	kind         messageKind
 	inc          Incarnation // the sender's incarnation
 	settled      bool        // enough voters of cur have caught up to allow the next change
 	cur          Config      // the sender's adopted configuration
@@ -64,7 +64,7 @@ type message struct {
 }
 
 func (m message) encode() []byte {
-	b := append(make([]byte, 0, 256), version, byte(m.kind))
+	b := append(make([]byte, 0, 256), formatVersion, byte(m.kind))
 	b = append(b, m.inc[:]...)
 	b = appendBool(b, m.settled)
 	b = appendConfig(b, m.cur)
@@ -81,7 +81,7 @@ func decodeMessage(b []byte) (message, error) {
 
 	r := reader{b: b}
 	v := r.byte()
-	m := message{kind: kind(r.byte())}
+	m := message{kind: messageKind(r.byte())}
 	m.inc = r.incarnation()
 	m.settled = r.bool()
 	m.cur = r.config()
@@ -93,7 +93,7 @@ func decodeMessage(b []byte) (message, error) {
 	switch {
 	case r.malformed || len(r.b) > 0:
 		return message{}, fmt.Errorf("%w: form", ErrMessage)
-	case v != version || m.kind < kindHello || m.kind > kindNack:
+	case v != formatVersion || m.kind < kindHello || m.kind > kindNack:
 		return message{}, fmt.Errorf("%w: version %d, kind %d", ErrMessage, v, m.kind)
 	}
 	return m, nil
@@ -114,7 +114,7 @@ type durable struct {
 }
 
 func (d durable) encode(self string) []byte {
-	b := append(make([]byte, 0, 256), version, byte(len(self)))
+	b := append(make([]byte, 0, 256), formatVersion, byte(len(self)))
 	b = append(b, self...)
 	b = appendConfig(b, d.cur)
 	b = appendBool(b, d.settled)
@@ -151,8 +151,8 @@ func readState(b []byte) (string, durable, error) {
 	switch {
 	case r.malformed || len(r.b) > 0:
 		return "", durable{}, fmt.Errorf("%w: form", ErrState)
-	case v != version:
-		return "", durable{}, fmt.Errorf("%w: version %d, this one reads %d", ErrState, v, version)
+	case v != formatVersion:
+		return "", durable{}, fmt.Errorf("%w: version %d, this one reads %d", ErrState, v, formatVersion)
 	}
 	return name, d, nil
 }

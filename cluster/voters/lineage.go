@@ -195,7 +195,7 @@ type restoreHistory struct {
 }
 
 func (h restoreHistory) encode() []byte {
-	b := append([]byte{version}, h.writtenBy[:]...)
+	b := append([]byte{formatVersion}, h.writtenBy[:]...)
 	b = appendConfig(b, h.restoredList)
 	b = append(b, byte(len(h.formerVoters)))
 	for _, name := range h.formerVoters {
@@ -216,7 +216,7 @@ func decodeRestoreHistory(b []byte) (h restoreHistory, err error) {
 	for range min(int(r.byte()), MaxVoters) {
 		h.formerVoters = append(h.formerVoters, r.string())
 	}
-	if r.malformed || len(r.b) > 0 || v != version {
+	if r.malformed || len(r.b) > 0 || v != formatVersion {
 		return h, fmt.Errorf("%w: history", ErrState)
 	}
 	return h, nil

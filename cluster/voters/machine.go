@@ -194,13 +194,13 @@ type Machine struct {
 	rand         uint64    // state of the random generator for jitter
 
 	// All times are in milliseconds on the clock of Tick.
-	now            int64 // the latest Tick; never decreases
-	acceptedAt     int64 // when this node last accepted a Paxos value, plus jitter; takeoverDelay counts from here
-	nextHelloAt    int64 // when the adopted list is next announced
-	nextHelloIndex int   // index in otherNodes of the node that gets the next announcement
-	catchUpRetry   retry // paces requestCatchUpReports
-	nextBallotAt   int64 // this node begins no ballot before this time
-	failedBallots  int   // ballots abandoned since cur was adopted; sets the backoff
+	now            int64         // the latest Tick; never decreases
+	acceptedAt     int64         // when this node last accepted a Paxos value, plus jitter; starts takeoverDelay
+	nextHelloAt    int64         // when the adopted list is next announced
+	nextHelloIndex int           // index in otherNodes of the node that gets the next announcement
+	catchUpRetry   retrySchedule // paces requestCatchUpReports
+	nextBallotAt   int64         // this node begins no ballot before this time
+	failedBallots  int           // ballots abandoned since cur was adopted; sets the backoff
 
 	peers              map[string]Incarnation // the latest PeerSeen of each other node
 	bootstrap          Bootstrap              // the latest Bootstrap event; zero if there was none
@@ -229,14 +229,14 @@ type nodeID struct {
 	inc  Incarnation
 }
 
-// retry schedules retries with exponential backoff.
-type retry struct {
+// retrySchedule schedules retries with exponential backoff.
+type retrySchedule struct {
 	at    int64 // time of the next try; the zero retry is due at once
 	tries int
 }
 
 // due reports whether it is time for a try, and if so schedules the next one.
-func (r *retry) due(now int64) bool {
+func (r *retrySchedule) due(now int64) bool {
 	if now < r.at {
 		return false
 	}
@@ -543,7 +543,7 @@ func (m *Machine) adopt(c Config, settled bool) {
 	m.competingFirstList = nil
 	m.failedBallots = 0
 	m.nextBallotAt = 0
-	m.catchUpRetry = retry{}
+	m.catchUpRetry = retrySchedule{}
 	m.restoredList = Config{}
 	m.reportedList = Config{}
 	m.formerVoters = slices.DeleteFunc(m.formerVoters, func(name string) bool {

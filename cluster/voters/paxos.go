@@ -15,7 +15,7 @@ type proposer struct {
 	value    Config          // the value of phase 2 (accept); zero during phase 1 (prepare)
 	promises map[int]message // the answers of phase 1, by index in voters
 	accepted uint64          // acceptors that have accepted value, as bits by index in voters
-	retry    retry
+	retry    retrySchedule
 }
 
 func (p *proposer) index(name string, inc Incarnation) int {
@@ -189,7 +189,7 @@ func (m *Machine) onPromise(from string, msg message) {
 		p.value = p.ownValue
 	}
 
-	p.retry = retry{}
+	p.retry = retrySchedule{}
 	m.sendRequests()
 }
 

@@ -558,7 +558,7 @@ func afterStrayMessages(t *testing.T) (m *Machine, next Config) {
 
 	m.Step(Received{"A", message{kind: kindHello, cur: next}.encode()}) // under this node's own name
 	m.Step(Received{"", message{kind: kindHello, cur: next}.encode()})  // without a name
-	m.Step(Received{"X", []byte{version}})                              // truncated
+	m.Step(Received{"X", []byte{formatVersion}})                        // truncated
 	return m, next
 }
 

@@ -29,7 +29,7 @@ func TestHTTPProbeIsNotCountedAsRefusedGossip(t *testing.T) {
 }
 
 // A seed that accepts connections but never replies is reported as not answering, and not as having another key.
-func TestPausedPeerIsNotReportedAsWrongKey(t *testing.T) {
+func TestSilentSeedIsNotReportedAsWrongKey(t *testing.T) {
 	t.Parallel()
 	paused, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, and nobody reads them
 	if err != nil {

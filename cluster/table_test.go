@@ -40,7 +40,7 @@ func TestTableEvictsTheOldestDeadMembers(t *testing.T) {
 }
 
 // A table that lists as many dead members as it can admits MaxMembers live ones, and no more.
-func TestFullTableAdmitsNobody(t *testing.T) {
+func TestTableAdmitsExactlyMaxMembers(t *testing.T) {
 	table := tableAfterManyDeaths(t)
 	admitted := 0
 	for i := range 2 * (MaxMembers + maxFormerMembers) {

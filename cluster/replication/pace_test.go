@@ -20,7 +20,7 @@ func countIdleTicks(r *Replica, now Now, d time.Duration) (n int) {
 }
 
 // An idle replica asks for at most two ticks a second.
-func TestIdleReplicaSleeps(t *testing.T) {
+func TestIdleReplicaNeedsFewTicks(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		client bool // b is a client

@@ -74,8 +74,8 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			// Two origins, with arbitrary ids, have ended (are Sealed) after 24 records each. The replica holds 23 of the
-			// first, and all of the second.
+			// Two origins, with arbitrary ids, have ended (are Sealed) after 24 records each. The replica holds 23 of
+			// the first, and all of the second.
 			list := []Origin{
 				{Index: 1, ID: MakeOrigin(1<<40, Bulk), Node: "c", Sealed: 24},
 				{Index: 2, ID: MakeOrigin(2<<40, Bulk), Node: "c", Sealed: 24},

@@ -306,7 +306,7 @@ func TestNewKeysAreSentFirst(t *testing.T) {
 
 // The host gets a peer's description of its fingerprint keys, without any unknown fields that follow it in the frame. A
 // description that is too long ends the session.
-func TestPeerKeysReachHost(t *testing.T) {
+func TestPeerKeysReachHostUnlessTooLong(t *testing.T) {
 	p := newPair(t, nil)
 	p.step(nodeA, SetKeys{Keys: []byte("x")}) // a's own keys; the replica treats descriptions as opaque bytes
 

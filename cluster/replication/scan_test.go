@@ -67,7 +67,7 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 
 // A scan of a key range sends each record of the range in a frameScanned. Those that Store.Early selects are also sent
 // in a frameEarly. No record outside the range is sent.
-func TestRangeScanSendsEarlyRecordsThenAll(t *testing.T) {
+func TestRangeScanSendsExactlyTheRecordsOfItsRange(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.ScanPiece = 10 })
 	p.store[nodeA].early = func(r *Record) bool { return r[earlyFlag] == 1 }
 

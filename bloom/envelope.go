@@ -27,7 +27,7 @@ const (
 	version = 1
 
 	headerSize        = 48 // bytes before the payload
-	payloadHeaderSize = 24 // bytes of the payload before its bits: m, k and m again
+	payloadHeaderSize = 24 // bytes of the payload before its bits: three 8-byte fields with the filter's dimensions
 	checksumSize      = 4
 	envelopeOverhead  = headerSize + payloadHeaderSize + checksumSize
 

@@ -22,7 +22,8 @@ const (
 	MinRate, MaxRate = 1e-9, 0.5
 )
 
-// maxPlatformBits is below MaxBits on 32-bit platforms, because the library counts bits in a uint.
+// maxPlatformBits is the largest size of a filter on this platform. It is below MaxBits on 32-bit platforms, because
+// the bits-and-blooms library, which stores the bits, counts them in a uint.
 const maxPlatformBits uint64 = min(MaxBits, math.MaxUint&^63)
 
 // ErrSize means that a size or rate is out of range.

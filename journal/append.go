@@ -19,7 +19,7 @@ type Batch struct {
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
 
 	size     int             // bytes counted against Config.QueueBytes; fixed when the batch is queued
-	queued   bool            // the batch was queued
+	queued   bool            // the queue has accepted the batch; stays set after the commit
 	deferred bool            // queued by AppendLater, so it starts no commit
 	done     func(error)     // called once with the result
 	control  *controlRequest // set only in batches that the journal submits itself

@@ -329,7 +329,7 @@ func (b *backupParser) next() (frame, error) {
 	}
 
 	head := b.buf.Bytes()
-	size := max(b.info.RecordSize, 1) // the first frame has no records
+	size := max(b.info.RecordSize, 1) // unknown until the first frame, which has no records, is read
 	if binary.LittleEndian.Uint32(head) == frameMagic && head[4] > frameVersion {
 		return frame{}, fmt.Errorf("%w: the backup has %d, this version reads up to %d", ErrNewerFormat, head[4],
 			frameVersion)
@@ -365,14 +365,14 @@ type RestoreConfig struct {
 	_ struct{}
 
 	Dir        string
-	FS         FS // nil: the operating system's
+	FS         FS // if nil, the operating system's file system is used
 	RecordSize int
 	KeyID      uint64 // must equal the Config.KeyID of the journal that was backed up
 	// Check is called with the backup's metadata before anything is written. An error from it refuses the backup. If
 	// Check is nil, every backup is accepted.
 	Check func(meta []Meta) error
 
-	segmentBytes int64 // 0: the default; for tests
+	segmentBytes int64 // lets tests write smaller segments; 0 means bulkSegmentBytes
 }
 
 // RestoreBackup makes a journal from a backup, with a new [Incarnation]. The directory must be empty or not exist. It

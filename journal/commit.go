@@ -58,10 +58,10 @@ func createSegment(d directory, name string, seq uint64, h segmentHead, b *frame
 type committer struct {
 	j           *Journal
 	builder     frameBuilder
-	file        File  // the file of Journal.active; nil: the next commit begins a segment
+	file        File  // the file of Journal.active; if nil, the next commit begins a segment
 	headEnd     int64 // offset at which the head frame of file ends
 	preallocEnd int64 // offset at which the preallocated space of file ends
-	headOnly    bool  // file has no commit after its head
+	headOnly    bool  // file holds only its head frame, and no commit yet
 
 	// A segment's first frame, its head, says how much of the previous segment is valid (headLink), and repeats the
 	// records that lie past that point (headRecords). These fields describe the active segment's head or, if there is
@@ -85,7 +85,7 @@ type lastBlock struct {
 // blockFrame is the position of a frame in the active segment.
 type blockFrame struct {
 	offset, end int64
-	recordBytes int // bytes of records
+	recordBytes int // total size of the frame's records
 }
 
 // add records a frame that was just fsynced, and forgets the frames that no longer reach into the file's last block.

@@ -35,7 +35,7 @@ type fileSetChange struct {
 	files       []*expiryFile                 // the valid files after the change
 	written     map[*expiryFile]manifestEntry // the new manifest entries of the files that were written
 	created     []*expiryFile                 // the files that were created for this change
-	dropThrough uint64                        // segments up to this number are dropped; 0: none
+	dropThrough uint64                        // highest number of a dropped segment, or 0 if none is dropped
 	obsolete    []string                      // files to remove after the commit
 }
 
@@ -126,8 +126,8 @@ func (j *Journal) dueSegments(now int64) []segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
-	// Add up the sizes of the segments and of the expiry files. Also note when each segment was first seen, because its
-	// age counts from then. If the clock has gone back, the age restarts.
+	// Add up the sizes of the segments and of the expiry files. A segment's age counts from the first call of Expire
+	// that finds it, so record that time in firstSeen. If the clock has gone back, the age restarts.
 	var waiting, live int64
 	for i := range j.closedSegments {
 		s := &j.closedSegments[i]

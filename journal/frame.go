@@ -9,11 +9,13 @@ import (
 
 // The frame format, which the package comment describes. All numbers are little-endian.
 const (
-	frameMagic      = 0x0a46ab7f // starts with 0x7f and ends in a newline, so a text file is never a frame
-	frameVersion    = 1
-	headerSize      = 32
-	frameAlign      = 8
-	maxFrameBytes   = 48 << 20   // payload bytes; a head frame must hold all metadata and one commit's records
+	frameMagic   = 0x0a46ab7f // starts with 0x7f and ends in a newline, so a text file is never a frame
+	frameVersion = 1
+	headerSize   = 32
+	frameAlign   = 8
+	// maxFrameBytes limits a frame's payload. It is this large because the first frame of a segment must hold all
+	// metadata and the records of one commit.
+	maxFrameBytes   = 48 << 20
 	entryHeaderSize = 8          // bytes before the key of a metadata entry: the lengths of key and value
 	deletedEntry    = ^uint32(0) // in place of the value's length: the entry deletes its key
 )
@@ -48,8 +50,8 @@ type frame struct {
 	segment    uint64
 	records    []byte
 	entries    []byte
-	numEntries uint32 // number of entries
-	size       int    // including the header
+	numEntries uint32 // number of metadata entries
+	size       int    // encoded size in bytes, including the header
 }
 
 // header is the decoded first 32 bytes of a frame. Its fields are in range, but the checksum is not verified.

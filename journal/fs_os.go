@@ -63,8 +63,8 @@ func (osFS) SyncDir(name string) error {
 func (osFS) Lock(name string, create bool) (Lock, error) {
 	flag := os.O_RDONLY
 	if create {
-		// A new lock file, but not an existing one, gets its owner from atomicfile.Inherit. O_EXCL tells the two cases
-		// apart.
+		// Only a newly created lock file gets its owner from atomicfile.Inherit; an existing one keeps its owner.
+		// Opening with O_EXCL shows whether this call has created the file.
 		flag = os.O_RDWR | os.O_CREATE | os.O_EXCL
 	}
 	f, err := os.OpenFile(name, flag, 0o600)

@@ -12,7 +12,7 @@ import (
 type diskState struct {
 	format      format
 	listing     listing
-	segments    []segment // the valid ones, oldest first; the log ends in the last one
+	segments    []segment // the segments of the log, oldest first; the log ends in the last one
 	expiryFiles []manifestEntry
 	meta        metadata
 
@@ -26,7 +26,7 @@ type diskState struct {
 type segment struct {
 	seq       uint64
 	end       int64 // length of the valid part
-	firstSeen int64 // the Unix second at which Expire first saw the segment; 0: not yet
+	firstSeen int64 // the Unix second at which Expire first found the segment, or 0; its age counts from then
 }
 
 func (s segment) name() string { return path.Join(walDir, segmentFileName(s.seq)) }
@@ -57,8 +57,8 @@ func (d directory) inspect(f format) (*diskState, error) {
 	return m, nil
 }
 
-// readLastSegment reads the segment with the highest number, in which the log ends. It sets the metadata and finds the
-// torn tail.
+// readLastSegment reads the segment with the highest number, in which the log ends. It sets the metadata, and finds the
+// torn tail: the bytes that an interrupted write has left after the last valid frame.
 func (m *diskState) readLastSegment(d directory) error {
 	if len(m.listing.segmentIDs) == 0 {
 		return &DamageError{[]Damage{{File: walDir, Reason: "there are no segments"}}}

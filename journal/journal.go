@@ -30,7 +30,7 @@ type Config struct {
 	_ struct{}
 
 	Dir    string
-	FS     FS // nil: the operating system's
+	FS     FS // if nil, the operating system's file system is used
 	Logger hclog.Logger
 
 	RecordSize int // size of a record; required, at most 64 KiB
@@ -39,17 +39,17 @@ type Config struct {
 	KeyID uint64
 
 	// Deadline returns the last Unix second for which a record must be kept. It may be called concurrently, and must be
-	// deterministic. Nil: records stay for ever.
+	// deterministic. If it is nil, records never expire.
 	Deadline func(record []byte) int64
 	// Live reports whether a record is still needed. Expire calls it, possibly concurrently, before it copies a record
 	// to another file. Live may return false only if another durable record replaces this one. Nil: all records are
 	// needed until their deadlines.
 	Live func(record []byte) bool
 	// Assign is called for each batch in commit order, before the batch is encoded. It may change the records of the
-	// batch and add metadata. Nil: not called.
+	// batch and add metadata. It may be nil.
 	Assign func(*Batch)
 	// Committed is called for each accepted batch in commit order, when the batch is durable or has failed. Append
-	// returns afterwards. A later Replay may or may not find a failed batch. Nil: not called.
+	// returns afterwards. A later Replay may or may not find a failed batch. Committed may be nil.
 	Committed func(*Batch, error)
 
 	SegmentBytes int64         // size at which a segment is closed; default 64 MiB
@@ -123,7 +123,7 @@ type Journal struct {
 	tombstones    []string // files emptied by replaceWithTombstones, still to be removed; guarded by maintenanceMu
 
 	// mu guards the fields below. A goroutine that is the only writer of a field may read it without mu: the committer
-	// does so for active and failedPermanently, and Expire for files.
+	// does so for active and failedPermanently, and Expire for expiryFiles.
 	mu          sync.Mutex
 	diskState   *diskState    // the state that Open has found on disk; nil once Replay has begun
 	replayed    bool          // Replay has succeeded

@@ -265,7 +265,7 @@ func (d directory) path(elem ...string) string {
 	return filepath.ToSlash(filepath.Join(append([]string{d.root}, elem...)...))
 }
 
-// errBadFormatFile: FORMAT is unreadable or malformed.
+// errBadFormatFile means that the file FORMAT is unreadable or malformed.
 var errBadFormatFile = errors.New("damaged")
 
 // readFormat reads FORMAT. The error matches fs.ErrNotExist if there is none, and errBadFormatFile if it is damaged.

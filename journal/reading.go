@@ -18,7 +18,7 @@ type ReadConfig struct {
 	_ struct{}
 
 	Dir        string
-	FS         FS // nil: the operating system's
+	FS         FS // if nil, the operating system's file system is used
 	RecordSize int
 }
 
@@ -83,7 +83,7 @@ func (l listing) equal(o listing) bool {
 func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	r := &Reading{dir: d, format: format{recordSize: recordSize}, listing: l}
 
-	// A lost or damaged FORMAT file is not fatal, because every head frame has a copy.
+	// A lost or damaged FORMAT file is not fatal, because the first frame of every segment has a copy of its values.
 	have, err := d.readFormat()
 	switch {
 	case errors.Is(err, ErrNewerFormat):
@@ -105,7 +105,7 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 		r.format = have
 	}
 
-	// Open the valid files. If damage hides which those are, open all files.
+	// Open the files that belong to the log. If damage makes it impossible to tell which those are, open all files.
 	m, err := d.inspectLive(r.format)
 	var damage *DamageError
 	switch {
@@ -194,7 +194,7 @@ func (r *Reading) openAll() error {
 		_, err = r.dir.read(src, r.format.recordSize, &buf, func(off int64, f frame) error {
 			readable = off + int64(f.size)
 			if f.typ == frameHead {
-				r.meta = metadata{} // a head has all metadata
+				r.meta = metadata{} // start afresh, because a head frame repeats all metadata
 			}
 			for _, e := range f.meta() {
 				switch e.Key {

@@ -14,7 +14,7 @@ type RepairConfig struct {
 	_ struct{}
 
 	Dir        string
-	FS         FS // nil: the operating system's
+	FS         FS // if nil, the operating system's file system is used
 	RecordSize int
 
 	// Keep reports whether to keep a record. get looks up the metadata that has survived the damage. This lets the
@@ -27,13 +27,13 @@ type RepairConfig struct {
 	// Anyway rewrites the journal even without damage, to drop the records that Keep rejects.
 	Anyway bool
 
-	segmentBytes int64 // 0: the default; for tests
+	segmentBytes int64 // lets tests write smaller segments; 0 means bulkSegmentBytes
 }
 
 // RepairReport is the result of [Repair].
 type RepairReport struct {
 	Damage      []Damage    // the parts that were lost
-	Kept        int64       // number of records
+	Kept        int64       // number of records that were kept
 	Dropped     int64       // records that Keep has rejected
 	Incarnation Incarnation // of the repaired directory; new if the journal was rewritten
 	Quarantined []string    // new places of the damaged files, relative to the directory

@@ -8,9 +8,9 @@ import (
 // Stats describes the journal at one moment.
 type Stats struct {
 	Bytes       int64 // total size of the valid files
-	Files       int   // valid files: Segments and ExpiryFiles
-	Segments    int   // in wal/
-	ExpiryFiles int   // in exp/
+	Files       int   // the sum of Segments and ExpiryFiles
+	Segments    int   // number of write-ahead log files, in the directory wal/
+	ExpiryFiles int   // number of files with records grouped by deadline, in the directory exp/
 	MetaBytes   int   // size of all metadata
 	Cut         int64 // bytes of a torn or damaged last commit that Replay has discarded
 

@@ -22,8 +22,10 @@ type cacheRecord struct {
 	validFrom, validUntil uint32 // Unix seconds; the token is valid in [validFrom, validUntil)
 	userOffset            uint16 // offset of the user's id in the decoded payload
 	userLen               uint8
-	kidNumber             uint8 // for a token without a kid: 1 + the index of its key's id in cache.signerKIDs; else 0
-	summary               revocation.Summary
+	// kidNumber identifies the signing key of a token whose header has no kid: it is 1 + the index of that key's id in
+	// cache.signerKIDs. It is 0 for other tokens.
+	kidNumber uint8
+	summary   revocation.Summary
 }
 
 // slot is a [cacheRecord] packed into 64 bytes, one CPU cache line. Its words are atomic because readers take no lock.

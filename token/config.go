@@ -26,8 +26,9 @@ type Config struct {
 	// HTTPClient fetches key sets. Only its transport is used, and redirects are not followed; default
 	// http.DefaultTransport
 	HTTPClient *http.Client
-	Logger     hclog.Logger // nil: no log
-	// Refresh is the interval at which key sets and files are read again, with jitter; default 10 min, at least 1 s
+	Logger     hclog.Logger // if nil, nothing is logged
+	// Refresh is the interval at which key sets and key files are read again, with jitter. The default is 10 minutes,
+	// and the minimum is 1 s.
 	Refresh time.Duration
 	// Remember limits the cache of verified tokens, in bytes. Allow 85 bytes for each token in use; the cache grows on
 	// demand. The signature of a cached token is not verified again while the issuers and keys are the same. 0: no
@@ -45,10 +46,11 @@ type Issuer struct {
 	// Name is the iss of the issuer's tokens. An empty Name matches tokens without iss, or with Config.Together all
 	// tokens. Each * matches any characters except a slash, for issuers that share keys and settings, such as the
 	// tenants of a provider.
-	Name    string
-	JWKSURL string // https, or http on loopback or in a private network
+	Name string
+	// JWKSURL is the URL of the issuer's key set. It must use https, except on loopback or in a private network.
+	JWKSURL string
 	// Discovery reads the URL of the key set from Name + "/.well-known/openid-configuration" (OpenID Connect Discovery
-	// 1.0); Name is a URL like JWKSURL
+	// 1.0). Name must then be a URL that meets the rules for JWKSURL.
 	Discovery bool
 	KeysFile  string // a file with a JWK set; it is read again when it changes
 	// SecretFiles contain the secrets that tokens are signed with, as text, bytes, base64 or hex. They can also contain
@@ -91,7 +93,7 @@ type Issuer struct {
 	// are accepted. If it is empty, all are rejected.
 	LogoutAddress string
 	// LogoutFor lists the issuers whose users this issuer may log out by Global Token Revocation and Shared Signals.
-	// Default: itself.
+	// If it is empty, the issuer may log out only its own users.
 	LogoutFor []string
 
 	Webhook  *Webhook  // how the issuer reports logouts by webhook; nil if it does not
@@ -127,7 +129,7 @@ type Verifier struct {
 	cache           atomic.Pointer[cache] // verified tokens; nil if caching is off
 	headers         headerCache
 	proofs          *proofSet   // which keys and settings have accepted a token so far
-	ready           atomic.Bool // Ready has returned true, and so will always do
+	ready           atomic.Bool // Ready has returned true, and must never return false again
 }
 
 // NewVerifier validates cfg, and loads all keys that need no network. It starts no goroutine. Errors are

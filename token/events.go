@@ -90,8 +90,8 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 		return nil, newFieldError("token", "conflict", "a key of one realm: several realms have this one")
 	}
 
-	// The key may be new, so refetch the key sets. ErrKeysUnavailable wins over other errors, because the realm whose
-	// keys are missing may be the signer.
+	// The key may be new, so refetch the key sets. ErrKeysUnavailable takes precedence over other errors, because a
+	// realm whose keys could not be fetched may have signed the token.
 	err = ErrUnknownIssuer
 	for _, i := range realms {
 		_, failed := v.verifySignature(ctx, i, p, true)

@@ -18,7 +18,8 @@ type issuerSet struct {
 	byName   map[string]*issuer
 	patterns []*issuer // issuers with a * in their names, longest first
 	together bool      // all tokens count as coming from one issuer: see Config.Together
-	first    *issuer   // its settings apply to all tokens if together is set
+	// first is the first configured issuer. If together is set, its revocation settings apply to all tokens.
+	first *issuer
 }
 
 func newIssuerSet(list []*issuer, together bool) (*issuerSet, error) {

@@ -24,7 +24,7 @@ const (
 	maxKeys        = 200
 	minSecretBytes = 32   // a shorter HMAC secret is accepted with a warning (RFC 7518, section 3.2)
 	minRSABits     = 2048 // a smaller RSA key is skipped
-	// maxKeysTried is the number of keys that are tried for a token without a key id.
+	// maxKeysTried is the maximum number of keys that are tried for a token without a key id.
 	maxKeysTried = 64
 )
 

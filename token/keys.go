@@ -48,8 +48,10 @@ type issuer struct {
 	log        hclog.Logger
 	resetCache func() // empties the verifier's cache; called after keys or discoveredName has changed
 
-	userClaim    string // the claim that holds the user's id; empty: sub or a usual equivalent
-	aliasesKnown bool   // it is known which other issuers share this one's users, from UserPool or built-in rules
+	// userClaim names the claim that holds the user's id. If it is empty, sub or a fallback such as user_id is used.
+	userClaim string
+	// aliasesKnown is true if UserPool or a built-in rule says which other issuers have the same users as this one.
+	aliasesKnown bool
 
 	acceptsAnyIss  bool                   // tokens with any iss are accepted
 	keys           atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
@@ -63,9 +65,11 @@ type issuer struct {
 	lastWarning      string        // the last warning about the set; guarded by readSem
 	lastComparedKeys *[]key        // the set that warnSameKeys has checked last; guarded by readSem
 
-	lastReadErr     atomic.Pointer[string] // the error of the last read; nil or empty if there was none
-	hasShortSecret  atomic.Bool            // a secret is shorter than minSecretBytes
-	firstIssHost    atomic.Pointer[string] // with acceptsAnyIss: the first host seen in a verified token's iss
+	lastReadErr    atomic.Pointer[string] // the error of the last read; nil or empty if there was none
+	hasShortSecret atomic.Bool            // a secret is shorter than minSecretBytes
+	// firstIssHost is the host in the iss of the first verified token that named one. It is set only if acceptsAnyIss
+	// is true.
+	firstIssHost    atomic.Pointer[string]
 	sawSeveralHosts atomic.Bool            // verified tokens have named more than one host in their iss
 	lastIss         atomic.Pointer[string] // the last iss that warnSeveralHosts has parsed
 
@@ -104,8 +108,8 @@ func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToke
 	}
 
 	v.proofs.add(k.proofID)
-	// The key that the Java library jjwt would derive from a secret is loaded for every application. So warn that it is
-	// short only now, when a token shows that the application signs with it.
+	// The Java library jjwt can decode a long secret into a short key. That key is loaded whether or not the
+	// application uses jjwt, so warn about it only now that a token has been signed with it.
 	if k.isShortJJWTKey && !i.hasShortSecret.Load() && !i.hasShortSecret.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens",

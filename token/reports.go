@@ -18,7 +18,7 @@ var nonAccessTypes = []string{
 // Report is a token with a valid signature that reports an event, such as a logout token.
 type Report struct {
 	Token
-	Type  string  // typ of its header, in lower case and without "application/"; empty: none
+	Type  string  // typ of its header, in lower case and without "application/"; empty if there is no typ
 	Entry *Issuer // the configured issuer that verified it; must not be changed
 }
 

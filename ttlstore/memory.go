@@ -161,8 +161,8 @@ func (m *memory) allocateMapped(lines uint64, isolate bool) (unsafe.Pointer, err
 			m.coalesce()
 			return m.allocateMapped(lines, false)
 		}
-		// The free pieces are all too small, and the memory between them cannot be moved. Make up for them by exceeding
-		// the limit, by at most a quarter.
+		// No free piece is large enough, and they cannot be joined, because the memory between them is in use. That
+		// fragmentation should not make the store look full, so exceed the limit, by at most a quarter.
 		if err != nil {
 			err = m.mapRegion(n, m.limit+min(m.freeBytes, m.limit/4))
 		}

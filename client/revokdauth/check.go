@@ -51,8 +51,8 @@ func checkWithCache(
 	if err != nil {
 		return ctx, wrapVerifyError(err)
 	}
-	// Summarize before setUser. If the nodes switch to another user claim in between, that invalidates the summary, so
-	// the outdated user is never served from the cache.
+	// Summarize must come before setUser. A summary becomes invalid when the nodes change which claim names the user.
+	// So if they do that between the two calls, the cache never serves a user that was read from the old claim.
 	renewed := host.Summarize(t.Claims, summary)
 	if err := setUser(host, t); err != nil {
 		return ctx, err

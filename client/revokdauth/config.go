@@ -38,11 +38,13 @@ type Config struct {
 	// kid, or none, as on a node with --jwt-secret-file. If the key is stolen, the only remedy is to replace it here.
 	NoKeyID bool
 
-	// Issuer is the iss that a token must have; each * matches text without a slash. Default: any, or none. JWKSURL
-	// requires it, because some providers sign the tokens of all their customers with the same keys.
+	// Issuer is the iss that a token must have; each * matches text without a slash. If it is empty, a token may have
+	// any iss, or none. JWKSURL requires it, because some providers sign the tokens of all their customers with the
+	// same keys.
 	Issuer string
-	// Audience lists the accepted values of aud. Default: any, or none. JWKSURL requires it or AnyAudience, because
-	// providers such as Google and Apple sign tokens with the same iss for anybody's application.
+	// Audience lists the accepted values of aud. If it is empty, a token may have any aud, or none. JWKSURL requires it
+	// or AnyAudience, because providers such as Google and Apple sign tokens with the same iss for anybody's
+	// application.
 	Audience []string
 	// AnyAudience allows JWKSURL without Audience. Set it only if Issuer signs tokens for no other application, or if
 	// Require excludes the tokens of other applications.
@@ -54,7 +56,8 @@ type Config struct {
 	// "refresh", unless Require asks for that value. If your refresh tokens are marked differently and share the key of
 	// your access tokens, exclude them with Require, Types or Audience.
 	Require map[string]string
-	// Types lists the accepted values of typ in the header, such as at+jwt. Default: any, or none.
+	// Types lists the accepted values of typ in the header, such as at+jwt. If it is empty, typ is not required and
+	// need not have a particular value.
 	Types []string
 	// AllowNoExpiry accepts tokens without exp, until they reach the longest lifetime that the nodes allow. They need
 	// iat unless that lifetime is unlimited.

@@ -113,8 +113,9 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 		return ctx, wrapVerifyError(err)
 	}
 
-	// Cache the token with its summary and its user. Summarize comes first: if the nodes switch to another user claim
-	// in between, that invalidates the summary, so the outdated user is never served from the cache.
+	// Cache the token with its summary (the hashes of its claims) and its user. Summarize must come first. A summary
+	// becomes invalid when the nodes change which claim names the user. So if they do that between the two calls, the
+	// cache never serves a user that was read from the old claim.
 	e.Summary = v.host.Summarize(t.Claims, e.Summary)
 	if err := setUser(v.host, t); err != nil {
 		return ctx, err

@@ -63,7 +63,7 @@ func (m *tokenCache) copyKey(signer any) *keyCopy {
 // cacheEntry is a parsed token. Once it is in the cache, only its atomic fields change.
 type cacheEntry struct {
 	raw string
-	key atomic.Pointer[keyCopy] // the key that verified the signature; nil: not verified
+	key atomic.Pointer[keyCopy] // the key that verified the signature; nil until it has been verified
 	// reusableToken is a jwt.Token from an earlier request, kept for reuse because building its maps would take most of
 	// a request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
 	reusableToken atomic.Pointer[jwt.Token]

@@ -91,7 +91,7 @@ type Config struct {
 	AnyIssuer bool
 	// NoIssuer accepts only tokens without iss. It is for nodes whose issuers file has an entry for such tokens.
 	NoIssuer bool
-	// Audience lists the accepted audiences. Empty: every audience.
+	// Audience lists the accepted values of aud. If it is empty, aud is not checked.
 	Audience []string
 	// Leeway is the tolerated clock skew for exp and nbf. It is at most 5 min, so that a token is never accepted after
 	// its revocation has expired. The leeway for nbf is at least [token.MaxEarly].
@@ -100,7 +100,7 @@ type Config struct {
 	// jwt.MapClaims. Each call must return a new pointer or a new jwt.MapClaims, or requests would see each other's
 	// claims.
 	NewClaims func() jwt.Claims
-	// Now returns the time against which exp and nbf are checked. Nil: time.Now.
+	// Now returns the time against which exp and nbf are checked. If it is nil, time.Now is used.
 	Now func() time.Time
 	// Remember is the size of the cache of verified tokens, in bytes. Default [DefaultRemember]. Negative: no cache.
 	Remember int64
@@ -225,7 +225,7 @@ func registerEd25519Alias() {
 // Token is a verified token.
 type Token struct {
 	*jwt.Token                    // as golang-jwt returns it
-	Revocation *revocation.Claims // the claims that were checked; for Client.OnRevoked
+	Revocation *revocation.Claims // the claims that were checked, in the form that Client.OnRevoked takes
 }
 
 // Verify verifies a token and checks that it is not revoked. It blocks only if Config.Keys or Config.AllowContext does.

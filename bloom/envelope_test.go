@@ -16,7 +16,10 @@ import (
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
-// smallFilter returns a filter of two words with three keys, and its envelope.
+// ampleLimit is a size limit for ReadFrom, in bytes, that is far above the size of the filters read with it.
+const ampleLimit = 1 << 20
+
+// smallFilter returns a filter of 128 bits with three keys, and its envelope: the bytes that WriteTo writes.
 func smallFilter(tb testing.TB) (*Filter, []byte) {
 	tb.Helper()
 	f := mustFromSize(tb, 128, 3)
@@ -56,7 +59,7 @@ func isRefusal(err error) bool {
 func TestFilterSurvivesARoundTrip(t *testing.T) {
 	for _, n := range []uint64{1, 100, 20_000, 300_000} {
 		f := mustNew(t, n, 0.01)
-		f.SetLabel(42, -5)
+		f.SetLabel(42, -5) // an arbitrary key id, and a negative time to test the sign
 		for i := range n {
 			f.Add(n, i)
 		}
@@ -76,6 +79,7 @@ func TestFilterSurvivesARoundTrip(t *testing.T) {
 			t.Errorf("%d keys: ReadFrom left %d bytes unread, want 4", n, rest.Len())
 		}
 
+		// The copy has the same Meta and keys, and encodes to the same bytes.
 		if want := (Meta{KeyID: 42, AsOf: -5, Count: n}); f.Meta() != want || g.Meta() != want {
 			t.Errorf("Meta() = %+v before and %+v after the round trip, want %+v", f.Meta(), g.Meta(), want)
 		}
@@ -164,11 +168,11 @@ func TestReadsWhatTheLibraryWrites(t *testing.T) {
 	}
 }
 
-// Every proper prefix of an envelope is refused as incomplete.
+// ReadFrom refuses every proper prefix of an encoded filter (an envelope) as incomplete.
 func TestTruncatedEnvelopeIsRefused(t *testing.T) {
 	_, b := smallFilter(t)
 	for n := range b {
-		_, err := ReadFrom(bytes.NewReader(b[:n]), 1<<20)
+		_, err := ReadFrom(bytes.NewReader(b[:n]), ampleLimit)
 		if !errors.Is(err, ErrFormat) || !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("ReadFrom(%d of %d bytes) = %v, want ErrFormat and io.ErrUnexpectedEOF", n, len(b), err)
 		}
@@ -181,7 +185,7 @@ func TestFlippedBitIsDetected(t *testing.T) {
 	for i := range 8 * len(b) {
 		c := bytes.Clone(b)
 		c[i/8] ^= 1 << (i % 8)
-		f, err := ReadFrom(bytes.NewReader(c), 1<<20)
+		f, err := ReadFrom(bytes.NewReader(c), ampleLimit)
 		if f != nil || !isRefusal(err) {
 			t.Errorf("ReadFrom with bit %d of byte %d flipped = %v, want a refusal and no filter", i%8, i/8, err)
 		}
@@ -201,11 +205,11 @@ func TestInconsistentHeaderIsRefused(t *testing.T) {
 		set  map[int]uint64 // the fields to overwrite, by offset
 		want error
 	}{
-		"magic":               {map[int]uint64{0: 1}, ErrFormat},
+		"wrong magic":         {map[int]uint64{0: 1}, ErrFormat},
 		"version 0":           {map[int]uint64{8: 0}, ErrFormat},
 		"version 2":           {map[int]uint64{8: 2}, ErrNewerVersion},
 		"m 0":                 {map[int]uint64{m: 0, again: 0, length: 24}, ErrFormat},
-		"m not in words":      {map[int]uint64{m: 127, again: 127}, ErrFormat},
+		"m no multiple of 64": {map[int]uint64{m: 127, again: 127}, ErrFormat},
 		"k 0":                 {map[int]uint64{k: 0}, ErrFormat},
 		"k 65":                {map[int]uint64{k: 65}, ErrFormat},
 		"m beyond the bits":   {map[int]uint64{m: 1 << 20}, ErrFormat},
@@ -221,7 +225,7 @@ func TestInconsistentHeaderIsRefused(t *testing.T) {
 		for offset, value := range test.set {
 			binary.BigEndian.PutUint64(b[offset:], value)
 		}
-		if f, err := ReadFrom(bytes.NewReader(withChecksum(b)), 1<<20); f != nil || !errors.Is(err, test.want) {
+		if f, err := ReadFrom(bytes.NewReader(withChecksum(b)), ampleLimit); f != nil || !errors.Is(err, test.want) {
 			t.Errorf("%s: ReadFrom() = %v, want %v and no filter", name, err, test.want)
 		}
 	}
@@ -245,7 +249,7 @@ func TestReadFromReturnsTheReadersError(t *testing.T) {
 	_, b := smallFilter(t)
 	broken := errors.New("broken")
 	for n := range b {
-		_, err := ReadFrom(io.MultiReader(bytes.NewReader(b[:n]), iotest.ErrReader(broken)), 1<<20)
+		_, err := ReadFrom(io.MultiReader(bytes.NewReader(b[:n]), iotest.ErrReader(broken)), ampleLimit)
 		if !errors.Is(err, broken) || isRefusal(err) {
 			t.Errorf("ReadFrom(a reader that fails after %d bytes) = %v, want only the reader's error", n, err)
 		}
@@ -299,6 +303,7 @@ func TestReadFromAllocatesOnlyForReceivedData(t *testing.T) {
 		if !errors.Is(err, ErrFormat) {
 			t.Errorf("ReadFrom(%d bytes of a gigabyte) = %v, want ErrFormat", sent, err)
 		}
+		// Allow four times the input for a slice that doubles as it grows, and 64 KiB for fixed buffers.
 		if limit := uint64(4*len(b) + 64<<10); got > limit {
 			t.Errorf("ReadFrom(%d bytes) allocates %d bytes, want at most %d", len(b), got, limit)
 		}

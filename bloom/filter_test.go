@@ -36,7 +36,8 @@ func mustNew(tb testing.TB, n uint64, rate float64) *Filter {
 	return f
 }
 
-// A filter of any size has every key that was added, and answers like the library's filter for other keys.
+// A filter of any size has and counts every key that was added. For other keys it answers like a filter of the
+// bits-and-blooms library.
 func TestNoFalseNegatives(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		words := rapid.Uint64Range(1, 200).Draw(t, "words")
@@ -123,7 +124,8 @@ func TestFillRatioCountsTheSetBits(t *testing.T) {
 	}
 }
 
-// New takes the library's estimate of m and k, with m rounded up to whole words.
+// New takes the bits-and-blooms library's estimate of m (the number of bits) and k (the bits set per key), and rounds m
+// up to a multiple of 64.
 func TestNewSizesLikeTheLibrary(t *testing.T) {
 	type size struct {
 		n    uint64
@@ -137,7 +139,8 @@ func TestNewSizesLikeTheLibrary(t *testing.T) {
 	for _, test := range sizes {
 		f := mustNew(t, test.n, test.rate)
 		m, k := library.EstimateParameters(uint(test.n), test.rate)
-		if f.M() < uint64(m) || f.M() >= uint64(m)+64 || f.M()%64 != 0 || f.K() != uint64(k) {
+		roundedM := (uint64(m) + 63) / 64 * 64
+		if f.M() != roundedM || f.K() != uint64(k) {
 			t.Errorf("New(%d, %g) has m %d, k %d; want %d rounded up to 64, %d", test.n, test.rate, f.M(), f.K(), m, k)
 		}
 	}
@@ -165,7 +168,8 @@ func TestNewRefusesInvalidSizes(t *testing.T) {
 	}
 }
 
-// FromSize refuses an m that is not a multiple of 64, and an m or k that is out of range.
+// FromSize refuses a number of bits (m) that is out of range or not a multiple of 64, and a number of bits per key (k)
+// that is out of range.
 func TestFromSizeRefusesInvalidSizes(t *testing.T) {
 	for _, test := range []struct{ m, k uint64 }{
 		{0, 1}, {63, 1}, {65, 1}, {MaxBits + 64, 1}, {math.MaxUint64 &^ 63, 1}, {64, 0}, {64, MaxBitsPerKey + 1},
@@ -176,7 +180,7 @@ func TestFromSizeRefusesInvalidSizes(t *testing.T) {
 	}
 }
 
-// The zero Filter knows nothing, so it answers "maybe" for every key, and cannot be written.
+// The zero Filter answers "maybe" for every key, ignores Add, and cannot be written.
 func TestZeroFilterExcludesNothing(t *testing.T) {
 	var f Filter
 	if !f.Has(1, 2) {
@@ -223,7 +227,7 @@ func TestConcurrentUseLosesNoKey(t *testing.T) {
 			if _, err := f.WriteTo(&b); err != nil {
 				t.Errorf("WriteTo() = %v, want nil", err)
 			}
-			g, err := ReadFrom(&b, 1<<20)
+			g, err := ReadFrom(&b, ampleLimit)
 			if err != nil {
 				t.Errorf("ReadFrom() = %v, want nil", err)
 				return
@@ -235,6 +239,7 @@ func TestConcurrentUseLosesNoKey(t *testing.T) {
 	})
 	wg.Wait()
 
+	// In the end, the filter has and counts the 1000 keys of each of the four writers.
 	for w := range uint64(4) {
 		for i := range uint64(1000) {
 			if !f.Has(w, i) {

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// Release 0.4 wrote testdata/golden.bloom. Never regenerate it: if an update of the library moved a bit, clients and
-// nodes of different releases would get false negatives.
+// A filter that release 0.4 has written still has all its keys, and the same keys still encode to the same bytes. Never
+// regenerate testdata/golden.bloom: if an update of the library moved a bit, clients and nodes of different releases
+// would get false negatives.
 func TestFilterOfRelease04IsUnchanged(t *testing.T) {
 	golden, err := os.ReadFile("testdata/golden.bloom")
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// After ReadFrom, or after enough lookups without an Add, lookups read a frozen filter without the lock. A later Add
-// changes a copy.
+// After ReadFrom, or after enough lookups without an Add, a filter has an immutable ("frozen") snapshot for lookups to
+// read without the lock. Those lookups do not allocate, and a later Add leaves the snapshot unchanged.
 func TestLookupsBecomeLockFree(t *testing.T) {
 	built, b := smallFilter(t)
 	read, err := ReadFrom(bytes.NewReader(b), int64(len(b)))
@@ -30,6 +30,7 @@ func TestLookupsBecomeLockFree(t *testing.T) {
 			t.Errorf("%s: Has allocates %g times, want 0", name, got)
 		}
 
+		// Add a new key. smallFilter has added the old one, (1, 2).
 		before := frozen.Copy()
 		f.Add(10, 11)
 		if !frozen.Equal(before) {

@@ -10,7 +10,8 @@ func line(segment []uint64, lo uint64) *[SegmentLine]uint64 {
 	return (*[SegmentLine]uint64)(segment[SegmentIndex(lo, uint64(len(segment)/SegmentLine)):])
 }
 
-// A segment has no false negatives, and about one false positive in 230, as SegmentBits documents.
+// A segment (a blocked Bloom filter) has no false negatives, and about one false positive in 230, as SegmentBits
+// documents.
 func TestSegmentHasTheDocumentedErrorRates(t *testing.T) {
 	const keys = 20_000
 	segment := make([]uint64, (keys*SegmentBits+511)/512*SegmentLine) // rounded up to lines of 512 bits

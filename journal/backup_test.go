@@ -35,6 +35,8 @@ func createJournal(t testing.TB, dir string, n uint64) (journal.Config, []uint64
 		j.append(t, b)
 		want = append(want, i)
 		if i == n/2 {
+			// The second call comes more than SealAge after the first, so it moves the closed segments' records to
+			// expiry files. No record expires.
 			j.expire(t, 1_000_000, 1_001_000)
 		}
 	}
@@ -98,7 +100,7 @@ func restoreConfig(dir string) journal.RestoreConfig {
 	return journal.RestoreConfig{Dir: dir, RecordSize: recordSize, KeyID: 7}
 }
 
-// Two backups of an unchanged journal have the same size. Their bytes differ, because each has a random id.
+// Two backups of an unchanged journal have the same size. Their bytes are not compared, because each has a random id.
 func TestBackupsOfUnchangedJournalHaveEqualSize(t *testing.T) {
 	cfg, _ := createJournal(t, t.TempDir(), 300)
 	j, _ := start(t, cfg)
@@ -118,6 +120,7 @@ func TestRestoreKeepsRecordsAndMetadata(t *testing.T) {
 	incarnation := j.Incarnation()
 	j.shutDown(t)
 
+	// Restore into a directory whose parent does not exist yet. All test journals have the key id 7.
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	info, err := journal.RestoreBackup(context.Background(), restoreConfig(dir), bytes.NewReader(archive))
 	if err != nil || info.Records != 300 || info.KeyID != 7 {
@@ -128,7 +131,7 @@ func TestRestoreKeepsRecordsAndMetadata(t *testing.T) {
 	for range 2 {
 		j, set := start(t, config(dir, nil))
 		if !slices.Equal(recordNumbers(set), want) {
-			t.Errorf("Replay found %d records, want the original %d", len(set), len(want))
+			t.Errorf("Replay found records %v, want %v", recordNumbers(set), want)
 		}
 		// createJournal sets "key/<i mod 7>" to i for each record i. The last i below 300 with i mod 7 = 3 is 297.
 		if v, _ := j.Get("key/3"); string(v) != "297" {
@@ -142,6 +145,8 @@ func TestRestoreKeepsRecordsAndMetadata(t *testing.T) {
 		}
 		j.shutDown(t)
 	}
+
+	// The old incarnation is not even part of the backup.
 	if bytes.Contains(archive, incarnation[:]) {
 		t.Error("Backup wrote the journal's incarnation, want it left out")
 	}
@@ -168,6 +173,8 @@ func TestBackupOfEmptyJournalRestores(t *testing.T) {
 // A backup holds every record that was acknowledged before it began, even while Append and Expire are running.
 func TestBackupDuringWritesIsComplete(t *testing.T) {
 	cfg := config(t.TempDir(), nil)
+	// Small segments and a short SealAge make Expire move records between files all the time. Its clock starts a
+	// million seconds before their deadline.
 	cfg.SegmentBytes = 4000
 	cfg.SealAge = time.Second
 	j, _ := start(t, cfg)
@@ -308,6 +315,7 @@ func TestRestoreRefusesDamagedBackup(t *testing.T) {
 		expectRefused(fmt.Sprintf("bit %d", bit), b)
 	}
 
+	// Try trailing data, and data that is no backup at all.
 	other := smallBackup(t)
 	expectRefused("followed by a byte", append(bytes.Clone(archive), 0))
 	expectRefused("followed by another", append(bytes.Clone(archive), other...))
@@ -434,8 +442,9 @@ func FuzzReadBackup(f *testing.F) {
 			records, begun = 0, false
 			info, err = journal.ReadBackup(bytes.NewReader(b), reader)
 		})
+		totalsMatch := info.Bytes == int64(len(b)) && info.Records*int64(info.RecordSize) == records
 		switch {
-		case err == nil && (!begun || info.Bytes != int64(len(b)) || info.Records*int64(info.RecordSize) != records):
+		case err == nil && (!begun || !totalsMatch):
 			t.Errorf("ReadBackup() = %+v, want a call of Begin, %d bytes in all and %d bytes of records",
 				info, len(b), records)
 		case err != nil && !errors.Is(err, journal.ErrBackup) && !errors.Is(err, journal.ErrNewerFormat):

@@ -61,6 +61,7 @@ func TestRecordsSurviveLossOfFailedBlock(t *testing.T) {
 				clear(data[min(size/4096*4096, len(data)):]) // a disk block has 4096 bytes
 			}
 
+			// A start on that copy finds exactly the acknowledged records.
 			j, set := start(t, config("/j", crashed))
 			j.shutDown(t)
 			if len(set) != before+1 || hasRecord(set, 1000) || !hasRecord(set, 1001) {
@@ -71,7 +72,8 @@ func TestRecordsSurviveLossOfFailedBlock(t *testing.T) {
 	}
 }
 
-// After a failed fsync of an expiry file, the next Expire replaces that file and loses no record.
+// Expire moves records from the log into expiry files, grouped by deadline. After a failed fsync of such a file, the
+// next Expire replaces it and loses no record.
 func TestExpiryFileIsReplacedAfterFailedSync(t *testing.T) {
 	fs := newCrashFS()
 	cfg := config("/j", fs)
@@ -107,11 +109,13 @@ func TestExpiryFileIsReplacedAfterFailedSync(t *testing.T) {
 		t.Fatalf("Expire with a failing fsync = %v, want EIO", err)
 	}
 
+	// The retry writes a new file.
 	j.expire(t, now+1000)
 	if after, _ := fs.ReadDir("/j/exp"); len(after) != 1 || after[0] == before[0] {
 		t.Errorf("expiry files after the next Expire = %v, want one other than %v", after, before)
 	}
 
+	// The records from before and after the failure survive a restart.
 	j.shutDown(t)
 	j, set := start(t, cfg)
 	j.shutDown(t)
@@ -125,7 +129,7 @@ func TestWritesResumeAfterTransientError(t *testing.T) {
 	for _, errno := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
 		fs := newCrashFS()
 		cfg := config("/j", fs)
-		cfg.SegmentBytes = 100
+		cfg.SegmentBytes = 100 // so small that a new segment is soon needed
 		j, _ := start(t, cfg)
 
 		// Append until a new segment is needed and cannot be created.
@@ -143,6 +147,7 @@ func TestWritesResumeAfterTransientError(t *testing.T) {
 		fs.setHook(nil)
 		for err = errno; errors.Is(err, errno); {
 			err = j.Append(t.Context(), batch(record(100, anyDeadline)))
+			// Latched would mean that the journal refuses writes until it is reopened.
 			if j.Stats().Latched {
 				t.Fatalf("Stats().Latched = true after %v, want false; Append() = %v", errno, err)
 			}
@@ -151,6 +156,7 @@ func TestWritesResumeAfterTransientError(t *testing.T) {
 			t.Fatalf("Append after %v has ended = %v, want nil", errno, err)
 		}
 
+		// All acknowledged records survive a restart.
 		j.shutDown(t)
 		j, set := start(t, cfg)
 		j.shutDown(t)
@@ -175,18 +181,20 @@ func TestLostLockFileStopsWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// A second journal can now open the directory. The first one refuses record 3, also on a retry.
 		second, _ := start(t, config(dir, nil))
 		second.append(t, batch(record(2, anyDeadline)))
-		for range 2 {
+		for attempt := range 2 {
 			err := j.Append(t.Context(), batch(record(3, anyDeadline)))
 			if !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "lock file") {
-				t.Errorf("%s: Append to the first journal = %v, want ErrDisk about the lock file", name, err)
+				t.Errorf("%s: Append %d to the first journal = %v, want ErrDisk about the lock", name, attempt+1, err)
 			}
 		}
 		j.shutDown(t)
 		second.append(t, batch(record(4, anyDeadline)))
 		second.shutDown(t)
 
+		// A restart finds exactly the acknowledged records of both journals.
 		j, set := start(t, config(dir, nil))
 		j.shutDown(t)
 		if !hasRecord(set, 1) || !hasRecord(set, 2) || hasRecord(set, 3) || !hasRecord(set, 4) {

@@ -70,7 +70,7 @@ func TestMissingEmptyDirectoryIsNotDamage(t *testing.T) {
 	}
 
 	forced := repairConfig(copyFiles(t, dir))
-	forced.Anyway = true
+	forced.Anyway = true // rewrite the journal although it has no damage
 	if report, err := journal.Repair(t.Context(), forced); err != nil || len(report.Damage) > 0 {
 		t.Errorf("Repair() = %+v, %v, want no damage", report, err)
 	}
@@ -93,6 +93,7 @@ func TestMissingDirectoryWithFilesIsDamage(t *testing.T) {
 		t.Fatal("Expire created no expiry file, want one")
 	}
 
+	// Remove the directory of the expiry files, or that of the write-ahead log.
 	for _, sub := range []string{"exp", "wal"} {
 		lost := copyFiles(t, dir)
 		if err := os.RemoveAll(filepath.Join(lost, sub)); err != nil {

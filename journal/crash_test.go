@@ -494,8 +494,9 @@ func (e *crashSimulation) setFault(fault func(op, name string) error) {
 // that free space never fail with ENOSPC.
 func (e *crashSimulation) failAt(step int, errno error, once bool) {
 	e.setFault(func(op, _ string) error {
-		if e.steps < step || once && e.steps > step || op == "remove" && errno == syscall.ENOSPC ||
-			op == "truncate" && errno == syscall.ENOSPC {
+		due := e.steps == step || !once && e.steps > step
+		freesSpace := op == "remove" || op == "truncate"
+		if !due || freesSpace && errno == syscall.ENOSPC {
 			return nil
 		}
 		e.injectedErrors++
@@ -510,7 +511,8 @@ func (e *crashSimulation) failSoon() {
 	once := e.rng.IntN(2) == 0
 	e.setFault(func(op, _ string) error {
 		after--
-		if after >= 0 || op == "remove" && errno == syscall.ENOSPC || op == "truncate" && errno == syscall.ENOSPC {
+		freesSpace := op == "remove" || op == "truncate"
+		if after >= 0 || freesSpace && errno == syscall.ENOSPC {
 			return nil
 		}
 		if once {
@@ -534,8 +536,8 @@ func crashFactor(t testing.TB) int {
 	return n
 }
 
-// After a power loss or a kill in the middle of random operations, recovery finds every acknowledged batch, and no
-// partial one. A third of the histories write during Expire, and another third suffer I/O errors.
+// After a power loss or a kill during a random sequence of operations (a history), recovery finds every acknowledged
+// batch, and no partial one. A third of the histories write during Expire, and another third suffer I/O errors.
 func TestCrashLosesNoAcknowledgedBatch(t *testing.T) {
 	for i := range 3 * crashFactor(t) {
 		t.Run(fmt.Sprint("history", i), func(t *testing.T) {
@@ -555,7 +557,8 @@ func TestCrashLosesNoAcknowledgedBatch(t *testing.T) {
 			}
 
 			// Make sure that the history did enough to prove something.
-			if e.steps < operations || e.expectErrors && e.injectedErrors < operations/40 {
+			tooFewErrors := e.expectErrors && e.injectedErrors < operations/40
+			if e.steps < operations || tooFewErrors {
 				t.Errorf("the history had %d steps and %d I/O errors, want at least %d and, if injected, %d",
 					e.steps, e.injectedErrors, operations, operations/40)
 			}

@@ -742,9 +742,9 @@ func testFileContent(f *crashFS) string {
 	return string(n.(*inode).data)
 }
 
-// A crash can lose a synced file as long as any directory on its path is unsynced.
+// In the simulated file system, a crash can lose a synced file as long as any directory on its path is unsynced.
 func TestCrashFSLosesUnsyncedNames(t *testing.T) {
-	f := newTestFile(t)
+	f := newTestFile(t) // the file /d/a, with synced content
 	f.expectAfter(crash{names: loseAll}, noFile)
 
 	f.must(f.fs.SyncDir("/d")) // the entry for d in / is still unsynced
@@ -766,6 +766,7 @@ func TestCrashFSFailedSyncIsFinal(t *testing.T) {
 	f.must(f.Sync())
 	f.expectAfter(crash{data: loseAll, names: loseAll}, "one")
 
+	// A later write, after "onefour", does become durable. That leaves zeros in place of "four".
 	f.write("!", 7)
 	f.must(f.Sync())
 	f.expectAfter(crash{data: loseAll, names: loseAll}, contentWithHole)
@@ -788,6 +789,7 @@ func TestCrashFSSyncedWriteOverridesFailedTruncation(t *testing.T) {
 	f.failSync()
 	f.expectAfter(crash{data: loseNothing, names: loseNothing}, "onefour")
 
+	// Write the "!" again, and sync it. It now survives either kind of crash.
 	f.write("!", 7)
 	f.must(f.Sync())
 	f.expectAfter(crash{data: loseNothing, names: loseNothing}, "onefour!")

@@ -203,7 +203,7 @@ func TestTruncationIsDetected(t *testing.T) {
 
 	tried := 0
 	count := map[outcome]int{}
-	every := stride(t)
+	every := stride(t) // only one length in this many is tried
 	for _, name := range files {
 		b := s.content(name)
 		for n := range len(b) {
@@ -213,7 +213,8 @@ func TestTruncationIsDetected(t *testing.T) {
 			}
 			got, _, err := s.tryStart(s.withFile(name, b[:n:n]))
 			count[got]++
-			if got == allReplayed || got == wrongResult || got == tornTail && name != last {
+			tornLastSegment := got == tornTail && name == last
+			if got != damageReported && !tornLastSegment {
 				t.Fatalf("start with %s cut to %d of %d bytes: %s (%v), want damage, or a torn tail in %s",
 					name, n, len(b), got, err, last)
 			}
@@ -243,7 +244,7 @@ func TestBitFlipIsDetected(t *testing.T) {
 
 	tried := 0
 	count := map[outcome]int{}
-	every := stride(t)
+	every := stride(t) // only one bit in this many is tried
 	for _, name := range files {
 		original := s.content(name)
 		for bit := range 8 * len(original) {
@@ -283,6 +284,7 @@ func TestBitFlipAfterCleanShutdownIsDamage(t *testing.T) {
 	}
 	j.shutDown(t)
 
+	// Flip each bit of the newest segment in turn, and start a journal on the result.
 	files := s.files()
 	name := files[len(files)-1]
 	original := s.content(name)

@@ -24,7 +24,7 @@ func TestDiskErrorAtAnyStepLosesNothing(t *testing.T) {
 		return e
 	}
 
-	// Run the history without errors, to count its steps.
+	// Run the history without errors, to count its steps. The seed 7 is arbitrary, but the same in all runs.
 	const operations = 60
 	clean := newSim(7)
 	clean.runHistory(operations)
@@ -50,6 +50,7 @@ func TestDiskErrorAtAnyStepLosesNothing(t *testing.T) {
 	}
 
 	t.Logf("%d histories of %d steps, a failure in %d", runs, clean.steps, fails)
+	// The test proves something only if most runs have reached their error.
 	if fails < runs/2 {
 		t.Errorf("an error was injected in %d of %d histories, want at least half", fails, runs)
 	}
@@ -81,6 +82,7 @@ func TestFailedSegmentIsNeverWrittenAgain(t *testing.T) {
 			t.Fatalf("Append with a failing %s = %v, want ErrDisk and EIO", op, err)
 		}
 
+		// The next append succeeds, and Stats shows the failure as past.
 		j.append(t, batch(record(3, anyDeadline)))
 		s := j.Stats()
 		if s.Failures != 1 || !errors.Is(s.LastError, syscall.EIO) || s.Failed != nil || j.Err() != nil {
@@ -120,6 +122,7 @@ func TestRepeatedSyncFailureStopsWritesUntilReopen(t *testing.T) {
 		}
 	}
 
+	// After a restart, the refused record 3 is absent, and can be written.
 	j.shutDown(t)
 	j, set := start(t, config("/j", fs))
 	if !hasRecord(set, 1) || hasRecord(set, 3) {
@@ -158,12 +161,12 @@ func TestOpenRefusesIncompatibleDirectory(t *testing.T) {
 
 	for name, test := range map[string]struct {
 		change func(*journal.Config)
-		format func(string) string
+		format func(string) string // edits the text of the file FORMAT, which holds the format's version
 		want   error
 	}{
 		"another key":  {change: func(c *journal.Config) { c.KeyID++ }, want: journal.ErrKeyMismatch},
 		"another size": {change: func(c *journal.Config) { c.RecordSize++ }, want: journal.ErrRecordSize},
-		"newer": {
+		"newer format": {
 			format: func(s string) string { return strings.Replace(s, "journal 1", "journal 2", 1) },
 			want:   journal.ErrNewerFormat,
 		},
@@ -191,7 +194,8 @@ func TestOpenRefusesIncompatibleDirectory(t *testing.T) {
 		}
 	}
 
-	j, _ = start(t, cfg) // nothing has changed
+	// With its original settings and FORMAT file, the journal still starts.
+	j, _ = start(t, cfg)
 	j.shutDown(t)
 }
 
@@ -211,13 +215,14 @@ func TestRemovedFilesStopWrites(t *testing.T) {
 		for i := range uint64(3) {
 			err := j.Append(t.Context(), batch(record(2+i, anyDeadline)))
 			if !errors.Is(err, journal.ErrDisk) || !strings.Contains(err.Error(), "removed") {
-				t.Errorf("without %s: Append() = %v, want ErrDisk about a removed file", name, err)
+				t.Errorf("without %s: Append %d = %v, want ErrDisk about a removed file", name, i+1, err)
 			}
 		}
 		if err := j.Err(); !errors.Is(err, journal.ErrDisk) {
 			t.Errorf("without %s: Err() = %v, want ErrDisk", name, err)
 		}
 
+		// Even the shutdown does not create the directory of the segments again.
 		j.stop()
 		if err := <-j.done; err != nil {
 			t.Errorf("without %s: Run() = %v, want nil", name, err)
@@ -242,6 +247,7 @@ func TestOpenFailsOnReadOnlyFileSystem(t *testing.T) {
 		t.Errorf("Open() = %v, want ErrDisk and EROFS with the directory's name", err)
 	}
 
+	// Once the file system is writable again, the record is still there.
 	fs.before = nil
 	j, set := start(t, config("/j", fs))
 	if fmt.Sprint(recordNumbers(set)) != "[1]" {

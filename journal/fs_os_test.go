@@ -27,6 +27,7 @@ func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
 	if err := errors.Join(f.Truncate(1), f.Sync(), d.fs.SyncDir(d.root)); err != nil {
 		t.Fatal(err)
 	}
+	// Linked reports whether the file still has a name.
 	if ok, err := f.Linked(); !ok || err != nil {
 		t.Errorf("Linked after a rename = %v, %v, want true, nil", ok, err)
 	}
@@ -42,6 +43,7 @@ func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
 // A lock excludes a second lock until it is closed, but lets backup tools read the lock file.
 func TestOSLockIsExclusiveButAllowsReading(t *testing.T) {
 	name := filepath.Join(t.TempDir(), lockName)
+	// The first round creates the lock file. The second locks it again, which shows that Close has released it.
 	for _, create := range []bool{true, false} {
 		lock, err := OS().Lock(name, create)
 		if err != nil {
@@ -50,6 +52,7 @@ func TestOSLockIsExclusiveButAllowsReading(t *testing.T) {
 		if _, err := LockFile(name); !errors.Is(err, ErrLocked) {
 			t.Errorf("LockFile(locked file) = %v, want ErrLocked", err)
 		}
+		// Linked reports whether the path still refers to the locked file.
 		if ok, err := lock.Linked(); !ok || err != nil {
 			t.Errorf("Linked() = %v, %v, want true, nil", ok, err)
 		}

@@ -129,6 +129,7 @@ func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
 		if !slices.Equal(recordNumbers(set), want) {
 			t.Fatalf("round %d: Replay found records %v, want %v", round, recordNumbers(set), want)
 		}
+		// Each round stores its number under the metadata key "round".
 		if v, ok := j.Get("round"); round > 0 && (!ok || string(v) != fmt.Sprint(round-1)) {
 			t.Errorf("round %d: Get(round) = %q, %t, want %d", round, v, ok, round-1)
 		}
@@ -147,8 +148,8 @@ func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
 // Expire keeps all records whose deadlines have not passed, also when it moves them into expiry files.
 func TestExpireKeepsUnexpiredRecords(t *testing.T) {
 	cfg := config(t.TempDir(), nil)
-	cfg.SealAge = time.Minute
-	cfg.SegmentBytes = 200
+	cfg.SealAge = time.Minute // the age at which Expire moves a closed segment's records
+	cfg.SegmentBytes = 200    // a segment is closed after a few records
 	j, _ := start(t, cfg)
 	now := int64(1_000_000)
 	for i := range uint64(100) {
@@ -176,6 +177,8 @@ func TestExpireFreesDiskSpace(t *testing.T) {
 	cfg := config(t.TempDir(), nil)
 	j, _ := start(t, cfg)
 	const now, many = int64(1_000_000), 150_000
+
+	// Record 0 lives for 400 days, and all others for a minute.
 	records := [][]byte{record(0, now+400*24*3600)}
 	for i := uint64(1); i < many; i++ {
 		records = append(records, record(i, now+60))
@@ -194,6 +197,7 @@ func TestExpireFreesDiskSpace(t *testing.T) {
 	}
 	j.shutDown(t)
 
+	// One record survives a restart.
 	j, set := start(t, cfg)
 	if len(set) != 1 {
 		t.Errorf("Replay found %d records, want only the long-lived one", len(set))

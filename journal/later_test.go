@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/journal"
 )
 
-// Batches from AppendLater stay queued until something else triggers a commit. They are then written together, in
-// order.
+// Batches from AppendLater are written in order and in a single commit, once something else triggers that commit. Each
+// case is one such trigger.
 func TestAppendLaterWaitsForNextCommit(t *testing.T) {
 	for name, trigger := range map[string]func(*testing.T, runningJournal){
 		"Flush": func(_ *testing.T, j runningJournal) { j.Flush() },
@@ -51,6 +51,7 @@ func TestAppendLaterWaitsForNextCommit(t *testing.T) {
 				t.Errorf("Stats().Commits = %d, want 1", n)
 			}
 
+			// All three records survive a restart.
 			j.shutDown(t)
 			j, held := start(t, cfg)
 			defer j.shutDown(t)

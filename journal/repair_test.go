@@ -79,7 +79,7 @@ func damageHeadFrame(segment []byte) []byte {
 	return segment
 }
 
-// A Reading finds all records of an intact journal, and changes no file.
+// A Reading (a journal opened read-only) finds all records of an intact journal, and changes no file.
 func TestReadingFindsAllRecords(t *testing.T) {
 	dir := t.TempDir()
 	_, want := createJournal(t, dir, 300)
@@ -134,6 +134,8 @@ func TestReadingRefusesOtherRecordSize(t *testing.T) {
 // it was opened.
 func TestReadingDuringWritesIsComplete(t *testing.T) {
 	cfg := config(t.TempDir(), nil)
+	// Small segments and a short SealAge make Expire move records between files all the time. Its clock starts a
+	// million seconds before their deadline.
 	cfg.SegmentBytes = 4000
 	cfg.SealAge = time.Second
 	j, _ := start(t, cfg)
@@ -188,11 +190,11 @@ func TestRepairKeepsReadableRecords(t *testing.T) {
 	for name, test := range map[string]struct {
 		damage  func(t *testing.T, dir string)
 		file    string // prefix of the file that is reported as damaged; empty: there is no damage
-		maxLost int    // how many records may be unreadable
+		maxLost int    // how many records may be unreadable: 3 allows for a commit, and 40 for a whole file
 		opens   bool   // Open succeeds, and only Replay finds the damage
 	}{
 		"no damage": {damage: func(*testing.T, string) {}},
-		"torn tail": {damage: func(t *testing.T, dir string) {
+		"an interrupted last write is no damage": {damage: func(t *testing.T, dir string) {
 			list := globFiles(t, dir, "wal/*")
 			editFile(t, list[len(list)-1], func(b []byte) []byte { return append(b[:len(b)-endFrameSize], "torn"...) })
 		}},
@@ -254,8 +256,9 @@ func TestRepairKeepsReadableRecords(t *testing.T) {
 
 			// Before the repair, a Reading reports the damage and a start fails.
 			set, _, damage := readJournal(t, dir)
-			if (test.file == "") != (len(damage) == 0) ||
-				len(damage) > 0 && !strings.HasPrefix(damage[0].File, test.file) {
+			hasDamage, wantDamage := len(damage) > 0, test.file != ""
+			inWrongFile := hasDamage && !strings.HasPrefix(damage[0].File, test.file)
+			if hasDamage != wantDamage || inWrongFile {
 				t.Fatalf("Damage() = %v, want damage in %q, or none if that is empty", damage, test.file)
 			}
 			if len(set) < len(want)-test.maxLost {
@@ -278,7 +281,8 @@ func TestRepairKeepsReadableRecords(t *testing.T) {
 				}
 			}
 
-			// Repair reports the same damage, assigns a new incarnation, and quarantines the damaged files.
+			// Repair reports the same damage, assigns a new incarnation (the directory's random id), and moves the
+			// damaged files to quarantine/.
 			before := listFiles(t, dir)
 			report, err := journal.Repair(context.Background(), repairConfig(dir))
 			if err != nil {
@@ -312,7 +316,7 @@ func TestRepairKeepsReadableRecords(t *testing.T) {
 				if j.Incarnation() != report.Incarnation {
 					t.Errorf("Incarnation() = %v, want %v from the report", j.Incarnation(), report.Incarnation)
 				}
-				if got := j.Keys("key/"); len(got) != 7 {
+				if got := j.Keys("key/"); len(got) != 7 { // createJournal sets seven keys
 					t.Errorf("Keys() = %q, want 7 keys", got)
 				}
 				j.append(t, batch(record(1000, 5_000_000)))
@@ -330,6 +334,7 @@ func TestRepairKeepsReadableRecords(t *testing.T) {
 func TestRepairDropsRejectedRecords(t *testing.T) {
 	dir := t.TempDir()
 	cfg, _ := createJournal(t, dir, 300)
+	// Repair rewrites only a damaged journal.
 	editFile(t, globFiles(t, dir, "wal/*")[0], damageOneCommit)
 	rc := repairConfig(dir)
 	rc.Keep = func(record []byte, get func(string) ([]byte, bool)) bool {
@@ -364,6 +369,7 @@ func TestCanceledRepairChangesNothing(t *testing.T) {
 	rc := repairConfig(dir)
 	ctx, cancel := context.WithCancel(context.Background())
 	calls := 0
+	// Keep is called for each record, so it can cancel the repair midway.
 	rc.Keep = func([]byte, func(string) ([]byte, bool)) bool {
 		calls++
 		if calls == 100 { // a third of the 300 records
@@ -380,6 +386,7 @@ func TestCanceledRepairChangesNothing(t *testing.T) {
 		t.Errorf("files after the canceled Repair = %q, want them unchanged: %q", after, before)
 	}
 
+	// A second Repair runs to its end.
 	rc.Keep = nil
 	if _, err := journal.Repair(context.Background(), rc); err != nil {
 		t.Fatal(err)

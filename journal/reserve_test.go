@@ -31,8 +31,8 @@ func startWithPreallocation(t *testing.T) (s *fixture, j runningJournal, name st
 	return s, j, name, used
 }
 
-// A segment grows in large preallocated steps, and a clean shutdown truncates the unused rest. Bytes after the end
-// frame would count as damage.
+// A segment grows in large preallocated steps, not with each commit. A clean shutdown truncates the unused rest, so
+// that the file ends with the frame that marks the shutdown.
 func TestSegmentIsPreallocatedUntilShutdown(t *testing.T) {
 	s, j, name, used := startWithPreallocation(t)
 	sizes := map[int]bool{}
@@ -42,7 +42,7 @@ func TestSegmentIsPreallocatedUntilShutdown(t *testing.T) {
 		sizes[len(s.content(name))] = true
 	}
 	if len(sizes) != 2 {
-		t.Errorf("the segment had %d different sizes during %d commits, want 2", len(sizes), commits)
+		t.Errorf("the segment had the sizes %v during %d commits, want two sizes", sizes, commits)
 	}
 
 	j.shutDown(t)
@@ -87,7 +87,8 @@ func TestPreallocationDoesNotAffectRecovery(t *testing.T) {
 			t.Errorf("%s: start: %s (%v), want %s", what, got, err, c.want)
 		}
 		stats, damage := readStatsAndDamage(t, s.withFile(name, b))
-		if stats.Cut != c.cut || (len(damage) > 0) != (c.want == damageReported) {
+		hasDamage, wantDamage := len(damage) > 0, c.want == damageReported
+		if stats.Cut != c.cut || hasDamage != wantDamage {
 			t.Errorf("%s: Records cut %d bytes with damage %v, want %d bytes and %s",
 				what, stats.Cut, damage, c.cut, c.want)
 		}
@@ -133,7 +134,7 @@ func TestReadingRetriesAfterRaceWithCommits(t *testing.T) {
 	b := bytes.Clone(s.content(name))
 	copy(b[used-2*commitSize:used-commitSize], b[used:])
 	stats, damage := readStatsAndDamage(t, &changingFS{FS: s.fs, name: name, first: s.withFile(name, b)})
-	if len(damage) > 0 || stats.Records != 400 {
+	if len(damage) > 0 || stats.Records != 400 { // all that startWithPreallocation has written
 		t.Errorf("Records read %d records with damage %v, want 400 and none", stats.Records, damage)
 	}
 }
@@ -144,7 +145,7 @@ func TestPreallocationBeforeDamagedHeadIsNotDamage(t *testing.T) {
 	s, j, name, _ := startWithPreallocation(t)
 	defer j.shutDown(t)
 
-	// Start on a copy, as after a crash. That begins a new segment and leaves the reserve in the old one.
+	// Start on a copy, as after a crash. That begins a new segment and leaves the preallocated space in the old one.
 	s.fs = s.withFile(name, bytes.Clone(s.content(name)))
 	again, _ := start(t, config("/j", s.fs))
 	again.shutDown(t)

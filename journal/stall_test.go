@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Slow callbacks, as for a large batch on a busy CPU, are not mistaken for a disk that hangs.
+// Append fails if a disk operation hangs for 5 s. Time spent in the callbacks does not count towards that limit, so
+// Append succeeds even if they take longer.
 func TestSlowCallbacksAreNotReportedAsHangingDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j, err := Open(Config{

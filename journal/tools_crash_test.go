@@ -153,6 +153,7 @@ func TestRepairIsCrashSafe(t *testing.T) {
 				return set, err
 			}
 
+			// After each crash, repeat the repair if it was interrupted. All readable records must then be there.
 			checkEveryCrash(t, f, func() error { return repair(f) }, func(f *crashFS, where string) error {
 				got, err := open(f)
 				var damaged *journal.DamageError
@@ -210,6 +211,7 @@ func TestRestoreIsCrashSafe(t *testing.T) {
 		return err
 	}
 
+	// Restore into an empty file system. Once the restore has finished ("at the end"), only a complete journal will do.
 	checkEveryCrash(t, f, restore, func(f *crashFS, where string) error {
 		cfg := cfg
 		cfg.FS = f
@@ -223,7 +225,8 @@ func TestRestoreIsCrashSafe(t *testing.T) {
 		}
 		defer j.Close()
 		set, _, err := replayAll(j)
-		if err == nil && !maps.Equal(set, want) && (len(set) > 0 || where == "at the end") {
+		stillEmpty := len(set) == 0 && where != "at the end"
+		if err == nil && !maps.Equal(set, want) && !stillEmpty {
 			err = fmt.Errorf("replay found %d records, want %d or none", len(set), len(want))
 		}
 		return err
@@ -263,7 +266,7 @@ func TestRestoreCanBeRetriedAfterDiskError(t *testing.T) {
 
 		err := restore()
 		if err == nil {
-			if n < 5 {
+			if n < 5 { // so few steps would mean that the hook misses most of the restore
 				t.Errorf("RestoreBackup took %d steps, want at least 5", n)
 			}
 			break
@@ -317,7 +320,7 @@ func TestRepairCanBeRetriedAfterDiskError(t *testing.T) {
 			t.Fatalf("step %d: Records read %d records with damage %v, want %d and none", n, len(got), damage, len(set))
 		}
 		if err == nil {
-			if n < 5 {
+			if n < 5 { // so few steps would mean that the hook misses most of the repair
 				t.Errorf("Repair took %d steps, want at least 5", n)
 			}
 			break
@@ -359,6 +362,7 @@ func TestBackupWorksWhileDiskRefusesWrites(t *testing.T) {
 				old.shutDown(t)
 			}
 
+			// Writes now fail, but a backup has the ten earlier records.
 			f.setHook(refuse)
 			if err := j.Append(context.Background(), batch(record(11, 5_000_000))); err == nil {
 				t.Fatalf("Append() = nil, want %v", cause)
@@ -390,7 +394,7 @@ func TestReadingReplayAndRepairAgreeOnRandomDamage(t *testing.T) {
 	damaged := 0
 	rounds := sweepSize(t, 80, 400)
 	for round := range rounds {
-		// Damage up to three files.
+		// Damage up to three files. Every fourth journal has only segments, and no expiry files.
 		f, cfg, want := createJournalInMemory(t, round%4 == 0)
 		what := ""
 		for range 1 + rng.IntN(3) {
@@ -446,12 +450,16 @@ func TestReadingReplayAndRepairAgreeOnRandomDamage(t *testing.T) {
 		}
 		got, err := open()
 		var damage *journal.DamageError
-		if intact != (err == nil) || err != nil && !errors.As(err, &damage) {
+		agrees := err == nil
+		if !intact {
+			agrees = errors.As(err, &damage)
+		}
+		if !agrees {
 			t.Fatalf("%s: Open and Replay = %v, want a DamageError: %t", what, err, !intact)
 		}
 		if intact {
 			if !maps.Equal(got, set) {
-				t.Fatalf("%s: Replay found %d records, want the %d readable ones", what, len(got), len(set))
+				t.Fatalf("%s: Replay found %v, want the readable records %v", what, got, set)
 			}
 			continue
 		}

@@ -20,6 +20,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// ampleCacheBytes is a cache size at which a test's tokens are never evicted.
+const ampleCacheBytes = 1 << 20
+
 // cachingVerifier returns a verifier with a token cache of the given size. setKeys rewrites its keys file and reloads
 // it.
 func cachingVerifier(t testing.TB, bytes int64) (v *Verifier, setKeys func(...signer)) {
@@ -47,8 +50,10 @@ func cachingVerifier(t testing.TB, bytes int64) (v *Verifier, setKeys func(...si
 	return v, setKeys
 }
 
-// A cached token is verified again exactly if its validity period is over, or the keys or issuers have changed.
+// A cached token misses the cache if the time is outside its cached validity period, or if the keys or issuers have
+// changed. Verify then judges it afresh.
 func TestCachedTokenIsVerifiedAgainAfterChange(t *testing.T) {
+	// The token expires in an hour, and is accepted from MaxEarly before its nbf.
 	raw := ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix())))
 	for _, c := range []struct {
 		name   string
@@ -89,7 +94,7 @@ func TestCachedTokenIsVerifiedAgainAfterChange(t *testing.T) {
 		}, miss: true, err: ErrAudience},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			v, setKeys := cachingVerifier(t, 1<<20)
+			v, setKeys := cachingVerifier(t, ampleCacheBytes)
 			if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
 				t.Fatal(err)
 			}
@@ -108,7 +113,7 @@ func TestCachedTokenIsVerifiedAgainAfterChange(t *testing.T) {
 
 // A token that differs from a cached one in a single character is not accepted.
 func TestCacheMatchesOnlyExactToken(t *testing.T) {
-	v, _ := cachingVerifier(t, 1<<20)
+	v, _ := cachingVerifier(t, ampleCacheBytes)
 	raw := ed.token()
 	if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
 		t.Fatal(err)
@@ -147,11 +152,11 @@ func (t *recordTable) bytes() (n int) {
 	return n
 }
 
-// A full table stays within its size limit, and does not evict a record that is read all the time.
+// A full table uses most of its size limit but no more, and does not evict a record that is read all the time.
 func TestFullCacheKeepsHotToken(t *testing.T) {
-	const limit = 1 << 18
+	const limit = 1 << 18 // 256 KiB, room for about 4000 records
 	table := newRecordTable(limit)
-	hot := testRecord(0, 0)
+	hot := testRecord(0, 0) // record number 0; the others are numbered from 1
 	for i := range uint64(30_000) {
 		table.put(testRecord(i+1, 0), 0)
 		if i == 10_000 { // the table has stopped growing
@@ -194,7 +199,7 @@ func TestCacheNeeds85BytesPerToken(t *testing.T) {
 func TestCacheDoesNotGrowWithExpiredTokens(t *testing.T) {
 	// Add one token a second, each valid for 1000 seconds.
 	const tokens = 50_000
-	table := newRecordTable(1 << 30)
+	table := newRecordTable(1 << 30) // a limit of 1 GiB, which is never reached
 	for second := range uint32(tokens) {
 		r := testRecord(uint64(second), 0)
 		r.validUntil = second + 1000
@@ -232,6 +237,8 @@ func TestCacheReadIsNeverTorn(t *testing.T) {
 	defer writers.Wait()
 	defer done.Store(true)
 
+	// testRecord derives the last four words of a summary from the digest and the first word. A mix of two records
+	// breaks that relation.
 	for i := range sweep.Size(t, 200_000, 10_000_000) {
 		var r cacheRecord
 		if d := records[i%len(records)].digest; table.get(d, &r) {
@@ -244,7 +251,7 @@ func TestCacheReadIsNeverTorn(t *testing.T) {
 
 // Find allocates nothing, and its entry yields the same user and claims as the first verification.
 func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
-	v, _ := cachingVerifier(t, 1<<20)
+	v, _ := cachingVerifier(t, ampleCacheBytes)
 	for _, c := range []struct {
 		user         string // as JSON
 		keepsSummary bool   // the cache can store the user as a position in the payload, and so keeps the summary
@@ -255,6 +262,7 @@ func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
 		{user: `"Zoë"`, keepsSummary: true},
 		{user: `-7`, keepsSummary: true},
 		{user: `null`, keepsSummary: true},
+		// The cache can locate a user id of up to 255 bytes, if it has no JSON escapes.
 		{user: `"` + strings.Repeat("ab", 127) + `c"`, keepsSummary: true},
 		{user: `"` + strings.Repeat("ab", 128) + `"`, keepsSummary: false},
 		{user: `"a\/b"`, keepsSummary: false},
@@ -272,11 +280,13 @@ func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
 				if n := testing.AllocsPerRun(20, func() { v.Find(raw, now.UnixMilli(), &e) }); n != 0 {
 					t.Errorf("Find made %v allocations, want 0", n)
 				}
-				if !e.cacheHit || (e.Summary[0] == 1) != c.keepsSummary {
+				hasSummary := e.Summary[0] == 1
+				if !e.cacheHit || hasSummary != c.keepsSummary {
 					t.Fatalf("user %s: Find() = %t with summary %x, want true, with a summary: %t",
 						c.user, e.cacheHit, e.Summary, c.keepsSummary)
 				}
 
+				// Both ways to get the token from the cached entry agree with the first verification.
 				if got := must(v.VerifyEntry(t.Context(), &e)); !reflect.DeepEqual(got, want) {
 					t.Errorf("user %s: the second VerifyEntry() = %+v, want %+v", c.user, got, want)
 				}
@@ -288,25 +298,26 @@ func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
 	}
 }
 
-// If a key is removed between the verification of a token and Keep, the token does not get into the cache.
+// Entry.Keep caches a verified token. If the token's key is removed between the verification and Keep, the next Verify
+// refuses the token all the same.
 func TestKeepAfterKeyRemovalCachesNothing(t *testing.T) {
-	v, setKeys := cachingVerifier(t, 1<<20)
+	v, setKeys := cachingVerifier(t, ampleCacheBytes)
 	raw := ed.token()
 	var e Entry
 	v.Find(raw, now.UnixMilli(), &e)
 	verified := must(v.VerifyEntry(t.Context(), &e))
 
-	setKeys(rs)
+	setKeys(rs) // removes ed, which has signed the token
 	e.Keep(verified)
 	expectVerify(t, v, "a token of the removed key", raw, ErrUnknownKey)
 }
 
-// After Replace, a change of the new issuers' keys still empties the verifier's cache.
+// After Replace has installed new issuers, a cached token is still refused once its key leaves their key set.
 func TestKeyChangeAfterReplaceEmptiesCache(t *testing.T) {
 	served := staticTransport{"/keys": keySet(ed)}
 	cfg := Config{
 		Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: served},
-		Remember: 1 << 20,
+		Remember: ampleCacheBytes,
 	}
 	v := must(NewVerifier(cfg))
 	raw := ed.token()
@@ -322,12 +333,13 @@ func TestKeyChangeAfterReplaceEmptiesCache(t *testing.T) {
 	}
 }
 
-// Logout tokens, security events and proofs are refused with ErrKind, although their signatures are valid.
+// Logout tokens, security events and DPoP proofs are refused with ErrKind, although their signatures are valid. They
+// are recognized by the header's typ, or by a claim "events" that is an object.
 func TestVerifyRefusesNonAccessTokens(t *testing.T) {
 	const event = `,"events":{"http://schemas.openid.net/event/backchannel-logout":{}}`
 	for _, c := range []struct {
-		typ, extra string
-		types      []string
+		typ, extra string   // the header's typ, and further members of the payload
+		types      []string // Issuer.Types
 		want       error
 	}{
 		{typ: "JWT"},
@@ -352,6 +364,7 @@ func TestVerifyRefusesNonAccessTokens(t *testing.T) {
 
 // Token.User comes only from the issuer's UserClaim if that is set, and otherwise from a usual claim such as sub.
 func TestUserComesFromUserClaim(t *testing.T) {
+	// claims is the token's payload, claim is Issuer.UserClaim, and want is the user.
 	for _, c := range []struct{ claims, claim, want string }{
 		{claims: `{"iss":"` + iss + `","sub":"ann","exp":9999999999}`, want: "ann"},
 		{claims: `{"iss":"` + iss + `","user_id":7,"exp":9999999999}`, want: "7"},

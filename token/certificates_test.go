@@ -41,13 +41,16 @@ func TestCertificateMapRotates(t *testing.T) {
 		expect("the first key", rs, nil)
 		expect("another id, which would evade a revocation of the key", newSigner("RS256", "x", rs.key), ErrUnknownKey)
 
+		// The provider adds a key.
 		provider.keys.Store(new(certificateMap(rs, ec256)))
 		expect("a new key", ec256, nil)
 
+		// It removes the first key.
 		provider.keys.Store(new(certificateMap(ec256)))
 		time.Sleep(time.Hour) // virtual: past the next regular refresh
 		expect("a removed key", rs, ErrUnknownKey)
 
+		// It serves an object without certificates, which must not replace the keys.
 		provider.keys.Store(new([]byte(`{"error":"try again"}`)))
 		time.Sleep(time.Hour) // virtual: past the next regular refresh
 		expect("the last good set", ec256, nil)
@@ -95,7 +98,9 @@ func TestCertificateMapOfGoogleNeedsIssuer(t *testing.T) {
 			Issuers:  []Issuer{{Name: c.name, JWKSURL: "https://" + c.host + "/keys"}},
 			Together: true, HTTPClient: &http.Client{Transport: provider},
 		})).Fetch(t.Context())
-		if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), "configure the issuer") {
+		failed := err != nil
+		demandsIssuer := failed && strings.Contains(err.Error(), "configure the issuer")
+		if failed != c.refused || demandsIssuer != c.refused {
 			t.Errorf("Fetch(issuer %q, host %s) = %v, want a demand for the issuer: %t", c.name, c.host, err, c.refused)
 		}
 	}

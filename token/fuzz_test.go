@@ -87,7 +87,7 @@ func FuzzKeySet(f *testing.F) {
 	})
 }
 
-// For any discovery document, discover uses bounded memory and returns only a URL that validateURL accepts.
+// For any discovery document, discoverJWKSURL uses bounded memory and returns only a URL that validateURL accepts.
 func FuzzDiscovery(f *testing.F) {
 	for _, seed := range []string{
 		`{"issuer":"` + iss + `","jwks_uri":"` + iss + `/keys"}`, `{"issuer":"` + iss + `/","jwks_uri":"https://a/"}`,
@@ -107,7 +107,7 @@ func FuzzDiscovery(f *testing.F) {
 		var err error
 		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discoverJWKSURL(t.Context(), document) })
 		if err == nil && validateURL("jwks_uri", url) != nil {
-			t.Fatalf("discover() = %q, nil, want an error for that URL", url)
+			t.Fatalf("discoverJWKSURL() = %q, nil, want an error for that URL", url)
 		}
 	})
 }

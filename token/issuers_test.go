@@ -25,7 +25,7 @@ func TestIssClaimSelectsIssuer(t *testing.T) {
 	}
 
 	for _, c := range []struct {
-		iss  string // the member, as JSON
+		iss  string // a JSON member of the payload; "x":1 makes a token without iss
 		by   signer
 		want error
 	}{
@@ -79,7 +79,8 @@ func expectAccepted(t *testing.T, v *Verifier, members ...string) {
 	}
 }
 
-// With Config.Together, an unnamed issuer accepts tokens with any iss or none.
+// With Config.Together, which treats all tokens as coming from one issuer, an unnamed issuer accepts tokens with any
+// iss or none.
 func TestTogetherAcceptsAnyIss(t *testing.T) {
 	expectAccepted(t, anyIssVerifier(), issVariants...)
 }
@@ -87,7 +88,7 @@ func TestTogetherAcceptsAnyIss(t *testing.T) {
 // An issuer that accepts any iss reports when its tokens have named more than one host.
 func TestTogetherReportsSeveralHosts(t *testing.T) {
 	v := anyIssVerifier()
-	expectAccepted(t, v, issVariants...)
+	expectAccepted(t, v, issVariants...) // only one of them names a host
 	if v.Keys()[0].SeveralHosts {
 		t.Error("SeveralHosts = true after tokens of one host, want false")
 	}
@@ -98,7 +99,8 @@ func TestTogetherReportsSeveralHosts(t *testing.T) {
 	}
 }
 
-// With Config.Together, the policy has the issuer's settings as its default, and lists no issuers.
+// With Config.Together, all tokens count as coming from one issuer. The policy then has that issuer's settings as its
+// default, and lists no issuers, even after tokens with different iss were verified.
 func TestTogetherPolicyHasOnlyDefaults(t *testing.T) {
 	v := anyIssVerifier()
 	expectAccepted(t, v, `"iss":"https://a.example"`, `"iss":"https://b.example"`)
@@ -107,6 +109,7 @@ func TestTogetherPolicyHasOnlyDefaults(t *testing.T) {
 	if !p.Together || len(p.Issuers) > 0 {
 		t.Errorf("Policy() = %+v, want Together and no issuers", p)
 	}
+	// With AgesOut, a token expires at the age of MaxTokenLifetime. With OneDate, it needs only one of iat and exp.
 	if s := p.Default; !s.AgesOut || !s.OneDate || s.MaxTokenLifetime != time.Hour {
 		t.Errorf("Policy().Default = %+v, want AgesOut, OneDate and MaxTokenLifetime 1h", s)
 	}
@@ -127,6 +130,7 @@ func TestIssMustEqualDiscoveredName(t *testing.T) {
 			t.Errorf("Verify before discovery = %v, want ErrKeysUnavailable", err)
 		}
 
+		// Once the document has been read, only its spelling of the name is accepted.
 		runAndWait(t, v, func() bool { return v.Keys()[0].Keys == 1 })
 		for name, want := range map[string]error{
 			s.URL: nil, s.URL + "/": ErrUnknownIssuer, "https://stranger.example": ErrUnknownIssuer, "": ErrNoIssuer,
@@ -150,36 +154,37 @@ func TestAddedIssuerHasNoShorterEarlierLifetime(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	after.Succeed(&before, now.UnixMilli())
+	after.Succeed(&before, now.UnixMilli()) // records in after what has changed since before
 	if s := after.Settings(b.Name); len(s.Earlier) > 0 {
 		t.Errorf("Settings(added issuer).Earlier = %+v, want none", s.Earlier)
 	}
 }
 
-// An issuer's settings get a default token lifetime, and Microsoft Entra also gets its user claim and backdating.
+// An issuer's token lifetime defaults to 24 hours, or to a longer LifetimeWithoutIAT. Microsoft Entra gets two more
+// defaults, because it names the user in "oid", and sets iat five minutes before the real time of issue.
 func TestIssuerSettingsGetDefaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		i    Issuer
 		want revocation.Settings
 	}{
-		"none": {Issuer{Name: iss}, revocation.Settings{MaxTokenLifetime: 24 * time.Hour}},
-		"lifetime": {
+		"nothing is set": {Issuer{Name: iss}, revocation.Settings{MaxTokenLifetime: 24 * time.Hour}},
+		"LifetimeWithoutIAT raises the lifetime": {
 			Issuer{Name: iss, LifetimeWithoutIAT: 48 * time.Hour},
 			revocation.Settings{MaxTokenLifetime: 48 * time.Hour, LifetimeWithoutIAT: 48 * time.Hour},
 		},
-		"Entra": {
+		"Entra is recognized by its name": {
 			Issuer{Name: "https://login.microsoftonline.com/*/v2.0"},
 			revocation.Settings{MaxTokenLifetime: 24 * time.Hour, UserClaim: "oid", Backdated: 5 * time.Minute},
 		},
-		"Entra, by its keys": {
+		"Entra is recognized by its key URL": {
 			Issuer{Name: "x", JWKSURL: "https://login.microsoftonline.com/t/discovery/v2.0/keys", UserClaim: "sub"},
 			revocation.Settings{MaxTokenLifetime: 24 * time.Hour, UserClaim: "sub", Backdated: 5 * time.Minute},
 		},
 	} {
 		got := c.i.revocationSettings()
-		c.want.OneDate = true
+		c.want.OneDate = true // expected for every issuer
 		if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", c.want) {
-			t.Errorf("%s: settings() = %+v, want %+v", name, got, c.want)
+			t.Errorf("%s: revocationSettings() = %+v, want %+v", name, got, c.want)
 		}
 	}
 }

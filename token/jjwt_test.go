@@ -28,6 +28,7 @@ func savedByJJWT(t *testing.T, program string) (secrets, tokens []string) {
 
 // Tokens that the Java library jjwt has signed verify with the text of their own secret, and not with another.
 func TestTokensSignedByJJWTVerify(t *testing.T) {
+	// Each name is that of a Java program in testdata/jjwt, whose secrets and tokens are saved there.
 	for _, program := range []string{"Old", "Current", "Base64Text"} {
 		secrets, tokens := savedByJJWT(t, program)
 		for i, secret := range secrets {
@@ -57,8 +58,8 @@ func verifyHS256(t *testing.T, v *Verifier, secret []byte) error {
 	return verifyErr(t, v, newSigner("HS256", "", secret).sign(`{"alg":"HS256"}`, payload("")))
 }
 
-// jjwt decodes a secret as base64, which can turn a long secret into a short key. The verifier warns once, and only
-// when a token is signed with that key.
+// The Java library jjwt decodes a secret as base64, which can turn a long secret into a short key. The verifier warns
+// once, and only when a token is signed with that key.
 func TestShortJJWTKeyIsReportedWhenUsed(t *testing.T) {
 	const secret = "our-shop-signs-its-tokens-with-this-long-text"
 	v, log := verifierWithLog(t, secret)
@@ -66,7 +67,7 @@ func TestShortJJWTKeyIsReportedWhenUsed(t *testing.T) {
 		t.Errorf("Verify(signed with the text) = %v with log %q, want nil and no report of a short secret", err, log)
 	}
 
-	for range 2 {
+	for range 2 { // the second token must not repeat the warning
 		// jjwt skips the dashes, and drops the last letter, which does not complete a group of four.
 		err := verifyHS256(t, v, must(base64.StdEncoding.DecodeString("ourshopsignsitstokenswiththislongtex")))
 		if err != nil || !v.Keys()[0].ShortSecret || strings.Count(log.String(), "fewer than 32 bytes") != 1 {
@@ -75,7 +76,8 @@ func TestShortJJWTKeyIsReportedWhenUsed(t *testing.T) {
 	}
 }
 
-// If jjwt would decode only a few bytes from a long secret, that guessable key is not accepted, and the log says why.
+// The Java library jjwt decodes a secret as base64, and skips punctuation. If that leaves only a few bytes of a long
+// secret, the guessable key is not accepted, and the log says why.
 func TestTinyJJWTKeyIsRefused(t *testing.T) {
 	for _, secret := range []string{"a!b@c#d$%^&*()-_[]{}<>?,.;:~|!@#$%^&*", "abcd" + strings.Repeat("=", 60)} {
 		v, log := verifierWithLog(t, secret+"!")
@@ -86,7 +88,7 @@ func TestTinyJJWTKeyIsRefused(t *testing.T) {
 	}
 }
 
-// An application that really signs with a tiny jjwt key can save that key in base64. It is reported as short.
+// A key of only three bytes verifies tokens if the secret file holds exactly its base64. It is reported as short.
 func TestTinyKeyWorksIfSavedAsBase64(t *testing.T) {
 	v, _ := verifierWithLog(t, "abcd") // the base64 of the three bytes below
 	if err := verifyHS256(t, v, []byte{0x69, 0xb7, 0x1d}); err != nil || !v.Keys()[0].ShortSecret {
@@ -96,7 +98,7 @@ func TestTinyKeyWorksIfSavedAsBase64(t *testing.T) {
 
 // A public key in base64 with stray punctuation is refused. jjwt's decoder would skip the punctuation, and so turn the
 // public key into a secret.
-func TestJJWTReadsNoPublicKey(t *testing.T) {
+func TestPublicKeyWithStrayPunctuationIsRefused(t *testing.T) {
 	der := must(x509.MarshalPKIXPublicKey(publicKey(ec256.key)))
 	if _, err := secretFilesVerifier(t, `"`+base64.StdEncoding.EncodeToString(der)+`",`); err == nil {
 		t.Error("NewVerifier(a public key with quotes and a comma) = nil, want an error")
@@ -114,7 +116,8 @@ func TestPaddedJJWTSecretWorksAndCountsAsShort(t *testing.T) {
 	}
 }
 
-// jjwt's key for a padded secret is not accepted if it is nearly constant, or leaves out much of the secret.
+// The Java library jjwt decodes a secret as base64. If the secret is mostly = signs, the decoded key is refused when it
+// is nearly constant, or leaves out much of the secret. The log advises saving it in base64, which works.
 func TestGuessablePaddedJJWTKeyIsRefused(t *testing.T) {
 	pad := strings.Repeat("=", 32)
 	for _, secret := range []string{

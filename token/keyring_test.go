@@ -110,6 +110,7 @@ func TestUnusualJWKIsUsedOrSkipped(t *testing.T) {
 // Keys that a provider uses for all its tenants need an issuer name. With any iss allowed, they would accept the tokens
 // of every tenant.
 func TestMultiTenantKeysNeedIssuerName(t *testing.T) {
+	// Microsoft Entra marks such a key with {tenantid} in its member "issuer".
 	set := []byte(`{"keys":[` + editedJWK(ed, map[string]any{"issuer": "https://login.example/{tenantid}/v2.0"}) + `]}`)
 	_, err := NewVerifier(Config{Issuers: []Issuer{{Name: "https://login.example/*/v2.0", KeysJSON: set}}})
 	if err != nil {
@@ -124,6 +125,7 @@ func TestMultiTenantKeysNeedIssuerName(t *testing.T) {
 // A skipped key is logged once, not at every refresh.
 func TestSkippedKeysAreLoggedOnce(t *testing.T) {
 	var log logtest.Buffer
+	// The first key is skipped, because its "use" is not "sig".
 	body := []byte(`{"keys":[` + editedJWK(ed, map[string]any{"use": "tls"}) + `,` + editedJWK(rs, nil) + `]}`)
 	v := &Verifier{
 		client: newNoRedirectClient(&http.Client{Transport: staticTransport{"/keys": body}}),
@@ -143,6 +145,7 @@ func TestSkippedKeysAreLoggedOnce(t *testing.T) {
 
 // A token without a kid gets the id of the key that verifies it, before the callback of VerifyWith sees the claims.
 func TestTokenWithoutKeyIDGetsIDOfItsKey(t *testing.T) {
+	// Configure as many keys as are tried for a token without a kid, and sign with the last one.
 	var many []signer
 	for n := range maxKeysTried {
 		many = append(many, newSigner("HS256", fmt.Sprint("k", n), []byte(fmt.Sprint("secret ", n))))
@@ -220,12 +223,12 @@ func (m *fakeProvider) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// During an outage of the provider, known keys keep working and an unknown key gives ErrKeysUnavailable. The unknown
-// key is decided soon after the outage ends.
+// During an outage of the provider, known keys keep working, an unknown key gives ErrKeysUnavailable, and retries are
+// rate limited. Soon after the outage, a new key is accepted and a made-up one gives ErrUnknownKey.
 func TestNewKeyIsUndecidedDuringOutage(t *testing.T) {
 	t.Parallel()
 	for _, status := range []int{
-		0, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusServiceUnavailable,
+		0, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusServiceUnavailable, // 0: unreachable
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			provider := new(fakeProvider)

@@ -173,7 +173,8 @@ func TestEmbeddedPublicKeyIsRefused(t *testing.T) {
 // A public key that is truncated or in an unsupported format is refused, with an error that names the format.
 func TestUnreadablePublicKeyIsRefused(t *testing.T) {
 	t.Parallel()
-	n := inBase64(string(rs.key.(*rsa.PrivateKey).N.Bytes()))
+	n := inBase64(string(rs.key.(*rsa.PrivateKey).N.Bytes())) // the RSA modulus
+	// text is a key as some tool writes it, and cause is a word that the error must contain.
 	for _, c := range []struct{ cause, text string }{
 		{"XML", "<RSAKeyValue><Modulus>" + n + "</Modulus><Exponent>AQAB</Exponent></RSAKeyValue>"},
 		{"JWK", "kty: RSA\ne: AQAB\nn: " + n},

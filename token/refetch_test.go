@@ -42,7 +42,8 @@ func rotateWhileRateLimited(t *testing.T) (*Verifier, *fakeProvider) {
 	return v, provider
 }
 
-// While the rate limit prevents a refetch, a token of a new key is not rejected as forged. Only the next fetch decides.
+// While the rate limit prevents a refetch, a token of an unknown key gets ErrKeysUnavailable, because the key may be
+// new. After the next fetch, it is accepted or gets ErrUnknownKey.
 func TestNewKeyIsUndecidedUntilNextFetch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -75,6 +76,7 @@ func TestMadeUpKeyIDsHaveBoundedCost(t *testing.T) {
 		v, provider := rotateWhileRateLimited(t)
 		must(v.VerifyReport(t.Context(), rs.token())) // waits until the new keys are fetched
 
+		// Send three times as many tokens as the issuer may remember.
 		before := provider.requests.Load()
 		for n := range 3 * maxUnknownKeyTokens {
 			if verifyErr(t, v, ed.sign(fmt.Sprintf(`{"alg":"EdDSA","kid":"%d"}`, n), payload(""))) == nil {
@@ -118,7 +120,7 @@ func TestPlainHTTPNeedsPrivateNetwork(t *testing.T) {
 }
 
 // A discovery document may name a key set without TLS only if the issuer's own URL has no TLS either.
-func TestDiscoveryKeepsTLS(t *testing.T) {
+func TestDiscoveryRefusesDowngradeToHTTP(t *testing.T) {
 	// Both issuers name a key set at an http URL. want is the number of keys that get loaded.
 	for name, want := range map[string]int{"http://keycloak:8080": 1, "https://id.example": 0} {
 		synctest.Test(t, func(t *testing.T) {
@@ -132,7 +134,8 @@ func TestDiscoveryKeepsTLS(t *testing.T) {
 	}
 }
 
-// A Keycloak action has no iss. VerifyAction attributes it to a realm only if exactly one realm has its key.
+// An action is a token that Keycloak sends to announce a logout. It has no iss, so VerifyAction attributes it to a
+// realm (a Keycloak issuer) only if exactly one realm has its key.
 func TestVerifyActionFindsRealmByKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		provider := new(fakeProvider)
@@ -181,6 +184,7 @@ func TestEndedContextRefetchesInBackground(t *testing.T) {
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 
+		// The provider adds a key. Verify cannot wait for it, but the background fetch may be quick enough.
 		provider.keys.Store(new(keySet(ed, rs)))
 		fresh := rs.token()
 		before := provider.requests.Load()
@@ -217,7 +221,7 @@ func TestNewKeyUnderSameIDIsRefetched(t *testing.T) {
 		provider.status.Store(http.StatusOK)
 		v := must(NewVerifier(Config{
 			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: provider},
-			Remember: 1 << 20,
+			Remember: ampleCacheBytes,
 		}))
 		go func() { _ = v.Run(t.Context()) }()
 		expect := func(what string, s signer, want error) {
@@ -236,17 +240,19 @@ func TestNewKeyUnderSameIDIsRefetched(t *testing.T) {
 		}
 		expect("a token of the first key", ed, nil)
 
+		// The new key works after one failure, and the old one no longer does.
 		second := next()
 		expect("the first token of the second key", second, ErrSignature)
 		expect("that token after the refetch", second, nil)
 		expect("the cached token of the first key", ed, ErrSignature)
 
+		// If the key changes again at once, the refetch must wait for the rate limit.
 		third := next()
 		expect("a token of the third key, within the rate limit", third, ErrSignature)
 		time.Sleep(minRefetchInterval + time.Second) // virtual: the refetch is put off, not dropped
 		expect("that token later", third, nil)
 
-		// A logout is sent once, so it waits for the refetch.
+		// A provider sends a logout token only once, so VerifyReport waits for the refetch instead of failing.
 		fourth := next()
 		if _, err := v.VerifyReport(t.Context(), fourth.token()); err != nil {
 			t.Errorf("VerifyReport(a token of the fourth key) = %v, want nil", err)
@@ -262,6 +268,7 @@ func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { retur
 func TestRefetchesShareOneLimit(t *testing.T) {
 	t.Parallel()
 	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
+	// Each token triggers a refetch: by a wrong signature with a known kid, by one without a kid, or by an unknown kid.
 	tokens := []string{
 		forger.token(), forger.sign(`{"alg":"EdDSA"}`, payload("")),
 		forger.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload("")),
@@ -300,6 +307,7 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 		provider := new(fakeProvider)
 		provider.keys.Store(new(keySet(ed)))
 		provider.status.Store(http.StatusOK)
+		// The provider answers the first fetch, and hangs on all later ones. Any wait would advance the virtual clock.
 		hangs := roundTripper(func(r *http.Request) (*http.Response, error) {
 			if provider.requests.Load() == 0 {
 				return provider.RoundTrip(r)
@@ -319,7 +327,7 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 			_, forged := v.Verify(t.Context(), forger.token(), now.UnixMilli())
 			_, good := v.Verify(t.Context(), ed.token(), now.UnixMilli())
 			if !errors.Is(forged, ErrSignature) || good != nil || time.Since(began) > 0 {
-				t.Fatalf("Verify = %v and %v after %s, want ErrSignature and nil at once",
+				t.Fatalf("Verify(forged) = %v and Verify(good) = %v after %s, want ErrSignature and nil at once",
 					forged, good, time.Since(began))
 			}
 		}
@@ -331,7 +339,7 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 func TestVerifierIsReadySoonAfterOutageEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		provider := new(fakeProvider)
+		provider := new(fakeProvider) // unreachable until its status is set
 		provider.keys.Store(new(keySet(ed)))
 		v := must(NewVerifier(Config{
 			Issuers: []Issuer{{Name: iss, JWKSURL: iss + "/keys"}}, HTTPClient: &http.Client{Transport: provider},
@@ -376,6 +384,7 @@ func TestOutageLogSaysWhetherKeysRemain(t *testing.T) {
 // The error of Fetch names the URL and the cause, without the parts of URLs that may hold secrets.
 func TestFetchErrorNamesURL(t *testing.T) {
 	t.Parallel()
+	// "canary" marks the parts of URLs that must not appear in an error.
 	byURL, discovery := Issuer{Name: iss, JWKSURL: iss + "/keys?key=canary"}, Issuer{Name: iss, Discovery: true}
 	for _, c := range []struct {
 		issuer               Issuer
@@ -414,8 +423,9 @@ func TestFetchErrorNamesURL(t *testing.T) {
 	}
 }
 
-// VerifyReport rereads a keys file regardless of the rate limit, so a logout just after a key change succeeds at once.
-func TestReportReadsFileAtOnce(t *testing.T) {
+// VerifyReport, which verifies logout tokens, rereads a keys file regardless of the rate limit. So it accepts a token
+// of a new key at once, even right after another read.
+func TestVerifyReportRereadsKeysFileAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "keys.json")
@@ -451,7 +461,7 @@ func TestVerifyReportReusesEarlierRefetch(t *testing.T) {
 		began := time.Now()
 		raw := forger.token()
 
-		_, _ = v.Verify(t.Context(), raw, now.UnixMilli())
+		_, _ = v.Verify(t.Context(), raw, now.UnixMilli()) // fails, and starts a refetch in the background
 		synctest.Wait()
 		if _, err := v.VerifyReport(t.Context(), raw); !errors.Is(err, ErrSignature) || time.Since(began) > 0 {
 			t.Errorf("VerifyReport = %v after %s, want ErrSignature at once", err, time.Since(began))

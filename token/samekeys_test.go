@@ -13,8 +13,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Two issuers with the same key get a warning each, unless their relation is known: from a pattern, from user pools,
-// or because the provider is well known.
+// Two issuers with the same key get a warning each, because they may be one provider under two names. There is none if
+// one name is a pattern for the other, if UserPool says whether they share users, or if the provider is known to share
+// keys between tenants, as Microsoft (sts.windows.net) does.
 func TestSameKeysAreLogged(t *testing.T) {
 	file := func(letter string) []string {
 		path := filepath.Join(t.TempDir(), "secret")

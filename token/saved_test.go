@@ -11,16 +11,17 @@ import (
 // like UTF-16 stays as it is.
 func TestParseSecretDecodesWindowsText(t *testing.T) {
 	const secret = "correct horse battery staple 0123456789"
-	asUTF16 := []byte{0xff, 0xfe}
+	asUTF16 := []byte{0xff, 0xfe} // the byte order mark of UTF-16LE
 	for _, u := range utf16.Encode([]rune(secret + "\r\n")) {
 		asUTF16 = binary.LittleEndian.AppendUint16(asUTF16, u)
 	}
+	// This binary secret begins with the same mark, but does not decode to ASCII text.
 	random := append([]byte{0xff, 0xfe, 7, 0}, bytes.Repeat([]byte{0x41, 0x9c}, 14)...)
 
 	for name, c := range map[string]struct{ saved, want []byte }{
-		"Windows": {[]byte("\ufeff" + secret + "\r\n"), []byte(secret)},
-		"UTF-16":  {asUTF16, []byte(secret)},
-		"bytes":   {random, random},
+		"UTF-8 with a byte order mark": {[]byte("\ufeff" + secret + "\r\n"), []byte(secret)},
+		"UTF-16":                       {asUTF16, []byte(secret)},
+		"binary secret":                {random, random},
 	} {
 		s, err := parseSecret(c.saved)
 		if err != nil || !s.hasSecret(c.want) {

@@ -43,6 +43,7 @@ func TestSecretFileWorksInEveryEncoding(t *testing.T) {
 	binary[0], binary[47] = 0xff, 0xfe // neither valid UTF-8 nor white space at the ends
 	jwk := string(must(json.Marshal(newSigner("HS256", "k1", binary).jwk())))
 
+	// file is the content of the secret file, and secret is the key with which the application signs.
 	for name, c := range map[string]struct{ file, secret string }{
 		"text":                       {"super-secret", "super-secret"},
 		"line end":                   {"super-secret\n", "super-secret"},
@@ -81,7 +82,8 @@ func TestSecretFileWorksInEveryEncoding(t *testing.T) {
 	}
 }
 
-// With several secret files, a token may be signed with any of them. Short secrets work, but are reported.
+// With several secret files, a token may be signed with any of them. Secrets below 32 bytes work, but set
+// KeyState.ShortSecret.
 func TestSeveralShortSecretsAreAcceptedAndReported(t *testing.T) {
 	v := must(secretFilesVerifier(t, "the old secret\n", "the new secret\n"))
 	for _, secret := range []string{"the old secret", "the new secret"} {

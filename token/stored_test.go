@@ -15,6 +15,7 @@ import (
 // from the same URL.
 func TestSavedKeysAreUsedWhileProviderIsDown(t *testing.T) {
 	t.Parallel()
+	// edit returns a step that replaces text in the saved file, and age one that lets time pass.
 	edit := func(from, to string) func(string, *fakeProvider, *Issuer) {
 		return func(file string, _ *fakeProvider, _ *Issuer) {
 			_ = os.WriteFile(file, []byte(strings.Replace(string(must(os.ReadFile(file))), from, to, 1)), 0o600)
@@ -84,7 +85,7 @@ func TestSavedKeysAreUsedWhileProviderIsDown(t *testing.T) {
 // A verifier is ready once any issuer has keys, and stays ready if that issuer is removed.
 func TestReadyOnceAnyIssuerHasKeys(t *testing.T) {
 	t.Parallel()
-	down := Issuer{Name: "https://down.example", Discovery: true}
+	down := Issuer{Name: "https://down.example", Discovery: true} // has no keys, because nothing fetches them
 	v := must(NewVerifier(Config{Issuers: []Issuer{down, {Name: iss, KeysJSON: keySet(ed)}}}))
 	if !v.Ready() {
 		t.Error("Ready() with keys for one of two issuers = false, want true")
@@ -96,7 +97,7 @@ func TestReadyOnceAnyIssuerHasKeys(t *testing.T) {
 	}
 }
 
-// A verifier whose issuer is declared with NoKeys has nothing to wait for.
+// A verifier whose only issuer is declared with NoKeys is ready at once, because it has no keys to wait for.
 func TestReadyIfNoKeysAreNeeded(t *testing.T) {
 	v := must(NewVerifier(Config{Issuers: []Issuer{{NoKeys: true}}, Together: true}))
 	if !v.Ready() {

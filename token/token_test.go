@@ -155,6 +155,7 @@ func TestAlgorithmNeedsMatchingKeyType(t *testing.T) {
 				continue
 			}
 
+			// The token verifies, and its result has the key id, the issuer and the token's hash.
 			tok, err := v.Verify(t.Context(), s.token(), now.UnixMilli())
 			if err != nil {
 				t.Errorf("Verify(%s with key %s) = %v, want nil", alg, s.kid, err)
@@ -175,6 +176,7 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 	good := ed.token()
 	parts := strings.Split(good, ".")
 	public := must(x509.MarshalPKIXPublicKey(rs.key.(*rsa.PrivateKey).Public()))
+	// confused uses the public RSA key as an HMAC secret. other has the id of ed, but another key.
 	confused := signer{"HS256", "rs", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})}
 	other := newSigner("EdDSA", "ed", must(ed25519Key()))
 	adminPayload := base64.RawURLEncoding.EncodeToString([]byte(payload(`,"admin":true`)))
@@ -204,7 +206,7 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 			raw: oct.token(), change: func(i *Issuer) { i.Algorithms = nil }, want: ErrAlgorithm,
 		},
 		"public key as a secret": {raw: confused.token(), want: ErrUnknownKey},
-		"crit": {
+		"critical header extension": {
 			raw: ed.sign(`{"alg":"EdDSA","kid":"ed","crit":["b64"],"b64":false}`, payload("")), want: ErrMalformed,
 		},
 		"other key": {raw: other.token(), want: ErrSignature},
@@ -221,8 +223,8 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 		"duplicate claim":     {raw: ed.sign(ed.header(), payload(`,"sub":"b"`)), want: ErrDuplicateClaim},
 		"duplicate by escape": {raw: ed.sign(ed.header(), payload(`,"\u0073ub":"b"`)), want: ErrDuplicateClaim},
 		"two documents":       {raw: ed.sign(ed.header(), payload("")+"{}"), want: ErrMalformed},
-		"array":               {raw: ed.sign(ed.header(), "[]"), want: ErrMalformed},
-		"deep": {
+		"payload is an array": {raw: ed.sign(ed.header(), "[]"), want: ErrMalformed},
+		"nested too deeply": {
 			raw:  ed.sign(ed.header(), payload(`,"x":`+strings.Repeat("[", 500)+strings.Repeat("]", 500))),
 			want: ErrMalformed,
 		},
@@ -239,8 +241,8 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 			raw: ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix()+61))), want: ErrNotYetValid,
 		},
 		"nbf is a string": {raw: ed.sign(ed.header(), payload(`,"nbf":"x"`)), want: ErrMalformed},
-		"type":            {raw: good, change: func(i *Issuer) { i.Types = []string{"at+jwt"} }, want: ErrType},
-		"audience": {
+		"wrong typ":       {raw: good, change: func(i *Issuer) { i.Types = []string{"at+jwt"} }, want: ErrType},
+		"wrong audience": {
 			raw: ed.sign(ed.header(), payload(`,"aud":"b"`)), change: func(i *Issuer) { i.Audiences = []string{"a"} },
 			want: ErrAudience,
 		},
@@ -263,7 +265,7 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 		if tok != nil {
 			t.Errorf("Verify(%s) returned a token with the error %v, want no token", name, err)
 		}
-		if err != nil && strings.Contains(err.Error(), "canary") {
+		if err != nil && strings.Contains(err.Error(), "canary") { // payload puts this word into the claims
 			t.Errorf("Verify(%s) = %v, want an error without claim values", name, err)
 		}
 	}
@@ -285,11 +287,11 @@ func TestVerifyAcceptsEdgeCases(t *testing.T) {
 	}{
 		"no kid, one key": {raw: ed.sign(`{"alg":"EdDSA"}`, payload(""))},
 		"no typ":          {raw: ed.sign(`{"alg":"EdDSA","kid":"ed"}`, payload(""))},
-		"type": {
+		"typ in another case and with a prefix": {
 			raw:    ed.sign(`{"alg":"EdDSA","kid":"ed","typ":"Application/AT+JWT"}`, payload("")),
 			change: func(i *Issuer) { i.Types = []string{"at+jwt"} },
 		},
-		"audience": {
+		"one of two audiences matches": {
 			raw:    ed.sign(ed.header(), payload(`,"aud":["b","a"]`)),
 			change: func(i *Issuer) { i.Audiences = []string{"a"} },
 		},
@@ -367,24 +369,24 @@ func TestNewVerifierRefusesInvalidIssuer(t *testing.T) {
 	keys := keySet(ed)
 	small := newSigner("RS256", "small", must(rsa.GenerateKey(rand.Reader, 1024)))
 	for name, i := range map[string]Issuer{
-		"long name":           {Name: strings.Repeat("x", 513), KeysJSON: keys},
-		"no keys":             {Name: iss},
-		"two sources":         {Name: iss, KeysJSON: keys, JWKSURL: "https://id.example/keys"},
-		"http":                {Name: iss, JWKSURL: "http://id.example/keys"},
-		"user in URL":         {Name: iss, JWKSURL: "https://a:b@id.example/keys"},
-		"relative URL":        {Name: iss, JWKSURL: "/keys"},
-		"discovery of a word": {Name: "id", Discovery: true},
-		"algorithm":           {Name: iss, KeysJSON: keys, Algorithms: []string{"none"}},
-		"leeway":              {Name: iss, KeysJSON: keys, Leeway: time.Hour},
-		"negative leeway":     {Name: iss, KeysJSON: keys, Leeway: -1},
-		"lifetime":            {Name: iss, KeysJSON: keys, MaxTokenLifetime: revocation.Unlimited + 1},
-		"keys are no JSON":    {Name: iss, KeysJSON: []byte("x")},
-		"no usable key":       {Name: iss, KeysJSON: []byte(`{"keys":[]}`)},
-		"encryption key":      {Name: iss, KeysJSON: []byte(strings.ReplaceAll(string(keys), `"sig"`, `"enc"`))},
-		"small RSA key":       {Name: iss, KeysJSON: keySet(small)},
-		"empty secret":        {Name: iss, KeysJSON: []byte(`{"keys":[{"kty":"oct","k":""}]}`)},
-		"discovery of many":   {Name: "https://id.example/*", Discovery: true},
-		"missing file":        {Name: iss, KeysFile: filepath.Join(t.TempDir(), "none")},
+		"long name":          {Name: strings.Repeat("x", 513), KeysJSON: keys},
+		"no keys":            {Name: iss},
+		"two sources":        {Name: iss, KeysJSON: keys, JWKSURL: "https://id.example/keys"},
+		"http":               {Name: iss, JWKSURL: "http://id.example/keys"},
+		"user in URL":        {Name: iss, JWKSURL: "https://a:b@id.example/keys"},
+		"relative URL":       {Name: iss, JWKSURL: "/keys"},
+		"discovery, no URL":  {Name: "id", Discovery: true},
+		"algorithm none":     {Name: iss, KeysJSON: keys, Algorithms: []string{"none"}},
+		"leeway too long":    {Name: iss, KeysJSON: keys, Leeway: time.Hour},
+		"negative leeway":    {Name: iss, KeysJSON: keys, Leeway: -1},
+		"lifetime too long":  {Name: iss, KeysJSON: keys, MaxTokenLifetime: revocation.Unlimited + 1},
+		"keys are no JSON":   {Name: iss, KeysJSON: []byte("x")},
+		"no usable key":      {Name: iss, KeysJSON: []byte(`{"keys":[]}`)},
+		"encryption key":     {Name: iss, KeysJSON: []byte(strings.ReplaceAll(string(keys), `"sig"`, `"enc"`))},
+		"small RSA key":      {Name: iss, KeysJSON: keySet(small)},
+		"empty secret":       {Name: iss, KeysJSON: []byte(`{"keys":[{"kty":"oct","k":""}]}`)},
+		"discovery with a *": {Name: "https://id.example/*", Discovery: true},
+		"missing file":       {Name: iss, KeysFile: filepath.Join(t.TempDir(), "none")},
 	} {
 		_, err := NewVerifier(Config{Issuers: []Issuer{i}})
 		if !errors.Is(err, revocation.ErrInvalid) && !errors.Is(err, os.ErrNotExist) {
@@ -486,6 +488,7 @@ func TestNewKeyTriggersOneRefetch(t *testing.T) {
 	s.body.Store(new(keySet(ed, rs)))
 	expectVerify(t, v, "a token of the new key", rs.token(), nil)
 
+	// The rate limit now forbids a refetch, so the verifier cannot tell whether these keys exist.
 	for n := range 50 {
 		raw := ed.sign(fmt.Sprintf(`{"alg":"EdDSA","kid":"made-up-%d"}`, n), payload(""))
 		expectVerify(t, v, "a made-up key id", raw, ErrKeysUnavailable)
@@ -505,6 +508,7 @@ func TestFailedFetchKeepsLastGoodKeys(t *testing.T) {
 	}
 	t.Cleanup(http.DefaultTransport.(*http.Transport).CloseIdleConnections)
 
+	// Each unusable answer is reported as an error, and leaves the one key in place.
 	huge := append([]byte(`{"keys":[`), bytes.Repeat([]byte(" "), maxKeySetBytes)...)
 	many := make([]signer, maxKeys+1)
 	for n := range many {
@@ -523,6 +527,7 @@ func TestFailedFetchKeepsLastGoodKeys(t *testing.T) {
 		}
 	}
 
+	// A canceled fetch fails too.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := i.readKeys(ctx); err == nil {
@@ -572,10 +577,10 @@ func TestChangedKeysFileIsReloaded(t *testing.T) {
 }
 
 // The log reports an outage of the key set, but no claims of the tokens that arrive meanwhile.
-func TestLogHoldsNoSecrets(t *testing.T) {
+func TestOutageLogHasNoClaimValues(t *testing.T) {
 	t.Parallel()
 	var log logtest.Buffer
-	s := newKeyServer(t, []byte("x"))
+	s := newKeyServer(t, []byte("x")) // not a key set, so the first fetch fails
 	v, err := NewVerifier(Config{
 		Issuers: []Issuer{{Name: iss, JWKSURL: s.URL + "/keys"}},
 		Logger:  hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Trace}),
@@ -584,6 +589,7 @@ func TestLogHoldsNoSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Send a token during the outage, and then end the outage. The token's sub and jti contain "canary".
 	runAndWait(t, v, func() bool { return v.Keys()[0].Err != "" })
 	_, _ = v.Verify(t.Context(), ed.token(), now.UnixMilli())
 	good := keySet(ed)

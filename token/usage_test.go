@@ -29,7 +29,8 @@ func expectNoneVerified(t *testing.T, v *Verifier, when string, want bool) {
 	}
 }
 
-// A secret file with the wrong content is reported once after many rejected tokens, until a token verifies.
+// A secret that has rejected rejectionThreshold tokens and verified none is reported as probably wrong: in
+// KeyState.NoneVerified, and once in the log. The first token that verifies clears NoneVerified.
 func TestWrongSecretIsReported(t *testing.T) {
 	const secret = "c2lnbnMgdGhlIHRva2VucyBvZiBvdXIgbGl0dGxlIHNob3AuLi4="
 	// These are typical mistakes in a secret file. @ stands for the secret.
@@ -49,6 +50,7 @@ func TestWrongSecretIsReported(t *testing.T) {
 				t.Errorf("%s: the log is %q, want one report without the secret", form, got)
 			}
 
+			// Sign a token with the file's literal text, which proves the secret right after all.
 			if err := verifyHS256(t, v, []byte(text)); err != nil {
 				t.Errorf("Verify(a token signed with %s) = %v, want nil", form, err)
 			}
@@ -57,7 +59,8 @@ func TestWrongSecretIsReported(t *testing.T) {
 	}
 }
 
-// When the keys change, neither the verified nor the rejected tokens of the removed keys count for the new set.
+// Keys are reported as wrong once they have rejected rejectionThreshold tokens and verified none. When the keys change,
+// neither the verified nor the rejected tokens of the removed keys count for the new set.
 func TestKeyChangeResetsWrongKeyReport(t *testing.T) {
 	good, forger := newSigner("HS256", "", []byte("the old secret")), newSigner("HS256", "", []byte("forged"))
 	v := must(secretFilesVerifier(t, "the next secret", "the old secret"))
@@ -65,6 +68,7 @@ func TestKeyChangeResetsWrongKeyReport(t *testing.T) {
 	sendTokens(t, v, forger, 2*rejectionThreshold)
 	expectNoneVerified(t, v, "forged tokens beside a good one", false)
 
+	// Overwrite the second file, whose secret has verified the good token.
 	i := v.issuers.Load().first
 	replace := func(secret string) {
 		err := errors.Join(os.WriteFile(i.SecretFiles[1], []byte(secret), 0o600), i.readKeys(t.Context()))
@@ -80,9 +84,11 @@ func TestKeyChangeResetsWrongKeyReport(t *testing.T) {
 	expectNoneVerified(t, v, "that key is replaced", false)
 }
 
-// A URL that serves the wrong keys is reported, and fetching the same keys again does not clear the report.
+// Keys from a URL are reported as wrong once they have rejected rejectionThreshold tokens and verified none. Fetching
+// the same keys again does not clear the report.
 func TestWrongKeySetIsReported(t *testing.T) {
 	t.Parallel()
+	// The URL serves the key ed. Each case signs with a different key, and is named for how that compares with ed.
 	for name, s := range map[string]signer{
 		"another id": rs, "the same id": newSigner("EdDSA", ed.kid, must(ed25519Key())), "another algorithm": oct,
 	} {
@@ -100,7 +106,7 @@ func TestWrongKeySetIsReported(t *testing.T) {
 }
 
 // With KeyDir, a key that has verified a token is not reported as wrong after a restart. A different key still is.
-func TestVerifiedKeyOutlivesARestart(t *testing.T) {
+func TestProvenKeyIsNotReportedAsWrongAfterRestart(t *testing.T) {
 	dir := t.TempDir()
 	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
 	start := func(keys ...signer) *Verifier {
@@ -113,23 +119,26 @@ func TestVerifiedKeyOutlivesARestart(t *testing.T) {
 		synctest.Wait() // Run saves in KeyDir that the key has verified a token
 	})
 
+	// Restart with ed among the keys, and send enough forged tokens to get unproven keys reported.
 	v := start(rs, ed)
 	sendTokens(t, v, forger, rejectionThreshold)
 	expectNoneVerified(t, v, "the same key", false)
 
+	// Restart with a key that has the id of ed, but has never verified a token.
 	v = start(forger)
 	sendTokens(t, v, ed, rejectionThreshold)
 	expectNoneVerified(t, v, "another key", true)
 }
 
 // Once keys from a URL have verified a token, later keys from that URL are not reported as wrong.
-func TestRotationKeepsAURLVerified(t *testing.T) {
+func TestRotatedKeysAreNotReportedAsWrong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		provider := new(fakeProvider)
 		provider.keys.Store(new(keySet(ed)))
 		v := startVerifier(t, provider, Issuer{Name: iss, JWKSURL: iss + "/keys"})
 		sendTokens(t, v, ed, 1)
 
+		// Rotate the key, and send enough tokens of the old one to get unproven keys reported.
 		provider.keys.Store(new(keySet(rs)))
 		if err := v.Fetch(t.Context()); err != nil {
 			t.Fatal(err)
@@ -139,8 +148,9 @@ func TestRotationKeepsAURLVerified(t *testing.T) {
 	})
 }
 
-// The keys of an issuer without traffic are reported as wrong only for tokens that match their id and algorithm.
-func TestIdleKeyIsNotBlamed(t *testing.T) {
+// While another issuer verifies tokens, the keys of an idle issuer are reported as wrong (NoneVerified) only for
+// rejected tokens that match their id and algorithm. Other rejected tokens set NoneMatched.
+func TestIdleKeyIsReportedOnlyForTokensThatNameIt(t *testing.T) {
 	const idle, busy = iss + "/realms/idle", iss + "/realms/used"
 	v := must(NewVerifier(Config{Issuers: []Issuer{
 		{Name: idle, KeysJSON: []byte(keySet(ed))}, {Name: busy, KeysJSON: []byte(keySet(rs))},
@@ -168,6 +178,7 @@ func TestIdleKeyIsNotBlamed(t *testing.T) {
 		t.Error("NoneMatched = false after other algorithms and key ids, want true")
 	}
 
+	// Wrong signatures under the idle issuer's own key id do count.
 	sendAs(idle, forger)
 	expectNoneVerified(t, v, "tokens that name the key", true)
 }
@@ -195,6 +206,7 @@ func TestCanceledRefetchIsNotAnOutage(t *testing.T) {
 		time.Sleep(time.Minute) // virtual: the first fetch ends
 		p.keys.Store(new(keySet(ed, rs)))
 
+		// A fetch takes a second, and each caller gives up after 100 ms. Repeat until the new key is accepted.
 		raw := rs.token()
 		for range 100 {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -212,12 +224,14 @@ func TestCanceledRefetchIsNotAnOutage(t *testing.T) {
 	})
 }
 
-// LearnVerified clears the report of wrong keys only if the other instance has verified a token with the same key.
+// LearnVerified asks another verifier which keys have verified a token there. That clears a report of wrong keys only
+// if both have the same key. Ids that were not asked for are ignored.
 func TestLearnVerifiedClearsReportOnlyForSameKey(t *testing.T) {
 	const secret = "the secret of the shop"
 	busy := must(secretFilesVerifier(t, secret))
 	sendTokens(t, busy, newSigner("HS256", "", []byte(secret)), 1)
 
+	// own is the secret of the verifier that asks, and blamed says whether it is still reported afterwards.
 	for own, blamed := range map[string]bool{secret: false, secret + "\n": false, "a typo": true} {
 		v := must(secretFilesVerifier(t, own))
 		sendTokens(t, v, newSigner("HS256", "", []byte("forged")), rejectionThreshold)

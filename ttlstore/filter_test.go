@@ -13,7 +13,7 @@ func TestFilterLineSharedByTwoShardsLosesNoKey(t *testing.T) {
 	const border = 1 << 63 // the lowest Key.Hi of the second shard
 	const each = 16        // keys on each side of the border
 	s := newStore(t, Config{Shards: 2})
-	f, err := s.newFilter(0, false)
+	f, err := s.newFilter(0, false) // the smallest filter
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,12 +56,16 @@ func TestFilterRebuildHidesNoKey(t *testing.T) {
 						t.Errorf("%d shards: put() = %v, want nil", shards, err)
 						return
 					}
-					if a, b := s.Has(latest, 1), s.Has(earlier, 1); !a || !b {
-						t.Errorf("%d shards: Has(latest) = %t, Has(earlier) = %t; want both true", shards, a, b)
+					if hasLatest, hasEarlier := s.Has(latest, 1), s.Has(earlier, 1); !hasLatest || !hasEarlier {
+						t.Errorf("%d shards: Has(latest) = %t, Has(earlier) = %t; want both true",
+							shards, hasLatest, hasEarlier)
 						return
 					}
-					if a, b := s.HasHi(earlier.Hi), s.HasHi(earlier.Hi+1); !a || b {
-						t.Errorf("%d shards: HasHi(stored) = %t, HasHi(absent) = %t; want true, false", shards, a, b)
+
+					// HasHi, which looks up only the upper half of a key, stays exact too.
+					if stored, absent := s.HasHi(earlier.Hi), s.HasHi(earlier.Hi+1); !stored || absent {
+						t.Errorf("%d shards: HasHi(stored) = %t, HasHi(absent) = %t; want true, false",
+							shards, stored, absent)
 						return
 					}
 				}
@@ -85,6 +89,7 @@ func TestMayHaveEachAgreesWithMayHave(t *testing.T) {
 		f.add(r.Uint64())
 	}
 
+	// Ask about 0 to 4 random keys at once. Bit i of the result is the answer for key i.
 	seen := map[uint8]bool{}
 	for round := range 50_000 {
 		keys, n := [4]uint64{r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64()}, round%5
@@ -125,7 +130,8 @@ func TestHasHiFuncTriesEveryItemWithTheHi(t *testing.T) {
 	}
 }
 
-// Data that is read during a write may be inconsistent, so HasHiFunc then returns true whatever match would say.
+// HasHiFunc may give a false positive, but must never miss an item. Data that is read during a write may be
+// inconsistent, so it then returns true whatever match would say.
 func TestHasHiFuncIsTrueDuringAWrite(t *testing.T) {
 	const hi = 7
 	s := storeWithSameHi(t, hi, 3*bucketSlots)

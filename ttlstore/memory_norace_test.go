@@ -26,11 +26,13 @@ func TestStoreAtMaxBytesRefusesNewKeys(t *testing.T) {
 				break
 			}
 		}
+		// minBytes is 16 MiB, and an item takes about 55 bytes, so far more than 100 000 should fit.
 		if s.Stats().Bytes > minBytes || n < 100_000 {
 			t.Fatalf("Heap=%t: full at %d items in %d bytes, want at least 100000 in at most %d",
 				heap, n, s.Stats().Bytes, minBytes)
 		}
 
+		// All items are still there, and an update of one succeeds.
 		s.checkInvariants(t)
 		for i := range n {
 			if it, ok := s.Lookup(key(i), 1); !ok || it.Data[0] != uint64(i) {
@@ -58,6 +60,7 @@ func TestChurnDoesNotGrowMemory(t *testing.T) {
 		return least
 	}
 
+	// Each round adds new items and sweeps them all. bytes is the baseline, measured after a third of the rounds.
 	var bytes, got int64
 	for round := range rounds {
 		now := uint32(round * 10_000)
@@ -78,6 +81,8 @@ func TestChurnDoesNotGrowMemory(t *testing.T) {
 	if got > bytes*3/2 || s.Stats().Items != 0 {
 		t.Fatalf("in the end Bytes = %d, Items = %d; want at most 1.5 times %d, and 0", got, s.Stats().Items, bytes)
 	}
+
+	// No hash table slot still points to an item.
 	for n := range s.tables {
 		for _, w := range s.tables[n].Load().slots {
 			if w&itemNumberMask != 0 {
@@ -94,6 +99,7 @@ func TestMemoryIsReturnedWhenFewItemsRemain(t *testing.T) {
 	for _, left := range []int{0, 1, 1000} {
 		s := newStore(t, Config{})
 		const n = 300_000
+		// left items, evenly spread, live until time 1000. All others expire after time 100.
 		for i := range n {
 			deadline := uint32(100)
 			if left > 0 && i%(n/left) == 0 {
@@ -120,6 +126,7 @@ func TestMemoryIsReturnedWhenFewItemsRemain(t *testing.T) {
 			t.Errorf("Items = %d, Bytes = %d; want %d and less than a third of %d", st.Items, bytes, left, full)
 		}
 
+		// The remaining items have survived the compaction.
 		for i := 0; left > 0 && i < n; i += n / left {
 			if it, ok := s.Lookup(key(i), 102); !ok || it.Data[0] != uint64(i) {
 				t.Fatalf("Lookup(key %d) = %v, %t; want the item with data %d", i, it, ok, i)

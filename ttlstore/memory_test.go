@@ -31,8 +31,8 @@ func TestHeapStoreIsCollected(t *testing.T) {
 	t.Fatal("the store is still in memory after 100 garbage collections, want it collected")
 }
 
-// Items usually expire over several sweeps, and an idle process collects no garbage of its own accord. The sweeps
-// alone must return the memory.
+// When items expire over several sweeps, the sweeps alone return two thirds of the memory. The test never calls
+// runtime.GC, because an idle process would not collect garbage either.
 func TestMemoryFallsAfterGradualExpiry(t *testing.T) {
 	const items, sweeps = 200_000, 4
 	s := newStore(t, Config{})

@@ -112,7 +112,7 @@ func (s *Store) checkInvariants(t interface {
 			}
 		}
 		if len(seen) != sh.itemCount || sh.itemCount+free != int(sh.nextItemNumber) || sh.itemCount > table.capacity() {
-			t.Fatalf("shard %d: used = %d, want it to equal the %d slots and %d items minus %d free, and at most %d",
+			t.Fatalf("shard %d: itemCount = %d, want the %d slots and %d items minus %d free, and at most %d",
 				n, sh.itemCount, len(seen), sh.nextItemNumber, free, table.capacity())
 		}
 		items += sh.itemCount
@@ -145,6 +145,16 @@ func TestStoreAgreesWithAMap(t *testing.T) {
 		}
 		now, latest := uint32(1000), uint32(1000)
 
+		// agrees reports whether the store's answer for k, the item got if found is true, fits the model.
+		agrees := func(k Key, got Item, found bool) bool {
+			want, held := live(k, now)
+			if found {
+				return held && got == want
+			}
+			mayBeFreed := want.Deadline < latest
+			return !held || mayBeFreed
+		}
+
 		// Each step moves the clock, sweeps, or updates a key.
 		keys := rapid.IntRange(0, 400)
 		for range rapid.IntRange(1, 400).Draw(t, "steps") {
@@ -161,18 +171,20 @@ func TestStoreAgreesWithAMap(t *testing.T) {
 				}
 			default:
 				k, deadline := key(keys.Draw(t, "key")), now+uint32(rapid.IntRange(0, 50).Draw(t, "ttl"))
+				// A limited update may not use the reserve. If keep is false, the update stores nothing.
 				limited, keep := rapid.Bool().Draw(t, "limited"), rapid.IntRange(0, 9).Draw(t, "keep") > 0
 				want, held := live(k, now)
 				made := Item{Key: k, Deadline: deadline, Data: [3]uint64{rapid.Uint64().Draw(t, "data")}}
 				err := s.Update(k, now, limited, func(old Item, ok bool) (Item, bool) {
-					if ok && (!held || old != want) || !ok && held && want.Deadline >= latest {
+					if !agrees(k, old, ok) {
 						t.Fatalf("Update passed %+v, %v to its function; want %+v, %v", old, ok, want, held)
 					}
 					return made, keep
 				})
 				switch {
 				case errors.Is(err, ErrFull):
-					if !keep || held && want.Deadline >= latest {
+					overwrites := held && want.Deadline >= latest
+					if !keep || overwrites {
 						t.Fatalf("Update that adds no item = %v, want nil", err)
 					}
 					room := limit
@@ -200,7 +212,7 @@ func TestStoreAgreesWithAMap(t *testing.T) {
 			k := key(i)
 			it, ok := s.Lookup(k, now)
 			want, held := live(k, now)
-			if ok && (!held || it != want) || !ok && held && want.Deadline >= latest {
+			if !agrees(k, it, ok) {
 				t.Fatalf("Lookup(key %d) = %+v, %v; want %+v, %v", i, it, ok, want, held)
 			}
 			if s.Has(k, now) != ok {
@@ -208,6 +220,7 @@ func TestStoreAgreesWithAMap(t *testing.T) {
 			}
 		}
 
+		// Range visits all items, in key order.
 		var ranged []Item
 		s.Range(Key{}, func(it Item) bool { ranged = append(ranged, it); return true })
 		sorted := slices.IsSortedFunc(ranged, func(a, b Item) int { return a.Compare(b.Key) })
@@ -232,7 +245,7 @@ func grownStore(t *testing.T, n int) *Store {
 	return s
 }
 
-// While and after a store grows, every kind of lookup finds exactly the stored items.
+// While and after a store grows, lookups find exactly the stored items, until their deadline of 100.
 func TestGrowthLosesNoItem(t *testing.T) {
 	const n = 100_000
 	s := grownStore(t, n)
@@ -247,7 +260,9 @@ func TestGrowthLosesNoItem(t *testing.T) {
 		p := []Probe{{Key: k}}
 		s.Prepare(p)
 		it, ok := s.LookupProbe(&p[0], 100)
-		if want := i < n; out[i] != want || ok != want || ok && it.Data[0] != uint64(i) {
+		want := i < n
+		wrongData := ok && it.Data[0] != uint64(i)
+		if out[i] != want || ok != want || wrongData {
 			t.Fatalf("key %d: HasBatch = %t, LookupProbe = %v, %t; want %t, with its data", i, out[i], it, ok, want)
 		}
 		if s.Has(k, 101) {
@@ -255,6 +270,7 @@ func TestGrowthLosesNoItem(t *testing.T) {
 		}
 	}
 
+	// The store did grow, and its hash tables and Bloom filter (LookupBytes) take at most 16 bytes per item.
 	st := s.Stats()
 	if st.Items != n || st.Grows == 0 || st.LookupBytes > 16*n || st.Bytes < st.LookupBytes {
 		t.Fatalf("Stats() = %+v, want %d items, growth, and LookupBytes within 16 per item and Bytes", st, n)
@@ -275,6 +291,7 @@ func TestSweptStoreReusesItsMemory(t *testing.T) {
 		t.Fatalf("Stats() after the sweep = %+v, want no items and LookupBytes of at most 64 KiB", before)
 	}
 
+	// Refill the store with other keys.
 	for i := range n {
 		mustPut(t, s, key(n+i), putArgs{deadline: 200, now: 101, data: 1})
 	}
@@ -283,7 +300,8 @@ func TestSweptStoreReusesItsMemory(t *testing.T) {
 	}
 }
 
-// After Expect, tables grow far less often, and take at most twice the memory. A negative count does no harm.
+// Expect presizes a store for a number of items. Tables then grow less than a quarter as often, and take at most twice
+// the memory. A negative number does not inflate the memory either.
 func TestExpectAvoidsRepeatedGrowth(t *testing.T) {
 	const items = 20_000
 
@@ -366,7 +384,7 @@ func TestUpdateDoesNotSeeAnExpiredItem(t *testing.T) {
 		}
 		return Item{Deadline: 600}, true
 	})
-	if err != nil || s.Stats().Items != 2 {
+	if err != nil || s.Stats().Items != 2 { // still key(2) and key(3)
 		t.Errorf("Update() = %v and leaves %d items, want nil and 2", err, s.Stats().Items)
 	}
 }
@@ -422,6 +440,7 @@ func TestSkewedKeysAreFound(t *testing.T) {
 		mustPut(t, s, Key{1 << 60, uint64(i) << 30}, putArgs{deadline: 10, now: 1})
 	}
 
+	// checkInvariants looks up every item in its table, including the 300 that share a bucket.
 	s.checkInvariants(t)
 	for i := range 20_000 {
 		if !s.Has(Key{uint64(i), key(i).Lo}, 1) {
@@ -453,6 +472,7 @@ func TestAllBitsOfAKeyAreCompared(t *testing.T) {
 	for i := range filter.block.words {
 		filter.block.words[i] = ^uint64(0)
 	}
+	// These keys differ from k in two bits, so they were not stored above.
 	if s.Has(Key{k.Hi ^ 3, k.Lo}, 1) || s.Has(Key{k.Hi, k.Lo ^ 3}, 1) {
 		t.Fatal("Has(an absent key) with a saturated filter = true, want false")
 	}
@@ -508,6 +528,7 @@ func TestConcurrentLookupsFindEveryStoredItem(t *testing.T) {
 	for w := range writers {
 		wg.Go(func() {
 			for i := range rounds {
+				// The writer's number in the upper bits keeps its keys apart. Bit 50 marks the short-lived ones.
 				k := key(w<<32 | i)
 				s.Ahead([]Key{k, key(1<<50 | w<<32 | i)})
 				if err := put(s, k, putArgs{deadline: 1000, now: 3, data: uint64(i)}); err != nil {
@@ -549,7 +570,10 @@ func TestConcurrentLookupsFindEveryStoredItem(t *testing.T) {
 						t.Errorf("Lookup(item %d of %d stored) = false, want true", i, n)
 						return
 					}
-					if d := it.Data; d[0] != d[1] || d[1] != d[2] || d[0] != uint64(i) && d[0] != uint64(i)+1 {
+					d := it.Data
+					torn := d[0] != d[1] || d[1] != d[2]
+					wasWritten := d[0] == uint64(i) || d[0] == uint64(i)+1
+					if torn || !wasWritten {
 						t.Errorf("Lookup(item %d) has the data %v, want three times %d or %d", i, d, i, i+1)
 						return
 					}
@@ -607,7 +631,9 @@ func TestLookupNeverReturnsATornItem(t *testing.T) {
 
 	for range 300_000 {
 		it, ok := s.Lookup(k, 1)
-		if d := it.Data; !ok || d[0] != d[1] || d[1] != d[2] || it.Deadline != 1000+uint32(d[0]%1000) {
+		counter := it.Data[0]
+		fromOneWrite := it.Data == [3]uint64{counter, counter, counter} && it.Deadline == 1000+uint32(counter%1000)
+		if !ok || !fromOneWrite {
 			t.Errorf("Lookup() = %+v, %t; want an item whose fields come from one write", it, ok)
 			break
 		}
@@ -622,6 +648,7 @@ func TestStalledReaderKeepsItsTable(t *testing.T) {
 	for i := range 100 {
 		mustPut(t, s, key(i), putArgs{deadline: 1000, now: 1, data: uint64(i)})
 	}
+	// Hold on to the current table and filter, as a reader does that stalls in the middle of a lookup.
 	old, filter := s.tables[0].Load(), s.filter.Load()
 
 	// Replace the table and the filter many times, collect the garbage, and reuse the freed memory.
@@ -639,6 +666,7 @@ func TestStalledReaderKeepsItsTable(t *testing.T) {
 		mustPut(t, s, key(100_000+i), putArgs{deadline: 1000, now: 3})
 	}
 
+	// The old table and filter still have the first 100 items.
 	for i := range 100 {
 		if !bloom.SegmentHas(filter.line(key(i).Hi), key(i).Hi) {
 			t.Fatalf("old filter: SegmentHas(key %d) = false, want true", i)
@@ -671,7 +699,7 @@ func TestRangeStartsAtTheGivenKey(t *testing.T) {
 		var got []Key
 		s.Range(keys[from], func(it Item) bool { got = append(got, it.Key); return true })
 		if !slices.Equal(got, keys[from:]) {
-			t.Fatalf("Range(from key %d) gave %d keys, want the last %d in order", from, len(got), len(keys)-from)
+			t.Fatalf("Range(from key %d) gave the keys %x, want %x", from, got, keys[from:])
 		}
 	}
 }
@@ -707,7 +735,7 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 	}
 }
 
-// A store does not allocate memory for MaxItems in advance.
+// An empty store takes at most 4 MiB: it allocates nothing in advance for the default MaxItems of 100 million.
 func TestEmptyStoreIsSmall(t *testing.T) {
 	if s := newStore(t, Config{}); s.Stats().Bytes > 4<<20 {
 		t.Errorf("Stats().Bytes = %d, want at most 4 MiB", s.Stats().Bytes)
@@ -780,7 +808,8 @@ func FuzzOperations(f *testing.F) {
 	})
 }
 
-// Put may use the reserve, and replaces an item even in a full store and with an earlier deadline.
+// Put fills a store up to MaxItems, including the part that Config.Reserve withholds from limited updates. A full store
+// refuses a new key, but Put still replaces an item, even by one with an earlier deadline.
 func TestPutRefusesOnlyNewKeysInAFullStore(t *testing.T) {
 	s := newStore(t, Config{MaxItems: 2, Reserve: 1})
 	for _, step := range []struct {
@@ -796,8 +825,11 @@ func TestPutRefusesOnlyNewKeysInAFullStore(t *testing.T) {
 		if err := s.Put(step.item, 10); !errors.Is(err, step.want) {
 			t.Fatalf("%s: Put() = %v, want %v", step.name, err, step.want)
 		}
-		if got, ok := s.Lookup(step.item.Key, 10); ok != (step.want == nil) || ok && got != step.item {
-			t.Errorf("%s: Lookup() = %v, %t; want %v exactly if Put succeeded", step.name, got, ok, step.item)
+		got, found := s.Lookup(step.item.Key, 10)
+		wantFound := step.want == nil
+		wrongItem := found && got != step.item
+		if found != wantFound || wrongItem {
+			t.Errorf("%s: Lookup() = %v, %t; want %v exactly if Put succeeded", step.name, got, found, step.item)
 		}
 	}
 }

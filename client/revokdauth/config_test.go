@@ -54,7 +54,7 @@ func TestSecretFileIsReadInAnyEncoding(t *testing.T) {
 		t.Errorf("Verify with a newline in Secret = %v, want ErrInvalidToken", err)
 	}
 
-	// Each key is a text that the error must contain.
+	// New refuses these settings. Each map key is a text that the error must contain.
 	good := filepath.Join(dir, "LF")
 	for says, cfg := range map[string]revokdauth.Config{
 		"cannot read the file in " + dir: {SecretFile: filepath.Join(dir, "absent.txt")},

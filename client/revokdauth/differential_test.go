@@ -458,6 +458,8 @@ func TestCachedCheckOnNodeStillProvidesToken(t *testing.T) {
 		payload, kid := s.Token()
 		sampled = kid + string(payload)
 	}
+
+	// Sign a token with the key whose id is "k1". The header has no kid, so the cache must remember that id.
 	claims := fmt.Sprintf(`{"sub":"alice","iat":%d}`, w.clock.Now().Unix())
 	q := service.CheckRequest{Token: sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)}
 
@@ -484,6 +486,7 @@ func TestCacheOfCheckIsNotTrustedElsewhere(t *testing.T) {
 	w := newWorld(t, 0)
 	now := time.Now().Unix()
 	claims := fmt.Sprintf(`{"sub":"alice","iat":%d,"exp":%d}`, now-60, now+600)
+	// The token is signed with another secret than the one that the verifier has.
 	forged := sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)
 	v := must(New(w.client, Config{Secret: secretOf(2)}))
 
@@ -496,6 +499,7 @@ func TestCacheOfCheckIsNotTrustedElsewhere(t *testing.T) {
 		}
 	}
 
+	// A second cluster revokes the user. Its client shares the process-wide cache of Check with the first one.
 	other := newWorld(t, 0)
 	other.write(revocation.Request{Match: matchOf("sub", "alice")})
 	if _, err := Check(t.Context(), other.client, forged); !errors.Is(err, client.ErrRevoked) {

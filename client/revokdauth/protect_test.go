@@ -96,10 +96,10 @@ var protections = map[string]func(*client.Client, revokdauth.Config) call{
 // three times, so that the cache answers too.
 func (c call) expect(t *testing.T, what, raw string, want int) {
 	t.Helper()
-	for range 3 {
-		passed := false
-		if got := c(raw, "", func(context.Context) { passed = true }); got != want || passed != (want == 200) {
-			t.Errorf("%s: status %d, want %d; the handler ran: %v", what, got, want, passed)
+	for attempt := range 3 {
+		passed, wantPassed := false, want == 200
+		if got := c(raw, "", func(context.Context) { passed = true }); got != want || passed != wantPassed {
+			t.Errorf("%s, request %d: status %d, want %d; the handler ran: %v", what, attempt+1, got, want, passed)
 			return
 		}
 	}
@@ -130,6 +130,7 @@ func TestStatusFollowsVerdict(t *testing.T) {
 			c.expect(t, "a good token", raw, 200)
 		}
 
+		// Revoke one of the accepted tokens, and let another expire.
 		must(n.Logout(t.Context(), revoked))
 		time.Sleep(2 * time.Second) // virtual: a short-lived token expires
 		payload := func(raw string) string { return strings.Split(raw, ".")[1] }
@@ -143,10 +144,13 @@ func TestStatusFollowsVerdict(t *testing.T) {
 			c.expect(t, what, raw, 401)
 		}
 		c.expect(t, "a good token", good, 200)
+
+		// A consistency token names writes that the check must see. If it is unreadable, the verdict is unknown.
 		if got := c(good, strings.Repeat("x", 4096), func(context.Context) {}); got != 503 {
 			t.Errorf("status with an unreadable consistency token = %d, want 503", got)
 		}
 
+		// In an outage, the client can be sure only of the revocations that it has already received.
 		n.Outage()
 		c.expect(t, "a good token in an outage", good, 503)
 		c.expect(t, "a revoked token in an outage", revoked, 401)
@@ -165,8 +169,9 @@ func TestFailOpenAcceptsTokensInOutage(t *testing.T) {
 	}, revokdtest.WithClient(client.Config{OnUnknown: client.Allow()}))
 }
 
-// A client in Filter mode does not hold all revocations in memory, so the token cache must not accept a token by
-// itself. Such a client makes no [revocation.Summary] of a token, which the cache would need for that.
+// In Filter mode, a client makes no [revocation.Summary] of a token, and refuses a cached token after its logout. A
+// summary would let the cache accept the token by itself, which is unsafe because such a client does not hold all
+// revocations in memory.
 func TestCacheDoesNotAnswerInFilterMode(t *testing.T) {
 	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
 		raw := n.Token("alice")
@@ -192,6 +197,7 @@ func TestLogoutsEndTheRightSessions(t *testing.T) {
 			{logout: revokdauth.LogoutEverywhere, this: 401, other: 401},
 			{logout: revokdauth.LogoutOtherDevices, this: 200, other: 401},
 		} {
+			// Each call of Token begins a new session. The case's index serves as the user's id.
 			this, other, otherUser := n.Token(i), n.Token(i), n.Token("stranger")
 			for _, raw := range []string{this, other, otherUser} {
 				c.expect(t, "before the logout", raw, 200)
@@ -241,11 +247,14 @@ func TestHandlerGetsUserAndClaimsOfItsToken(t *testing.T) {
 			if decoded.Name != want || err != nil {
 				t.Errorf("Decode gives the name %q, %v; want %q, nil", decoded.Name, err, want)
 			}
+
+			// Printing the context must not leak the token.
 			if printed := fmt.Sprint(ctx); strings.Contains(printed, "eyJ") { // how each JWT begins
 				t.Errorf("fmt.Sprint(ctx) = %q, want no token in it", printed)
 			}
 		}
 
+		// A context that belongs to no request has neither a user nor claims.
 		ctx := t.Context()
 		if revokdauth.User(ctx) != "" || revokdauth.Claims(ctx) != nil || revokdauth.Decode(ctx, new(any)) == nil {
 			t.Errorf("outside a request: User = %q, Claims = %v, Decode = %v; want no user, no claims and an error",
@@ -330,6 +339,9 @@ func TestInnerClaimsWin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, key := revokdtest.New(t), new(revocation.Claims)
 		raw, cfg := n.Token("alice"), revokdauth.Config{Secret: n.Secret}
+
+		// key stands for the claims of an API key, which outer middleware has accepted. Accept a JWT after it, in each
+		// of the four ways.
 		outer := revokdhttp.NewContext(t.Context(), key)
 		r, w := httptest.NewRequestWithContext(outer, http.MethodGet, "/", nil), httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer "+raw)
@@ -496,6 +508,7 @@ func TestLogNamesTheSetting(t *testing.T) {
 			t.Errorf("the log after a forged token is %q, want no advice about Config", log)
 		}
 
+		// Each of these genuine tokens needs a setting that the service lacks. expect sends each three times.
 		c.expect(t, "no exp", n.Token("alice", revokdtest.Claims{"exp": nil}), 401)
 		c.expect(t, "a kid", signed(jwt.SigningMethodHS256, n.Secret, "k1"), 401)
 		for _, field := range []string{"Config.AllowNoExpiry", "Config.KeyID"} {
@@ -575,10 +588,13 @@ func TestKeySetIsRefreshedUntilClose(t *testing.T) {
 			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true,
 			HTTPClient: &http.Client{Transport: set},
 		}
+
+		// New fails while the URL serves no keys.
 		if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, token.ErrKeysUnavailable) {
 			t.Fatalf("New while the key set is down = %v, want ErrKeysUnavailable", err)
 		}
 
+		// Once a key is published, its tokens pass.
 		old, next := ed25519.NewKeyFromSeed(make([]byte, 32)), ed25519.NewKeyFromSeed([]byte(strings.Repeat("n", 32)))
 		set.publish("old", old)
 		c := protections["http"](n.Client, cfg)
@@ -595,6 +611,7 @@ func TestKeySetIsRefreshedUntilClose(t *testing.T) {
 		c.expect(t, "a removed key", first, 401)
 		c.expect(t, "the new key", second, 200)
 
+		// After Close, requests get 503, and no new verifier can be made.
 		if err := n.Close(); err != nil {
 			t.Fatalf("Close: %v", err)
 		}

@@ -113,6 +113,7 @@ func TestUserIsKnownOnceANodeAnswers(t *testing.T) {
 		t.Errorf("LogoutEverywhere without a node = %v, want ErrUnavailable", err)
 	}
 
+	// Reconnect. The node now says that uid names the user.
 	n.Restore()
 	for range 3 { // also from the cache
 		verified, checked := must(v.Verify(t.Context(), raw)), must(revokdauth.Check(t.Context(), c, raw))

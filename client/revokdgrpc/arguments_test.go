@@ -110,6 +110,7 @@ func TestClientSurvivesBadArguments(t *testing.T) {
 			continue
 		}
 
+		// Calls that take a Client are tried in both of its modes.
 		modes := map[string]client.Mode{"full": client.Full}
 		if slices.Contains(slices.Collect(fn.Type().Ins()), receivers["client.Client"]) {
 			modes["filter"] = client.Filter

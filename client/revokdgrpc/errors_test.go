@@ -59,7 +59,8 @@ func wantStatus(t *testing.T, what string, err error, want int) {
 	}[want]
 	got := revokdgrpc.RefusalOf(err)
 	s := status.Convert(got)
-	if s.Code() != code || (len(s.Details()) > 0) != (want == 503) || !errors.Is(got, err) {
+	hasRetryInfo, wantRetryInfo := len(s.Details()) > 0, want == 503
+	if s.Code() != code || hasRetryInfo != wantRetryInfo || !errors.Is(got, err) {
 		t.Errorf("%s: revokdgrpc.RefusalOf(%v) = %v with %v, want %v", what, err, got, s.Details(), code)
 	}
 	if strings.Contains(r.Description+s.Message(), "secret") {
@@ -115,11 +116,15 @@ func TestEachSentinelHasItsResponse(t *testing.T) {
 	for name, r := range rows {
 		wantStatus(t, name, fmt.Errorf("secret: %w", r.err), r.status)
 	}
+
+	// The table must cover every error that the source exports.
 	for _, name := range exportedErrors() {
 		if rows[name].err == nil {
 			t.Errorf("%s has no row here, and needs one in the comment of package client too", name)
 		}
 	}
+
+	// No error gives no refusal.
 	if err := revokdgrpc.RefusalOf(nil); err != nil {
 		t.Errorf("revokdgrpc.RefusalOf(nil) = %v, want nil", err)
 	}
@@ -211,6 +216,7 @@ func TestWriteErrorsSayWhetherRetryHelps(t *testing.T) {
 		}
 		seen[what] = true
 
+		// Make all writes fail with this refusal, encoded as a node would send it.
 		var code connect.Code
 		if err := code.UnmarshalText([]byte(r.Code)); err != nil {
 			t.Fatalf("UnmarshalText: %v", err)
@@ -292,10 +298,13 @@ func TestMistakesGive500AndOutage503(t *testing.T) {
 		} {
 			wantStatus(t, what, err, 500)
 		}
+
+		// The error of Decode still wraps its cause.
 		if _, ok := errors.AsType[*json.UnmarshalTypeError](decoded); !ok {
 			t.Errorf("Decode into an int = %v, want an UnmarshalTypeError", decoded)
 		}
 
+		// Accept a request, and cut the connection to the node before its logout.
 		ctx := request(n.Token("eve"))
 		n.Cut()
 		wantStatus(t, "an outage", errorOf(revokdauth.Logout(ctx)), 503)

@@ -19,7 +19,7 @@ import (
 // PassOnUnary and PassOnStream send the consistency token of the caller's context, and it reaches the server's check
 // and handler. The check here fails without it, which gives Unavailable.
 func TestConsistencyTokenReachesServer(t *testing.T) {
-	after := strings.Repeat("x", 60)
+	after := strings.Repeat("x", 60) // stands for a consistency token, which names writes that a check must see
 	e := newEnv()
 	e.cfg.Allow = nil
 	e.cfg.AllowContext = func(ctx context.Context, _ *revocation.Claims) error {
@@ -56,7 +56,7 @@ func TestConsistencyTokenReachesServer(t *testing.T) {
 
 // The handler of a stream that needs no JWT gets the consistency token too, so that it can pass it on.
 func TestSkippedStreamGetsConsistencyToken(t *testing.T) {
-	after := strings.Repeat("x", 60)
+	after := strings.Repeat("x", 60) // stands for a consistency token, which names writes that a check must see
 	e := newEnv()
 	e.cfg.Skip = func(string) bool { return true }
 	e.stream = func(s grpc_health_v1.Health_WatchServer) error {

@@ -33,10 +33,10 @@ func (i interceptor) call(raw, after string, method func(context.Context)) codes
 // times, so that the cache answers too.
 func (i interceptor) expect(t *testing.T, what, raw string, want codes.Code) {
 	t.Helper()
-	for range 3 {
-		ran := false
-		if got := i.call(raw, "", func(context.Context) { ran = true }); got != want || ran != (want == codes.OK) {
-			t.Errorf("%s: the call ends with %v, want %v; the method ran: %v", what, got, want, ran)
+	for attempt := range 3 {
+		ran, wantRan := false, want == codes.OK
+		if got := i.call(raw, "", func(context.Context) { ran = true }); got != want || ran != wantRan {
+			t.Errorf("%s: call %d ends with %v, want %v; the method ran: %v", what, attempt+1, got, want, ran)
 			return
 		}
 	}
@@ -110,15 +110,19 @@ func TestCodeFollowsVerdict(t *testing.T) {
 	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
 		good, revoked := n.Token("alice"), n.Token("bob")
 		i.expect(t, "before the logout", revoked, codes.OK)
+		// Log out from within a call. That cancels the context of a stream, which must not interrupt the logout.
 		i.call(revoked, "", func(ctx context.Context) { must(revokdauth.Logout(context.WithoutCancel(ctx))) })
 		for what, raw := range map[string]string{"no token": "", "garbage": "a.b.c", "revoked": revoked} {
 			i.expect(t, what, raw, codes.Unauthenticated)
 		}
 		i.expect(t, "a good token", good, codes.OK)
+
+		// A consistency token names writes that the check must see. If it is unreadable, the verdict is unknown.
 		if got := i.call(good, strings.Repeat("x", 4096), func(context.Context) {}); got != codes.Unavailable {
 			t.Errorf("with a consistency token that cannot be read: %v, want Unavailable", got)
 		}
 
+		// In an outage, the client can be sure only of the revocations that it has already received.
 		n.Outage()
 		i.expect(t, "a good token in an outage", good, codes.Unavailable)
 		i.expect(t, "a revoked token in an outage", revoked, codes.Unauthenticated)
@@ -158,6 +162,8 @@ func TestFailOpenAcceptsTokensInOutage(t *testing.T) {
 // A method gets the user, the claims and the consistency tokens, also behind an interceptor for another credential.
 func TestMethodGetsUserAndClaims(t *testing.T) {
 	eachInterceptor(t, func(t *testing.T, n *revokdtest.Node, i interceptor) {
+		// key stands for the claims of an API key, which an outer interceptor has accepted. The logout of bob only
+		// supplies a real consistency token.
 		key, after := new(revocation.Claims), must(n.Logout(t.Context(), n.Token("bob"))).After
 		behind := interceptor(func(ctx context.Context, raw string, method func(context.Context)) error {
 			return i(revokdgrpc.NewContext(revokdhttp.NewContext(ctx, key), key), raw, method)

@@ -196,7 +196,7 @@ func TestUnaryMapsFailuresToCodes(t *testing.T) {
 			t.Errorf("%s: Check = %v, want %v without the text of the cause", c.name, err, c.code)
 		}
 		outerErr := e.lastErr.Load().(struct{ error }).error
-		if !errors.Is(outerErr, c.cause) || c.cause == nil && outerErr != nil {
+		if !errors.Is(outerErr, c.cause) {
 			t.Errorf("%s: an outer interceptor is told %v, want %v", c.name, outerErr, c.cause)
 		}
 
@@ -204,12 +204,14 @@ func TestUnaryMapsFailuresToCodes(t *testing.T) {
 		for _, d := range s.Details() {
 			retry, _ = d.(*errdetails.RetryInfo)
 		}
-		if (retry != nil) != (c.code == codes.Unavailable) ||
-			retry != nil && retry.GetRetryDelay().AsDuration() != 3*time.Second {
+		hasRetry, wantRetry := retry != nil, c.code == codes.Unavailable
+		wrongDelay := hasRetry && retry.GetRetryDelay().AsDuration() != 3*time.Second // newEnv's RetryAfter
+		if hasRetry != wantRetry || wrongDelay {
 			t.Errorf("%s: RetryInfo = %v, want 3 s with Unavailable, and none otherwise", c.name, retry)
 		}
 	}
 
+	// newEnv exempts List through Config.Skip, so it passes without a token.
 	if _, err := api.List(t.Context(), &grpc_health_v1.HealthListRequest{}); err != nil {
 		t.Errorf("List, which needs no token = %v, want nil", err)
 	}
@@ -218,6 +220,7 @@ func TestUnaryMapsFailuresToCodes(t *testing.T) {
 // Once the token of a stream is revoked, its next message is not sent, and the stream ends with Unauthenticated.
 func TestRevokedStreamSendsNoMore(t *testing.T) {
 	e := newEnv()
+	// The handler sends until that fails. The token is revoked after the first message.
 	e.stream = func(s grpc_health_v1.Health_WatchServer) error {
 		for {
 			if err := s.Send(&grpc_health_v1.HealthCheckResponse{}); err != nil {

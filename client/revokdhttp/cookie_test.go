@@ -114,7 +114,8 @@ func TestLogoutClearsCookie(t *testing.T) {
 	}
 }
 
-// A user whose logout has failed needs the cookie to try again.
+// A failed logout leaves the cookie in the browser, because the user needs it to try again. A successful retry clears
+// it.
 func TestFailedLogoutKeepsCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
@@ -125,8 +126,11 @@ func TestFailedLogoutKeepsCookie(t *testing.T) {
 		})
 		loggedIn(t, n.Token("bob")).want("an unconfirmed logout", protect(n, notConfirmed, session), 503, "session")
 
+		// A GET logs nobody out, so it leaves the cookie alone.
 		token := n.Token("ann")
 		wantNoSetCookie(t, "GET", send(logout, http.MethodGet, "Cookie: session="+token))
+
+		// A logout fails while the node is unreachable, and succeeds afterwards.
 		b := loggedIn(t, token)
 		n.Cut()
 		b.want("a logout without a node", logout, 503, "session")
@@ -137,7 +141,7 @@ func TestFailedLogoutKeepsCookie(t *testing.T) {
 
 // A rejection clears the cookie of a token that counts as revoked. The cookie stays if the token is unknown, or may be
 // good for another route, such as a renewal.
-func TestRejectionClearsCookie(t *testing.T) {
+func TestRejectionClearsOnlyRevokedCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		with := func(claim string, value any) string { return n.Token("ann", revokdtest.Claims{claim: value}) }
@@ -147,7 +151,7 @@ func TestRejectionClearsCookie(t *testing.T) {
 			token  string
 			cfg    revokdauth.Config
 			status int
-			left   string
+			left   string // the cookie that the browser still has afterwards; empty if it is cleared
 		}{
 			"revoked": {token: revoked, status: 401},
 			"too old": {token: with("iat", now-100*24*3600), status: 401}, // older than the default lifetime of 90 days
@@ -179,9 +183,12 @@ func TestRejectionClearsCookie(t *testing.T) {
 			loggedIn(t, c.token).want(name, h, c.status, c.left)
 		}
 
+		// A request without a token clears nothing.
 		h := protect(n, greet, session)
 		wantNoSetCookie(t, "no cookie", newBrowser(t).want("no cookie", h, 401, ""))
 		loggedIn(t, "").want("an empty cookie", h, 401, "session")
+
+		// In an outage, only a token that is known to be revoked loses its cookie.
 		n.Outage()
 		loggedIn(t, good).want("a good token in an outage", h, 503, "session")
 		loggedIn(t, revoked).want("a revoked token in an outage", h, 401, "")
@@ -194,6 +201,7 @@ func TestOnlyNamedRootCookieIsCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		h, value := protect(n, greet, session), "="+revokedToken(t, n)
+		// The token is revoked, so each request gets 401. The last argument names the cookie that must remain.
 		newBrowser(t, "theme=dark; Path=/", "session"+value+"; Path=/; Secure").want("two cookies", h, 401, "theme")
 		newBrowser(t, "session"+value+"; Path=/account").want("another Path", h, 401, "session")
 		newBrowser(t, "session"+value+"; Path=/; Domain=shop.example").want("a Domain", h, 401, "session")
@@ -267,7 +275,8 @@ func TestNestedMiddlewareClearsOnlyRevokedCookies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		logout := revokdhttp.LogoutHandler(revokdauth.Logout)
-		// One middleware reads the cookie, and the other the Authorization header.
+		// One middleware reads the cookie, and the other the Authorization header. The argument after each status names
+		// the cookie that must remain.
 		cookieInside := protect(n, protect(n, logout, session))
 		headerInside := protect(n, protect(n, logout), session)
 		loggedIn(t, n.Token("ann")).want("the cookie inside", cookieInside, 204, "", bearer+n.Token("proxy"))
@@ -277,6 +286,7 @@ func TestNestedMiddlewareClearsOnlyRevokedCookies(t *testing.T) {
 		token := n.Token("ann")
 		loggedIn(t, token).want("one token in both", headerInside, 204, "", bearer+token)
 
+		// If both tokens are optional and there is no cookie, the logout sends no Set-Cookie.
 		either := protect(n, protect(n, logout, session, revokdhttp.Optional()), revokdhttp.Optional())
 		w := newBrowser(t).want("only the header", either, 204, "", bearer+n.Token("ann"))
 		wantNoSetCookie(t, "only the header", w)

@@ -63,7 +63,8 @@ func TestOptionalAdmitsOnlyMissingTokens(t *testing.T) {
 		want := func(what string, h http.Handler, status int, user string, headers ...string) {
 			t.Helper()
 			w := send(h, http.MethodGet, headers...)
-			if w.Code != status || (w.Body.String() == "hello "+user) != (status == 200) {
+			greeted, wantGreeted := w.Body.String() == "hello "+user, status == 200
+			if w.Code != status || greeted != wantGreeted {
 				t.Errorf("%s: %d %q, want %d for the user %q", what, w.Code, w.Body, status, user)
 			}
 		}
@@ -96,6 +97,8 @@ func TestCallsThatNeedTokenFailForAnonymousRequest(t *testing.T) {
 	for _, mode := range []client.Mode{client.Full, client.Filter} {
 		synctest.Test(t, func(t *testing.T) {
 			n := revokdtest.New(t, revokdtest.WithClient(client.Config{Mode: mode, OnUnknown: client.Allow()}))
+
+			// Capture the context of a request that has no JWT, only a consistency token from an unrelated logout.
 			after := must(n.Logout(t.Context(), n.Token("bob"))).After
 			var ctx context.Context
 			keep := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { ctx = r.Context() })
@@ -106,12 +109,16 @@ func TestCallsThatNeedTokenFailForAnonymousRequest(t *testing.T) {
 				t.Errorf("Claims = %v, User = %q, After = %q, want only the consistency token",
 					claims, revokdauth.User(ctx), client.After(ctx))
 			}
+
+			// Calls that take the context report that it has no token.
 			_, logout := revokdauth.LogoutEverywhere(ctx)
 			for name, err := range map[string]error{"Decode": revokdauth.Decode(ctx, new(any)), "logout": logout} {
 				if !errors.Is(err, revokdauth.ErrNoToken) {
 					t.Errorf("%s = %v, want ErrNoToken", name, err)
 				}
 			}
+
+			// Checks treat its nil claims as revoked.
 			for name, err := range map[string]error{
 				"Allow": n.Allow(claims), "AllowContext": n.AllowContext(ctx, claims),
 				"AllowNow":   n.AllowNow(ctx, claims),
@@ -158,12 +165,14 @@ func TestLogoutHandlerEndsTheRightSessions(t *testing.T) {
 			this, other := bearer+n.Token(name), bearer+n.Token(name)
 			want := func(what string, w *httptest.ResponseRecorder, status int) {
 				t.Helper()
-				if w.Code != status || (w.Header().Get("Allow") != "") != (status == 405) {
+				hasAllow, wantAllow := w.Header().Get("Allow") != "", status == 405
+				if w.Code != status || hasAllow != wantAllow {
 					t.Errorf("%s, %s: status %d with the headers %v, want %d, and Allow only with 405",
 						name, what, w.Code, w.Header(), status)
 				}
 			}
 
+			// Refused requests leave both sessions valid.
 			for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace} {
 				want(method, send(logout, method, this), 405)
 			}
@@ -187,7 +196,8 @@ func TestFailedLogoutGets5xxAndIsLogged(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		n, login := revokdtest.New(t), revokdtest.New(t)
-		cfg := revokdauth.Config{Secret: login.Secret} // which n does not have
+		// The service accepts the tokens of login. The node n lacks that secret, so it refuses to log them out.
+		cfg := revokdauth.Config{Secret: login.Secret}
 		logout := must(revokdhttp.Protect(n.Client, cfg))(revokdhttp.LogoutHandler(revokdauth.Logout))
 		if w := send(logout, http.MethodPost, bearer+login.Token("ann")); w.Code != 500 {
 			t.Errorf("a logout with a wrong key at the node: %d %s, want 500", w.Code, w.Body)
@@ -198,6 +208,8 @@ func TestFailedLogoutGets5xxAndIsLogged(t *testing.T) {
 			t.Errorf("a logout in an outage: %d %s, want 503", w.Code, w.Body)
 		}
 	})
+
+	// Every JWT here begins with "eyJ".
 	if text := logged.String(); !strings.Contains(text, "signature is wrong") || strings.Contains(text, "eyJ") {
 		t.Errorf("the log is %q, want the cause and no token", text)
 	}

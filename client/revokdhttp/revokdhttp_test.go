@@ -159,7 +159,8 @@ func TestEachFailureHasItsResponse(t *testing.T) {
 				}
 			}
 
-			if !errors.Is(reported, c.cause) || c.cause == nil && reported != nil {
+			// The error that OnError got matches the cause, and no unrelated sentinel.
+			if !errors.Is(reported, c.cause) {
 				t.Errorf("OnError got %v, want %v", reported, c.cause)
 			}
 			for _, other := range []error{
@@ -180,11 +181,11 @@ func TestTwoAuthorizationHeadersAreRefused(t *testing.T) {
 	w := httptest.NewRecorder()
 	wrap(t, fakeConfig()).ServeHTTP(w, r)
 	if w.Code != http.StatusBadRequest {
-		t.Fatalf("status = %d, want 400", w.Code)
+		t.Fatalf("status with two Authorization headers = %d, want 400", w.Code)
 	}
 }
 
-// What the handler gets is the server's own writer: flushing and hijacking work behind the middleware.
+// The handler gets the server's own ResponseWriter. A wrapper could hide its methods for flushing and hijacking.
 func TestWriterIsNotWrapped(t *testing.T) {
 	mw, err := New(fakeConfig())
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // The consistency token of a request reaches the check and the handler, and Transport passes it on to the next service.
 // The check of both services fails without it, which gives 503.
 func TestConsistencyTokenReachesNextService(t *testing.T) {
-	after := strings.Repeat("x", 60)
+	after := strings.Repeat("x", 60) // stands for a consistency token, which names writes that a check must see
 	cfg := fakeConfig()
 	cfg.Allow = nil
 	cfg.AllowContext = func(ctx context.Context, _ *revocation.Claims) error {
@@ -54,6 +54,7 @@ func TestConsistencyTokenReachesNextService(t *testing.T) {
 	})))
 	defer first.Close()
 
+	// Send the consistency token in the right header, and in one that the middleware ignores.
 	for name, want := range map[string]int{
 		client.HeaderAfter: http.StatusOK,
 		"X-Other":          http.StatusServiceUnavailable,
@@ -77,7 +78,7 @@ func TestConsistencyTokenReachesNextService(t *testing.T) {
 
 // Transport sends a consistency token once, even if both the context and the header have it, as in a proxy that copies
 // headers. Repeats would count against the limit on the size of all tokens.
-func TestTransportRepeatsNothing(t *testing.T) {
+func TestTransportSendsEachConsistencyTokenOnce(t *testing.T) {
 	a, b, c := strings.Repeat("a", 60), strings.Repeat("b", 60), strings.Repeat("c", 60)
 	var got []string
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -85,6 +86,7 @@ func TestTransportRepeatsNothing(t *testing.T) {
 	}))
 	defer s.Close()
 
+	// Of the three made-up consistency tokens, the context has a and b, and the header has a and c.
 	r, err := http.NewRequestWithContext(client.WithAfter(t.Context(), a, b), http.MethodGet, s.URL, nil)
 	if err != nil {
 		t.Fatalf("http.NewRequestWithContext: %v", err)

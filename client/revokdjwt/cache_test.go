@@ -37,9 +37,9 @@ func (p keyPair) mint(more string) string {
 // and for one whose cache entry has a spare jwt.Token to reuse.
 func wantClaimsErr(t *testing.T, what string, v *Verifier, raw string, want error) {
 	t.Helper()
-	for range 3 {
+	for attempt := range 3 {
 		if _, err := v.Claims(t.Context(), raw); !errors.Is(err, want) {
-			t.Fatalf("%s: Claims = %v, want %v", what, err, want)
+			t.Fatalf("%s: call %d of Claims = %v, want %v", what, attempt+1, err, want)
 		}
 	}
 }
@@ -63,7 +63,8 @@ func TestCachedTokenIsNotVerifiedAgain(t *testing.T) {
 			const runs = 10
 			const wantCalls = 3 + runs + 1
 			n := testing.AllocsPerRun(runs, func() { must(v.Claims(ctx, raw)) })
-			if (n == 1) != (remember == 0) || calls != wantCalls {
+			fromCache, cacheOn := n == 1, remember == 0
+			if fromCache != cacheOn || calls != wantCalls {
 				t.Errorf("%s, Remember %d: %v allocations, %d calls of Keys; want 1 only with a cache, and %d",
 					p.method.Alg(), remember, n, calls, wantCalls)
 			}
@@ -175,9 +176,9 @@ func TestDecodingHidesNoRevokedClaim(t *testing.T) {
 				return nil
 			}
 			v := must(New(cfg))
-			for range 3 {
+			for attempt := range 3 { // the later calls may use the cache
 				if _, err := v.Verify(t.Context(), p.mint(more)); !errors.Is(err, want) {
-					t.Errorf("Verify with %s = %v, want %v", more, err, want)
+					t.Errorf("call %d of Verify with %s = %v, want %v", attempt+1, more, err, want)
 				}
 			}
 		}
@@ -271,10 +272,11 @@ func TestMemoryIsBounded(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 
-	const room = 2 << 20
+	const room = 2 << 20 // the cache's limit, 2 MiB
 	p := keyPairs()[0]
 	cfg := configFor(p)
 	cfg.Remember = room
+	// Each case adds JSON members of another shape to the payload.
 	for name, more := range map[string]string{
 		"small":    "",
 		"usual":    members(7, `"0123456789abcdef0123456789abcdef"`),

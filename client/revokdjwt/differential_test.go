@@ -287,8 +287,9 @@ func TestSameAsGolangJWT(t *testing.T) {
 				continue
 			}
 			passed++
-			if !reflect.DeepEqual(got.Revocation.Copy(), want.Revocation.Copy()) ||
-				got.Token != nil && !reflect.DeepEqual(got.Token, want.Token) {
+			sameClaims := reflect.DeepEqual(got.Revocation.Copy(), want.Revocation.Copy())
+			sameToken := got.Token == nil || reflect.DeepEqual(got.Token, want.Token) // Claims returns no token
+			if !sameClaims || !sameToken {
 				t.Fatalf("%s: the verifier returns the token %+v and the claims %+v, want %+v and %+v",
 					where, got.Token, got.Revocation, want.Token, want.Revocation)
 			}
@@ -296,6 +297,7 @@ func TestSameAsGolangJWT(t *testing.T) {
 		}
 	}
 
+	// Each outcome must make up a fifth of the steps, or the comparison would prove little.
 	if passed < 20*seeds || refused < 20*seeds {
 		t.Errorf("%d requests passed and %d were refused, want at least %d of each", passed, refused, 20*seeds)
 	}

@@ -118,6 +118,7 @@ func TestVerifyReturnsCheckedClaims(t *testing.T) {
 		t.Fatalf("Allow was called with %v, want one call with the returned claims", i.checked)
 	}
 
+	// The claims include the key id, and the hash of the token without its signature.
 	sum := sha256.Sum256([]byte(raw[:strings.LastIndexByte(raw, '.')]))
 	for name, want := range map[string]string{
 		"iss": issuer, "sub": "alice", "jti": "t1", "aud": "web", revocation.HeaderKID: "k1",
@@ -128,6 +129,7 @@ func TestVerifyReturnsCheckedClaims(t *testing.T) {
 		}
 	}
 
+	// Claims skips the revocation check, so it accepts a token that Allow would refuse.
 	if _, err := i.verifier(t).Claims(t.Context(), i.mint(t, jwt.MapClaims{"jti": "revoked"})); err != nil {
 		t.Errorf("Claims(a revoked token) = %v, want nil", err)
 	}
@@ -154,7 +156,7 @@ func TestVerifyRefusesBadTokens(t *testing.T) {
 			raw:  i.mint(t, jwt.MapClaims{"jti": "revoked", "exp": now.Unix() - 1}),
 			want: jwt.ErrTokenExpired,
 		},
-		{name: "not yet", raw: i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 61}), want: jwt.ErrTokenNotValidYet},
+		{name: "nbf ahead", raw: i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 61}), want: jwt.ErrTokenNotValidYet},
 		{
 			name: "a minute early, revoked",
 			raw:  i.mint(t, jwt.MapClaims{"nbf": now.Unix() + 60, "jti": "revoked"}),
@@ -169,7 +171,7 @@ func TestVerifyRefusesBadTokens(t *testing.T) {
 		{name: "another key", raw: other.mint(t, nil), want: jwt.ErrTokenSignatureInvalid},
 		{name: "no token", raw: "", want: token.ErrMalformed},
 		{
-			name: "none",
+			name: "alg is none",
 			raw: base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." +
 				strings.Split(good, ".")[1] + ".",
 			want: token.ErrUnsigned,
@@ -188,7 +190,7 @@ func TestVerifyRefusesBadTokens(t *testing.T) {
 			want: token.ErrDuplicateClaim,
 		},
 		{
-			name: "crit",
+			name: "has a critical header extension",
 			raw: i.sign(t, `{"alg":"ES256","crit":["b64"],"b64":false}`,
 				fmt.Sprintf(`{"iss":%q,"aud":"web","exp":%d}`, issuer, exp)),
 			want: token.ErrMalformed,
@@ -205,6 +207,7 @@ func TestVerifyRefusesBadTokens(t *testing.T) {
 		}
 	}
 
+	// Only ES256 is listed, so an HMAC token is refused too.
 	for _, alg := range []*jwt.SigningMethodHMAC{jwt.SigningMethodHS256} {
 		claims := jwt.MapClaims{"iss": issuer, "aud": "web", "exp": exp}
 		raw, err := jwt.NewWithClaims(alg, claims).SignedString([]byte("the public key, to an attacker"))
@@ -243,8 +246,8 @@ func TestIssuerSettingsSelectTokens(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*Config)
-		iss    any // nil: none
-		ok     bool
+		iss    any  // the token's iss; nil leaves it out
+		ok     bool // Verify accepts the token
 	}{
 		{name: "any", change: func(c *Config) { c.Issuer, c.AnyIssuer = "", true }, iss: nil, ok: true},
 		{
@@ -265,9 +268,12 @@ func TestIssuerSettingsSelectTokens(t *testing.T) {
 		i := newTestIssuer(t)
 		c.change(&i.cfg)
 		_, err := i.verifier(t).Verify(t.Context(), i.mint(t, jwt.MapClaims{"iss": c.iss, "jti": "t"}))
-		if c.ok != (err == nil) || !c.ok && !errors.Is(err, jwt.ErrTokenInvalidClaims) {
-			t.Errorf("%s, iss %v: Verify = %v, want accepted: %t, or else ErrTokenInvalidClaims",
-				c.name, c.iss, err, c.ok)
+		var want error
+		if !c.ok {
+			want = jwt.ErrTokenInvalidClaims
+		}
+		if !errors.Is(err, want) {
+			t.Errorf("issuer setting %q: Verify(iss %v) = %v, want %v", c.name, c.iss, err, want)
 		}
 	}
 }
@@ -337,12 +343,12 @@ func TestNewRefusesBadConfig(t *testing.T) {
 		"no Allow":          func(c *Config) { c.Allow = nil },
 		"no Keys":           func(c *Config) { c.Keys = nil },
 		"no Algorithms":     func(c *Config) { c.Algorithms = nil },
-		"none":              func(c *Config) { c.Algorithms = []string{"ES256", "none"} },
+		"algorithm none":    func(c *Config) { c.Algorithms = []string{"ES256", "none"} },
 		"unknown algorithm": func(c *Config) { c.Algorithms = []string{"ES257"} },
 		"no Issuer":         func(c *Config) { c.Issuer = "" },
 		"two Issuers":       func(c *Config) { c.AnyIssuer = true },
 		"any and none":      func(c *Config) { c.Issuer, c.AnyIssuer, c.NoIssuer = "", true, true },
-		"leeway":            func(c *Config) { c.Leeway = 6 * time.Minute },
+		"leeway over 5 min": func(c *Config) { c.Leeway = 6 * time.Minute },
 	} {
 		i := newTestIssuer(t)
 		change(&i.cfg)
@@ -352,7 +358,8 @@ func TestNewRefusesBadConfig(t *testing.T) {
 	}
 }
 
-// New refuses a NewClaims whose result JSON cannot be decoded into. It would make every token look malformed.
+// New refuses a Config.NewClaims that returns neither a non-nil pointer nor a jwt.MapClaims. JSON cannot be decoded
+// into such a value, so every token would look malformed. With the other values, a good token verifies.
 func TestNewClaimsMustBeDecodable(t *testing.T) {
 	type named struct{ jwt.MapClaims }
 	for _, c := range []struct {

@@ -8,6 +8,7 @@ import (
 // Under random use, Get returns the value that was put last, or nil after an eviction. The Map stays within its size
 // limit, and never evicts a value that is read all the time.
 func TestMapKeepsRecentValuesWithinLimit(t *testing.T) {
+	// hotHash is read in every step. It lies outside the 3000 random hashes, whose values together exceed the limit.
 	const limit, hotHash = 64 << 10, 1 << 40
 	m := New[int](limit)
 	lastPut := map[uint64]*int{}
@@ -36,11 +37,13 @@ func TestMapKeepsRecentValuesWithinLimit(t *testing.T) {
 			t.Fatalf("step %d: Size = %d, want at most %d", i, m.Size(), limit)
 		}
 	}
+
+	// Eviction must not leave the Map nearly empty.
 	if m.Size() < limit/3 {
 		t.Errorf("Size of the full Map = %d, want at least %d", m.Size(), limit/3)
 	}
 
-	// A value that is too large is not kept, but still removes the value that it replaces.
+	// A value above 1/64 of the limit is not stored, but still removes the value that it replaces.
 	m.Put(hotHash, new(int), limit/64+1)
 	if got := m.Get(hotHash); got != nil {
 		t.Errorf("Get after Put of an oversized value = %p, want nil", got)

@@ -76,7 +76,7 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if j.stall.Stalled() {
+	if j.stallDetector.Stalled() {
 		return errStalled
 	}
 
@@ -94,7 +94,7 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 
 // Overdue returns a channel that is closed when a disk operation has hung for five seconds, so that a caller can stop
 // waiting for its batch.
-func (j *Journal) Overdue() <-chan struct{} { return j.stall.Overdue() }
+func (j *Journal) Overdue() <-chan struct{} { return j.stallDetector.Overdue() }
 
 // AppendAsync queues a batch and returns. If it returns nil, it later calls done once, with the result that Append
 // would have returned. That happens in commit order, after Committed. done must not block.

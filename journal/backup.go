@@ -89,9 +89,11 @@ func (j *Journal) snapshot() (*Reading, error) {
 		list = append(list, openedFile{sourceFile: sourceFile{s.name(), s.seq, s.end}})
 		newest = s.seq
 	}
-	writing := j.active.seq != 0
+	writing := j.activeSegment.seq != 0
 	if writing {
-		list = append(list, openedFile{sourceFile: sourceFile{j.active.name(), j.active.seq, j.active.end}})
+		list = append(list, openedFile{
+			sourceFile: sourceFile{j.activeSegment.name(), j.activeSegment.seq, j.activeSegment.end},
+		})
 	}
 	j.mu.Unlock()
 
@@ -129,7 +131,7 @@ func (j *Journal) realDamage(r *Reading) []Damage {
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	valid := map[string]bool{j.active.name(): true}
+	valid := map[string]bool{j.activeSegment.name(): true}
 	for _, s := range j.closedSegments {
 		valid[s.name()] = true
 	}
@@ -146,13 +148,13 @@ func (j *Journal) realDamage(r *Reading) []Damage {
 
 // backupWriter encodes a backup.
 type backupWriter struct {
-	w       io.Writer
-	format  format
-	builder frameBuilder
-	id      uint64     // random id of the backup, written in each frame's field for the segment number
-	info    BackupInfo // describes what has been written so far
-	frames  uint64     // number of frames written
-	pending []byte     // records that do not fill a frame yet
+	w              io.Writer
+	format         format
+	builder        frameBuilder
+	id             uint64     // random id of the backup, written in each frame's field for the segment number
+	info           BackupInfo // describes what has been written so far
+	frames         uint64     // number of frames written
+	pendingRecords []byte     // records that do not fill a frame yet
 }
 
 func newBackupWriter(w io.Writer, f format, meta metadata) (*backupWriter, error) {
@@ -188,10 +190,10 @@ func (b *backupWriter) writeFrame() error {
 func (b *backupWriter) add(records []byte) error {
 	limit := max(bulkFrameBytes/b.format.recordSize, 1) * b.format.recordSize
 	for len(records) > 0 {
-		n := min(len(records), limit-len(b.pending))
-		b.pending = append(b.pending, records[:n]...)
+		n := min(len(records), limit-len(b.pendingRecords))
+		b.pendingRecords = append(b.pendingRecords, records[:n]...)
 		records = records[n:]
-		if len(b.pending) == limit {
+		if len(b.pendingRecords) == limit {
 			if err := b.flush(); err != nil {
 				return err
 			}
@@ -201,13 +203,13 @@ func (b *backupWriter) add(records []byte) error {
 }
 
 func (b *backupWriter) flush() error {
-	if len(b.pending) == 0 {
+	if len(b.pendingRecords) == 0 {
 		return nil
 	}
 	b.builder.begin(frameData, b.id)
-	b.builder.addRecords(b.pending)
-	b.info.Records += int64(len(b.pending) / b.format.recordSize)
-	b.pending = b.pending[:0]
+	b.builder.addRecords(b.pendingRecords)
+	b.info.Records += int64(len(b.pendingRecords) / b.format.recordSize)
+	b.pendingRecords = b.pendingRecords[:0]
 	return b.writeFrame()
 }
 

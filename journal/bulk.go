@@ -17,13 +17,13 @@ type bulkWriter struct {
 	nextSeq      uint64 // number of the next segment
 	segmentBytes int64  // bulkSegmentBytes, or less in tests
 
-	builder    frameBuilder
-	link       segmentLink // number and length of the previous segment, for the next segment's head frame
-	file       File        // the open segment, or nil
-	end        int64       // bytes written to file
-	segmentIDs []uint64    // numbers of the segments created so far, ascending
-	pending    []byte      // records that do not fill a frame yet
-	records    int64       // number of records written
+	builder        frameBuilder
+	link           segmentLink // number and length of the previous segment, for the next segment's head frame
+	file           File        // the open segment, or nil
+	end            int64       // bytes written to file
+	segmentIDs     []uint64    // numbers of the segments created so far, ascending
+	pendingRecords []byte      // records that do not fill a frame yet
+	records        int64       // number of records written
 }
 
 func newBulkWriter(d directory, f format, meta metadata, suffix string, next uint64, limit int64) *bulkWriter {
@@ -61,10 +61,10 @@ func (w *bulkWriter) beginSegment() error {
 func (w *bulkWriter) add(records []byte) error {
 	limit := max(int(min(bulkFrameBytes, w.segmentBytes))/w.format.recordSize, 1) * w.format.recordSize
 	for len(records) > 0 {
-		n := min(len(records), limit-len(w.pending))
-		w.pending = append(w.pending, records[:n]...)
+		n := min(len(records), limit-len(w.pendingRecords))
+		w.pendingRecords = append(w.pendingRecords, records[:n]...)
 		records = records[n:]
-		if len(w.pending) == limit {
+		if len(w.pendingRecords) == limit {
 			if err := w.flush(); err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ func (w *bulkWriter) add(records []byte) error {
 
 // flush writes the pending records as one frame, in a new segment if the open one is full.
 func (w *bulkWriter) flush() error {
-	if len(w.pending) == 0 {
+	if len(w.pendingRecords) == 0 {
 		return nil
 	}
 
@@ -91,9 +91,9 @@ func (w *bulkWriter) flush() error {
 		}
 	}
 
-	w.records += int64(len(w.pending) / w.format.recordSize)
-	err := w.writeFrame(frameData, w.pending)
-	w.pending = w.pending[:0]
+	w.records += int64(len(w.pendingRecords) / w.format.recordSize)
+	err := w.writeFrame(frameData, w.pendingRecords)
+	w.pendingRecords = w.pendingRecords[:0]
 	return err
 }
 

@@ -58,7 +58,7 @@ func createSegment(d directory, name string, seq uint64, h segmentHead, b *frame
 type committer struct {
 	j           *Journal
 	builder     frameBuilder
-	file        File  // the file of Journal.active; if nil, the next commit begins a segment
+	file        File  // the file of Journal.activeSegment; if nil, the next commit begins a segment
 	headEnd     int64 // offset at which the head frame of file ends
 	preallocEnd int64 // offset at which the preallocated space of file ends
 	headOnly    bool  // file holds only its head frame, and no commit yet
@@ -143,7 +143,7 @@ func (j *Journal) Run(ctx context.Context) error {
 	running := make(chan struct{})
 	j.runDone = running
 	j.cancelRun = stop
-	close(j.started)
+	close(j.runStarted)
 	j.mu.Unlock()
 	defer close(running)
 
@@ -159,7 +159,7 @@ func (j *Journal) Run(ctx context.Context) error {
 		case <-j.wake:
 			runtime.Gosched() // yield, so that callers that are about to append join this commit
 		case <-probe.C:
-			j.stall.Do(j.committer.retryBeginSegment)
+			j.stallDetector.Do(j.committer.retryBeginSegment)
 		}
 
 		for group := j.dequeueGroup(); len(group) > 0; group = j.dequeueGroup() {
@@ -174,12 +174,12 @@ func (j *Journal) Run(ctx context.Context) error {
 }
 
 // commit writes the first batches of group, usually all, as one frame. It returns how many batches it has finished,
-// successfully or not. Only the disk operations run under j.stall, which detects a hanging disk, so that slow callbacks
-// raise no false alarm.
+// successfully or not. Only the disk operations run under j.stallDetector, so that slow callbacks are not mistaken for
+// a hanging disk.
 func (c *committer) commit(group []*Batch) int {
 	j := c.j
 	var err error
-	j.stall.Do(func() {
+	j.stallDetector.Do(func() {
 		err = c.ensureSegment(slices.ContainsFunc(group, func(b *Batch) bool { return b.control != nil }))
 	})
 	if err != nil {
@@ -191,7 +191,7 @@ func (c *committer) commit(group []*Batch) int {
 
 	n, refused := c.assign(group)
 	if n > 0 {
-		j.stall.Do(func() { err = c.write(group[:n]) })
+		j.stallDetector.Do(func() { err = c.write(group[:n]) })
 		finishAll(j, group[:n], err)
 	}
 	if refused != nil {
@@ -200,7 +200,7 @@ func (c *committer) commit(group []*Batch) int {
 	}
 
 	if c.rotateRequested {
-		j.stall.Do(func() { _ = c.ensureSegment(false) }) // Journal.Err reports a failure
+		j.stallDetector.Do(func() { _ = c.ensureSegment(false) }) // Journal.Err reports a failure
 	}
 	return n
 }
@@ -254,7 +254,7 @@ func (c *committer) write(group []*Batch) error {
 	b := &c.builder
 
 	// In a frame, the records of all batches come before all metadata entries.
-	b.begin(frameData, j.active.seq)
+	b.begin(frameData, j.activeSegment.seq)
 	records := 0
 	for _, batch := range group {
 		b.addRecords(batch.Records)
@@ -274,7 +274,7 @@ func (c *committer) write(group []*Batch) error {
 	if len(b.buf) == headerSize {
 		return nil // nothing to write
 	}
-	frame, err := b.finish(j.active.end)
+	frame, err := b.finish(j.activeSegment.end)
 	if err != nil {
 		return err
 	}
@@ -289,12 +289,12 @@ func (c *committer) write(group []*Batch) error {
 	}
 	took := time.Since(began)
 	c.headOnly = false
-	c.lastBlock.add(j.active.end, len(frame), frame[headerSize:headerSize+records*j.cfg.RecordSize])
+	c.lastBlock.add(j.activeSegment.end, len(frame), frame[headerSize:headerSize+records*j.cfg.RecordSize])
 
 	// The frame is durable, so its changes may now become visible.
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.active.end += int64(len(frame))
+	j.activeSegment.end += int64(len(frame))
 	for _, batch := range group {
 		for _, m := range batch.Meta {
 			j.meta.set(m)
@@ -311,7 +311,7 @@ func (c *committer) write(group []*Batch) error {
 
 // writeAndSync writes a frame at the end of the active segment and makes it durable.
 func (c *committer) writeAndSync(frame []byte) error {
-	if _, err := c.file.WriteAt(frame, c.j.active.end); err != nil {
+	if _, err := c.file.WriteAt(frame, c.j.activeSegment.end); err != nil {
 		return err
 	}
 	if err := c.sync(c.file); err != nil {
@@ -371,7 +371,7 @@ func (c *committer) closeSegment(failed bool) {
 	j := c.j
 
 	// Find the length up to which the segment stays valid. If that part holds no commit, drop the whole segment.
-	end := j.active.end
+	end := j.activeSegment.end
 	dropAll := c.headOnly
 	if failed && len(c.lastBlock.frames) > 0 {
 		end = c.lastBlock.frames[0].offset
@@ -382,21 +382,21 @@ func (c *committer) closeSegment(failed bool) {
 	defer j.mu.Unlock()
 	switch {
 	case dropAll && c.headOnly:
-		c.obsoleteSegment = j.active.name() // it has only a head frame, whose content the next segment repeats
+		c.obsoleteSegment = j.activeSegment.name() // it has only a head frame, whose content the next segment repeats
 	case dropAll:
-		c.obsoleteSegment = j.active.name()
+		c.obsoleteSegment = j.activeSegment.name()
 		c.headRecords = slices.Clone(c.lastBlock.records) // these include the records of the dropped head frame
 	default:
-		c.headLink = segmentLink{j.active.seq, end}
+		c.headLink = segmentLink{j.activeSegment.seq, end}
 		c.headRecords = nil
 		if failed {
 			c.headRecords = slices.Clone(c.lastBlock.records)
 		}
-		s := j.active
+		s := j.activeSegment
 		s.end = end
 		j.closedSegments = append(j.closedSegments, s)
 	}
-	j.active = segment{}
+	j.activeSegment = segment{}
 }
 
 // ensureSegment makes sure that there is a segment to write to, and rolls over to a new one if that is due. On a full
@@ -407,7 +407,7 @@ func (c *committer) ensureSegment(force bool) error {
 		return j.Err()
 	}
 
-	if c.file != nil && !c.headOnly && (j.active.end-c.headEnd >= j.cfg.SegmentBytes || c.rotateRequested) {
+	if c.file != nil && !c.headOnly && (j.activeSegment.end-c.headEnd >= j.cfg.SegmentBytes || c.rotateRequested) {
 		if err := c.checkFilesExist(); err != nil {
 			return c.handleWriteError(err)
 		}
@@ -489,7 +489,7 @@ func (c *committer) beginSegment() error {
 
 	j.mu.Lock()
 	healed := j.failure != nil
-	j.active = s
+	j.activeSegment = s
 	j.failure = nil
 	j.stats.addSegment(len(c.builder.buf), time.Since(began))
 	j.mu.Unlock()
@@ -546,8 +546,8 @@ func (c *committer) writeEndFrame() {
 		return // no commit follows the head frame, so an end frame would prove nothing
 	}
 
-	c.builder.begin(frameEnd, c.j.active.seq)
-	frame, err := c.builder.finish(c.j.active.end)
+	c.builder.begin(frameEnd, c.j.activeSegment.seq)
+	frame, err := c.builder.finish(c.j.activeSegment.end)
 	if err == nil {
 		err = c.truncatePrealloc()
 	}

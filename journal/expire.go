@@ -32,11 +32,11 @@ func (f *expiryFile) path() string { return path.Join(expDir, f.name()) }
 // (the list of valid files) that names them, and then removes the old ones. So at every moment, each live record is in
 // a segment or in a file that the manifest lists.
 type fileSetChange struct {
-	files       []*expiryFile                 // the valid files after the change
-	written     map[*expiryFile]manifestEntry // the new manifest entries of the files that were written
-	created     []*expiryFile                 // the files that were created for this change
-	dropThrough uint64                        // highest number of a dropped segment, or 0 if none is dropped
-	obsolete    []string                      // files to remove after the commit
+	files          []*expiryFile                 // the valid files after the change
+	writtenEntries map[*expiryFile]manifestEntry // the new manifest entries of the files that were written
+	createdFiles   []*expiryFile                 // the files that were created for this change
+	dropThrough    uint64                        // highest number of a dropped segment, or 0 if none is dropped
+	obsoletePaths  []string                      // files to remove after the commit
 }
 
 // Expire removes records whose deadlines are before now, which is in Unix seconds and should come from a clock that
@@ -56,7 +56,7 @@ func (j *Journal) Expire(ctx context.Context, now int64) error {
 // runMaintenance runs steps that change the files of exp/, in order and under the maintenance lock.
 func (j *Journal) runMaintenance(ctx context.Context, now int64, steps ...func(context.Context, int64) error) error {
 	select {
-	case <-j.started:
+	case <-j.runStarted:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -84,7 +84,7 @@ func (j *Journal) removeExpiredFiles(ctx context.Context, now int64) error {
 	released := 0
 	for _, f := range j.expiryFiles {
 		if f.end() <= now {
-			c.obsolete = append(c.obsolete, f.path())
+			c.obsoletePaths = append(c.obsoletePaths, f.path())
 			released++
 		} else {
 			c.files = append(c.files, f)
@@ -179,7 +179,7 @@ func (j *Journal) partitionSegments(ctx context.Context, group []segment, now in
 	last := group[len(group)-1].seq
 	c := fileSetChange{files: slices.Clone(j.expiryFiles), dropThrough: last}
 	for _, s := range group {
-		c.obsolete = append(c.obsolete, s.name())
+		c.obsoletePaths = append(c.obsoletePaths, s.name())
 	}
 	if len(buckets) > 0 {
 		if err := j.Err(); err != nil {
@@ -338,7 +338,7 @@ func (j *Journal) rewriteBucket(ctx context.Context, b bucket, files []*expiryFi
 		if err != nil {
 			break
 		}
-		c.obsolete = append(c.obsolete, f.path())
+		c.obsoletePaths = append(c.obsoletePaths, f.path())
 	}
 	if err == nil {
 		err = w.add(out)
@@ -363,7 +363,7 @@ func (j *Journal) rewriteBucket(ctx context.Context, b bucket, files []*expiryFi
 // closed segments, so a journal with too few writes to fill a segment would otherwise keep its expired records.
 func (j *Journal) rotateOldSegment(_ context.Context, now int64) error {
 	j.mu.Lock()
-	s := &j.active
+	s := &j.activeSegment
 	if s.firstSeen == 0 || s.firstSeen > now {
 		s.firstSeen = now
 	}
@@ -440,7 +440,7 @@ func (j *Journal) newExpiryFile(c *fileSetChange, b bucket) (*expiryWriter, erro
 		return nil, err
 	}
 
-	c.created = append(c.created, f)
+	c.createdFiles = append(c.createdFiles, f)
 	c.files = append(c.files, f)
 	w := &expiryWriter{j: j, change: c, target: f, file: file, entry: f.manifestEntry}
 	w.builder.recordSize = j.cfg.RecordSize
@@ -484,10 +484,10 @@ func (w *expiryWriter) close(err error) error {
 	}
 
 	w.file.Close()
-	if w.change.written == nil {
-		w.change.written = map[*expiryFile]manifestEntry{}
+	if w.change.writtenEntries == nil {
+		w.change.writtenEntries = map[*expiryFile]manifestEntry{}
 	}
-	w.change.written[w.target] = w.entry
+	w.change.writtenEntries[w.target] = w.entry
 	written := w.entry.length - w.target.length
 	w.j.updateStats(func(s *counters) { s.bytesWritten += uint64(written) })
 	return nil
@@ -496,12 +496,12 @@ func (w *expiryWriter) close(err error) error {
 // rollBack undoes the preparation of c: it removes the new files, and truncates those that have grown. The caller must
 // be sure that the manifest of c can never take effect.
 func (j *Journal) rollBack(c *fileSetChange) {
-	for _, f := range c.created {
+	for _, f := range c.createdFiles {
 		j.removeFiles([]string{f.path()})
 	}
 
-	for f := range c.written {
-		if slices.Contains(c.created, f) {
+	for f := range c.writtenEntries {
+		if slices.Contains(c.createdFiles, f) {
 			continue
 		}
 		if file, err := j.dir.fs.Open(j.dir.path(f.path()), true); err == nil {
@@ -514,7 +514,7 @@ func (j *Journal) rollBack(c *fileSetChange) {
 // commitChange commits a change and then removes the files that are no longer valid.
 func (j *Journal) commitChange(c *fileSetChange) error {
 	// The names of new files must be durable before a manifest lists them.
-	if len(c.created) > 0 {
+	if len(c.createdFiles) > 0 {
 		if err := j.committer.syncDir(j.dir.path(expDir)); err != nil {
 			j.rollBack(c)
 			return diskError("fsync a directory", err)
@@ -526,11 +526,11 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 	m := manifest{firstSegment: max(j.firstSegment, c.dropThrough+1)}
 	for _, f := range c.files {
 		state := f.manifestEntry
-		if grown, ok := c.written[f]; ok {
+		if grown, ok := c.writtenEntries[f]; ok {
 			state = grown
 		}
 		if state.length == 0 {
-			c.obsolete = append(c.obsolete, f.path())
+			c.obsoletePaths = append(c.obsoletePaths, f.path())
 			continue
 		}
 		files = append(files, f)
@@ -539,7 +539,7 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 
 	control := &controlRequest{manifest: m.marshal(), onCommit: func() {
 		j.expiryFiles = files
-		for f, grown := range c.written {
+		for f, grown := range c.writtenEntries {
 			f.manifestEntry = grown
 			f.histogram = nil
 		}
@@ -548,7 +548,7 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 	err := j.commitControl(control)
 
 	// If the disk is too full for the commit and the change only drops files, free their space first.
-	if errors.Is(err, ErrFull) && len(c.created)+len(c.written) == 0 {
+	if errors.Is(err, ErrFull) && len(c.createdFiles)+len(c.writtenEntries) == 0 {
 		err = j.replaceWithTombstones(c)
 		if err == nil {
 			err = j.commitControl(control)
@@ -557,14 +557,14 @@ func (j *Journal) commitChange(c *fileSetChange) error {
 
 	switch {
 	case err == nil:
-		j.removeFiles(append(c.obsolete, j.tombstones...))
+		j.removeFiles(append(c.obsoletePaths, j.tombstones...))
 		j.tombstones = nil
 	case j.Err() == nil:
 		j.rollBack(c) // the journal has moved on to a new segment, so the failed commit is never replayed
 	default:
 		// The commit has failed, but may have reached the disk, and the next Open would then use its manifest. So keep
 		// the files that this manifest lists, and never write to them again.
-		for f := range c.written {
+		for f := range c.writtenEntries {
 			f.readOnly = true
 		}
 	}
@@ -584,13 +584,13 @@ func (j *Journal) forgetSegments(upTo uint64) {
 func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 	j.mu.Lock()
 	upTo := c.dropThrough
-	if n := len(j.closedSegments); upTo > 0 && j.active.seq == 0 && j.closedSegments[n-1].seq <= upTo {
+	if n := len(j.closedSegments); upTo > 0 && j.activeSegment.seq == 0 && j.closedSegments[n-1].seq <= upTo {
 		upTo = j.closedSegments[n-1].seq - 1 // the newest segment stays, because only it has all metadata
 	}
 	j.mu.Unlock()
 
 	var names []string
-	for _, name := range c.obsolete {
+	for _, name := range c.obsoletePaths {
 		if seq, ok := parseSegmentFileName(path.Base(name)); !ok || seq <= upTo {
 			names = append(names, name)
 		}
@@ -627,7 +627,7 @@ func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 			return diskError("free space", err)
 		}
 	}
-	c.obsolete = slices.DeleteFunc(c.obsolete, func(name string) bool { return slices.Contains(names, name) })
+	c.obsoletePaths = slices.DeleteFunc(c.obsoletePaths, func(name string) bool { return slices.Contains(names, name) })
 	return nil
 }
 

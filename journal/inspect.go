@@ -200,7 +200,7 @@ func (m *diskState) readLink(d directory, s segment) (segmentLink, error) {
 	return p, nil
 }
 
-// addExpiryFiles adds the manifest's expiry files to m.files, and reports those that are missing as damage.
+// addExpiryFiles adds the manifest's expiry files to m.expiryFiles, and reports missing ones as damage.
 func (m *diskState) addExpiryFiles(d directory, files []manifestEntry) (damage []Damage) {
 	for _, f := range files {
 		name := path.Join(expDir, f.name())

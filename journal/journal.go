@@ -113,9 +113,9 @@ type Journal struct {
 
 	incarnation Incarnation
 
-	committer committer       // owned by the goroutine of Replay, and later by that of Run
-	wake      chan struct{}   // tells Run that a commit is due; capacity 1
-	stall     *stall.Detector // reports when the committer's disk operations hang
+	committer     committer       // owned by the goroutine of Replay, and later by that of Run
+	wake          chan struct{}   // tells Run that a commit is due; capacity 1
+	stallDetector *stall.Detector // reports when the committer's disk operations hang
 
 	// maintenanceMu is held by Expire, by Backup while it opens the files, and by Close. It is locked before mu.
 	maintenanceMu sync.Mutex
@@ -123,11 +123,11 @@ type Journal struct {
 	tombstones    []string // files emptied by replaceWithTombstones, still to be removed; guarded by maintenanceMu
 
 	// mu guards the fields below. A goroutine that is the only writer of a field may read it without mu: the committer
-	// does so for active and failedPermanently, and Expire for expiryFiles.
+	// does so for activeSegment and failedPermanently, and Expire for expiryFiles.
 	mu          sync.Mutex
 	diskState   *diskState    // the state that Open has found on disk; nil once Replay has begun
 	replayed    bool          // Replay has succeeded
-	started     chan struct{} // closed by Run, or by Close if Run was not called
+	runStarted  chan struct{} // closed by Run, or by Close if Run was not called
 	runDone     chan struct{} // closed when Run has returned; nil before Run
 	cancelRun   func()        // cancels the context of Run
 	closed      bool          // new batches are refused with ErrClosed
@@ -140,7 +140,7 @@ type Journal struct {
 
 	meta           metadata      // the committed metadata, including the manifest
 	closedSegments []segment     // closed segments whose records have not moved to expiry files yet, oldest first
-	active         segment       // the segment that is being written; its seq is 0 if there is none
+	activeSegment  segment       // the segment that is being written; its seq is 0 if there is none
 	expiryFiles    []*expiryFile // the valid expiry files
 
 	failure           error  // why writes are refused at the moment, or nil
@@ -160,10 +160,10 @@ func Open(cfg Config) (*Journal, error) {
 
 	j := &Journal{
 		cfg: cfg, dir: newDirectory(cfg.FS, cfg.Dir), log: cfg.Logger,
-		wake: make(chan struct{}, 1), started: make(chan struct{}),
+		wake: make(chan struct{}, 1), runStarted: make(chan struct{}),
 	}
 	j.committer.init(j)
-	j.stall = stall.New(j.committer.reportStall)
+	j.stallDetector = stall.New(j.committer.reportStall)
 
 	if err := j.open(); err != nil {
 		if j.lock != nil {
@@ -335,7 +335,7 @@ func isReservedKey(key string) bool { return strings.HasPrefix(key, "\x00") }
 // full disk ([ErrFull]), a lack of memory or file descriptors, or a commit that hangs for over five seconds. Any other
 // [ErrDisk] stays until the journal is opened again.
 func (j *Journal) Err() error {
-	if j.stall.Stalled() {
+	if j.stallDetector.Stalled() {
 		return errStalled
 	}
 	j.mu.Lock()
@@ -362,7 +362,7 @@ func (j *Journal) Close() error {
 	released := j.closeCalled
 	j.closeCalled = true
 	if running == nil && !released {
-		close(j.started)
+		close(j.runStarted)
 	}
 	j.mu.Unlock()
 	if released {

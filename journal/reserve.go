@@ -22,7 +22,7 @@ var fillerBytes = bytes.Repeat([]byte(filler), preallocBytes)
 // Config.SegmentBytes.
 func (c *committer) preallocate(frameSize int) error {
 	size := cmp.Or(c.j.cfg.preallocBytes, preallocBytes)
-	end := c.j.active.end + int64(frameSize)
+	end := c.j.activeSegment.end + int64(frameSize)
 	room := min(size, c.j.cfg.SegmentBytes-(end-c.headEnd))
 
 	// Do not preallocate while the segment has little data, so that it wastes no space on a nearly full disk.
@@ -37,10 +37,10 @@ func (c *committer) preallocate(frameSize int) error {
 
 // truncatePrealloc durably truncates the preallocated space, because any byte after an end frame counts as damage.
 func (c *committer) truncatePrealloc() error {
-	if c.preallocEnd <= c.j.active.end {
+	if c.preallocEnd <= c.j.activeSegment.end {
 		return nil
 	}
-	if err := c.file.Truncate(c.j.active.end); err != nil {
+	if err := c.file.Truncate(c.j.activeSegment.end); err != nil {
 		return err
 	}
 	return c.sync(c.file)

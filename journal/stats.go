@@ -105,10 +105,10 @@ func (j *Journal) Stats() Stats {
 		Failures: c.failures, LastError: c.lastError, Failed: failed, Latched: j.failedPermanently,
 		QueueBatches: j.pendingBatches, QueueBytes: j.pendingBytes, Commit: c.latency,
 		Partitioned: c.movedSegments, Kept: c.movedRecords, Compacted: c.compactedFiles, Released: c.expiredFiles,
-		Segments: len(j.closedSegments), ExpiryFiles: len(j.expiryFiles), Bytes: j.active.end,
+		Segments: len(j.closedSegments), ExpiryFiles: len(j.expiryFiles), Bytes: j.activeSegment.end,
 	}
 
-	if j.active.seq != 0 {
+	if j.activeSegment.seq != 0 {
 		s.Segments++
 	}
 	for _, g := range j.closedSegments {

@@ -159,7 +159,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		issuersReplaced: make(chan struct{}, 1),
 		client:          newNoRedirectClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
 		refreshInterval: cfg.Refresh, cacheBytes: cfg.Remember, headers: headerCache{seed: maphash.MakeSeed()},
-		proofs: &proofSet{dir: cfg.KeyDir, unsaved: make(chan string, 2*MaxIssuers)},
+		proofs: &proofSet{dir: cfg.KeyDir, unsavedIDs: make(chan string, 2*MaxIssuers)},
 	}
 	v.proofs.load()
 

@@ -78,7 +78,7 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 		}
 		realms = append(realms, i)
 		if i.keys.Load() != nil {
-			if _, err := p.findSigner(*i.keys.Load()); err == nil {
+			if _, err := p.findSigningKey(*i.keys.Load()); err == nil {
 				signers = append(signers, i)
 			}
 		}

@@ -18,7 +18,7 @@ func (v *Verifier) KeyName(raw string) string {
 	}
 
 	keys := *iss.keys.Load()
-	k, err := p.findSigner(keys)
+	k, err := p.findSigningKey(keys)
 	switch {
 	case err != nil:
 		return ""

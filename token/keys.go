@@ -99,7 +99,7 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 // report does not count against the keys, because anybody can post one, and it may be tried on several issuers.
 func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToken, report bool) (key, error) {
 	keys := i.keys.Load()
-	k, err := i.findSigner(ctx, p, keys, report)
+	k, err := i.findSigningKeyWithRefetch(ctx, p, keys, report)
 	if err != nil {
 		if keys != nil && !report {
 			v.countRejection(i, *keys, p, err)
@@ -127,8 +127,8 @@ func (p *parsedToken) matchesKey(k key) bool {
 	return k.supportsAlg(p.alg) && (p.kid == "" || k.kid == "" || k.kid == p.kid)
 }
 
-// findSigner returns the key that has signed the token. It tries at most maxKeysTried keys.
-func (p *parsedToken) findSigner(keys []key) (key, error) {
+// findSigningKey returns the key that has signed the token. It tries at most maxKeysTried keys.
+func (p *parsedToken) findSigningKey(keys []key) (key, error) {
 	err := ErrUnknownKey
 	tried := 0
 	for _, k := range keys {
@@ -475,7 +475,7 @@ func (v *Verifier) Run(ctx context.Context) error {
 		g.Go(func() error {
 			for {
 				select {
-				case id := <-v.proofs.unsaved:
+				case id := <-v.proofs.unsavedIDs:
 					v.proofs.save(id)
 					continue
 				case <-ctx.Done():

@@ -63,10 +63,12 @@ func (s *unknownKeyTokens) hasGoodReadAfter(read uint64) bool {
 	return s.lastGoodRead > read
 }
 
-// findSigner returns the key that has signed a token. It first tries keys, the current set. If that fails, it rereads
-// the set, rate limit permitting, and tries again. With mayWait it waits until the rate limit permits the read, unless
-// ctx has [nowait.With]. Without mayWait, a wrong signature under a known key id fails at once.
-func (i *issuer) findSigner(ctx context.Context, p *parsedToken, keys *[]key, mayWait bool) (key, error) {
+// findSigningKeyWithRefetch returns the key that has signed a token. It first tries keys, the current set. If that
+// fails, it rereads the set, rate limit permitting, and tries again. With mayWait it waits until the rate limit permits
+// the read, unless ctx has [nowait.With]. Without mayWait, a wrong signature under a known key id fails at once.
+func (i *issuer) findSigningKeyWithRefetch(
+	ctx context.Context, p *parsedToken, keys *[]key, mayWait bool,
+) (key, error) {
 	if !slices.Contains(i.Algorithms, p.alg) {
 		return key{}, ErrAlgorithm
 	}
@@ -75,7 +77,7 @@ func (i *issuer) findSigner(ctx context.Context, p *parsedToken, keys *[]key, ma
 		return key{}, ErrKeysUnavailable
 	}
 
-	k, err := p.findSigner(*keys)
+	k, err := p.findSigningKey(*keys)
 	if err == nil || i.hasFixedKeys() {
 		return k, err
 	}
@@ -95,7 +97,7 @@ func (i *issuer) findSigner(ctx context.Context, p *parsedToken, keys *[]key, ma
 		refetchErr = i.refetch(ctx, arrival, mayWait)
 	}
 	if current := i.keys.Load(); current != keys {
-		k, err = p.findSigner(*current)
+		k, err = p.findSigningKey(*current)
 	}
 
 	// A rejection is final only if the set is known to be up to date.

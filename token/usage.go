@@ -33,9 +33,9 @@ type rejectionCounts struct {
 // issuer's audiences and types by accepting one. Each part is identified by its [proofID]. To survive a restart, each
 // id is also saved as the name of an empty file in [Config.KeyDir].
 type proofSet struct {
-	dir     string
-	ids     sync.Map
-	unsaved chan string // ids for [Verifier.Run] to save, because a check must not wait for the disk
+	dir        string
+	ids        sync.Map
+	unsavedIDs chan string // ids for [Verifier.Run] to save, because a check must not wait for the disk
 }
 
 const proofFileSuffix = ".verified"
@@ -64,7 +64,7 @@ func (p *proofSet) add(id string) {
 	}
 	p.ids.Store(id, nil)
 	select {
-	case p.unsaved <- id:
+	case p.unsavedIDs <- id:
 	default:
 	}
 }

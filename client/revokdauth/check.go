@@ -41,7 +41,7 @@ func checkWithCache(
 	host := client.InsideHost(c)
 	now := time.Now().UnixMilli()
 	summary, cached := cache.Find(raw, now)
-	r := &requestContext{Context: client.WithAfter(ctx, after...), client: c, cached: cached}
+	r := &requestContext{Context: client.WithAfter(ctx, after...), client: c, cachedToken: cached}
 	if !r.hasConsistencyTokens() && host.Clears(summary, host.Freshness()).Status == revocation.Active {
 		return r, nil
 	}

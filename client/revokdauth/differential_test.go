@@ -191,7 +191,7 @@ func askService(verify func(context.Context, string, ...string) (context.Context
 		case err != nil:
 			return "invalid " + err.Error(), false
 		}
-		fromCache, user := requestOf(ctx).parsed.Load() == nil, User(ctx)
+		fromCache, user := requestOf(ctx).parsedToken.Load() == nil, User(ctx)
 		var payload json.RawMessage
 		err = Decode(ctx, &payload) // before Claims, which parses the token
 		c := Claims(ctx)
@@ -493,7 +493,7 @@ func TestCacheOfCheckIsNotTrustedElsewhere(t *testing.T) {
 	// Repeat Check until its cache answers, which leaves the token unparsed. A client parses the first few tokens even
 	// if they are cached, to learn which claims they have.
 	for fromCache := false; !fromCache; {
-		fromCache = requestOf(must(Check(t.Context(), w.client, forged))).parsed.Load() == nil
+		fromCache = requestOf(must(Check(t.Context(), w.client, forged))).parsedToken.Load() == nil
 		if _, err := v.Verify(t.Context(), forged); !errors.Is(err, token.ErrSignature) {
 			t.Fatalf("Verify(forged) after Check = %v, want ErrSignature", err)
 		}

@@ -101,7 +101,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	// Fast path: a cached token that no revocation can match is accepted without being parsed.
 	found := e.Find(v.now().UnixMilli())
 	if found && !mustWait && v.summaryProvesActive(&e) {
-		r.cached = e.Cached()
+		r.cachedToken = e.Cached()
 		return r, nil
 	}
 
@@ -125,7 +125,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	// If no revocation can match the newly cached token, treat it like a cache hit, and return the memory of t to its
 	// pool. Most handlers never ask for the claims; for the others, [Claims] parses the token again.
 	if !found && !mustWait && v.summaryProvesActive(&e) {
-		r.cached = e.Cached()
+		r.cachedToken = e.Cached()
 		e.Recycle()
 		return r, nil
 	}

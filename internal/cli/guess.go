@@ -13,7 +13,7 @@ import (
 // commandSuggestions maps command names that people know from other tools to the revokd command to suggest. They are
 // not aliases, because an alias would have to be supported forever.
 var commandSuggestions = []struct {
-	parent  string // the command after which the words are typed; empty: revokd itself
+	parent  string // the command after which the words are typed, or "" for revokd itself
 	words   string
 	command string
 	advice  string // printed if there is no command to suggest

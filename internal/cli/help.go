@@ -12,7 +12,7 @@ import (
 // A helpGroup is a section of --help. Groups, and the names in them, are listed with the most used first.
 type helpGroup struct {
 	title string
-	names string // separated by white space
+	names string // the group's commands or flags, separated by white space
 }
 
 var commandGroups = []helpGroup{
@@ -79,7 +79,7 @@ func flagsHelp(cmd *cobra.Command) string {
 		groups = agentFlagGroups
 	}
 	return formatGroups(groups, "Flags", flagNames(cmd), func(names []string) string {
-		flags := &pflag.FlagSet{} // unsorted
+		flags := &pflag.FlagSet{} // unlike with NewFlagSet, SortFlags is false, so flags stay in the order of names
 		for _, name := range names {
 			flags.AddFlag(cmd.Flag(name))
 		}

@@ -169,7 +169,7 @@ func hasOtherJWT(text []byte, from, to int) bool {
 // stripLibraryPrefix returns a key as the application wrote it, without the prefix that a library adds: the Java string
 // header of Spring's default serializer, or Django's cache version, as in :1:blacklist:7.
 func stripLibraryPrefix(key []byte) []byte {
-	const java = "\xac\xed\x00\x05t" // two bytes with the length follow
+	const java = "\xac\xed\x00\x05t" // begins a serialized Java string, and is followed by a 2-byte length
 	if len(key) >= len(java)+2 && string(key[:len(java)]) == java {
 		key = key[len(java)+2:]
 	}

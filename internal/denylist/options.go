@@ -21,7 +21,7 @@ type Now struct {
 type Options struct {
 	NX, XX, GT, LT, Get, KeepTTL bool
 
-	Until   int64 // the expiry in Unix milliseconds; 0: not stated
+	Until   int64 // the expiry in Unix milliseconds, or 0 if the command gives none
 	Persist bool  // Redis would remove the expiry
 	Delete  bool  // the expiry is not positive, so Redis would delete the key
 }

@@ -61,7 +61,7 @@ type Token struct {
 	Raw     string
 	Kind    TokenKind
 	jti     string
-	expires int64 // Unix milliseconds; 0: not stated
+	expires int64 // the exp claim in Unix milliseconds, or 0 if the token has none
 }
 
 // TokenKind groups tokens that probably share a signing key. Tokens of different kinds, such as access and refresh

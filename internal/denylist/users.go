@@ -59,7 +59,7 @@ func (w prefixWords) namesUser() bool {
 	case w.has(wordUnrelated) || w.unknownAfterRevoked:
 		return false
 	case w.has(wordCutoff):
-		// Such as revoked_before or tokens_valid_after.
+		// The words describe a cutoff time, as revoked_before and tokens_valid_after do.
 		return w.lastSegmentClasses&(wordCutoff|wordUser) != 0 &&
 			(w.has(wordRevoked) || w.has(wordToken) && w.has(wordActive))
 	}

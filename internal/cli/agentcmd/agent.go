@@ -325,7 +325,8 @@ func (a *agentSettings) resolveConfig(cmd *cobra.Command, c *cmdutil.Env) (cfg a
 
 	cfg = a.cfg
 	if a.settings.Sources["api-addr"] == cmdutil.FromDefault {
-		cfg.APIAddr = "" // the default depends on --cluster-secret-file
+		// Leave the address unset, so that the agent picks a default, which depends on --cluster-secret-file.
+		cfg.APIAddr = ""
 	}
 	if cfg.DataDir == "" {
 		if cfg.DataDir, err = cmdutil.DefaultDataDir(c.Getenv); err != nil {

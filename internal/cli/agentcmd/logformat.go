@@ -40,7 +40,7 @@ type jsonBannerWriter struct{ out hclog.Logger }
 var bannerRow = regexp.MustCompile(`(?m)^  (\w+)  +(.+)$`)
 
 func (b jsonBannerWriter) Write(text []byte) (int, error) {
-	values := map[string][]string{} // the row "keys" can repeat
+	values := map[string][]string{} // by row name; a list, because the banner can have several rows named "keys"
 	for _, row := range bannerRow.FindAllStringSubmatch(string(text), -1) {
 		values[row[1]] = append(values[row[1]], row[2])
 		b.out = b.out.With(strings.ToLower(row[1]), strings.Join(values[row[1]], "; "))

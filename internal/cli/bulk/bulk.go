@@ -101,8 +101,9 @@ type Config struct {
 	Noted     func([]*revokdv1.CountedNote) // gets the node's warnings, one of each kind
 	Ignored   func(columns []string)        // gets the quoted names of ignored columns, up to maxIgnoredColumns
 
-	waitBeforeRetry func(ctx context.Context, attempt int) // for tests; nil: backoff with jitter
-	chunkDelay      time.Duration                          // for tests; 0: maxChunkDelay
+	// Only tests set these. If they are zero, the function waitBeforeRetry and maxChunkDelay are used.
+	waitBeforeRetry func(ctx context.Context, attempt int)
+	chunkDelay      time.Duration
 }
 
 // Run sends lines until the input ends, and returns the progress. If it stops early, the error says why, and the
@@ -137,8 +138,8 @@ type sender struct {
 	notes          []*revokdv1.CountedNote
 	ignoredColumns []string // distinct names of the input's columns that were not used
 
-	confirmed      receipts // of the chunks that enough nodes have confirmed
-	unconfirmed    receipts // of the chunks that too few nodes are known to hold
+	confirmed      receipts // receipts of the chunks that have reached as many nodes as the ack level requires
+	unconfirmed    receipts // receipts of the chunks that are stored, but not known to have reached that many
 	unconfirmedErr error    // the node's last error about missing confirmations
 }
 
@@ -249,7 +250,8 @@ func retriable(err error) bool {
 
 // recordResults adds the lines of a chunk to the progress, and reports those that were rejected.
 func (r *sender) recordResults(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) error {
-	refused := map[int64]*revokdv1.ItemError{} // by index among the lines that were sent
+	// The node identifies a rejected line by its index among the lines that were sent, so that is the key.
+	refused := map[int64]*revokdv1.ItemError{}
 	for _, e := range totals.GetErrors() {
 		refused[e.GetIndex()] = e.GetError()
 	}

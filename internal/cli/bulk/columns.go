@@ -99,7 +99,7 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 		c.keys[c.tokenIDIndex] = ignoredColumn
 		c.tokenIDIndex = -1
 	}
-	// Django SimpleJWT's blacklist table, where token_id is a foreign key.
+	// These columns identify Django SimpleJWT's blacklist table. Its token_id is a foreign key and not a jti.
 	if c.tokenIDIndex >= 0 && slices.Contains(normalized, "blacklistedat") && slices.Contains(normalized, "id") {
 		return nil, malformedError(field, "header", joinTablesAdvice)
 	}

@@ -161,7 +161,7 @@ func (o *object) find(key string) *member {
 
 func (o *object) has(key string) bool { return o.find(key) != nil }
 
-// take returns the value of a member and marks it as read.
+// take returns the value of a member and marks the member as used.
 func (o *object) take(key string) (value string, ok bool) {
 	m := o.find(key)
 	if m == nil {

@@ -15,7 +15,8 @@ import (
 const (
 	maxChunkLines = 6000
 	maxChunkBytes = 4 << 20
-	maxChunkDelay = 250 * time.Millisecond // since its first line, so that slow input is not held back
+	// maxChunkDelay is measured from the chunk's first line. It keeps the lines of a slow input from being held back.
+	maxChunkDelay = 250 * time.Millisecond
 )
 
 // chunk is a batch of consecutive lines. It is sent over one stream, and retried as a whole.
@@ -30,7 +31,7 @@ func (c *chunk) full() bool { return len(c.lines) >= maxChunkLines || c.bytes >=
 // parsedLine is a line of the input, with either its request or its error.
 type parsedLine struct {
 	lineNumber, endOffset int64 // the line number, and the input offset after the line
-	size                  int   // in bytes, without the line ending
+	size                  int   // length of the line in bytes, without its ending
 	req                   *revokdv1.RevokeRequest
 	usesExpKey            bool     // the line called its expiry "exp"; errors must use that name
 	err                   error    // why the line is not sent; req is then nil
@@ -93,7 +94,8 @@ func readLines(ctx context.Context, cfg Config, out chan<- parsedLine) error {
 
 // lineReader splits the input into lines and parses them.
 type lineReader struct {
-	decode func(line []byte) (*revokdv1.RevokeRequest, error) // may be nil
+	// decode is [Config.Decode]. If it is not nil, it parses each line instead of parser.
+	decode func(line []byte) (*revokdv1.RevokeRequest, error)
 
 	in       *bufio.Reader
 	parser   rowParser

@@ -14,8 +14,8 @@ import (
 // replication log. Redundant receipts are dropped; see [covers].
 type receipts []*revokdv1.Receipt
 
-// covers reports whether receipt a includes all writes of receipt b: for each origin in b, a has the same or a higher
-// sequence number.
+// covers reports whether receipt a includes all writes of receipt b. Each origin (the node that accepted a write)
+// numbers its writes in order, so that is the case if a has the same or a higher number for each origin in b.
 func covers(a, b *revokdv1.Receipt) bool {
 	return b != nil && !slices.ContainsFunc(b.GetPositions(), func(p *revokdv1.Position) bool {
 		return !slices.ContainsFunc(a.GetPositions(), func(q *revokdv1.Position) bool {

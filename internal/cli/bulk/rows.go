@@ -31,7 +31,7 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 		return nil, nil
 	}
 
-	// A JSON object.
+	// The line is a JSON object.
 	if r.plain.As == "" && r.columns == nil || r.isJSONArray && isObject {
 		o, err := parseObject(line)
 		if err != nil {
@@ -40,7 +40,7 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 		return convertExportedRow(o, r.plain.As)
 	}
 
-	// A bare id.
+	// Without a header that names columns, the line is a single id.
 	if r.columns == nil {
 		id, err := r.parseID(string(line))
 		if err != nil {
@@ -49,7 +49,7 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 		return &object{members: []member{{key: r.plain.As, value: quoteJSON(id)}}}, nil
 	}
 
-	// A row below a header.
+	// Otherwise the line is a row with the header's columns.
 	cells, err := r.splitRow(string(line))
 	if err != nil {
 		return nil, err

@@ -71,7 +71,8 @@ type listedFollower struct {
 	Address    string   `json:"address"`
 	Credential string   `json:"credential,omitempty"`
 
-	staleness, connected *durationpb.Duration // View and Connected, for the text output
+	// staleness and connected are used for the text output. The JSON has them in seconds, as View and Connected.
+	staleness, connected *durationpb.Duration
 }
 
 // nonReportingNode is a node that did not list its replicas, because it is unreachable or runs an earlier release.

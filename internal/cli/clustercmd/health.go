@@ -141,7 +141,7 @@ func sidecarAddr(cmd *cobra.Command, c *cmdutil.Env) (addr string, expected bool
 
 // isLocal reports whether ip is an address of this machine.
 func isLocal(ip netip.Addr) bool {
-	own, _ := net.InterfaceAddrs() // after an error only loopback counts
+	own, _ := net.InterfaceAddrs() // if this fails, only loopback addresses count as local
 	return ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
 		return err == nil && prefix.Addr() == ip

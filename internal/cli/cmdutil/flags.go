@@ -54,7 +54,7 @@ func (c *Env) ReadInput(flag, value string) (string, error) {
 // fileFlag is a flag for the path of a file or directory, which it normalizes with [textfile.Path].
 type fileFlag struct {
 	path    *string
-	baseDir string // base of a relative path; empty: the working directory
+	baseDir string // relative paths are resolved against this directory, or the working directory if it is empty
 }
 
 // FileVar adds a flag for the path of a file or directory. value is its default.
@@ -87,7 +87,7 @@ func (f *fileFlag) Set(s string) error {
 type ListFlag struct {
 	To      *[]string
 	Files   bool
-	baseDir string // base of relative paths
+	baseDir string // the directory against which relative paths are resolved
 }
 
 func (f *ListFlag) String() string {
@@ -119,7 +119,7 @@ func (f *ListFlag) Set(s string) error {
 	}
 
 	separator := func(r rune) bool { return r == ',' }
-	if !f.Files { // in addresses, spaces around a colon are dropped and other spaces separate
+	if !f.Files { // white space separates addresses, except around the colon of host:port
 		s = spacedColon.ReplaceAllString(textfile.Value(s), ":")
 		separator = func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
 	}
@@ -212,7 +212,7 @@ func parseInstant(s string, now time.Time, seconds bool) (time.Time, error) {
 		return now, nil
 	}
 
-	// A date.
+	// Anything else must be a date with a time zone.
 	t, err := textfile.Time(s)
 	if errors.Is(err, textfile.ErrZone) && len(s) > len(time.DateOnly) {
 		return time.Time{}, err

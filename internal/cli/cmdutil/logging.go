@@ -69,7 +69,7 @@ type Loggers struct {
 
 	mu          sync.Mutex
 	levels      LogLevels
-	bySubsystem map[string]hclog.Logger // guarded by mu, like levels
+	bySubsystem map[string]hclog.Logger // the sub-loggers created so far; mu guards this map and levels
 }
 
 // NewLoggers returns loggers that write text or JSON lines to out.

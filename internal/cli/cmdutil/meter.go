@@ -27,7 +27,7 @@ type Meter struct {
 
 const (
 	redrawInterval = 100 * time.Millisecond // redraw interval on a terminal
-	quietPeriod    = time.Second            // without a terminal, shorter runs print nothing
+	quietPeriod    = time.Second            // without a terminal, nothing is printed until this much time has passed
 )
 
 // NewMeter returns a Meter for an input of the given size. start is the offset that an earlier run has reached.
@@ -45,7 +45,8 @@ func NewMeter(w io.Writer, size, start int64, now time.Time) *Meter {
 
 // Update reports that count items, up to offset, are done. It redraws only as often as necessary.
 func (m *Meter) Update(offset, count int64, now time.Time) {
-	if m.size > 0 { // offsets count UTF-8 bytes, so they can exceed the size of a UTF-16 file
+	// Offsets count the input's bytes after conversion to UTF-8, so they can exceed the size of a UTF-16 file.
+	if m.size > 0 {
 		offset = min(offset, m.size)
 	}
 	switch {

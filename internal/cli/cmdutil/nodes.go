@@ -30,13 +30,13 @@ import (
 // unless it fails, because idempotency keys and streams are local to a node.
 type nodes struct {
 	urls        []*url.URL
-	tls         pki.Config // for https
-	bearerToken string     // from REVOKD_URL
+	tls         pki.Config // the CA and client certificate to use with https URLs
+	bearerToken string     // the bearer token in REVOKD_URL, if it applies to these nodes
 
 	mu sync.Mutex
 	// currentIndex is the index in urls of the current node. Guarded by mu.
 	currentIndex   int
-	probeTransport http.RoundTripper // for /readyz; sends no bearer token
+	probeTransport http.RoundTripper // sends the /readyz probes, without the bearer token
 }
 
 // findNodes returns the configured nodes, and caches them. The first source that is set wins: --addr or REVOKD_ADDR
@@ -91,7 +91,8 @@ func (c *Env) findNodes() (*nodes, error) {
 
 	// Decide whether the bearer token of REVOKD_URL applies.
 	if first := n.urls[0]; u != nil {
-		// A stale REVOKD_ADDR would silently send revocations to another cluster.
+		// Reject a REVOKD_ADDR that is not among the nodes of REVOKD_URL. It may be left over from earlier work, and
+		// would silently send revocations to another cluster.
 		if source == "REVOKD_ADDR" && (first.Scheme != scheme || !slices.Contains(u.Addrs, first.Host)) {
 			return nil, Usagef("REVOKD_ADDR: conflict: it names no node of %s: set only one of them", nodeurl.Variable)
 		}

@@ -20,7 +20,7 @@ const expiredBackupNote = "which may be from another cluster, but has no unexpir
 
 // backupsIn returns the files in dir whose names match backupNameLayout, oldest first.
 func backupsIn(dir string) (files []string, err error) {
-	entries, err := os.ReadDir(dir) // sorted by name, and so by age
+	entries, err := os.ReadDir(dir) // sorted by name, which is by age because the names hold timestamps
 	for _, e := range entries {
 		if _, err := time.Parse(backupNameLayout, e.Name()); err == nil {
 			files = append(files, filepath.Join(dir, e.Name()))

@@ -33,7 +33,7 @@ type cluster struct {
 	nodes  [3]*node
 	client *client.Client
 
-	streamGate sync.RWMutex // locked while the streams of node 3 are blocked
+	streamGate sync.RWMutex // the demo locks this to stall the replication streams to and from node 3
 }
 
 // node is a running node, with clients of its API.

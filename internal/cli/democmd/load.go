@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	ttl              = 10 * time.Second // of the loaded revocations, from the start of the load
+	ttl              = 10 * time.Second // the loaded revocations expire this long after the load starts
 	timedLookupCount = 100_000          // number of checks that are timed, each with another token
-	emptyTableBytes  = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
+	emptyTableBytes  = 4 << 20          // memory that an emptied table may still hold: two mappings of 2 MiB
 )
 
 // tableUsage is the number of revocations that a node holds, and the memory that they take.

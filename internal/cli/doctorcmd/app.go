@@ -136,7 +136,8 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	r.App = &appReport{Steps: []step{}}
 	a.initialTokens.access, a.otherTokens = access[0], access[1:]
 	for _, t := range r.Tokens {
-		if t.Refresh && t.Login <= 1 { // Login is 0 for an opaque refresh token
+		// Login is 1 for the session under test, and 0 for a refresh token that the node cannot verify.
+		if t.Refresh && t.Login <= 1 {
 			a.initialTokens.refresh = t.raw
 		}
 	}
@@ -396,7 +397,8 @@ func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
 // refusal, because one successful renewal revives the session. The original, already used refresh token is sent last:
 // it may trigger the application's reuse detection, which would revoke the session and hide a failed logout.
 func (a *appTest) checkRenewalRefused(ctx context.Context) {
-	// The node cannot revoke an opaque token.
+	// Skip this without a refresh route. Also skip it if the logout went directly to the node and the node cannot
+	// verify the refresh token, because that logout cannot have revoked it.
 	if a.refreshRoute == nil || a.logoutRoute == nil && a.report.hasOpaqueRefresh() {
 		return
 	}

@@ -38,7 +38,7 @@ var (
 
 // A route is a request to the application. Its URL and body may have placeholders for tokens.
 type route struct {
-	name              string // for the report: without password, query and body
+	name              string // how the report shows the route, which omits the password, query and body
 	method, url, body string
 	forgedResponse    response // how the route answered a forged token
 }
@@ -51,7 +51,7 @@ const accepted, refused, unclear = "accepted", "refused", "unclear"
 type response struct {
 	result   string // accepted, refused or unclear
 	status   int
-	failure  string // why there is no status
+	failure  string // why the request failed, if it got no HTTP response
 	location string // the Location header, without its query
 	content  string // the cookies and the body of a renewal
 	at       time.Time
@@ -81,7 +81,7 @@ func (a *appTest) parseRoutes() (err error) {
 	}
 	a.logoutRoute = parse("logout-url", http.MethodPost, a.logoutFlag)
 	a.refreshRoute = parse("refresh-url", http.MethodPost, a.refreshFlag)
-	a.cookieNames = append(a.cookieNames, "", "") // both names are optional
+	a.cookieNames = append(a.cookieNames, "", "") // pad the list, because --cookie may give fewer than two names
 
 	switch {
 	case slices.ContainsFunc(a.headers, func(h string) bool { return !headerSyntax.MatchString(h) }):

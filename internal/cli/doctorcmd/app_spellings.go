@@ -37,7 +37,7 @@ var toStdAlphabet = strings.NewReplacer("-", "+", "_", "/")
 
 // trySpellings sends each spelling of the revoked token to u, which is known to refuse the original.
 func (a *appTest) trySpellings(ctx context.Context, u *route) {
-	names := map[string][]string{} // by result
+	names := map[string][]string{} // names of the spellings, grouped by result: accepted, refused or unclear
 	forged := spellings(corruptSignature(a.currentTokens.access))
 	for i, s := range spellings(a.currentTokens.access) {
 		got := a.call(ctx, u, sessionTokens{access: s.token, scheme: &s.scheme})

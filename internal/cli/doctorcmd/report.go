@@ -18,13 +18,13 @@ type report struct {
 	Logouts  []logoutReport `json:"logouts"`
 	App      *appReport     `json:"application,omitempty"`
 	Problems []problem      `json:"problems"`
-	Notes    []problem      `json:"notes"`    // do not change the exit code
+	Notes    []problem      `json:"notes"`    // findings that do not change the exit code
 	NotShown []problem      `json:"notShown"` // what was not tested; Fix says how to test it
 }
 
 // tokenReport describes one of the given tokens.
 type tokenReport struct {
-	raw string // never printed
+	raw string // the token itself, which is never printed
 
 	Refresh bool   `json:"refresh"`
 	Key     string `json:"key"`   // empty if the node cannot verify the token
@@ -50,7 +50,7 @@ type logoutReport struct {
 
 // A problem is a reason why logout does not work as it should.
 type problem struct {
-	Kind    string `json:"kind"` // stable, for scripts
+	Kind    string `json:"kind"` // a stable identifier on which scripts can rely
 	Message string `json:"message"`
 	Fix     string `json:"fix,omitempty"`
 }

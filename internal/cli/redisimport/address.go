@@ -124,7 +124,8 @@ func tlsConfig(query url.Values) (*tls.Config, error) {
 	return cfg, nil
 }
 
-const maxPEMFileBytes = 1 << 20 // bytes
+// maxPEMFileBytes is the size limit of a CA, certificate or key file.
+const maxPEMFileBytes = 1 << 20
 
 // loadKeyPair is like [tls.LoadX509KeyPair], but limits the size of the files.
 func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {

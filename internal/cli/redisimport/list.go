@@ -40,7 +40,7 @@ type Config struct {
 	Verify func(token string) (refusal string)
 
 	Now     func() time.Time        // the clock of the node
-	Lasting time.Time               // the node's default expiry, for keys without a TTL; zero: unknown
+	Lasting time.Time               // the node's default expiry for keys without a TTL, or zero if unknown
 	Scanned func(keys, total int64) // called after each SCAN page; may be nil
 }
 
@@ -64,7 +64,7 @@ const (
 // Kind identifies a group of skipped keys: those with the same reason and the same leading words, such as "session:".
 type Kind struct {
 	Why   Why
-	Words string // may be empty
+	Words string // the leading words of the keys, or "" if they have none
 }
 
 // maxReportGroups caps the number of groups in a report, in case each key has its own prefix, such as a user name.
@@ -73,7 +73,7 @@ const maxReportGroups = 1000
 // Report has the counts of a scan.
 type Report struct {
 	Keys    int64 // keys scanned
-	Found   int64 // revocations
+	Found   int64 // revocations found in those keys
 	Ended   int64 // revocations whose keys expired during the scan
 	Skipped map[Kind]int64
 
@@ -206,7 +206,7 @@ func (l *List) withConn(ctx context.Context, a *address, fn func(redis.Conn) err
 		stop := context.AfterFunc(ctx, func() { c.Close() })
 		err = fn(c)
 		stop()
-		c.Close() // nothing was written, so the error does not matter
+		c.Close() // an import changes nothing in Redis, so an error here loses no data
 	}
 
 	if ctx.Err() != nil {

@@ -113,7 +113,7 @@ func (v volume) createSecret() (cluster string, err error) {
 	}
 
 	text := clustersecret.New(key)
-	// None of these can fail for a new file.
+	// The secret was generated just above and is well-formed, so these calls cannot fail.
 	secret, _ := clustersecret.Parse([]byte(text))
 	admin, _ := secret.Add(clustersecret.Admin, "admin")
 	reader, _ := secret.Add(clustersecret.Reader, "prometheus")

@@ -36,10 +36,10 @@ type tokenSettings struct {
 	UserClaim    string         `yaml:"user-claim,omitempty"`
 	SessionClaim string         `yaml:"session-claim,omitempty"`
 	Lifetime     string         `yaml:"token-lifetime,omitempty"`
-	Rest         map[string]any `yaml:",inline"` // what an operator has added
+	Rest         map[string]any `yaml:",inline"` // other settings that an operator has added to the file
 }
 
-// signer says who signs the tokens. One field is set.
+// signer says where the nodes get the keys that verify tokens. At most one field is set.
 type signer struct {
 	KeyFile string `yaml:"jwt-secret-file,omitempty"`
 	Issuer  string `yaml:"issuer,omitempty"`
@@ -61,7 +61,7 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	}
 	before := s
 
-	// Take the signer from the environment, else from the stored settings, else from an earlier setup with
+	// Take the key source from the environment, else from the stored settings, else from an earlier setup with
 	// certificates. If none has one, generate a JWT secret for trying revokd out.
 	given, key, err := signerFromEnv(c)
 	if err != nil {
@@ -185,7 +185,7 @@ var keyLocationPattern = regexp.MustCompile(`^(` + strings.Join([]string{
 	`\$\((cat |<).*\)|\x60cat .*\x60|\$\{\w+\}|\$[A-Z]+(_[A-Z]+)+`, // what only a shell would have expanded
 }, "|") + `)$`)
 
-// signerFromEnv returns the signer or the key that the environment names, if any.
+// signerFromEnv returns the key source that the environment names, or the key itself if JWT_KEY is set.
 func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
 	s = signer{Issuer: c.Getenv("JWT_ISSUER"), JWKSURL: c.Getenv("JWT_JWKS_URL"), Issuers: c.Getenv("REVOKD_ISSUERS")}
 	set := slices.DeleteFunc([]string{"JWT_KEY", "JWT_ISSUER", "JWT_JWKS_URL", "REVOKD_ISSUERS"},

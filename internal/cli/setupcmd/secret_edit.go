@@ -109,7 +109,7 @@ func editSecret(c *cmdutil.Env, edit clustersecret.Edit) (changed bool, err erro
 		return false, err
 	}
 
-	path, _ := filepath.EvalSymlinks(c.SecretFile()) // after an error, Stat fails too
+	path, _ := filepath.EvalSymlinks(c.SecretFile()) // on error path is empty, so the Stat below fails
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return false, errors.New("--cluster-secret-file: not allowed: only a regular file can be changed")
 	}

@@ -24,7 +24,7 @@ const (
 	maxBenchWorkers = 64
 	benchIssuer     = "https://bench.revokd.invalid"
 	benchLifetime   = time.Minute // TTL of the revocations that bench writes
-	maxSamples      = 1 << 20     // per worker; later calls are counted but not part of the quantiles
+	maxSamples      = 1 << 20     // latencies that each worker records; its later calls are only counted
 )
 
 // benchResult is the throughput and latency of one kind of call. Latencies are in microseconds.

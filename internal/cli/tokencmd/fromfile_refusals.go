@@ -16,9 +16,9 @@ const maxShownRefusals = 50
 // refusalReporter reports rejected lines by number. It never shows their content, which may be a token.
 type refusalReporter struct {
 	stderr      io.Writer
-	inputName   string   // of the input
+	inputName   string   // the name of the input, as shown in messages
 	entryNoun   string   // "line", or "entry" for a JSON array
-	file        *os.File // nil without --errors
+	file        *os.File // the file of --errors, or nil if that flag is not given
 	beforePrint func()   // called before a line is written to stderr
 	count       int      // rejected lines so far; only the first maxShownRefusals are printed
 }

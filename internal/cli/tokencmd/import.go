@@ -27,7 +27,7 @@ type importFlags struct {
 	keyLayouts []string
 	issuer     string
 	check      bool
-	// --addr was given, so --check asks that node to verify the JWTs in keys
+	// verifyTokens is true if --addr was given. --check then asks that node to verify the JWTs found in Redis keys.
 	verifyTokens bool
 	watch        time.Duration
 }

@@ -29,8 +29,8 @@ type conn struct {
 	checkIDs    service.IDs // the ids of the running check; kept here to save an allocation
 	scratch     service.Scratch
 	valueLookup service.AttachmentLookup // the arguments of the running value lookup
-	groupBuf    []byte                   // buffer for the lookup's group name
-	valueBuf    [128]byte                // buffer for the lookup's result
+	groupBuf    []byte                   // reused for the group name in valueLookup; see [denylist.AppendGroup]
+	valueBuf    [128]byte                // reused for the value that valueLookup finds
 	// lastSharedValue caches the most recently read shared value: one, such as "1", that is stored once for many keys.
 	lastSharedValue revocation.LastRead
 
@@ -237,7 +237,9 @@ func (c *conn) failAndAbortTransaction(text string) {
 func (c *conn) run(cmd *command, args [][]byte) {
 	c.command = cmd
 	if cmd.noAuth {
-		c.flushWrites() // the command may change the identity, and earlier writes belong to the old one
+		// AUTH, HELLO and RESET can change the client's identity. Writes that are already batched must still run
+		// under the old one.
+		c.flushWrites()
 	}
 	c.server.counters.byCommandIndex[cmd.index].Inc()
 	cmd.run(c, args)

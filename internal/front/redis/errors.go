@@ -68,7 +68,7 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 		// The API server may have marked this connection to be closed, so that its client moves to another node. Now is
 		// a good time: closing can make a client's command fail, but its checks are failing anyway.
 		c.closeWhenIdle = server.IsShed(c.connCtx)
-		hint := c.server.cfg.Checker.Hint(new(a)) // a copy, so that a stays on the stack
+		hint := c.server.cfg.Checker.Hint(new(a)) // passing &a would make every check allocate a on the heap
 		why := strings.TrimSuffix(a.Cause+": "+hint, ": ")
 		return a, denylist.Error("LOADING revokd cannot judge: " + why)
 	case a.Status == service.Invalid && q.IDs != nil:

@@ -15,9 +15,10 @@ type keyState struct {
 	key            []byte // points into the read buffer, so it is valid only while the command runs
 	idStart, idEnd int32  // the id is key[idStart:idEnd]
 	revoked        bool
-	// tagged is true if the last three digits of revokedAt identify a shared value; see [revocation.Rule.Tagged].
+	// tagged is true if the key's value is stored once for many keys, and the last three digits of revokedAt say which
+	// of those shared values it is; see [revocation.Rule.Tagged].
 	tagged    bool
-	expiresAt int64              // expiry in Unix seconds; 0: not revoked
+	expiresAt int64              // when the revocation expires in Unix seconds, or 0 if there is none
 	revokedAt int64              // the time of the rule that revokes the token, in Unix milliseconds
 	claims    *revocation.Claims // the claims, if the key has a JWT with a valid signature
 	// cutoffText is the value of a key that names a user: the logout time, exactly as the client wrote it.

@@ -18,7 +18,7 @@ const (
 	maxArgument     = denylist.MaxArgument
 	maxInlineBytes  = 64 << 10 // bytes of an inline command
 
-	// maxArgs and maxArgument for clients that have not authenticated yet.
+	// These stricter limits replace maxArgs and maxArgument until the client has authenticated.
 	maxArgsBeforeLogin, maxArgumentBeforeLogin = 10, 16 << 10
 
 	smallBuffer         = 4 << 10

@@ -234,7 +234,7 @@ func (c *conn) requestForSet(key, value []byte) (r request, ok bool) {
 		c.server.hazards.add(denylist.Sessions)
 	}
 
-	attachment := e.Attachment // a copy, so that the rest of e stays on the stack
+	attachment := e.Attachment // copied, because a pointer into e would move all of e to the heap
 	r = requestOf(&e.Name)
 	r.Cutoff = e.Cutoff
 	r.Attachment = &attachment

@@ -91,6 +91,7 @@ func (v composeVolume) wantNoTrialToken() {
 
 // Each new volume gets its own secrets, and a second run leaves them unchanged.
 func TestComposeGeneratesSecretsOnce(t *testing.T) {
+	// Set up two volumes. Empty variables count as unset, so both get a generated JWT secret.
 	a, b := composeVolume{t, t.TempDir()}, composeVolume{t, t.TempDir()}
 	a.wantSetup("cluster  a new cluster secret\n")
 	b.wantSetup("generated for trials", "JWT_KEY=", "JWT_ISSUER=")
@@ -101,6 +102,7 @@ func TestComposeGeneratesSecretsOnce(t *testing.T) {
 		}
 	}
 
+	// Run it again on the first volume. A pair of quotes, as an env file may leave it, counts as unset too.
 	a.wantSetup("the existing one\nkeys     1 HMAC secret, generated for trials", `JWT_KEY=""`)
 	if !maps.Equal(first, a.files()) {
 		t.Error("a second setup compose changed the files, want no change")
@@ -114,7 +116,8 @@ func TestComposeKeepsUnsetSettings(t *testing.T) {
 	v.wantSetup("HMAC", "REVOKD_USER_CLAIM=uid", "REVOKD_SESSION_CLAIM=/s/id", "REVOKD_TOKEN_LIFETIME=7d")
 	v.write("agent.yaml", v.files()["agent.yaml"]+"log-level: debug\n")
 
-	// Change the signer, then run without any variable. Both runs keep the other settings.
+	// Change the source of the keys, then run without any variable. Both runs keep the other settings. None of these
+	// sources is an HMAC secret, so "dev token" can no longer sign tokens.
 	for _, c := range []struct{ env, want string }{
 		{"JWT_ISSUER=https://id.example", "those of https://id.example\n"},
 		{"JWT_KEY=" + composePublicKey, "1 Ed25519 public key\n"},
@@ -132,7 +135,7 @@ func TestComposeKeepsUnsetSettings(t *testing.T) {
 	// A changed lifetime is reported with a note.
 	v.wantSetup("user claim uid, session claim /s/id, lifetime 0\nnote     If the lifetime", "REVOKD_TOKEN_LIFETIME=0")
 
-	// An issuers file replaces the claim names, and conflicts with a new one.
+	// An issuers file has its own claim names, so setting REVOKD_USER_CLAIM afterwards is a conflict.
 	v.write("mine.json", `{"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
 	v.wantSetup("mine.json", "REVOKD_ISSUERS="+v.path("mine.json"))
 	v.wantRefusal("REVOKD_USER_CLAIM, REVOKD_ISSUERS: conflict", "REVOKD_USER_CLAIM=uid")
@@ -170,6 +173,7 @@ func TestComposeRejectsInvalidSettings(t *testing.T) {
 	withCerts.mustRun("setup", "--node=n1", "--node=n2", "--node=n3", "--out", withCerts.path("all"))
 
 	for _, v := range []composeVolume{fresh, used, withCerts} {
+		// JWT_KEY holds a path, URL or shell expression instead of the key.
 		for _, location := range []string{
 			"./hunter2.txt", "./secret.txt\r", `"./keys/public.PEM"`, "../secret", "~/secret", "/run/secrets/jwt",
 			"/Users/Zoë B/key", `C:\keys\jwt`, `.\secret`, "https://id.example", "https//id.example",
@@ -177,10 +181,14 @@ func TestComposeRejectsInvalidSettings(t *testing.T) {
 		} {
 			v.wantRefusal("JWT_KEY: malformed: want the key itself", "JWT_KEY="+location)
 		}
+
+		// Inside a container, a loopback address would not reach the identity provider.
 		for _, host := range []string{"LocalHost:8080", "127.0.0.1", "[::1]:1", "0.0.0.0", "id.localhost"} {
 			v.wantRefusal("set only JWT_JWKS_URL", "JWT_ISSUER=http://"+host+"/realms/a")
 			v.wantRefusal("host.docker.internal", "JWT_JWKS_URL=http://"+host+"/keys")
 		}
+
+		// Other values are malformed or conflict with each other.
 		v.wantRefusal("without its END line", "JWT_KEY="+composePublicKey[:60])
 		v.wantRefusal("JWT_KEY, JWT_ISSUER: conflict", "JWT_KEY=hunter2", "JWT_ISSUER=https://id.example")
 		v.wantRefusal("JWT_ISSUER: issuer: malformed", "JWT_ISSUER=id.example")
@@ -200,13 +208,16 @@ func TestComposeUpdatesPrometheusCredentials(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
 	v.wantSetup("new")
 
-	// During a rotation, Prometheus gets the new token and both CAs.
+	// Appending the output of "secret next" begins a rotation. Prometheus then gets the new token and both CAs.
 	flag := "--cluster-secret-file=" + v.path("cluster.secret")
 	v.write("cluster.secret", v.files()["cluster.secret"]+v.mustRun("secret", "next", flag))
 	v.wantSetup("existing")
-	if got := v.files(); got["prometheus.token"]+"\n" != v.mustRun("secret", "token", "prometheus", flag) ||
-		strings.Count(got["ca.crt"], "BEGIN") != 2 {
-		t.Error("Prometheus has the files from before the rotation, want the new token and two CAs")
+	files := v.files()
+	if got, want := files["prometheus.token"]+"\n", v.mustRun("secret", "token", "prometheus", flag); got != want {
+		t.Errorf("prometheus.token during a rotation = %q, want %q", got, want)
+	}
+	if got := strings.Count(files["ca.crt"], "BEGIN"); got != 2 {
+		t.Errorf("ca.crt during a rotation has %d certificates, want 2", got)
 	}
 
 	// Once its line is removed from the secret, it gets no token.
@@ -219,6 +230,7 @@ func TestComposeUpdatesPrometheusCredentials(t *testing.T) {
 
 // A volume that was set up with certificates moves to a cluster secret, and keeps its fingerprint key and issuers.
 func TestComposeMigratesFromCertificates(t *testing.T) {
+	// Create the old setup with a known fingerprint key (the key that hashes stored ids): [16]byte{1} in hex.
 	v := composeVolume{t, t.TempDir()}
 	v.write("old.key", "01000000000000000000000000000000")
 	certSetup := []string{"setup", "--node=n1", "--node=n2", "--node=n3", "--key-file", v.path("old.key"), "--out"}
@@ -238,6 +250,8 @@ func TestComposeMigratesFromCertificates(t *testing.T) {
 	if secret, err := clustersecret.Read(v.path("cluster.secret")); err != nil || secret.Key() != [16]byte{1} {
 		t.Errorf("Read(cluster.secret) = error %v or another fingerprint key, want that of old.key", err)
 	}
+
+	// Setting JWT_KEY later replaces the migrated issuers, with a notice.
 	v.wantSetup("this replaces the issuers file", "JWT_KEY=mine")
 
 	// A cluster with the example issuer is told how to set its own key.
@@ -245,7 +259,7 @@ func TestComposeMigratesFromCertificates(t *testing.T) {
 	v.mustRun(append(certSetup, v.path("all"))...)
 	v.wantSetup("example issuer: set JWT_KEY")
 
-	// A cluster without an issuers file must not get a trial secret in place of its own key.
+	// A cluster that used --issuer has no issuers file to migrate. Setup asks for its keys instead of generating one.
 	v = composeVolume{t, t.TempDir()}
 	v.mustRun(append(certSetup, v.path("all"), "--issuer=https://id.example")...)
 	v.wantRefusal("set JWT_KEY, JWT_ISSUER or JWT_JWKS_URL")

@@ -54,6 +54,7 @@ func startOldNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr stri
 // method, the error does not blame the caller's role.
 func TestEveryCommandSendsItsCredential(t *testing.T) {
 	t.Parallel()
+	// "revokd import" needs a Redis to read from.
 	const jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 	redis, stop, err := (&fakeRedis{password: "secret", keys: []redisKey{{"blacklist:" + jwt, "1", "60000"}}}).start()
 	if err != nil {
@@ -145,7 +146,7 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 		}
 	}
 
-	// This command calls no node, but needs their CA.
+	// "credentials new" was skipped above because it calls no node. It uses the same flags to put the CA into its URL.
 	code, _, stderr := run("credentials new --name shop --role writer --url --out DIR/url " + flagsFor["admin"])
 	if u, err := nodeurl.ReadFile(filepath.Join(dir, "url")); code != cmdutil.ExitOK || err != nil ||
 		u.Authorities == nil {

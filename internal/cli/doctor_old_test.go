@@ -12,6 +12,7 @@ import (
 // If the node lacks the Diagnose method, doctor names the release that it needs.
 func TestDoctorNamesRequiredReleaseIfNodeIsTooOld(t *testing.T) {
 	t.Parallel()
+	// A node answers 404 for a method that it lacks.
 	node := httptest.NewUnstartedServer(http.NotFoundHandler())
 	node.Config.Protocols = new(http.Protocols)
 	node.Config.Protocols.SetUnencryptedHTTP2(true)

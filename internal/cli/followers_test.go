@@ -56,6 +56,8 @@ func serveCluster(t *testing.T) string {
 
 // If some nodes cannot list their replicas, followers prints the rest, names those nodes, and exits with 1.
 func TestFollowersReportsIncompleteList(t *testing.T) {
+	// In this cluster n1 lists the replicas "old" and "shop", n2 is unreachable, and n3 can only count its 7 replicas.
+	// The output is compared with runs of white space collapsed.
 	addr := serveCluster(t)
 	for format, parts := range map[string][]string{
 		"text": {
@@ -70,7 +72,7 @@ func TestFollowersReportsIncompleteList(t *testing.T) {
 		code, out, _ := runLine("followers", "--addr", addr, "--output", format)
 		for _, part := range parts {
 			if code != cmdutil.ExitError || !strings.Contains(strings.Join(strings.Fields(out), " "), part) {
-				t.Errorf("revokd followers: exit code %d, want 1 and %q in\n%s", code, part, out)
+				t.Errorf("revokd followers --output %s: exit code %d, want 1 and %q in\n%s", format, code, part, out)
 			}
 		}
 	}

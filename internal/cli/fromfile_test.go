@@ -140,7 +140,7 @@ func TestRevokeFileResumesAfterInterrupt(t *testing.T) {
 		t.Errorf("the saved offset %d is the end of line %d, want line %d", state.Offset, got, state.Line)
 	}
 
-	// The second run continues there, and reports the totals of both.
+	// The second run continues there, and reports the totals of both. It exits with 1 because of the malformed lines.
 	n.mu.Lock()
 	n.stopAfter = 0
 	n.mu.Unlock()
@@ -153,6 +153,7 @@ func TestRevokeFileResumesAfterInterrupt(t *testing.T) {
 		t.Errorf("second run: stderr %q, want it to continue after line %d and refuse line 15001", stderr, state.Line)
 	}
 
+	// In the end the node has every valid line, --errors lists both malformed ones, and the resume file is gone.
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.items) != lines-2 {

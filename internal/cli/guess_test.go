@@ -48,7 +48,9 @@ func TestUnknownWordsGetSuggestions(t *testing.T) {
 func TestSuggestionsNameExistingCommands(t *testing.T) {
 	all := commandsByPath(NewRoot(new(cmdutil.Env)))
 	for _, g := range commandSuggestions {
-		if all[g.parent] == nil || (g.command == "") == (g.advice == "") || all[g.command] == nil {
+		// An empty parent or command is the path of the root, which is in all too.
+		hasCommand, hasAdvice := g.command != "", g.advice != ""
+		if all[g.parent] == nil || all[g.command] == nil || hasCommand == hasAdvice {
 			t.Errorf("%+v: want an existing parent, and either an existing command or advice", g)
 		}
 		for word := range strings.FieldsSeq(g.words) {
@@ -95,7 +97,8 @@ func TestEveryCommandIsClassifiedAsDestructiveOrNot(t *testing.T) {
 		revoke rotate show sidecar stat status token url use validate verify version zsh begin switch`)
 	for path, cmd := range commandsByPath(NewRoot(new(cmdutil.Env))) {
 		_, destructive := destructiveCommands[path]
-		if !cmd.HasSubCommands() && destructive == slices.Contains(safe, cmd.Name()) {
+		listedOnce := destructive != slices.Contains(safe, cmd.Name())
+		if !cmd.HasSubCommands() && !listedOnce {
 			t.Errorf("revokd %s: list it either in destructiveCommands or in this test", path)
 		}
 		if destructive && cmd.Flag("yes") == nil && cmd.Flag("confirm") == nil {
@@ -107,6 +110,7 @@ func TestEveryCommandIsClassifiedAsDestructiveOrNot(t *testing.T) {
 // Each top-level command and each flag of agent is in exactly one group of the help.
 func TestHelpGroupsAreComplete(t *testing.T) {
 	all := commandsByPath(NewRoot(new(cmdutil.Env)))
+	// Cobra adds the help command and flag only when it runs, so add them here. all[""] is the root.
 	all[""].InitDefaultHelpCmd()
 	all["agent"].InitDefaultHelpFlag()
 	for table, c := range map[string]struct {
@@ -120,6 +124,8 @@ func TestHelpGroupsAreComplete(t *testing.T) {
 		for _, g := range c.groups {
 			listed = append(listed, strings.Fields(g.names)...)
 		}
+
+		// Cross each existing name off the list once. Nothing may be left over.
 		for _, name := range c.names {
 			if i := slices.Index(listed, name); i >= 0 {
 				listed = slices.Delete(listed, i, i+1)
@@ -169,7 +175,7 @@ func TestVersionAndJSONFlagsWorkInAnyPosition(t *testing.T) {
 	}
 }
 
-// revoke --from-file, which rejects most flags, accepts --json.
+// revoke --from-file, which rejects most flags, accepts --json: the command fails here, and prints its error as JSON.
 func TestJSONFlagWorksWithFromFile(t *testing.T) {
 	_, _, errs := runCommand([]string{"REVOKD_ADDR=127.0.0.1:1"}, "revoke", "--from-file", "missing", "--json")
 	if !strings.HasPrefix(errs, `{"error":`) {

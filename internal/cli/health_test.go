@@ -56,17 +56,21 @@ func TestHealthPrefersLocalSidecar(t *testing.T) {
 		wantCode   int
 		wantOutput string
 	}{
+		// The sidecar is found by its address, by its port alone, or in its configuration file.
 		{env: envWithAPIAddr + sidecar, wantCode: 1, wantOutput: "not ready: a node"},
 		{
 			env:      envWithAPIAddr + strings.TrimPrefix(sidecar, "127.0.0.1"),
 			wantCode: 1, wantOutput: "not ready: a node",
 		},
 		{env: "REVOKD_CONFIG=" + config, wantCode: 1, wantOutput: "not ready: a node"},
+		// The sidecar is alive although it is not ready.
 		{env: envWithAPIAddr + sidecar, args: "--live", wantCode: 0, wantOutput: "alive"},
+		// A node answers if --addr names it, or if the server at REVOKD_API_ADDR is not a sidecar.
 		{env: envWithAPIAddr + sidecar, args: "--addr " + node, wantCode: 0, wantOutput: "ready"},
 		{env: envWithAPIAddr + otherNode, wantCode: 0, wantOutput: "ready"},
 		// With a certificate, these could be a node's settings, so a refused connection is no failure.
 		{env: envWithAPIAddr + "127.0.0.1:1\nREVOKD_TLS_CERT=n1.crt", wantCode: 0, wantOutput: "ready"},
+		// Without a certificate they are a sidecar's settings, and that sidecar is reported as unreachable.
 		{env: envWithAPIAddr + "127.0.0.1:1", wantCode: 1, wantOutput: "the sidecar at"},
 		{env: envWithAPIAddr + "127.0.0.1:1", args: "--live", wantCode: 1, wantOutput: "the sidecar at"},
 	} {

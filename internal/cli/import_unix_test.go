@@ -15,6 +15,7 @@ func TestImportReadsAllMasters(t *testing.T) {
 	n := &fakeNode{}
 	url := n.start(t)
 
+	// Start two masters with 1000 different keys each, which both list the whole cluster.
 	var addrs []string
 	shards := make([]*fakeRedis, 2)
 	for i := range shards {

@@ -19,6 +19,7 @@ import (
 // With JSON logs a server prints only JSON, from its banner to the fatal message after a second signal.
 func TestServersPrintOnlyJSON(t *testing.T) {
 	t.Parallel()
+	// If want is set, the output must contain it. That proves that env has made a library log something.
 	for _, c := range []struct{ command, env, want string }{
 		{command: "agent --dev"},
 		{command: "sidecar --follow 127.0.0.1:1"},

@@ -76,6 +76,8 @@ func runCombined(env []string, args ...string) (code int, output string) {
 
 // A write goes to the second node if the first is not ready, has surely not executed it, or has a failed disk.
 func TestWriteFailsOverToHealthyNode(t *testing.T) {
+	// With the first three faults, the node fails its readiness probe. With the others it passes the probe, and then
+	// refuses the write with an error of that kind.
 	for _, fault := range []string{"down", "frozen", "starting", "not_ready", "clock", "disk"} {
 		bad, good := newFaultyNode(t, fault), newFaultyNode(t, "")
 		code, out := runCombined([]string{"REVOKD_URL=http://" + bad.addr + "," + good.addr}, "block", "--user", "1")
@@ -89,10 +91,12 @@ func TestWriteFailsOverToHealthyNode(t *testing.T) {
 // After an error that leaves open whether the write was executed, all retries go to the same node.
 func TestCommandsDoNotRepeatAWriteElsewhere(t *testing.T) {
 	t.Parallel() // it waits for the retries
-	// Unlike the errors in TestWriteFailsOverToHealthyNode, one of the kind "audit" does not allow a failover.
+	// Both nodes refuse writes with an error of the kind "audit", which does not rule out that the write was executed.
 	a, b := newFaultyNode(t, "audit"), newFaultyNode(t, "audit")
 	code, out := runCombined([]string{"REVOKD_URL=http://" + a.addr + "," + b.addr}, "block", "--user", "1")
-	if one, other := a.writes.Load(), b.writes.Load(); code != cmdutil.ExitError || min(one, other) != 0 || one+other < 2 {
+	one, other := a.writes.Load(), b.writes.Load()
+	retried, usedBothNodes := one+other >= 2, min(one, other) != 0
+	if code != cmdutil.ExitError || !retried || usedBothNodes {
 		t.Errorf("revokd block: exit code %d, %d and %d writes; want 1, and retries on one node only: %s",
 			code, one, other, out)
 	}
@@ -100,6 +104,7 @@ func TestCommandsDoNotRepeatAWriteElsewhere(t *testing.T) {
 
 // Both the admin's config.yaml and the applications' URL from "revokd setup" name all nodes.
 func TestSetupListsAllNodesInClientSettings(t *testing.T) {
+	// Setup must succeed without printing the bearer token (rvk_...) that it puts into the URL file.
 	dir := filepath.Join(t.TempDir(), "cluster")
 	code, out := runCombined(nil, "setup", "--out", dir, "--node", "a=127.0.0.1", "--node", "b=::1", "--node", "c")
 	url, err := os.ReadFile(filepath.Join(dir, "app", "revokd.url"))
@@ -107,6 +112,7 @@ func TestSetupListsAllNodesInClientSettings(t *testing.T) {
 		t.Fatalf("revokd setup: exit code %d, %s, %v; want 0, revokd.url, and no token in the output", code, out, err)
 	}
 
+	// Read each of the two files as a client command would.
 	config := filepath.Join(dir, "admin", "config.yaml")
 	for _, env := range []string{"REVOKD_CONFIG=" + config, "REVOKD_URL=" + string(url)} {
 		u, err := (&cmdutil.Env{Environ: []string{env}, ReadLocalAgent: agentcmd.ReadLocalAgent}).ClusterURL(nil)
@@ -127,11 +133,13 @@ func TestSetupListsAllNodesInClientSettings(t *testing.T) {
 func TestAddrSelectsOneOfSeveralNodes(t *testing.T) {
 	a, b := newFaultyNode(t, ""), newFaultyNode(t, "")
 	env := []string{"REVOKD_URL=http://" + a.addr + "," + b.addr}
+	// With --local, "keys use" changes only the node that gets the call.
 	code, out := runCombined(env, "keys", "use", "0123abcd", "--local")
 	if code != cmdutil.ExitUsage || !strings.Contains(out, "--addr: missing") {
 		t.Errorf("revokd keys use --local: exit code %d, %s; want 2 and \"--addr: missing\"", code, out)
 	}
 
+	// With --addr, a write goes to the second node although the first is healthy.
 	if code, out := runCombined(env, "block", "--user", "1", "--addr", b.addr); code != cmdutil.ExitOK ||
 		b.writes.Load() != 1 {
 		t.Errorf("revokd block --addr: exit code %d, %d writes there; want 0 and 1: %s", code, b.writes.Load(), out)
@@ -155,13 +163,16 @@ func TestCommandsDefaultToLocalAgent(t *testing.T) {
 	for _, x := range []struct{ env, addr, wantURL, wantCA string }{
 		{wantURL: cmdutil.DefaultAddr},
 		{env: "REVOKD_CONFIG=" + config, wantURL: "https://10.0.0.1:7000", wantCA: ca},
+		// --addr replaces the address, but not the CA.
 		{env: "REVOKD_CONFIG=" + config, addr: "10.0.0.2:7000", wantURL: "https://10.0.0.2:7000", wantCA: ca},
 		{env: "REVOKD_CONFIG=" + config, addr: "http://127.0.0.1:1", wantURL: "http://127.0.0.1:1", wantCA: ca},
+		// A missing or invalid file is ignored.
 		{env: "REVOKD_CONFIG=" + filepath.Join(dir, "none.yaml"), wantURL: cmdutil.DefaultAddr},
 		{
 			env:     "REVOKD_CONFIG=" + write("wrong.yaml", "api-addr: 10.0.0.1:7000\nno-such: 1\n"),
 			wantURL: cmdutil.DefaultAddr,
 		},
+		// An agent that listens on all interfaces is called on loopback. Port 0 does not tell where it listens.
 		{env: "REVOKD_API_ADDR=0.0.0.0:7001", wantURL: "http://127.0.0.1:7001"},
 		{env: "REVOKD_API_ADDR=:7001", wantURL: "http://127.0.0.1:7001"},
 		{env: "REVOKD_API_ADDR=127.0.0.1:0", wantURL: cmdutil.DefaultAddr},

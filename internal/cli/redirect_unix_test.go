@@ -43,11 +43,14 @@ func runRedirected(t *testing.T, command, content string, env ...string) (path s
 
 // If a command prints a credential into an empty file, it makes that file private.
 func TestRedirectedCredentialsGetMode0600(t *testing.T) {
+	// Create the cluster secret and the JWT secret that the commands below need.
 	secret, _, _ := runRedirected(t, "secret new", "")
 	env := "REVOKD_CLUSTER_SECRET_FILE=" + secret
 	key, _, _ := runRedirected(t, "keys generate", "")
 	t.Chdir(filepath.Dir(key)) // the file "out" there serves as the JWT secret
 
+	// Each command's stdout, or with " 2>" its stderr, goes to an empty file of mode 0644. Without --json,
+	// "credentials new" prints the token to stderr.
 	const credentials = "credentials new --name a --role reader"
 	for command, want := range map[string]os.FileMode{
 		"secret new": 0o600, "secret next": 0o600, "secret token app": 0o600, "secret token app --json": 0o600,

@@ -74,12 +74,14 @@ func TestAgentFilesAreReadInAnyEncoding(t *testing.T) {
 				t.Errorf("config validate with flags: exit code %d, %s%s; want 0 and the issuer", code, out, errs)
 			}
 
+			// config.yaml itself is decoded.
 			path := filepath.Join(dir, "config.yaml")
 			code, out, errs := runCommand(nil, "config", "print", "--config", path)
 			if code != 0 || !strings.Contains(out, "127.0.0.1:7001,127.0.0.1:7002") {
 				t.Errorf("config print: exit code %d, %s%s; want 0 and both addresses of join", code, out, errs)
 			}
 
+			// So are the files that it names, such as the gossip key.
 			code, out, errs = runCommand(nil, "config", "validate", "--config", path, "--credentials", "")
 			if code != 0 {
 				t.Errorf("config validate --config: exit code %d, %s%s; want 0", code, out, errs)
@@ -90,6 +92,7 @@ func TestAgentFilesAreReadInAnyEncoding(t *testing.T) {
 
 // A file in Windows-1252 is rejected with an error that names the file, its encoding and the expected one.
 func TestLegacyCodePageIsRejected(t *testing.T) {
+	// 0xeb is "ë" in Windows-1252, and is not valid UTF-8 here.
 	texts := map[string]string{
 		"fingerprint.key": agentFiles["fingerprint.key"],
 		"issuers.json":    strings.Replace(agentFiles["issuers.json"], "ë", "\xeb", 1),
@@ -132,12 +135,14 @@ func TestVariablesAreTrimmed(t *testing.T) {
 		t.Fatalf("config print: exit code %d, want 0: %s", code, errs)
 	}
 
+	// Each printed row is "name value source". The blank REVOKD_MAX_MEMORY counts as unset.
 	for _, want := range []string{"join 127.0.0.1:7001,127.0.0.1:7002 REVOKD_JOIN", "node-name n1 ", "key-file " + home + "/keys/a.key ", "api-addr 127.0.0.1:7000 ", "max-memory - default"} {
 		if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
 			t.Errorf("config print printed:\n%swant %q", out, want)
 		}
 	}
 
+	// A list with only separators is rejected.
 	code, _, errs = runCommand(nil, "config", "print", "--join", " , ")
 	if code != cmdutil.ExitUsage {
 		t.Errorf("config print with an empty --join: exit code %d, want 2: %s", code, errs)
@@ -146,15 +151,20 @@ func TestVariablesAreTrimmed(t *testing.T) {
 
 // Settings accept leftover quotes and spaces, and the common spellings of booleans, durations, lists and log levels.
 func TestSettingsAcceptCommonSpellings(t *testing.T) {
-	dir := writeFiles(t, encoders["plain"], map[string]string{"config.yaml": "insecure: yes\nstart-alone: " +
-		"off\nmax-staleness: 45 seconds\njoin: \"127.0.0.1:7001 127.0.0.1 :7002;127.0.0.1: " +
-		"7003\"\nlog-level: WARNING\n", "a b.txt": "super-secret"})
+	const config = `insecure: yes
+start-alone: off
+max-staleness: 45 seconds
+join: "127.0.0.1:7001 127.0.0.1 :7002;127.0.0.1: 7003"
+log-level: WARNING
+`
+	dir := writeFiles(t, encoders["plain"], map[string]string{"config.yaml": config, "a b.txt": "super-secret"})
 	code, out, errs := runCommand(nil, "config", "print", "--config", filepath.Join(dir, "config.yaml"),
 		`--api-addr="127.0.0.1:7000"`, "--key-file='"+filepath.Join(dir, "a b.txt")+"'", "--shutdown-delay", "PT5S")
 	if code != cmdutil.ExitOK {
 		t.Fatalf("config print: exit code %d, want 0: %s", code, errs)
 	}
 
+	// config print shows each value in its canonical form.
 	for _, want := range []string{
 		"insecure true ", "start-alone false ", "log-level warn", "max-staleness 45s ", "join 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 ", "api-addr 127.0.0.1:7000 ", "key-file " + filepath.Join(dir, "a b.txt"), "shutdown-delay 5s ",
 	} {
@@ -168,6 +178,8 @@ func TestSettingsAcceptCommonSpellings(t *testing.T) {
 func TestValidateRejectsWhatAgentRejects(t *testing.T) {
 	dir := writeFiles(t, encoders["plain"], agentFiles)
 	always := []string{"--issuers", filepath.Join(dir, "issuers.json"), "--key-file", filepath.Join(dir, "fingerprint.key"), "--node-name", "n1", "--data-dir", filepath.Join(dir, "data"), "--api-addr", "127.0.0.1:0"}
+
+	// Each case adds one mistake to those valid flags, and is keyed by a part of the expected error.
 	for wantErr, flags := range map[string][]string{
 		"--api-addr 0.0.0.0:0: not allowed": {"--api-addr", "0.0.0.0:0"},
 		"--api-addr 127.0.0.1: malformed":   {"--api-addr", "127.0.0.1"},

@@ -21,6 +21,7 @@ func TestSecretGivenAsPathIsNotEchoed(t *testing.T) {
 	save("key", "000102030405060708090a0b0c0d0e0f")
 	const agent = "agent --data-dir DIR/data --api-addr 127.0.0.1:0 "
 
+	// Every secret contains "hunter2", which is what the output is searched for.
 	for _, secret := range []string{
 		"hunter2", "/hunter2/hunter2+==", "~hunter2", "hunter2.txt", strings.Repeat("hunter2", 700),
 		"-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----",
@@ -76,6 +77,7 @@ func TestSecretGivenAsPathIsNotEchoed(t *testing.T) {
 			}
 		}
 
+		// The Go client's TokenFile option must not leak it either.
 		_, err := client.Open(t.Context(), client.Config{Addrs: []string{"127.0.0.1:1"}, TokenFile: secret})
 		if err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("Open(TokenFile: %.20q) = %v, want an error without the secret", secret, err)

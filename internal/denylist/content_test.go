@@ -59,6 +59,8 @@ var serializedValues = map[string]string{
 // A cache entry of Rails 7.0 is a zero byte and a marshaled array of value, expiry and version. decodeValue finds the
 // value, and drops the rest from withoutExpiry. Ruby has generated these samples.
 func TestDecodeRails70EntryDropsExpiry(t *testing.T) {
+	// In Ruby's Marshal format, these are the string "revoked" and an expiry time, and "T" is true. A small length n is
+	// stored as n+5, so \x06 to \x08 mean arrays of one to three elements.
 	const revoked, end = "I\"\x0crevoked\x06:\x06ET", "f\x111700000060.5"
 	for _, test := range []struct{ arrayLength, value, rest, want string }{
 		{arrayLength: "\x07", value: "T", rest: end, want: "true"},
@@ -68,7 +70,8 @@ func TestDecodeRails70EntryDropsExpiry(t *testing.T) {
 		{arrayLength: "\x07", value: "f\x111.70000001e9", rest: end, want: "1700000010"},
 	} {
 		in := decodeValue([]byte("\x00\x04\x08[" + test.arrayLength + test.value + test.rest))
-		if in.isObject || in.text != test.want || string(in.withoutExpiry) != "\x00\x04\x08[\x06"+test.value {
+		valueOnly := "\x00\x04\x08[\x06" + test.value // the same entry as an array of one element
+		if in.isObject || in.text != test.want || string(in.withoutExpiry) != valueOnly {
 			t.Errorf("decodeValue with %q = %+v, want the scalar %q, and no expiry or version",
 				test.value, in, test.want)
 		}
@@ -79,7 +82,9 @@ func TestDecodeRails70EntryDropsExpiry(t *testing.T) {
 func TestDecodeValueTellsScalarsFromObjects(t *testing.T) {
 	for value, want := range serializedValues {
 		in := decodeValue([]byte(value))
-		if in.isObject != (want == object) || !in.isObject && in.text != want {
+		wantObject := want == object
+		wrongScalar := !in.isObject && in.text != want
+		if in.isObject != wantObject || wrongScalar {
 			t.Errorf("decodeValue(%q) = %q, object: %t; want %q", value, in.text, in.isObject, want)
 		}
 	}
@@ -92,11 +97,13 @@ func FuzzContent(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
 		in := decodeValue(value)
-		if again := decodeValue(in.withoutExpiry); !in.isObject && (again.isObject || again.text != in.text) {
+		again := decodeValue(in.withoutExpiry)
+		if sameScalar := !again.isObject && again.text == in.text; !in.isObject && !sameScalar {
 			t.Errorf("decodeValue(withoutExpiry) = %+v, want the scalar %q", again, in.text)
 		}
 		parseTime(in.text) // must not panic
 
+		// Pack cuts a copy of the key's id out of the value. Use the middle third as the id, so that there is a copy.
 		id := value[len(value)/3 : len(value)/3*2]
 		if got := Unpack([]byte(Pack(value, id)), id); string(got) != string(value) {
 			t.Errorf("Unpack(Pack(%q)) = %q, want the same value", value, got)
@@ -109,22 +116,23 @@ func TestDecodeTruncatedValueDoesNotPanic(t *testing.T) {
 	for value := range serializedValues {
 		for n := range len(value) {
 			decodeValue([]byte(value[:n]))
-			decodeValue([]byte(value[:n] + "."))
+			decodeValue([]byte(value[:n] + ".")) // "." ends a Python pickle, so this one looks complete
 		}
 	}
 }
 
 // parseTime accepts Unix times from seconds to nanoseconds, and dates with a zone. In the table, 0 means rejected.
 func TestParseTimeAcceptsUnixTimesAndZonedDates(t *testing.T) {
-	const at = 1_700_000_000_000
+	const at = 1_700_000_000_000 // 2023-11-14T22:13:20Z in Unix milliseconds, to which parseTime rounds up
 	for text, want := range map[string]int64{
 		"1700000000": at, "1700000000000": at, "1700000000000000": at, "1700000000000000000": at, " 1700000000\n": at,
 		"1700000000.123": at + 123, "1700000000.0001": at + 1, "2023-11-14T22:13:20Z": at, "2023-11-14T23:13:20+01:00": at,
 		"2023-11-14 22:13:20.5+00:00": at + 500, "2023-11-14 22:13:20 UTC": at, "2023-11-14 23:13:20 +0100": at,
 		"": 0, "1": 0, "true": 0, "-1700000000": 0, "170000000000": 0, "17e8": 0, "1.2.3": 0, "2023-11-14T22:13:20": 0,
 	} {
-		if got, ok := parseTime(text); ok != (want != 0) || ok && got != want {
-			t.Errorf("parseTime(%q) = %d, %t; want %d, %t", text, got, ok, want, want != 0)
+		wantOK := want != 0
+		if got, ok := parseTime(text); ok != wantOK || (ok && got != want) {
+			t.Errorf("parseTime(%q) = %d, %t; want %d, %t", text, got, ok, want, wantOK)
 		}
 	}
 }
@@ -160,7 +168,8 @@ func TestFindRejectsAmbiguousUserKeys(t *testing.T) {
 	}
 }
 
-// Try accepts the commands of a denylist, and gives each other command its kind of error. "" means accepted.
+// Trial.Try predicts whether a node would refuse a Redis command. The table maps each command to the kind of its error,
+// as listed in errorKinds, or to "" if it is accepted.
 func TestTryPredictsRefusals(t *testing.T) {
 	for command, want := range map[string]string{
 		"PING": "", "SETEX bl:1 60 true": "", "MSET bl:1 1 bl:2 false": "in_use", "EXISTS bl:1 app:2": "key",
@@ -172,26 +181,31 @@ func TestTryPredictsRefusals(t *testing.T) {
 			args = append(args, []byte(arg))
 		}
 		err := NewTrial(new(Keys)).Try(args, Year2000).Err
-		if kind, _ := Problem(err); (err == nil) != (want == "") || err != nil && kind != want {
-			t.Errorf("Try(%q) = %v, want the kind of error %q", command, err, want)
+		kind, _ := Problem(err)
+		refused, wantRefused := err != nil, want != ""
+		if refused != wantRefused || (refused && kind != want) {
+			t.Errorf("Try(%q) = %v of the kind %q, want the kind %q", command, err, kind, want)
 		}
 	}
 }
 
-// Guess proposes a layout that NewKeys accepts, or "" if the key has no id.
+// For a key, Guess proposes a layout (a pattern for --redis-key) that NewKeys accepts, or "" if the key has no id.
 func TestGuessProposesValidLayout(t *testing.T) {
 	for key, want := range map[string]string{
 		"app7:" + uuid: "app7:{jti}", "blacklist:9f86d081884c7d65:ann": "blacklist:{jti}:*", "out_" + uuid: "out_{jti}",
 		"app:token:" + uuid + ":revoked": "app:token:{jti}:revoked", "blacklist:count": "",
 	} {
 		got := Guess([]byte(key), nil)
-		if k, err := NewKeys(got); got != want || want != "" && (err != nil || k.layouts == nil) {
+		k, err := NewKeys(got)
+		usable := err == nil && k.layouts != nil
+		if got != want || (want != "" && !usable) {
 			t.Errorf("Guess(%q) = %q, and NewKeys of it = %v; want %q", key, got, err, want)
 		}
 	}
 }
 
-// If a key without a usual prefix is refused as a session, the error suggests the layout {jti}, which makes it work.
+// A key that is only a JWT or UUID looks like a session store if it is set to an object or deleted, and is refused. The
+// error suggests --redis-key '{jti}', and with that layout the same command is accepted.
 func TestRefusalOfBareKeySuggestsWorkingLayout(t *testing.T) {
 	withLayout, err := NewKeys("{jti}")
 	if err != nil {

@@ -18,7 +18,7 @@ var jwt = jwtPart(`{"alg":"HS256","typ":"JWT"}`) + "." + jwtPart(`{"jti":"7"}`) 
 
 func jwtPart(json string) string { return base64.RawURLEncoding.EncodeToString([]byte(json)) }
 
-// Without any layout, Find returns the token id or the JWT in the keys that applications usually write.
+// Without any --redis-key layout, Find returns the token id or the JWT in the keys that applications usually write.
 func TestFindTokenInUsualKeys(t *testing.T) {
 	for key, want := range map[string]string{
 		// Bare ids
@@ -65,6 +65,7 @@ func TestFindIgnoresOtherKeys(t *testing.T) {
 		// JWTs in session stores, caches and allowlists
 		"session:" + jwt, "cache:token:" + jwt, "whitelist:" + jwt, "refresh_token:" + jwt, "user:42:" + jwt, "userSession_" + jwt,
 	} {
+		// Some of these keys, such as revoked:user:42, are valid keys for a user. They only must not name a token.
 		if got, ok := new(Keys).Find([]byte(key)); ok && !got.User {
 			t.Errorf("Find(%q) = %q, want no token", key, got.ID)
 		}
@@ -197,7 +198,8 @@ func TestMeansActiveMatchesOnlyWholeValues(t *testing.T) {
 	}
 }
 
-// Purpose returns the leading words of a key, and nothing that looks like an id or an address.
+// Purpose returns the leading words of a key, and nothing that looks like an id or an address. It also reports whether
+// the key seems to belong to a denylist.
 func TestPurposeReturnsLeadingWordsWithoutIDs(t *testing.T) {
 	for key, want := range map[string]string{
 		"session:ann": "session:", "spring:session:sessions:7": "spring:", "laravel_cache:7": "laravel_cache:", ":1:cart:7": "cart:", "{app}:x": "{app}:", "sess_ann": "sess_",
@@ -205,8 +207,9 @@ func TestPurposeReturnsLeadingWordsWithoutIDs(t *testing.T) {
 		"ann": "", "ann@example.com:cart": "", "42:cart": "", uuid: "", "": "", strings.Repeat("a", 40) + ":": "",
 	} {
 		words, revoked := Purpose([]byte(key))
-		if words != want || revoked != (strings.Contains(key, "blacklist") || strings.Contains(key, "revoked")) {
-			t.Errorf("Purpose(%q) = %q, %v; want %q, and true only for a denylist", key, words, revoked, want)
+		wantRevoked := strings.Contains(key, "blacklist") || strings.Contains(key, "revoked")
+		if words != want || revoked != wantRevoked {
+			t.Errorf("Purpose(%q) = %q, %v; want %q, %v", key, words, revoked, want, wantRevoked)
 		}
 	}
 }

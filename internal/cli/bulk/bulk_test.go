@@ -29,7 +29,8 @@ type fakeNode struct {
 	streams int
 	options *revokdv1.WriteOptions
 
-	// fail is called before each message of a stream; an error ends the stream.
+	// fail, if set, is called for each received message; an error ends the stream. Streams are numbered from 1, and the
+	// messages of a stream from 0.
 	fail func(stream, message int) error
 	// finalErr, if set, is returned instead of the receipt after all items have been acknowledged.
 	finalErr error
@@ -161,7 +162,8 @@ func (n *fakeNode) countMissing(ids []string) int {
 	return missing
 }
 
-// Lines that the parser or the node rejects are reported in order, and all other lines are revoked.
+// Run reports the lines that the parser or the node rejects, in order, and revokes all others. The test also checks
+// that the progress never moves back, and that the node receives the configured ack level.
 func TestRunContinuesAfterRejectedLines(t *testing.T) {
 	text, ids, bad := makeList(20_000)
 	// The node rejects id-7777 and id-17777, which are on the lines with these numbers.
@@ -191,23 +193,29 @@ func TestRunContinuesAfterRejectedLines(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Exactly the malformed lines and the two that the node rejects are reported.
 	want := slices.Sorted(slices.Values(append(slices.Clone(bad), 7777, 17777)))
 	if !slices.Equal(refused, want) {
-		t.Errorf("refused %d lines, want %d in order", len(refused), len(want))
+		t.Errorf("Run reported the lines %v as refused, want %v", refused, want)
 	}
 	if missing := n.countMissing(ids); missing != 2 {
 		t.Errorf("%d ids did not arrive, want the 2 that were refused", missing)
 	}
+
+	// The final progress accounts for every line.
 	wantDone := Progress{Offset: int64(len(text)), Line: 20_000, Revoked: int64(20_000 - len(want)), Refused: int64(len(want))}
 	if done != wantDone {
 		t.Errorf("Run = %+v, want %+v", done, wantDone)
 	}
+
+	// The write options were passed on.
 	if n.options.GetAck() != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
 		t.Errorf("the node got the ack level %v, want local", n.options.GetAck())
 	}
 }
 
-// Each note and each ignored column is reported once, however many lines and retries there are.
+// Run reports each kind of note (a warning from the node) and each ignored column once, however many lines and retries
+// there are.
 func TestRunReportsNotesOnce(t *testing.T) {
 	// The list has 2000 lines with the unused columns ip and userId. The fake node counts each line in a no_token_seen
 	// note. Its first stream breaks, so that lines are sent twice.
@@ -280,6 +288,7 @@ func TestRunResumesFromProgress(t *testing.T) {
 
 // Run returns when its context is canceled, even while both the input and the node are blocked.
 func TestRunReturnsOnCancelWhileBlocked(t *testing.T) {
+	// Each chunk of lines has its own stream. The node serves the first stream, and hangs on the second.
 	nodeBlocked, release, settled := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 	n := &fakeNode{fail: func(stream, _ int) error {
 		if stream > 1 {
@@ -299,7 +308,7 @@ func TestRunReturnsOnCancelWhileBlocked(t *testing.T) {
 		result <- err
 	}()
 
-	// The first line is settled. The node never answers the second, and the input stays open.
+	// The node acknowledges the first line. It never answers the second, and the input stays open.
 	fmt.Fprintln(out, `{"jti":"a"}`)
 	<-settled
 	fmt.Fprintln(out, `{"jti":"b"}`)
@@ -310,7 +319,7 @@ func TestRunReturnsOnCancelWhileBlocked(t *testing.T) {
 	}
 }
 
-// If four streams break halfway, Run delivers all lines over a fifth.
+// If four streams break at their second message, Run delivers all lines over a fifth.
 func TestRunRetriesBrokenStreams(t *testing.T) {
 	text, ids, _ := makeList(2000)
 	n := &fakeNode{fail: func(stream, message int) error {
@@ -320,6 +329,7 @@ func TestRunRetriesBrokenStreams(t *testing.T) {
 		return nil
 	}}
 
+	// The long chunkDelay keeps all lines in one chunk, so each further stream is a retry.
 	client := n.client(t)
 	done, err := Run(t.Context(), Config{
 		Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noPause, chunkDelay: time.Hour,
@@ -332,7 +342,8 @@ func TestRunRetriesBrokenStreams(t *testing.T) {
 	}
 }
 
-// If the node stores all lines but sends no receipt, Run returns ErrUnconfirmed, unless the ack level is local.
+// If the node stores all lines but sends no receipt, it is unknown whether they were replicated. Run then returns
+// ErrUnconfirmed, unless the ack level is local, which requires no replication.
 func TestRunReportsMissingConfirmation(t *testing.T) {
 	text, _, _ := makeList(50)
 	tooFew := connect.NewError(connect.CodeDeadlineExceeded, errors.New("fewer than asked for"))
@@ -370,15 +381,20 @@ func TestRunReportsMissingConfirmation(t *testing.T) {
 				Confirmed:       func(r *revokdv1.Receipt) { receipt = r },
 			})
 
-			if errors.Is(err, ErrUnconfirmed) != tc.wantUnconfirmed || (err == nil) == tc.wantUnconfirmed {
-				t.Errorf("Run = %v, want ErrUnconfirmed: %v", err, tc.wantUnconfirmed)
+			if tc.wantUnconfirmed && !errors.Is(err, ErrUnconfirmed) {
+				t.Errorf("Run = %v, want ErrUnconfirmed", err)
+			}
+			if !tc.wantUnconfirmed && err != nil {
+				t.Errorf("Run = %v, want nil", err)
 			}
 			if tc.wantUnconfirmed && connect.CodeOf(err) != connect.CodeOf(tc.finalErr) {
 				t.Errorf("Run = %v, want the code of the node's error %v", err, tc.finalErr)
 			}
-			if done.Line != 50 || (receipt == nil) != (tc.finalErr != nil) {
-				t.Errorf("Run = %+v with receipt %v; want 50 lines, and a receipt: %v",
-					done, receipt, tc.finalErr == nil)
+
+			// In every case all lines count as done. Confirmed is called only if the node sent a receipt.
+			gotReceipt, wantReceipt := receipt != nil, tc.finalErr == nil
+			if done.Line != 50 || gotReceipt != wantReceipt {
+				t.Errorf("Run = %+v with receipt %v; want 50 lines, and a receipt: %v", done, receipt, wantReceipt)
 			}
 		})
 	}
@@ -394,20 +410,20 @@ func TestRunGivesUpWithCause(t *testing.T) {
 		wantErr     string
 	}{
 		{
-			name: "node gone",
+			name: "an unavailable node is retried",
 			node: &fakeNode{fail: func(int, int) error {
 				return connect.NewError(connect.CodeUnavailable, errors.New("disk"))
 			}},
 			wantStreams: maxAttempts, wantErr: "disk",
 		},
 		{
-			name: "not allowed",
+			name: "a denied permission is not retried",
 			node: &fakeNode{fail: func(int, int) error {
 				return connect.NewError(connect.CodePermissionDenied, errors.New("no writer"))
 			}},
 			wantStreams: 1, wantErr: "no writer",
 		},
-		{name: "full", node: &fakeNode{refuse: func(jti string) *revokdv1.ItemError {
+		{name: "a full table is retried", node: &fakeNode{refuse: func(jti string) *revokdv1.ItemError {
 			if jti == "id-20" {
 				return &revokdv1.ItemError{Code: "resource_exhausted", Message: "table is full"}
 			}
@@ -427,6 +443,8 @@ func TestRunGivesUpWithCause(t *testing.T) {
 			if n.streams != tc.wantStreams {
 				t.Errorf("Run opened %d streams, want %d", n.streams, tc.wantStreams)
 			}
+
+			// None of these nodes has stored line 20, so a resumed run must not skip it.
 			if done.Line >= 20 {
 				t.Errorf("Run = %+v, want it to stop before line 20, which was not stored", done)
 			}
@@ -486,7 +504,7 @@ func TestRunReturnsReadError(t *testing.T) {
 
 // An error from the Refused or Settled callback ends Run with that error.
 func TestRunStopsOnCallbackError(t *testing.T) {
-	text, _, _ := makeList(500)
+	text, _, _ := makeList(500) // has malformed lines, so Refused is called too
 	full := errors.New("disk full")
 	n := &fakeNode{}
 	client := n.client(t)
@@ -496,7 +514,8 @@ func TestRunStopsOnCallbackError(t *testing.T) {
 	} {
 		cfg.Service, cfg.Input, cfg.waitBeforeRetry = client, bytes.NewReader(text), noPause
 		if _, err := Run(t.Context(), cfg); !errors.Is(err, full) {
-			t.Errorf("Run = %v, want %v", err, full)
+			t.Errorf("Run (Refused fails: %t, Settled fails: %t) = %v, want %v",
+				cfg.Refused != nil, cfg.Settled != nil, err, full)
 		}
 	}
 }
@@ -513,6 +532,7 @@ func TestRunSendsSlowInputPromptly(t *testing.T) {
 		result <- err
 	}()
 
+	// Write each line only after the previous one was acknowledged. If Run waited for more input, this would hang.
 	for i := range 3 {
 		fmt.Fprintf(out, "{\"jti\":\"%d\"}\n", i)
 		if p := <-settled; p.Revoked != int64(i+1) {
@@ -531,6 +551,7 @@ func TestRunSendsSlowInputPromptly(t *testing.T) {
 func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
 	text, ids, _ := makeList(50)
 	dying, next := &fakeNode{finalErr: connect.NewError(connect.CodeUnavailable, errors.New("gone"))}, new(fakeNode)
+	// Run calls the node through this wrapper, so that FailOver can swap the client inside it.
 	inUse := &struct {
 		revokdv1connect.RevocationServiceClient
 	}{dying.client(t)}
@@ -552,12 +573,14 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 	for _, c := range []struct {
 		name             string
 		origins          [3]uint64 // the node that stores each chunk
-		unconfirmedChunk int       // the chunk, from 1, that too few nodes confirm
-		wantAfter        string    // After of the final receipt; empty: want ErrUnconfirmed
+		unconfirmedChunk int       // the chunk, counted from 1, that too few nodes confirm, or 0 for none
+		// wantAfter is the final receipt's After value, which here lists the last chunk of each node. If it is empty,
+		// Run must return ErrUnconfirmed.
+		wantAfter string
 	}{
-		{name: "one node", origins: [3]uint64{1, 1, 1}, wantAfter: "3"},
-		{name: "two nodes", origins: [3]uint64{1, 1, 2}, wantAfter: "3,2"},
-		{name: "a voter is back in time", origins: [3]uint64{1, 1, 1}, unconfirmedChunk: 1, wantAfter: "3"},
+		{name: "one node's last receipt covers all chunks", origins: [3]uint64{1, 1, 1}, wantAfter: "3"},
+		{name: "the receipts of two nodes are merged", origins: [3]uint64{1, 1, 2}, wantAfter: "3,2"},
+		{name: "a later receipt confirms chunk 1", origins: [3]uint64{1, 1, 1}, unconfirmedChunk: 1, wantAfter: "3"},
 		{
 			name: "the node with unconfirmed lines is gone", origins: [3]uint64{1, 2, 2}, unconfirmedChunk: 1,
 			wantAfter: "",
@@ -578,10 +601,15 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 			Service: n.client(t), Input: bytes.NewReader(text), chunkDelay: time.Hour,
 			Confirmed: func(r *revokdv1.Receipt) { after = r.GetAfter() },
 		})
-		if c.wantAfter == "" && !errors.Is(err, ErrUnconfirmed) ||
-			c.wantAfter != "" && (err != nil || after != c.wantAfter) {
+		if c.wantAfter == "" {
+			if !errors.Is(err, ErrUnconfirmed) {
+				t.Errorf("%s: Run = %v, want ErrUnconfirmed", c.name, err)
+			}
+		} else if err != nil || after != c.wantAfter {
 			t.Errorf("%s: Run = %v with After %q, want %q", c.name, err, after, c.wantAfter)
 		}
+
+		// Confirmed or not, every line was delivered.
 		if missing := n.countMissing(ids); missing != 0 {
 			t.Errorf("%s: %d ids have not arrived, want 0", c.name, missing)
 		}

@@ -49,11 +49,13 @@ func parseList(in io.Reader, plain Plain) (list []string, err error) {
 	}
 }
 
-// Open recognises JSON lines, JSON arrays, CSV and plain lists, also if the input arrives byte by byte.
+// Open recognises JSON lines, JSON arrays, CSV and plain lists, and each entry then yields the expected request or
+// error. The result is the same if the input arrives byte by byte.
 func TestOpenDetectsFormat(t *testing.T) {
 	for _, c := range []struct {
-		name, text, as string
-		want           []string // a prefix of each result of parseList
+		name, text string
+		as         string   // the --as flag: the kind of id in a list without a header
+		want       []string // how each entry begins: its line number, then its request or error
 	}{
 		{
 			name: "JSON lines", text: "{\"user\":\"a\"}\n\n{\"user\":\"b\"}",
@@ -184,6 +186,7 @@ func (e *endlessReader) Read(p []byte) (int, error) {
 
 // JSON arrays, CSV and JSON lines are parsed as they arrive, with little read ahead.
 func TestListsAreStreamed(t *testing.T) {
+	// Each list is head followed by endless copies of line, so a parser that read all of it first would never return.
 	for _, c := range []struct{ head, line string }{{"[", `{"user":"a"},`}, {"user\n", "a\n"}, {"", `{"user":"a"}` + "\n"}} {
 		in := &endlessReader{line: c.line}
 		lines, form, err := Open(io.MultiReader(strings.NewReader(c.head), in), Plain{})
@@ -205,6 +208,7 @@ func TestListsAreStreamed(t *testing.T) {
 
 // A line that is typed on stdin is parsed before the next one arrives.
 func TestFirstLineIsParsedWithoutReadAhead(t *testing.T) {
+	// The pipe delivers one line and then stays open, like a terminal.
 	r, w := io.Pipe()
 	defer w.Close()
 	go func() { _, _ = io.WriteString(w, "a\n") }()

@@ -21,7 +21,7 @@ func parseLine(line []byte) (req *revokdv1.RevokeRequest, exp bool, err error) {
 	return o.toRequest()
 }
 
-// Each form of a JSON line becomes the expected request.
+// Each form of a JSON line becomes the expected request. The table maps a line to that request in protobuf JSON.
 func TestJSONLineBecomesRequest(t *testing.T) {
 	for line, want := range map[string]string{
 		`{"jti":"a"}`: `{"match":{"claims":{"jti":"a"}}}`,
@@ -122,8 +122,8 @@ func TestInvalidJSONLineGetsShortError(t *testing.T) {
 	}
 }
 
-// No line makes the parser panic or allocate out of proportion. An accepted line has a target, and a rejected one gets
-// a short validation error.
+// No line makes the parser panic or allocate out of proportion. A rejected line gets a short validation error. An
+// accepted line is within MaxLine, and yields a request of proportionate size that says which tokens to revoke.
 func FuzzParseLine(f *testing.F) {
 	for _, s := range []string{
 		`{"jti":"a","iss":"i","exp":1767225600}`, `{"match":{"sub":"s"},"below":{"claim":"v","value":7}}`, `{"token":"t","scope":"session"}`,
@@ -135,7 +135,7 @@ func FuzzParseLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line []byte) {
 		var req *revokdv1.RevokeRequest
 		var err error
-		// The factor is large because a claim of 6 bytes takes 48 in a map.
+		// Allow 100 bytes per input byte, plus 64 KiB. The factor is large because a 6-byte claim takes 48 in a map.
 		alloctest.AtMost(t, 100*min(len(line), MaxLine)+64<<10, func() { req, _, err = parseLine(line) })
 		if err != nil {
 			if !errors.Is(err, revocation.ErrInvalid) && !errors.Is(err, revocation.ErrDuplicateClaim) {
@@ -150,8 +150,10 @@ func FuzzParseLine(f *testing.F) {
 		if len(line) > MaxLine {
 			t.Fatalf("parseLine accepted %d bytes, want an error above %d", len(line), MaxLine)
 		}
-		m := req.GetMatch()
-		if who := req.GetWho(); req.GetToken() == "" && who.GetUser()+who.GetSession()+who.GetClient()+who.GetTenant() == "" && len(m.GetClaims())+len(m.GetIntegers())+len(m.GetBooleans()) == 0 {
+		m, who := req.GetMatch(), req.GetWho()
+		hasID := who.GetUser()+who.GetSession()+who.GetClient()+who.GetTenant() != ""
+		hasClaims := len(m.GetClaims())+len(m.GetIntegers())+len(m.GetBooleans()) > 0
+		if req.GetToken() == "" && !hasID && !hasClaims {
 			t.Fatalf("parseLine = %v, want a target: this would revoke everything", req)
 		}
 		if proto.Size(req) > 4*len(line)+256 {

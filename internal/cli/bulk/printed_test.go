@@ -67,8 +67,8 @@ func TestOutputOfDatabaseClientsIsParsed(t *testing.T) {
 			}
 
 			// A star in the title marks a list whose header makes --as unnecessary.
-			if got := parseAllVariants(t, lists[i], Plain{}); strings.Contains(name[1], "*") &&
-				!slices.Equal(got, want) {
+			hasHeader := strings.Contains(name[1], "*")
+			if got := parseAllVariants(t, lists[i], Plain{}); hasHeader && !slices.Equal(got, want) {
 				t.Errorf("entries without --as = %q, want %q", got, want)
 			}
 		})
@@ -228,7 +228,8 @@ func TestFormNoteSaysWhichRowsAreRevoked(t *testing.T) {
 		readTestdata(t, "simplejwt.csv"): "",
 	} {
 		_, form, err := Open(strings.NewReader(header), Plain{})
-		if err != nil || !strings.Contains(form.Note(), want) || want == "" && form.Note() != "" {
+		unwantedNote := want == "" && form.Note() != ""
+		if err != nil || unwantedNote || !strings.Contains(form.Note(), want) {
 			t.Errorf("Open(%q) = note %q, %v; want a note with %q", header, form.Note(), err, want)
 		}
 	}

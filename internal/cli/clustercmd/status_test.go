@@ -8,19 +8,20 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Both status and members name a node that is down or unreachable, and say if the quorum is lost.
+// Both "revokd status" and "revokd members" name a node that is down or unreachable, and say if the quorum is lost.
+// Each case is the output of n1 about its only peer, n2. If n2 is a voter, a quorum needs both nodes.
 func TestUnreachableNodesAreNamed(t *testing.T) {
 	for _, c := range []struct {
 		name            string
-		status          string // of n2, by gossip
-		voter           bool
-		connected       bool
-		wantState       string // in the table of members
-		wantUnreachable string // the line "unreachable" of both commands
+		status          string // what gossip reports about n2
+		voter           bool   // n2 is a voter
+		connected       bool   // n1 has a replication stream to n2
+		wantState       string // the STATE column of n2 in the table of members
+		wantUnreachable string // the text of the "unreachable" line, or "" if there should be none
 	}{
 		{name: "connected", status: "alive", voter: true, connected: true, wantState: "ready"},
 		{name: "only gossip fails", status: "dead", voter: true, connected: true, wantState: "ready"},
-		{name: "a non-voter needs no session", status: "alive", wantState: "ready"},
+		{name: "a non-voter needs no stream", status: "alive", wantState: "ready"},
 		{name: "a non-voter has left", status: "left", wantState: "down"},
 		{name: "a dead non-voter", status: "dead", wantState: "down", wantUnreachable: "n2 (dead)"},
 		{name: "a dead voter", status: "dead", voter: true, wantState: "down", wantUnreachable: "n2 (dead): no quorum"},
@@ -61,9 +62,11 @@ func TestUnreachableNodesAreNamed(t *testing.T) {
 				t.Errorf("%s: %s calls %q unreachable, want %q:\n%s", c.name, command, got, c.wantUnreachable, out)
 			}
 		}
+
+		// The table of members also shows n2's state in its row.
 		row := `(?m)^n2 +` + c.status + ` +` + c.wantState + ` `
 		if !regexp.MustCompile(row).MatchString(table.String()) {
-			t.Errorf("%s: membersText printed:\n%swant a row %s", c.name, &table, row)
+			t.Errorf("%s: printMembers printed:\n%swant a row %s", c.name, &table, row)
 		}
 	}
 }

@@ -27,6 +27,7 @@ func TestTimeFlagAcceptsOnlyUnambiguousTimes(t *testing.T) {
 		}
 	}
 
+	// These values are rejected. Each maps to a part of its error.
 	for s, want := range map[string]string{
 		"":                 "want RFC 3339",
 		"1767225600":       "looks like seconds",
@@ -50,8 +51,9 @@ func TestSizeFlagAcceptsBinaryUnits(t *testing.T) {
 		"": 0, "0": 0, "-1": 0, "4GB": 0, "9999999999TiB": 0, // 0 stands for an error
 	} {
 		var f SizeFlag
-		if err := f.Set(s); (err == nil) != (want > 0) || int64(f) != want {
-			t.Errorf("Set(%q) = %v with the value %d, want %d", s, err, f, want)
+		wantErr := want == 0
+		if err := f.Set(s); (err != nil) != wantErr || int64(f) != want {
+			t.Errorf("Set(%q) = %v with the value %d; want %d, and an error: %t", s, err, f, want, wantErr)
 		}
 	}
 }

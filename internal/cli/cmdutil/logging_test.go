@@ -70,8 +70,8 @@ func TestSetChangesExistingLoggers(t *testing.T) {
 		loggers.Root.Info("root")
 		journal.Trace("journal")
 		node.Debug("node")
-		loggers.Root.Named("node").Debug("again")
-		loggers.Root.With("key", "value").Debug("with")
+		loggers.Root.Named("node").Debug("again")       // a subsystem's logger that is requested after Set
+		loggers.Root.With("key", "value").Debug("with") // derived after Set, and in no subsystem
 		var messages []string
 		for line := range strings.Lines(out.String()) {
 			// The message is the word after the logger's name, which begins with "revokd".

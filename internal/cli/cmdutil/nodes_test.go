@@ -32,7 +32,7 @@ func TestAddrFlagIsNormalizedOrRejected(t *testing.T) {
 	} {
 		c := &Env{Addr: addr}
 		got, err := c.BaseURL()
-		if got != want || (err == nil) != (want != "") {
+		if wantErr := want == ""; got != want || (err != nil) != wantErr {
 			t.Errorf("BaseURL() with --addr %q = %q, %v; want %q", addr, got, err, want)
 		}
 	}
@@ -40,12 +40,18 @@ func TestAddrFlagIsNormalizedOrRejected(t *testing.T) {
 
 // With --tls-ca the default scheme is https, and an http URL is an error.
 func TestTLSCAFlagRequiresHTTPS(t *testing.T) {
-	for addr, want := range map[string]string{"": "https://127.0.0.1:7950", "h:1": "https://h:1", "https://h": "https://h:7950", "http://h": ""} {
+	for addr, want := range map[string]string{
+		"":          "https://127.0.0.1:7950", // without --addr, the host comes from REVOKD_ADDR below
+		"h:1":       "https://h:1",
+		"https://h": "https://h:7950",
+		"http://h":  "", // an error
+	} {
 		c := &Env{Addr: addr, TLS: TLSFiles{CA: "ca.crt"}}
 		if addr == "" {
 			c.Environ = []string{"REVOKD_ADDR=127.0.0.1"}
 		}
-		if got, err := c.BaseURL(); got != want || (err == nil) != (want != "") {
+		wantErr := want == ""
+		if got, err := c.BaseURL(); got != want || (err != nil) != wantErr {
 			t.Errorf("BaseURL() with --addr %q = %q, %v; want %q", addr, got, err, want)
 		}
 	}

@@ -26,8 +26,8 @@ func TestMeterPrintsLinesWithoutTerminal(t *testing.T) {
 	}
 }
 
-// On a terminal the meter draws a bar, and does not redraw it a millisecond later. After a resume, the rate counts only
-// this run's progress.
+// On a terminal the meter draws a bar, does not redraw it a millisecond later, and erases it on Clear. After a resume,
+// the rate counts only this run's progress.
 func TestMeterDrawsBarOnTerminal(t *testing.T) {
 	begun := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	var out bytes.Buffer
@@ -47,7 +47,8 @@ func TestMeterDrawsBarOnTerminal(t *testing.T) {
 func TestMeterIsSilentWithoutSize(t *testing.T) {
 	begun := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	var out bytes.Buffer
-	m := NewMeter(&out, 0, 0, begun)
+	const unknownSize = 0
+	m := NewMeter(&out, unknownSize, 0, begun)
 	m.Update(10, 1, begun.Add(time.Second))
 	if out.Len() != 0 {
 		t.Errorf("the meter printed %q, want nothing", out.String())

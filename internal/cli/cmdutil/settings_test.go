@@ -46,8 +46,8 @@ func FuzzConfig(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var s *Settings
 		var err error
-		// The factor is large because a YAML node of one letter takes 160 bytes, and an unknown key is compared with
-		// all known ones.
+		// Parsing may allocate 1000 bytes per input byte, plus 256 KiB. The factor is large because a YAML node of one
+		// letter takes 160 bytes, and an unknown key is compared with all known ones.
 		alloctest.AtMost(t, 1000*min(len(b), maxConfigFileBytes)+256<<10, func() {
 			var cmd *cobra.Command
 			cmd, s = newSampleSettings(t)
@@ -57,6 +57,7 @@ func FuzzConfig(f *testing.F) {
 			return
 		}
 
+		// Read the accepted file again into new flags, and check each flag.
 		cmd, again := newSampleSettings(t)
 		if err := again.applyYAML(cmd, path, b); err != nil {
 			t.Fatal(err)

@@ -32,7 +32,7 @@ type fakeApp struct {
 	mu                      sync.Mutex
 	laptop, phone           string
 	expires                 time.Time // of the laptop's token
-	generation              int       // of the valid refresh token
+	generation              int       // counts renewals; only the latest refresh token is valid
 	loggedOut, allLoggedOut bool      // the laptop, or both devices, are logged out
 	renewed                 string    // an access token from renewals, which no logout reaches
 	sessionClaim            string
@@ -244,8 +244,8 @@ func newFakeApp() *fakeApp {
 	return &fakeApp{laptop: "laptop.canary.a-signature_of_a_test0A", phone: "phone.canary.signature"}
 }
 
-// The doctor reports exactly the problems that an application's routes have. It sends no logout if it has found a
-// problem before.
+// The doctor reports exactly the problems that an application's routes have. If it finds one before the logout, it does
+// not log out. Each case points the doctor at routes of fakeApp, whose faults are described in [fakeApp.serve].
 func TestDoctorFindsApplicationProblems(t *testing.T) {
 	t.Parallel()
 	const logout = "|--header=X-Csrf: 1|--logout-url=PUT @"
@@ -253,9 +253,9 @@ func TestDoctorFindsApplicationProblems(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	for _, c := range []struct {
-		args          string // follows --url=; see runDoctor for | and @, and serve for the routes
-		wantProblems  string // their kinds
-		wantLoggedOut bool
+		args          string // the flags after "--url=", separated by |, with @ for the application's URL
+		wantProblems  string // the kinds of the expected problems, separated by spaces
+		wantLoggedOut bool   // the session under test is revoked in the end
 	}{
 		// Applications that work.
 		{args: "@/me?t=canary|--url=POST @/lagging {}|--url=@/page|--url=@/status?403", wantLoggedOut: true},
@@ -337,19 +337,21 @@ func kinds(problems []problem) string {
 	return strings.Join(all, " ")
 }
 
-// After the logout, the doctor reports a token that the node has missed or has revoked by mistake.
+// After logging out the laptop, the doctor asks the node about each token. It reports one that the node should have
+// revoked and has not ("survives"), or has revoked by mistake ("revokes_too_much").
 func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 	t.Parallel()
 	refresh, phone := newFakeApp().refreshToken(), newFakeApp().phone
 	for _, c := range []struct {
-		args                   string
+		args                   string // further flags, each preceded by |
 		missed, wronglyRevoked string // the token that the node fails to revoke, or revokes by mistake
 		problems, notes        string // the expected kinds
 	}{
 		{missed: refresh, problems: "survives"},
 		{args: withLogout, missed: refresh, problems: "survives"},
 		{args: "|--everywhere", missed: refresh, problems: "survives"},
-		{args: withLogout + withRenewal, missed: refresh, notes: "still_active"}, // the route refuses it
+		// The application's refresh route refuses the token that the node has missed, so this is only a note.
+		{args: withLogout + withRenewal, missed: refresh, notes: "still_active"},
 		{args: "|--everywhere", missed: phone, problems: "survives"},
 		{wronglyRevoked: phone, problems: "revokes_too_much"},
 	} {
@@ -362,11 +364,12 @@ func TestNodeIsAskedAboutEveryToken(t *testing.T) {
 	}
 }
 
-// The report lists what the given flags and tokens have left untested.
+// The report's NotShown lists what the given flags and tokens have left untested. For example, it has "logout_route"
+// without --logout-url, and "renewal" without --refresh-url. [appTest.addNotShown] defines these kinds.
 func TestReportListsWhatWasNotTested(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		args                       string
+		args                       string // the doctor's flags, separated by |, with @ for the application's URL
 		opaque                     bool   // the node cannot verify the refresh token
 		wantProblems, wantNotShown string // the expected kinds in Problems and in NotShown
 	}{
@@ -382,6 +385,7 @@ func TestReportListsWhatWasNotTested(t *testing.T) {
 			wantNotShown: "application everywhere",
 		},
 
+		// A refresh token that the node cannot verify is tested only if both the logout and refresh routes are given.
 		{opaque: true, wantNotShown: "application refresh_token"},
 		{args: "--url=@/me", opaque: true, wantNotShown: "logout_route refresh_token everywhere"},
 		{
@@ -412,7 +416,8 @@ func TestReportListsWhatWasNotTested(t *testing.T) {
 	}
 }
 
-// If a route accepts the revoked token in one other spelling, the doctor names exactly that spelling.
+// A spelling is another encoding of a token, such as one with base64 padding. If a route accepts the revoked token in
+// one such spelling, the doctor names exactly that one.
 func TestDoctorNamesAcceptedSpelling(t *testing.T) {
 	t.Parallel()
 
@@ -428,6 +433,7 @@ func TestDoctorNamesAcceptedSpelling(t *testing.T) {
 		return func(header string) string { return strings.TrimPrefix("^"+header, "^"+prefix) }
 	}
 
+	// Each parser undoes one spelling of the fake's token, which is laptop.canary.a-signature_of_a_test0A.
 	for want, lenient := range map[string]func(string) string{
 		"a blank after the first dot":           replace(". canary", ".canary"),
 		"a blank after the second dot":          replace("canary. ", "canary."),
@@ -471,7 +477,8 @@ func TestSpellingsKeepSignature(t *testing.T) {
 				}
 				got, err := decoder.DecodeString(strings.TrimPrefix(s.token, "h.p."))
 				if err != nil || !bytes.Equal(got, want) || s.token == raw {
-					t.Fatalf("%s with %s is %s: %x, %v; want another text for %x", raw, s.name, s.token, got, err, want)
+					t.Fatalf("spellings(%s): %q is %s, which decodes to %x, %v; want a different text for %x",
+						raw, s.name, s.token, got, err, want)
 				}
 			}
 		}
@@ -481,9 +488,13 @@ func TestSpellingsKeepSignature(t *testing.T) {
 // A renewed access token that survives the logout is a problem if tokens have a session id, and otherwise a note.
 func TestDoctorReportsSurvivingRenewedToken(t *testing.T) {
 	t.Parallel()
-	// want is the beginning of the printed list of problems, followed by the list of notes.
-	for claim, want := range map[string]string{"": "[] [{no_session", "sid": "[{survives"} {
+	// The table maps the session claim to the beginning of the printed problems and notes.
+	for claim, want := range map[string]string{
+		"":    "[] [{no_session", // no problem, and the note no_session
+		"sid": "[{survives",      // the problem survives
+	} {
 		s := newFakeApp()
+		// The refresh route hands out s.renewed, which /me accepts even after the logout.
 		s.renewed, s.sessionClaim = "eyJ.canary.signature", claim
 		r, err := s.runDoctor(t, "--url=@/me|--refresh-url=@/refresh r={refresh}")
 		if got := fmt.Sprint(r.Problems, r.Notes); err != nil || !strings.HasPrefix(got, want) {
@@ -493,7 +504,8 @@ func TestDoctorReportsSurvivingRenewedToken(t *testing.T) {
 	}
 }
 
-// The dry run's problem needs_refresh_token stays in the report, but the application is tested all the same.
+// Before it tests the application, the doctor has the node diagnose the tokens. Most problems found there stop it, but
+// needs_refresh_token does not: that problem stays in the report, and the logout is still sent.
 func TestHarmlessProblemDoesNotStopLogout(t *testing.T) {
 	t.Parallel()
 	s := newFakeApp()
@@ -504,10 +516,13 @@ func TestHarmlessProblemDoesNotStopLogout(t *testing.T) {
 	}
 }
 
-// The doctor sends no request after a usage error, after a problem of the dry run, or with a token about to expire.
+// The doctor sends the application no request if its flags are invalid, if the node's dry run of a logout has already
+// found a problem, or if a token is about to expire.
 func TestDoctorSendsNoRequestIfPreconditionFails(t *testing.T) {
 	t.Parallel()
 	s := newFakeApp()
+
+	// In each of these, --url is missing, or a URL or header is malformed.
 	for _, args := range []string{
 		"--logout-url=@/logout", "--everywhere", "--url=", "--url=canary", "--url=http:///me", "--url=@/%zcanary",
 		"--url=@/me|--refresh-url=/canary", "--url=@/me|--header=canary",
@@ -517,10 +532,12 @@ func TestDoctorSendsNoRequestIfPreconditionFails(t *testing.T) {
 		}
 	}
 
+	// The dry run has found a problem of an arbitrary kind.
 	if r, err := s.runDoctor(t, "--url=@/me", problem{Kind: "of the dry run"}); err != nil || len(r.Problems) != 1 {
 		t.Errorf("doctor after a problem of the dry run = %v, %v; want only that problem", r.Problems, err)
 	}
 
+	// The token expires within maxClockSkew, so a later refusal would not prove that the logout works.
 	s.expires = time.Now().Add(20 * time.Second)
 	if r, err := s.runDoctor(t, "--url=@/me"); err != nil || len(r.Problems) != 1 || r.Problems[0].Kind != "unproven" {
 		t.Errorf("doctor with a token that is about to expire = %v, %v; want unproven", r.Problems, err)

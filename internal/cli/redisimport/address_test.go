@@ -2,6 +2,7 @@ package redisimport
 
 import (
 	"errors"
+	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -71,9 +72,15 @@ func TestParseAddressErrorsHidePassword(t *testing.T) {
 		t.Errorf("parseAddress with a slash in the password = %v, want the advice to escape it", err)
 	}
 
-	for _, text := range []string{"http://:secret@h", "redis://:secret/x@h", "redis://:secret#x@h", "redis://:se@x/secret@h", "redis://h/secret", "redis://:se%cret@h", "rediss://:secret@h?ssl_ca_certs=none.pem", "rediss://:secret@h?ssl_certfile=none.pem"} {
+	// These addresses are malformed, or name the missing file none.pem. No error may contain the word "secret".
+	for _, text := range []string{
+		"http://:secret@h", "redis://:secret/x@h", "redis://:secret#x@h", "redis://:se@x/secret@h", "redis://h/secret",
+		"redis://:se%cret@h", "rediss://:secret@h?ssl_ca_certs=none.pem", "rediss://:secret@h?ssl_certfile=none.pem",
+	} {
 		_, err := parseAddress(text)
-		if err == nil || strings.Contains(err.Error(), "secret") || !errors.Is(err, ErrAddress) && !strings.Contains(err.Error(), "none.pem") {
+		message := fmt.Sprint(err)
+		namesCause := errors.Is(err, ErrAddress) || strings.Contains(message, "none.pem")
+		if !namesCause || strings.Contains(message, "secret") {
 			t.Errorf("parseAddress(%q) = %v, want ErrAddress or the missing file, without the password", text, err)
 		}
 	}

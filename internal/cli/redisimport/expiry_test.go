@@ -5,16 +5,18 @@ import (
 	"time"
 )
 
-// A revocation expires when its key does, and a repeated import computes the same expiry.
+// An imported revocation expires when its Redis key does. A key without a usable TTL gets a default expiry, which is
+// the same for a repeated import.
 func TestExpiryFollowsKey(t *testing.T) {
 	first := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
-	lifetime := 24 * time.Hour
+	lifetime := 24 * time.Hour // the node's maximum token lifetime
 	expiry := func(now time.Time, e expiryQuery, answer int64) time.Time {
 		l := List{cfg: Config{Now: func() time.Time { return now }, Lasting: now.Add(lifetime)}}
 		return l.expiryOf(&e, answer)
 	}
-	absolute, relative := expiryQuery{command: "PEXPIRETIME", clockOffset: 2 * time.Second},
-		expiryQuery{command: "PTTL"}
+	// Redis 7 reports an absolute expiry, here on a clock 2 s behind the node's. Redis 6 reports only the time left.
+	absolute := expiryQuery{command: "PEXPIRETIME", clockOffset: 2 * time.Second}
+	relative := expiryQuery{command: "PTTL"}
 
 	// A key's own expiry is converted to the node's clock.
 	end := first.Add(time.Hour)
@@ -43,14 +45,15 @@ func TestExpiryFollowsKey(t *testing.T) {
 		"largest TTL, Redis 6": func(now time.Time) time.Time { return expiry(now, relative, 1<<63-1) },
 	} {
 		got, next := importAt(first), importAt(first.Add(time.Hour))
-		if got.Before(first.Add(time.Hour+lifetime)) || got.After(first.Add(maxTTL)) || !got.Equal(next) {
+		tooEarly, tooLate := got.Before(first.Add(time.Hour+lifetime)), got.After(first.Add(maxTTL))
+		if tooEarly || tooLate || !got.Equal(next) {
 			t.Errorf("%s: expiryOf = %v, and an hour later %v; want one time between the lifetime and maxTTL",
 				name, got, next)
 		}
 	}
 
-	// If that rounded expiry would exceed maxTTL, the choice is left to the node.
-	// just under maxTTL, which is about 400 days
+	// With a lifetime just under maxTTL (about 400 days), the rounded expiry would exceed maxTTL. expiryOf then returns
+	// the zero time, which leaves the choice to the node.
 	lifetime = 399 * 24 * time.Hour
 	for _, answer := range []int64{noTTL, first.Add(century).UnixMilli()} {
 		if got := expiry(first, absolute, answer); !got.IsZero() {

@@ -37,9 +37,9 @@ func TestReadsAndWritesGetOneLayout(t *testing.T) {
 			l.classifyCommand(bytes.Fields([]byte(command)), false)
 		}
 
-		found := l.Report().Findings
+		found, numCommands := l.Report().Findings, 1+strings.Count(commands, ",")
 		for f, n := range found {
-			if f.Outlook != NeedsFlag || f.Advice != want || int(n.Commands) != 1+strings.Count(commands, ",") {
+			if f.Outlook != NeedsFlag || f.Advice != want || int(n.Commands) != numCommands {
 				t.Errorf("findings for %q = %v, want NeedsFlag with %s for all commands", commands, found, want)
 			}
 		}
@@ -49,15 +49,18 @@ func TestReadsAndWritesGetOneLayout(t *testing.T) {
 	}
 }
 
-// A command for unrelated data gets the outlook Foreign, even if a denylist has the same prefix.
+// import --check classifies a command for data other than revocations as Foreign, even if a denylist has the same key
+// prefix.
 func TestUnrelatedDataIsForeign(t *testing.T) {
 	for _, command := range []string{
 		"GET app:cart:7", "SET min_iat:tenant:7 1700000000", "SET password_changed:7 mailed", "SET seen:7 1700000000",
 	} {
+		// The first command makes "app:" look like the prefix of a denylist.
 		l := newTrial(nil)
 		l.classifyCommand(bytes.Fields([]byte("SET app:9f86d081884c7d65 revoked")), false)
 		l.classifyCommand(bytes.Fields([]byte(command)), false)
 
+		// Findings are grouped by the leading words of the key, such as "app:".
 		words, _ := denylist.Purpose(bytes.Fields([]byte(command))[1])
 		if found := l.Report().Findings; found[Finding{Outlook: Foreign, Words: words}].Commands != 1 {
 			t.Errorf("findings for %q = %v, want one Foreign command under %q", command, found, words)
@@ -93,9 +96,9 @@ func TestImportCheckPredictsWhichCommandsWork(t *testing.T) {
 
 	for _, c := range []struct {
 		commands string              // separated by commas
-		verify   func(string) string // nil: there is no node
-		worst    Outlook
-		advice   string
+		verify   func(string) string // asks a node about a JWT; nil if there is no node
+		worst    Outlook             // the worst outlook expected among the findings
+		advice   string              // a part of that finding's advice
 	}{
 		{
 			commands: "SETEX bl:7 60 1,SETEX bl:7 59 1,EXPIRE bl:7 90,TTL bl:7," +
@@ -125,10 +128,12 @@ func TestImportCheckPredictsWhichCommandsWork(t *testing.T) {
 		{commands: "SET bl:7 1,EXPIRE bl:7 60", worst: Differs, advice: "longer than in Redis"},
 		{commands: "SET bl:access:7 1,GET bl:refresh:7", worst: Differs, advice: "exist together"},
 		{commands: `SET bl:7 {"value":"bob"}`, worst: Differs, advice: "--redis-value"},
+		// A JWT under the prefix "token:" may be a session, unless some value says "revoked".
 		{commands: "SET token:ACCESS 42", worst: Fails, advice: "user 1"},
 		{commands: "SET token:ACCESS 1", worst: Fails, advice: "user 1"},
 		{commands: "GET token:ACCESS", worst: Fails, advice: "user 1"},
 		{commands: "GET token:ACCESS,SET token:ACCESS revoked", worst: Works},
+		// Refresh tokens, and tokens of different lifetimes, may have another signing key. Only a node can tell.
 		{commands: "GET bl:REFRESH", worst: Unverified, advice: "second secret"},
 		{commands: "GET bl:ACCESS,GET bl:LONGER", worst: Unverified, advice: "second secret"},
 		{commands: "GET bl:ACCESS,GET bl:REFRESH", verify: node, worst: Works},

@@ -91,10 +91,12 @@ func TestUnreadPipelineDoesNotDeadlock(t *testing.T) {
 				t.Fatal(err)
 			}
 
+			// Now read everything: the echoes, then +OK for each SETEX and for QUIT.
 			if got, err := io.ReadAll(client); err != nil || string(got) != answers+strings.Repeat(okReply, 3) {
 				t.Errorf("ReadAll = %d bytes, %v, want all %d in order", len(got), err, len(answers)+3*len(okReply))
 			}
 
+			// The memory of the queued replies is released.
 			<-ended
 			if s.unsentBytes.Load() != 0 {
 				t.Errorf("unsentBytes = %d after the connection has ended, want 0", s.unsentBytes.Load())
@@ -103,11 +105,13 @@ func TestUnreadPipelineDoesNotDeadlock(t *testing.T) {
 	}
 }
 
-// A client gets all replies as long as it keeps reading or sending, even if the backlogs are nearly full. A client that
-// stalls is disconnected.
+// Replies that a client has not read wait in its backlog, and all backlogs together may hold maxUnsentBytes. A client
+// gets all replies as long as it keeps reading or sending, even near that limit. One that does neither for
+// backlogTimeout is disconnected.
 func TestSlowClientIsServedAndStalledOneClosed(t *testing.T) {
-	const pause, nearlyFull = backlogTimeout * 9 / 10, maxUnsentBytes - 100_000
-	commands, answers := echoes(1000)
+	const pause = backlogTimeout * 9 / 10       // just short enough to stay connected
+	const nearlyFull = maxUnsentBytes - 100_000 // leaves room for a tenth of the replies
+	commands, answers := echoes(1000)           // about 1 MB each
 	for name, c := range map[string]struct {
 		otherBytes int64 // bytes in other backlogs
 		sendPause  time.Duration
@@ -126,6 +130,7 @@ func TestSlowClientIsServedAndStalledOneClosed(t *testing.T) {
 				s, ended := serveInBackground(t, served, fakeNode{})
 				s.unsentBytes.Add(c.otherBytes)
 
+				// Send the commands without reading. The backlogs may overshoot their limit only slightly.
 				sent := make(chan struct{})
 				go func() {
 					defer close(sent)
@@ -143,6 +148,7 @@ func TestSlowClientIsServedAndStalledOneClosed(t *testing.T) {
 						s.unsentBytes.Load()-maxUnsentBytes, 2*flushThreshold)
 				}
 
+				// Read until the server closes the connection.
 				var got strings.Builder
 				for err := error(nil); err == nil; _, err = io.CopyN(&got, client, flushThreshold) {
 					time.Sleep(c.readPause) // a slow reader, in virtual time
@@ -151,6 +157,7 @@ func TestSlowClientIsServedAndStalledOneClosed(t *testing.T) {
 					t.Errorf("the client read %d of %d bytes, want all: %t", got.Len(), len(answers+okReply), c.whole)
 				}
 
+				// However the connection has ended, its backlog is released.
 				<-sent
 				<-ended
 				if s.unsentBytes.Load() != c.otherBytes {

@@ -131,9 +131,12 @@ func skipReply(b []byte) (rest []byte, ok bool) {
 
 // Whatever a client sends and the node returns, each command gets exactly one well-formed reply.
 func TestEachCommandGetsExactlyOneReply(t *testing.T) {
+	// Commands are built at random from these names, some unsupported, and from these argument words.
 	names := append(slices.Sorted(maps.Keys(commands)), "FLUSHALL", "HGET", "x", "")
 	words := append(slices.Clone(names), strings.Fields(`blacklist:a bl_b revoked:c session:d blacklist revoked_before:7 1893369600 blacklist:`+jwt+` 0 1 -1 3 2 10 99999999999999999999 EX PX EXAT PXAT NX XX GT LT GET KEEPTTL PERSIST AUTH SETNAME
 		GETNAME ID INFO LIST TRACKING ON OFF DOCS COUNT * save USER SESSION CLIENT TENANT ISSUER ISSUED TOKEN SCOPE REASON logout AFTER false`)...)
+
+	// One run in four uses a server that requires a login, for which no credential is valid.
 	known, err := access.Parse(nil, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -159,6 +162,7 @@ func TestEachCommandGetsExactlyOneReply(t *testing.T) {
 			t.Fatal("send or drain = false, want the replies sent")
 		}
 
+		// The output must parse as exactly n replies.
 		rest := out.Bytes()
 		for i := range n {
 			var ok bool

@@ -10,6 +10,7 @@ func TestIDLockTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := newIDLocks()
 		unlock := locks.lock("canary")
+		// lock returns nil after lockTimeout, which passes at once in synctest's virtual time.
 		if locks.lock("canary") != nil {
 			t.Fatal("lock of a locked id succeeded, want a timeout")
 		}

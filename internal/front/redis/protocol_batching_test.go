@@ -29,7 +29,8 @@ func TestBatchedClientsKeepOwnRepliesAndQuotas(t *testing.T) {
 	})
 	addr := f.ServeRedis()
 
-	// Half of the clients share a credential with a quota of 100 records. Each client's first id is invalid.
+	// Half of the clients share the writer's credential, whose quota is 100 records; beyond it they get -OOM. Each
+	// client's first id is "undefined", which is refused as invalid.
 	const clients, each = 32, 10
 	var mu sync.Mutex
 	answers := map[string]int{}
@@ -51,7 +52,13 @@ func TestBatchedClientsKeepOwnRepliesAndQuotas(t *testing.T) {
 				mu.Lock()
 				answers[who+" "+word]++
 				mu.Unlock()
-				if exists := c.Do("EXISTS", "blacklist:"+id); exists != map[bool]string{true: "1", false: "0"}[got == "+OK"] {
+
+				// The key exists only if its own write was acknowledged.
+				wantExists := "0"
+				if got == "+OK" {
+					wantExists = "1"
+				}
+				if exists := c.Do("EXISTS", "blacklist:"+id); exists != wantExists {
 					t.Errorf("%s: SETEX = %s, EXISTS = %s, want the key to exist only after +OK", id, got, exists)
 				}
 			}
@@ -68,7 +75,8 @@ func TestBatchedClientsKeepOwnRepliesAndQuotas(t *testing.T) {
 		t.Errorf("the replies to SETEX are %v, want %v", answers, want)
 	}
 
-	// Each command has its own audit line, with its own request id and its client's address.
+	// Each SETEX has its own audit line, with its own request id and its client's address. The line of a refused write
+	// still names the claim that it was for.
 	lines, calls, from := f.AuditOf("write"), map[any]bool{}, map[string]int{}
 	for _, line := range lines {
 		calls[line["request"]] = true
@@ -99,7 +107,8 @@ func TestBatchedWritesObeyRateLimit(t *testing.T) {
 	})
 	addr := f.ServeRedis()
 
-	const clients, each, burst = 30, 40, 1000
+	const burst = 1000           // one second's worth of edge.DefaultWriterRate
+	const clients, each = 30, 40 // 1200 writes, which is more than the burst
 	var accepted atomic.Int64
 	var running sync.WaitGroup
 	for i := range clients {
@@ -131,9 +140,11 @@ func TestPanicInBatchedWriteBecomesError(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Tracer = panickingTracer{} })
 	c := apitest.DialRedis(t, f.ServeRedis())
-	for range 2 {
+
+	// The tracer makes every write panic. The second SETEX shows that the first has not left the batching stuck.
+	for i := range 2 {
 		if got := c.Do("SETEX", "blacklist:canary", "100", "1"); got != "-TRYAGAIN internal error" {
-			t.Errorf("SETEX = %s, want -TRYAGAIN internal error", got)
+			t.Errorf("SETEX number %d = %s, want -TRYAGAIN internal error", i+1, got)
 		}
 	}
 	if got := c.Do("EXISTS", "blacklist:canary"); got != "0" {
@@ -167,7 +178,7 @@ func TestWritersBeyondOneBatchAreAllServed(t *testing.T) {
 					t.Errorf("SET %s = %s, want +OK", key, got)
 				}
 
-				// Now and then, mix in a read or a refused write.
+				// Follow one write in 31 with a read, and another with a refused write. The numbers are arbitrary.
 				switch (i + j) % 31 {
 				case 0:
 					if got := c.Do("EXISTS", key); got != "1" {
@@ -210,7 +221,8 @@ func (f stallingFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// A stalled audit log delays the replies, but not the revocations of other clients.
+// While the audit log is stalled, the revocations of several clients still take effect. Each client gets its +OK once
+// the log works again.
 func TestStalledAuditDoesNotDelayRevocations(t *testing.T) {
 	t.Parallel()
 	audits, dir := &stallingFS{FS: journal.OS()}, t.TempDir()

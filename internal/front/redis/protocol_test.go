@@ -145,13 +145,15 @@ func TestKeysAndRevokdCommandsShareRevocations(t *testing.T) {
 	raw := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-s", Claims: map[string]any{"jti": "canary-1"}})
 	other := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "canary-2"}})
 	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-2 * time.Hour), TTL: time.Hour})
-	forged := raw[:len(raw)-8] + "AAAAAAAA"
-	// Revoke an unrelated id, and cut the value of "after", the last field, out of the reply.
-	after := strings.Trim(c.Do("REVOKD.REVOKE", "ID",
-		"canary-0")[len(`["outcome" "revoked" "until" 1793707201 "usable-after" 0 "notes" [] "after" `):], `"]`)
+	forged := raw[:len(raw)-8] + "AAAAAAAA" // raw with a wrong signature
+
+	// The AFTER option of a check needs the "after" value of some earlier write. Revoke an unrelated id to get one.
+	const beforeAfterValue = `["outcome" "revoked" "until" 1793707201 "usable-after" 0 "notes" [] "after" `
+	after := strings.Trim(c.Do("REVOKD.REVOKE", "ID", "canary-0")[len(beforeAfterValue):], `"]`)
 
 	// The clock stands just after Unix time 1793620800. The tokens expire an hour later (1793624400). The maximum token
 	// lifetime is one day, so a user's revocation lasts until 1793707201, and a token issued at 1793534400 has expired.
+	// The script's four paragraphs cover revoking by key, revoking by command, unusable tokens, and invalid commands.
 	c.Script(strings.NewReplacer("AFTER-0", after, "RAW", raw, "OTHER", other, "EXPIRED", expired, "FORGED", forged).Replace(`
 		GET blacklist:RAW -> nil
 		REVOKD.CHECK RAW -> ["verdict" "active" "reason" ""]
@@ -215,6 +217,7 @@ func TestPipelineRepliesStayInOrder(t *testing.T) {
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
 
+	// Send n writes and five commands with distinguishable replies, all before reading anything.
 	const n = 3000
 	var b strings.Builder
 	for i := range n {
@@ -235,6 +238,8 @@ func TestPipelineRepliesStayInOrder(t *testing.T) {
 			t.Errorf("the next reply is %s, want %s", got, want)
 		}
 	}
+
+	// The n ids and canary-y are stored. canary-x was refused for its TTL of 0.
 	if got, want := recordCount(f), n+1+sharedValueRecords; got != want {
 		t.Errorf("the node has %d records, want %d", got, want)
 	}
@@ -249,6 +254,9 @@ func TestClientsAreAuthenticatedAuthorizedAndAudited(t *testing.T) {
 		s.API.Now = func() time.Time { return now }
 	})
 	addr := f.ServeRedis()
+
+	// Log in with each role in turn. A failed AUTH keeps the previous login, and RESET drops it. The node has two
+	// issuers, so a writer that is not limited to one of them may not revoke a bare id.
 	apitest.DialRedis(t, addr).Script(strings.NewReplacer("READER", apitest.TokenOf("reader"), "WRITER", apitest.TokenOf("writer"), "ADMIN", apitest.TokenOf("admin")).Replace(`
 		PING -> -NOAUTH Authentication required.
 		GET blacklist:canary -> -NOAUTH Authentication required.
@@ -289,6 +297,8 @@ func TestClientsAreAuthenticatedAuthorizedAndAudited(t *testing.T) {
 	if set, auth := writer.Answer(), writer.Answer(); set != "+OK" || auth != "+OK" {
 		t.Errorf("SETEX = %s and AUTH = %s, want +OK for both", set, auth)
 	}
+
+	// Inside a transaction, a write after AUTH has the rights of the new login.
 	writer.Script(strings.NewReplacer("READER", apitest.TokenOf("reader"), "WRITER", apitest.TokenOf("writer")).Replace(`
 		AUTH WRITER -> +OK
 		MULTI -> +OK
@@ -306,7 +316,8 @@ func TestClientsAreAuthenticatedAuthorizedAndAudited(t *testing.T) {
 	writer.Script("EXISTS blacklist:canary-2 -> -NOAUTH Authentication required.")
 }
 
-// A client certificate gives its role without AUTH. A connection without TLS is closed.
+// A client certificate gives its role without AUTH: a reader may GET, but not SET. The same port closes a connection
+// without TLS.
 func TestClientCertificateIsCredential(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)
@@ -326,12 +337,16 @@ func TestWritesAndReadsAgreeOnUnusualIDs(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
+	// An id may be stored or refused, as long as all three commands agree. 512 bytes is the length limit of an id.
 	for _, id := range []string{"canary", "canary.7", "7.0", "canary,", "a canary", "“canary”", "canary/7+8=", "CANARY", "<canary@x.example>", strings.Repeat("c", 512), strings.Repeat("c", 513), "null", "canary\x00"} {
 		set, exists := c.Do("SET", "blacklist:"+id, "1"), c.Do("EXISTS", "blacklist:"+id)
-		if set == "+OK" && exists != "1" || set != "+OK" && (!strings.HasPrefix(set, "-REFUSED ") || exists == "1") {
+		stored := set == "+OK" && exists == "1"
+		refused := strings.HasPrefix(set, "-REFUSED ") && exists != "1"
+		if !stored && !refused {
 			t.Errorf("id %q: SET = %s, EXISTS = %s, want +OK and 1, or -REFUSED and no key", id, set, exists)
 		}
-		if check := c.Do("REVOKD.CHECK", "ID", id); strings.HasPrefix(check, `["verdict" "revoked"`) != (exists == "1") {
+		check := c.Do("REVOKD.CHECK", "ID", id)
+		if revoked := strings.HasPrefix(check, `["verdict" "revoked"`); revoked != (exists == "1") {
 			t.Errorf("id %q: EXISTS = %s, REVOKD.CHECK = %s, want them to agree", id, exists, check)
 		}
 	}
@@ -345,9 +360,10 @@ func TestWritesAndReadsAgreeOnIssuerSpelling(t *testing.T) {
 	for _, iss := range []string{
 		"https://dev.revokd.test", " https://dev.revokd.test/ ", `"https://dev.revokd.test"`, "",
 	} {
+		// Each spelling has another length, and so gets its own user. ISSUED is 800 s before the revocation.
 		user := fmt.Sprintf("canary-%d", len(iss))
-		revoke, check := c.Do("REVOKD.REVOKE", "USER", user, "ISSUER", iss),
-			c.Do("REVOKD.CHECK", "USER", user, "ISSUER", iss, "ISSUED", "1793620000")
+		revoke := c.Do("REVOKD.REVOKE", "USER", user, "ISSUER", iss)
+		check := c.Do("REVOKD.CHECK", "USER", user, "ISSUER", iss, "ISSUED", "1793620000")
 		if !strings.HasPrefix(revoke, `["outcome" "revoked"`) || !strings.HasPrefix(check, `["verdict" "revoked"`) {
 			t.Errorf("issuer %q: REVOKD.REVOKE = %s, REVOKD.CHECK = %s, want revoked from both", iss, revoke, check)
 		}
@@ -360,6 +376,7 @@ func TestOnlyIssuerNeedNotBeNamed(t *testing.T) {
 	// The result is the same whether or not the node treats all issuers as one.
 	for _, together := range []bool{false, true} {
 		f := apitest.Start(t, func(s *apitest.Setup) { s.API.Dev, s.Tokens.Together = nil, together })
+		// ISSUED is 800 s before the revocations. canary-2 and canary-joe are never revoked.
 		apitest.DialRedis(t, f.ServeRedis()).Script(`
 			REVOKD.REVOKE ID canary ISSUER https://dev.revokd.test -> ["outcome" "revoked"...
 			REVOKD.REVOKE USER canary-ann ISSUER https://dev.revokd.test -> ["outcome" "revoked"...
@@ -377,6 +394,7 @@ func TestOnlyIssuerNeedNotBeNamed(t *testing.T) {
 func TestExistsDoesNotAllocate(t *testing.T) {
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
+	// Use the raw protocol and fixed buffers, so that the test's own client allocates nothing.
 	ask, answer := []byte("*2\r\n$6\r\nEXISTS\r\n$16\r\nblacklist:canary\r\n"), make([]byte, 4)
 	if n := testing.AllocsPerRun(1000, func() {
 		if _, err := c.Write(ask); err != nil {
@@ -433,6 +451,7 @@ func TestConcurrentConditionalSetsHaveOneWinner(t *testing.T) {
 		{command: "GETSET %s 1", winner: "nil", losers: `"1"`},
 		{command: "SET %s 1 GET EX 60", winner: "nil", losers: `"1"`},
 	} {
+		// Repeat the race, each time with a new key. All clients send before any of them reads.
 		for round := range 20 {
 			for _, client := range clients {
 				client.Send(strings.Fields(fmt.Sprintf(c.command, fmt.Sprintf("blacklist:canary-%d-%d", n, round)))...)
@@ -470,6 +489,7 @@ func TestExpiredRevocationDoesNotHideLiveOne(t *testing.T) {
 			}
 		}
 
+		// After 3 s only the first revocation has expired. A minute later both have.
 		c := apitest.DialRedis(t, f.ServeRedis())
 		f.Clock.Advance(3 * time.Second)
 		c.Script("EXISTS blacklist:canary -> 1")
@@ -500,10 +520,14 @@ func TestBatchedWritesKeepCallerWhenCredentialExpires(t *testing.T) {
 		answers[c.Answer()]++
 	}
 
-	lines := f.AuditOf("write")
-	if len(answers) != 2 || len(lines) != answers["+OK"] || len(f.AuditOf("access")) != n-len(lines) {
-		t.Errorf("the replies are %v with %d audited writes, want successes and refusals, each audited",
-			answers, len(lines))
+	// An accepted write is audited as a "write" event, and a refused one as an "access" event.
+	lines, refusals := f.AuditOf("write"), f.AuditOf("access")
+	if len(answers) != 2 {
+		t.Errorf("the replies to SETEX are %v, want +OK and one kind of refusal", answers)
+	}
+	if len(lines) != answers["+OK"] || len(refusals) != n-len(lines) {
+		t.Errorf("the audit log has %d writes and %d refusals, want one for each of the replies %v",
+			len(lines), len(refusals), answers)
 	}
 	for _, line := range lines {
 		if line["role"] != "writer" {
@@ -516,6 +540,9 @@ func TestBatchedWritesKeepCallerWhenCredentialExpires(t *testing.T) {
 func TestClockJumpDoesNotExpireTokens(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
+
+	// The token was issued 800 s before the jump. Tokens live for at most a day, so a node that trusted the jump of two
+	// days would answer "expired".
 	f.Clock.Jump(48 * time.Hour)
 	apitest.DialRedis(t, f.ServeRedis()).Script(`REVOKD.CHECK USER canary ISSUED 1793620000 -> ["verdict" "active"...`)
 }
@@ -525,8 +552,9 @@ func TestClockJumpDoesNotExpireTokens(t *testing.T) {
 func TestRotateRevokesTokenReusedAfterGrace(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	redis, r0 := apitest.DialRedis(t, f.ServeRedis()),
-		f.Mint(devissuer.Params{Sub: "canary", Sid: "s1", TTL: time.Hour})
+	redis := apitest.DialRedis(t, f.ServeRedis())
+	r0 := f.Mint(devissuer.Params{Sub: "canary", Sid: "s1", TTL: time.Hour})
+	// A successful reply has these claims for the next refresh token: the same session, in generation 1.
 	next := fmt.Sprintf(`"reason" "" "sid" "s1" "gen" 1 "auth_time" %d "after" "`, apitest.Noon.Unix())
 
 	// R0 stands for the refresh token. Each step first advances the clock.
@@ -534,12 +562,16 @@ func TestRotateRevokesTokenReusedAfterGrace(t *testing.T) {
 		advance       time.Duration
 		command, want string
 	}{
+		// Invalid arguments do not use the token up. GRACE is the grace period in whole seconds.
 		{command: "R0 GRACE 0", want: "1 s to 5 min"},
 		{command: "R0 GRACE 1.5", want: "1 s to 5 min"},
 		{command: "R0 GRACE", want: "syntax error"},
 		{command: "a.b.c", want: `"outcome" "invalid"`},
+		// The first use succeeds, and so does a repetition within a grace period of 60 s.
 		{command: "R0", want: `"outcome" "rotated" ` + next},
 		{advance: time.Minute, command: "R0 grace 60", want: `"outcome" "repeated" ` + next},
+		// The default grace period is shorter and has passed, so this is a reuse. The token then stays revoked until it
+		// expires.
 		{command: "R0", want: `"outcome" "reused" "reason" "token-reused" "sid" "" "gen" 0`},
 		{command: "R0 GRACE 60", want: `"outcome" "revoked"`},
 		{advance: 2 * time.Hour, command: "R0", want: `"outcome" "expired"`},

@@ -90,7 +90,7 @@ func TestTrialAgreesWithNode(t *testing.T) {
 		id := fmt.Sprint("canary", seed)
 		ids := []string{id, id + "b", "undefined", id + "\x01"}
 		keys := []string{"bl:" + id, "revoked_before:" + id, "revoked:" + id, "bl:" + pick(ids...), "cart:" + id}
-		if seed%8 == 0 {
+		if seed%8 == 0 { // one sequence in eight also has keys with a whole JWT
 			raw := f.Mint(devissuer.Params{Sub: id + "user", Alg: "ES256", Claims: map[string]any{"jti": id}})
 			keys[0], keys[3] = "bl:"+raw, "token:"+raw
 		}
@@ -102,11 +102,12 @@ func TestTrialAgreesWithNode(t *testing.T) {
 			history = append(history, strings.Join(args, " "))
 			r := trial.Try(bytes.Fields([]byte(strings.Join(args, " "))), f.Clock.Now().UnixMilli())
 			answer = c.Do(args...)
-			refused := strings.HasPrefix(answer, "-") && answer != "-1" && answer != "-2"
+			refused := strings.HasPrefix(answer, "-") && answer != "-1" && answer != "-2" // those are replies of TTL
 			// Only two outcomes count as disagreement: an unpredicted refusal, and a SET that succeeds despite a
 			// predicted one. The node may accept other invalid commands if they turn out to change nothing.
 			wrote := strings.HasPrefix(args[0], "SET") && (answer == "+OK" || answer == "1")
-			if r.Err == nil && refused || r.Err != nil && wrote {
+			unexpectedRefusal, unexpectedWrite := r.Err == nil && refused, r.Err != nil && wrote
+			if unexpectedRefusal || unexpectedWrite {
 				t.Fatalf("seed %d, %q: Try = %v and the node replies %s, want them to agree",
 					seed, history, r.Err, answer)
 			}
@@ -186,19 +187,19 @@ func TestStatusWarnsOfDifferencesFromRedis(t *testing.T) {
 		}
 	}
 
-	// None of this may cause a warning yet.
+	// Revoke the tokens of all three users. The loop below checks that this alone causes none of its warnings.
 	elsewhere(ann, "token:"+ann, "42")
 	elsewhere(bob, "bl:"+bob, `{"value":"bob"}`)
 	c.Script("SET out_" + bob + " revoked -> +OK\nEXISTS out_" + bob + " -> 1")
 	c.Script("DEL bl:7 -> 0\nGET bl:" + eve + " -> nil")
 	c.Do("REVOKD.REVOKE", "USER", "canary-eve")
 
-	// Each of these commands adds its own warning to the status.
+	// Each of these commands adds its own warning to the status, without leaking a token or an id.
 	for _, step := range []struct{ command, warning string }{
-		{"EXISTS token:" + ann, "user 1"},
-		{"GET bl:" + eve, "--redis-value"},
-		{"EXISTS bl:" + forged, "second secret"},
-		{"DEL bl:" + bob, "ignores a deletion"},
+		{"EXISTS token:" + ann, "user 1"},        // the key looks like a session, whose value would be a user id
+		{"GET bl:" + eve, "--redis-value"},       // eve was revoked as a user, so the key has no value of its own
+		{"EXISTS bl:" + forged, "second secret"}, // the node may lack the key that signed this token
+		{"DEL bl:" + bob, "ignores a deletion"},  // a revocation cannot be deleted
 	} {
 		before := f.Post("Status", "{}").Field("notes")
 		c.Do(strings.Fields(step.command)...)
@@ -210,7 +211,7 @@ func TestStatusWarnsOfDifferencesFromRedis(t *testing.T) {
 		f.NoSecrets("the status", after)
 	}
 
-	// The warning about --redis-value counts as a refusal. The other three are hazards.
+	// The warning about --redis-value is listed with the refusals. The other three have the kind redis_differs.
 	if notes := f.Post("Status", "{}").Field("notes"); strings.Count(notes, "redis_differs") != 3 {
 		t.Errorf("the status notes are %s, want three of the kind redis_differs", notes)
 	}
@@ -229,6 +230,8 @@ func TestHandshakesRaiseNoWarning(t *testing.T) {
 	addr := f.ServeRedis()
 	alarmed := func() bool { return strings.Contains(f.Post("Status", "{}").Field("notes"), "redis_") }
 
+	// This client probes the server before and after its login, as libraries do. StackExchange.Redis uses the
+	// __Booksleeve names.
 	apitest.DialRedis(t, addr).Script(`
 		HELLO 3 -> -NOAUTH ...
 		CLIENT SETINFO LIB-NAME x -> -NOAUTH ...
@@ -249,6 +252,7 @@ func TestHandshakesRaiseNoWarning(t *testing.T) {
 		t.Errorf("the status has a warning after a handshake, want none; the log is:\n%s", f.Logs)
 	}
 
+	// This client is asked to log in, and leaves instead.
 	apitest.DialRedis(t, addr).Script("INFO -> -NOAUTH ...\nQUIT -> +OK")
 	apitest.Eventually(t, "a client that gives up without a login is reported", alarmed)
 }

@@ -33,7 +33,8 @@ func TestKeyReturnsItsOwnValue(t *testing.T) {
 		values[fmt.Sprint("blacklist:canary-", i)] = strings.Repeat("\xff\x00canary", size)[:size]
 	}
 
-	// Keys with one prefix and partly equal values. They are read at the end of the test.
+	// The node may store equal values under one prefix only once, and must not mix them up. The deferred GETs read
+	// these keys after all other writes of the test.
 	for i, v := range []string{"ann", "ann", "ann", "bob", "bob", "true", "revoked", "true", "ann"} {
 		if got := c.Do("SETEX", fmt.Sprint("bl:", i), "60", v); got != "+OK" {
 			t.Fatalf("SETEX bl:%d = %s, want +OK", i, got)
@@ -53,7 +54,8 @@ func TestKeyReturnsItsOwnValue(t *testing.T) {
 		}
 	}
 
-	// The last write of a key wins, also within MSET or a transaction.
+	// An oversized value is refused. The last write of a key wins, also within MSET or a transaction. Finally, WATCH
+	// notices a change of only the value.
 	c.Script("SET blacklist:a " + strings.Repeat("x", 4097) + ` -> -REFUSED the value is too long...
 		SET blacklist:a true -> +OK
 		SET blacklist:a other -> +OK
@@ -86,6 +88,8 @@ func TestValueLastsAsLongAsItsKey(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
+
+	// Each key is written with a TTL of 10 s, and also gets one of ten hours. bl:shared repeats the value of bl:own.
 	c.Script(`
 		SETEX bl:own 10 mine -> +OK
 		SETEX bl:shared 10 mine -> +OK
@@ -93,6 +97,8 @@ func TestValueLastsAsLongAsItsKey(t *testing.T) {
 		SETEX bl:shorter 10 second -> +OK
 		EXPIRE bl:own 36000 -> 1
 		GETEX bl:shared EX 36000 -> "mine"`)
+
+	// After five hours, all three values must still be there.
 	f.Advance(5 * time.Hour)
 	c.Script(`MGET bl:own bl:shared bl:shorter -> ["mine" "mine" "second"]`)
 }
@@ -102,6 +108,8 @@ func TestKeysWithSameValueTakeOneRecordEach(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
+
+	// Each form is the key and value of a SET, in which %s and %[1]s stand for a unique UUID.
 	for round, form := range []string{
 		"blacklist:%s true", "bl_%s any-text", "revoked:%s %[1]s", "deny:%s:jti:%[1]s x",
 	} {
@@ -115,6 +123,8 @@ func TestKeysWithSameValueTakeOneRecordEach(t *testing.T) {
 				t.Fatalf("SET %s = %s, want +OK", form, got)
 			}
 		}
+
+		// Allow 10 extra records for storing the common value once.
 		if more := recordCount(f) - before; more > n+10 {
 			t.Errorf("SET %s makes %d records for %d keys, want at most %d", form, more, n, n+10)
 		}
@@ -125,6 +135,8 @@ func TestKeysWithSameValueTakeOneRecordEach(t *testing.T) {
 func TestMSetLargerThanOneWriteSucceeds(t *testing.T) {
 	t.Parallel()
 	c := apitest.DialRedis(t, apitest.Start(t).ServeRedis())
+
+	// 140 different values of the maximum size, 4096 bytes, are more than the service accepts in one write.
 	args := []string{"MSET"}
 	for i := range 140 {
 		args = append(args, fmt.Sprint("bl:", i), fmt.Sprintf("%4096d", i))
@@ -134,13 +146,16 @@ func TestMSetLargerThanOneWriteSucceeds(t *testing.T) {
 	}
 }
 
-// If a token was not revoked through its key, the key reads as its prefix's constant value, or as "1". It never gets
-// another key's data.
+// A token that was not revoked with SET has no Redis value. Its key then reads as the generic value, such as "true",
+// that other keys with its prefix have, or else as "1". It never gets another key's data, such as a user name.
 func TestKeyWithoutOwnValueGetsConstant(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
 	raw := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-time.Minute)})
+
+	// Revoke the id "api" without a value, and read it under three prefixes. keyv:bl: and denied: have generic values,
+	// and blacklist: has a user name. Ann's key keeps its own value, even after all her tokens are revoked.
 	c.Do("REVOKD.REVOKE", "ID", "api")
 	c.Script(`
 		MSET blacklist:1 canary-bob blacklist:2 canary-bob blacklist:` + raw + ` canary-bob -> +OK
@@ -150,6 +165,8 @@ func TestKeyWithoutOwnValueGetsConstant(t *testing.T) {
 		GET blacklist:` + raw + ` -> "canary-bob"
 		MGET keyv:bl:api denied:api -> ["{\"value\":true}" "logged-out"]
 		GET blacklist:api -> "1"`)
+
+	// The application may not understand the fallback "1", so the status warns the operator.
 	if got := f.Post("Status", "{}").Field("notes"); !strings.Contains(got, "--redis-value") {
 		t.Errorf("the status notes are %s, want the advice to set --redis-value", got)
 	}
@@ -172,6 +189,7 @@ func TestUserKeySetsCutoff(t *testing.T) {
 	} {
 		early := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620699, 0)})
 		late := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620700, 0)})
+		// After the first SET, neither an earlier time, NX nor DEL changes the value. A later time revokes LATE too.
 		c.Script(strings.NewReplacer("KEY", fmt.Sprintf(form.key, user), "QUOTED", strconv.Quote(form.value), "VALUE",
 			form.value,
 			"EARLY", early, "LATE", late, "WHO", user).Replace(`
@@ -192,7 +210,8 @@ func TestUserKeySetsCutoff(t *testing.T) {
 			REVOKD.CHECK LATE -> ["verdict" "revoked"...`))
 	}
 
-	// The value must be a time with a zone, and not far in the future.
+	// The value must be a time with a zone, and not an hour ahead. A time long ago is accepted. The last command keeps
+	// that key for over 55 hours, for the next step.
 	c.Script(`
 		SET blacklist:user:7 1 -> -REFUSED the key names a user...
 		SET blacklist:user:7 2026-11-02T11:00:00 -> -REFUSED the key names a user...
@@ -221,6 +240,12 @@ func TestTokenSetsWorkAndSessionKeysAreRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.API.Redis.Keys = []string{"OUT_{jti}", "kong:*:jwts{set}"} })
 	ann, bob := f.Mint(devissuer.Params{Sub: "canary-ann"}), f.Mint(devissuer.Params{Sub: "canary-bob"})
+
+	// The script's paragraphs show that:
+	//  1. an object under a key without a word such as "blacklist" is refused as a session;
+	//  2. SADD revokes tokens, which then appear in every denylist set and cannot be removed or listed;
+	//  3. a key or member with two tokens is refused;
+	//  4. a session-like key accepts "1" but no DEL, and objects are accepted under configured or denylist keys.
 	apitest.DialRedis(t, f.ServeRedis()).Script(strings.NewReplacer("ANN", ann, "BOB", bob).Replace(`
 		SET TOKEN_ANN {"id":1} -> -REFUSED revokd keeps revoked tokens, and this looks like a session...
 		MSET 3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01 a:1:{i:0;i:1;} -> -REFUSED revokd keeps revoked tokens, and this looks like...
@@ -254,11 +279,14 @@ func TestRefusalsAppearInLogStatusAndAudit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	c := apitest.DialRedis(t, f.ServeRedis())
+
+	// Neither an unknown CLIENT subcommand nor a missing key counts as a refusal.
 	c.Script("CLIENT FOO -> -ERR unknown subcommand...\nGET blacklist:canary -> nil")
 	if got := f.Post("Status", "{}").Field("notes"); strings.Contains(got, "redis_refused") {
 		t.Errorf("the status notes are %s, want no redis_refused yet", got)
 	}
 
+	// Send each command twice. The status counts both, the log has only the first, and each write is audited.
 	for _, test := range []struct {
 		kind, command, advice string
 		auditLines            int
@@ -307,6 +335,9 @@ func TestValuesAreSeparateForEachIssuer(t *testing.T) {
 		s.API.Credentials, s.API.Dev, s.Others = apitest.Tokens(t), nil, []string{"https://other.example"}
 		s.API.Now = func() time.Time { return apitest.Noon }
 	})
+
+	// ONE and TWO are writers, each limited to another issuer. ALL is a reader of all issuers. $WRITER, $ADMIN and
+	// $READER only select three different test tokens.
 	const rest = ", role: writer, expires: 2026-12-01T00:00:00Z, grants: "
 	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t,
 		"tokens: [{name: a, sha256: $WRITER"+rest+"[{iss: https://other.example}]}, "+
@@ -329,6 +360,8 @@ func TestValuesAreSeparateForEachIssuer(t *testing.T) {
 // The values file of an earlier release is migrated into records, and then removed.
 func TestLegacyValuesFileIsMigrated(t *testing.T) {
 	t.Parallel()
+
+	// Earlier releases kept one Redis value per key prefix in this file.
 	const user = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01"
 	var list []struct{ Prefix, Value []byte }
 	for prefix, value := range map[string]string{
@@ -343,16 +376,19 @@ func TestLegacyValuesFileIsMigrated(t *testing.T) {
 		t.Fatal("the file cannot be written")
 	}
 
+	// Store a revocation without a value. The subtest only serves to stop this node before the next one opens its data.
 	disk := apitest.OnDisk(t.TempDir())
 	t.Run("before the upgrade", func(t *testing.T) {
 		apitest.Start(t, disk).Post("Revoke", `{"match":{"claims":{"jti":"`+user+`"}}}`)
 	})
 
+	// Restart with the file.
 	f := apitest.Start(t, disk, func(s *apitest.Setup) { s.API.RedisValues = file })
 	c := apitest.DialRedis(t, f.ServeRedis())
 	apitest.Eventually(t, "the file is gone", func() bool { _, err := os.Stat(file); return os.IsNotExist(err) })
 
 	// The old values apply to the revocation from before the upgrade. A later one gets only a constant such as "true".
+	// The old expiry and the session object are dropped. A user's key reads as the time of the revocation, 1793620800.
 	f.Advance(12 * time.Hour)
 	c.Do("REVOKD.REVOKE", "ID", "later")
 	c.Script(strings.ReplaceAll(`

@@ -66,11 +66,12 @@ func TestReaderParsesCommands(t *testing.T) {
 			"at once": strings.NewReader(test.sent), "in bytes": iotest.OneByteReader(strings.NewReader(test.sent)),
 		} {
 			got, err := readAll(&reader{authenticated: true}, from)
-			if strings.HasPrefix(test.want, "[") && (!errors.Is(err, io.EOF) || fmt.Sprintf("%q", got) != test.want) {
+			valid := strings.HasPrefix(test.want, "[") // want is a list of commands, not an error
+			if valid && (!errors.Is(err, io.EOF) || fmt.Sprintf("%q", got) != test.want) {
 				t.Errorf("readAll(%.40q) %s = %q, %v, want %s and EOF", test.sent, name, got, err, test.want)
 			}
-			if _, ok := errors.AsType[protocolError](err); !strings.HasPrefix(test.want, "[") &&
-				(!ok || !strings.Contains(err.Error(), test.want)) {
+			_, isProtocolError := errors.AsType[protocolError](err)
+			if !valid && (!isProtocolError || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("readAll(%.40q) %s = %v, want a protocol error with %q", test.sent, name, err, test.want)
 			}
 		}
@@ -79,6 +80,7 @@ func TestReaderParsesCommands(t *testing.T) {
 
 // A client that has not logged in may send only few and short arguments.
 func TestReaderLimitsBeforeLogin(t *testing.T) {
+	// The first header announces 11 arguments, one over maxArgsBeforeLogin. The second announces an overlong argument.
 	for _, sent := range []string{"*11\r\n", fmt.Sprintf("*1\r\n$%d\r\n", maxArgumentBeforeLogin+1)} {
 		if _, err := readAll(new(reader), strings.NewReader(sent)); err == nil ||
 			!strings.Contains(err.Error(), "unauthenticated") {
@@ -87,9 +89,10 @@ func TestReaderLimitsBeforeLogin(t *testing.T) {
 	}
 }
 
-// A read buffer grows only for bytes that have arrived, and all buffers together stay within one limit.
+// A read buffer grows only for bytes that have arrived, and shrinks afterwards. All buffers together stay within one
+// limit.
 func TestReadBuffersShareOneLimit(t *testing.T) {
-	var shared atomic.Int64
+	var shared atomic.Int64 // the bytes by which all buffers exceed their initial size, smallBuffer
 
 	// A header that only announces many long arguments does not grow the buffer.
 	r := reader{authenticated: true, totalExtraBytes: &shared}
@@ -110,13 +113,14 @@ func TestReadBuffersShareOneLimit(t *testing.T) {
 		t.Errorf("the idle buffer has %d bytes and %d extra, want %d and 0", len(r.buf), shared.Load(), smallBuffer)
 	}
 
-	// If memory is scarce, it also shrinks after a pipeline.
+	// Once half of the limit is in use, it also shrinks after a pipeline of short commands.
 	pipeline := strings.Repeat("PING\r\n", 5000)
 	shared.Store(maxTotalBufferBytes/2 + 1)
 	r = reader{authenticated: true, totalExtraBytes: &shared}
 	if got, _ := readAll(&r, strings.NewReader(pipeline)); len(got) != 5000 ||
 		shared.Load() != maxTotalBufferBytes/2+1 {
-		t.Errorf("readAll = %d commands and keeps %d bytes, want 5000 and %d", len(got), len(r.buf), smallBuffer)
+		t.Errorf("readAll of a pipeline = %d commands with a total of %d extra bytes, want 5000 and %d",
+			len(got), shared.Load(), maxTotalBufferBytes/2+1)
 	}
 
 	// At the limit a long command fails, and short ones still work.

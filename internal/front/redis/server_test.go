@@ -137,6 +137,8 @@ func TestShutdownAnswersReceivedCommands(t *testing.T) {
 func TestPanicClosesOnlyItsConnection(t *testing.T) {
 	dial, stop := serve(t, fakeNode{})
 	other := dial("")
+
+	// fakeNode panics when it checks the id "panic". The buffered reply to PING is lost with the connection.
 	if answers, err := io.ReadAll(dial("PING\r\nGET blacklist:panic\r\n")); err != nil || len(answers) > 0 {
 		t.Errorf("the panicking connection reads %q, %v, want it closed without a reply", answers, err)
 	}
@@ -155,6 +157,8 @@ func TestPanicClosesOnlyItsConnection(t *testing.T) {
 // Replies that exceed the reply buffer arrive whole.
 func TestLongReplyArrivesWhole(t *testing.T) {
 	dial, stop := serve(t, fakeNode{})
+
+	// Read n missing keys with MGET, and again in a transaction. Each gives an array of n nulls ("$-1").
 	const n = 5000
 	answers, err := io.ReadAll(dial("MGET" + strings.Repeat(" bl:a", n) + "\r\nMULTI\r\n" +
 		strings.Repeat("GET bl:a\r\n", n) + "EXEC\r\nQUIT\r\n"))
@@ -170,6 +174,8 @@ func TestLongReplyArrivesWhole(t *testing.T) {
 // A connection's queued commands and watched keys have size limits. Empty arguments count too.
 func TestTransactionAndWatchSizesAreLimited(t *testing.T) {
 	dial, stop := serve(t, fakeNode{})
+
+	// Each case sends first once, and then 20 copies of command, which together exceed the limit.
 	for name, test := range map[string]struct{ first, command, want string }{
 		"many empty arguments": {"MULTI\r\n", "*10000\r\n$4\r\nMGET\r\n" + strings.Repeat("$0\r\n\r\n", 9999), "-ERR the transaction is too long"},
 		"long watched keys":    {"", "WATCH blacklist:" + strings.Repeat("x", 60_000) + "\r\n", "-ERR too many watched keys"},
@@ -187,6 +193,7 @@ func TestTransactionAndWatchSizesAreLimited(t *testing.T) {
 // gets the small input limits.
 func TestOutsideClientsCountAsUnauthenticated(t *testing.T) {
 	s := newServer(t, access.Config{}, fakeNode{})
+	// Usual is loopback, Apps a network that is trusted for applications, and Outside any other network.
 	for zone, want := range map[access.Zone]bool{access.Usual: true, access.Apps: true, access.Outside: false} {
 		if got := (&conn{server: s, identity: identity{sender: access.Sender{Zone: zone}}}).needsNoLogin(); got != want {
 			t.Errorf("needsNoLogin() in zone %d = %t, want %t", zone, got, want)

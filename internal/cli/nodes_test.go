@@ -89,7 +89,7 @@ func TestWriteFailsOverToHealthyNode(t *testing.T) {
 }
 
 // After an error that leaves open whether the write was executed, all retries go to the same node.
-func TestCommandsDoNotRepeatAWriteElsewhere(t *testing.T) {
+func TestPossiblyExecutedWriteIsRetriedOnSameNode(t *testing.T) {
 	t.Parallel() // it waits for the retries
 	// Both nodes refuse writes with an error of the kind "audit", which does not rule out that the write was executed.
 	a, b := newFaultyNode(t, "audit"), newFaultyNode(t, "audit")

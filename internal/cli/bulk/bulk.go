@@ -114,7 +114,7 @@ func Run(ctx context.Context, cfg Config) (Progress, error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := &sender{cfg: cfg, progress: cfg.Start}
+	r := &chunkSender{cfg: cfg, progress: cfg.Start}
 	chunks := make(chan chunk)
 	go readChunks(ctx, cfg, chunks)
 
@@ -131,8 +131,8 @@ func Run(ctx context.Context, cfg Config) (Progress, error) {
 	return r.progress, err
 }
 
-// sender is the state of one call of Run.
-type sender struct {
+// chunkSender is the state of one call of Run.
+type chunkSender struct {
 	cfg            Config
 	progress       Progress
 	notes          []*revokdv1.CountedNote
@@ -144,7 +144,7 @@ type sender struct {
 }
 
 // sendAll sends each chunk to the node and adds it to r.progress, until the input ends or an error occurs.
-func (r *sender) sendAll(ctx context.Context, chunks <-chan chunk) error {
+func (r *chunkSender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	var c chunk
 	for c.readErr == nil {
 		select {
@@ -175,7 +175,7 @@ func (r *sender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 
 // sendChunk sends the valid lines of c to a node, with up to maxAttempts attempts, and returns the node's counts for
 // them. It returns nil if c has no valid line.
-func (r *sender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
+func (r *chunkSender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
 	var numbers []int64
 	out := bulkstream.Chunk{Options: r.cfg.Options, Describe: func(e *revokdv1.IndexedError) error {
 		return fmt.Errorf("line %d: %s", numbers[e.GetIndex()], e.GetError().GetMessage())
@@ -249,7 +249,7 @@ func retriable(err error) bool {
 }
 
 // recordResults adds the lines of a chunk to the progress, and reports those that were rejected.
-func (r *sender) recordResults(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) error {
+func (r *chunkSender) recordResults(lines []parsedLine, totals *revokdv1.RevokeStreamResponse) error {
 	// The node identifies a rejected line by its index among the lines that were sent, so that is the key.
 	refused := map[int64]*revokdv1.ItemError{}
 	for _, e := range totals.GetErrors() {
@@ -294,7 +294,7 @@ func (r *sender) recordResults(lines []parsedLine, totals *revokdv1.RevokeStream
 }
 
 // addNotes merges the node's warnings about one chunk into r.notes, adding up the counts of those of the same kind.
-func (r *sender) addNotes(notes []*revokdv1.CountedNote) {
+func (r *chunkSender) addNotes(notes []*revokdv1.CountedNote) {
 	for _, n := range notes {
 		same := func(o *revokdv1.CountedNote) bool { return o.GetNote().GetKind() == n.GetNote().GetKind() }
 		if i := slices.IndexFunc(r.notes, same); i >= 0 {

@@ -129,8 +129,8 @@ func (n *fakeNode) client(t *testing.T) revokdv1connect.RevocationServiceClient 
 	return revokdv1connect.NewRevocationServiceClient(&http.Client{Transport: transport}, srv.URL)
 }
 
-// noPause replaces the backoff between retries, so that tests do not wait.
-func noPause(context.Context, int) {}
+// noBackoff replaces the backoff between retries, so that tests do not wait.
+func noBackoff(context.Context, int) {}
 
 // makeList returns a list of n lines, of which every hundredth is malformed, with its ids and the numbers of the bad
 // lines.
@@ -229,7 +229,7 @@ func TestRunReportsNotesOnce(t *testing.T) {
 
 	var reported []string
 	_, err := Run(t.Context(), Config{
-		Service: n.client(t), Input: strings.NewReader(text), waitBeforeRetry: noPause,
+		Service: n.client(t), Input: strings.NewReader(text), waitBeforeRetry: noBackoff,
 		Ignored: func(columns []string) { reported = append(reported, columns...) },
 		Noted: func(notes []*revokdv1.CountedNote) {
 			for _, n := range notes {
@@ -332,7 +332,7 @@ func TestRunRetriesBrokenStreams(t *testing.T) {
 	// The long chunkDelay keeps all lines in one chunk, so each further stream is a retry.
 	client := n.client(t)
 	done, err := Run(t.Context(), Config{
-		Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noPause, chunkDelay: time.Hour,
+		Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noBackoff, chunkDelay: time.Hour,
 	})
 	if err != nil || done.Line != 2000 {
 		t.Fatalf("Run = %+v, %v; want 2000 lines and no error", done, err)
@@ -377,7 +377,7 @@ func TestRunReportsMissingConfirmation(t *testing.T) {
 			var receipt *revokdv1.Receipt
 			done, err := Run(t.Context(), Config{
 				Service: n.client(t), Input: bytes.NewReader(text), Options: &revokdv1.WriteOptions{Ack: tc.ack},
-				waitBeforeRetry: noPause,
+				waitBeforeRetry: noBackoff,
 				Confirmed:       func(r *revokdv1.Receipt) { receipt = r },
 			})
 
@@ -435,7 +435,7 @@ func TestRunGivesUpWithCause(t *testing.T) {
 			client := n.client(t)
 
 			done, err := Run(t.Context(), Config{
-				Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noPause,
+				Service: client, Input: bytes.NewReader(text), waitBeforeRetry: noBackoff,
 			})
 			if err == nil || !strings.Contains(err.Error(), tc.wantErr) {
 				t.Errorf("Run = %v, want an error with %q", err, tc.wantErr)
@@ -471,7 +471,7 @@ func TestRunCountsUnusualLines(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			n := &fakeNode{}
 			done, err := Run(t.Context(), Config{
-				Service: n.client(t), Input: strings.NewReader(tc.text), waitBeforeRetry: noPause,
+				Service: n.client(t), Input: strings.NewReader(tc.text), waitBeforeRetry: noBackoff,
 			})
 			if err != nil || done != tc.want {
 				t.Errorf("Run = %+v, %v; want %+v", done, err, tc.want)
@@ -495,7 +495,7 @@ func (r brokenReader) Read(p []byte) (int, error) {
 func TestRunReturnsReadError(t *testing.T) {
 	n := &fakeNode{}
 	done, err := Run(t.Context(), Config{
-		Service: n.client(t), Input: brokenReader{strings.NewReader("{\"jti\":\"a\"}\n")}, waitBeforeRetry: noPause,
+		Service: n.client(t), Input: brokenReader{strings.NewReader("{\"jti\":\"a\"}\n")}, waitBeforeRetry: noBackoff,
 	})
 	if err == nil || !strings.Contains(err.Error(), "input/output error") || done.Revoked != 1 {
 		t.Errorf("Run = %+v, %v; want 1 revoked and the read error", done, err)
@@ -512,7 +512,7 @@ func TestRunStopsOnCallbackError(t *testing.T) {
 		{Refused: func(Refusal) error { return full }},
 		{Settled: func(Progress) error { return full }},
 	} {
-		cfg.Service, cfg.Input, cfg.waitBeforeRetry = client, bytes.NewReader(text), noPause
+		cfg.Service, cfg.Input, cfg.waitBeforeRetry = client, bytes.NewReader(text), noBackoff
 		if _, err := Run(t.Context(), cfg); !errors.Is(err, full) {
 			t.Errorf("Run (Refused fails: %t, Settled fails: %t) = %v, want %v",
 				cfg.Refused != nil, cfg.Settled != nil, err, full)
@@ -557,7 +557,7 @@ func TestFailOverRepeatsUnconfirmedLines(t *testing.T) {
 	}{dying.client(t)}
 
 	_, err := Run(t.Context(), Config{
-		Service: inUse, Input: bytes.NewReader(text), waitBeforeRetry: noPause,
+		Service: inUse, Input: bytes.NewReader(text), waitBeforeRetry: noBackoff,
 		FailOver: func(context.Context) { inUse.RevocationServiceClient = next.client(t) },
 	})
 	if missing := next.countMissing(ids); err != nil || missing != 0 {

@@ -68,8 +68,8 @@ func normalizeName(name string) string {
 	return strings.ToLower(punctuationRemover.Replace(strings.TrimSpace(name)))
 }
 
-// columns is a parsed header: keys has the JSON key or pseudo-key of each column.
-type columns struct {
+// tableHeader is a parsed header: keys has the JSON key or pseudo-key of each column.
+type tableHeader struct {
 	keys         []string
 	ignoredNames []string // the quoted names of the ignored columns
 	isTableDump  bool     // has columns such as created_at, so it is a dump of an application's table
@@ -85,9 +85,9 @@ const joinTablesAdvice = "the jti, but token_id is the number of a row in anothe
 
 // parseHeader works out the meaning of each column from the names in a header. as is the value of the --as flag, or
 // empty. field names the header's position in error messages, such as "line 1".
-func parseHeader(field string, names []string, as string) (*columns, error) {
+func parseHeader(field string, names []string, as string) (*tableHeader, error) {
 	normalized := make([]string, len(names))
-	c := &columns{keys: make([]string, len(names))}
+	c := &tableHeader{keys: make([]string, len(names))}
 	for i, name := range names {
 		normalized[i] = normalizeName(name)
 		c.keys[i] = keyByColumnName[normalized[i]]
@@ -156,8 +156,8 @@ func parseHeader(field string, names []string, as string) (*columns, error) {
 }
 
 // rowToObject converts a row to a line's JSON object. It returns nil if the row is empty or marked as not revoked.
-func (c *columns) rowToObject(cells []string) (*object, error) {
-	o := &object{members: make([]member, 0, len(c.keys)), ignoredColumns: c.ignoredNames}
+func (c *tableHeader) rowToObject(cells []string) (*lineObject, error) {
+	o := &lineObject{members: make([]objectMember, 0, len(c.keys)), ignoredColumns: c.ignoredNames}
 	blank := true
 	missingValue := false
 	undated := false
@@ -189,13 +189,13 @@ func (c *columns) rowToObject(cells []string) (*object, error) {
 			if err != nil {
 				return nil, err
 			}
-			o.members = append(o.members, member{key: key, value: exp})
+			o.members = append(o.members, objectMember{key: key, value: exp})
 		// Ignore an application's free-text reason.
 		case key == "reason" && c.isTableDump && reasonOf(cell) == revokdv1.Reason_REASON_UNSPECIFIED:
 		case i == c.tokenIDIndex && len(cell) <= 10 && strings.Trim(cell, "0123456789") == "":
 			return nil, malformedError("line", "number", joinTablesAdvice)
 		default:
-			o.members = append(o.members, member{key: key, value: quoteJSON(cell)})
+			o.members = append(o.members, objectMember{key: key, value: quoteJSON(cell)})
 		}
 	}
 
@@ -256,9 +256,9 @@ func expFromCell(cell string) (string, error) {
 
 // convertExportedRow treats a JSON object with a database's column names as a table row, and converts it. Other objects
 // are returned unchanged.
-func convertExportedRow(o *object, as string) (*object, error) {
-	own := func(m member) bool { return keyByColumnName[m.key] == m.key || m.key == cutoffKey }
-	if o.has("match") || !slices.ContainsFunc(o.members, func(m member) bool { return !own(m) }) {
+func convertExportedRow(o *lineObject, as string) (*lineObject, error) {
+	own := func(m objectMember) bool { return keyByColumnName[m.key] == m.key || m.key == cutoffKey }
+	if o.has("match") || !slices.ContainsFunc(o.members, func(m objectMember) bool { return !own(m) }) {
 		return o, nil
 	}
 
@@ -270,7 +270,7 @@ func convertExportedRow(o *object, as string) (*object, error) {
 		case "string":
 			if m.value != `""` {
 				var err error
-				if cells[i], _, err = (&object{members: []member{m}}).takeString(m.key); err != nil {
+				if cells[i], _, err = (&lineObject{members: []objectMember{m}}).takeString(m.key); err != nil {
 					return o, nil
 				}
 			}

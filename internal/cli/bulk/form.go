@@ -16,11 +16,11 @@ import (
 // Form is the format of a list, as detected by [Open]. The zero Form is one JSON object per line.
 type Form struct {
 	plain       Plain
-	columns     *columns // nil without a header
-	headerLines int64    // the number of lines up to the end of the header
-	separator   rune     // the separator of columns in CSV
-	isTable     bool     // the list is an ASCII table from a database client
-	isJSONArray bool     // the list is a JSON array
+	columns     *tableHeader // nil without a header
+	headerLines int64        // the number of lines up to the end of the header
+	separator   rune         // the separator of columns in CSV
+	isTable     bool         // the list is an ASCII table from a database client
+	isJSONArray bool         // the list is a JSON array
 }
 
 // Entries returns the noun for positions in the list, for messages: "entry" in a JSON array, otherwise "line".

@@ -51,7 +51,7 @@ func parseList(in io.Reader, plain Plain) (list []string, err error) {
 
 // Open recognises JSON lines, JSON arrays, CSV and plain lists, and each entry then yields the expected request or
 // error. The result is the same if the input arrives byte by byte.
-func TestOpenDetectsFormat(t *testing.T) {
+func TestEachListFormatIsDetectedAndParsed(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		as         string   // the --as flag: the kind of id in a list without a header

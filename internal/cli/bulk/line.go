@@ -24,7 +24,7 @@ const MaxLine = 66 << 10
 // toRequest converts o to a request. It rejects unknown keys and times in the wrong unit, because guessing could revoke
 // the wrong tokens. exp reports whether the expiry came from the key "exp". Errors are *revocation.FieldError and never
 // quote a value.
-func (o *object) toRequest() (req *revokdv1.RevokeRequest, exp bool, err error) {
+func (o *lineObject) toRequest() (req *revokdv1.RevokeRequest, exp bool, err error) {
 	req = &revokdv1.RevokeRequest{}
 	switch {
 	case o.has("token"):
@@ -48,16 +48,16 @@ func (o *object) toRequest() (req *revokdv1.RevokeRequest, exp bool, err error) 
 	return req, o.has("exp"), nil
 }
 
-// object is one line of a list as a JSON object. Rows of tables and bare ids are converted to it too.
-type object struct {
-	members        []member
+// lineObject is one line of a list as a JSON object. Rows of tables and bare ids are converted to it too.
+type lineObject struct {
+	members        []objectMember
 	ignoredColumns []string // the quoted names of the columns that were left out
 }
 
-// member is a key of an object with its value.
-type member struct {
+// objectMember is a key of an object with its value.
+type objectMember struct {
 	key, value string // key without its quotes, value as raw JSON
-	used       bool   // the value has been used; see [object.firstUnusedKey]
+	used       bool   // the value has been used; see [lineObject.firstUnusedKey]
 }
 
 // malformedError returns the error for an invalid field. kind is the type of the value that was found, such as
@@ -67,7 +67,7 @@ func malformedError(field, kind, limit string) error {
 }
 
 // parseObject reads a line. It refuses repeated keys, invalid UTF-8 and lone surrogates.
-func parseObject(line []byte) (*object, error) {
+func parseObject(line []byte) (*lineObject, error) {
 	switch {
 	case len(line) > MaxLine:
 		return nil, &revocation.FieldError{Field: "line", Kind: "too_large", ValueKind: "object", Limit: fmt.Sprintf("at most %d bytes", MaxLine)}
@@ -83,7 +83,7 @@ func parseObject(line []byte) (*object, error) {
 
 	// The text is valid JSON, so the members are found by counting brackets outside strings. With json.Decoder
 	// the whole command takes almost twice the CPU time.
-	o := &object{members: make([]member, 0, 4)}
+	o := &lineObject{members: make([]objectMember, 0, 4)}
 	for s = skipSpace(s[1:]); s[0] != '}'; s = skipSpace(s) {
 		if s[0] == ',' {
 			s = skipSpace(s[1:])
@@ -100,7 +100,7 @@ func parseObject(line []byte) (*object, error) {
 				Field: quoteKey(key), Kind: "conflict", ValueKind: "key", Limit: "each key once",
 			}
 		}
-		o.members = append(o.members, member{key: key, value: s[:end]})
+		o.members = append(o.members, objectMember{key: key, value: s[:end]})
 		s = s[end:]
 	}
 	return o, nil
@@ -150,7 +150,7 @@ func quoteKey(key string) string {
 }
 
 // find returns the member with this key, or nil. Escapes in keys are not decoded, so such keys never match.
-func (o *object) find(key string) *member {
+func (o *lineObject) find(key string) *objectMember {
 	for i := range o.members {
 		if o.members[i].key == key {
 			return &o.members[i]
@@ -159,10 +159,10 @@ func (o *object) find(key string) *member {
 	return nil
 }
 
-func (o *object) has(key string) bool { return o.find(key) != nil }
+func (o *lineObject) has(key string) bool { return o.find(key) != nil }
 
 // take returns the value of a member and marks the member as used.
-func (o *object) take(key string) (value string, ok bool) {
+func (o *lineObject) take(key string) (value string, ok bool) {
 	m := o.find(key)
 	if m == nil {
 		return "", false
@@ -173,7 +173,7 @@ func (o *object) take(key string) (value string, ok bool) {
 
 // firstUnusedKey returns the quoted key of the first member that has not been consumed, which is an unknown or
 // misplaced key.
-func (o *object) firstUnusedKey() (field string, ok bool) {
+func (o *lineObject) firstUnusedKey() (field string, ok bool) {
 	for _, m := range o.members {
 		if !m.used {
 			return quoteKey(m.key), true
@@ -183,7 +183,7 @@ func (o *object) firstUnusedKey() (field string, ok bool) {
 }
 
 // takeString returns a string member. ok is false if it is missing.
-func (o *object) takeString(key string) (s string, ok bool, err error) {
+func (o *lineObject) takeString(key string) (s string, ok bool, err error) {
 	raw, ok := o.take(key)
 	switch {
 	case !ok:
@@ -208,7 +208,7 @@ func (o *object) takeString(key string) (s string, ok bool, err error) {
 
 // takeID returns a member that is an id, cleaned by [revocation.Clean]. The ids of users, sessions, clients and tenants
 // can be integers.
-func (o *object) takeID(key string) (s string, ok bool, err error) {
+func (o *lineObject) takeID(key string) (s string, ok bool, err error) {
 	if m := o.find(key); m != nil && slices.Contains(Roles[:4], key) {
 		if n, err := strconv.ParseInt(m.value, 10, 64); err == nil && strconv.FormatInt(n, 10) == m.value {
 			m.used = true
@@ -241,7 +241,7 @@ func jsonType(raw string) string {
 }
 
 // fillToken fills req from a line that has a whole token.
-func (o *object) fillToken(req *revokdv1.RevokeRequest) error {
+func (o *lineObject) fillToken(req *revokdv1.RevokeRequest) error {
 	token, _, err := o.takeID("token")
 	if err != nil {
 		return err
@@ -263,7 +263,7 @@ func (o *object) fillToken(req *revokdv1.RevokeRequest) error {
 }
 
 // fillWho fills req from a line that names a user, session, client or tenant.
-func (o *object) fillWho(req *revokdv1.RevokeRequest) error {
+func (o *lineObject) fillWho(req *revokdv1.RevokeRequest) error {
 	who := &revokdv1.Who{}
 	for key, to := range map[string]*string{"user": &who.User, "session": &who.Session, "client": &who.Client, "tenant": &who.Tenant} {
 		var err error
@@ -316,7 +316,7 @@ func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
 }
 
 // fillJTI fills req from a line that has a token id.
-func (o *object) fillJTI(req *revokdv1.RevokeRequest) error {
+func (o *lineObject) fillJTI(req *revokdv1.RevokeRequest) error {
 	claims := make(map[string]string, 2)
 	for _, name := range [...]string{"jti", "iss"} {
 		s, ok, err := o.takeID(name)
@@ -379,7 +379,7 @@ func renameExpiryField(item *revokdv1.ItemError) *revokdv1.ItemError {
 }
 
 // fillMatch fills req from a line that has an object of claims.
-func (o *object) fillMatch(req *revokdv1.RevokeRequest) error {
+func (o *lineObject) fillMatch(req *revokdv1.RevokeRequest) error {
 	raw, _ := o.take("match")
 	if jsonType(raw) != "object" {
 		return malformedError("match", jsonType(raw), "an object of claims")
@@ -470,7 +470,7 @@ func parseBelow(raw string) (*revokdv1.Below, error) {
 }
 
 // fillReason sets the reason of req, if the line has one.
-func (o *object) fillReason(req *revokdv1.RevokeRequest) error {
+func (o *lineObject) fillReason(req *revokdv1.RevokeRequest) error {
 	s, ok, err := o.takeString("reason")
 	if err != nil || !ok {
 		return err

@@ -94,7 +94,7 @@ func TestTableResumesAfterAnyRow(t *testing.T) {
 }
 
 // A line either yields exactly the intended id or is rejected with advice. A misread id would silently revoke nothing.
-func TestAmbiguousLinesAreRejected(t *testing.T) {
+func TestLineYieldsIntendedIDOrIsRejected(t *testing.T) {
 	const (
 		a1, a2, ann        = "{jti:a1}}}", "{jti:a2}}}", "{user:ann}}"    // the ends of accepted entries
 		errKey, errComment = "a key with a prefix", "may begin a comment" // parts of errors

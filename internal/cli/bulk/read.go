@@ -125,7 +125,7 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 		if l.decode != nil {
 			e.req, err = l.decode(l.line)
 		} else {
-			var o *object
+			var o *lineObject
 			o, err = l.parser.parse(l.line)
 			if err == nil && o == nil {
 				continue // the line names no token

@@ -18,7 +18,7 @@ type rowParser struct {
 
 // parse parses a line into a JSON object, whatever the list's format. It returns nil for a line to skip, such as a
 // comment.
-func (r *rowParser) parse(line []byte) (*object, error) {
+func (r *rowParser) parse(line []byte) (*lineObject, error) {
 	line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark, left by concatenating files
 	if len(line) > MaxLine || !utf8.Valid(line) {
 		return parseObject(line) // rejects the line with the right error
@@ -46,7 +46,7 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &object{members: []member{{key: r.plain.As, value: quoteJSON(id)}}}, nil
+		return &lineObject{members: []objectMember{{key: r.plain.As, value: quoteJSON(id)}}}, nil
 	}
 
 	// Otherwise the line is a row with the header's columns.
@@ -72,7 +72,7 @@ func (r *rowParser) parse(line []byte) (*object, error) {
 func (r *rowParser) parseID(line string) (string, error) {
 	switch {
 	case r.isJSONArray && line[0] == '"':
-		id, _, err := (&object{members: []member{{key: r.plain.As, value: line}}}).takeString(r.plain.As)
+		id, _, err := (&lineObject{members: []objectMember{{key: r.plain.As, value: line}}}).takeString(r.plain.As)
 		if err != nil {
 			return "", err
 		}

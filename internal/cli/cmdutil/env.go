@@ -56,7 +56,7 @@ type Env struct {
 	JSONLog atomic.Bool
 
 	localAgent *LocalAgent // cached by LocalAgent
-	nodes      *nodes      // cached by findNodes
+	nodes      *nodeList   // cached by findNodes
 }
 
 // LocalAgent is the part of an agent's settings that client commands use as defaults.

@@ -223,24 +223,24 @@ func parseInstant(s string, now time.Time, seconds bool) (time.Time, error) {
 	return t, nil
 }
 
-// plainDuration is a flag that stores a [time.Duration] directly. Unlike [DurationFlag] it cannot tell zero from unset.
-type plainDuration time.Duration
+// durationValue is a flag that stores a [time.Duration] directly. Unlike [DurationFlag] it cannot tell zero from unset.
+type durationValue time.Duration
 
 // DurationVar adds a duration flag that also accepts days (30d). --help shows no default value for it, so usage should
 // say what applies if the flag is omitted.
 func DurationVar(flags *pflag.FlagSet, to *time.Duration, name, usage string) {
-	flags.Var((*plainDuration)(to), name, usage)
+	flags.Var((*durationValue)(to), name, usage)
 	flags.Lookup(name).DefValue = "" // the usage text names the default
 }
 
-func (d *plainDuration) String() string { return time.Duration(*d).String() }
+func (d *durationValue) String() string { return time.Duration(*d).String() }
 
-func (d *plainDuration) Type() string { return "duration" }
+func (d *durationValue) Type() string { return "duration" }
 
-func (d *plainDuration) Set(s string) error {
+func (d *durationValue) Set(s string) error {
 	to, err := textfile.Duration(s)
 	if err == nil {
-		*d = plainDuration(to)
+		*d = durationValue(to)
 	}
 	return err
 }

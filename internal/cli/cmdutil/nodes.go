@@ -26,9 +26,9 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// nodes is the list of nodes that a command may call, with the credentials for them. A command sticks to one node
+// nodeList is the list of nodes that a command may call, with the credentials for them. A command sticks to one node
 // unless it fails, because idempotency keys and streams are local to a node.
-type nodes struct {
+type nodeList struct {
 	urls        []*url.URL
 	tls         pki.Config // the CA and client certificate to use with https URLs
 	bearerToken string     // the bearer token in REVOKD_URL, if it applies to these nodes
@@ -41,7 +41,7 @@ type nodes struct {
 
 // findNodes returns the configured nodes, and caches them. The first source that is set wins: --addr or REVOKD_ADDR
 // (one node), REVOKD_URL, then the settings of the local agent.
-func (c *Env) findNodes() (*nodes, error) {
+func (c *Env) findNodes() (*nodeList, error) {
 	if c.nodes != nil {
 		return c.nodes, nil
 	}
@@ -50,7 +50,7 @@ func (c *Env) findNodes() (*nodes, error) {
 		return nil, &UsageError{Err: err}
 	}
 
-	n := &nodes{tls: c.TLSConfig(u)}
+	n := &nodeList{tls: c.TLSConfig(u)}
 	// Use the cluster secret if a flag names it. A secret from the environment or the configuration file ranks below
 	// REVOKD_URL, so it applies only if that URL is unset, or is https without a CA certificate.
 	if c.secretFile != "" || c.SecretFile() != "" && (u == nil || u.TLS && u.Authorities == nil) {
@@ -107,7 +107,7 @@ func (c *Env) findNodes() (*nodes, error) {
 }
 
 // hasCA reports whether a CA is configured, as a file or by the cluster secret.
-func (n *nodes) hasCA() bool { return n.tls.CA != "" || n.tls.Derived != nil }
+func (n *nodeList) hasCA() bool { return n.tls.CA != "" || n.tls.Derived != nil }
 
 // parseAddr turns a URL, host:port, host or port into a node's URL. scheme is the default scheme, and source names the
 // flag or variable for error messages.
@@ -187,13 +187,13 @@ func (c *Env) BaseURL() (string, error) {
 	return strings.TrimSuffix(n.current().String(), "/"), nil
 }
 
-func (n *nodes) current() *url.URL {
+func (n *nodeList) current() *url.URL {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.urls[n.currentIndex]
 }
 
-func (n *nodes) addrs() (list []string) {
+func (n *nodeList) addrs() (list []string) {
 	for _, u := range n.urls {
 		list = append(list, u.Host)
 	}
@@ -201,7 +201,7 @@ func (n *nodes) addrs() (list []string) {
 }
 
 // hasSeveral reports whether more than one node is configured. n may be nil.
-func (n *nodes) hasSeveral() bool { return n != nil && len(n.urls) > 1 }
+func (n *nodeList) hasSeveral() bool { return n != nil && len(n.urls) > 1 }
 
 // The search for a ready node takes at most maxProbeTime. It hedges: if a node has not answered its probe within
 // hedgeDelay, the next node is probed too.
@@ -210,12 +210,12 @@ const (
 	hedgeDelay   = 200 * time.Millisecond
 )
 
-// strayProbeTimeout limits the probes of [Env.Strays]. It is short because "revokd health" waits for all probes, even
-// for that of an unresponsive node.
-const strayProbeTimeout = time.Second
+// standaloneProbeTimeout limits the probes of [Env.Strays]. It is short because "revokd health" waits for all probes,
+// even for that of an unresponsive node.
+const standaloneProbeTimeout = time.Second
 
 // pickInitialNode picks the first node to call, if there are several and none has been picked yet.
-func (n *nodes) pickInitialNode(probe http.RoundTripper, timeout time.Duration) {
+func (n *nodeList) pickInitialNode(probe http.RoundTripper, timeout time.Duration) {
 	if n.hasSeveral() && n.probeTransport == nil {
 		n.probeTransport = probe
 		n.switchToReadyNode(context.Background(), 0, timeout)
@@ -244,7 +244,7 @@ func (c *Env) EachNode(yield func(base string) bool) {
 
 // switchToReadyNode probes the nodes round-robin, starting at index from, and switches to the first that is ready. If
 // none is, it prefers one that responded, because that node can report what is wrong. It uses at most half of timeout.
-func (n *nodes) switchToReadyNode(ctx context.Context, from int, timeout time.Duration) {
+func (n *nodeList) switchToReadyNode(ctx context.Context, from int, timeout time.Duration) {
 	limit := min(maxProbeTime, timeout/2)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	var asking sync.WaitGroup
@@ -290,7 +290,7 @@ func (c *Env) Strays(ctx context.Context) []string {
 	if !n.hasSeveral() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(strayProbeTimeout, c.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, min(standaloneProbeTimeout, c.Timeout))
 	defer cancel()
 
 	found := make([]string, len(n.urls))
@@ -307,7 +307,7 @@ func (c *Env) Strays(ctx context.Context) []string {
 }
 
 // readyStatus returns the status of a node's /readyz, or 0 if the node does not answer.
-func (n *nodes) readyStatus(ctx context.Context, node *url.URL) (int, error) {
+func (n *nodeList) readyStatus(ctx context.Context, node *url.URL) (int, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node.JoinPath("readyz").String(), nil)
 	if err != nil {
 		return 0, err
@@ -323,7 +323,7 @@ func (n *nodes) readyStatus(ctx context.Context, node *url.URL) (int, error) {
 // currentNodeTransport is a transport that sends each request to the node in use.
 type currentNodeTransport struct {
 	base  http.RoundTripper
-	nodes *nodes
+	nodes *nodeList
 }
 
 func (t currentNodeTransport) RoundTrip(r *http.Request) (*http.Response, error) {

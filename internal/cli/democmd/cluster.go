@@ -144,7 +144,7 @@ func (n *node) revoke(ctx context.Context, jwt string) error {
 	}
 
 	verdict, err := n.check(ctx, jwt)
-	if err == nil && verdict != revoked {
+	if err == nil && verdict != verdictRevoked {
 		return fmt.Errorf("%s answers %s for a token that it has revoked", n.name, verdict)
 	}
 	return err

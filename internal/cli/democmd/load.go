@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	ttl              = 10 * time.Second // the loaded revocations expire this long after the load starts
+	loadTTL          = 10 * time.Second // the loaded revocations expire this long after the load starts
 	timedLookupCount = 100_000          // number of checks that are timed, each with another token
 	emptyTableBytes  = 4 << 20          // memory that an emptied table may still hold: two mappings of 2 MiB
 )
@@ -79,7 +79,7 @@ func (d *demo) loadRevocations(ctx context.Context) error {
 		return err
 	}
 	want := s.GetRecords() + int64(d.recordCount)
-	if err := d.revokeAll(ctx, began.Add(ttl)); err != nil {
+	if err := d.revokeAll(ctx, began.Add(loadTTL)); err != nil {
 		return err
 	}
 	took := time.Since(began)
@@ -128,7 +128,7 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 		}
 		// If the machine has paused, the client is stale and answers Unknown until it hears from its node. Repeat the
 		// check in that case, so that only Active answers are timed.
-		err = awaitVerdict(ctx, "the client", active, func() (pb.Verdict, error) {
+		err = awaitVerdict(ctx, "the client", verdictActive, func() (pb.Verdict, error) {
 			start := d.elapsed()
 			verdict := d.client.Check(claims)
 			times[i] = d.elapsed() - start
@@ -146,14 +146,14 @@ func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 // awaitEviction is the step that waits until node 1 has evicted the loaded entries and freed their memory.
 func (d *demo) awaitEviction(ctx context.Context) error {
 	d.printResult("TTL %.0f s plus a safety margin of %.0f s (real nodes: %.0f minutes)",
-		ttl.Seconds(), expiryMargin.Seconds(), revocation.DefaultSlack.Minutes())
+		loadTTL.Seconds(), expiryMargin.Seconds(), revocation.DefaultSlack.Minutes())
 	line := cmdutil.NewMeter(d.progress, 0, 0, time.Now())
 	var now tableUsage
 	var evicted int64
 
 	// Wait for both the entry count and the memory use to drop. Memory follows a few eviction sweeps later, because it
 	// is unmapped only when no lookup can be reading it.
-	err := poll(ctx, "the evictions", 100*time.Millisecond, ttl+waitTimeout, func() (bool, error) {
+	err := poll(ctx, "the evictions", 100*time.Millisecond, loadTTL+waitTimeout, func() (bool, error) {
 		s, err := d.nodes[0].status(ctx)
 		now = tableUsage{s.GetRecords(), s.GetMemoryBytes()}
 		evicted = int64(s.GetStore().GetEvicted())

@@ -16,12 +16,14 @@ import (
 )
 
 const (
-	active  = pb.Verdict_VERDICT_ACTIVE
-	revoked = pb.Verdict_VERDICT_REVOKED
+	verdictActive  = pb.Verdict_VERDICT_ACTIVE
+	verdictRevoked = pb.Verdict_VERDICT_REVOKED
 )
 
 // verdictByStatus maps the statuses of the client to the verdicts of the API.
-var verdictByStatus = map[revocation.Status]pb.Verdict{revocation.Active: active, revocation.Revoked: revoked}
+var verdictByStatus = map[revocation.Status]pb.Verdict{
+	revocation.Active: verdictActive, revocation.Revoked: verdictRevoked,
+}
 
 // startCluster is the step that starts the nodes, waits until all of them vote, and connects the client.
 func (d *demo) startCluster(ctx context.Context) (err error) {
@@ -65,7 +67,7 @@ func awaitVerdict(ctx context.Context, who string, want pb.Verdict, check func()
 	what := fmt.Sprintf("%s to answer %s", who, want)
 	return poll(ctx, what, 50*time.Microsecond, waitTimeout, func() (bool, error) {
 		got, err := check()
-		if got == revoked && want != revoked {
+		if got == verdictRevoked && want != verdictRevoked {
 			return false, fmt.Errorf("%s rejects a good token", who)
 		}
 		return got == want, err
@@ -105,7 +107,7 @@ func (d *demo) mintAcceptedToken(ctx context.Context, user string) (string, erro
 	if err != nil {
 		return "", err
 	}
-	_, err = d.awaitVerdictEverywhere(ctx, jwt, active)
+	_, err = d.awaitVerdictEverywhere(ctx, jwt, verdictActive)
 	return jwt, err
 }
 
@@ -123,7 +125,7 @@ func (d *demo) revokeToken(ctx context.Context) error {
 	g.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
 	var at [4]time.Duration
 	g.Go(func() (err error) {
-		at, err = d.awaitVerdictEverywhere(ctx, jwt, revoked)
+		at, err = d.awaitVerdictEverywhere(ctx, jwt, verdictRevoked)
 		return err
 	})
 	if err := g.Wait(); err != nil {
@@ -153,7 +155,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	}
 
 	for _, jwt := range devices {
-		if _, err := d.awaitVerdictEverywhere(ctx, jwt, revoked); err != nil {
+		if _, err := d.awaitVerdictEverywhere(ctx, jwt, verdictRevoked); err != nil {
 			return err
 		}
 	}
@@ -183,7 +185,7 @@ func (d *demo) deliverByGossip(ctx context.Context) error {
 	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
 		return err
 	}
-	err = awaitVerdict(ctx, third.name, revoked, func() (pb.Verdict, error) { return third.check(ctx, jwt) })
+	err = awaitVerdict(ctx, third.name, verdictRevoked, func() (pb.Verdict, error) { return third.check(ctx, jwt) })
 	if err != nil {
 		return err
 	}
@@ -218,9 +220,9 @@ func (d *demo) showCatchUp(ctx context.Context) error {
 	if err := d.startNode(ctx, 2); err != nil {
 		return err
 	}
-	err = awaitVerdict(ctx, "node 3", revoked, func() (pb.Verdict, error) {
+	err = awaitVerdict(ctx, "node 3", verdictRevoked, func() (pb.Verdict, error) {
 		got, err := d.nodes[2].check(ctx, jwt)
-		if got == active {
+		if got == verdictActive {
 			return got, errors.New("node 3 has accepted a revoked token")
 		}
 		return got, err

@@ -91,12 +91,12 @@ type sessionTokens struct {
 
 // appReport is the result of an [appTest].
 type appReport struct {
-	LogoutSent bool   `json:"logoutSent"`
-	Steps      []step `json:"steps"`
+	LogoutSent bool         `json:"logoutSent"`
+	Steps      []reportStep `json:"steps"`
 }
 
-// A step is a row of an appReport: the logout itself, or how a route or the node judged a token afterwards.
-type step struct {
+// A reportStep is a row of an appReport: the logout itself, or how a route or the node judged a token afterwards.
+type reportStep struct {
 	Route  string `json:"route"`
 	Token  string `json:"token"`
 	Result string `json:"result"`
@@ -133,7 +133,7 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 
 	a.env = c
 	a.report = r
-	r.App = &appReport{Steps: []step{}}
+	r.App = &appReport{Steps: []reportStep{}}
 	a.initialTokens.access, a.otherTokens = access[0], access[1:]
 	for _, t := range r.Tokens {
 		// Login is 1 for the session under test, and 0 for a refresh token that the node cannot verify.
@@ -429,7 +429,7 @@ func (a *appTest) expect(want string, got response, u *route, whom, kind, fix st
 // addStep adds a row to the report. took is rounded up to milliseconds.
 func (a *appTest) addStep(u *route, whose string, got response, took time.Duration) {
 	millis := (took + time.Millisecond - 1).Milliseconds()
-	a.report.App.Steps = append(a.report.App.Steps, step{u.name, whose, got.result, got.status, millis})
+	a.report.App.Steps = append(a.report.App.Steps, reportStep{u.name, whose, got.result, got.status, millis})
 }
 
 // print writes the steps as a table.

@@ -7,7 +7,7 @@ import (
 
 // An imported revocation expires when its Redis key does. A key without a usable TTL gets a default expiry, which is
 // the same for a repeated import.
-func TestExpiryFollowsKey(t *testing.T) {
+func TestExpiryIsKeyExpiryOrStableDefault(t *testing.T) {
 	first := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	lifetime := 24 * time.Hour // the node's maximum token lifetime
 	expiry := func(now time.Time, e expiryQuery, answer int64) time.Time {

@@ -345,8 +345,8 @@ func printRenewed(c *cmdutil.Env, renewed []pki.Renewed, token []renewedToken, a
 	})
 }
 
-// certificate is the output of ca show.
-type certificate struct {
+// certificateInfo is the output of ca show.
+type certificateInfo struct {
 	Identity    string    `json:"identity,omitempty"`
 	Authority   bool      `json:"authority"`
 	Subject     string    `json:"subject"`
@@ -376,7 +376,7 @@ func caShowCommand(c *cmdutil.Env) *cobra.Command {
 
 			now := time.Now()
 			out := struct {
-				Certificates []certificate `json:"certificates"`
+				Certificates []certificateInfo `json:"certificates"`
 			}{}
 			for _, d := range found {
 				out.Certificates = append(out.Certificates, certificateOf(d, now))
@@ -397,8 +397,8 @@ func caShowCommand(c *cmdutil.Env) *cobra.Command {
 	return cmd
 }
 
-func certificateOf(d pki.Description, now time.Time) certificate {
-	cert := certificate{
+func certificateOf(d pki.Description, now time.Time) certificateInfo {
+	cert := certificateInfo{
 		Authority: d.Authority, Subject: d.Subject, Issuer: d.Issuer, Serial: d.Serial, NotBefore: d.NotBefore, NotAfter: d.NotAfter,
 		Expired: now.After(d.NotAfter), Hosts: d.Hosts, Uses: []string{}, Fingerprint: hex.EncodeToString(d.Fingerprint[:]),
 	}
@@ -414,7 +414,7 @@ func certificateOf(d pki.Description, now time.Time) certificate {
 	return cert
 }
 
-func printCertificate(w io.Writer, cert certificate, now time.Time) {
+func printCertificate(w io.Writer, cert certificateInfo, now time.Time) {
 	whose := cert.Identity
 	switch {
 	case cert.Authority:

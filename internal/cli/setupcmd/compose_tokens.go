@@ -32,15 +32,15 @@ const raisedLifetimeNote = "If the lifetime has grown, tokens issued until an ho
 
 // tokenSettings is the configuration file of the nodes of docker-compose.yml.
 type tokenSettings struct {
-	Signer       signer         `yaml:",inline"`
+	Signer       keySource      `yaml:",inline"`
 	UserClaim    string         `yaml:"user-claim,omitempty"`
 	SessionClaim string         `yaml:"session-claim,omitempty"`
 	Lifetime     string         `yaml:"token-lifetime,omitempty"`
 	Rest         map[string]any `yaml:",inline"` // other settings that an operator has added to the file
 }
 
-// signer says where the nodes get the keys that verify tokens. At most one field is set.
-type signer struct {
+// keySource says where the nodes get the keys that verify tokens. At most one field is set.
+type keySource struct {
 	KeyFile string `yaml:"jwt-secret-file,omitempty"`
 	Issuer  string `yaml:"issuer,omitempty"`
 	JWKSURL string `yaml:"jwks-url,omitempty"`
@@ -63,16 +63,16 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 
 	// Take the key source from the environment, else from the stored settings, else from an earlier setup with
 	// certificates. If none has one, generate a JWT secret for trying revokd out.
-	given, key, err := signerFromEnv(c)
+	given, key, err := keySourceFromEnv(c)
 	if err != nil {
 		return "", err
 	}
 	switch {
 	case given.Issuers != "": // an issuers file has its own claim names and lifetimes
 		s = tokenSettings{Signer: given, Rest: s.Rest}
-	case given != signer{} || key != "":
+	case given != keySource{} || key != "":
 		s.Signer = given
-	case s.Signer != signer{}:
+	case s.Signer != keySource{}:
 	case exists(v.path(legacyNodesDir)):
 		s.Signer.Issuers, err = v.legacyIssuers()
 	default:
@@ -185,9 +185,11 @@ var keyLocationPattern = regexp.MustCompile(`^(` + strings.Join([]string{
 	`\$\((cat |<).*\)|\x60cat .*\x60|\$\{\w+\}|\$[A-Z]+(_[A-Z]+)+`, // what only a shell would have expanded
 }, "|") + `)$`)
 
-// signerFromEnv returns the key source that the environment names, or the key itself if JWT_KEY is set.
-func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
-	s = signer{Issuer: c.Getenv("JWT_ISSUER"), JWKSURL: c.Getenv("JWT_JWKS_URL"), Issuers: c.Getenv("REVOKD_ISSUERS")}
+// keySourceFromEnv returns the key source that the environment names, or the key itself if JWT_KEY is set.
+func keySourceFromEnv(c *cmdutil.Env) (s keySource, key string, err error) {
+	s = keySource{
+		Issuer: c.Getenv("JWT_ISSUER"), JWKSURL: c.Getenv("JWT_JWKS_URL"), Issuers: c.Getenv("REVOKD_ISSUERS"),
+	}
 	set := slices.DeleteFunc([]string{"JWT_KEY", "JWT_ISSUER", "JWT_JWKS_URL", "REVOKD_ISSUERS"},
 		func(name string) bool { return c.Getenv(name) == "" })
 	switch {

@@ -35,7 +35,7 @@ type conn struct {
 	lastSharedValue revocation.LastRead
 
 	in      reader
-	out     replies
+	out     replyBuffer
 	backlog backlog
 	command *command // the running command
 	closing bool     // close the connection once the pending replies are sent
@@ -154,7 +154,7 @@ func (c *conn) send() (ok bool) {
 }
 
 // reply returns the buffer for the next reply. It first completes earlier commands, so that replies stay in order.
-func (c *conn) reply() *replies {
+func (c *conn) reply() *replyBuffer {
 	if len(c.deferredReplies) > 0 {
 		c.flushWrites()
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
-// hazards records the commands that were accepted, but may not do what the application means. They appear in the log
+// hazardTracker records accepted commands that may not do what the application means. They appear in the log
 // and the status. They raise no alert, because anybody can cause one by sending the application a forged token.
-type hazards struct {
+type hazardTracker struct {
 	now func() time.Time
 
 	mu         sync.Mutex
@@ -20,13 +20,13 @@ type hazards struct {
 }
 
 // add records that the hazard has occurred just now.
-func (h *hazards) add(what denylist.Hazard) {
+func (h *hazardTracker) add(what denylist.Hazard) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.lastSeenAt[what] = h.now()
 }
 
-func (h *hazards) addConditions(l *health.List) {
+func (h *hazardTracker) addConditions(l *health.List) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, what := range slices.Sorted(maps.Keys(h.lastSeenAt)) {

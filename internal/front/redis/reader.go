@@ -15,11 +15,11 @@ import (
 const (
 	maxCommandBytes = denylist.MaxCommand
 	maxArgs         = denylist.MaxArgs
-	maxArgument     = denylist.MaxArgument
+	maxArgBytes     = denylist.MaxArgument
 	maxInlineBytes  = 64 << 10 // bytes of an inline command
 
-	// These stricter limits replace maxArgs and maxArgument until the client has authenticated.
-	maxArgsBeforeLogin, maxArgumentBeforeLogin = 10, 16 << 10
+	// These stricter limits replace maxArgs and maxArgBytes until the client has authenticated.
+	maxArgsBeforeLogin, maxArgBytesBeforeLogin = 10, 16 << 10
 
 	smallBuffer         = 4 << 10
 	largeBuffer         = 64 << 10 // large enough for a pipeline of ordinary commands
@@ -190,13 +190,13 @@ func (r *reader) readArgLength() (ok bool, err error) {
 	switch {
 	case err != nil || !ok:
 		return false, err
-	case n > maxArgumentBeforeLogin && !r.authenticated:
+	case n > maxArgBytesBeforeLogin && !r.authenticated:
 		return false, protocolError("unauthenticated bulk length")
 	case n < 0:
 		return false, protocolError("invalid bulk length")
-	case n > maxArgument || r.next-r.start+n > maxCommandBytes:
+	case n > maxArgBytes || r.next-r.start+n > maxCommandBytes:
 		return false, protocolError(fmt.Sprintf("invalid bulk length: at most %d bytes, and %d in a command: "+
-			"revokd keeps revocations, and nothing that needs more", maxArgument, maxCommandBytes))
+			"revokd keeps revocations, and nothing that needs more", maxArgBytes, maxCommandBytes))
 	}
 	r.argLength = n
 	return true, nil

@@ -35,7 +35,7 @@ func readAll(r *reader, from io.Reader) (commands [][]string, err error) {
 
 // The reader parses RESP and inline commands and refuses invalid ones, whether they arrive at once or byte by byte.
 func TestReaderParsesCommands(t *testing.T) {
-	long := strings.Repeat("x", maxArgument)
+	long := strings.Repeat("x", maxArgBytes)
 	for _, test := range []struct{ sent, want string }{
 		{"*1\r\n$4\r\nPING\r\n", `[["PING"]]`},
 		{"*2\r\n$3\r\nGET\r\n$0\r\n\r\n*1\r\n$4\r\nPING\r\n", `[["GET" ""] ["PING"]]`},
@@ -56,7 +56,7 @@ func TestReaderParsesCommands(t *testing.T) {
 		{"*1\r\nGET\r\n", "expected '$', got 'G'"},
 		{"*1\r\n\x00", "expected '$', got '?'"},
 		{"*1\r\n$-1\r\n", "invalid bulk length"},
-		{fmt.Sprintf("*1\r\n$%d\r\n", maxArgument+1), "invalid bulk length: at most 73728 bytes"},
+		{fmt.Sprintf("*1\r\n$%d\r\n", maxArgBytes+1), "invalid bulk length: at most 73728 bytes"},
 		{"*20\r\n" + strings.Repeat(fmt.Sprintf("$%d\r\n%s\r\n", len(long), long), 20), "invalid bulk length: at most"},
 		{strings.Repeat("x", maxInlineBytes+1), "too big inline request"},
 		{`GET "a` + "\n", "unbalanced quotes"},
@@ -81,7 +81,7 @@ func TestReaderParsesCommands(t *testing.T) {
 // A client that has not logged in may send only few and short arguments.
 func TestReaderLimitsBeforeLogin(t *testing.T) {
 	// The first header announces 11 arguments, one over maxArgsBeforeLogin. The second announces an overlong argument.
-	for _, sent := range []string{"*11\r\n", fmt.Sprintf("*1\r\n$%d\r\n", maxArgumentBeforeLogin+1)} {
+	for _, sent := range []string{"*11\r\n", fmt.Sprintf("*1\r\n$%d\r\n", maxArgBytesBeforeLogin+1)} {
 		if _, err := readAll(new(reader), strings.NewReader(sent)); err == nil ||
 			!strings.Contains(err.Error(), "unauthenticated") {
 			t.Errorf("readAll(%q) = %v, want an error with \"unauthenticated\"", sent, err)
@@ -104,7 +104,7 @@ func TestReadBuffersShareOneLimit(t *testing.T) {
 
 	// The buffer shrinks after a long command.
 	r = reader{authenticated: true, totalExtraBytes: &shared}
-	argument := fmt.Sprintf("$%d\r\n%s\r\n", maxArgument, strings.Repeat("x", maxArgument))
+	argument := fmt.Sprintf("$%d\r\n%s\r\n", maxArgBytes, strings.Repeat("x", maxArgBytes))
 	long := "*10\r\n" + strings.Repeat(argument, 10)
 	if got, err := readAll(&r, strings.NewReader(long+"PING\r\n")); len(got) != 2 || !errors.Is(err, io.EOF) {
 		t.Fatalf("readAll = %d commands, %v, want 2 and EOF", len(got), err)

@@ -33,8 +33,8 @@ var adviceByKind = map[string]string{
 	kindAccess:    "the client lacks a credential, or has a wrong one: see --credentials",
 }
 
-// refusals records the refused commands by kind.
-type refusals struct {
+// refusalTracker records the refused commands by kind.
+type refusalTracker struct {
 	counter *meter.CounterVec
 	now     func() time.Time
 
@@ -46,15 +46,15 @@ type refusals struct {
 type refusalTally struct {
 	kind, command, reason string
 	count                 int64
-	last                  time.Time
+	lastSeenAt            time.Time
 }
 
 // statusRetention is how long the node's status shows a kind of refusal or hazard after it last occurred. If it occurs
 // again after that, it is logged as new.
 const statusRetention = 24 * time.Hour
 
-func newRefusals(now func() time.Time) *refusals {
-	r := &refusals{now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
+func newRefusals(now func() time.Time) *refusalTracker {
+	r := &refusalTracker{now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
 		"Redis commands that were refused. An unusable key or value has the kind key, set, session, tags, time, size, "+
 			"in_use, tokens or member. An unsupported command has deletion, listing, hash, script, counter, undo, "+
 			"data, command or malformed. The other kinds are access, node and no_value.", "kind")}
@@ -70,7 +70,7 @@ func newRefusals(now func() time.Time) *refusals {
 }
 
 // observe classifies and counts an error line that is sent to a client. cmd may be nil.
-func (r *refusals) observe(line string, cmd *command) {
+func (r *refusalTracker) observe(line string, cmd *command) {
 	code, reason, _ := strings.Cut(line, " ")
 	switch kind := denylist.Error(line).Kind(); {
 	case kind != "":
@@ -91,7 +91,7 @@ func (r *refusals) observe(line string, cmd *command) {
 
 // add counts a refusal. For the first one of a kind, it also saves cmd and reason for the node's status. reason must
 // not contain data from the client; if it is empty, adviceByKind supplies it.
-func (r *refusals) add(kind string, cmd *command, reason string) {
+func (r *refusalTracker) add(kind string, cmd *command, reason string) {
 	r.counter.WithLabelValues(kind).Inc()
 	if reason == "" {
 		reason = adviceByKind[kind]
@@ -109,14 +109,14 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 
 	k := &r.tallies[i]
 	now := r.now()
-	if k.count == 0 || now.Sub(k.last) > statusRetention {
+	if k.count == 0 || now.Sub(k.lastSeenAt) > statusRetention {
 		*k = (refusalTally{kind: kind, reason: reason, command: "a command"})
 		if cmd != nil {
 			k.command = cmd.Name
 		}
 	}
 	k.count++
-	k.last = now
+	k.lastSeenAt = now
 }
 
 // endUserRefusalKinds are the kinds of refusals that an end user can provoke by sending the application a bad token.
@@ -132,7 +132,7 @@ func (s *Server) Conditions(l *health.List) {
 
 	for _, k := range r.tallies {
 		kind := health.RedisRefused
-		age := r.now().Sub(k.last)
+		age := r.now().Sub(k.lastSeenAt)
 		// Report the less severe condition if an end user can provoke this kind of refusal, or if it has not occurred
 		// for an hour.
 		if slices.Contains(endUserRefusalKinds, k.kind) || age > time.Hour {
@@ -141,6 +141,6 @@ func (s *Server) Conditions(l *health.List) {
 		l.AddIf(age <= statusRetention,
 			kind.New().About(k.kind, "clients of Redis were refused (%s: %d, the last at %s). "+
 				"If they ignore errors, revoked tokens are accepted. The first was %s: %s",
-				k.kind, k.count, k.last.UTC().Format(time.RFC3339), k.command, k.reason))
+				k.kind, k.count, k.lastSeenAt.UTC().Format(time.RFC3339), k.command, k.reason))
 	}
 }

@@ -73,8 +73,8 @@ type Info struct {
 type Server struct {
 	cfg              Config
 	counters         *counters
-	refusals         *refusals
-	hazards          *hazards
+	refusals         *refusalTracker
+	hazards          *hazardTracker
 	legacy           atomic.Pointer[legacyValues] // nil if there is nothing left to migrate
 	reservedBytes    atomic.Int64                 // total bytes reserved for transactions and watched keys
 	keys             *denylist.Keys
@@ -99,7 +99,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warningLimiter: rate.NewLimiter(10, 100),
 		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Now),
-		hazards: &hazards{now: cfg.Now, lastSeenAt: map[denylist.Hazard]time.Time{}},
+		hazards: &hazardTracker{now: cfg.Now, lastSeenAt: map[denylist.Hazard]time.Time{}},
 	}
 
 	if cfg.ValuesFile != "" {
@@ -113,8 +113,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// acceptPause is the backoff after a failed Accept, as when file descriptors have run out.
-const acceptPause = 100 * time.Millisecond
+// acceptBackoff is the backoff after a failed Accept, as when file descriptors have run out.
+const acceptBackoff = 100 * time.Millisecond
 
 // Serve accepts connections on ln. Once the context is canceled, it keeps serving for the API server's Linger period.
 // Then it closes ln, executes the commands that have already arrived, and returns nil when all connections are closed.
@@ -146,7 +146,7 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 			s.cfg.Logger.Warn("a connection was not accepted", "error", err)
 			select {
 			case <-ctx.Done():
-			case <-time.After(acceptPause):
+			case <-time.After(acceptBackoff):
 			}
 		}
 	}

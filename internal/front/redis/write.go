@@ -263,7 +263,7 @@ func (c *conn) requestForExtension(e *keyState, until int64) (r request, ok bool
 
 // valueReply returns the value of a key, encoded as a reply.
 func (c *conn) valueReply(e *keyState) string {
-	r := replies{resp3: c.out.resp3}
+	r := replyBuffer{resp3: c.out.resp3}
 	if e.revoked {
 		r.bulkString(c.valueOf(e))
 	} else {

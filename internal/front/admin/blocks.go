@@ -243,7 +243,8 @@ func groupIntoEntries(rules []revocation.Standing, lines []audit.Line) (entries 
 	for i := range lines {
 		l := &lines[i]
 		s, ok := byID[l.Match]
-		// The search also matches the field About, so it may return lines of rules that are not on this page.
+		// The search also returns lines that only mention a fingerprint, in their field About. Such a line may have
+		// written a rule that is not on this page.
 		if !ok {
 			continue
 		}

@@ -162,8 +162,9 @@ var errMalformedCursor = refusal.Bad("before", "malformed", "string", "the next 
 
 // auditCursor is the pagination state of a search across all nodes.
 type auditCursor struct {
-	Until time.Time         // time of the last line returned; a node that is not in Nodes resumes at this time
-	Nodes map[string]string // by node name: the audit.Mark at which to resume, or cursorEnd
+	Until time.Time // time of the last line returned; a node that is not in Nodes resumes at this time
+	// Nodes maps a node's name to the position in its log (an audit.Mark) at which to resume, or to cursorEnd.
+	Nodes map[string]string
 }
 
 func parseCursor(text string) (p auditCursor, err error) {

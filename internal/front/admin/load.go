@@ -37,7 +37,7 @@ type metricsSnapshot struct {
 	at                                                time.Time
 	checks, revokedChecks, unknownChecks, revocations uint64
 	checkLatencies, writeLatencies                    histogram
-	residentBytes                                     int64 // resident bytes
+	residentBytes                                     int64 // the resident memory of the process
 }
 
 // histogram is a latency histogram: the number of calls per bucket, keyed by the bucket's upper bound in seconds.

@@ -46,7 +46,8 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 	m.Store = &pb.StoreStatus{
 		FilterBytes: st.Table.FilterBits / 8, FilterFalsePositiveRate: f.node.FilterWrong(), Evicted: st.Table.Expired,
 	}
-	// A deadline is the last second in which a record is valid, so the eviction is due one second later.
+	// The store reports the last second in which its next expiring record is still valid (the deadline). The eviction
+	// is due one second later.
 	if last := st.Table.MinDeadline; last != 0 {
 		m.Store.NextEviction = timestamppb.New(time.Unix(int64(last)+1, 0))
 	}

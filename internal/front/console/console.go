@@ -78,7 +78,7 @@ type Console struct {
 	peersWithReplicas peerCache
 }
 
-// page describes a URL of the console and its handlers: see [Console.pageTable].
+// page describes a URL of the console and its handlers. [Console.pageTable] lists all pages.
 type page struct {
 	path     string // URL path, relative to Path
 	menuText string // text in the navigation; empty for a page that is not listed

@@ -86,7 +86,8 @@ func (v *request) serveHistory() error {
 		}
 		for _, l := range res.Msg.GetLines() {
 			switch d := v.historyRowOf(l); {
-			case p.Outcome == "done" && d.Asked: // a dry run is logged with the outcome that the action would have had
+			// Leave out dry runs. They changed nothing, but are logged with the outcome that the action would have had.
+			case p.Outcome == "done" && d.Asked:
 			case p.Outcome == "refused" && d.FirstStep:
 			default:
 				p.Deeds = append(p.Deeds, d)

@@ -187,8 +187,9 @@ func (v *request) askForMissingClaims(f *lookupResult, answers []explanation) {
 		return
 	}
 
-	// The node has a step for each combination of claim names that rules have used, even after those rules are gone:
-	// for 400 days after a lifted block. So ask only if a rule with the step's claims is still in force.
+	// A step is the node's lookup of one combination of claim names. The node keeps looking up a combination after its
+	// rules are gone, for 400 days in the case of a lifted block. So ask only if a rule with the step's claims is still
+	// in force.
 	v.cfg.Checker.EachStanding(func(s revocation.Standing) bool {
 		key := name(s.Shape.Names, s.Shape.Compared, s.Class == revocation.ClassBlock)
 		if ask := skipped[key]; ask != nil {

@@ -21,12 +21,14 @@ type ruleView struct {
 	Text    template.HTML
 	InForce bool
 	// Ends is true if the rule also rejects new logins, so that it matters when the rule expires.
-	Ends         bool
-	Whom         template.HTML // whose tokens it matches; set if it can be undone
-	Button       *undoButton
-	Instead      string // shown in place of Button: who can undo the rule, or where
-	undo         *undoTarget
-	sortRank     int // sort key: -2 if it rejects new logins, -1 if only this lookup, else 0
+	Ends    bool
+	Whom    template.HTML // whose tokens it matches; set if it can be undone
+	Button  *undoButton
+	Instead string // shown in place of Button: who can undo the rule, or where
+	undo    *undoTarget
+	// sortRank orders the rules on the page, lowest first. It is -2 if the rule rejects new logins, -1 if it rejects
+	// only what was looked up, and otherwise 0.
+	sortRank     int
 	Claims       []string
 	Reason       string
 	Since, Until time.Time

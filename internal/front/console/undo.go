@@ -13,12 +13,13 @@ import (
 
 // undoTarget identifies a rule that rejects new logins, so that exactly this rule can be lifted or withdrawn.
 type undoTarget struct {
-	Kind     revokdv1.RuleKind
-	Match    *revocation.Match // nil if the rule's claim values are not recorded
-	Records  []string          // the fingerprints (hashes) under which the rule is stored
-	Of       string            // whose tokens the rule matches, without ids, such as "a user"
-	Compared string            // if the rule is a minimum for a version claim: that claim
-	Below    int64             // the minimum value of the claim in Compared
+	Kind    revokdv1.RuleKind
+	Match   *revocation.Match // nil if the rule's claim values are not recorded
+	Records []string          // the fingerprints (hashes) under which the rule is stored
+	Of      string            // whose tokens the rule matches, without ids, such as "a user"
+	// If the rule sets a minimum for a version claim, Compared is the name of that claim.
+	Compared string
+	Below    int64 // the minimum value of the claim in Compared
 }
 
 // undoButton is the form that takes a rule back.
@@ -85,8 +86,8 @@ func (u *undoTarget) action() action {
 	}
 }
 
-// undoButtonFor returns the button that undoes a rule, or nil if the signed-in person may not do that. If the person
-// has other write access, the result named instead is a sentence to show in the button's place.
+// undoButtonFor returns the button that undoes a rule, or nil if the signed-in person may not do that. For a person who
+// may make other changes but not this one, the second result is a sentence to show in the button's place.
 func (v *request) undoButtonFor(s subject, u *undoTarget) (b *undoButton, instead string) {
 	a := u.action()
 	switch {

@@ -10,8 +10,9 @@ import (
 // cookie is one occurrence, in the Cookie header, of a cookie that --gateway-cookie names. Frameworks split a large
 // cookie into numbered chunks, such as session.0 and session.1, so it may be only a chunk.
 type cookie struct {
-	suffix     string // for a chunk of a split cookie: the suffix of its name, such as ".0"
-	chunkIndex int    // the number in suffix
+	// If this is a chunk of a split cookie, suffix is the end of its name, such as ".0".
+	suffix     string
+	chunkIndex int // the number in suffix
 	value      string
 }
 

@@ -27,7 +27,9 @@ const (
 	modeCheck   mode = iota // requests without a JWT pass
 	modeRequire             // only requests with an active token pass
 	modeRenew               // requests without a JWT or with an expired one pass
-	modeOpen                // as modeCheck; validly signed JWTs also pass while the replica is stale or not ready
+	// modeOpen is like modeCheck, but fails open: a validly signed JWT also passes while the replica is stale or not
+	// ready.
+	modeOpen
 )
 
 // modePaths holds the URL path of each [mode], indexed by mode.

@@ -23,9 +23,11 @@ const Path = "/v1/sync"
 
 // Limits of /v1/sync.
 const (
-	MaxTokens  = 100              // tokens in one request
-	MaxWait    = 10 * time.Second // duration of a long poll
-	MaxWaiting = 4096             // concurrent long polls; further ones return at once and tell the client to pause
+	MaxTokens = 100              // the most tokens that one request may ask about
+	MaxWait   = 10 * time.Second // the longest wait that a long poll may ask for
+	// MaxWaiting is how many long polls may wait at a time. Further ones return at once, and tell the client to wait
+	// before it polls again.
+	MaxWaiting = 4096
 )
 
 // Front serves /v1/sync. It is also the collector of its metrics.

@@ -13,8 +13,9 @@ const (
 	maxPollBurst = 128
 	// maxPause is the longest pause. A library trusts its cache for 2.5 s, which must cover a pause and two long polls
 	// of 1 s each.
-	maxPause      = 500 * time.Millisecond
-	stoppingPause = 100 * time.Millisecond // the pause while the server shuts down
+	maxPause = 500 * time.Millisecond
+	// stoppingPause is how long a client is told to wait between polls while the server shuts down.
+	stoppingPause = 100 * time.Millisecond
 )
 
 // pacer is a leaky bucket that spaces out the clients' polls.

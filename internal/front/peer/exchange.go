@@ -168,9 +168,11 @@ type session struct {
 	call             *server.Request
 	stream           exchange.Stream
 	deadlines        deadlineSetter
-	closeOnce        sync.Once    // makes Close idempotent
-	extendDeadlineAt time.Time    // when to extend the write deadline next; owned by Send
-	lastCopyAt       atomic.Int64 // when the last message of at least minCopyBytes was sent, in Unix milliseconds
+	closeOnce        sync.Once // makes Close idempotent
+	extendDeadlineAt time.Time // when to extend the write deadline next; owned by Send
+	// lastCopyAt is when the last message of at least minCopyBytes was sent, in Unix milliseconds. Such large messages
+	// indicate that the peer is copying the table.
+	lastCopyAt atomic.Int64
 	reportedAge
 }
 

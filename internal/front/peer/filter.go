@@ -23,7 +23,7 @@ const (
 	maxFilterDownloads = 16
 
 	fingerprintSize       = 16  // bytes
-	maxLookupFingerprints = 256 // fingerprints in one request
+	maxLookupFingerprints = 256 // the most fingerprints that one Lookup may ask about
 )
 
 // serveFilter serves GET /filter: a Bloom filter of all records, encoded as a [view.Filtered]. The URL parameter

@@ -27,8 +27,10 @@ type realmEvent struct {
 	Details                                  eventDetails
 
 	// [realm.trackAdminEvent] fills in these fields of an admin event from earlier events.
-	client, formerClient string // the client's name, and the one it had before if the event renames it
-	userCreatedAt        int64  // when the user was created, if that was recently
+	// client is the name of the OAuth client that the event is about. If the event renames that client, formerClient is
+	// its old name.
+	client, formerClient string
+	userCreatedAt        int64 // when the user was created, if that was recently
 
 	partlyApplied bool // the targets that need no lookup were already sent for revocation; see [errPartlyApplied]
 	postponements int  // how often the event was postponed with [errTooEarly]

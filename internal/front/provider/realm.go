@@ -26,7 +26,7 @@ type realm struct {
 	settings        eventSettings
 	lastPollFailed  bool             // the last poll could not read everything
 	pending         []*realmEvent    // the events that were read and not yet applied
-	userCreatedAt   map[string]int64 // when new users were created, by id
+	userCreatedAt   map[string]int64 // maps the id of each new user to the time of its creation
 	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
 	typesProbedAt   int64            // when [realm.probeTypes] last queried Keycloak
 	// lastUnresolvedAt is the time of the last event for which Keycloak's login events may not have revealed all

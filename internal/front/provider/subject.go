@@ -13,7 +13,8 @@ import (
 type subject struct {
 	Format, Email, Iss, Sub, ID, JTI, URI string
 	User, Session                         *subject
-	Identifiers                           []subject // if Format is "aliases": other names of the same subject
+	// If Format is "aliases", Identifiers lists several names of the same subject.
+	Identifiers []subject
 }
 
 var errUnusableSubject = refusal.Bad("sub_id", "not_allowed", "", "the user is named in a way that no access token has")

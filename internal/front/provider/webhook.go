@@ -79,7 +79,7 @@ func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (serv
 	})
 }
 
-// signature is the proof of origin in a webhook's headers.
+// signature holds the headers that authenticate a webhook: either signatures of its body, or the secret itself.
 type signature struct {
 	id, timestamp, list string // the headers of Standard Webhooks; list has the signatures
 	sharedSecret        string // the plain secret from Authorization; only set if list is empty

@@ -39,7 +39,7 @@ import (
 type Front struct {
 	server      *server.Server
 	nodes       func() clientapi.Nodes // returns nil until the sidecar has reached a node
-	now         func() time.Time       // for the deadlines of connections
+	now         func() time.Time       // the clock from which the deadlines of connections are computed
 	streamSlots server.Slots           // semaphore for the calls of RevokeStream
 	samples     sampleQueue
 

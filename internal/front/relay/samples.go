@@ -17,9 +17,9 @@ import (
 // answer checks themselves, so the node would see no tokens. Each sidecar therefore forwards a sample of its checks,
 // rate-limited by a token bucket.
 const (
-	sampleBurst   = 32              // size of the bucket
-	sampleEvery   = time.Second     // the bucket gains one sample per interval
-	sampleTimeout = 2 * time.Second // for sending samples to the nodes
+	sampleBurst   = 32              // the most checks that may be sampled in a burst
+	sampleEvery   = time.Second     // how often the bucket gains one sample
+	sampleTimeout = 2 * time.Second // the time limit for sending samples to the nodes
 )
 
 // sampleQueue holds the sampled checks until [Front.Run] sends them.

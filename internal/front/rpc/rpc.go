@@ -104,7 +104,8 @@ func (f *Front) checkBatch(
 	}
 
 	results := make([]*pb.CheckResult, len(m.GetItems()))
-	held := f.checker.AwaitWrites(ctx, r.Header[server.HeaderAfter]) // once for all items
+	// Wait for the writes that the header Revokd-After names, once for the whole batch.
+	held := f.checker.AwaitWrites(ctx, r.Header[server.HeaderAfter])
 	var read service.FreshRead
 	for i, item := range m.GetItems() {
 		answer, err := f.checkOne(ctx, r, item, !held, &read)

@@ -26,7 +26,7 @@ type bidiStream = connect.BidiStream[pb.RevokeStreamRequest, pb.RevokeStreamResp
 type streamMessage struct {
 	msg   *pb.RevokeStreamRequest
 	bytes int64 // charged to the server's request memory budget until the message is written
-	err   error // io.EOF: the caller has finished
+	err   error // why the stream has ended; io.EOF if the caller has sent all its messages
 }
 
 // stream is the state of one RevokeStream call.
@@ -40,7 +40,9 @@ type stream struct {
 	gotFirstMessage bool                    // a message has been received, so options may no longer be set
 	totals          pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
 	anyItemStored   bool                    // some item was stored, so the stream ends with a receipt
-	positions       []service.Position      // per replication log, the highest sequence number that finish waits for
+	// positions has the highest sequence number of this stream's writes in each replication log. [stream.finish] waits
+	// until other nodes have reached them.
+	positions []service.Position
 }
 
 // revokeStream writes the items of a stream in order. Buffered messages are batched into one durable write, up to the

@@ -29,14 +29,15 @@ func postBackup(f *apitest.Fixture, header ...string) (*http.Response, string) {
 	return f.Do(r)
 }
 
-// POST /backup sends a valid backup without claim values, to one caller at a time. If the journal is damaged, the
-// caller gets nothing that could pass for a backup.
+// POST /backup sends a valid backup without claim values. It refuses a request from a web page, and a second backup at
+// the same time. If the journal is damaged, the caller gets nothing that could pass for a backup.
 func TestBackupIsCompleteOrFails(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	f := apitest.Start(t, apitest.OnDisk(dir))
 	f.Post("Revoke", `{"token":"`+f.Mint(devissuer.Params{Sub: apitest.Canary})+`"}`)
 
+	// The backup has the one revocation, but not its user id (apitest.Canary).
 	res, image := postBackup(f)
 	if res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != "application/octet-stream" {
 		t.Fatalf("POST /backup = %s: %s, want 200 with application/octet-stream", res.Status, image)
@@ -46,6 +47,7 @@ func TestBackupIsCompleteOrFails(t *testing.T) {
 	}
 	f.NoSecrets("the backup", image)
 
+	// Browsers send this header when a page of another site makes the request.
 	if res, _ := postBackup(f, "Sec-Fetch-Site", "cross-site"); res.StatusCode != http.StatusForbidden {
 		t.Errorf("POST /backup from a web page = %s, want 403", res.Status)
 	}
@@ -72,6 +74,7 @@ func TestBackupIsCompleteOrFails(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The connection may break before the response headers arrive, so an error from Do is fine too.
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/backup", nil)
 	if err != nil {
 		t.Fatal(err)

@@ -34,18 +34,21 @@ func runClock(f *apitest.Fixture) (stop func()) {
 	}
 }
 
-// A refused change of the voters gives the reason. One that times out says what it was waiting for.
+// If ChangeVoters refuses to change the voters (the nodes that count for a quorum), its error gives the reason. If it
+// times out, the error says what it was waiting for.
 func TestChangeVotersErrorGivesReason(t *testing.T) {
 	t.Parallel()
+
+	// The node under test, n1, is the only voter of its cluster. There is no node n7.
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
 	defer runClock(f)()
 	service := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
 
 	for _, c := range []struct {
-		name          string
-		req           *revokdv1.ChangeVotersRequest
-		kind, field   string
-		limit, prefix string // prefix is the start of the error message
+		name               string
+		req                *revokdv1.ChangeVotersRequest
+		kind, field, limit string // the expected details of the error
+		prefix             string // the expected start of its message
 	}{
 		{
 			name: "no change", req: &revokdv1.ChangeVotersRequest{}, kind: "missing", field: "change",
@@ -62,7 +65,7 @@ func TestChangeVotersErrorGivesReason(t *testing.T) {
 			kind: "voters", field: "accept_loss", prefix: "no voter has that name",
 		},
 		{
-			name: "a node that is not there",
+			name: "adding an absent node times out",
 			req: &revokdv1.ChangeVotersRequest{
 				Change: &revokdv1.ChangeVotersRequest_Add{Add: "n7"}, Timeout: durationpb.New(time.Second),
 			},
@@ -87,6 +90,8 @@ func TestChangeVotersErrorGivesReason(t *testing.T) {
 func TestOnlyVoterReportsItselfAsQuorum(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
+
+	// Wait until the second node, n2, has connected. It does not vote.
 	var r *revokdv1.ReplicationStatus
 	apitest.Eventually(t, "n2 is connected", func() bool {
 		f.Clock.Advance(5 * time.Millisecond)
@@ -155,7 +160,8 @@ func (p *fakePeer) Forget(
 	return connect.NewResponse(&revokdv1.ForgetResponse{}), p.forgetErr
 }
 
-// Forget removes a member only if every live node agrees that it is gone and is no voter.
+// Forget succeeds only if every live node agrees that the member is gone and is no voter, and is then passed on to the
+// other nodes. With the option local, a node decides alone and tells no other.
 func TestForgetAsksAllMembersFirst(t *testing.T) {
 	t.Parallel()
 	n2 := &fakePeer{}
@@ -208,6 +214,8 @@ func TestForgetAsksAllMembersFirst(t *testing.T) {
 
 	// Call Forget on n1. In each case, the fake n2 reports a different member list, or fails.
 	service := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
+
+	// sees returns a member list of n2 in which n3 has this status, and the named nodes are the voters.
 	sees := func(status string, voters ...string) *revokdv1.MembersResponse {
 		return &revokdv1.MembersResponse{Members: []*revokdv1.Member{{Name: "n3", Status: status}}, Voters: &revokdv1.Voters{Names: voters}}
 	}
@@ -217,7 +225,7 @@ func TestForgetAsksAllMembersFirst(t *testing.T) {
 		n2          fakePeer
 		member      string // the name of the member to forget
 		local       bool
-		wantRefusal string   // empty: success
+		wantRefusal string   // the reason in the error, or "" if Forget must succeed
 		wantForgets []string // the calls of Forget that n1 must send to n2
 	}{
 		{name: "alive for n2", n2: fakePeer{members: sees("alive")}, member: "n3", wantRefusal: "for n2 it is alive"},

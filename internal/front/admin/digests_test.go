@@ -9,8 +9,9 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Identity sends the digests of the node's settings to other nodes, but not to client replicas. A replica has the
-// fingerprint key, so with the digests it could test guesses of a JWT secret.
+// Identity sends the digests (keyed hashes) of the node's settings to other nodes, but not to client replicas, which
+// have the role subscriber. The settings include JWT secrets, and a replica has the key of the hashes, so it could test
+// guesses of a secret against them.
 func TestDigestsAreNotForReplicas(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t, func(c *apitest.Setup) {

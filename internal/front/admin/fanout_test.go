@@ -124,7 +124,8 @@ func clusterClient(f *apitest.Fixture) revokdv1connect.ClusterServiceClient {
 	return revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
 }
 
-// Nodes returns the status of each member. For one that cannot be reached, Nodes and Load give the reason.
+// Nodes returns the status of each member. For one that cannot be reached, Nodes and Load give the reason. Load refuses
+// an unknown node, and both methods also work without a cluster.
 func TestNodesAndLoadReportUnreachableNode(t *testing.T) {
 	t.Parallel()
 	n1, _, disconnect := startTwoNodes(t)
@@ -145,6 +146,7 @@ func TestNodesAndLoadReportUnreachableNode(t *testing.T) {
 		t.Errorf("Nodes = %q, want %q", got, want)
 	}
 
+	// Make n1's calls to n2 fail.
 	disconnect(errors.New("connection refused"))
 	if got, want := nodes(n1), "n1 n1 ; n2  it cannot be reached"; got != want {
 		t.Errorf("Nodes while n2 is unreachable = %q, want %q", got, want)
@@ -186,6 +188,7 @@ func TestSingleVoterWarnsOnlyInCluster(t *testing.T) {
 		return string(body)
 	}
 
+	// Only n1 knows of the other node. The second fixture runs without a cluster.
 	n1, lone, _ := startTwoNodes(t)
 	wait.ForSuccess(t, 20*time.Second, "n1 warns", func() error {
 		const want = `{"ready":true,"warnings":["only one of 2 nodes votes`
@@ -199,7 +202,8 @@ func TestSingleVoterWarnsOnlyInCluster(t *testing.T) {
 	}
 }
 
-// A load sample counts and times the checks and revocations of its period, in the API and at the gateway.
+// A load sample counts and times the checks and revocations of its period, in the API and at the gateway. The history
+// keeps a limited number of samples.
 func TestLoadSamplesCountAllProtocols(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Gateway = &gateway.Settings{} })
@@ -266,7 +270,8 @@ func TestLoadSamplesCountAllProtocols(t *testing.T) {
 	}
 }
 
-// Audit returns the lines of all nodes as one list, newest first.
+// Audit returns the audit lines of all nodes as one list, newest first, in pages and filtered as requested. It reports
+// a node that it cannot reach, and refuses invalid requests.
 func TestAuditSearchMergesAllNodes(t *testing.T) {
 	t.Parallel()
 	n1, n2, disconnect := startTwoNodes(t)

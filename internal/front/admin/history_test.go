@@ -10,8 +10,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Paging through the audit logs of several nodes returns each line once, newest first, even if the nodes end their
-// searches early at random.
+// Paging through the audit logs of several nodes returns as many lines as they have, newest first, even if the nodes
+// end their searches early at random.
 func TestMergeResultsReturnsEachLineOnceInOrder(t *testing.T) {
 	for seed := range uint64(300) {
 		// Give up to four nodes a random log. A line is just its time in seconds, and the newest comes first.

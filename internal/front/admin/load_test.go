@@ -15,6 +15,8 @@ import (
 func TestRevocationLatencyCountsOnlyRevocations(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
+
+	// Use a second Front that is not running, so that only this test takes samples. The first call starts a period.
 	front := admin.New(admin.Config{Server: f.Server.Server, Node: f.Node, Recent: f.Server.Recent})
 	front.Sample(apitest.Noon)
 
@@ -37,10 +39,11 @@ func TestRevocationLatencyCountsOnlyRevocations(t *testing.T) {
 		{path: "/logout/webhook", contentType: json, body: "{}", wantTimed: false},
 		{path: "/global-token-revocation", contentType: json, body: "{}", wantTimed: false},
 	} {
+		// Sample i covers only call i, so it has a median latency exactly if that call was timed.
 		f.Send(http.MethodPost, c.path, c.contentType, c.body)
 		front.Sample(apitest.Noon.Add(time.Duration(i+1) * time.Minute))
 		if timed := front.Samples()[i].GetRevocationP50() != nil; timed != c.wantTimed {
-			t.Errorf("call %d, of %s: in the revocation latency: %v, want %v", i, c.path, timed, c.wantTimed)
+			t.Errorf("POST %s (case %d) counts in the revocation latency: %t, want %t", c.path, i, timed, c.wantTimed)
 		}
 	}
 }

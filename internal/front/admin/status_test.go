@@ -37,6 +37,7 @@ func TestStatusNotesRevocationsForAllIssuers(t *testing.T) {
 		t.Errorf("Status with one issuer = %s, want no note all_issuers", text)
 	}
 
+	// With a second issuer, the note lists the record by "sub", but not the one by "iss and sub".
 	text := statusAfterRevocations(apitest.Start(t, func(c *apitest.Setup) {
 		c.Others = []string{"https://b.example"}
 	}))

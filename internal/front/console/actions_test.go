@@ -49,6 +49,7 @@ func startHelpDesk(t *testing.T, grants string, change ...func(*apitest.Setup)) 
 	return d
 }
 
+// acmeGrant limits a credential to the users of the tenant acme at issuerA.
 const acmeGrant = "{iss: " + issuerA + ", tenant_id: acme}"
 
 // withAuditValues makes the audit log record claim values, such as user ids.
@@ -84,6 +85,8 @@ const (
 // Whichever blocks apply to a user, the heading says "The block is lifted" only once the user's token is active.
 func TestHeadingSaysLiftedOnlyAfterLastBlock(t *testing.T) {
 	t.Parallel()
+
+	// Each case lists the blocks that apply to user 42 of the tenant acme. The user is looked up by id and by token.
 	for name, blocks := range map[string][]string{
 		"of one issuer":           {user42 + "," + ofIssuerA},
 		"of all issuers":          {user42},
@@ -175,6 +178,8 @@ func TestLookupByIDAsksForMissingClaims(t *testing.T) {
 		t.Run(c.body, func(t *testing.T) {
 			d := startHelpDesk(t, acmeGrant)
 			d.mustPost(c.method, c.body)
+
+			// The lookup is undecided, and stays so if the form is submitted without a value.
 			asked := d.admin.LookUpUser()
 			d.admin.Reads(asked, "Not sure yet", "could not see")
 			d.admin.Reads(d.admin.Press(asked, "Look up with this"), "Not sure yet")
@@ -234,11 +239,13 @@ func TestConsoleWarnsOfAShorterBlock(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
 	d.admin.Perform(d.admin.LookUpUser("issuer", issuerA), "Block the user", "until", "2026-11-19")
+
+	// Block the user again, found by id and by token, until an earlier, the same and a later day.
 	for _, text := range []string{"42", d.login(nil)} {
 		for day, warns := range map[string]bool{"2026-11-09": true, "2026-11-19": false, "2026-11-25": false} {
 			page := d.admin.Press(d.admin.LookUpUser("text", text, "issuer", issuerA), "Block the user", "until", day)
 			if strings.Contains(page, "is blocked already") != warns {
-				t.Errorf("until %s, want a warning: %t\n%s", day, warns, page)
+				t.Errorf("the preview of a block until %s has a warning: %t, want %t:\n%s", day, !warns, warns, page)
 			}
 		}
 	}
@@ -247,6 +254,8 @@ func TestConsoleWarnsOfAShorterBlock(t *testing.T) {
 // An agent whose credential is limited to a tenant can perform every action on its users, and none on other users.
 func TestAgentActsOnlyWithinGrant(t *testing.T) {
 	t.Parallel()
+
+	// Each key is the agent's grant, and its value has the claims of a user within that grant.
 	for grant, claims := range map[string]map[string]any{
 		acmeGrant:                                {"tenant_id": "acme"},
 		"{iss: " + issuerA + ", tenant_id: '7'}": {"tenant_id": 7},
@@ -300,18 +309,24 @@ func TestAgentActsOnlyWithinGrant(t *testing.T) {
 func TestAgentOfTwoTenantsMustNameOne(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant+", {iss: "+issuerA+", tenant_id: beta}")
+
+	// Without a tenant, the lookup asks for one. With one of the agent's own, the logout works.
 	d.agent.Reads(d.agent.LookUpUser(), "Look up", "Name the tenant. Yours are acme and beta.")
 	d.agent.Reads(
 		d.agent.Perform(d.agent.LookUpUser("tenant", "beta"), "Log out all devices"),
 		"Logged out",
 		"user 42 of tenant beta",
 	)
+
+	// For a foreign tenant, the page names the agent's own.
 	d.agent.Reads(
 		d.agent.LookUpUser("tenant", "gamma"),
 		"Active",
 		"tenant acme",
 		"tenant beta",
 	)
+
+	// A block of the user in all tenants is beyond the agent's grants, so the agent cannot lift it.
 	d.mustPost("Block", blockOf(user42+","+ofIssuerA))
 	d.agent.Reads(d.agent.LookUpUser("tenant", "acme"), "Revoked", "An administrator can take this back")
 
@@ -339,12 +354,17 @@ func TestExemptTokenMustBeValidAndOfTheUser(t *testing.T) {
 	d := startHelpDesk(t, acmeGrant)
 	good, dead := d.login(nil), d.login(nil)
 	d.mustPost("Revoke", `{"token":"`+dead+`"}`)
+
+	// Try to exempt a plain word, a revoked token, a forged one and another user's. Each brings back the lookup page,
+	// headed "Active", with the reason.
 	for keep, says := range map[string]string{
 		"phone": "Paste a whole token", dead: "cannot stay", good[:len(good)-8] + "AAAAAAAA": "signature",
 		d.Mint(devissuer.Params{Sub: "43"}): "not one of this user",
 	} {
 		d.admin.Reads(d.admin.Press(d.admin.LookUpUser(), "Log out all other devices", "keep", keep), "Active", says)
 	}
+
+	// A valid token leads to the preview, which names its session. Session ids begin with "s".
 	plan := d.admin.Press(d.admin.LookUpUser(), "Log out all other devices", "keep", "Bearer "+good+"\r\n")
 	d.admin.Reads(plan, "Log out all other devices?", "The session s")
 }
@@ -354,7 +374,7 @@ func TestExemptTokenMustBeValidAndOfTheUser(t *testing.T) {
 func TestBlocksPageUndoesEachKindOfRule(t *testing.T) {
 	t.Parallel()
 	for _, named := range []bool{false, true} {
-		t.Run(fmt.Sprint("names: ", named), func(t *testing.T) {
+		t.Run(fmt.Sprint("claim values recorded: ", named), func(t *testing.T) {
 			d := startHelpDesk(t, acmeGrant, func(c *apitest.Setup) { c.API.AuditValues = named })
 			p := d.admin
 			list := func(p *apitest.Person) string { _, page := p.Visit("/blocks"); return page }
@@ -374,7 +394,8 @@ func TestBlocksPageUndoesEachKindOfRule(t *testing.T) {
 				}
 			}
 
-			// A block. The agent sees it only if its claim values are recorded.
+			// A block. The agent sees it only if its claim values are recorded. Perform enters "ticket 7" as the
+			// comment.
 			d.agent.Perform(d.agent.LookUpUser(), "Block the user", "until", "2026-11-09")
 			p.Reads(list(p), "Blocks", "desk", "ticket 7")
 			if seen := strings.Contains(list(d.agent), "ticket 7"); seen != named {
@@ -457,7 +478,8 @@ func TestBlocksAreListedOnceAndLiftedByRecord(t *testing.T) {
 		t.Errorf("Blocks by id = %v, want the one entry %s", one, records[0])
 	}
 
-	// Lift the last block by its records, after several requests that are refused.
+	// Lift the last block by its records, after several requests that are refused. kind is the expected kind of error,
+	// or "" for success. Lifting the block a second time fails.
 	lift := `{"records":["` + strings.Join(records, `","`) + `"]}`
 	for _, c := range []struct{ role, method, body, kind string }{
 		{"writer", "Unblock", lift, "action"},
@@ -477,8 +499,8 @@ func TestBlocksAreListedOnceAndLiftedByRecord(t *testing.T) {
 		}
 	}
 	for _, user := range want {
-		if d.isActive(d.Mint(devissuer.Params{Sub: user})) != (user == last) {
-			t.Errorf("user %s has the wrong verdict after Unblock, want only user %s active", user, last)
+		if got, want := d.isActive(d.Mint(devissuer.Params{Sub: user})), user == last; got != want {
+			t.Errorf("after Unblock of user %s, user %s is active: %t, want %t", last, user, got, want)
 		}
 	}
 }
@@ -487,6 +509,8 @@ func TestBlocksAreListedOnceAndLiftedByRecord(t *testing.T) {
 func TestBlocksAreHiddenFromApplicationNetworks(t *testing.T) {
 	t.Parallel()
 	const path = "/revokd.v1.ClusterService/Blocks"
+
+	// OnNetwork declares 172.18.0.0/16 a network of applications, and ContainerAddr lies in it.
 	f := apitest.Start(t, apitest.OnNetwork)
 	w := f.ServeFrom(http.MethodPost, apitest.ContainerAddr, "172.18.0.2:7950", path, "{}")
 	if w.Code != http.StatusForbidden {
@@ -494,12 +518,15 @@ func TestBlocksAreHiddenFromApplicationNetworks(t *testing.T) {
 	}
 }
 
-// For every role, signing out invalidates all copies of the session's cookie, and no other session.
+// For every role, signing out invalidates all copies of the session's cookie, and no other session. Sign-outs appear in
+// the history, but not in the list of blocks.
 func TestSignOutInvalidatesCopiesOfCookie(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
 	address, _ := url.Parse(d.URL + "/console/")
 	for _, role := range []string{"admin", "writer", "reader"} {
+		// Sign in, and copy the cookie to a thief's browser. The client of d.admin is used because, unlike the
+		// fixture's, it sends no bearer token.
 		own := *d.Fixture
 		own.HTTP = d.admin.HTTP
 		p, thief := own.Person(), own.Person()
@@ -507,6 +534,7 @@ func TestSignOutInvalidatesCopiesOfCookie(t *testing.T) {
 		thief.HTTP.Jar.SetCookies(address, p.HTTP.Jar.Cookies(address))
 		thief.Says(thief.Visit("/cluster"))(200)
 
+		// Sign out. The dummy field makes Visit send a POST.
 		status, page := p.Visit("/sign-out", "x", "")
 		p.Says(status, page)(401)
 		if strings.Contains(page, `id="problem"`) {
@@ -532,12 +560,17 @@ func TestSignOutInvalidatesCopiesOfCookie(t *testing.T) {
 func TestUnreadyNodeRequiresNewSignIn(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
+
+	// Take the administrator's cookie to a second node with the same credentials, which never becomes ready.
 	other := apitest.Start(t, withNodeClock, func(c *apitest.Setup) {
 		c.NoRun, c.API.Credentials = true, d.Config.Credentials
 	})
 	p := &apitest.Person{Fixture: other, HTTP: d.admin.HTTP}
 	p.Says(p.Visit("/cluster"))(200, "chief")
 	p.Says(p.Visit("/history"))(401, "cannot tell who has signed out")
+
+	// After a new sign-in the pages work, but say that the node may be out of date, has no verdict, and cannot store a
+	// sign-out. The dummy field x makes Visit send a POST.
 	p.Says(p.Visit("/sign-in", "token", apitest.TokenOf("admin"), "to", "/blocks"))(200, "may be out of date")
 	p.Reads(p.LookUpUser(), "Unknown")
 	p.Says(p.Visit("/sign-out", "x", ""))(401, "a copy of its cookie would still work")

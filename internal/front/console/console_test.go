@@ -47,6 +47,7 @@ func TestLookUpLogOutAndBlockWithoutCredentials(t *testing.T) {
 	p.Says(status, page)(200, "are blocked, also those of a new login", "Lift the block", "10 Nov 2026, 00:00:00 UTC")
 	p.Says(p.Act(page, "unblock"))(200, "The block is lifted")
 
+	// The audit log has the actions and the comment. A preview is logged as a rehearsal (a dry run).
 	for _, event := range []string{
 		`"target":"session"`, `"comment":"<script>alert(1)</script>"`, `"rule":"block"`, `"rule":"unblock"`,
 		`"event":"rehearsal"`,
@@ -92,6 +93,7 @@ func TestInvalidLookupsAreExplained(t *testing.T) {
 		})
 	}
 
+	// Let the token expire and look it up. Then ask for a page, a node and a receipt that do not exist.
 	f.Advance(2 * time.Hour)
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Expired</h1>", "Log out all devices")
 	p.Says(p.Visit("/nothing"))(404, "no such page")
@@ -122,7 +124,9 @@ func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 	p.Says(p.Visit("/", "subject", p.Field(plan, "subject"), "act", "block", "until", p.Field(plan, "until")))(200,
 		"<h1>Active</h1>", apitest.Canary, `value="2026-12-01"`)
 
-	// Each invalid form comes back with its values, and with exactly one field marked.
+	// Each invalid form comes back with its values, and with exactly one field marked. In the forms, "once" is the
+	// idempotency key, which turns a preview into the write, and reason 6 is "credential stolen". The comment below has
+	// 400 bytes.
 	comment := strings.Repeat("ä", 200)
 	for _, c := range []struct {
 		name, path               string
@@ -302,7 +306,8 @@ func TestSessionHasRoleAndLifetimeOfItsToken(t *testing.T) {
 	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("reader"), "to", "/cluster"))(200, "<h1>Cluster</h1>", "t-reader")
 	writer.Says(writer.Visit("/sign-in", "token", " "+apitest.TokenOf("writer")+"\n", "to", "//elsewhere.example"))(200, "<h1>Look up</h1>", "t-writer")
 
-	// A reader cannot act, not even with a writer's form.
+	// A reader cannot act, not even with a writer's form. The field "once" is the idempotency key: without it the form
+	// asks for a preview, and with it for the write.
 	_, page := writer.Visit("/", "kind", "user", "text", apitest.Canary)
 	subject := writer.Field(page, "subject")
 	_, page = reader.Visit("/", "kind", "user", "text", apitest.Canary)
@@ -316,7 +321,7 @@ func TestSessionHasRoleAndLifetimeOfItsToken(t *testing.T) {
 		t.Errorf("the node has %d records after a reader's attempts, want 0", n)
 	}
 
-	// An idle session ends.
+	// A session ends after 30 idle minutes.
 	f.Clock.Advance(31 * time.Minute)
 	reader.Says(reader.Visit("/"))(401, "Sign in")
 	writer.Says(writer.Visit("/act", "subject", subject, "act", "all", "once", "1234"))(401,
@@ -352,6 +357,7 @@ func TestLogOutEverybodyNeedsTwoConfirmations(t *testing.T) {
 	p.Says(status, again)(200, "Nothing was done yet", "every token of every issuer")
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Active</h1>")
 
+	// Sending the confirmation code back carries the logout out.
 	p.Says(p.Visit("/act", append(fields, "confirmation", p.Field(again, "confirmation"))...))(200, "Logged out")
 	p.Says(p.Visit("/", "kind", "user", "text", token))(200, "<h1>Revoked</h1>")
 }
@@ -391,6 +397,7 @@ func TestCrossSiteAndApplicationRequestsAreRefused(t *testing.T) {
 		t.Errorf("POST /console/act from the same origin = %d, want 200", status)
 	}
 
+	// OnNetwork declares 172.18.0.0/16 a network of applications, and ContainerAddr lies in it.
 	if w := apitest.Start(t, apitest.OnNetwork).ServeFrom(http.MethodGet, apitest.ContainerAddr, "172.18.0.2:7950", "/console/", ""); w.Code != http.StatusForbidden {
 		t.Errorf("GET /console/ from a network of applications = %d, want 403", w.Code)
 	}
@@ -413,6 +420,8 @@ func TestSignInPageSuggestsOnlyApplicableCommands(t *testing.T) {
 		{credentials: new(access.Credentials).WithSecret(secret), want: "revokd secret add, revokd secret token"},
 	} {
 		f := apitest.StartTLS(t, func(s *apitest.Setup) { s.API.Credentials = c.credentials })
+
+		// Connect without a client certificate, to get the sign-in page.
 		anonymous := f.Source(t, "reader", "ann").ClientConfig("")
 		anonymous.GetClientCertificate = nil
 		f.As(anonymous)

@@ -14,6 +14,8 @@ import (
 
 // The Replicas page lists the replicas of all nodes, stalest first, and names the nodes whose replicas are unknown.
 func TestReplicasPageListsStalestFirst(t *testing.T) {
+	// ViewAge is a replica's staleness. n1 has a full page of fresh replicas, and "<old>", which reports neither
+	// version nor staleness. n2 has the stalest one. n3 is down, and n4 only counts its replicas.
 	second := durationpb.New(time.Second)
 	own := []*revokdv1.Follower{{Name: "<old>", Address: "10.0.0.9", Connected: second}}
 	for i := range maxFollowerRows {

@@ -13,6 +13,9 @@ import (
 // The node's explanation of a verdict becomes the right state and rule sentences, both for a token and for a user id.
 func TestExplanationDeterminesStateAndRuleTexts(t *testing.T) {
 	roles := map[string]string{"sub": kindUser, "sid": kindSession, "jti": kindToken}
+
+	// step returns a rule that the node has found by these claims. result is its effect: "revokes", "lifted", or
+	// "not_below" if the token was issued after the rule's cutoff time.
 	step := func(kind revokdv1.RuleKind, result string, claims ...string) *revokdv1.ExplainResponse_Step {
 		found := &revokdv1.Rule{Kind: kind, Claims: claims, ExpiresAt: timestamppb.New(noon)}
 		if kind == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE {

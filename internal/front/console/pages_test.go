@@ -195,6 +195,8 @@ func TestClusterPageShowsEviction(t *testing.T) {
 	a := &fakeAPI{}
 	a.nodes, a.members = threeNodes(noon)
 	s := a.nodes.Nodes[0].Status // the others report nothing, like nodes of an earlier release
+
+	// Guarded is the node's time, from which "in 7 minutes" is computed. The 1,200 records come from threeNodes.
 	s.Guarded, s.MemoryBytes = timestamppb.New(noon), 11<<20
 	s.Store = &revokdv1.StoreStatus{
 		FilterBytes: 300 << 10, Evicted: 4321, NextEviction: timestamppb.New(noon.Add(7 * time.Minute)),
@@ -248,6 +250,7 @@ func TestClusterPageCachesPeerStatus(t *testing.T) {
 	a.nodes, a.members = threeNodes(noon)
 	get := a.startConsole(t)
 
+	// In each round, 20 visitors load the page at once. Then the cache expires.
 	for round := range int32(3) {
 		var open sync.WaitGroup
 		for range 20 {
@@ -279,6 +282,8 @@ func TestLivePageReportsAbsentNodeAndLinksOthers(t *testing.T) {
 	_, a.members = threeNodes(noon)
 	absent := a.members.GetMembers()[2]
 	get := a.startConsole(t)
+
+	// Load fails for n3. The message depends on the status that gossip reports for it.
 	for _, c := range []struct {
 		status, want string
 		since        *timestamppb.Timestamp
@@ -300,6 +305,7 @@ func TestLivePageReportsAbsentNodeAndLinksOthers(t *testing.T) {
 		}
 	}
 
+	// n7 is no member of the cluster.
 	a.unreachableNode = "n7"
 	_, page, _ := get("/console/live?node=n7", nil)
 	wantInPage(t, page, "There is no node n7 in this cluster.", `href="/console/live?node=n2"`)
@@ -310,6 +316,8 @@ func TestLivePagePlotsLoadSamples(t *testing.T) {
 	a := &fakeAPI{}
 	_, a.members = threeNodes(noon)
 	get := a.startConsole(t)
+
+	// Without samples, the page says that the node has just started.
 	_, page, _ := get("/console/live?node=n2", nil)
 	wantInPage(t, page, "Node n2 has just started", `href="/console/live?node=n3"`)
 
@@ -388,7 +396,8 @@ func TestFormatDurationPicksSuitableUnit(t *testing.T) {
 	}
 }
 
-// The History page puts audit entries into words, and passes a valid search on to the API.
+// The History page puts audit entries into words, and passes a valid search on to the API. It refuses invalid searches,
+// skips empty result pages, and is closed to people who may not read the log.
 func TestHistoryPageShowsAndSearchesAuditLog(t *testing.T) {
 	line := func(members string) *revokdv1.AuditLine {
 		return &revokdv1.AuditLine{Node: "n2", Time: timestamppb.New(noon), Line: `{"n":1,` + members + `,"hash":"00"}`}
@@ -503,7 +512,7 @@ func TestHistoryPageShowsAndSearchesAuditLog(t *testing.T) {
 		}
 	}
 
-	// Empty result pages are skipped.
+	// Empty result pages are skipped. Their cursors count down from "part 2" to "part 0".
 	a.emptyAuditPages = 3
 	_, page, _ = get("/console/history", nil)
 	wantInPage(t, page, "Logged out a user")

@@ -10,7 +10,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// FuzzPositions checks that the positions in a receipt's URL are either refused, or survive formatting and parsing.
+// A receipt's URL identifies a write by its positions in the replication logs, as pairs of hex numbers such as
+// "1.2-a.b". FuzzPositions checks that any text is either refused, or survives formatting and parsing.
 func FuzzPositions(f *testing.F) {
 	for _, seed := range []string{
 		"", "1.2", "ffffffffffffffff.1-a.b", "1.2-", "1", "x.y", ".", "-", "1.2.3", strings.Repeat("1.1-", 70),
@@ -42,7 +43,8 @@ func FuzzPositions(f *testing.F) {
 	})
 }
 
-// An encrypted value can be decrypted only unchanged, with the same secret, and for the same purpose.
+// An encrypted value can be decrypted only unchanged, with the same secret, and for the same purpose. The name of the
+// session cookie depends on the secret too.
 func TestDecryptNeedsSameSecretAndPurpose(t *testing.T) {
 	open := func(secret byte) *Console {
 		t.Helper()
@@ -66,8 +68,15 @@ func TestDecryptNeedsSameSecretAndPurpose(t *testing.T) {
 	if !same.decrypt("subject", text, &s) || s.Text != "alice" || strings.Contains(text, "alice") {
 		t.Errorf("decrypt(%s) with the same secret = %+v, want alice, who is not in the ciphertext", text, s)
 	}
-	if other.decrypt("subject", text, &s) || one.decrypt("session", text, &s) ||
-		one.decrypt("subject", string(changed), &s) || one.decrypt("subject", "", &s) {
-		t.Error("decrypt accepts a wrong secret, a wrong purpose, or changed or empty text, want all refused")
+
+	for input, accepted := range map[string]bool{
+		"another secret":  other.decrypt("subject", text, &s),
+		"another purpose": one.decrypt("session", text, &s),
+		"a flipped bit":   one.decrypt("subject", string(changed), &s),
+		"an empty text":   one.decrypt("subject", "", &s),
+	} {
+		if accepted {
+			t.Errorf("decrypt with %s = true, want false", input)
+		}
 	}
 }

@@ -6,9 +6,11 @@ import (
 	"testing"
 )
 
+// actButton matches an action's button, the form "Log out everybody" or the link "Blocks", each with its own group.
 var actButton = regexp.MustCompile(`<button name="act" value="(\w+)"|<summary>(Log out everybody)|>(Blocks)</a>`)
 
-// An agent sees the buttons that its credential allows, and no others.
+// A support agent sees the buttons that its credential allows, and no others. The buttons "all" and "others" log out
+// all devices and all other devices. The right "wide" allows actions on many users at once.
 func TestAgentSeesOnlyPermittedButtons(t *testing.T) {
 	t.Parallel()
 	const all = "{iss: " + issuerA + "}"
@@ -53,7 +55,8 @@ func TestAgentSeesOnlyPermittedButtons(t *testing.T) {
 	}
 }
 
-// The tenant and issuer fields are labelled optional only if the agent's lookups and actions work without them.
+// The lookup form labels the tenant or the issuer as required if the support agent's grants do not determine a single
+// one, and otherwise as optional.
 func TestConsoleNamesRequiredFields(t *testing.T) {
 	t.Parallel()
 	for grants, want := range map[string][]string{
@@ -86,6 +89,8 @@ func TestOnlyAdministratorsAreToldAboutFlags(t *testing.T) {
 			t.Errorf("the agent's page is:\n%s\nwant the warning without flags or the issuers file", page)
 		}
 	}
+
+	// For the agent too, the logout that matches no token must not look like a success.
 	for _, page := range []string{d.agent.Perform(found, button), d.agent.LookUpUser(lookUp...)} {
 		if strings.Contains(page, "notice good") || strings.Contains(page, "are logged out") {
 			t.Errorf("a logout that matches no token looks like a success, want a warning:\n%s", page)
@@ -97,10 +102,13 @@ func TestOnlyAdministratorsAreToldAboutFlags(t *testing.T) {
 	}
 }
 
-// A block of one user in one tenant or client makes only that user's lookup uncertain, and not those of other users.
+// If a user is blocked in only one tenant or client, the id alone does not tell whether a login works, so the lookup
+// says "Not sure yet". Other users are still shown as active.
 func TestLookupIsUnsureOnlyForUsersWithScopedBlock(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
+
+	// The agent's grant limits its block of user 42 to the tenant acme.
 	d.agent.Perform(d.agent.LookUpUser(), "Block the user", "until", "2026-11-09")
 	d.mustPost("Block", blockOf(`"user":"ann","tenant":"beta",`+ofIssuerA))
 	d.mustPost("Block", blockOf(`"user":"bob","tenant":"beta"`))

@@ -223,15 +223,19 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 				t.Errorf("%s: problems() has %q, want all placeholders filled in", name, first)
 			}
 		}
-		if !strings.Contains(first.heading, c.wantHeading) || (c.wantHeading == "") != (first.heading == "") ||
-			!strings.Contains(first.meaning, c.wantMeaning) || !strings.Contains(first.advice, c.wantAdvice) {
-			t.Errorf("%s: the first problem is %q, want %q, %q, %q",
+		// An empty wantHeading means that there must be no problem at all.
+		hasProblem, wantProblem := first.heading != "", c.wantHeading != ""
+		textsMatch := strings.Contains(first.heading, c.wantHeading) &&
+			strings.Contains(first.meaning, c.wantMeaning) && strings.Contains(first.advice, c.wantAdvice)
+		if hasProblem != wantProblem || !textsMatch {
+			t.Errorf("%s: problems()[0] = %q, want the heading %q, the meaning %q and the advice %q",
 				name, first, c.wantHeading, c.wantMeaning, c.wantAdvice)
 		}
 	}
 }
 
-// The page shows every condition that nodes report, and each only once.
+// If two nodes report the same health condition, the Cluster page has one entry for it, even for a kind that this
+// release does not know. Unless it is only informational, that entry is a problem with both names and the remedy.
 func TestPageShowsEveryCondition(t *testing.T) {
 	later := &health.Kind{Name: "of_a_later_release", Severity: health.Ticket, Remedy: "upgrade"}
 	for _, kind := range append(slices.Clone(health.Kinds), later) {
@@ -241,8 +245,11 @@ func TestPageShowsEveryCondition(t *testing.T) {
 		}
 
 		p := newClusterState(nodes, members, "n1", time.Now()).page()
-		if len(p.Problems)+len(p.Notes) != 1 || kind.Severity != health.Info && (len(p.Notes) > 0 ||
-			p.Problems[0].What() != "n2 and n3: something" || p.Problems[0].Remedy != kind.Remedy) {
+		shownOnce := len(p.Problems)+len(p.Notes) == 1
+		wantProblem := kind.Severity != health.Info
+		shownAsProblem := len(p.Problems) == 1 &&
+			p.Problems[0].What() == "n2 and n3: something" && p.Problems[0].Remedy == kind.Remedy
+		if !shownOnce || wantProblem && !shownAsProblem {
 			t.Errorf("%s: page() has the problems %+v and the notes %+v, want one entry for n2 and n3",
 				kind.Name, p.Problems, p.Notes)
 		}

@@ -16,6 +16,8 @@ func TestHistoryWordingMatchesBlocksPage(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
 	p := d.admin
+
+	// Block a user with the preselected reason. The audit log names the administrator "token:chief".
 	p.Perform(p.LookUpUser("issuer", issuerA), "Block the user", "until", "2026-11-09")
 	for _, path := range []string{"/blocks", "/history"} {
 		_, page := p.Visit(path)
@@ -75,7 +77,8 @@ func TestPreviewPromisesNewLoginOnlyIfItWorks(t *testing.T) {
 	p := f.Person()
 	p.Says(200, previewLogout(p))(200, promise, "matched by sub, and not by userId")
 
-	// This node has seen a token without iat, which a cutoff cannot tell from a later one.
+	// This node has seen a token without iat. A logout cannot tell old tokens of that kind from new ones, so both the
+	// preview and the result must warn that it rejects later logins too.
 	f = apitest.Start(t, withNodeClock, apitest.SingleKey)
 	f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"42","exp":%d}}`, apitest.Noon.Add(time.Hour).Unix()))
 	p = f.Person()

@@ -26,7 +26,8 @@ import (
 )
 
 // The gateway accepts requests that the API would refuse: with a foreign Host or Origin, the user's token as the only
-// credential, many cookies, any method, or the length of a body that never comes.
+// credential, many cookies, any method, or the length of a body that never comes. It still rejects them once the token
+// is revoked, and the other routes stay strict.
 func TestGatewayAcceptsWhatProxiesForward(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.Gateway, s.API.Credentials = &gateway.Settings{}, apitest.Tokens(t) })
@@ -91,7 +92,8 @@ func TestGatewayAcceptsWhatProxiesForward(t *testing.T) {
 		}
 	}
 
-	// The other routes keep their stricter rules, and the gateway has a header limit of its own.
+	// The other routes keep their stricter rules, and the gateway has a header limit of its own. 431 means that the
+	// headers are too large. 421 tells a misconfigured proxy that it has asked the wrong path.
 	for name, c := range map[string]struct {
 		want    int
 		line    string
@@ -234,6 +236,7 @@ func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
 			expect("a gateway check", "200 OK")
 		}
 
+		// Stall in the middle of a body, which makes the connection leave the fast path.
 		body := `{"token":"` + raw + `"}`
 		const post = "POST %s HTTP/1.1\r\nHost: localhost\r\n" +
 			"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n"
@@ -242,10 +245,12 @@ func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
 		send(body[10:])
 		expect("an API call with a pause in its body", "VERDICT_ACTIVE")
 
+		// Send two requests in one write.
 		send(check + check)
 		expect("the first pipelined check", "200 OK")
 		expect("the second pipelined check", "200 OK")
 
+		// Stall in the middle of a request line.
 		send(check[:20])
 		awaitHandBack()
 		send(check[20:])
@@ -257,7 +262,8 @@ func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
 	})
 }
 
-// A proxy that keeps its connection open does not make the server wait for its drain timeout.
+// An idle keep-alive connection of a proxy does not count as a running call at shutdown. If it did, the server would
+// wait for its drain timeout, and then log that calls were interrupted.
 func TestIdleProxyDoesNotDelayShutdown(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.Gateway, s.API.Drain = &gateway.Settings{}, 3*time.Second })

@@ -81,6 +81,7 @@ func TestTokenIsFoundWhereFrameworksPutIt(t *testing.T) {
 		}),
 		"first chunk unnumbered": cookie(func(raw string) string { return "=" + raw[:50] + "; session-1=" + raw[50:] }),
 	} {
+		// The fake replica treats the user "revoked" as revoked. "none" means that the gateway found no token to check.
 		for raw, want := range map[string]string{f.mint("ann"): "200 active", f.mint("revoked"): "401 revoked", foreignToken(): "200 none"} {
 			if got := f.summary(f.ask(CheckPath, place(raw)...)); got != want {
 				t.Errorf("%s: check = %s, want %s", name, got, want)
@@ -132,6 +133,8 @@ func TestTokenWithFillersIsRejected(t *testing.T) {
 	f, r := start(t, Settings{OtherIssuers: true}), rand.New(rand.NewPCG(1, 0))
 	revoked := f.mint("revoked")
 	parts := strings.Split(revoked, ".")
+
+	// inJSON is the same token in the JSON serialization of RFC 7515.
 	inJSON := fmt.Sprintf(`{"signature":%q,"payload":%q,"protected":%q}`, parts[2], parts[1], parts[0])
 
 	for raw, fillers := range map[string][]string{
@@ -153,7 +156,8 @@ func TestTokenWithFillersIsRejected(t *testing.T) {
 	}
 }
 
-// Random credentials in common formats are not mistaken for damaged JWTs.
+// Random credentials in common formats, such as API keys and encrypted tokens, are not mistaken for damaged JWTs. The
+// gateway answers "200 none": the request passes as one without a token.
 func TestOpaqueCredentialsPass(t *testing.T) {
 	f, source := start(t, Settings{Cookie: "session"}), rand.NewChaCha8([32]byte{})
 	random := func(n int) string {
@@ -178,7 +182,9 @@ func TestOpaqueCredentialsPass(t *testing.T) {
 	}
 }
 
-// Each mode lets the right requests pass, with the same status over HTTP and over Envoy's gRPC.
+// Each mode lets the right requests pass, with the same status over HTTP and over Envoy's gRPC. The mode check passes
+// requests with an active token or none. require needs a token, renew also passes an expired one, and open also passes
+// one that a stale replica cannot judge. The user's name selects the fake replica's verdict.
 func TestModesAgreeOverHTTPAndEnvoy(t *testing.T) {
 	f := start(t, Settings{})
 	expired := f.mintExpired()
@@ -327,8 +333,8 @@ func FuzzFind(f *testing.F) {
 			{cookies: "session=" + strings.ReplaceAll(text, ";", "")},
 			{urls: "jwt=" + strings.ReplaceAll(text, "&", "")},
 		} {
-			if d := fx.decide(t.Context(), &q); responses[d.answer].status == 200 {
-				t.Errorf("decide(%q + revoked token + %q) = 200, want a rejection", before, after)
+			if status := responses[fx.decide(t.Context(), &q).answer].status; status == 200 {
+				t.Errorf("decide(%+v) = 200, want a rejection of the token between %q and %q", q, before, after)
 			}
 		}
 	})
@@ -337,6 +343,8 @@ func FuzzFind(f *testing.F) {
 // A signature is long and random. Together with the text around it, it must not be mistaken for a damaged token.
 func TestSignaturesAreNotTakenForDamagedTokens(t *testing.T) {
 	f, source := start(t, Settings{Cookie: "session"}), rand.NewChaCha8([32]byte{})
+
+	// rsa returns a token of another issuer whose signature is random, and as long as one of RSA-2048.
 	rsa := func() string {
 		signature, parts := make([]byte, 256), strings.Split(foreignToken(), ".")
 		_, _ = source.Read(signature) // never fails

@@ -138,7 +138,8 @@ func zeroSignedToken(header, payload string) string {
 	return e.EncodeToString([]byte(header)) + "." + e.EncodeToString([]byte(payload)) + "." + e.EncodeToString(make([]byte, 64))
 }
 
-// readCookie finds a cookie under each spelling of its name that some application accepts, and under no other.
+// readCookie finds a cookie under each spelling of its name that some application accepts, and under no other. PHP, for
+// example, reads ".", " " and "[" in a name as "_".
 func TestReadCookieAcceptsLenientSpellings(t *testing.T) {
 	for pair, want := range map[string]bool{
 		"access_token=x": true, "access.token=x": true, "access token=x": true, "access[token=x": true, "%61ccess_token=x": true, "Access_Token=x": true,
@@ -244,6 +245,7 @@ func TestCheckAndRequireAnswerByTokenVerdict(t *testing.T) {
 		})
 	}
 
+	// The case "lives too long" has logged which setting to change. No case has logged a JWT, which begins with "eyJ".
 	if log := f.log.String(); !strings.Contains(log, "max_token_lifetime") || strings.Contains(log, "eyJ") {
 		t.Errorf("log = %s, want a mention of max_token_lifetime, and no token", log)
 	}
@@ -264,7 +266,7 @@ func (f *fixture) summary(res *http.Response) string {
 }
 
 // Envoy appends the client's path to the gateway's, and Caddy the client's query. Neither changes the route. A proxy
-// that asks a page that always answers 200 gets 421.
+// that asks / or a health probe by mistake gets 421, because it would take their 200 as permission for every request.
 func TestRoutingIgnoresClientPathAndQuery(t *testing.T) {
 	f := start(t, Settings{})
 	good := "Bearer " + f.mint("ann")
@@ -328,8 +330,8 @@ func TestOtherIssuersPass(t *testing.T) {
 	}
 }
 
-// With --gateway-verified, a proxy on loopback gets verdicts without a valid signature. A remote one without a
-// certificate gets none.
+// With --gateway-verified, the gateway relies on the proxy to verify signatures. A proxy on loopback then gets verdicts
+// even for a token with a wrong signature. A remote one without a client certificate gets 503.
 func TestVerifiedTrustsOnlyLocalProxy(t *testing.T) {
 	f := start(t, Settings{Verified: true})
 	for sub, want := range map[string]string{"ann": "200 active", "revoked": "401 revoked"} {
@@ -402,8 +404,8 @@ func BenchmarkServe(b *testing.B) {
 	}
 }
 
-// A response to Envoy has the same HTTP status and headers as one to other proxies. A real Envoy is tested in
-// examples/gateway/envoy.
+// For each verdict, the response to Envoy has the right gRPC code and HTTP status, and sets or removes the right
+// header. A real Envoy is tested in examples/gateway/envoy.
 func TestEnvoyAnswerHasStatusAndHeaders(t *testing.T) {
 	f := start(t, Settings{UserHeader: "X-User"})
 	const grpcUnavailable, grpcUnauthenticated = 14, 16
@@ -418,6 +420,8 @@ func TestEnvoyAnswerHasStatusAndHeaders(t *testing.T) {
 		service.Unknown: {code: grpcUnavailable, status: 503, header: "retry-after"},
 	} {
 		m := f.envoyAnswer(decision{answer: a, user: map[service.Status]string{service.Active: "ann"}[a]})
+
+		// Collect the names of the headers, except for CORS and the cause, which this test is not about.
 		got := ""
 		for _, h := range append(m.GetOkResponse().GetHeaders(), m.GetDeniedResponse().GetHeaders()...) {
 			if name := h.GetHeader().GetKey(); !strings.HasPrefix(name, "access-control-") && name != "x-revokd-cause" {

@@ -15,6 +15,7 @@ import (
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
 )
 
+// startGateway starts a node with these gateway settings, and with the cache of verified tokens turned on.
 func startGateway(t *testing.T, s gateway.Settings) *apitest.Fixture {
 	return apitest.Start(t, func(c *apitest.Setup) { c.Gateway, c.Tokens.Remember = &s, 1<<20 })
 }
@@ -66,6 +67,8 @@ func ask(t *testing.T, f *apitest.Fixture, mode string, headers ...string) (answ
 }
 
 // A refresh token does not authenticate a request, but must reach the application's refresh route unless it is revoked.
+// An expected answer has the HTTP status, X-Revokd-Status ("none" if the request counts as having no token), and the
+// authenticated user or the name of a deleted cookie.
 func TestRefreshTokenPassesButDoesNotAuthenticate(t *testing.T) {
 	t.Parallel()
 	f := startGateway(t, gateway.Settings{UserHeader: "X-User", Cookie: "first,second"})
@@ -188,7 +191,8 @@ func TestSpentRefreshTokenPassesUntilReuse(t *testing.T) {
 	expect(gateway.CheckPath, "401 revoked")
 }
 
-// With --gateway-verified too, a refresh token does not authenticate a request.
+// A refresh token does not authenticate a request even with --gateway-verified, where the proxy verifies signatures. It
+// passes /gateway/check as if there were no token, and /gateway/require rejects it.
 func TestProxyVerifiedRefreshTokenDoesNotAuthenticate(t *testing.T) {
 	t.Parallel()
 	f := startGateway(t, gateway.Settings{Verified: true})
@@ -214,6 +218,8 @@ func TestRefreshTokenDoesNotAuthenticateWhileNotReady(t *testing.T) {
 		}
 	}
 
+	// The mode open lets tokens pass unchecked. It names the user of the access token, and not rita of the refresh
+	// token.
 	cookie := "session=" + f.Mint(devissuer.Params{Sub: "ann"})
 	if got := ask(t, f, gateway.OpenPath, "Authorization", refresh, "Cookie", cookie); got != "200 unchecked ann" {
 		t.Errorf("GET %s with a refresh and an access token = %q, want 200 unchecked ann", gateway.OpenPath, got)

@@ -37,6 +37,7 @@ func TestLongPollEndsEarly(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// call starts a long poll of 10 s, and sends its response to answers. run identifies this process of the node.
 	answers, run := make(chan string, 4), f.checker.Sync(t.Context(), service.Cursor{}, nil, nil).FeedID
 	call := func(ctx context.Context, run string) {
 		w, body := httptest.NewRecorder(), strings.NewReader(fmt.Sprintf(`{"run":%q,"wait_ms":10000}`, run))
@@ -44,6 +45,7 @@ func TestLongPollEndsEarly(t *testing.T) {
 		answers <- w.Body.String()
 	}
 	// wantResponse checks the next response. changed lists the cache slots to invalidate: "[]" is none, "[0]" is all.
+	// pause is how long the client is told to wait before its next poll.
 	wantResponse := func(what, changed string, pause time.Duration) {
 		t.Helper()
 		text := fmt.Sprintf(`"changed":%s,"fresh_ms":0,"holds":true,"pause_ms":%d,`, changed, pause.Milliseconds())

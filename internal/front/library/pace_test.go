@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// A few clients poll without pauses. Many clients get pauses that limit the total rate of polls, up to maxPause.
+// The pacer tells each client how long to wait before its next poll (its pause). A few clients need not wait. Many
+// clients get pauses of up to maxPause, which limit the total rate of polls but starve no client.
 func TestPacerSpacesOutPolls(t *testing.T) {
 	for _, c := range []struct {
 		clients     int
@@ -36,9 +37,14 @@ func TestPacerSpacesOutPolls(t *testing.T) {
 		// The rate is at most one poll per pollSpacing, unless there are so many clients that even pauses of maxPause
 		// exceed that. Allow two more polls per client for the start and the end.
 		maxPolls := max(int(run/pollSpacing), c.clients*int(run/maxPause)) + 2*c.clients
-		if longest > c.pauseLimit || calls > maxPolls || slices.Min(nextPollAt) < run-c.changeEvery-c.pauseLimit {
-			t.Errorf("%d clients make %d polls with pauses of up to %s, want at most %d and %s, and none starved",
+		if longest > c.pauseLimit || calls > maxPolls {
+			t.Errorf("reservePoll lets %d clients make %d polls with pauses of up to %s, want at most %d and %s",
 				c.clients, calls, longest, maxPolls, c.pauseLimit)
+		}
+
+		// Every client was still polling near the end.
+		if got, want := slices.Min(nextPollAt), run-c.changeEvery-c.pauseLimit; got < want {
+			t.Errorf("%d clients: the earliest next poll is at %s, want %s or later", c.clients, got, want)
 		}
 	}
 }

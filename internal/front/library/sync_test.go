@@ -69,10 +69,11 @@ func TestSyncInvalidatesCachedVerdictsAfterLogout(t *testing.T) {
 
 	// The first call reports slot 0, which invalidates the whole cache.
 	first := callSync(f, t, syncResponse{}, apitest.SyncTokens(alice))
-	if a := first.Answers[0]; !slices.Equal(first.Changed, []int{0}) || first.FreshMS != 30_000 || !first.Holds ||
-		first.Lagging || first.Cluster ||
-		a.Verdict != "active" || a.KeepMS != 300_000 {
-		t.Fatalf("first sync = %+v, want slot 0, fresh for 30 s, and active for 5 min", first)
+	wholeCacheInvalid := slices.Equal(first.Changed, []int{0})
+	upToDateLoneNode := first.FreshMS == 30_000 && first.Holds && !first.Lagging && !first.Cluster
+	activeForFiveMinutes := first.Answers[0].Verdict == "active" && first.Answers[0].KeepMS == 300_000
+	if !wholeCacheInvalid || !upToDateLoneNode || !activeForFiveMinutes {
+		t.Fatalf("first sync = %+v, want slot 0, an up-to-date lone node fresh for 30 s, and active for 5 min", first)
 	}
 
 	// The first revocation by a new set of claim names also invalidates the whole cache.
@@ -82,6 +83,8 @@ func TestSyncInvalidatesCachedVerdictsAfterLogout(t *testing.T) {
 		second.Answers[1].Verdict != "revoked" || second.Answers[1].KeepMS == 0 {
 		t.Fatalf("sync after bob's logout = %+v, want slot 0, alice active, and bob revoked and cacheable", second)
 	}
+
+	// A poll that times out invalidates nothing, and the client may poll again at once.
 	if s := callSync(f, t, second, `,"wait_ms":1`); len(s.Changed) > 0 || s.Position != second.Position ||
 		s.PauseMS != 0 {
 		t.Fatalf("sync without a change = %+v, want no slots, the same position and no pause", s)
@@ -101,7 +104,8 @@ func TestSyncInvalidatesCachedVerdictsAfterLogout(t *testing.T) {
 	}
 }
 
-// Each token in a request gets its own verdict and cache time. A malformed token does not affect the others.
+// Each token in a request gets its own verdict and cache time. A malformed token does not affect the others. The
+// metrics count the verdicts.
 func TestSyncGivesEachTokenItsVerdictAndCacheTime(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -112,6 +116,8 @@ func TestSyncGivesEachTokenItsVerdictAndCacheTime(t *testing.T) {
 		}
 	}
 
+	// Revoke a token by the hash of its header and payload. A library sends only those two parts, in the field
+	// "signed".
 	whole := f.Mint(devissuer.Params{Sub: "canary-ann"})
 	write(`"token.sha256":"` + fmt.Sprintf("%x", sha256.Sum256([]byte(whole[:strings.LastIndex(whole, ".")]))) + `"`)
 	if a := callSync(f, t, syncResponse{}, apitest.SyncTokens(whole)).Answers[0]; a.Verdict != "revoked" {
@@ -121,6 +127,8 @@ func TestSyncGivesEachTokenItsVerdictAndCacheTime(t *testing.T) {
 	// Revoke a user whose id does not fit a float64, and a signing key. Then send all rows in one request.
 	write(`"sub":"9007199254740993"`)
 	write(`"header.kid":"stolen"`)
+
+	// payload returns a request item whose iat and exp are from and to after now. more holds further JSON fields.
 	payload := func(sub string, from, to time.Duration, more string) string {
 		return fmt.Sprintf(`{"payload":%q%s}`, fmt.Sprintf(`{"iss":%q,"jti":"j","sub":%s,"iat":%d,"exp":%d}`,
 			devissuer.Name, sub, apitest.Noon.Add(from).Unix(), apitest.Noon.Add(to).Unix()), more)
@@ -215,7 +223,8 @@ func TestSyncValidatesRequests(t *testing.T) {
 	}
 }
 
-// A node that lacks the write named in "after" says so, and does not let the library cache its verdict.
+// A library names its earlier writes in the field "after", so that its checks see them. A node that lacks such a write
+// answers with "holds": false, and does not let the library cache its verdict (keep_ms is 0).
 func TestSyncReportsMissingAwaitedWrite(t *testing.T) {
 	t.Parallel()
 	// Two standalone nodes with the same key behave like two partitioned nodes of one cluster.

@@ -24,6 +24,8 @@ func TestUnverifiableRefreshTokenIsUnsupported(t *testing.T) {
 		Audiences: []string{"shop"},
 	})
 	forged := func(claims string) string { raw := apitest.Sign(t, claims); return raw[:len(raw)-7] + "AAAAAAA" }
+
+	// The node cannot verify these tokens because of their algorithm, their audience or their signature.
 	for name, form := range map[string]url.Values{
 		"of Keycloak":               {"token": {apitest.Sign(t, `{"header":{"alg":"HS512"},"typ":"Refresh"}`)}},
 		"for the provider":          {"token": {apitest.Sign(t, `{"aud":"`+apitest.AppIssuer+`"}`)}},
@@ -38,7 +40,8 @@ func TestUnverifiableRefreshTokenIsUnsupported(t *testing.T) {
 }
 
 // Anybody who has a token may revoke it, also from a web page of any origin. A client that presents a credential is
-// limited to its grants.
+// limited to its grants. Invalid requests get the responses of RFC 7009, in which a forged or expired token counts as
+// success.
 func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 	t.Parallel()
 	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
@@ -57,6 +60,7 @@ func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 	access, other, refresh, hinted := mint(nil), mint(nil), mint(map[string]any{"typ": "Refresh"}), mint(nil)
 	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-3 * time.Hour)})
 
+	// The cases run in order. One that repeats an earlier revocation stores nothing, and so has no audit line.
 	for _, c := range []struct {
 		name                 string
 		form                 string
@@ -130,9 +134,11 @@ func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 				t.Errorf("%s: the response is %s, want JSON", c.name, text)
 			}
 		}
+		allowsAnyOrigin := res.Header.Get("Access-Control-Allow-Origin") == "*"
+		noStore := res.Header.Get("Cache-Control") == "no-store"
+		hasChallenge, wantChallenge := res.Header.Get("WWW-Authenticate") != "", c.wantStatus == 401
 		if res.StatusCode != c.wantStatus || said.Error != c.wantError ||
-			res.Header.Get("Access-Control-Allow-Origin") != "*" || res.Header.Get("Cache-Control") != "no-store" ||
-			(c.wantStatus == 401) != (res.Header.Get("WWW-Authenticate") != "") {
+			!allowsAnyOrigin || !noStore || hasChallenge != wantChallenge {
 			t.Errorf("%s: POST = %s %s %v, want %d %q with CORS, no-store, and a challenge only for 401",
 				c.name, res.Status, text, res.Header, c.wantStatus, c.wantError)
 		}
@@ -166,7 +172,7 @@ func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 }
 
 // Introspection returns the claims of an active token, only active:false for any other, and 503 if the verdict is
-// unknown.
+// unknown. It needs a valid credential. A "bound" token is tied to its client's key by the claim cnf (DPoP).
 func TestIntrospectionReturnsClaimsOnlyForActiveToken(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {

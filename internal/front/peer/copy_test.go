@@ -15,7 +15,8 @@ func TestLaggingNodeKeepsClientUntilTableIsCopied(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- s.awaitCloseReason(t.Context(), nil, shed) }()
 
-		// Shed the client while large messages keep being sent.
+		// Ask for the disconnect while a copy is running. A copy counts as running as long as a large message is sent
+		// at least every maxCopyPause; lastCopyAt is the time of the last one.
 		close(shed)
 		for range 100 {
 			time.Sleep(maxCopyPause / 2) // virtual time
@@ -25,6 +26,7 @@ func TestLaggingNodeKeepsClientUntilTableIsCopied(t *testing.T) {
 			t.Fatalf("awaitCloseReason returned %v during the copy, want it to wait", <-ended)
 		}
 
+		// No more large messages are sent, so the session ends.
 		if err := <-ended; !errors.Is(err, errLagging) {
 			t.Fatalf("awaitCloseReason after the copy = %v, want %v", err, errLagging)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// A node must use the name in its certificate, and a client may use any. Without TLS the caller is nil, and any name is
-// accepted.
+// A node must use the name in its certificate, and a client may use any, but may not pose as a node. Without TLS the
+// caller is nil, and the name is taken on trust. An empty name is refused.
 func TestNodeMustUseNameInCertificate(t *testing.T) {
 	with := func(role pki.Role) *access.Caller {
 		return new((*access.Credentials)(nil).Certificate(pki.Identity{Cluster: "prod", Role: role, Name: "n1"}))

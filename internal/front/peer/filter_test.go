@@ -22,17 +22,21 @@ func getFilter(f *apitest.Fixture, query string) (*http.Response, string) {
 	return f.Do(r)
 }
 
-// GET /filter sends a Bloom filter of the records without claim values, to a limited number of callers at a time.
+// GET /filter sends a Bloom filter of the records without claim values, to a limited number of callers at a time. It
+// refuses a malformed max_age.
 func TestFilterIsServedToLimitedNumberOfCallers(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	f.Post("Revoke", `{"token":"`+f.Mint(devissuer.Params{Sub: apitest.Canary})+`"}`)
 
+	// max_age=1ms rules out an older cached filter. The response also lists the sets of claim names in use (live
+	// shapes) and the replication logs that the filter covers (origins).
 	res, body := getFilter(f, "?max_age=1ms")
 	if res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != "application/octet-stream" {
 		t.Fatalf("GET /filter = %s: %s, want 200 with application/octet-stream", res.Status, body)
 	}
-	got, err := view.ReadFiltered(strings.NewReader(body), 1<<20)
+	const maxFilterBytes = 1 << 20
+	got, err := view.ReadFiltered(strings.NewReader(body), maxFilterBytes)
 	if err != nil || got.Filter.Meta().Count != 1 || len(got.Live) != 1 || len(got.Origins) == 0 {
 		t.Errorf("ReadFiltered = %+v, %v, want 1 record, 1 live shape and some origins", got, err)
 	}
@@ -43,7 +47,8 @@ func TestFilterIsServedToLimitedNumberOfCallers(t *testing.T) {
 		t.Errorf("GET /filter?max_age=soon = %s: %s, want 400 that names max_age", res.Status, body)
 	}
 
-	// While all download slots are taken, only a brief request is served.
+	// While all download slots are taken, only a request with "brief" is served. It leaves out a large filter, and so
+	// needs no slot.
 	for range cap(f.Server.Peer.Filters) {
 		f.Server.Peer.Filters <- struct{}{}
 	}
@@ -59,7 +64,8 @@ func TestFilterIsServedToLimitedNumberOfCallers(t *testing.T) {
 	}
 }
 
-// Lookup answers only for the node's own fingerprint key, for 1 to 256 whole fingerprints, and once the node is ready.
+// Lookup finds records by their fingerprints, which are keyed hashes of claims. It answers only for the node's own key,
+// for 1 to 256 whole fingerprints, and once the node is ready. GET /filter needs a ready node too.
 func TestLookupNeedsValidRequestAndReadyNode(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -74,6 +80,7 @@ func TestLookupNeedsValidRequestAndReadyNode(t *testing.T) {
 		return res.StatusCode, text
 	}
 
+	// Ask for an arbitrary fingerprint. The response has no records, but says how stale the node is (quorumAge).
 	id := uint64(f.Node.KeyID())
 	fp := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, 1), 2)
 	if code, text := lookup(id, fp); code != http.StatusOK || strings.Contains(text, "records") ||
@@ -92,6 +99,7 @@ func TestLookupNeedsValidRequestAndReadyNode(t *testing.T) {
 		}
 	}
 
+	// Switch to a node that never becomes ready.
 	f = apitest.Start(t, func(c *apitest.Setup) { c.NoRun = true })
 	if code, _ := lookup(id, fp); code != http.StatusServiceUnavailable {
 		t.Errorf("Lookup before the node is ready = %d, want 503", code)

@@ -8,7 +8,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// The staleness that a client reports is capped. A missing or negative one counts as unknown.
+// ViewAge returns the staleness that a client replica has reported, capped at maxViewAge. A missing or negative value
+// counts as unknown.
 func TestReportedAgeIsClamped(t *testing.T) {
 	for _, c := range []struct {
 		ms   *int64

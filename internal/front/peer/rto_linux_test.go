@@ -42,8 +42,8 @@ func minRTO(t *testing.T, local, remote net.Addr) int {
 	return 0
 }
 
-// The server lowers TCP's minimum retransmission timeout (RTO) for the stream of a node, as the dialing node does. For
-// a client, both ends keep the default.
+// Both ends of a replication stream have the same minimum TCP retransmission timeout (RTO). Between nodes it is at most
+// 20 ms. A client dials with the kernel's default, so equality shows that the server has not lowered it.
 func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
@@ -71,7 +71,9 @@ func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
 
 				dialing, accepting := minRTO(t, c.LocalAddr(), c.RemoteAddr()), minRTO(t, c.RemoteAddr(), c.LocalAddr())
 
-				if dialing != accepting || header == peer.HeaderNode && dialing > 20_000 {
+				const maxNodeRTOMicros = 20_000
+				tooHighForNode := header == peer.HeaderNode && dialing > maxNodeRTOMicros
+				if dialing != accepting || tooHighForNode {
 					t.Errorf("minRTO = %d µs (dialer) and %d µs (server), want them equal, and <= 20 ms for nodes",
 						dialing, accepting)
 				}

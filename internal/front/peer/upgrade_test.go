@@ -39,16 +39,16 @@ func finalError(s exchange.Stream) (err error) {
 	return err
 }
 
-// Opening the replication stream by an HTTP/1.1 upgrade needs the same role and name as over gRPC. A rejected caller
-// gets the gRPC error code.
+// A caller may open the replication stream by an HTTP/1.1 upgrade as a node under the name in its certificate, or as a
+// subscriber under any name. The other callers get a gRPC error code.
 func TestUpgradeNeedsSameRoleAndNameAsGRPC(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
 	for _, test := range []struct {
 		role         pki.Role
-		cert         string
-		header, name string
-		want         connect.Code // 0: accepted
+		cert         string       // the name in the caller's certificate
+		header, name string       // whether the caller claims to be a node or a client, and under which name
+		want         connect.Code // the expected error code, or 0 if the upgrade must succeed
 	}{
 		{role: pki.RoleNode, cert: "n2", header: peer.HeaderNode, name: "n2", want: 0},
 		{role: pki.RoleSubscriber, cert: "shop", header: peer.HeaderClient, name: "any", want: 0},
@@ -69,7 +69,9 @@ func TestUpgradeNeedsSameRoleAndNameAsGRPC(t *testing.T) {
 		conn := transport.New(f.Source(t, test.role, test.cert).ClientConfig("n1"), nil)
 		stream, err := dial(t, conn, f.URL, test.header, test.name)
 		_, upgraded := stream.(*exchange.Framed)
-		if upgraded != (test.want == 0) || test.want != 0 && connect.CodeOf(err) != test.want {
+		wantUpgrade := test.want == 0
+		wrongCode := !wantUpgrade && connect.CodeOf(err) != test.want
+		if upgraded != wantUpgrade || wrongCode {
 			t.Errorf("Dial(%+v): upgraded = %t, error = %v, want the code %d (0: an upgrade)",
 				test, upgraded, err, test.want)
 		}
@@ -122,7 +124,8 @@ func TestUpgradedStreamClosesCleanlyFromEitherSide(t *testing.T) {
 	}
 }
 
-// Dial falls back to gRPC if a proxy does not forward the upgrade. A node that lacks the upgrade looks the same.
+// Dial first tries to upgrade an HTTP/1.1 connection, which gives an exchange.Framed stream. If a proxy does not
+// forward the upgrade, Dial falls back to a working gRPC stream.
 func TestDialFallsBackToGRPCWithoutUpgrade(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)

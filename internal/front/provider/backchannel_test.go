@@ -130,15 +130,18 @@ func TestLogoutTokenAcceptsOnlyValidVariants(t *testing.T) {
 				got += " ahead"
 			}
 			_, byUser := l.Requests[0].Match.Get("sub")
-			if byUser != (l.Requests[0].Scope == service.ScopeUser) ||
-				l.Requests[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {
+			scopeFitsMatch := byUser == (l.Requests[0].Scope == service.ScopeUser)
+			cutoffTooFarAhead := l.Requests[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds()
+			if !scopeFitsMatch || cutoffTooFarAhead {
 				t.Errorf("%s: LogoutToken = %+v, want the match's scope and a cutoff that a node accepts", name, l)
 			}
 		} else {
 			got = err.Error()
+
+			// A refusal must neither ask for a retry nor quote the token, whose issuer contains "example".
 			if status, why := statusAndMessage(err); status == http.StatusServiceUnavailable ||
 				strings.Contains(why, "example") {
-				t.Errorf("%s: classify = %d, %q, want a permanent error without claim values", name, status, why)
+				t.Errorf("%s: statusAndMessage = %d, %q, want a permanent error without claims", name, status, why)
 			}
 		}
 		if !strings.HasPrefix(got, c.want) || err == nil && got != c.want {

@@ -53,6 +53,8 @@ const (
 func TestLogoutCutoffFollowsProviderClock(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+
+	// Each function sends a logout of id with the time claims at, and reports whether the node has accepted it.
 	for way, send := range map[string]func(id, at string) bool{
 		"session": func(id, at string) bool {
 			return sendLogoutToken(f, t, `"sid":"`+id+`",`+at) == 200
@@ -69,6 +71,7 @@ func TestLogoutCutoffFollowsProviderClock(t *testing.T) {
 				`{"sid":"`+id+`",`+at+","+logoutEvents+"}")+`"}`).Code == "ok"
 		},
 	} {
+		// ahead is how far the provider's clock is ahead of the node's.
 		for _, ahead := range []time.Duration{-time.Minute, 0, 2 * time.Second, 50 * time.Second} {
 			id := fmt.Sprint("canary-", way, ahead)
 			login := func(d time.Duration) string {
@@ -91,8 +94,9 @@ func TestLogoutCutoffFollowsProviderClock(t *testing.T) {
 	}
 }
 
-// If a provider's clock is a minute ahead, the node cannot revoke up to the logout's time. For a session, it revokes
-// the whole session instead. For a user, it revokes as much as it can and answers 503, so that the provider retries.
+// A node limits how far into the future it revokes tokens, and a logout dated a minute ahead exceeds that limit. For a
+// session, it revokes the whole session instead. For a user, it revokes as much as it can and answers 503, so that the
+// provider retries.
 func TestFastProviderClockRevokesSessionAndRetriesUser(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
@@ -134,6 +138,8 @@ func TestEveryOktaSubjectFormatRevokesUser(t *testing.T) {
 	t.Parallel()
 	const org = "https://org.example"
 	for _, claim := range []string{"", "uid"} {
+		// As at Okta, the organization sends the events, and another issuer signs the tokens. A token has the user's
+		// email address in sub, and an id that begins with "00u" in uid.
 		f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, UserClaim: claim},
 			token.Issuer{Name: org, LogoutFor: []string{apitest.AppIssuer}, LogoutUser: true})
 		gatewayAllows(f, apitest.Sign(t, `{"sub":"0oa-canary"}`)) // the node has seen only a service's token
@@ -155,7 +161,8 @@ func TestEveryOktaSubjectFormatRevokesUser(t *testing.T) {
 	}
 }
 
-// A webhook with the right secret in Authorization revokes its session, and is audited once even if it is repeated.
+// A webhook with the right secret in Authorization revokes its session, and is audited once even if it is repeated. One
+// with a wrong secret gets 401, and other sessions stay active.
 func TestWebhookWithSharedSecretRevokesSession(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{Provider: "supabase"}})
@@ -186,6 +193,8 @@ func TestWebhookWithSharedSecretRevokesSession(t *testing.T) {
 func TestWebhookFailsIfOneEventMatchesNoToken(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
+
+	// The only token that the node checks has no sid. It concludes that the session event below cannot match any token.
 	raw := apitest.Sign(t, `{"sub":"canary",`+issuedAt(-time.Minute)+`}`)
 	if !gatewayAllows(f, raw) {
 		t.Fatal("the gateway refuses a token before the webhook, want it allowed")
@@ -238,14 +247,24 @@ func TestKeycloakEventsAndActionsRevokeTokens(t *testing.T) {
 		}
 		return nil
 	})
-	if passes(realm, "ann", "web", -time.Minute) || passes(realm, "bob", "web", -time.Hour) {
-		t.Error("the gateway allows a token from before its event, want it refused")
-	}
-	if !passes(realm, "ann", "web", 0) || !passes(realm, "bob", "web", -time.Minute) ||
-		!passes(apitest.AppIssuer, "ann", "web", -time.Hour) {
-		t.Error("the gateway refuses a later token or one of another issuer, want them allowed")
+	for _, c := range []struct {
+		issuer, user string
+		age          time.Duration
+		wantAllowed  bool
+	}{
+		{issuer: realm, user: "ann", age: time.Minute, wantAllowed: false},
+		{issuer: realm, user: "bob", age: time.Hour, wantAllowed: false},
+		{issuer: realm, user: "ann", age: 0, wantAllowed: true},
+		{issuer: realm, user: "bob", age: time.Minute, wantAllowed: true},
+		{issuer: apitest.AppIssuer, user: "ann", age: time.Hour, wantAllowed: true},
+	} {
+		if got := passes(c.issuer, c.user, "web", -c.age); got != c.wantAllowed {
+			t.Errorf("gatewayAllows(%s of %s, issued %s ago) = %t, want %t",
+				c.user, c.issuer, c.age, got, c.wantAllowed)
+		}
 	}
 
+	// The audit log names the realm as the author.
 	l := f.AuditOf("write")[1]
 	if l["who"] != "issuer:"+realm || l["method"] != "keycloak-events" || l["target"] != "match" {
 		t.Errorf("the audited write is %v, want a match by the realm, with the method keycloak-events", l)
@@ -293,6 +312,7 @@ func TestDisabledSignalsStreamIsReported(t *testing.T) {
 		t.Fatalf("POST stream-updated = %d, want 202", got)
 	}
 
+	// An alert fires only while the counter of unread events rises, so the one message must raise it more than once.
 	wait.ForSuccess(t, 20*time.Second, "the status says so, and the metric of the alert keeps rising", func() error {
 		text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "").Body.String()
 		if !regexp.MustCompile(`outcome="unread"} ([2-9]|\d\d)`).MatchString(text) {
@@ -306,7 +326,7 @@ func TestDisabledSignalsStreamIsReported(t *testing.T) {
 	})
 }
 
-// A logout counts as carried out only if it can match a token.
+// The node's status counts a provider's logout as "carried out" only if it can match a token.
 func TestLogoutMatchingNoTokenDoesNotCountAsDone(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})

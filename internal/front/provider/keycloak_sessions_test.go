@@ -52,7 +52,9 @@ func TestEventEndsSessions(t *testing.T) {
 		web, api         = "session:s client:web; ", "session:s client:api; "
 	)
 
-	// before lists the user's earlier events, each as "TYPE session client [refresh token type]".
+	// before lists the user's earlier events, each as "TYPE session client [refresh token type]". event is an admin
+	// event if it has a path, and otherwise one more user event. want lists what it revokes: the user u, the whole
+	// session s, or the tokens of one client (web or api) in that session.
 	for _, c := range []struct{ before, event, want string }{
 		{"LOGIN s web, CODE_TO_TOKEN s web, LOGIN t app", deleted, user + session + "session:t; "},
 		{"IMPERSONATE s account", deleted, user + session},
@@ -92,7 +94,8 @@ func TestEventEndsSessions(t *testing.T) {
 	}
 }
 
-// A password reset is postponed until its second is over, so that a login in that second can be exempted. A user's
+// A token's iat has whole seconds, so it cannot tell a login just after a password reset from one just before. The
+// reset is therefore postponed until its second is over, and then exempts the sessions that began after it. A user's
 // deletion is applied at once.
 func TestPasswordResetExemptsLaterLoginInSameSecond(t *testing.T) {
 	t.Parallel()
@@ -124,8 +127,9 @@ func TestPasswordResetExemptsLaterLoginInSameSecond(t *testing.T) {
 	}
 }
 
-// A session that was found in the saved logins may go on after a password reset. So it gets a cutoff and is not revoked
-// entirely, even if Keycloak's clock is far ahead.
+// An inferred session is one that an event does not name, but that was found in Keycloak's saved logins. It may go on
+// after the event, so only its tokens up to a cutoff time are revoked. That holds even if Keycloak's clock is an hour
+// ahead, which would get a named session revoked entirely.
 func TestInferredSessionGetsCutoff(t *testing.T) {
 	t.Parallel()
 	_, policy := verifier(t, issuer("https://id.example"))
@@ -136,8 +140,9 @@ func TestInferredSessionGetsCutoff(t *testing.T) {
 	}
 }
 
-// If Keycloak's login lookups time out, all deleted users are still revoked. Only two requests are made, the first
-// lookup and its retry, and the other events skip theirs.
+// For a deleted user, the node looks up the user's logins in Keycloak to find the sessions. If those lookups time out,
+// all deleted users are still revoked. Only two requests are made, the first lookup and its retry, and the other events
+// skip theirs.
 func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, validSecret)
@@ -157,6 +162,8 @@ func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
 func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, validSecret)
+
+	// w.now is a whole second, in milliseconds. All three events fall within that second.
 	at := w.now + 300
 	w.addAdminEvent(at, resetPassword, "")
 	w.addAdminEvent(at-1, "DELETE USER users/other", "")
@@ -182,6 +189,9 @@ func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 func TestRevokedAccessTokenDetachesClients(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, validSecret)
+
+	// The client api joins the online session s by token exchange, and has the offline session t. Then the exchanged
+	// token is revoked.
 	for n, event := range []string{"LOGIN s web", "TOKEN_EXCHANGE s api Refresh", "LOGIN t api Offline"} {
 		w.addUserEvent(w.now-9+int64(n), event)
 	}
@@ -204,6 +214,8 @@ func TestNewEventOvertakesSlowLookups(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatcher(t, validSecret)
+
+		// Queue five deletions, each of which needs a slow lookup, and apply them for one round.
 		w.lookupTime = pollInterval * 2 / 3
 		for n := range int64(5) {
 			w.addAdminEvent(w.now-n, fmt.Sprint("DELETE USER users/", n), "")
@@ -211,13 +223,14 @@ func TestNewEventOvertakesSlowLookups(t *testing.T) {
 		_ = w.r.poll(t.Context(), w.now, w.lifetime)
 		more := w.r.apply(t.Context(), func([]target, error) bool { return true })
 
+		// Add a new event, and record how many lookups were made before its user is revoked.
 		w.addAdminEvent(w.now+1, "DELETE USER users/new", "")
 		waited := 0
 		w.r.revokeEarly = func([]target) { waited = w.lookups }
 		list, err := w.pollAfter(t, pollInterval)
 		// Two of the five lookups use up the first round. The second round has the other three events and the new one.
 		if !more || waited != 2 || len(list) != 4 || err != nil {
-			t.Errorf("more: %t, the new event waited for %d lookups, targets %q, %v; want true, 2, 4 targets",
+			t.Errorf("apply = %t; the next poll began after %d lookups and revokes %q, %v; want true, 2 and 4 targets",
 				more, waited, describeTargets(list), err)
 		}
 	})
@@ -278,6 +291,8 @@ func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 // Polling goes on if Keycloak fails every query for one event type, even if the realm's settings list that type.
 func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 	t.Parallel()
+
+	// Each key is the event type that Keycloak lacks, and its value is the health condition that the node must report.
 	for lacks, want := range map[string]string{
 		sessionDeletedEvent: "old_keycloak", "USER_DISABLED_BY_PERMANENT_LOCKOUT": "",
 	} {
@@ -317,6 +332,8 @@ func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 // nevertheless.
 func TestPostponedEventRevokesEarlierSessionsAtOnce(t *testing.T) {
 	t.Parallel()
+
+	// Within one second, the user logs in, has the password reset, and logs in again. Times are in milliseconds.
 	w := newWatcher(t, validSecret)
 	w.addUserEvent(w.now+100, "LOGIN before web")
 	w.addAdminEvent(w.now+200, resetPassword, "")
@@ -329,6 +346,8 @@ func TestPostponedEventRevokesEarlierSessionsAtOnce(t *testing.T) {
 		w.r.apply(t.Context(), func([]target, error) bool { return true })
 	}
 
+	// The user is revoked up to the previous second, and the earlier session up to the reset. The second poll repeats
+	// neither these revocations nor the lookup.
 	want := []target{{until: w.now - 1, user: "u"}, {until: w.now + 200, session: "before", inferred: true}}
 	if !slices.Equal(revokedEarly, want) || !w.r.hasPostponed || w.lookups != 1 {
 		t.Errorf("two polls revoke %+v after %d lookups (waiting: %t), want %+v after one, and waiting",

@@ -10,8 +10,8 @@ import (
 func TestKeycloakActionRevokesClientOrSessions(t *testing.T) {
 	v, policy := verifier(t, issuer("https://id.example/realms/shop"))
 	start := fmt.Sprintf(`{"id":"1","expiration":%d,"resource":"shop",`, noon.Unix()+30)
-	// Each key is the end of an action's JSON, in which HOUR is the time an hour ago. Each value is the result of
-	// describeLogout, or the beginning of the error.
+	// Each key is the end of an action's JSON, in which HOUR is the time an hour ago. Each value is the revoked claim
+	// with its cutoff relative to now, "" if nothing is revoked, or the beginning of the error.
 	for rest, want := range map[string]string{
 		`"action":"LOGOUT","notBefore":HOUR}`:                           "client_id:shop -1h0m0s",
 		`"action":"PUSH_NOT_BEFORE","notBefore":HOUR}`:                  "client_id:shop -1h0m0s",
@@ -28,8 +28,9 @@ func TestKeycloakActionRevokesClientOrSessions(t *testing.T) {
 
 		report.Issuer = "https://id.example" // describeLogout omits this issuer
 		l, err := keycloakActionLogout(report, policy, noon.UnixMilli())
-		if got := describeLogout(t, l, err); got != want &&
-			(err == nil || want == "" || !strings.HasPrefix(got, want)) {
+		got := describeLogout(t, l, err)
+		isWantedError := err != nil && want != "" && strings.HasPrefix(got, want)
+		if got != want && !isWantedError {
 			t.Errorf("keycloakActionLogout(%s) = %q, want %q", rest, got, want)
 		}
 	}

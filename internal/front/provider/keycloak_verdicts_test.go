@@ -45,11 +45,16 @@ func TestEventTellsLoginsInSameSecondApart(t *testing.T) {
 					t.Errorf("Check(%s) = %s, want %s", claims, got, verdict)
 				}
 			}
+
+			// A token's sub may be the user's id, a pseudonym for one client ("pairwise"), or absent. The sessions
+			// "before" and "after" began before and after the event.
 			for _, sub := range []string{`"u"`, `"pairwise"`, `null`} {
 				checkVerdict("REVOKED", sub, "before", second)
 				checkVerdict("ACTIVE", sub, "before", second+1)
 				checkVerdict(laterLoginVerdict, sub, "after", second)
 			}
+
+			// A session whose login Keycloak has not saved is revoked by its user.
 			checkVerdict("REVOKED", `"u"`, "unsaved", second)
 			// Even in the exempt session, a token from before the event's second is revoked.
 			checkVerdict("REVOKED", `"u"`, "after", second-1)

@@ -20,7 +20,8 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// A logout token revokes its session or its user, and is audited and counted. Sending it again changes nothing.
+// A logout token revokes its session or its user, and is audited and counted. Sending it again changes nothing. Other
+// tokens, other methods and oversized forms are refused.
 func TestBackchannelLogoutRevokesSessionOrUser(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -93,16 +94,20 @@ func TestBackchannelLogoutRevokesSessionOrUser(t *testing.T) {
 		}
 	}
 
+	// The audit log names the issuer, and the address from which SendForm pretends to call.
 	for _, l := range f.AuditOf("write") {
 		if l["who"] != "issuer:"+devissuer.Name || l["from"] != "203.0.113.9:443" {
 			t.Errorf("the audited write is %v, want the provider's issuer and address", l)
 		}
 	}
+
+	// The metrics count the six cases above.
 	if text := f.ServeFrom("GET", apitest.LocalAddr, "localhost", "/metrics", "", "Authorization", "Bearer "+apitest.TokenOf("reader")).Body.String(); !strings.Contains(text, `revokd_api_requests_total{code="ok",method="/logout/backchannel"} 4`) ||
 		!strings.Contains(text, `revokd_provider_logouts_total{outcome="refused"} 2`) {
 		t.Errorf("GET /metrics = %s, want 4 successful requests and 2 refused logouts", text)
 	}
 
+	// Only a POST of limited size is accepted.
 	if w := f.ServeFrom("GET", apitest.LocalAddr, "localhost", provider.BackchannelPath, ""); w.Code != 405 {
 		t.Errorf("GET %s = %d, want 405", provider.BackchannelPath, w.Code)
 	}
@@ -120,6 +125,7 @@ func TestLogoutCanBeRetriedAfterDiskFailure(t *testing.T) {
 	})
 	form := url.Values{"logout_token": {f.LogoutToken(devissuer.Params{Sub: "canary"})}}
 
+	// While On is set, the disk fails writes.
 	disk.On.Store(true)
 	if res, _ := f.SendForm(provider.BackchannelPath, form); res.StatusCode != 503 ||
 		res.Header.Get("Retry-After") == "" {
@@ -133,6 +139,8 @@ func TestLogoutCanBeRetriedAfterDiskFailure(t *testing.T) {
 		}
 		return nil
 	})
+
+	// The fake clock has not moved, so the logout covers a token that is minted now.
 	sameSecond := f.Mint(devissuer.Params{Sub: "canary"})
 	if r := f.Post("Check", `{"token":"`+sameSecond+`"}`); r.Field("verdict") != "VERDICT_REVOKED" {
 		t.Errorf("Check after the retry = %s, want VERDICT_REVOKED", r.Field("verdict"))
@@ -161,6 +169,8 @@ func TestSessionLogoutNeedsSIDInTokensOrLogoutUser(t *testing.T) {
 		f := apitest.Start(t, func(s *apitest.Setup) {
 			s.Issuer = func(i *token.Issuer) { i.LogoutUser = c.logoutUser }
 		})
+
+		// From this check, the node learns that access tokens have no sid.
 		raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
 		if r := f.Post("Check", `{"token":"`+raw+`"}`); r.Field("verdict") != "VERDICT_ACTIVE" {
 			t.Fatalf("Check before the logout = %v, want VERDICT_ACTIVE", r)
@@ -176,9 +186,9 @@ func TestSessionLogoutNeedsSIDInTokensOrLogoutUser(t *testing.T) {
 			kinds, said = kinds+n.GetKind()+" ", said+n.GetMessage()
 		}
 		verdict := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict")
-		if kinds+verdict != c.want || !strings.Contains(said, c.advice) ||
-			strings.Contains(said, setting) != (c.advice == setting) {
-			t.Errorf("notes and verdict are %q with the text %q, want %q with the advice %q",
+		namesSetting, wantSetting := strings.Contains(said, setting), c.advice == setting
+		if kinds+verdict != c.want || !strings.Contains(said, c.advice) || namesSetting != wantSetting {
+			t.Errorf("Status notes and Check verdict = %q with the text %q, want %q with the advice %q",
 				kinds+verdict, said, c.want, c.advice)
 		}
 	}
@@ -190,6 +200,9 @@ func TestRevokeAcceptsLogoutTokenWithoutOptions(t *testing.T) {
 	f := apitest.Start(t)
 	raw := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1"})
 	l := f.LogoutToken(devissuer.Params{Sub: "canary-ann", Sid: "canary-1"})
+
+	// The calls run in order. want is the kind of error, the outcome or the verdict. Check refuses the logout token for
+	// its type, and a repeated revocation is "covered" by the first.
 	for _, c := range []struct{ method, body, want string }{
 		{"Revoke", `{"token":"` + l + `","scope":"SCOPE_SUBJECT"}`, "conflict"},
 		{"Revoke", `{"token":"` + l + `","expiresAt":"2026-11-03T00:00:00Z"}`, "conflict"},
@@ -211,6 +224,7 @@ func TestRevokeAcceptsLogoutTokenWithoutOptions(t *testing.T) {
 }
 
 // A Universal Logout by email address revokes the tokens with that email claim. If tokens have none, it gets 422.
+// Without a bearer token, it gets 401.
 func TestUniversalLogoutRevokesByEmailClaim(t *testing.T) {
 	t.Parallel()
 	const address = "https://shop.example/global-token-revocation"
@@ -235,9 +249,9 @@ func TestUniversalLogoutRevokesByEmailClaim(t *testing.T) {
 		if claim != "email" {
 			want, verdict = 422, "VERDICT_ACTIVE"
 		}
-		for range 2 { // a repeated request gets the same response
+		for attempt := 1; attempt <= 2; attempt++ { // a repeated request gets the same response
 			if w := f.ServeFrom("POST", "203.0.113.9:443", "shop.example", provider.UniversalPath, body, "Authorization", bearer); w.Code != want {
-				t.Errorf("address in the claim %s: logout = %d %s, want %d", claim, w.Code, w.Body, want)
+				t.Errorf("address in the claim %s: logout %d = %d %s, want %d", claim, attempt, w.Code, w.Body, want)
 			}
 		}
 
@@ -277,14 +291,16 @@ func TestAccountDisabledSignalRevokesUser(t *testing.T) {
 		}
 	}
 
+	// The event account-disabled was sent twice, but is audited once.
 	if lines := f.AuditOf("write"); len(lines) != 1 || lines[0]["outcome"] != "revoked" ||
 		lines[0]["who"] != "issuer:"+apitest.AppIssuer {
 		t.Errorf("the audited writes are %v, want one revocation by the issuer", lines)
 	}
 }
 
-// An event whose id looks unlike all tokens seen so far gets an error, but is stored anyway: a node that has just
-// started has seen few tokens.
+// A node remembers the formats of the ids in the tokens that it checks, such as number or UUID. A Shared Signals event
+// with an id of another format gets an error, because it probably matches no token. It is stored anyway, because a node
+// that has just started has checked few tokens.
 func TestSignalWithUnseenIDFormatFailsButIsStored(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret.txt")

@@ -23,6 +23,8 @@ func TestRevocationOutlastsTemporarilyLoweredLifetime(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
+	// These tokens have no exp, so the maximum lifetime alone decides how long they are accepted.
 	signaled, revoked := apitest.Sign(t, `{"jti":"key-1","exp":null}`), apitest.Sign(t, `{"jti":"key-2","exp":null}`)
 
 	// While the lifetime is an hour, revoke one token by a Shared Signals event and the other through the API.

@@ -92,6 +92,9 @@ func TestWriteAppliesToAllNamesOfIssuer(t *testing.T) {
 		} {
 			t.Run(setup+"/"+way, func(t *testing.T) {
 				f := apitest.WithIssuers(t, c.entries...)
+
+				// sign returns an hour-old token. The hex digits make its session id look random, so that the node
+				// takes it as unique.
 				sign := func(iss, user, session string) string {
 					s := f.Node.Policy().Settings(iss)
 					return apitest.Sign(t, fmt.Sprintf(
@@ -128,10 +131,13 @@ func TestCutoffLastsForLongestLivedIssuerName(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: idTokenIssuer, MaxTokenLifetime: time.Hour},
 		token.Issuer{Name: cookieIssuer, MaxTokenLifetime: 14 * 24 * time.Hour})
+
+	// Revoke ann's tokens that are older than two days, and log bob out now. Both writes name the issuer of ID tokens.
 	confirmedWrite(f, "Revoke", fmt.Sprintf(`"who":{"issuer":%q,"user":"ann"},"issuedBefore":%q`,
 		idTokenIssuer, apitest.Noon.Add(-48*time.Hour).Format(time.RFC3339)))
 	sendLogoutToken(f, t, `"iss":"`+idTokenIssuer+`","sub":"bob"`)
 
+	// Check cookies that are three days old. The user cy was not revoked.
 	for user, wantAllowed := range map[string]bool{"ann": false, "bob": false, "cy": true} {
 		raw := apitest.Sign(t, fmt.Sprintf(`{"iss":%q,"sub":%q,%s}`, cookieIssuer, user, issuedAt(-72*time.Hour)))
 		if gatewayAllows(f, raw) != wantAllowed {
@@ -140,9 +146,12 @@ func TestCutoffLastsForLongestLivedIssuerName(t *testing.T) {
 	}
 }
 
-// If all issuers share one user pool, a writer need not name one. A grant's tenant limits the write under each of them.
+// Issuers with the same user pool have the same users. If all issuers share one pool, a writer need not name an issuer.
+// A grant for one tenant at the issuer a also applies at b, which has the tenant in the claim "firm".
 func TestGrantAppliesToAllNamesOfIssuer(t *testing.T) {
 	t.Parallel()
+
+	// otherTenant says whether ann stays active in a tenant other than acme.
 	for grants, otherTenant := range map[string]bool{"": false, ", grants: [{iss: a, tenant_id: acme}]": true} {
 		f := apitest.Start(t, func(c *apitest.Setup) {
 			c.Issuer = func(i *token.Issuer) { i.Name, i.UserPool = "a", "shop" }
@@ -174,6 +183,8 @@ func TestGrantAppliesToAllNamesOfIssuer(t *testing.T) {
 // for one session or token does not.
 func TestUserWriteWarnsOfRelatedIssuerLeftOut(t *testing.T) {
 	t.Parallel()
+
+	// Each key is a part of the note, which says why the two issuers seem related.
 	for why, entries := range map[string][]token.Issuer{
 		"same key":             {{Name: "a"}, {Name: "b", UserPool: "shop"}},
 		"differs only in case": {{Name: "a", UserPool: "shop"}, {Name: "b", UserPool: "Shop"}},
@@ -192,7 +203,8 @@ func TestUserWriteWarnsOfRelatedIssuerLeftOut(t *testing.T) {
 			{"Revoke", raw}: false,
 		} {
 			answer := confirmedWrite(f, request.method, request.fields)
-			if strings.Contains(answer, "other_issuer") != want || want && !strings.Contains(answer, why) {
+			hasNote, givesReason := strings.Contains(answer, "other_issuer"), strings.Contains(answer, why)
+			if hasNote != want || want && !givesReason {
 				t.Errorf("%s = %s, want an other_issuer note with %q: %t", request.method, answer, why, want)
 			}
 		}

@@ -6,7 +6,9 @@ import (
 	"testing"
 )
 
-// A receiver is given exactly the headers in its route's ProofHeaders, which are those that a sidecar proxy forwards.
+// A route's ProofHeaders are the headers that authenticate a provider's message, and the ones that a sidecar forwards.
+// authHeadersOf keeps exactly those, so a message is treated the same with and without a sidecar. They include
+// Authorization and the webhook signatures.
 func TestReceiversSeeOnlyForwardedHeaders(t *testing.T) {
 	for _, route := range new(Front).Routes() {
 		h := http.Header{"Unlisted-Signature": {"x"}}

@@ -261,6 +261,7 @@ func TestAdminEventsRevokeAffectedTokens(t *testing.T) {
 }
 
 // If an event does not say whose tokens it invalidates, the node finds them in the logins from before the event.
+// Keycloak may have deleted older logins, so many cases also expect an error that warns the operator.
 func TestAffectedSessionsAreFoundInLoginEvents(t *testing.T) {
 	t.Parallel()
 	const ann, bob = "session:ann-offline client:app; ", "session:bob-offline client:cli; "
@@ -340,6 +341,8 @@ func TestAffectedSessionsAreFoundInLoginEvents(t *testing.T) {
 		{event: "DELETE GROUP default-groups/g", want: ""},
 		{event: "UPDATE CLIENT clients/c", representation: `{"serviceAccountsEnabled":false}`, want: "user:former; "},
 	} {
+		// Every case has the same saved logins. "brokered" came through the external identity provider "up", and
+		// "former" and "next" are service accounts of the client app.
 		w := newWatcher(t, validSecret)
 		w.clients = `[{"id":"c","clientId":"app"}]`
 		for _, login := range []struct {
@@ -379,7 +382,9 @@ func describeTargets(list []target) (text string) {
 	return text
 }
 
-// An event that needs a client's name is retried if the list of clients cannot be read, except after 403 or 404.
+// Admin events name a client by an internal id, which the node looks up in Keycloak's list of clients. If that list
+// cannot be read, the poll returns errLookupFailed, which marks a temporary failure. After 403 or 404, it returns the
+// event's final error instead.
 func TestEventIsRetriedIfClientListFailsTemporarily(t *testing.T) {
 	t.Parallel()
 	for event, final := range map[string]error{
@@ -408,10 +413,13 @@ func TestReusedAuthorizationCodeRevokesItsClient(t *testing.T) {
 		"web": "session:s client:web; ", "thief": "session:s client:app; session:s client:web; ",
 	} {
 		w := newWatcher(t, validSecret)
+
+		// The session s has tokens at the clients web and app.
 		for _, client := range []string{"web", "app"} {
 			w.add(fmt.Sprintf(`{"time":%d,"type":"CODE_TO_TOKEN","sessionId":"s","clientId":%q}`, w.now, client))
 		}
 
+		// Keycloak reports the reuse of a code as this error.
 		w.add(fmt.Sprintf(
 			`{"time":%d,"type":"CODE_TO_TOKEN_ERROR","error":"invalid_code","sessionId":"s","clientId":%q}`, w.now, by))
 		if list, err := w.pollAfter(t, time.Second); describeTargets(list) != want || err != nil {
@@ -446,6 +454,8 @@ func TestIncompleteOrHarmlessUserEventsRevokeNothing(t *testing.T) {
 // yet.
 func TestSignUpStepsRevokeNothing(t *testing.T) {
 	t.Parallel()
+
+	// event returns a step that saves an event of the user, at milliseconds after the sign-up step.
 	event := func(kind string, at int64, rest string) func(*watcher) {
 		return func(w *watcher) { w.add(fmt.Sprintf(`{"time":%d,"type":%q,"userId":"u"%s}`, w.now+at, kind, rest)) }
 	}
@@ -505,7 +515,7 @@ func TestSignUpStepsRevokeNothing(t *testing.T) {
 }
 
 // Each event is applied exactly once, although events arrive late, in bursts and between pages, writes fail, and the
-// service account's token expires.
+// service account's token expires. Once idle, a poll reads only one page.
 func TestPollAppliesEachEventOnce(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
@@ -533,6 +543,7 @@ func TestPollAppliesEachEventOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.r.apply(t.Context(), func(list []target, _ error) bool {
+				// Returning false reports a failed write, so the event must be offered again.
 				if !calm && random.IntN(50) == 0 {
 					return false
 				}
@@ -575,8 +586,8 @@ func TestBacklogIsReadOnce(t *testing.T) {
 	}
 }
 
-// A poll's error names a failed login, or the realm setting that must be changed. The time with a wrong setting is
-// recorded as a gap.
+// A poll's error names a failed login, or the realm setting that must be changed. The period with a wrong setting is
+// recorded as a gap: a time whose events may be lost.
 func TestPollSaysWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	_, err := newWatcher(t, "canary").pollAfter(t, 0)
@@ -584,6 +595,7 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 		t.Errorf("poll with a wrong secret = %v, want a failed login with status 401", err)
 	}
 
+	// Each key is a setting to break, and its value is what the error must call it.
 	for setting, want := range map[string]string{
 		"adminEventsEnabled": "Admin events", "adminEventsDetailsEnabled": "Include representation",
 		"eventsEnabled": "User events", "enabledEventTypes": "LOGOUT",
@@ -616,7 +628,9 @@ func TestDefaultSettingsLeaveOptionalTypesUnsaved(t *testing.T) {
 	}
 }
 
-// A gap is recorded if events may have expired unread or were not saved, and not for a mere outage or restart.
+// A gap is a period whose Keycloak events the node may have missed. One is recorded if events may have expired unread
+// or were not saved, and not for a mere outage or restart, each of which lasts an hour here. want is its reason, or ""
+// if there must be none.
 func TestGapIsRecordedOnlyIfEventsMayBeLost(t *testing.T) {
 	t.Parallel()
 	outage := func(t *testing.T, w *watcher) {
@@ -699,11 +713,13 @@ func TestGapIsRecordedOnlyIfEventsMayBeLost(t *testing.T) {
 // A realm's state reads back from its file. An empty or damaged file, or one of another version, gives the zero state.
 func TestStateFileRoundTrip(t *testing.T) {
 	t.Parallel()
-	path, want := stateFile(t.TempDir()+"/new", "https://id.example"), gap{1, 2, reasonEventsNotSaved}
+	path := stateFile(t.TempDir()+"/new", "https://id.example") // write must create the directory
+	want := gap{From: 1, To: 2, Why: reasonEventsNotSaved}
 	if err := (realmState{Gap: want}).write(path); err != nil || readState(path).Gap != want {
 		t.Fatalf("write = %v, then readState = %v, want the gap %v", err, readState(path), want)
 	}
 
+	// The second text is damaged because "off" must be a boolean.
 	for _, text := range []string{"", `{"version":1,"gap":{"to":2},"off":7}`, `{"version":2,"gap":{"to":2}}`} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil || readState(path).Gap != (gap{}) {
 			t.Errorf("readState of %q = %v (writing it: %v), want the zero state", text, readState(path), err)

@@ -19,7 +19,7 @@ func TestRecordedEventsRevokeWhatKeycloakRejects(t *testing.T) {
 	}
 
 	type verdict struct {
-		Way     string
+		Way     string // what was done in Keycloak, as a name for the case
 		Revoked bool
 		Token   struct {
 			Sub, Sid, Azp, JTI string
@@ -46,9 +46,11 @@ func TestRecordedEventsRevokeWhatKeycloakRejects(t *testing.T) {
 			c := v.Token
 			got := slices.ContainsFunc(targets, func(t target) bool {
 				fits := func(wanted, value string) bool { return wanted == "" || wanted == value }
-				return c.IAT*1000 <= t.until && fits(t.user, c.Sub) && fits(t.username, c.Username) &&
-					fits(t.session, c.Sid) && fits(t.client, c.Azp) && fits(t.jti, c.JTI) &&
-					(c.Sid == "" || !slices.Contains(t.exemptSessions[:], c.Sid))
+				issuedInTime := c.IAT*1000 <= t.until
+				idsMatch := fits(t.user, c.Sub) && fits(t.username, c.Username) &&
+					fits(t.session, c.Sid) && fits(t.client, c.Azp) && fits(t.jti, c.JTI)
+				exempt := c.Sid != "" && slices.Contains(t.exemptSessions[:], c.Sid)
+				return issuedInTime && idsMatch && !exempt
 			})
 			if got != v.Revoked {
 				t.Errorf("%s: the token %+v is revoked: %t, want %t", v.Way, c, got, v.Revoked)

@@ -11,12 +11,15 @@ import (
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
-// A stream that its transmitter stops is reported as missed events, until a later message arrives.
+// If a provider pauses or disables its Shared Signals stream, the node reports that events are missed, until a newer
+// message arrives. The report never quotes the provider's text, here "canary".
 func TestStoppedStreamIsReportedUntilNewerMessage(t *testing.T) {
 	const updated, verification = "stream-updated", "verification"
 	var log strings.Builder
 	v, _ := verifier(t, issuer("https://id.example"))
 	s := newLogoutStats(nil, time.Now, hclog.New(&hclog.LoggerOptions{Output: &log}))
+
+	// The messages arrive in this order. iatOffset is a message's iat in seconds after now.
 	for _, c := range []struct {
 		name           string
 		iatOffset      int64

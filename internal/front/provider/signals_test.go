@@ -30,6 +30,7 @@ func TestSignalsRevokeTheirSubject(t *testing.T) {
 		return fmt.Sprintf(`{"iss":"https://id.example","jti":"j","aud":"any","iat":%d,"sub_id":%s,"events":{"https://schemas.openid.net/secevent/%s":{"event_timestamp":%d%s}}}`, noon.Unix(), subject, event, hour, more)
 	}
 
+	// A cutoff is the last millisecond of the event's second, hence "%d999". A single token is revoked without one (0).
 	for name, c := range map[string]struct {
 		header, claims string
 		want           string // the match and its cutoff, or the beginning of the error
@@ -159,7 +160,8 @@ func TestSignalsRevokeTheirSubject(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		}
-		if got != c.want && (err == nil || !strings.HasPrefix(got, c.want)) {
+		isWantedError := err != nil && strings.HasPrefix(got, c.want)
+		if got != c.want && !isWantedError {
 			t.Errorf("%s: signalsLogout = %s, want %s", name, got, c.want)
 		}
 	}
@@ -181,8 +183,10 @@ func TestSignalsResponsesFollowRFC8935(t *testing.T) {
 	} {
 		w := httptest.NewRecorder()
 		answerSignals(w, c.err)
+		hasLanguage, wantLanguage := w.Header().Get("Content-Language") != "", w.Code == 400
+		successHasBody := w.Code == 202 && w.Body.Len() > 0
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.body) ||
-			(w.Code == 400) != (w.Header().Get("Content-Language") != "") || w.Code == 202 && w.Body.Len() > 0 {
+			hasLanguage != wantLanguage || successHasBody {
 			t.Errorf("answerSignals(%v) = %d %v %s, want %d with %q, and Content-Language only with 400",
 				c.err, w.Code, w.Header(), w.Body, c.status, c.body)
 		}

@@ -18,6 +18,8 @@ import (
 // out.
 func TestUniversalLogoutRevokesOnlyPermittedIssuers(t *testing.T) {
 	const address = "https://shop.example/global-token-revocation"
+
+	// org may log out the users of api, and self only its own. silent has no LogoutAddress, and so may log out nobody.
 	org, api, self := issuer("https://org.example"), issuer("https://api.example"), issuer("https://self.example")
 	org.LogoutAddress = address
 	org.LogoutFor = []string{api.Name}
@@ -32,7 +34,7 @@ func TestUniversalLogoutRevokesOnlyPermittedIssuers(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		header, claims, body string
-		want                 string
+		want                 string // the claims of each revocation, or the beginning of the error
 	}{
 		"by e-mail, for another issuer": {
 			header: jwt,
@@ -168,9 +170,9 @@ func TestUniversalLogoutMapsErrorsToStatuses(t *testing.T) {
 	} {
 		w := httptest.NewRecorder()
 		answerNoContent(w, c.err)
-		if w.Code != c.status || (w.Code == 503) != (w.Header().Get("Retry-After") != "") ||
-			(w.Code == 401) != (w.Header().Get("WWW-Authenticate") != "") {
-			t.Errorf("answerPlain(%v) = %d %v, want %d, with Retry-After for 503 and WWW-Authenticate for 401",
+		hasRetryAfter, hasChallenge := w.Header().Get("Retry-After") != "", w.Header().Get("WWW-Authenticate") != ""
+		if w.Code != c.status || hasRetryAfter != (c.status == 503) || hasChallenge != (c.status == 401) {
+			t.Errorf("answerNoContent(%v) = %d %v, want %d, with Retry-After for 503 and WWW-Authenticate for 401",
 				c.err, w.Code, w.Header(), c.status)
 		}
 	}

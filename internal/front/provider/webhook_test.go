@@ -87,7 +87,8 @@ func TestWebhookSenderIsFoundBySecret(t *testing.T) {
 			"nothing": {header: http.Header{}, body: body, wantOK: false},
 		} {
 			got, err := signatureOf(c.header).sender([]*token.Issuer{{}, other, ours}, []byte(c.body))
-			if c.wantOK && got != ours || !c.wantOK && !errors.Is(err, errWebhookSecret) {
+			authenticated, refused := got == ours, errors.Is(err, errWebhookSecret)
+			if c.wantOK && !authenticated || !c.wantOK && !refused {
 				t.Errorf("secret %q, %s: sender = %v, %v, want it authenticated: %t", saved, name, got, err, c.wantOK)
 			}
 		}
@@ -179,8 +180,9 @@ func TestWebhookEventsMapToRevocations(t *testing.T) {
 	for _, c := range webhookEvents {
 		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping]}
 		l, err := webhookLogout(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
-		if got := describeLogout(t, l, err); got != c.want &&
-			(err == nil || c.want == "" || !strings.HasPrefix(got, c.want)) {
+		got := describeLogout(t, l, err)
+		isWantedError := err != nil && c.want != "" && strings.HasPrefix(got, c.want)
+		if got != c.want && !isWantedError {
 			t.Errorf("webhookLogout(%s, %s) = %q, want %q", c.mapping, c.body, got, c.want)
 		}
 	}
@@ -189,6 +191,9 @@ func TestWebhookEventsMapToRevocations(t *testing.T) {
 // With "logout": "user", the end of a session revokes all tokens of its user, if the event names one.
 func TestSessionWebhookRevokesUserWithLogoutUser(t *testing.T) {
 	_, policy := verifier(t, issuer("https://id.example"))
+
+	// HOUR is the Unix time an hour ago. want is the revoked claim, with its cutoff relative to now, or with "deny" if
+	// tokens of any age are revoked.
 	for _, c := range []struct{ mapping, body, want string }{
 		{"clerk", `{"type":"session.ended","timestamp":HOUR000,"data":{"id":"s","user_id":"u"}}`, "sub:u -1h0m0s"},
 		{"clerk", `{"type":"session.removed","data":{"id":"s","user_id":"u","updated_at":HOUR000}}`, "sub:u -1h0m0s"},
@@ -227,6 +232,8 @@ func FuzzWebhook(f *testing.F) {
 func TestValidateNamesInvalidSettings(t *testing.T) {
 	good := []string{secretFile(t, strings.Repeat("s", minSecretLength))}
 	with := func(r rule) *token.Webhook { return &token.Webhook{SecretFiles: good, Rules: []rule{r}} }
+
+	// Each key is a part of the expected error. Each webhook of its value belongs to an issuer of its own.
 	for want, webhooks := range map[string][]*token.Webhook{
 		"<nil>":                {{SecretFiles: good, Rules: webhookMappings["rules"].Rules}},
 		"secret_file: missing": {{}},
@@ -251,6 +258,7 @@ func TestValidateNamesInvalidSettings(t *testing.T) {
 		}
 	}
 
+	// A Keycloak account needs a secret too.
 	if Validate([]*token.Issuer{{Keycloak: &token.Keycloak{}}}) == nil {
 		t.Error("Validate of a Keycloak account without a secret file = nil, want an error")
 	}

@@ -78,6 +78,7 @@ func checkNoFieldDropped[T any, M proto.Message](t *testing.T, base T, encode fu
 
 // Each field of a write either changes the forwarded message or causes an error. None is silently dropped.
 func TestNoFieldIsDropped(t *testing.T) {
+	// Target selects which other fields apply, so it is not varied but gets one call for each value.
 	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByToken}, encodeWrite, "Target")
 	checkNoFieldDropped(t, service.WriteRequest{Target: service.ByMatch}, encodeWrite, "Target")
 	who := &revocation.Who{User: revocation.String("ann")}
@@ -107,6 +108,7 @@ func TestUnencodedValuesAreRefused(t *testing.T) {
 		}
 	}
 
+	// The same holds for an option of the whole write. Write fails before it needs a node, so the Front has none.
 	var o service.Options
 	o.IdempotencyKey = "x"
 	f := New(&server.Server{Config: server.Config{Logger: hclog.NewNullLogger()}}, nil, time.Now)

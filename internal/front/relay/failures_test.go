@@ -45,7 +45,8 @@ func (s *sidecar) revokeByEachProtocol() int {
 // In every protocol, a failed revocation shows in the metrics, the log and /readyz.
 func TestFailedWritesAreCountedAndLogged(t *testing.T) {
 	t.Parallel()
-	// The key is the kind of error that the fault causes, or "" for none.
+	// The key is the kind of error that the fault causes, or "" for none. For "full", the node has room for one record,
+	// which the fault uses up.
 	for kind, fault := range map[string]func(*sidecar){
 		"":        func(*sidecar) {},
 		"no_node": func(s *sidecar) { s.up.down.Store(true) },
@@ -74,8 +75,9 @@ func TestFailedWritesAreCountedAndLogged(t *testing.T) {
 			t.Errorf("fault %q: %s = %d, want %d, and as many lines in the log:\n%s",
 				kind, failedWrites, got, want, log)
 		}
-		if kind != "" && !strings.Contains(log, "kind="+kind) || strings.Contains(log, "canary") ||
-			strings.Contains(log, "eyJ") {
+		lacksKind := kind != "" && !strings.Contains(log, "kind="+kind)
+		hasClaimOrJWT := strings.Contains(log, "canary") || strings.Contains(log, "eyJ")
+		if lacksKind || hasClaimOrJWT {
 			t.Errorf("fault %q: log = %s, want the kind in it, and no claim value or token", kind, log)
 		}
 	}

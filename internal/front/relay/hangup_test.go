@@ -73,6 +73,8 @@ func TestRevocationSurvivesCallerHangingUp(t *testing.T) {
 		try := func(what, url, body string, request func(body string) string) {
 			t.Run(name+" "+what, func(t *testing.T) {
 				t.Parallel()
+
+				// The hang-up races with the handler, so try several times.
 				for i := range 5 {
 					user := fmt.Sprint(what, i)
 					raw := at.node.Mint(devissuer.Params{Sub: user})

@@ -9,7 +9,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// A sidecar warns in /readyz and in its log if it sees a token that was issued after its session was revoked.
+// A sidecar warns in /readyz and in its log if it sees a token that was issued after its session was revoked. The
+// warning names the command that undoes the revocation, and no claim value.
 func TestSidecarReportsLateTokens(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")

@@ -9,7 +9,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-// A logout through the sidecar, as JSON or as a Redis command, revokes the tokens of its scope at the node.
+// A logout through the sidecar, as JSON or as a Redis command, revokes the tokens of its scope at the node. It fails if
+// it is malformed, if the sidecar's replica does not get it, or if the node is too old.
 func TestForwardsLogouts(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")

@@ -22,7 +22,9 @@ func TestProofHeadersAreForwarded(t *testing.T) {
 	r, node := httptest.NewRequest(http.MethodPost, "/logout/webhook", nil), new(headerRecorder)
 	r.Header = http.Header{"New-Signature": {"a", "b"}, "Cookie": {"c"}}
 	n := clientapi.Node{URL: "http://127.0.0.1", HTTP: new(http.Client), Bare: node}
-	if _, err := postTo(t.Context(), n, r, nil, false, []string{"New-Signature"}); err != nil {
+	const withCredential = false // a provider's message is forwarded without the sidecar's credential
+	proofHeaders := []string{"New-Signature"}
+	if _, err := postTo(t.Context(), n, r, nil, withCredential, proofHeaders); err != nil {
 		t.Fatal(err)
 	}
 	if want := (http.Header{"New-Signature": {"a", "b"}}); !reflect.DeepEqual(node.got, want) {

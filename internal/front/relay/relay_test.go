@@ -300,6 +300,8 @@ func TestForwardsHeadersButNotCallerCredential(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+	// Send a read with Revokd-After, and a write with an admin's token. The node must see the sidecar's role, writer.
 	s.Send(http.MethodPost, apitest.RevocationPath+"Status", "application/json", "{}", server.HeaderAfter, "earlier")
 	res, body := s.Send(http.MethodPost, apitest.RevocationPath+"Revoke", "application/json", annRequest,
 		"Authorization", "Bearer "+apitest.TokenOf("admin"), "Cookie", "a=b", "Traceparent", trace)
@@ -326,7 +328,8 @@ func TestForwardsHeadersButNotCallerCredential(t *testing.T) {
 	}
 }
 
-// The sidecar forwards RevokeStream, waits for its replica, and returns the consistency token in the trailer.
+// The sidecar forwards RevokeStream, and waits until its own replica has the write. The trailer Revokd-After names the
+// write, so that the caller can make later checks wait for it.
 func TestForwardsStream(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -345,6 +348,8 @@ func TestForwardsRedis(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	c := apitest.DialRedis(t, s.redis)
+
+	// In the commands, RAW is a token, and ID is its jti, user and session.
 	for _, command := range []string{
 		"SETEX blacklist:ID 7200 logged-out", "SETEX blacklist:RAW 7200 1", "REVOKD.REVOKE USER ID",
 		"REVOKD.REVOKE SESSION ID", "REVOKD.REVOKE TOKEN RAW SCOPE SESSION",
@@ -400,7 +405,7 @@ func TestSidecarCredentialIsSentForOAuthButNotProviders(t *testing.T) {
 	s.wantVerdict(other, "REVOKED")
 }
 
-// The node verifies a webhook, so the headers that authenticate it must arrive there.
+// The sidecar forwards a webhook with the headers that authenticate it, because only the node can verify them.
 func TestForwardsWebhook(t *testing.T) {
 	t.Parallel()
 	s := startSidecarFor(t, "writer",
@@ -426,7 +431,8 @@ func TestForwardsWebhook(t *testing.T) {
 	}
 }
 
-// A sidecar answers checks itself, and repeats a sample of them at the node without the signature.
+// A sidecar answers a check itself, and repeats it at the node in the background, where the metrics count it. From such
+// samples the node learns which claims tokens have.
 func TestSidecarSendsSampleOfChecksToNode(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -443,7 +449,8 @@ func TestSidecarSendsSampleOfChecksToNode(t *testing.T) {
 	})
 }
 
-// No administration is forwarded, even if the sidecar has the credential of an admin.
+// The sidecar answers 404 for each administrative route of a node and forwards nothing, even if it has the credential
+// of an admin.
 func TestRefusesAdministration(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "admin")
@@ -480,15 +487,18 @@ func TestForwardsRefusals(t *testing.T) {
 			r, len(s.up.sent()))
 	}
 
+	// A malformed token gets the same error through the sidecar as from the node.
 	got, want := s.Post("Revoke", `{"token":"a.b.c"}`), s.node.Post("Revoke", `{"token":"a.b.c"}`)
 	if got.Code != "invalid_argument" || got.Text != want.Text || got.Detail.String() != want.Detail.String() {
 		t.Errorf("Revoke(malformed token) = %+v, want invalid_argument as from the node: %+v", got, want)
 	}
 
+	// Revoking a whole issuer needs a confirmation, whose code must reach the caller.
 	if r := s.Post("Revoke", `{"match":{"claims":{"iss":"`+devissuer.Name+`"}}}`); r.Confirm == "" {
 		t.Errorf("Revoke(whole issuer) = %+v, want a confirmation code", r)
 	}
 
+	// If the sidecar's credential may not write, the node's refusal arrives in both protocols.
 	s = startSidecar(t, "reader")
 	if r := s.Post("Revoke", annRequest); r.Code != "permission_denied" {
 		t.Errorf("Revoke with the credential of a reader = %+v, want permission_denied", r)
@@ -503,7 +513,8 @@ func TestRejectedSidecarCredentialIsAnOutage(t *testing.T) {
 	startSidecar(t, "nobody").wantWritesFail("do not accept the credential of this sidecar")
 }
 
-// While no node answers, writes fail with a retryable error and checks still work.
+// While no node answers, writes fail with a retryable error and checks still work. An Unblock is not even sent. Writes
+// work again when the node is back.
 func TestWritesFailWhileNodeIsDown(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -552,7 +563,8 @@ func TestCallerLearnsThatNodeIsNotReady(t *testing.T) {
 	}
 }
 
-// A write fails if the sidecar's replica does not get it, because the sidecar's own checks would miss it.
+// A write fails if the sidecar's replica does not get it, because the sidecar's own checks would miss it. The exception
+// is a Rotate that detects a reused token.
 func TestWritesFailWhileReplicaLags(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -592,15 +604,18 @@ func TestUsableAfterCoversRetries(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	s.up.later.Store(int64(3 * time.Second))
+
+	// The fake clock stands still, so a write directly at the node gives the time without the 3 s.
 	direct := s.node.Post("Revoke", `{"who":{"user":"canary-joe"}}`).Message.(*pb.RevokeResponse).GetUsableAfter()
 	want := direct.AsTime().Add(3 * time.Second).Format(time.RFC3339Nano)
 
 	batch := s.Post("RevokeBatch", `{"items":[{"who":{"user":"canary-bob"}}]}`)
-	for _, got := range []string{
-		s.Post("Revoke", annRequest).Field("usableAfter"), batch.Field("results.0.response.usableAfter"),
+	for method, got := range map[string]string{
+		"Revoke":      s.Post("Revoke", annRequest).Field("usableAfter"),
+		"RevokeBatch": batch.Field("results.0.response.usableAfter"),
 	} {
 		if got != want {
-			t.Errorf("usableAfter through the sidecar = %s, want %s", got, want)
+			t.Errorf("usableAfter of %s through the sidecar = %s, want %s", method, got, want)
 		}
 	}
 }

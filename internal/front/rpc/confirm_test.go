@@ -60,9 +60,11 @@ func TestWideRevocationNeedsConfirmation(t *testing.T) {
 		// The first call describes the effect, and stores nothing.
 		before := recordCount()
 		_, c := revoke(claims, "", "")
-		if c.GetCode() == "" || !c.GetExpiresAt().AsTime().Equal(s.Clock.Now().Add(admission.ConfirmTime)) ||
-			c.GetLiveRecords() != int64(before) || len(c.GetIssuers()) != 1 ||
-			!strings.HasPrefix(c.GetEffect(), map[string]string{"{}": "every token of every issuer", "{iss}": "every token of the issuer"}[name]) {
+		wantEffect := map[string]string{"{}": "every token of every issuer", "{iss}": "every token of the issuer"}[name]
+		hasFreshCode := c.GetCode() != "" && c.GetExpiresAt().AsTime().Equal(s.Clock.Now().Add(admission.ConfirmTime))
+		describesEffect := c.GetLiveRecords() == int64(before) && len(c.GetIssuers()) == 1 &&
+			strings.HasPrefix(c.GetEffect(), wantEffect)
+		if !hasFreshCode || !describesEffect {
 			t.Errorf("first Revoke(%s) = %v, want a code, its expiry, %d live records, one issuer and the effect",
 				name, c, before)
 		}
@@ -91,6 +93,8 @@ func TestWideRevocationNeedsConfirmation(t *testing.T) {
 		})); confirmationIn(err) == nil || !strings.Contains(confirmationIn(err).GetEffect(), "old or new, until it is unblocked") {
 			t.Errorf("Block(%s) with the code of Revoke = %v, want a request to confirm the block", name, err)
 		}
+
+		// The same request of the same caller succeeds with the code.
 		if r, challenge := revoke(claims, c.GetCode(), ""); challenge != nil ||
 			r.GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || recordCount() == before {
 			t.Errorf("Revoke(%s) with its code = %v, want OUTCOME_REVOKED and a new record", name, r)
@@ -134,6 +138,8 @@ func TestWideRevocationNeedsConfirmation(t *testing.T) {
 		strings.Contains(s.Logs.String()+s.AuditText(), c.GetCode()) {
 		t.Errorf("audit log = %s, want the error confirm, and the code %s in no log", s.AuditText(), c.GetCode())
 	}
+
+	// A call in JSON needs the confirmation too.
 	if r := s.Post("Revoke", `{"match":{}}`); r.Code != "failed_precondition" || r.Detail.GetKind() != "confirm" {
 		t.Errorf("Revoke({}) as JSON = %+v, want failed_precondition of the kind confirm", r)
 	}

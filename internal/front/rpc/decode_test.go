@@ -17,7 +17,8 @@ import (
 
 const tooManyLimit = "at most 4096 values, 100000 in a batch, nested at most 128 deep"
 
-// Malformed JSON is refused with the position of the error. The message does not quote the body.
+// Malformed JSON is refused with a message that says so or gives the position of the error. Malformed Protobuf is
+// refused with a message that names the format.
 func TestMalformedBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -92,7 +93,8 @@ func TestDecodingLimitsValuesAndDepth(t *testing.T) {
 		}
 	}
 
-	// The same in binary Protobuf.
+	// The same in binary Protobuf. 3000 values are within the limit, and 6000 are not. Each nested list is two messages
+	// deep, so 60 lists are within the depth of 128, and 63 with the request around them are not.
 	listOf := func(v ...*structpb.Value) *structpb.Value {
 		return structpb.NewListValue(&structpb.ListValue{Values: v})
 	}
@@ -124,7 +126,8 @@ func TestDecodingLimitsValuesAndDepth(t *testing.T) {
 	}
 }
 
-// The server does not decompress requests.
+// A request with Content-Encoding gzip gets 501, because the server does not decompress requests. The body here is only
+// gzip's magic number.
 func TestCompressedRequestIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -268,6 +271,8 @@ func TestTokenIsExtractedFromSurroundingText(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	one := f.MintJSON(`{"sub":"ann"}`)
+
+	// The calls run in order. The first Revoke exempts the token ("keeps"), and the second revokes it.
 	for _, c := range []struct{ method, body, want string }{
 		{"Check", `{"token":"Bearer ` + one + `"}`, "VERDICT_ACTIVE"},
 		{"Check", `{"token":"Authorization: Bearer ` + one + `\r\n"}`, "VERDICT_ACTIVE"},

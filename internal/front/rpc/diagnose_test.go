@@ -54,6 +54,8 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 	at := func(claim string, d time.Duration) string {
 		return fmt.Sprintf(`%q:%d`, claim, apitest.Noon.Add(d).Unix())
 	}
+
+	// signAll replaces $1 and $2 by random-looking ids, so sid1 and sid2 are two logins of one user.
 	const sid1, sid2, refresh = `"sid":$1`, `"sid":$2`, `,"typ":"Refresh"`
 	shared := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer}) // Diagnose changes nothing
 
@@ -186,6 +188,8 @@ func TestDiagnoseChangesNothing(t *testing.T) {
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
 	// Let the node see a token without sub, so that it has statistics that Diagnose could change.
 	f.Post("Check", `{"token":"`+signAll(t, `"sub":null,"account":7`)[0]+`"}`)
+
+	// state returns the node's statistics, its table size and the result of a dry run. Each call adds an audit line.
 	state := func() string {
 		table, sample := f.Node.Status().Table, f.Post("Rehearse", `{"revoke":{"who":{"user":"7"}}}`)
 		return fmt.Sprintf("%s %d %d %v", f.Node.Report(), table.Items, table.LiveShapes, sample.Message)
@@ -203,7 +207,8 @@ func TestDiagnoseChangesNothing(t *testing.T) {
 	}
 }
 
-// Diagnose predicts that all logouts fail if the caller's credential does not allow them.
+// Diagnose predicts that all four kinds of logout (session, other devices, everywhere, by id) fail if the caller's
+// credential does not allow them, and otherwise that all succeed.
 func TestDiagnosePredictsRefusalOfLimitedCredential(t *testing.T) {
 	t.Parallel()
 	const iss = `iss: "https://dev.revokd.test"`
@@ -217,8 +222,9 @@ func TestDiagnosePredictsRefusalOfLimitedCredential(t *testing.T) {
 		f.UseToken(apitest.TokenOf("writer"))
 		raw := f.Mint(devissuer.Params{Sub: "canary", Sid: rand.Text(), Claims: map[string]any{"tenant_id": "a"}})
 		d, problems := diagnose(t, f, []string{raw}, "")
-		wrong := func(l *pb.DiagnosedLogout) bool { return l.GetFails() == allowed }
-		if (problems == "") != allowed || len(d.GetLogouts()) != 4 || slices.ContainsFunc(d.GetLogouts(), wrong) {
+		mispredicted := func(l *pb.DiagnosedLogout) bool { return l.GetFails() == allowed }
+		noProblems := problems == ""
+		if noProblems != allowed || len(d.GetLogouts()) != 4 || slices.ContainsFunc(d.GetLogouts(), mispredicted) {
 			t.Errorf("Diagnose with the limits %q = %v, want 4 logouts, all allowed and without problems: %t",
 				limits, d, allowed)
 		}

@@ -48,6 +48,8 @@ func TestLateTokensAreReported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, Skew: 5 * time.Second})
+
+			// show presents a token to the node, by the method and the request field of the case.
 			show := func(raw string) {
 				if c.field == "payload" {
 					raw = strings.Split(raw, ".")[1]
@@ -85,6 +87,7 @@ func TestLateTokensAreReported(t *testing.T) {
 func TestLateTokenWarningAdvisesNoWithdrawalForProviderSession(t *testing.T) {
 	t.Parallel()
 	for claim, session := range map[string]bool{"sid": true, "jti": false} {
+		// The webhook marks the issuer as an identity provider.
 		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}})
 		claims := `"sub":"canary","` + claim + `":"canary-6f1c2a9e1b7d4c3a"`
 		a.logout(a.signNow(claims), "")
@@ -95,7 +98,9 @@ func TestLateTokenWarningAdvisesNoWithdrawalForProviderSession(t *testing.T) {
 		_, explained := a.Send(http.MethodPost, "/revokd.v1.RevocationService/Explain", "application/json",
 			`{"token":"`+a.signNow(claims)+`"}`)
 		for _, text := range []string{health, a.Logs.String(), explained} {
-			if strings.Contains(text, "session goes on") != session || strings.Contains(text, "withdraw") == session {
+			saysSessionGoesOn := strings.Contains(text, "session goes on")
+			advisesWithdrawal := strings.Contains(text, "withdraw")
+			if saysSessionGoesOn != session || advisesWithdrawal != !session {
 				t.Errorf("report after the logout of a %s = %s, want `session goes on` for sid, `withdraw` for jti",
 					claim, text)
 			}
@@ -103,8 +108,8 @@ func TestLateTokenWarningAdvisesNoWithdrawalForProviderSession(t *testing.T) {
 	}
 }
 
-// The node warns of tokens that were issued after their logout (late tokens). It does not warn for blocks and
-// thresholds, which are meant to reject later tokens, nor if a check has no iat.
+// The warning about tokens that were issued after their logout (late tokens) does not appear for blocks and minimum
+// versions, which are meant to reject later tokens. Nor does it appear if a check has no iat.
 func TestOnlyLateTokensAreReported(t *testing.T) {
 	t.Parallel()
 	a := newFastApp(t)

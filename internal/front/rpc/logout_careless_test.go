@@ -57,7 +57,7 @@ func (a app) oauthRevoke(raw string) int {
 }
 
 // Some applications put a constant or the user's id into sid or jti. A logout must then affect neither other users nor
-// the next login.
+// the next login. If it relies on such a session id, its response has the note repeated_session.
 func TestLogoutOfNonUniqueIDSparesOtherUsersAndNextLogin(t *testing.T) {
 	t.Parallel()
 	const uuid = "7c9e6679-7425-40de-944b-e07fc1f90a$"
@@ -135,7 +135,8 @@ func TestLogoutOfShortIDSparesOtherUsers(t *testing.T) {
 }
 
 // A short sid may be the same on all devices. A logout of the other devices therefore exempts only this login's tokens,
-// and not all with that sid.
+// and not all with that sid. They are recognized by their iat, which is the first argument of sign, in seconds from
+// now.
 func TestLogoutOfOtherDevicesRevokesThoseWithSameShortSID(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
@@ -152,9 +153,9 @@ func TestReplayedLogoutSparesLaterLogin(t *testing.T) {
 	a := newApp(t)
 	const ann = `"sub":"41","sid":"41","type":"refresh"`
 	// Revoke the same token now and a minute later. The login checked below lies between the two calls.
-	for range 2 {
+	for attempt := 1; attempt <= 2; attempt++ {
 		if status := a.oauthRevoke(a.sign(-60, ann)); status != http.StatusOK {
-			t.Errorf("POST /oauth2/revoke = %d, want 200", status)
+			t.Errorf("POST /oauth2/revoke, attempt %d = %d, want 200", attempt, status)
 		}
 		a.Advance(time.Minute)
 	}
@@ -173,6 +174,8 @@ func TestLogoutOfSpentRefreshTokenRevokesItsSuccessor(t *testing.T) {
 		"as the token": func(a app, spent string) { a.logout(spent, "") },
 		"OAuth":        func(a app, spent string) { a.oauthRevoke(spent) },
 	} {
+		// The spent token's jti is absent, short, the user's id, or unique. It has no sid, so Rotate assigns one to its
+		// successor.
 		for _, jti := range []string{`null`, `"r7"`, `"ann"`, `"7c9e6679-7425-40de-944b-e07fc1f90ae7"`} {
 			t.Run(way+jti, func(t *testing.T) {
 				t.Parallel()
@@ -188,7 +191,8 @@ func TestLogoutOfSpentRefreshTokenRevokesItsSuccessor(t *testing.T) {
 	}
 }
 
-// OAuth revocation recognizes each usual claim that marks a refresh token, and then revokes the whole session.
+// OAuth revocation recognizes each usual claim that marks a refresh token, and then revokes the whole session. With a
+// wrong signature, such a token gets 400.
 func TestOAuthRevocationOfRefreshTokenRevokesSession(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)

@@ -78,6 +78,7 @@ func TestDeviceCanRotateAfterLoggingOutOtherDevices(t *testing.T) {
 				otherSID = sid
 			}
 
+			// d is this device. The devices before and after log in earlier and later than d, and must both be revoked.
 			before, d := a.login(otherSID), a.login(sid)
 			for round := range 3 { // at first with the tokens of the login, then with renewed ones
 				after := a.login(otherSID)
@@ -90,6 +91,7 @@ func TestDeviceCanRotateAfterLoggingOutOtherDevices(t *testing.T) {
 				}
 			}
 
+			// A logout everywhere revokes this device too.
 			a.logout(d.access, `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`)
 			if got := a.Post("Rotate", `{"token":"`+d.refresh+`"}`).Field("outcome"); got != "ROTATION_REVOKED" {
 				t.Errorf("Rotate after a logout everywhere = %s, want ROTATION_REVOKED", got)
@@ -104,6 +106,9 @@ func TestLogoutOfOtherDevicesKeepsJustRotatedToken(t *testing.T) {
 	t.Parallel()
 	a := newFastApp(t)
 	d := a.login(`4711`)
+
+	// Log out with the tokens from before a rotation. renew fails the test if the device can no longer rotate. The
+	// second round starts from tokens that were themselves renewed.
 	for range 2 {
 		access, refresh := d.access, d.refresh
 		login := d.renew("before the logout")

@@ -206,6 +206,7 @@ func TestLogoutRevokesTokensOfItsScope(t *testing.T) {
 				'B': sign("B", `"sub":"8","sid":"s3"`),
 			}
 
+			// Log out. $A and $R in the request stand for the tokens A and R.
 			r := f.Post("Logout", strings.NewReplacer("$A", tokens['A'], "$R", tokens['R']).Replace("{"+c.request+"}"))
 			if r.Detail.GetKind() != c.errKind || !strings.Contains(r.Text, c.errText) ||
 				!strings.Contains(noteKinds(r), c.note) {
@@ -223,6 +224,7 @@ func TestLogoutRevokesTokensOfItsScope(t *testing.T) {
 				t.Errorf("revoked tokens after Logout = %q, want %q", revoked, c.revoked)
 			}
 
+			// A new session of the user is active, and the call is audited even if it has failed.
 			login := sign("N", ann+`,"sid":"s4",`+at("iat", time.Second))
 			if v := f.Post("Check", `{"token":"`+login+`"}`); v.Field("verdict") != "VERDICT_ACTIVE" {
 				t.Errorf("Check of the next login = %+v, want VERDICT_ACTIVE", v)
@@ -287,6 +289,8 @@ func TestLogoutFindsUserIDNestedInSub(t *testing.T) {
 // (usableAfter). If the next login would still fail, it has an error or a note that says why.
 func TestLogoutReportsWhenNextLoginWorks(t *testing.T) {
 	t.Parallel()
+
+	// The fixture's clock starts at apitest.Noon, which is half a second before a whole second.
 	nextSecond := apitest.Noon.Add(500 * time.Millisecond).Format(time.RFC3339)
 	const everywhere = `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`
 	for _, c := range []struct {
@@ -323,8 +327,8 @@ func TestLogoutReportsWhenNextLoginWorks(t *testing.T) {
 
 			raw := apitest.Sign(t, `{"sub":"canary"`+c.claims+`}`)
 			r := f.Post("Logout", `{"token":"`+raw+`"`+c.scope+`}`)
-			if r.Detail.GetKind() != c.errKind || !strings.Contains(noteKinds(r), c.note) ||
-				c.errKind == "" && r.Field("usableAfter") != c.usableAfter {
+			wrongUsableAfter := c.errKind == "" && r.Field("usableAfter") != c.usableAfter
+			if r.Detail.GetKind() != c.errKind || !strings.Contains(noteKinds(r), c.note) || wrongUsableAfter {
 				t.Errorf("Logout = %+v, want the error kind %q, the note %q and usableAfter %q",
 					r, c.errKind, c.note, c.usableAfter)
 			}
@@ -345,10 +349,13 @@ func TestRevokingNearlyExpiredTokensDoesNotBreakOtherLogouts(t *testing.T) {
 	sign := func(user string, secondsToExp int64) string {
 		return apitest.Sign(t, fmt.Sprintf(`{"sub":%q,"iat":null,"exp":%d}`, user, apitest.Noon.Unix()+secondsToExp))
 	}
+
+	// Eve revokes 20 tokens that have less than two minutes of their hour left.
 	for i := range int64(20) {
 		f.Post("Revoke", `{"token":"`+sign("eve", 100+i)+`"}`)
 	}
 
+	// Bob's logout still works. His token has 3000 s left, so it is taken to be ten minutes old.
 	if r := f.Post("Logout", `{"who":{"user":"bob"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`); r.Code != "ok" {
 		t.Errorf("Logout = %+v; want ok", r)
 	}
@@ -444,8 +451,8 @@ func TestEmptyUserInJSONIsRefusedIfItWidensWrite(t *testing.T) {
 	}
 }
 
-// A write that matches none of the tokens seen so far is stored and logged. Revoke succeeds with a note, and Logout
-// fails.
+// A node learns from checks which claims tokens have. A write that can match none of those tokens is called void. It is
+// stored and logged, Revoke succeeds with a note, and Logout fails.
 func TestWriteThatMatchesNoSeenTokenIsStoredAndReported(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
@@ -461,6 +468,7 @@ func TestWriteThatMatchesNoSeenTokenIsStoredAndReported(t *testing.T) {
 		t.Errorf("Logout = %+v, want the error kind void, naming the claim account", r)
 	}
 
+	// Both writes were logged, and the failed Logout is in force nevertheless.
 	if n := strings.Count(f.Logs.String(), "a write was stored, but matches no token"); n != 2 {
 		t.Errorf("the log has %d warnings, want 2", n)
 	}
@@ -474,6 +482,8 @@ func TestWriteThatMatchesNoSeenTokenIsStoredAndReported(t *testing.T) {
 func TestLogoutObeysLimitsOfCredential(t *testing.T) {
 	t.Parallel()
 	const grant = `, grants: [{iss: "` + devissuer.Name + `", tenant_id: acme}]`
+
+	// limits restricts the credential, and tenant is the token's. errKind names the limit that must refuse the logout.
 	for _, c := range []struct{ limits, tenant, extraFields, errKind, errText string }{
 		{limits: grant, tenant: "acme"},
 		{limits: grant, tenant: "acme", extraFields: `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`},

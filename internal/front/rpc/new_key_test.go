@@ -69,7 +69,8 @@ func startWithOutdatedKey(t *testing.T) *apitest.Fixture {
 	return f
 }
 
-// A write whose token is signed with a key that the node has not fetched yet refetches the keys and succeeds.
+// A write whose token is signed with a key that the node has not fetched yet refetches the keys and succeeds. A token
+// of a key that the issuer never published is still refused.
 func TestWriteRefetchesKeysForTokenOfNewKey(t *testing.T) {
 	t.Parallel()
 	post := func(method string) func(*apitest.Fixture, string) string {
@@ -120,8 +121,9 @@ func TestWriteRefetchesKeysForTokenOfNewKey(t *testing.T) {
 	}
 }
 
-// A bad signature makes the node refetch the issuer's keys, in case they have changed. Batches and streams do not wait
-// for a refetch for each forged token, because they would exceed their deadline.
+// A bad signature makes the node refetch the issuer's keys, in case they have changed. Waiting for that at each item
+// would exceed a call's deadline. A batch or stream with 20 forged tokens must still answer and refuse them, and a
+// batch must not take a token of the new key for forged.
 func TestBatchesAndStreamsDoNotRefetchKeysPerItem(t *testing.T) {
 	t.Parallel()
 	stream := new(revokdv1.RevokeStreamRequest)
@@ -145,6 +147,7 @@ func TestBatchesAndStreamsDoNotRefetchKeysPerItem(t *testing.T) {
 		}
 	}
 
+	// A stream refuses the forged tokens for good, and not with the retryable error keys_unavailable.
 	s := startWithOutdatedKey(t).Stream()
 	defer func() { _, _ = s.CloseRequest(), s.CloseResponse() }()
 	if err := s.Send(stream); err != nil {
@@ -164,12 +167,13 @@ func TestWritesDoNotWaitForRateLimitOfRefetch(t *testing.T) {
 	for _, method := range []string{"Logout", "Rotate", "Revoke", "/oauth2/revoke"} {
 		f := startWithOutdatedKey(t)
 		// The first call uses up the refetch. The node remembers that this token is forged, so the second needs none.
-		for range 2 {
+		for attempt := 1; attempt <= 2; attempt++ {
 			if r := f.Post("Logout", `{"token":"`+signWith(t, forgedKey, 0)+`"}`); r.Code != "invalid_argument" {
-				t.Fatalf("Logout(a forged token) = %+v, want invalid_argument", r)
+				t.Fatalf("Logout(a forged token), attempt %d = %+v, want invalid_argument", attempt, r)
 			}
 		}
 
+		// Another forged token would need a second refetch.
 		if raw := signWith(t, forgedKey, 1); method[0] == '/' {
 			if res, _ := f.SendForm(method, url.Values{"token": {raw}}); res.StatusCode != 503 {
 				t.Errorf("%s(another forged token) = %s, want 503", method, res.Status)

@@ -11,7 +11,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Rotate refuses invalid claims and grace periods, names the field, and stores nothing.
+// Rotate refuses invalid claims and grace periods, names the field, and stores nothing. It accepts the highest valid
+// value of the claim gen.
 func TestRotateRefusesInvalidRequests(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -54,7 +55,8 @@ func TestRotateRefusesInvalidRequests(t *testing.T) {
 	}
 }
 
-// The metrics count every outcome of a rotation, but only the reuse of a token is audited.
+// Rotate exchanges a refresh token for its successor. This test takes one token through all outcomes: rotated,
+// repeated, reused and revoked. The metrics count each of them, but only the reuse is audited.
 func TestRotateIsCountedAndAudited(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -83,6 +85,8 @@ func TestRotateIsCountedAndAudited(t *testing.T) {
 			t.Errorf("RotateBatch: %s = %q, want %q", field, got, want)
 		}
 	}
+
+	// The session is now revoked. A further attempt writes nothing, and so gets no receipt.
 	if r := f.Post("Rotate", stolen); r.Field("outcome") != "ROTATION_REVOKED" || r.Field("receipt") != "" {
 		t.Errorf("Rotate after the reuse = %+v, want ROTATION_REVOKED without a receipt", r)
 	}

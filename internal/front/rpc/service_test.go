@@ -39,7 +39,8 @@ func TestReflectionListsServices(t *testing.T) {
 	}
 }
 
-// MintToken returns an active token with the requested claims, in which integers stay integers.
+// MintToken returns an active token with the requested claims, in which integers stay integers. It refuses invalid
+// parameters.
 func TestMintTokenSignsRequestedClaims(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)

@@ -111,6 +111,8 @@ func TestStreamReportsTotalsAndErrors(t *testing.T) {
 		refused[0].GetError().GetDetail().GetKind() != "missing" {
 		t.Errorf("item errors = %v, want one of the kind missing, at index %d", refused, refusedIndex)
 	}
+
+	// The other items are stored, and the server holds no more memory for the stream.
 	wantRecords(f, batches*300-3)
 	if n := f.Gauge("pending_bytes"); n != 0 {
 		apitest.Eventually(t, "the stream's memory is released", func() bool { return f.Gauge("pending_bytes") == 0 })
@@ -156,6 +158,8 @@ func TestStreamAcknowledgesItemsWhileOpen(t *testing.T) {
 // An invalid message ends a stream. The items before it are stored and acknowledged.
 func TestStreamEndsAtInvalidMessage(t *testing.T) {
 	t.Parallel()
+
+	// small limits a message to 200,000 bytes, which the comment in the case "too many bytes" exceeds.
 	small := func(c *apitest.Setup) { c.API.Limits.Batch = 200_000 }
 	key := &revokdv1.WriteOptions{IdempotencyKey: "k"}
 
@@ -228,7 +232,8 @@ func TestStreamEndsAtInvalidMessage(t *testing.T) {
 	}
 }
 
-// An idle stream ends with a timeout after Limits.Idle. The shorter limits of unary calls do not break it off.
+// A stream that stays idle after one message gets that message's response, and then ends with a timeout error. The
+// limits of unary calls, Read and Deadline, are shorter than Idle here, and must not break it off without that error.
 func TestIdleStreamTimesOut(t *testing.T) {
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Limits.Read, c.API.Limits.Deadline, c.API.Limits.Idle = 30*time.Millisecond, 30*time.Millisecond, 200*time.Millisecond
@@ -247,6 +252,8 @@ func TestIdleStreamTimesOut(t *testing.T) {
 func TestStreamLimit(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.API.Limits.Streams = 1 })
+
+	// The first stream takes the only slot. Its response shows that the server has accepted it.
 	first := f.Stream()
 	if err := first.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(0, 1)}); err != nil {
 		t.Fatal(err)
@@ -262,6 +269,7 @@ func TestStreamLimit(t *testing.T) {
 		t.Errorf("second RevokeStream = %+v, want resource_exhausted of the kind busy, with Retry-After", r)
 	}
 
+	// End the first stream.
 	if err := first.CloseRequest(); err != nil {
 		t.Fatal(err)
 	}
@@ -332,6 +340,8 @@ func TestStreamEndsAtUndecodableMessage(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	good := `{"items":[{"match":{"claims":{"iss":"i","jti":"canary-1"}}}]}`
+
+	// The second message has a misspelled field.
 	var body []byte
 	for _, m := range []string{good, `{"items":[{"tokenn":"canary"}]}`} {
 		body = append(body, 0, 0, 0, 0, byte(len(m))) // Connect's envelope: flags and length
@@ -348,6 +358,8 @@ func TestStreamEndsAtUndecodableMessage(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The response acknowledges the first message, and then has the error. Spaces are ignored, because Protobuf's JSON
+	// encoder varies them.
 	f.NoSecrets("the answer", string(b))
 	for _, want := range []string{`"acknowledged":`, `"invalid_argument"`, "the message has no such member at line 1, column"} {
 		if !strings.Contains(strings.ReplaceAll(string(b), " ", ""), strings.ReplaceAll(want, " ", "")) {
@@ -366,6 +378,8 @@ func TestStreamVerifiesEachToken(t *testing.T) {
 	for range 20 {
 		m.Items = append(m.Items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: f.Mint(devissuer.Params{Sub: "canary"})}})
 	}
+
+	// Replace item 3 by a token with a damaged signature.
 	m.Items[3].Target = &revokdv1.RevokeRequest_Token{Token: m.Items[4].GetToken() + "x"}
 	if err := s.Send(m); err != nil {
 		t.Fatal(err)

@@ -121,7 +121,7 @@ func TestWhoMatchesEveryDocumentedClaim(t *testing.T) {
 	}
 }
 
-// A revocation of a user exempts the tokens in keeps, even if they have no jti and no sid.
+// A revocation of a user exempts the tokens in the request's field "keeps", even if they have no jti and no sid.
 func TestKeepsExemptsGivenTokens(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.SingleKey)
@@ -137,9 +137,13 @@ func TestKeepsExemptsGivenTokens(t *testing.T) {
 	if r := f.Post("Revoke", body); r.Code != "ok" {
 		t.Fatalf("Revoke with keeps = %+v, want ok", r)
 	}
-	for token, want := range map[string]string{access: "VERDICT_ACTIVE", refresh: "VERDICT_ACTIVE", other: "VERDICT_REVOKED"} {
-		if r := f.Post("Check", `{"token":"`+token+`"}`); r.Field("verdict") != want {
-			t.Errorf("Check = %+v, want %s", r, want)
+	for _, c := range []struct{ name, token, want string }{
+		{"the exempt access token", access, "VERDICT_ACTIVE"},
+		{"the exempt refresh token", refresh, "VERDICT_ACTIVE"},
+		{"another token of the user", other, "VERDICT_REVOKED"},
+	} {
+		if r := f.Post("Check", `{"token":"`+c.token+`"}`); r.Field("verdict") != c.want {
+			t.Errorf("Check(%s) = %+v, want %s", c.name, r, c.want)
 		}
 	}
 }
@@ -147,6 +151,8 @@ func TestKeepsExemptsGivenTokens(t *testing.T) {
 // A write that names no issuer applies to the only one. If there are several, the refusal lists them.
 func TestIssuerIsOptionalIfThereIsOnlyOne(t *testing.T) {
 	t.Parallel()
+
+	// Turn off development mode, in which a write may apply to all issuers.
 	one := apitest.Start(t, func(c *apitest.Setup) { c.API.Dev = nil })
 	token := one.Mint(devissuer.Params{Sub: "canary"})
 	one.Clock.Advance(2 * time.Second)
@@ -157,6 +163,7 @@ func TestIssuerIsOptionalIfThereIsOnlyOne(t *testing.T) {
 		t.Errorf("Check = %+v, want VERDICT_REVOKED", r)
 	}
 
+	// Add two more issuers. The one with the empty name stands for tokens without iss, and can be named too.
 	several := apitest.Start(t, func(c *apitest.Setup) { c.API.Dev, c.Others = nil, []string{"", "https://other.example"} })
 	for _, body := range []string{`{"who":{"user":"canary"}}`, `{"match":{"claims":{"sub":"canary"}}}`} {
 		if r := several.Post("Revoke", body); r.Code != "permission_denied" ||
@@ -169,8 +176,8 @@ func TestIssuerIsOptionalIfThereIsOnlyOne(t *testing.T) {
 	}
 }
 
-// A token that expires in ten years, or never, can be revoked, and a later retry with the same idempotency key
-// succeeds. The revocation may not expire while the token is still accepted.
+// Revoke accepts a token that expires in ten years, or never, and so does a retry with the same idempotency key. It
+// refuses an expiresAt that would end the revocation while such a token is still accepted.
 func TestLongLivedTokenIsRevokedForItsWholeLife(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret")
@@ -184,13 +191,16 @@ func TestLongLivedTokenIsRevokedForItsWholeLife(t *testing.T) {
 	for _, exp := range []string{fmt.Sprint(apitest.Noon.AddDate(10, 0, 0).Unix()), "null"} {
 		token := apitest.Sign(t, fmt.Sprintf(`{"exp":%s,"jti":"canary%[1]s"}`, exp))
 		body := fmt.Sprintf(`{"token":%q,"options":{"idempotencyKey":"canary%s"}}`, token, exp)
-		for range 2 {
+
+		// Revoke the token, and repeat the request a second later.
+		for _, attempt := range []string{"first", "retried"} {
 			if r := f.Post("Revoke", body); r.Field("outcome") != "OUTCOME_REVOKED" {
-				t.Errorf("Revoke(token with exp %s) = %+v, want OUTCOME_REVOKED", exp, r)
+				t.Errorf("%s Revoke(token with exp %s) = %+v, want OUTCOME_REVOKED", attempt, exp, r)
 			}
 			f.Clock.Advance(time.Second)
 		}
 
+		// A revocation for only an hour is refused.
 		body = fmt.Sprintf(`{"token":%q,"expiresAt":%q}`, token, apitest.Noon.Add(time.Hour).Format(time.RFC3339))
 		if r := f.Post("Revoke", body); r.Code != "invalid_argument" || r.Detail.GetField() != "expires_at" {
 			t.Errorf("Revoke(token with exp %s) for one hour = %+v, want a refusal of expires_at", exp, r)

@@ -136,19 +136,22 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 			ordinary := login(strings.NewReplacer(`,"iat":null`, "", `,"exp":null`, "").Replace(c.claims))
 			write := strings.NewReplacer("$OLD", old, "$DATED", ordinary, "$OTHER", login(dated)).Replace(c.write)
 
-			for range 2 {
+			for round := 1; round <= 2; round++ {
+				// Write the rule. It rejects a new login, and Explain says how to undo it.
 				a.postConfirmed(c.method, write)
 				rejected := login(c.claims)
 				r := a.Post("Explain", `{"token":"`+rejected+`"}`)
-				if r.Field("verdict.verdict") != "VERDICT_REVOKED" ||
-					c.undo == "" && !strings.Contains(r.Field("verdict.hint"), "revokd withdraw") {
-					t.Errorf("Explain of a new login = %+v, want it revoked, with revokd withdraw as the remedy", r)
+				lacksRemedy := c.undo == "" && !strings.Contains(r.Field("verdict.hint"), "revokd withdraw")
+				if r.Field("verdict.verdict") != "VERDICT_REVOKED" || lacksRemedy {
+					t.Errorf("round %d: Explain(new login) = %+v, want it revoked, with the remedy", round, r)
 				}
 
+				// Undo the rule. The response describes the effect, and the next login works.
 				r = a.postConfirmed(cmp.Or(c.undo, "Withdraw"), strings.Replace(c.undoFields, "$NEW", rejected, 1))
 				effect := r.Field("notes.0.message")
 				if !strings.Contains(effect, c.wantNote) || internalNames.MatchString(effect) {
-					t.Errorf("the effect = %q, want %q in it, and no %s", effect, c.wantNote, internalNames)
+					t.Errorf("round %d: the note of %s = %q, want %q in it, and no %s",
+						round, cmp.Or(c.undo, "Withdraw"), effect, c.wantNote, internalNames)
 				}
 				a.wantVerdict("ACTIVE", "the next login", login(c.claims))
 				a.wantVerdict(c.wantOld, "the old login", old)
@@ -158,11 +161,14 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 	}
 }
 
-// If the issuer's token lifetime is unlimited, the note about rejected later logins advises a withdrawal. It does not
-// advise setting a lifetime, which such tokens do not have.
+// Revoking a user also rejects later tokens that have no iat, and the response has a note about that. If the issuer's
+// token lifetime is unlimited, the note advises undoing the revocation with revokd withdraw. It does not advise setting
+// a lifetime, which such tokens do not have.
 func TestLockoutNoteAdvisesWithdrawalIfLifetimeIsUnlimited(t *testing.T) {
 	t.Parallel()
 	const undated, dated = `"sub":"ann","iat":null,"exp":null`, `"sub":"ann"`
+
+	// The advice is the same whichever tokens the node has checked before.
 	for _, seen := range [][]string{nil, {undated}, {undated, dated}} {
 		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, MaxTokenLifetime: revocation.Unlimited})
 		for _, claims := range seen {

@@ -69,7 +69,7 @@ func TestWithdrawLowersThreshold(t *testing.T) {
 	wantVerdicts("after a later revocation", "REVOKED REVOKED ACTIVE")
 }
 
-// Withdrawals are for admins, even as a dry run.
+// Only an admin may undo a revocation (Withdraw). A writer may not even ask for a dry run of that (Rehearse).
 func TestWritersCannotRehearseAWithdrawal(t *testing.T) {
 	t.Parallel()
 	f := apitest.LimitedTo(t, "")
@@ -88,6 +88,7 @@ func TestExplainAndWithdrawWarnOfTokensWithoutIAT(t *testing.T) {
 	f.Post("Revoke", `{"who":{"session":"s"}}`)
 	f.Post("Revoke", `{"who":{"user":"ann"}}`)
 
+	// Check a token without iat against each revocation. From the checks, the node learns that such tokens exist.
 	for _, id := range []string{`"sid":"s"`, `"sub":"ann"`} {
 		claims := fmt.Sprintf(`{"claims":{"iss":%q,%s,"exp":%d}}`, issuer, id, f.Node.Now()/1000+600)
 		f.Post("Check", claims)
@@ -96,6 +97,7 @@ func TestExplainAndWithdrawWarnOfTokensWithoutIAT(t *testing.T) {
 		}
 	}
 
+	// Withdraw takes two calls: the first returns the confirmation code for the second.
 	const session = `"who":{"session":"s"}`
 	code := f.Post("Withdraw", `{`+session+`}`).Confirm
 	r := f.Post("Withdraw", `{`+session+`,"options":{"confirmation":"`+code+`"}}`)

@@ -31,7 +31,7 @@ func postBackup(f *apitest.Fixture, header ...string) (*http.Response, string) {
 
 // POST /backup sends a valid backup without claim values. It refuses a request from a web page, and a second backup at
 // the same time. If the journal is damaged, the caller gets nothing that could pass for a backup.
-func TestBackupIsCompleteOrFails(t *testing.T) {
+func TestBackupIsValidOrFailsVisibly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	f := apitest.Start(t, apitest.OnDisk(dir))

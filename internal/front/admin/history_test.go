@@ -12,7 +12,7 @@ import (
 
 // Paging through the audit logs of several nodes returns as many lines as they have, newest first, even if the nodes
 // end their searches early at random.
-func TestMergeResultsReturnsEachLineOnceInOrder(t *testing.T) {
+func TestMergeResultsPagesThroughAllLinesNewestFirst(t *testing.T) {
 	for seed := range uint64(300) {
 		// Give up to four nodes a random log. A line is just its time in seconds, and the newest comes first.
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -18,7 +18,7 @@
 // # To add a page
 //
 //  1. Add a file in pages/, such as pages/live.html, that defines the templates "title" and "main". Both get the data
-//     of the page, and can call [Console.functions].
+//     of the page, and can call [Console.templateFuncs].
 //  2. Add a method of [request] that collects the data and ends with v.show("live", data). An error that it returns is
 //     shown to the person. v.revocationAPI and v.clusterAPI call the API, and v.form has the fields of a POST. A page
 //     with a form embeds a [formError] in its data, beside the submitted values. It includes the template "problem",

@@ -45,7 +45,7 @@ func (v *request) serveLive() error {
 	switch code := connect.CodeOf(err); {
 	case err == nil:
 		p.Node = res.Msg.GetNode()
-		p.Plots = plots(res.Msg.GetSamples())
+		p.Plots = plotsOfSamples(res.Msg.GetSamples())
 	case code != connect.CodeUnavailable && code != connect.CodeInvalidArgument && code != connect.CodeFailedPrecondition:
 		return err
 	case asked == nil:
@@ -64,9 +64,9 @@ func (v *request) serveLive() error {
 	return v.show("live", p)
 }
 
-// plots returns the charts of the Live page. Their time axis ends at the last sample and not at the current time,
-// because the samples may come from a node with a different clock.
-func plots(samples []*revokdv1.LoadSample) []plot {
+// plotsOfSamples returns the charts of the Live page. Their time axis ends at the last sample and not at the current
+// time, because the samples may come from a node with a different clock.
+func plotsOfSamples(samples []*revokdv1.LoadSample) []plot {
 	if len(samples) == 0 {
 		return nil
 	}

@@ -169,23 +169,23 @@ func (i localClient) Do(r *http.Request) (*http.Response, error) {
 		r.Header["Authorization"] = credential
 	}
 
-	a := recorder{header: http.Header{}, status: http.StatusOK}
+	a := responseRecorder{header: http.Header{}, status: http.StatusOK}
 	i.request.cfg.Server.ServeHTTP(&a, r)
 	return a.response(r), nil
 }
 
-// recorder is an [http.ResponseWriter] that buffers the response to an in-process API call.
-type recorder struct {
+// responseRecorder is an [http.ResponseWriter] that buffers the response to an in-process API call.
+type responseRecorder struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
 }
 
-func (a *recorder) Header() http.Header         { return a.header }
-func (a *recorder) WriteHeader(status int)      { a.status = status }
-func (a *recorder) Write(b []byte) (int, error) { return a.body.Write(b) }
+func (a *responseRecorder) Header() http.Header         { return a.header }
+func (a *responseRecorder) WriteHeader(status int)      { a.status = status }
+func (a *responseRecorder) Write(b []byte) (int, error) { return a.body.Write(b) }
 
-func (a *recorder) response(r *http.Request) *http.Response {
+func (a *responseRecorder) response(r *http.Request) *http.Response {
 	return &http.Response{
 		Status: http.StatusText(a.status), StatusCode: a.status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Header: a.header, Body: io.NopCloser(&a.body), ContentLength: int64(a.body.Len()), Request: r,

@@ -236,7 +236,7 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 
 // If two nodes report the same health condition, the Cluster page has one entry for it, even for a kind that this
 // release does not know. Unless it is only informational, that entry is a problem with both names and the remedy.
-func TestPageShowsEveryCondition(t *testing.T) {
+func TestClusterPageShowsEachConditionOnce(t *testing.T) {
 	later := &health.Kind{Name: "of_a_later_release", Severity: health.Ticket, Remedy: "upgrade"}
 	for _, kind := range append(slices.Clone(health.Kinds), later) {
 		nodes, members := threeNodes(time.Now())

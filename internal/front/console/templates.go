@@ -53,7 +53,7 @@ func (c *Console) loadTemplatesAndAssets() error {
 	if err != nil {
 		return err
 	}
-	layout, err := template.New("layout.html").Funcs(c.functions()).
+	layout, err := template.New("layout.html").Funcs(c.templateFuncs()).
 		ParseFS(files, "pages/layout.html", "pages/parts.html")
 	if err != nil {
 		return err
@@ -68,8 +68,8 @@ func (c *Console) loadTemplatesAndAssets() error {
 	return nil
 }
 
-// functions returns the functions that templates can call.
-func (c *Console) functions() template.FuncMap {
+// templateFuncs returns the functions that templates can call.
+func (c *Console) templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		// The time is rendered in UTC, and script.js converts it to local time.
 		"when":     timeElement,

@@ -264,7 +264,7 @@ func TestConnectionSurvivesLeavingFastPath(t *testing.T) {
 
 // An idle keep-alive connection of a proxy does not count as a running call at shutdown. If it did, the server would
 // wait for its drain timeout, and then log that calls were interrupted.
-func TestIdleProxyDoesNotDelayShutdown(t *testing.T) {
+func TestIdleProxyConnectionIsNoRunningCallAtShutdown(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.Gateway, s.API.Drain = &gateway.Settings{}, 3*time.Second })
 	conn, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))

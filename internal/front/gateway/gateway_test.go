@@ -323,7 +323,7 @@ func TestUserHeaderNamesActiveUser(t *testing.T) {
 }
 
 // With --gateway-other-issuers, a bearer token of an unconfigured issuer counts as no token.
-func TestOtherIssuersPass(t *testing.T) {
+func TestTokenOfOtherIssuerPassesIfAllowed(t *testing.T) {
 	f := start(t, Settings{OtherIssuers: true})
 	if got := f.summary(f.ask(CheckPath, "Authorization", "Bearer "+foreignToken())); got != "200 none" {
 		t.Errorf("check(token of another issuer) = %s, want 200 none", got)
@@ -332,7 +332,7 @@ func TestOtherIssuersPass(t *testing.T) {
 
 // With --gateway-verified, the gateway relies on the proxy to verify signatures. A proxy on loopback then gets verdicts
 // even for a token with a wrong signature. A remote one without a client certificate gets 503.
-func TestVerifiedTrustsOnlyLocalProxy(t *testing.T) {
+func TestSignatureCheckIsSkippedOnlyForTrustedProxy(t *testing.T) {
 	f := start(t, Settings{Verified: true})
 	for sub, want := range map[string]string{"ann": "200 active", "revoked": "401 revoked"} {
 		raw := zeroSignedToken(`{"alg":"ES256"}`, `{"iss":"https://other.example","sub":"`+sub+`"}`)

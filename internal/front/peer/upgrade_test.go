@@ -41,7 +41,7 @@ func finalError(s exchange.Stream) (err error) {
 
 // A caller may open the replication stream by an HTTP/1.1 upgrade as a node under the name in its certificate, or as a
 // subscriber under any name. The other callers get a gRPC error code.
-func TestUpgradeNeedsSameRoleAndNameAsGRPC(t *testing.T) {
+func TestUpgradeChecksRoleAndNameOfCaller(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
 	for _, test := range []struct {

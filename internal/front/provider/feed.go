@@ -26,9 +26,9 @@ type feed struct {
 	Newest    int64 `json:"newest"`    // the time of the newest event at that read; 0 if the list was empty
 	Retention int64 `json:"retention"` // how many milliseconds Keycloak keeps an event; 0 if unknown or unlimited
 
-	lastPollOK bool             // the last poll of this process has succeeded
-	since      int64            // events before this time, on Keycloak's clock, need not be read again
-	seen       map[string]int64 // maps the key of each recently returned event to its time
+	lastPollOK       bool             // the last poll of this process has succeeded
+	since            int64            // events before this time, on Keycloak's clock, need not be read again
+	recentEventTimes map[string]int64 // maps the key of each recently returned event to its time
 	// Keycloak may save an event late, so that it appears behind events that were already read. An ordinary read misses
 	// it, because it stops at the first page that ends in a known event. So once per maxEventDelay, a "deep" read pages
 	// all the way back to the time in since. deepReadAt is when that last happened, and deepReadNewest is the time of
@@ -63,7 +63,7 @@ func (f *feed) read(
 				continue
 			}
 			key := e.key()
-			_, known = f.seen[key]
+			_, known = f.recentEventTimes[key]
 			if _, twice := found[key]; !known && !twice && e.Time >= f.since {
 				events = append(events, e)
 				found[key] = e.Time
@@ -80,10 +80,10 @@ func (f *feed) read(
 	}
 
 	// Remember the new events. After a deep read, move since forward and forget the events before it.
-	if f.seen == nil {
-		f.seen = map[string]int64{}
+	if f.recentEventTimes == nil {
+		f.recentEventTimes = map[string]int64{}
 	}
-	maps.Copy(f.seen, found)
+	maps.Copy(f.recentEventTimes, found)
 	if deep {
 		// Cap the time at now. Otherwise an event dated in the future would move f.since past events that are yet to
 		// happen.
@@ -91,7 +91,7 @@ func (f *feed) read(
 		f.since = max(f.since, f.deepReadNewest, reached-maxEventDelay.Milliseconds())
 		f.deepReadAt = now
 		f.deepReadNewest = reached
-		maps.DeleteFunc(f.seen, func(_ string, at int64) bool { return at < f.since })
+		maps.DeleteFunc(f.recentEventTimes, func(_ string, at int64) bool { return at < f.since })
 	}
 
 	// Keycloak deletes the oldest events first. So no unread event is lost as long as the list still has the newest

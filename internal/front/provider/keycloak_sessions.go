@@ -41,9 +41,9 @@ var (
 	errTooEarly = errors.New("more logins may follow in the second of the event")
 )
 
-// resolve returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions that it
-// finds in Keycloak's login events. If only some are known, it returns those and an error.
-func (r *realm) resolve(ctx context.Context, e *realmEvent) (list []target, err error) {
+// resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
+// that it finds in Keycloak's login events. If only some are known, it returns those and an error.
+func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
 	named, err := r.targets(ctx, e)
 
 	// Lookups are slow. On the first pass, only revoke what is certain without them.

@@ -43,7 +43,7 @@ func (w *watcher) conditions() (names string) {
 }
 
 // An event about a user or a grant also revokes the sessions that Keycloak ends with it, as found in the saved logins.
-func TestEventEndsSessions(t *testing.T) {
+func TestEventRevokesSessionsThatKeycloakEndsWithIt(t *testing.T) {
 	t.Parallel()
 	const (
 		deleted, revoked = "DELETE USER users/u", "REVOKE_GRANT s web Refresh"

@@ -32,20 +32,20 @@ var builtinMappings = map[string]func(e jsonDocument, logoutUser bool, now int64
 // revokes only the tokens issued up to the event.
 func clerkRule(e jsonDocument, logoutUser bool, _ int64) *rule {
 	when := "/timestamp"
-	if e.text(when) == "" {
+	if e.textAt(when) == "" {
 		when = "/data/updated_at"
 	}
 
-	switch e.text("/type") {
+	switch e.textAt("/type") {
 	case "session.ended", "session.removed", "session.revoked":
-		if logoutUser && e.text("/data/user_id") != "" {
+		if logoutUser && e.textAt("/data/user_id") != "" {
 			return &rule{User: "/data/user_id", Time: when}
 		}
 		return &rule{Session: "/data/id", Final: true}
 	case "user.deleted":
 		return &rule{User: "/data/id", Final: true}
 	case "user.updated":
-		if e.text("/data/banned") == "true" || e.text("/data/locked") == "true" {
+		if e.textAt("/data/banned") == "true" || e.textAt("/data/locked") == "true" {
 			return &rule{User: "/data/id", Time: when}
 		}
 	}
@@ -55,7 +55,7 @@ func clerkRule(e jsonDocument, logoutUser bool, _ int64) *rule {
 // supabaseRule maps Supabase's database webhooks. A logout deletes a row of auth.sessions. The row does not say when
 // the session ended, so the user's other tokens cannot be revoked up to that time, and logoutUser is ignored.
 func supabaseRule(e jsonDocument, _ bool, now int64) *rule {
-	switch e.text("/type") + " " + e.text("/schema") + "." + e.text("/table") {
+	switch e.textAt("/type") + " " + e.textAt("/schema") + "." + e.textAt("/table") {
 	case "DELETE auth.sessions":
 		return &rule{Session: "/old_record/id", Final: true}
 	case "DELETE auth.users":
@@ -77,9 +77,9 @@ var (
 // made in SQL may leave unchanged. No valid token is hit, because a banned user gets no new ones.
 func supabaseBanRule(e jsonDocument, now int64) *rule {
 	const field = "/record/banned_until"
-	text := e.text(field)
-	until, dated := e.time(field)
-	switch updated, _ := e.time("/record/updated_at"); {
+	text := e.textAt(field)
+	until, dated := e.timeAt(field)
+	switch updated, _ := e.timeAt("/record/updated_at"); {
 	case text == "", farPast.MatchString(text), dated && until <= now:
 		return nil
 	case !dated && !farFuture.MatchString(text):
@@ -100,7 +100,7 @@ func rulesFor(from *token.Issuer, e jsonDocument, now int64) (rules []rule) {
 			return []rule{*r}
 		}
 		return nil
-	case len(w.Rules) == 0 && e.text("/session") != "" && (!from.LogoutUser || e.text("/user") == ""):
+	case len(w.Rules) == 0 && e.textAt("/session") != "" && (!from.LogoutUser || e.textAt("/user") == ""):
 		return []rule{{Session: "/session", Time: "/time"}}
 	case len(w.Rules) == 0:
 		return []rule{{User: "/user", Time: "/time"}}
@@ -109,7 +109,7 @@ func rulesFor(from *token.Issuer, e jsonDocument, now int64) (rules []rule) {
 	// Keep the configured rules whose conditions all hold.
 	return slices.DeleteFunc(slices.Clone(w.Rules), func(r rule) bool {
 		for pointer, want := range r.If {
-			if !slices.Contains(scalarStrings(want), e.text(pointer)) {
+			if !slices.Contains(scalarStrings(want), e.textAt(pointer)) {
 				return true
 			}
 		}
@@ -120,7 +120,7 @@ func rulesFor(from *token.Issuer, e jsonDocument, now int64) (rules []rule) {
 // scalarStrings returns a JSON scalar, or a list of scalars, as strings.
 func scalarStrings(v any) (texts []string) {
 	for _, one := range listOf(v) {
-		texts = append(texts, jsonDocument{one}.text(""))
+		texts = append(texts, jsonDocument{one}.textAt(""))
 	}
 	return texts
 }
@@ -201,8 +201,8 @@ func webhookLogout(
 func logoutByRule(
 	r rule, e jsonDocument, issuer string, p *revocation.Policy, sent, now int64,
 ) (service.ProviderLogout, error) {
-	id := e.text(r.User + r.Session)
-	when, dated := e.time(r.Time)
+	id := e.textAt(r.User + r.Session)
+	when, dated := e.timeAt(r.Time)
 	switch {
 	case id == "":
 		return service.ProviderLogout{}, refusal.Bad(r.User+r.Session, "missing", "", "a string or a number")
@@ -228,8 +228,9 @@ type jsonDocument struct{ value any }
 
 var jsonPointerUnescaper = strings.NewReplacer("~1", "/", "~0", "~")
 
-// text returns the string, number or boolean at a JSON pointer (RFC 6901) as a string. It returns "" for anything else.
-func (d jsonDocument) text(pointer string) string {
+// textAt returns the string, number or boolean at a JSON pointer (RFC 6901) as a string. It returns "" for anything
+// else.
+func (d jsonDocument) textAt(pointer string) string {
 	v := d.value
 	for _, name := range strings.Split(pointer, "/")[1:] {
 		members, _ := v.(map[string]any)
@@ -250,9 +251,9 @@ func (d jsonDocument) text(pointer string) string {
 	return ""
 }
 
-// time returns the time at a pointer in Unix milliseconds.
-func (d jsonDocument) time(pointer string) (ms int64, ok bool) {
-	text := d.text(pointer)
+// timeAt returns the time at a pointer in Unix milliseconds.
+func (d jsonDocument) timeAt(pointer string) (ms int64, ok bool) {
+	text := d.textAt(pointer)
 	if t, err := textfile.Time(text); err == nil {
 		return t.UnixMilli(), true
 	}

@@ -53,7 +53,7 @@ func newRealm(i *token.Issuer, s realmState) *realm {
 // poll fetches Keycloak's new events into r.pending. It ignores those older than lifetime, whose tokens have all
 // expired. It returns an error if events cannot be read, or if the realm does not save them.
 func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) error {
-	firstPoll := r.Admin.seen == nil
+	firstPoll := r.Admin.recentEventTimes == nil
 	oldest := now - lifetime.Milliseconds()
 	resumed := firstPoll || r.lastPollFailed
 	if r.lastPollFailed {
@@ -82,7 +82,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	}
 	r.settings = settings
 	r.User.Retention = settings.EventsExpiration * 1000
-	settingsErr := settings.check()
+	settingsErr := settings.checkNeededEventsSaved()
 	if settingsErr != nil || r.Off {
 		r.Gap.add(cmp.Or(r.Admin.Read, now), now, reasonEventsNotSaved)
 	}
@@ -99,7 +99,8 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 		// An administrator may have switched the saving of events off and on again since the last poll. The current
 		// settings would not show that, so record a gap for any admin event that may have switched it off.
 		route, _, _ := e.route()
-		wrong := changesSettings(route) && (!e.Representation.present || e.Representation.check() != nil)
+		wrong := changesSettings(route) &&
+			(!e.Representation.present || e.Representation.checkNeededEventsSaved() != nil)
 		if wrong && before.Read != 0 && e.Time > before.Newest {
 			r.Gap.add(min(e.Time, now), now, reasonEventsNotSaved)
 		}
@@ -199,7 +200,7 @@ func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (m
 			continue
 		}
 
-		list, err := r.resolve(ctx, e)
+		list, err := r.resolveTargets(ctx, e)
 		if errors.Is(err, errPartlyApplied) {
 			round = append(round, e)
 			continue

@@ -32,9 +32,9 @@ var (
 	errUserEventsOff  = errors.New("switch on Save events in the User events settings")
 )
 
-// check returns an error if the realm does not save all events that are needed. That would otherwise look like a realm
-// in which nothing happens.
-func (s *eventSettings) check() error {
+// checkNeededEventsSaved returns an error if the realm does not save all events that are needed. That would otherwise
+// look like a realm in which nothing happens.
+func (s *eventSettings) checkNeededEventsSaved() error {
 	missing := slices.DeleteFunc(slices.Clone(requiredEventTypes), s.saves)
 	switch {
 	case isFalse(s.AdminEventsEnabled), isFalse(s.AdminEventsDetailsEnabled):

@@ -385,7 +385,7 @@ func describeTargets(list []target) (text string) {
 // Admin events name a client by an internal id, which the node looks up in Keycloak's list of clients. If that list
 // cannot be read, the poll returns errLookupFailed, which marks a temporary failure. After 403 or 404, it returns the
 // event's final error instead.
-func TestEventIsRetriedIfClientListFailsTemporarily(t *testing.T) {
+func TestClientListFailureIsTemporaryExceptFor403And404(t *testing.T) {
 	t.Parallel()
 	for event, final := range map[string]error{
 		"DELETE CLIENT clients/c": errUnknownClient,
@@ -452,7 +452,7 @@ func TestIncompleteOrHarmlessUserEventsRevokeNothing(t *testing.T) {
 
 // Setting a new user's password or roles revokes nothing, but only if it is certain that the user has not logged in
 // yet.
-func TestSignUpStepsRevokeNothing(t *testing.T) {
+func TestSignUpStepsRevokeOnlyIfUserMayHaveLoggedIn(t *testing.T) {
 	t.Parallel()
 
 	// event returns a step that saves an event of the user, at milliseconds after the sign-up step.
@@ -558,9 +558,9 @@ func TestPollAppliesEachEventOnce(t *testing.T) {
 				t.Fatalf("seed %d: event %d was applied %d times, want once", seed, n, times)
 			}
 		}
-		if w.eventsServed != firstPageSize || len(w.r.Admin.seen) > 1 {
+		if w.eventsServed != firstPageSize || len(w.r.Admin.recentEventTimes) > 1 {
 			t.Errorf("seed %d: an idle poll reads %d events and remembers %d, want %d and at most 1",
-				seed, w.eventsServed, len(w.r.Admin.seen), firstPageSize)
+				seed, w.eventsServed, len(w.r.Admin.recentEventTimes), firstPageSize)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 			}
 		}
 
-		pause(ctx, pollInterval/4)
+		sleepUnlessCanceled(ctx, pollInterval/4)
 	}
 }
 
@@ -105,17 +105,17 @@ func (f *Front) watchRealm(ctx context.Context, i *token.Issuer) {
 
 		switch {
 		case r.lastPollFailed:
-			pause(ctx, pauseAfterFailure)
+			sleepUnlessCanceled(ctx, pauseAfterFailure)
 		case r.hasPostponed:
-			pause(ctx, pauseAfterPostponing)
+			sleepUnlessCanceled(ctx, pauseAfterPostponing)
 		case !more:
-			pause(ctx, pollInterval)
+			sleepUnlessCanceled(ctx, pollInterval)
 		}
 	}
 }
 
-// applyEvent revokes the targets of an event. resolveErr is the error of [realm.resolve]. It returns false if the event
-// should be retried.
+// applyEvent revokes the targets of an event. resolveErr is the error of [realm.resolveTargets]. It returns false if
+// the event should be retried.
 func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, resolveErr error) bool {
 	l, err := f.logoutForTargets(i, list)
 	if err == nil && len(l.Requests) > 0 {
@@ -159,7 +159,7 @@ func eventCall(i *token.Issuer) service.Call {
 	return service.Call{Caller: access.Issuer(i.Name), Untrusted: true, Method: "keycloak-events"}
 }
 
-func pause(ctx context.Context, d time.Duration) {
+func sleepUnlessCanceled(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):

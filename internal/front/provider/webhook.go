@@ -81,8 +81,8 @@ func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (serv
 
 // signature holds the headers that authenticate a webhook: either signatures of its body, or the secret itself.
 type signature struct {
-	id, timestamp, list string // the headers of Standard Webhooks; list has the signatures
-	sharedSecret        string // the plain secret from Authorization; only set if list is empty
+	id, timestamp, signatures string // the headers of Standard Webhooks
+	sharedSecret              string // the plain secret from Authorization; only set if signatures is empty
 }
 
 // signatureSchemes names the headers that carry a Standard Webhooks signature. Svix uses its own prefix.
@@ -94,7 +94,7 @@ var signatureSchemes = []struct{ id, timestamp, list string }{
 func signatureOf(h http.Header) signature {
 	for _, scheme := range signatureSchemes {
 		if list := strings.Join(h.Values(scheme.list), " "); list != "" {
-			return signature{id: h.Get(scheme.id), timestamp: h.Get(scheme.timestamp), list: list}
+			return signature{id: h.Get(scheme.id), timestamp: h.Get(scheme.timestamp), signatures: list}
 		}
 	}
 	shared, _ := bearer.CutScheme(h.Get("Authorization"))
@@ -121,7 +121,7 @@ func (s signature) sender(issuers []*token.Issuer, body []byte) (*token.Issuer, 
 
 // madeWith reports whether the request carries this secret, or a signature of body that was made with it.
 func (s signature) madeWith(secret string, body []byte) bool {
-	if s.list == "" {
+	if s.signatures == "" {
 		// Compare hashes, so that the time taken does not reveal the secret's length.
 		given, want := sha256.Sum256([]byte(s.sharedSecret)), sha256.Sum256([]byte(secret))
 		return hmac.Equal(given[:], want[:])
@@ -137,7 +137,7 @@ func (s signature) madeWith(secret string, body []byte) bool {
 	mac.Write([]byte(s.id + "." + s.timestamp + "."))
 	mac.Write(body)
 	want := []byte("v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil)))
-	for given := range strings.FieldsSeq(s.list) {
+	for given := range strings.FieldsSeq(s.signatures) {
 		if hmac.Equal([]byte(given), want) {
 			return true
 		}
@@ -147,7 +147,7 @@ func (s signature) madeWith(secret string, body []byte) bool {
 
 // sentAt returns the time of this delivery attempt. It is not the time of the event: senders sign each attempt anew.
 func (s signature) sentAt(now int64) (int64, error) {
-	if s.list == "" {
+	if s.signatures == "" {
 		return now, nil
 	}
 	seconds, err := strconv.ParseInt(s.timestamp, 10, 64)

@@ -108,7 +108,7 @@ func TestUnreadableWebhookSecretIsTemporary(t *testing.T) {
 // A signature's timestamp may be at most five minutes from now.
 func TestWebhookTimestampMustBeWithinFiveMinutes(t *testing.T) {
 	for by, ok := range map[int64]bool{-301: false, -300: true, 300: true, 301: false} {
-		s := signature{list: "v1,AAAA", timestamp: fmt.Sprint(noon.Unix() + by)}
+		s := signature{signatures: "v1,AAAA", timestamp: fmt.Sprint(noon.Unix() + by)}
 		if _, err := s.sentAt(noon.UnixMilli()); ok != (err == nil) {
 			t.Errorf("sentAt for a timestamp %d s from now = %v, want success: %t", by, err, ok)
 		}

@@ -585,7 +585,7 @@ func TestWritesFailWhileReplicaLags(t *testing.T) {
 
 // A write that missed its quorum returns a Revokd-After header only if the sidecar's replica has the write. A client
 // library sends that header with every check, so a replica without the write would answer unknown for every user.
-func TestUnconfirmedWriteLocksNobodyOut(t *testing.T) {
+func TestUnconfirmedWriteReturnsAfterHeaderOnlyIfReplicaHasIt(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
 	s.up.noQuorum.Store(true)

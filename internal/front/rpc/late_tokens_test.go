@@ -110,7 +110,7 @@ func TestLateTokenWarningAdvisesNoWithdrawalForProviderSession(t *testing.T) {
 
 // The warning about tokens that were issued after their logout (late tokens) does not appear for blocks and minimum
 // versions, which are meant to reject later tokens. Nor does it appear if a check has no iat.
-func TestOnlyLateTokensAreReported(t *testing.T) {
+func TestNoLateTokenWarningForBlockThresholdOrMissingIAT(t *testing.T) {
 	t.Parallel()
 	a := newFastApp(t)
 	a.postConfirmed("Block", `"who":{"user":"blocked"}`)

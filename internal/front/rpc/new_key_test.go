@@ -124,7 +124,7 @@ func TestWriteRefetchesKeysForTokenOfNewKey(t *testing.T) {
 // A bad signature makes the node refetch the issuer's keys, in case they have changed. Waiting for that at each item
 // would exceed a call's deadline. A batch or stream with 20 forged tokens must still answer and refuse them, and a
 // batch must not take a token of the new key for forged.
-func TestBatchesAndStreamsDoNotRefetchKeysPerItem(t *testing.T) {
+func TestBatchesAndStreamsRefuseManyForgedTokensInTime(t *testing.T) {
 	t.Parallel()
 	stream := new(revokdv1.RevokeStreamRequest)
 	for jti := range 20 {

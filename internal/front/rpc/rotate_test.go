@@ -57,7 +57,7 @@ func TestRotateRefusesInvalidRequests(t *testing.T) {
 
 // Rotate exchanges a refresh token for its successor. This test takes one token through all outcomes: rotated,
 // repeated, reused and revoked. The metrics count each of them, but only the reuse is audited.
-func TestRotateIsCountedAndAudited(t *testing.T) {
+func TestRotateCountsAllOutcomesAndAuditsOnlyReuse(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	item := func(sid string) string {

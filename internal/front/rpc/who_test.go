@@ -178,7 +178,7 @@ func TestIssuerIsOptionalIfThereIsOnlyOne(t *testing.T) {
 
 // Revoke accepts a token that expires in ten years, or never, and so does a retry with the same idempotency key. It
 // refuses an expiresAt that would end the revocation while such a token is still accepted.
-func TestLongLivedTokenIsRevokedForItsWholeLife(t *testing.T) {
+func TestRevokeAcceptsLongLivedTokenButNoEarlyExpiry(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {

@@ -51,9 +51,13 @@ type Config struct {
 	// UserClaim and SessionClaim name the claims with the user and the session. Default: sub, sid or a usual equivalent.
 	UserClaim, SessionClaim string
 
-	Name       string // the node's name; default: the name of the node whose data is in DataDir, else the host name
-	APIAddr    string // where the node serves its API, over TLS, to other nodes and the revokd command; default :7950
-	GossipAddr string // ip:port for gossip over UDP and TCP; default: the API's IP, port 7956; must be empty with Alone
+	// Name is the node's name. It defaults to the name of the node whose data is in DataDir, or else to the host name.
+	Name string
+	// APIAddr is where the node serves its API, over TLS, to other nodes and the revokd command. The default is :7950.
+	APIAddr string
+	// GossipAddr is the ip:port on which the nodes track each other's membership, over UDP and TCP. It defaults to port
+	// 7956 at the IP address of APIAddr. It must be empty if Alone is set.
+	GossipAddr string
 	// MaxBytes limits the node's memory for revocations. The client needs as much again. A full node refuses further
 	// writes. Default 256 MiB.
 	MaxBytes int64

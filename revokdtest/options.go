@@ -14,7 +14,7 @@ type Option func(*config)
 // config holds what the options have set.
 type config struct {
 	domain app.DomainConfig // how the node verifies tokens and finds their user and session
-	signer crypto.Signer    // nil: tokens are signed with the secret
+	signer crypto.Signer    // the private key that signs tokens; if nil, the HMAC secret does
 	claims Claims           // added to every token
 	client client.Config
 }

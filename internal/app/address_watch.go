@@ -16,7 +16,8 @@ const addressPollInterval = 5 * time.Second
 // reconnected to its network. The operator must be warned, because gossip keeps advertising the old address until the
 // node is restarted.
 type addressWatch struct {
-	lostAddr atomic.Pointer[netip.Addr] // the advertised address while no interface has it; otherwise nil
+	// lostAddr is nil while an interface has the advertised address. Otherwise it points to that address.
+	lostAddr atomic.Pointer[netip.Addr]
 }
 
 // run compares the advertised address with those of the machine until ctx ends.

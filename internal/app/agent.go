@@ -82,8 +82,10 @@ type AgentConfig struct {
 	Version string
 	Command string // name of this program in printed commands; default revokd
 
-	Dev     bool   // run a development node, which needs no configuration and mints tokens
-	APIAddr string // default DefaultAPIAddr, or its port on all interfaces with ClusterSecretFile
+	Dev bool // run a development node, which needs no configuration and mints tokens
+	// APIAddr is the listen address of the API. It defaults to DefaultAPIAddr. With ClusterSecretFile, it defaults to
+	// the same port on all interfaces.
+	APIAddr string
 	// NodeName defaults to "dev" if Dev is set. Otherwise it defaults to the name of the node that already has data in
 	// DataDir, or to the host name if there is no such node.
 	NodeName string
@@ -124,7 +126,7 @@ type AgentConfig struct {
 	Trace     Tracing
 	FitMemory func(maxBytes int64, log hclog.Logger) int64 // returns the value to use for Node.Store.MaxBytes
 	Profiles  http.Handler
-	PprofAddr string // loopback address for Profiles; empty: none
+	PprofAddr string // the loopback address at which Profiles is served; if empty, it is not served
 
 	Reload     <-chan os.Signal // each signal makes the agent reload all its files at once; may be nil
 	ConfigFile string           // the file that Reread reads; may be empty
@@ -612,7 +614,7 @@ func (a *agent) run(ctx context.Context) error {
 	})
 	g.Go(func() error {
 		select {
-		case <-a.leftCluster: // the node has left the cluster
+		case <-a.leftCluster:
 			stopServing()
 		case <-background.Done():
 		}

@@ -15,7 +15,8 @@ import (
 // AuditConfig configures the audit log. Zero fields mean the defaults. Dir defaults to audit in the node's directory.
 type AuditConfig struct {
 	audit.Config
-	KeyFile string // file with the hex key that authenticates the chained log entries; empty: no key
+	// KeyFile holds the key, in hex, that authenticates the entries of the log. If it is empty, no key is used.
+	KeyFile string
 }
 
 // auditDir is the default directory of the audit log, within the node's directory.

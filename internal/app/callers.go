@@ -15,8 +15,8 @@ import (
 
 // authFiles is the content of the two files that say who may call: --cluster-secret-file and --credentials.
 type authFiles struct {
-	secret      *clustersecret.File // nil without the flag
-	credentials *access.Credentials // nil without the flag
+	secret      *clustersecret.File // nil without --cluster-secret-file
+	credentials *access.Credentials // nil without --credentials
 
 	// The contents of the files, with which a reload detects that nothing has changed.
 	secretText, credentialsText []byte

@@ -25,10 +25,13 @@ const lastBackupFile = "last-backup"
 // Data locates a node's data directory, for commands that work on its files directly. Either Path or DataDir is
 // required.
 type Data struct {
-	Path     string // directory of the node, or of the journal in it
-	DataDir  string
-	NodeName string // empty: the only node that has data in DataDir
-	KeyFile  string // fingerprint key for Restore; empty: the key in the node's directory
+	Path    string // directory of the node, or of the journal in it
+	DataDir string
+	// NodeName selects a node in DataDir. If it is empty, DataDir must hold exactly one node, which is used.
+	NodeName string
+	// KeyFile holds the fingerprint key for Restore. If both it and SecretFile are empty, Restore uses the key in the
+	// node's directory.
+	KeyFile string
 	// SecretFile is a cluster secret, whose fingerprint key Restore uses if there is no KeyFile.
 	SecretFile string
 }

@@ -43,7 +43,8 @@ type GatewayConfig struct {
 	APIAddr  string // address to listen on; default DefaultAPIAddr
 	Insecure bool   // allow addresses beyond loopback; tokens then cross the network unencrypted
 
-	MetricsAddr string // address of an extra port that serves /metrics without authentication; empty: none
+	// MetricsAddr, if set, is the address of an extra port that serves /metrics without authentication.
+	MetricsAddr string
 
 	IssuersFile string // either this or Domain is required
 	Domain      DomainConfig
@@ -83,12 +84,13 @@ func (c *GatewayConfig) validate() error {
 
 // follower holds the replica and the token verifier of a gateway or sidecar.
 type follower struct {
-	cfg         GatewayConfig
-	replica     atomic.Pointer[client.Client] // nil until a node has answered
-	reloader    *reloader
-	tls         *pki.Source // nil without TLS files
-	verifier    *token.Verifier
-	localPolicy atomic.Pointer[revocation.Policy] // the policy of verifier, which may differ from the nodes'
+	cfg      GatewayConfig
+	replica  atomic.Pointer[client.Client] // nil until a node has answered
+	reloader *reloader
+	tls      *pki.Source // nil without TLS files
+	verifier *token.Verifier
+	// localPolicy holds the issuer settings from this process's own flags or file. The nodes may have different ones.
+	localPolicy atomic.Pointer[revocation.Policy]
 	health      health.Tracker
 }
 

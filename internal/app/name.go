@@ -44,7 +44,8 @@ func (c *AgentConfig) chooseNodeName() error {
 		return c.validateDefaultName(named)
 	}
 	if own, _, err := journal.InUse(filepath.Join(c.DataDir, c.NodeName, journalDir)); own || err != nil {
-		return c.validateDefaultName(named) // an error of InUse comes up again when the journal is opened
+		// An error of InUse can be ignored here, because opening the journal reports it later.
+		return c.validateDefaultName(named)
 	}
 
 	// The node would start empty. Look for data that it may have written under another name.

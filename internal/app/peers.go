@@ -81,7 +81,8 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	g.KeyFile = filepath.Join(a.dir, gossipKeysFile)
 	g.PeersFile = filepath.Join(a.dir, peersFile)
 	if a.cfg.Dev {
-		g.Bind = cmp.Or(g.Bind, "127.0.0.1:0") // any port: a joining node asks the API for the gossip address
+		// Any free port will do, because a dev node that joins this one asks the API for the gossip address.
+		g.Bind = cmp.Or(g.Bind, "127.0.0.1:0")
 		g.Seeds = a.devGossipSeeds
 		if len(a.devGossipSeeds) == 0 {
 			c.BootstrapExpect = 1

@@ -17,7 +17,7 @@ import (
 // this file asks the nodes whether the same keys have verified a token there.
 
 const (
-	verifiedKeysPollInterval = 5 * time.Second // the pause after asking all nodes
+	verifiedKeysPollInterval = 5 * time.Second // how long to wait after asking all nodes, before asking again
 	verifiedKeysTimeout      = 2 * time.Second
 )
 
@@ -25,8 +25,8 @@ const (
 type nodeClients func(context.Context) []revokdv1connect.ClusterServiceClient
 
 // pollVerifiedKeys asks the nodes which of v's signing keys have verified a token, whenever the health tracker warns
-// that the keys may be wrong. If pending is true, it also asks once without a warning, as soon as the process is ready.
-// It runs until ctx is canceled.
+// that the keys may be wrong. If askAtStart is true, it also asks once without a warning, as soon as the process is
+// ready. It runs until ctx is canceled.
 func pollVerifiedKeys(
 	ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, pending bool,
 ) error {

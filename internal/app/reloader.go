@@ -65,7 +65,8 @@ type reloader struct {
 	polls  int // number of polls so far
 }
 
-// newReloader must be called before the server first reads the files, so that it misses no change.
+// newReloader returns a reloader that watches the groups for changes from their current content. It must be called
+// before the server first reads the files, or a change between that read and this call would be missed.
 func newReloader(log hclog.Logger, groups ...*fileGroup) *reloader {
 	for _, g := range groups {
 		g.triedDigest = g.digest()

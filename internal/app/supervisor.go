@@ -15,8 +15,8 @@ import (
 // Supervisor is the connection to systemd for a service with Type=notify; see sd_notify(3). The zero value means that
 // there is no service manager.
 type Supervisor struct {
-	socket   string        // a unixgram socket
-	watchdog time.Duration // systemd's watchdog timeout; 0: no watchdog
+	socket   string        // the path of the Unix datagram socket on which systemd receives notifications
+	watchdog time.Duration // how long systemd waits for a ping before it kills the process, or 0 if it expects none
 }
 
 // SupervisorFromEnv returns the supervisor that NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID name; see sd_notify(3).

@@ -17,9 +17,11 @@ type disconnectContext struct {
 	cancel context.CancelFunc
 	stream net.Conn
 
-	mu        sync.Mutex  // guards the fields below
-	serving   bool        // a handler is running
-	readAhead chan []byte // receives the byte that watch has read, if any; nil while watch is not running
+	mu      sync.Mutex // guards the fields below
+	serving bool       // a handler is running
+	// readAhead is nil unless watch has been started for this request. When watch ends, it sends what it has read:
+	// the first byte of the next request, or nothing.
+	readAhead chan []byte
 }
 
 // expiredDeadline is a deadline that ends a read at once.

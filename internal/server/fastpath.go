@@ -96,7 +96,7 @@ func (s *Server) switchToFastPath(w http.ResponseWriter, r *http.Request) {
 	defer c.registry.remove(c)
 	handedBack := false
 	defer func() {
-		if !handedBack { // also after a panic
+		if !handedBack { // this deferred call also closes the connection after a panic
 			_ = accepted.Close()
 		}
 	}()
@@ -264,7 +264,7 @@ func (c *fastConn) serveRequest() bool {
 		c.deadlinesSetAt = time.Time{}
 	}
 
-	c.response.WriteHeader(http.StatusOK) // unless the handler has done so
+	c.response.WriteHeader(http.StatusOK) // has no effect if the handler has set a status
 	now := time.Now()
 	last := c.registry.closing.Load() || c.response.closeAfterReply
 	c.prepareNextRequest(c.request.Method, now)

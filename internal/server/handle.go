@@ -226,7 +226,8 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 		return
 	}
 
-	// A revocation continues if its caller disconnects, unless the caller has opted out with HeaderHedged.
+	// A revocation continues if its caller disconnects. The exception is a hedged request (HeaderHedged), which the
+	// caller may also send to another node and then cancel here on purpose.
 	route := req.route
 	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detachedSlots.Take()
 	if detach {

@@ -84,8 +84,11 @@ type conn struct {
 	ctx             context.Context // ends when the connection is closed
 	cancel          context.CancelFunc
 
-	authenticated     atomic.Bool // protects from eviction; atomic, so that requests need not take listener.mu
-	credentialRemoved atomic.Bool // also set if its CA was removed; see [conn.closeAfterGrace]
+	// authenticated is set once the connection may no longer be evicted. It is atomic so that requests can test it
+	// without taking listener.mu.
+	authenticated atomic.Bool
+	// credentialRemoved is set by [conn.closeAfterGrace] when the client's credential or CA is no longer configured.
+	credentialRemoved atomic.Bool
 	// callers lists the callers that have authenticated on this connection. Readers need no lock, and writers hold
 	// listener.mu.
 	callers atomic.Pointer[[]*access.Caller]
@@ -98,8 +101,10 @@ type conn struct {
 	tls *tls.ConnectionState
 
 	// Guarded by listener.mu:
-	unregistered          bool          // no longer counted in listener.open
-	listElem, networkElem *list.Element // in listener.unauthenticated and listener.byNetwork; nil once authenticated
+	unregistered bool // no longer counted in listener.open
+	// listElem and networkElem are the connection's elements in listener.unauthenticated and listener.byNetwork. They
+	// are nil once it has authenticated.
+	listElem, networkElem *list.Element
 }
 
 // admit registers a new connection, and evicts another one if necessary. It returns nil if there is no room.

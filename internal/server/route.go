@@ -14,9 +14,11 @@ import (
 
 // Route describes an HTTP endpoint: its path, its handler, who may call it, and its limits.
 type Route struct {
-	Path    string
-	Subtree bool   // the route also matches all paths below Path, which are not cleaned
-	Method  string // the allowed HTTP method, where GET also allows HEAD; empty: the handler checks it
+	Path string
+	// Subtree makes the route also match all paths below Path. Elements such as ".." in them are not resolved.
+	Subtree bool
+	// Method is the allowed HTTP method; GET also allows HEAD. If it is empty, the handler must check the method.
+	Method  string
 	Handler http.HandlerFunc
 
 	// Roles lists the roles that may call the route. For a route that needs no credential, Open gives the reason
@@ -30,8 +32,12 @@ type Route struct {
 	// identity. A sidecar forwards them to the node.
 	ProofHeaders []string
 
-	MaxBody int  // body limit in bytes; if set, the call also gets a deadline. 0: the handler limits its reads
-	Stream  bool // no body limit and no deadline; the call ends when the caller's credential becomes invalid
+	// MaxBody is the size limit of the request body, in bytes. A route with a limit also gets [Limits.Deadline]. If
+	// MaxBody is 0, the handler must limit how much it reads.
+	MaxBody int
+	// Stream marks a long-lived call, which has neither a body limit nor a deadline. It is canceled when the caller's
+	// credential becomes invalid.
+	Stream bool
 	// Detached lets a call continue when the client disconnects. Many identity providers send a logout only once, and
 	// wait only a few seconds.
 	Detached bool

@@ -53,7 +53,7 @@ import (
 // Config of a [Server]. Zero fields mean the defaults.
 type Config struct {
 	Guard  *access.Guard   // required
-	Health *health.Tracker // the source of /readyz; nil: always ready
+	Health *health.Tracker // decides what /readyz answers; if nil, the server is always ready
 	// Alone reports whether this node belongs to no cluster. If so, the server refuses clients that are configured with
 	// several nodes, because this node lacks the revocations of the others. It may be nil.
 	Alone func() bool
@@ -62,7 +62,8 @@ type Config struct {
 	// Refused writes the audit entry for a request that is refused before its handler can read it. It may be nil.
 	Refused func(context.Context, access.Call, error)
 
-	TLS *tls.Config // nil: no TLS; it must have GetConfigForClient
+	// TLS is nil for a server that speaks plain HTTP. Otherwise its GetConfigForClient must be set.
+	TLS *tls.Config
 	// Hosts are the accepted Host names besides localhost, without ports. "*" means any name. Other names are refused,
 	// to prevent DNS rebinding.
 	Hosts  []string
@@ -84,10 +85,10 @@ type Limits struct {
 	Message     int           // bytes of a request. Default 1 MiB
 	Batch       int           // bytes of a batch, and of one message in a stream. Default 8 MiB
 	Total       int64         // bytes of all requests in progress. Default 64 MiB
-	Headers     time.Duration // for the headers of a request, and for a TLS handshake. Default 10 s
-	Read        time.Duration // to receive a request, or to send one chunk of a response. Default 15 s
+	Headers     time.Duration // timeout for the headers of a request, and for a TLS handshake. Default 10 s
+	Read        time.Duration // timeout for receiving a request, or sending one chunk of a response. Default 15 s
 	Deadline    time.Duration // the longest that a call may run, whatever the caller asks for. Default 30 s
-	Idle        time.Duration // for a connection without calls, and for a stream without messages. Default 2 min
+	Idle        time.Duration // timeout for a connection without calls, or a stream without messages. Default 2 min
 }
 
 // Share returns how many unauthenticated connections one client network may hold before its new connections evict its

@@ -25,7 +25,7 @@ import (
 // Node is a running node without files.
 type Node struct {
 	*node.Node
-	URL string // of the HTTP server, without a path
+	URL string // the base URL of the HTTP server
 
 	web    *httptest.Server
 	cancel context.CancelFunc // stops the node

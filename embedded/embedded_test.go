@@ -150,6 +150,7 @@ func TestNodeServesUntilCloseAndKeepsRevocations(t *testing.T) {
 		t.Errorf("Verify after Close = %v, want ErrUnknown", err)
 	}
 
+	// After a restart, alice is still logged out.
 	_, verify = start(t, cfg)
 	if revoked, good := verify(alice), verify(bob); !errors.Is(revoked, client.ErrRevoked) || good != nil {
 		t.Errorf("Verify after a restart = %v for alice and %v for bob, want ErrRevoked and nil", revoked, good)
@@ -191,6 +192,7 @@ func TestStartDoesNotWaitForOtherInstances(t *testing.T) {
 		t.Errorf("Verify without the other instances = %v, want ErrUnknown", err)
 	}
 
+	// With a canceled context, Ready returns at once with the reason why the node is not ready.
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err = n.Ready(ctx)
@@ -253,6 +255,7 @@ func processState(t *testing.T) string {
 // Neither the import nor a running node changes the process, even if its environment asks an agent to. A rule in
 // internal/testkit/archtest keeps out the packages that could, such as the Prometheus client with its global registry.
 func TestProcessIsLeftAlone(t *testing.T) {
+	// Set variables that the revokd command would act on: they turn on tracing, or make its start fail.
 	var spans atomic.Int32
 	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { spans.Add(1) }))
 	defer collector.Close()
@@ -267,6 +270,7 @@ func TestProcessIsLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The global settings are unchanged, the default mux is empty, and no trace is exported.
 	if now := processState(t); now != before {
 		t.Errorf("the process state with a running node is\n%s\nwant it unchanged:\n%s", now, before)
 	}

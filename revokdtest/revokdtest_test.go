@@ -67,6 +67,7 @@ func TestParallelNodesShareNothing(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			node := revokdtest.New(t, secret)
 			t.Parallel()
+			// All subtests block user 7. If they shared state, a later one would find the user blocked already.
 			check, token := newChecker(t, node, revokdauth.Config{}), node.Token(7)
 			check(token, nil)
 			mustWrite(t)(node.BlockWho(t.Context(), client.User(7)))
@@ -75,8 +76,9 @@ func TestParallelNodesShareNothing(t *testing.T) {
 	}
 }
 
-// After Cut, writes fail. After Outage, a valid token gets what Config.OnUnknown says, and a revoked one stays revoked.
-// Restore undoes both. All of that holds in real and in virtual time, and for a second outage too.
+// Cut disconnects the client, so that writes fail. Outage also makes its replica stale: a valid token then gets what
+// Config.OnUnknown says, and a revoked one stays revoked. Restore undoes both. All of that holds in real time and in
+// the virtual time of a synctest bubble, and for a second outage too.
 func TestOutageFollowsOnUnknownUntilRestore(t *testing.T) {
 	for name, test := range map[string]struct {
 		cfg  client.Config
@@ -179,6 +181,7 @@ func TestNodeAcceptsApplicationsOwnTokens(t *testing.T) {
 
 	laptop := node.Token(42)
 	check(own, nil)
+	// A nil value removes the claim, and the verifier rejects a token without the audience.
 	check(node.Token(42, revokdtest.Claims{"aud": nil}), revokdauth.ErrInvalidToken)
 
 	// The session is in "device", so logging out another token of the phone revokes the application's token too.

@@ -58,6 +58,7 @@ func TestClientOpenedWithURLFollowsNode(t *testing.T) {
 		check(token, client.ErrRevoked)
 	}
 
+	// Go through two outages. After Cut only writes fail. After Outage, checks of valid tokens fail too.
 	for range 2 {
 		good, revoked := node.Token("alice"), node.Token("alice")
 		mustWrite(t)(c.Logout(t.Context(), revoked))
@@ -76,7 +77,8 @@ func TestClientOpenedWithURLFollowsNode(t *testing.T) {
 	}
 }
 
-// A client that fails open can be opened during an outage. It has the earlier revocations when Restore returns.
+// A client with OnUnknown: Allow can be opened during an outage. It accepts even a revoked token then, because it has
+// no data yet. It has the earlier revocations when Restore returns.
 func TestClientOpenedDuringOutageCatchesUp(t *testing.T) {
 	t.Parallel()
 	node := revokdtest.New(t)

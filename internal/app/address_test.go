@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// --gossip-advertise gets the default port if it has none, and must be an IP address.
+// --gossip-advertise gets the default port 7956 if it has none, and must be an IP address. The table maps the flag's
+// value to the resulting address, or to the start of the error.
 func TestGossipAdvertiseGetsDefaultPort(t *testing.T) {
 	for given, want := range map[string]string{
 		"":                "",

@@ -23,8 +23,12 @@ func parseIPs(text string) (list []netip.Addr) {
 	return list
 }
 
-// awaitOwnAddr waits for the names of --join to tell the node its address, and guesses only if it has a good hint. In
-// all cases the node is m1, the cluster is on 10.77.0.0/24, and m1 may have a second interface with the default route.
+// awaitOwnAddr finds the address that a node should advertise from the host names in --join. While none resolves, it
+// waits. After maxDNSWait it guesses, but only if it remembers former peers, has a single interface, or forms a cluster
+// alone.
+//
+// In all cases the node is m1, and the name mN resolves to 10.77.0.N. The machine may also have the address "other",
+// on an unrelated network.
 func TestAwaitOwnAddrWaitsForDNSBeforeGuessing(t *testing.T) {
 	t.Parallel()
 	const (
@@ -35,54 +39,55 @@ func TestAwaitOwnAddrWaitsForDNSBeforeGuessing(t *testing.T) {
 	)
 	type state struct{ names, addrs string } // the names that resolve, and the machine's addresses
 	for name, c := range map[string]struct {
-		join, peers     string // default join: m1 m2 m3
+		join            string // --join; the default is "m1 m2 m3"
+		peers           string // the content of the file in which an earlier run has recorded its peers
 		before, after   state
-		changeAt        time.Duration // from before to after; 0: never
-		impatient       bool
+		changeAt        time.Duration // when the state changes from before to after, or 0 if it never does
+		impatient       bool          // AgentConfig.Impatient, which skips the wait before a guess
 		bootstrapExpect int           // --bootstrap-expect
 		want            string        // empty: no address
 		wantWait        time.Duration // how long awaitOwnAddr must wait
 	}{
-		"all names":         {before: state{names: "m1 m2 m3", addrs: both}, want: own},
-		"only its own name": {before: state{names: "m1", addrs: both}, want: own},
-		"a machine is gone": {before: state{names: "m1 m2", addrs: both}, want: own},
-		"only another name": {before: state{names: "m3", addrs: both}, want: own},
-		"not in --join":     {join: "m2 m3", before: state{names: "m2 m3", addrs: both}, want: own},
-		"late names": {
+		"all names resolve":       {before: state{names: "m1 m2 m3", addrs: both}, want: own},
+		"its own name is enough":  {before: state{names: "m1", addrs: both}, want: own},
+		"one name may be missing": {before: state{names: "m1 m2", addrs: both}, want: own},
+		"another name is enough":  {before: state{names: "m3", addrs: both}, want: own},
+		"need not be in --join":   {join: "m2 m3", before: state{names: "m2 m3", addrs: both}, want: own},
+		"waits for a name": {
 			before: state{addrs: both}, after: state{names: "m2", addrs: both},
 			changeAt: 5 * time.Second, want: own, wantWait: 5 * time.Second,
 		},
-		"very late names": {
+		"waits for a name beyond maxDNSWait": {
 			before: state{addrs: both}, after: state{names: "m2", addrs: both},
 			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
-		"late lookup": {
+		"waits for a DNS lookup": {
 			join: "dns+m2", before: state{addrs: both}, after: state{names: "m2", addrs: both},
 			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
-		"late interface too": {
+		"does not guess while its interface is coming up": {
 			peers: peers, before: state{addrs: other}, after: state{names: "m2", addrs: both},
 			changeAt: 5 * time.Second, want: own, wantWait: 5 * time.Second,
 		},
-		"no network yet": {
+		"waits for a route": {
 			join: "10.77.0.2", after: state{addrs: both},
 			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
-		"own on loopback": {
+		"ignores its own name on loopback": {
 			join: "127.0.1.1 m2", before: state{addrs: both}, after: state{names: "m2", addrs: both},
 			changeAt: time.Minute, want: own, wantWait: time.Minute,
 		},
-		"DNS stays down":            {peers: peers, before: state{addrs: both}, want: own, wantWait: maxDNSWait},
-		"a pod":                     {before: state{addrs: own + " fd00::1"}, want: own, wantWait: maxDNSWait},
-		"embedded in a pod":         {impatient: true, before: state{addrs: own}, want: own},
-		"impatient, two interfaces": {impatient: true, before: state{addrs: both}, wantWait: canceledAt},
-		"a first node alone": {
+		"guesses from former peers":  {peers: peers, before: state{addrs: both}, want: own, wantWait: maxDNSWait},
+		"guesses its only IPv4":      {before: state{addrs: own + " fd00::1"}, want: own, wantWait: maxDNSWait},
+		"impatient guesses at once":  {impatient: true, before: state{addrs: own}, want: own},
+		"impatient needs a hint too": {impatient: true, before: state{addrs: both}, wantWait: canceledAt},
+		"a sole voter guesses its first interface": {
 			bootstrapExpect: 1, before: state{addrs: both}, want: other,
 			wantWait: maxDNSWait,
 		},
-		"two interfaces, no DNS": {before: state{addrs: both}, wantWait: canceledAt},
-		"nothing to resolve":     {join: "dnssrv+x", before: state{addrs: both}, want: other},
-		"no name, no address":    {join: "dnssrv+x"},
+		"never guesses without a hint": {before: state{addrs: both}, wantWait: canceledAt},
+		"does not wait for SRV":        {join: "dnssrv+x", before: state{addrs: both}, want: other},
+		"gives up without an address":  {join: "dnssrv+x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -127,8 +132,12 @@ func TestAwaitOwnAddrWaitsForDNSBeforeGuessing(t *testing.T) {
 						got, time.Since(began), want, c.wantWait)
 				}
 				// A call that waits must warn exactly once, and any other call not at all.
-				if n := strings.Count(logged.String(), waitingForDNSMessage); n != int(min(c.wantWait, 1)) {
-					t.Errorf("the log has %d warnings about the wait, want %d:\n%s", n, min(c.wantWait, 1), logged)
+				wantWarnings := 0
+				if c.wantWait > 0 {
+					wantWarnings = 1
+				}
+				if n := strings.Count(logged.String(), waitingForDNSMessage); n != wantWarnings {
+					t.Errorf("the log has %d warnings about the wait, want %d:\n%s", n, wantWarnings, logged)
 				}
 			})
 		})

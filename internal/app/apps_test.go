@@ -8,6 +8,7 @@ import (
 
 // --app-network admits exactly the callers from the listed networks and addresses.
 func TestAppNetworksMatchCallers(t *testing.T) {
+	// admits takes the local and the remote address of a connection.
 	admits := AppNetworks{"10.1.2.3/8", " 192.168.7.9 ", "fd00::/8"}.matcher()
 	for addr, want := range map[string]bool{
 		"10.200.0.1": true, "11.0.0.1": false, "192.168.7.9": true, "192.168.7.8": false, "fd12::1": true,
@@ -42,6 +43,7 @@ func TestValidateAppsRefusesBadNetworksAndConflicts(t *testing.T) {
 			base.APIAddr, err)
 	}
 
+	// Each key is a text that the error must contain.
 	for want, change := range map[string]func(*AgentConfig){
 		"--dev is for this machine":   func(c *AgentConfig) { c.Dev = true },
 		"without TLS":                 func(c *AgentConfig) { c.TLS = TLSConfig{Cert: "a", Key: "b", CA: "c"} },

@@ -59,7 +59,7 @@ func TestDevNodeWithoutItsPeersLogsResetAdvice(t *testing.T) {
 
 			a.adviseReset(ctx, c.node)
 			if s := log.String(); strings.Count(s, "\n") != c.wantLines || strings.Count(s, advice) != c.wantLines {
-				t.Errorf("%s: want %d lines of advice, got %q", name, c.wantLines, s)
+				t.Errorf("%s: adviseReset() logs %q, want %d lines of advice", name, s, c.wantLines)
 			}
 		})
 	}

@@ -59,6 +59,7 @@ func TestSecretFileIsEnough(t *testing.T) {
 			return res.Msg.GetVerdict()
 		}
 
+		// The token is active as soon as the node is ready, and revoked after Revoke.
 		wait.ForSuccess(t, 30*time.Second, "the token is active", func() error {
 			if got := verdict(); got != revokdv1.Verdict_VERDICT_ACTIVE {
 				return fmt.Errorf("Check = %s, want VERDICT_ACTIVE", got)
@@ -138,7 +139,7 @@ func TestConflictingIssuerFlagsAreRefused(t *testing.T) {
 		},
 	} {
 		err := c.domain.validate(c.issuersFile, c.dev)
-		if err == nil != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+		if !isWantedError(err, c.wantErr) {
 			t.Errorf("validate() of %+v with --issuers %q = %v, want %q", c.domain, c.issuersFile, err, c.wantErr)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/testkit/logtest"
 )
 
-// A gateway or sidecar that has not reached a node does not know the nodes' user claim. On a route that fails open, it
-// then sets the user header only if it has a --user-claim of its own.
+// A follower (a gateway or sidecar) that has not reached a node does not know which claim names the user. /gateway/open
+// lets a request pass even so, but sets the user header only if the follower has a --user-claim of its own.
 func TestUnconnectedFollowerNeedsOwnUserClaim(t *testing.T) {
 	t.Parallel()
 	claims := jwt.MapClaims{"sub": "7", "uid": 42, "iat": time.Now().Unix(), "exp": time.Now().Unix() + 600}
@@ -53,6 +53,7 @@ func TestUnconnectedFollowerNeedsOwnUserClaim(t *testing.T) {
 }
 
 // A gateway or sidecar never treats a refresh token as a logged-in user, even when the token comes from its cache.
+// /gateway/check lets the request pass without a user, and /gateway/require, which demands a login, answers 401.
 func TestFollowersTakeNoRefreshTokenAsLogin(t *testing.T) {
 	t.Parallel()
 	domain := DomainConfig{Secret: []byte(oneSecret)}
@@ -61,9 +62,9 @@ func TestFollowersTakeNoRefreshTokenAsLogin(t *testing.T) {
 	for kind := range followers {
 		url, _ := runFollower(t, kind, node.url, GatewayConfig{Domain: domain})
 		for _, c := range []struct{ tokenType, mode, wantStatusAndUser string }{
-			{tokenType: "access", mode: "require", wantStatusAndUser: "200 ann"}, {
-				tokenType: "refresh", mode: "check", wantStatusAndUser: "200 ",
-			}, {tokenType: "refresh", mode: "require", wantStatusAndUser: "401 "},
+			{tokenType: "access", mode: "require", wantStatusAndUser: "200 ann"},
+			{tokenType: "refresh", mode: "check", wantStatusAndUser: "200 "},
+			{tokenType: "refresh", mode: "require", wantStatusAndUser: "401 "},
 		} {
 			now := time.Now().Unix()
 			claims := jwt.MapClaims{"sub": "ann", "type": c.tokenType, "iat": now - 10, "exp": now + 600}

@@ -50,6 +50,7 @@ func TestDevIdentitySurvivesRestart(t *testing.T) {
 		t.Errorf("devIdentity() in another directory returns the same key or fails (%v), want a new key", err)
 	}
 
+	// The issuer that was loaded from the file can still sign tokens.
 	if _, err := second.issuer.Mint(devissuer.Params{Sub: "alice"}, time.Now()); err != nil {
 		t.Errorf("Mint() with the loaded issuer = %v, want no error", err)
 	}
@@ -62,6 +63,7 @@ func TestConcurrentStartsShareOneDevIdentity(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range keys {
 		wg.Go(func() {
+			// Each goroutine proposes a different key.
 			id, err := devIdentity(dir, func() (*identity, error) {
 				shared, err := sharedIdentity()
 				return &identity{key: revocation.Key{byte(i + 1)}, issuer: shared.issuer}, err
@@ -82,7 +84,8 @@ func TestConcurrentStartsShareOneDevIdentity(t *testing.T) {
 	}
 }
 
-// A damaged identity file is an error, and so is a missing one if there is a journal.
+// A damaged identity file is an error that does not quote the key. A missing file is an error if there is a journal,
+// because the journal's revocations would not match a new key.
 func TestDevIdentityRefusesBadFiles(t *testing.T) {
 	// good returns a directory with a valid identity file, and the file's content.
 	good := func(t *testing.T) (dir string, stored map[string]any) {
@@ -150,7 +153,8 @@ func TestDevIdentityRefusesBadFiles(t *testing.T) {
 	})
 }
 
-// A key file must have exactly 32 hex digits, which are not all zero.
+// A key file must have exactly 32 hex digits, which are not all zero. The table maps the file's content to a part of
+// the error, or to "" if it is valid. Both valid keys are the bytes 0, 1, 2, and so on.
 func TestReadKeyRequires32HexDigits(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{

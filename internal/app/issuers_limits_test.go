@@ -14,7 +14,8 @@ import (
 func TestTokenCacheFollowsTheHeap(t *testing.T) {
 	// Restore the limit afterwards. SetMemoryLimit(-1) only reads it.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
-	for heap, want := range map[int64]int64{math.MaxInt64: 64 << 20, 192 << 20: 64 << 20, 48 << 20: 16 << 20} {
+	const MiB, noLimit = 1 << 20, math.MaxInt64
+	for heap, want := range map[int64]int64{noLimit: 64 * MiB, 192 * MiB: 64 * MiB, 48 * MiB: 16 * MiB} {
 		debug.SetMemoryLimit(heap)
 		if got := tokenCacheBytes(); got != want || debug.SetMemoryLimit(-1) != heap {
 			t.Errorf("tokenCacheBytes() with a heap limit of %d = %d, want %d and the limit unchanged", heap, got, want)
@@ -22,7 +23,8 @@ func TestTokenCacheFollowsTheHeap(t *testing.T) {
 	}
 }
 
-// Validate enforces the limits on the number of issuers, the size of their settings, and the issuers in one user pool.
+// Validate allows at most 1000 issuers, 2 MiB for their settings, and 256 issuers in one user pool (a group of issuers
+// that share their users).
 func TestValidateEnforcesIssuerLimits(t *testing.T) {
 	for _, c := range []struct {
 		count               int
@@ -47,7 +49,7 @@ func TestValidateEnforcesIssuerLimits(t *testing.T) {
 		}
 
 		_, err := Validate(file, "")
-		if (err == nil) != (c.wantErr == "") || !strings.Contains(fmt.Sprint(err), c.wantErr) {
+		if !isWantedError(err, c.wantErr) {
 			t.Errorf("Validate() of %d issuers = %v, want %q", c.count, err, c.wantErr)
 		}
 	}

@@ -36,6 +36,7 @@ func TestValidateNamesMistakesInIssuersFile(t *testing.T) {
 	}
 
 	path := filepath.Join(dir, "issuers.json")
+	// The table maps the file's content to a part of the error, or to "" if it is valid. "s" is the secret file above.
 	for text, want := range map[string]string{
 		`{"issuers":[{"issuer":"","secret_file":"s","max_token_lifetime":"7d","lifetime_without_iat":"30m"}]}`:     "",
 		`{"issuers":[{"issuer":"a","secret_file":["s","` + dir + `/s"],"algorithms":"HS256","user_claim":"uid"}]}`: "",
@@ -55,7 +56,7 @@ func TestValidateNamesMistakesInIssuersFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := Validate(path, "")
-		if err == nil != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if !isWantedError(err, want) {
 			t.Errorf("Validate() of %s = %v, want %q", text, err, want)
 		}
 	}

@@ -103,12 +103,14 @@ func TestResolveAnyAcceptsNonLoopback(t *testing.T) {
 		}
 	}
 
+	// Malformed addresses and names that do not resolve are still errors.
 	for _, addr := range []string{"127.0.0.1", "127.0.0.1:http", "empty.example:1", "nowhere.example:1"} {
 		if got, err := resolveAny(t.Context(), addr, fakeResolver); err == nil {
 			t.Errorf("resolveAny(%q) = %s, want an error", addr, got)
 		}
 	}
 
+	// listen really opens a port on all interfaces.
 	const dev, allowRemote = false, true
 	ln, err := listen(t.Context(), apiFlag, "0.0.0.0:0", dev, allowRemote, fakeResolver)
 	if err != nil {

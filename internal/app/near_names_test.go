@@ -2,7 +2,6 @@ package app
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 // The status warns of user pools, issuers and node names that differ only in case or spaces.
 func TestSimilarNamesWarn(t *testing.T) {
 	t.Parallel()
+	// pools returns the settings of the issuers "a" and "b", with the given values for user_pool.
 	pools := func(a, b string) tokenSettings {
 		return issuerEntry(`,"user_pool":"` + a +
 			`"},{"issuer":"b","jwks_url":"https://b.example/keys","user_pool":"` + b + `"`)
@@ -45,8 +45,7 @@ func TestSimilarNamesWarn(t *testing.T) {
 		a.edge = &edge.Edge{Server: must(server.New(server.Config{Guard: guard}))}
 
 		a.updateNameWarnings()
-		if notes := notesOf(a.nameConditions); !strings.Contains(notes, c.wantWarning) ||
-			(notes == "") != (c.wantWarning == "") {
+		if notes := notesOf(a.nameConditions); !isWantedWarning(notes, c.wantWarning) {
 			t.Errorf("%+v: the status says %q, want %q", c, notes, c.wantWarning)
 		}
 	}

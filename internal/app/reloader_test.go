@@ -205,6 +205,7 @@ func TestIssuersFollowSecretVolume(t *testing.T) {
 		return res.StatusCode, string(must(io.ReadAll(res.Body)))
 	}
 	// expect waits until every server accepts tokens signed with one key, and rejects those signed with the other.
+	// warns says whether /readyz must warn that the current issuers file was refused.
 	expect := func(what, accepted, rejected string, warns bool) {
 		t.Helper()
 		for kind, url := range urls {
@@ -234,6 +235,7 @@ func TestEveryFileIsWatched(t *testing.T) {
 		{"issuer":"a","keys_file":"keys","webhook":{"secret_file":"webhook"}},
 		{"issuer":"b","secret_file":["s1","s2"],"keycloak":{"secret_file":"keycloak"}}]}`)
 
+	// Each key lists the files that an agent with this configuration must watch.
 	for names, cfg := range map[string]AgentConfig{
 		"keys webhook s1 s2 keycloak issuers.json": {IssuersFile: issuers},
 		"jwt config secret credentials cert key ca": {
@@ -268,6 +270,7 @@ func TestFollowerReloadsTLS(t *testing.T) {
 		f.reloader.poll(t.Context())
 	}
 
+	// The new certificate does not match the old key, so the follower keeps the first certificate and warns.
 	replace(files.CA, next.CA)
 	replace(files.Cert, next.Cert)
 	if !presented().Equal(first) || len(health.Gather(f.reloader.conditions).Lines()) != 1 {

@@ -269,8 +269,8 @@ func TestRemovedCredentialClosesIncomingConnections(t *testing.T) {
 			cfg.Stdout = out
 			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: out})
 			cfg.Edge.Redis.Addr = "127.0.0.1:0"
-			cfg.Edge.Limits.Headers = time.Minute
-			cfg.Edge.Drain = time.Millisecond
+			cfg.Edge.Limits.Headers = time.Minute // so that no timeout closes the unused connection
+			cfg.Edge.Drain = time.Millisecond     // so that shutdown does not wait for the open calls
 			listening, done := make(chan string, 1), make(chan error, 1)
 			cfg.Listening = func(addr string) { listening <- addr }
 			go func() {
@@ -368,8 +368,11 @@ func TestRemovedCAClosesOutgoingConnections(t *testing.T) {
 	if err := newReloader(a.cfg.Logger, group).reloadAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if callGone() == nil || streamGone.Send(nil) == nil {
-		t.Error("a call or stream to the node of the removed CA succeeds, want both to fail")
+	if callGone() == nil {
+		t.Error("fetchPolicy() from the node of the removed CA = nil, want an error")
+	}
+	if streamGone.Send(nil) == nil {
+		t.Error("Send() to the node of the removed CA = nil, want an error")
 	}
 	if err := errors.Join(callKept(), streamKept.Send(nil)); err != nil {
 		t.Errorf("call and stream to the node of the remaining CA = %v, want no error", err)

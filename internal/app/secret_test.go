@@ -109,7 +109,8 @@ func TestRemovedSecretClosesOnlyItsConnections(t *testing.T) {
 		}
 	}
 
-	// Open a connection for each combination of credentials.
+	// Open a connection for each combination of credentials. One that has carried several tokens, like a proxy's, stays
+	// open as long as any of them is valid.
 	const closed = 0
 	conns := []struct {
 		name       string
@@ -184,8 +185,9 @@ func TestRemovedSecretClosesOnlyItsConnections(t *testing.T) {
 	}
 }
 
-// A single node that joins a cluster with a secret keeps its data. It is refused if it would start empty under another
-// name, or if the secret has another fingerprint key.
+// A former single node that is given --join and a cluster secret adopts the name of its existing data. ValidateConfig
+// refuses another name, under which it would start empty, and a secret with another fingerprint key, with which its
+// stored revocations would no longer match.
 func TestSingleNodeKeepsDataWhenJoiningWithSecret(t *testing.T) {
 	t.Parallel()
 
@@ -213,8 +215,7 @@ func TestSingleNodeKeepsDataWhenJoiningWithSecret(t *testing.T) {
 		cfg := alone
 		cfg.NodeName, cfg.Cluster = c.name, joinConfig("127.0.0.1:1")
 		cfg.ClusterSecretFile = writeFile(t, filepath.Join(t.TempDir(), "secret"), clustersecret.New(c.key))
-		if _, err := ValidateConfig(cfg); (err == nil) != (c.wantErr == "") ||
-			!strings.Contains(fmt.Sprint(err), c.wantErr) {
+		if _, err := ValidateConfig(cfg); !isWantedError(err, c.wantErr) {
 			t.Errorf("ValidateConfig() with the name %q = %v, want %q", c.name, err, c.wantErr)
 		}
 		if err := cfg.validate(); err == nil && cfg.NodeName != "former-host" {
@@ -302,11 +303,12 @@ func TestSingleNodeWarnsOfLostJournal(t *testing.T) {
 	}
 }
 
-// A node migrates the Redis values file of an earlier release even without --redis-addr, because other nodes may serve
-// Redis.
+// Earlier releases kept the values of Redis keys in a file, which a node deletes once it has migrated them. The file
+// disappears even without --redis-addr, because other nodes may serve Redis.
 func TestRedisValuesMoveWithoutRedis(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
+	// In base64, the file says that keys with the prefix "bl:" have the value "true".
 	file := writeFile(t, filepath.Join(dir, "n1", redisValuesFile), `[{"Prefix":"Ymw6","Value":"dHJ1ZQ=="}]`)
 	startAgent(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir,
@@ -353,7 +355,7 @@ func TestStatusWarnsOfBadOrExpiringCredentials(t *testing.T) {
 		{file: "tokens: [", wantNote: "access_file: a changed file cannot be used", wantTokens: 2},
 		{file: "\n", wantNote: "access_file:", wantTokens: 2},
 		{file: "tokens:\n" + entry("a", "shop", -2), wantTokens: 0},
-		// A file that is cut off must not widen anybody's rights.
+		// A file that drops a caller's restrictions is refused, because it may be only half written.
 		{file: "tokens:\n" + entry("a", "shop", 90) + "  grants: [{iss: a}]\n", wantTokens: 1},
 		{file: "tokens:\n" + entry("a", "shop", 90), wantNote: "access_file:", wantTokens: 1},
 		{file: "certificates:\n- name: till\n  actions: [logout]\n", wantTokens: 0},
@@ -383,8 +385,9 @@ func TestStatusWarnsOfBadOrExpiringCredentials(t *testing.T) {
 	}
 }
 
-// chooseOwnAddr prefers the machine's address among the seeds, and then the source address of the route to them. It
-// returns loopback only if all seeds are known to be there.
+// chooseOwnAddr prefers an address of the machine that is among the seeds (the addresses of --join), and then the
+// source address of the route to them. It returns loopback only if all seeds are known to be there. "invalid IP" is
+// the zero Addr, which means that it cannot choose yet.
 func TestChooseOwnAddrPrefersSeedThenRoute(t *testing.T) {
 	t.Parallel()
 	route := func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }
@@ -409,6 +412,7 @@ func TestChooseOwnAddrPrefersSeedThenRoute(t *testing.T) {
 // In a cluster, a missing journal counts as lost only if the node has no peers from which to get the revocations.
 func TestJournalCountsAsLostOnlyWithoutPeers(t *testing.T) {
 	t.Parallel()
+	// An audit directory without a journal shows that the node has run before.
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, auditDir), 0o700); err != nil {
 		t.Fatal(err)

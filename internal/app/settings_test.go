@@ -58,7 +58,8 @@ func (s tokenSettings) verifier(t *testing.T) *token.Verifier {
 	return v
 }
 
-// Comparing the token settings of two nodes names the flags that differ, and ignores equivalent spellings.
+// Comparing the token settings of two nodes names the flags that differ, and ignores equivalent spellings. Nodes
+// exchange some settings in the clear (the policy), and others, such as keys, only as hashes (the digests).
 func TestCompareNamesDifferingSettings(t *testing.T) {
 	t.Parallel()
 	const keys, issuers = "the JWT keys (--jwt-secret-file, --jwks-url, --issuers)", "the issuers (--issuer, --issuers)"
@@ -125,7 +126,8 @@ func TestCompareNamesDifferingSettings(t *testing.T) {
 
 		// A node of an earlier release sends no digests, which must not count as a difference.
 		theirs.Digests = nil
-		if got := settings.Compare(ours, theirs); (len(got) == 0) != (c.onlyInDigests || c.want == "") {
+		wantEqual := c.onlyInDigests || c.want == ""
+		if got := settings.Compare(ours, theirs); (len(got) == 0) != wantEqual {
 			t.Errorf("Compare() of %+v without their digests = %+v, want only differences of the policy", c, got)
 		}
 	}
@@ -257,10 +259,10 @@ func TestRestartRefusesOrWarnsOfChangedSettings(t *testing.T) {
 			var warnings string
 			read := func(n *node.Node) { warnings = strings.Join(n.Warnings(), "; ") }
 			err = runNodeIn(t, dir, c.after, true, read)
-			if (err != nil) != (c.wantErr != "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			if !isWantedError(err, c.wantErr) {
 				t.Fatalf("the restart returns %v, want %q", err, c.wantErr)
 			}
-			if (warnings != "") != (c.warns != "") || !strings.Contains(warnings, c.warns) {
+			if !isWantedWarning(warnings, c.warns) {
 				t.Errorf("Warnings() = %q, want %q", warnings, c.warns)
 			}
 
@@ -279,7 +281,8 @@ func TestRestartRefusesOrWarnsOfChangedSettings(t *testing.T) {
 	}
 }
 
-// A running node with revocations refuses settings that drop a claim name, unless they state the default explicitly.
+// A running node with revocations refuses new settings that omit its session_claim, which may be an oversight. It
+// accepts them if they name the default claim, sid, explicitly.
 func TestReloadKeepsClaimNames(t *testing.T) {
 	t.Parallel()
 	err := runNodeIn(t, t.TempDir(), issuerEntry(`,"session_claim":"f"`), true, func(n *node.Node) {

@@ -124,7 +124,9 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 	}
 }
 
-// A gateway and a sidecar treat the Revokd-After header of a check as their node does, also for a cached token.
+// The header Revokd-After names writes that a check must take into account. A node, a gateway and a sidecar all ignore
+// a value that is not from their cluster, and answer 503 to one above the limit of 2048 bytes, except on /gateway/open.
+// All cases use one JWT, so the later ones find it in the cache.
 func TestFollowersAnswerAsTheirNode(t *testing.T) {
 	t.Parallel()
 	domain := DomainConfig{Secret: []byte(oneSecret)}

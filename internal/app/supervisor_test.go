@@ -102,6 +102,7 @@ func TestSuperviseSendsReadyAndWatchdogPings(t *testing.T) {
 
 // SupervisorFromEnv validates systemd's variables, and ignores a watchdog that is meant for another process.
 func TestSupervisorFromEnvValidatesVariables(t *testing.T) {
+	const ownPID = 7
 	for _, c := range []struct {
 		socket, usec, pid string
 		want              Supervisor
@@ -115,13 +116,17 @@ func TestSupervisorFromEnvValidatesVariables(t *testing.T) {
 		{socket: "/n", usec: "5000000", pid: "8", want: Supervisor{socket: "/n"}},
 		{socket: "notify", err: "NOTIFY_SOCKET"},
 		{socket: "/n", usec: "soon", err: "WATCHDOG_USEC"},
-		{socket: "/n", usec: "999", err: "WATCHDOG_USEC"},
-		{socket: "/n", usec: "86400000001", err: "WATCHDOG_USEC"},
+		{socket: "/n", usec: "999", err: "WATCHDOG_USEC"},         // less than a millisecond
+		{socket: "/n", usec: "86400000001", err: "WATCHDOG_USEC"}, // more than a day
 	} {
 		env := map[string]string{"NOTIFY_SOCKET": c.socket, "WATCHDOG_USEC": c.usec, "WATCHDOG_PID": c.pid}
-		got, err := SupervisorFromEnv(func(name string) string { return env[name] }, 7)
-		if got != c.want || (err == nil) != (c.err == "") || err != nil && !strings.HasPrefix(err.Error(), c.err) {
-			t.Errorf("SupervisorFromEnv(%v, 7) = %+v, %v, want %+v, %q", env, got, err, c.want, c.err)
+		got, err := SupervisorFromEnv(func(name string) string { return env[name] }, ownPID)
+		errOK := err == nil
+		if c.err != "" {
+			errOK = err != nil && strings.HasPrefix(err.Error(), c.err)
+		}
+		if got != c.want || !errOK {
+			t.Errorf("SupervisorFromEnv(%v, %d) = %+v, %v, want %+v, %q", env, ownPID, got, err, c.want, c.err)
 		}
 	}
 }
@@ -139,6 +144,7 @@ func TestStoppingNodeAnnouncesLeaving(t *testing.T) {
 	n1 := start("n1", 0)
 	n2 := start("n2", 2*time.Second, n1.url)
 	members := revokdv1connect.NewClusterServiceClient(http.DefaultClient, n1.url)
+	// n2Is returns a condition on how n1 lists n2. status is what gossip observes, and state is what n2 announces.
 	n2Is := func(status, state string) func() bool {
 		return func() bool {
 			res, err := members.Members(t.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
@@ -152,6 +158,7 @@ func TestStoppingNodeAnnouncesLeaving(t *testing.T) {
 	}
 	eventually(t, "n2 is there", n2Is("alive", "ready"))
 
+	// n2 keeps serving for 2 s after it is told to stop.
 	n2.stop()
 	eventually(t, "n2 is leaving", n2Is("alive", "leaving"))
 	res, err := http.Get(n2.url + "/healthz")

@@ -173,7 +173,8 @@ func TestNodesReplicateOverTLS(t *testing.T) {
 	}
 	revoke("s0")
 
-	// n2 joins, and learns that n1 has a shorter token lifetime than its own.
+	// n2 joins, and learns that n1 keeps revocations for only 24 h. It must then answer Unknown for an older token,
+	// whose revocation may have been dropped, although its own lifetime is 8 days.
 	n2 := start("n2", files["n2"], n1.url)
 	c2 := revokdv1connect.NewRevocationServiceClient(n2.client(files["n1"]), n2.url)
 	eventually(t, "n2 is ready", ready(c2))
@@ -264,14 +265,14 @@ func TestPeerTransportAcceptsOnlyNamedPeer(t *testing.T) {
 		<-served
 	}()
 
-	for name, wantOK := range map[string]bool{"n2": true, "n3": false, "": true} {
+	for name, wantErr := range map[string]error{"n2": nil, "n3": pki.ErrWrongPeer, "": nil} {
 		client, scheme := a.peerTransport(name)
 		if again, _ := a.peerTransport(name); again != client || scheme != "https" {
 			t.Errorf("peerTransport(%q) = %p, %s, want the former client %p and https", name, again, scheme, client)
 		}
 		res, err := client.Get("https://" + ln.Addr().String())
-		if (err == nil) != wantOK || !wantOK && !errors.Is(err, pki.ErrWrongPeer) {
-			t.Errorf("GET with the client for %q = %v, want success: %v, or else ErrWrongPeer", name, err, wantOK)
+		if !errors.Is(err, wantErr) {
+			t.Errorf("GET with the client for %q = %v, want %v", name, err, wantErr)
 		}
 		if err == nil {
 			res.Body.Close()

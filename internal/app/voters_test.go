@@ -6,7 +6,9 @@ import (
 	"testing"
 )
 
-// The first voters come from --first-voters or, with a cluster secret, from a --join list of at least three addresses.
+// The first voters of a new cluster (the nodes that count toward a quorum) come from --first-voters. With a cluster
+// secret they may instead come from a --join list of at least three addresses, which the result shows as seedsVote.
+// --bootstrap-expect 1 overrides both.
 func TestFirstVotersComeFromFlagOrJoinList(t *testing.T) {
 	for _, c := range []struct {
 		names, join string // --first-voters and --join

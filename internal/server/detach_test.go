@@ -18,8 +18,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport"
 )
 
-// A call that revokes continues after its caller disconnects, until shutdown cancels it. A call that opts out with
-// HeaderHedged, and one beyond the limit of detached calls, are canceled by the disconnect.
+// A call that revokes is detached: it continues after its caller disconnects, until shutdown cancels it. The disconnect
+// does cancel a call that opts out with HeaderHedged, and one beyond the limit of detached calls. That limit is
+// Limits.Connections, here 1.
 func TestRevocationContinuesAfterDisconnect(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
@@ -65,8 +66,8 @@ func TestRevocationContinuesAfterDisconnect(t *testing.T) {
 	}
 }
 
-// On the fast path, a detached call watches for a disconnect only after disconnectWatchDelay. If it fails later than
-// that and its caller has gone, the failure is logged.
+// A call that revokes continues if its caller disconnects, and its failure is then logged. On the HTTP/1.1 fast path,
+// noticing a disconnect costs a goroutine, so only a call that outlasts disconnectWatchDelay is watched and logged.
 func TestDisconnectIsWatchedOnlyAfterDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
@@ -87,6 +88,7 @@ func TestDisconnectIsWatchedOnlyAfterDelay(t *testing.T) {
 		}
 
 		for _, callDuration = range []time.Duration{disconnectWatchDelay / 2, 2 * disconnectWatchDelay} {
+			// Serve one failing call as the fast path does, on a connection that the client has already closed.
 			h := new(disconnectContext)
 			h.Context, h.cancel = context.WithCancel(t.Context())
 			h.stream = closedConn{}

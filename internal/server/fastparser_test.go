@@ -29,7 +29,8 @@ var unusualHeads = func() (list []string) {
 	return append(list, getLine+"\r\n", getLine+"Host: a b\r\n\r\n", getLine+hostLine+"\n")
 }()
 
-// The parser reports each unusual head as unsupported, whatever it has cached, and a truncated one as incomplete.
+// A head is the request line and the headers. The parser reports each unusual head as unsupported, even if it has
+// cached some of its lines from a plain one. It reports a truncated head as incomplete.
 func TestHeadParserDeclinesUnusualAndPartialHeads(t *testing.T) {
 	const plain = getLine + hostLine + "A: b\r\n\r\n"
 	var h headParser

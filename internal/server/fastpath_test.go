@@ -179,9 +179,11 @@ func TestFastPathAnswersPipelinesLikeNetHTTP(t *testing.T) {
 
 	for text, count := range conversations {
 		want, before := plain.sendAndReadAll(t, text), fast.fastRequests()
-		if got := fast.sendAndReadAll(t, text); got != want || want == "" || fast.fastRequests()-before != count {
-			t.Errorf("%q: %d requests took the fast path, want %d; responses:\n%s\nwant:\n%s",
-				text, fast.fastRequests()-before, count, got, want)
+		if got := fast.sendAndReadAll(t, text); got != want || want == "" {
+			t.Errorf("responses to %q:\n%s\nwant those of net/http, and at least one:\n%s", text, got, want)
+		}
+		if got := fast.fastRequests() - before; got != count {
+			t.Errorf("%q: %d requests took the fast path, want %d", text, got, count)
 		}
 
 		if strings.Contains(text, "close") || strings.Contains(text, get+"\r\n") {
@@ -192,7 +194,8 @@ func TestFastPathAnswersPipelinesLikeNetHTTP(t *testing.T) {
 		}
 	}
 
-	var sizes string // requests around the size of each buffer
+	// The same holds for bodies around the sizes of the read buffers, and for a long pipeline of small requests.
+	var sizes string
 	for _, size := range []int{4000, 4096, 9000, maxFastRequestBytes - 100, maxFastRequestBytes, 20_000} {
 		sizes += get + get + post("", strings.Repeat("a", size))
 	}

@@ -102,7 +102,7 @@ func TestListenerNeverEvictsAuthenticated(t *testing.T) {
 	}
 
 	if c, v := admitFrom(l, "192.0.2.2:1"); c != nil || v.closed != 0 { // Accept closes it
-		t.Error("admit() beyond the limit accepts or closes the connection, want only nil returned")
+		t.Errorf("admit() beyond the limit = %p and closes the connection %d times, want nil and 0", c, v.closed)
 	}
 	for i, v := range all {
 		if v.closed != 0 {
@@ -175,19 +175,24 @@ func TestListenerInvariants(t *testing.T) {
 			}
 
 			// Compare the listener with the model.
-			waiting := 0
+			inNetworkLists := 0
 			for _, conns := range l.byNetwork {
 				if conns.Len() == 0 {
 					t.Fatal("byNetwork has an empty list, want it deleted")
 				}
-				waiting += conns.Len()
+				inNetworkLists += conns.Len()
 			}
-			if unauthenticated > min(l.server.Limits.Untrusted, connections) ||
-				unauthenticated != l.unauthenticated.Len() ||
-				unauthenticated != waiting || len(open) > connections ||
-				len(open) != l.open || l.open != valueOf(m.openConns) {
-				t.Fatalf("want %d open and %d unauthenticated, within the limits; got %d, %d and %d by network",
-					len(open), unauthenticated, l.open, l.unauthenticated.Len(), waiting)
+			maxUnauthenticated := min(l.server.Limits.Untrusted, connections)
+			if len(open) > connections || unauthenticated > maxUnauthenticated {
+				t.Fatalf("%d connections are open and %d unauthenticated, want at most %d and %d",
+					len(open), unauthenticated, connections, maxUnauthenticated)
+			}
+			if l.unauthenticated.Len() != unauthenticated || inNetworkLists != unauthenticated {
+				t.Fatalf("l.unauthenticated has %d connections and l.byNetwork %d, want %d in both",
+					l.unauthenticated.Len(), inNetworkLists, unauthenticated)
+			}
+			if gauge := valueOf(m.openConns); l.open != len(open) || gauge != len(open) {
+				t.Fatalf("l.open = %d and its metric = %d, want %d for both", l.open, gauge, len(open))
 			}
 		}
 	})

@@ -57,6 +57,7 @@ func TestRemovedTokenCancelsOnlyItsOwnDownload(t *testing.T) {
 	go func() { served <- s.Serve(t.Context(), ln) }()
 	t.Cleanup(func() { <-served })
 
+	// Start both downloads on one HTTP/2 connection.
 	proxy := transport.New(nil, nil)
 	defer proxy.Close()
 	download := func(token string) (io.Reader, context.Context) {
@@ -68,7 +69,9 @@ func TestRemovedTokenCancelsOnlyItsOwnDownload(t *testing.T) {
 	body, _ := download(gone)
 	_, other := download(kept)
 
-	guard.SetCredentials(credentials(2*time.Hour, kept)) // a renewed token is not removed
+	// Remove one token, and extend the other, which must not count as a removal. Recheck returns how many calls and
+	// connections it has ended.
+	guard.SetCredentials(credentials(2*time.Hour, kept))
 	if n := guard.Trusted().Recheck(); n != 1 {
 		t.Fatalf("Recheck() = %d, want 1", n)
 	}

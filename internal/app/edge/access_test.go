@@ -105,6 +105,7 @@ func TestTLSNodeServesHTTPSAndRefusesHTTP(t *testing.T) {
 	defer tr.CloseIdleConnections()
 	s.HTTP = &http.Client{Transport: tr, Timeout: 20 * time.Second}
 
+	// The start page shows example commands with the host name of the request.
 	req, err := http.NewRequest(http.MethodGet, s.URL+"/", http.NoBody)
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 )
 
 // A credential with a list of actions may make a write only if it has every action that the write needs. One without a
-// list may make all writes.
+// list may make all writes. A write that may affect many users, such as a whole tenant, also needs the action "wide".
 func TestActionsLimitWrites(t *testing.T) {
 	t.Parallel()
 	match := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
@@ -51,9 +51,10 @@ func TestActionsLimitWrites(t *testing.T) {
 			}
 
 			r := f.Post(c.method, c.body)
-			if allowed && r.Code != "ok" && r.Confirm == "" ||
-				!allowed && (r.Code != "permission_denied" || r.Detail.GetKind() != "action" ||
-					!strings.Contains(r.Detail.GetLimit(), "lacks")) {
+			accepted := r.Code == "ok" || r.Confirm != "" // the node may first ask to confirm a wide write
+			deniedForAction := r.Code == "permission_denied" && r.Detail.GetKind() == "action" &&
+				strings.Contains(r.Detail.GetLimit(), "lacks")
+			if allowed && !accepted || !allowed && !deniedForAction {
 				t.Errorf("with the actions [%s], %s %s = %s %v, want allowed: %v",
 					granted, c.method, c.body, r.Code, r.Detail, allowed)
 			}
@@ -81,10 +82,12 @@ func TestActionsAreEnforcedInEveryProtocol(t *testing.T) {
 		}
 	}
 
+	// Sign in to the web console, and try to log the user out of all devices.
 	p := f.Person()
 	p.Visit("/sign-in", "token", apitest.TokenOf("writer"))
 	p.Says(p.Visit("/act", "kind", "user", "text", "canary-ann", "act", "all"))(403, "lacks logout")
 
+	// Try a dry run (Rehearse) and a batch.
 	f.UseToken(apitest.TokenOf("writer"))
 	const item = `{"who":{"user":"canary-ann"}}`
 	if r := f.Post("Rehearse", `{"revoke":`+item+`}`); r.Detail.GetKind() != "action" {

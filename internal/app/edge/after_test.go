@@ -20,8 +20,8 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Every write returns a consistency token in Revokd-After. A check that sends it to a node which lacks the write gets
-// Unknown, in every protocol.
+// Every write returns a consistency token in the header Revokd-After, with which a later check can demand to see that
+// write. A node that lacks the write then answers Unknown, in the RPC API, in OAuth introspection and at the gateway.
 func TestRevokdAfterGivesUnknownAtLaggingNode(t *testing.T) {
 	t.Parallel()
 	withGateway := func(s *apitest.Setup) { s.Gateway = &gateway.Settings{} }
@@ -76,6 +76,7 @@ func TestRevokdAfterGivesUnknownAtLaggingNode(t *testing.T) {
 				call(method, body, want, headers...)
 			})
 		}
+		// A value that is no consistency token is ignored. A real one counts even among other values.
 		check("Check", checkBody, `"VERDICT_ACTIVE"`, "Revokd-After", "anything else")
 		check("Check", checkBody, unknown, "Revokd-After", last)
 		check("Check", checkBody, unknown, "Revokd-After", "anything else", "revokd-after", `"`+last+`", anything`)

@@ -11,8 +11,9 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Callers on an application network may check and revoke, under any host name, but get neither keys nor administration.
-// Web pages and callers from other networks are refused.
+// Callers on an --app-network may check and revoke, under any host name, but get neither keys nor administration. Web
+// pages and callers from other networks are refused. ContainerAddr is on that network, and PublicAddr is not. The cases
+// run in order, on one node.
 func TestAppNetworkMayRevokeButNotAdminister(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.OnNetwork)
@@ -63,6 +64,7 @@ func TestAppNetworkMayRevokeButNotAdminister(t *testing.T) {
 			status: 200,
 		},
 
+		// Keys, replicas and backups are refused.
 		{
 			name: "the fingerprint key", method: "POST", from: apitest.ContainerAddr, host: "revokd:7950",
 			path: revokdv1connect.ClusterServiceIdentityProcedure, body: "{}", status: 403,
@@ -91,6 +93,7 @@ func TestAppNetworkMayRevokeButNotAdminister(t *testing.T) {
 			wantText: `"kind":"network"`,
 		},
 
+		// Web pages are refused, also if they point their own host name at the node (DNS rebinding).
 		{
 			name: "a rebound page", method: "POST", from: apitest.ContainerAddr, host: "evil.example:7950",
 			path: apitest.CheckPath, body: body, header: []string{"Origin", "http://evil.example:7950"}, status: 403,
@@ -106,6 +109,7 @@ func TestAppNetworkMayRevokeButNotAdminister(t *testing.T) {
 			path: metrics, status: 403, wantText: "Host",
 		},
 
+		// Callers from other networks get only the health check.
 		{
 			name: "a published port", method: "POST", from: apitest.PublicAddr, host: "revokd:7950",
 			path: apitest.CheckPath, body: body, status: 403, wantText: `"kind":"network"`,
@@ -119,6 +123,7 @@ func TestAppNetworkMayRevokeButNotAdminister(t *testing.T) {
 			path: "/healthz", status: 200,
 		},
 
+		// A caller on the node's own machine may administer it, unless it is a web page.
 		{
 			name: "the machine itself", method: "POST", from: apitest.LocalAddr, host: "localhost:7950",
 			path: revokdv1connect.ClusterServiceFingerprintKeysProcedure, body: "{}", status: 200, wantText: "keys",
@@ -135,6 +140,7 @@ func TestAppNetworkMayRevokeButNotAdminister(t *testing.T) {
 		}
 	}
 
+	// The audit log identifies an application by its address.
 	if audits := f.AuditText(); !strings.Contains(audits, `"who":"network:172.18.0.3"`) {
 		t.Errorf("the audit log is %s, want the caller network:172.18.0.3", audits)
 	}

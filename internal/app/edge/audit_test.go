@@ -179,12 +179,24 @@ func TestEveryStreamItemIsAudited(t *testing.T) {
 	_ = s.CloseResponse()
 
 	lines, ids := f.AuditLines()
-	if len(lines) != 4 || lines[2] != "RevokeStream|revoked|match|deny|[iss jti]||||||" || lines[3] != "RevokeStream|refused|token|||||malformed|token||" || ids[0] != ids[3] || ids[0] != s.ResponseHeader().Get(server.HeaderRequestID) {
-		t.Errorf("AuditLines() = %q, %v, want three revoked and one refused, all with the stream's id", lines, ids)
+	if len(lines) != 4 {
+		t.Fatalf("AuditLines() = %q, want one line for each of the 4 items", lines)
 	}
+	wantLast := []string{
+		"RevokeStream|revoked|match|deny|[iss jti]||||||",
+		"RevokeStream|refused|token|||||malformed|token||",
+	}
+	if !slices.Equal(lines[2:], wantLast) {
+		t.Errorf("AuditLines() = %q, want it to end with %q", lines, wantLast)
+	}
+	if streamID := s.ResponseHeader().Get(server.HeaderRequestID); ids[0] != streamID || ids[3] != streamID {
+		t.Errorf("AuditLines() has the request ids %q, want the stream's id %q", ids, streamID)
+	}
+
+	// The receipt says how many items there were, and which nodes had to acknowledge them.
 	receipt := f.AuditOf("receipt")
-	if len(receipt) != 1 || receipt[0]["count"] != 4.0 ||
-		receipt[0]["ack"] != "all" && receipt[0]["ack"] != "quorum" && receipt[0]["ack"] != "local" {
+	ackLevels := []any{"all", "quorum", "local"}
+	if len(receipt) != 1 || receipt[0]["count"] != 4.0 || !slices.Contains(ackLevels, receipt[0]["ack"]) {
 		t.Errorf("the audited receipts are %v, want one with the count 4 and an ack level", receipt)
 	}
 }
@@ -246,12 +258,13 @@ func TestAuditFailureStopsWritesUnlessFailOpen(t *testing.T) {
 		for i := 1; i <= 2; i++ {
 			r := f.Post("Revoke", fmt.Sprintf(body, i))
 			_, page := f.Get("/readyz")
-			if !strings.Contains(page, "the audit log cannot be written") ||
-				strings.Contains(page, "waitingFor") == failOpen {
+			ready := !strings.Contains(page, "waitingFor")
+			if !strings.Contains(page, "the audit log cannot be written") || ready != failOpen {
 				t.Errorf("fail open %t, write %d: /readyz = %s, want the audit failure, and ready only if failing open",
 					failOpen, i, page)
 			}
-			if failOpen != (r.Code == "ok") || !failOpen && r.Detail.GetKind() != "audit" {
+			refusedForAudit := r.Code != "ok" && r.Detail.GetKind() == "audit"
+			if failOpen && r.Code != "ok" || !failOpen && !refusedForAudit {
 				t.Errorf("fail open %t: Revoke %d = %+v, want ok if failing open, or else the refusal audit",
 					failOpen, i, r)
 			}
@@ -312,6 +325,7 @@ func TestRehearsePredictsWithoutWriting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// ShapeLive would mean that a stored revocation already uses the same combination of claim names.
 	m := res.Msg
 	if m.GetResult().GetOutcome() != revokdv1.Outcome_OUTCOME_REVOKED || m.GetResult().GetReceipt() != nil ||
 		m.GetShapeLive() || m.GetChecks() != 1 || m.GetWouldRefuse() != 1 || m.GetChecksSince() == nil {
@@ -321,6 +335,7 @@ func TestRehearsePredictsWithoutWriting(t *testing.T) {
 		t.Errorf("Check after Rehearse = %v, want VERDICT_ACTIVE", v)
 	}
 
+	// Empty and malformed requests are refused.
 	for _, req := range []*revokdv1.RehearseRequest{
 		{},
 		{Request: &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{}}},
@@ -333,6 +348,7 @@ func TestRehearsePredictsWithoutWriting(t *testing.T) {
 		}
 	}
 
+	// All five dry runs are audited as rehearsals, and none as a write.
 	var got []string
 	for _, l := range f.AuditOf("rehearsal", "write") {
 		got = append(got, fmt.Sprint(l["event"], " ", l["outcome"], " ", l["rule"], " ", l["error"], " ",
@@ -364,7 +380,7 @@ func TestWritesRefusedByProtocolAreAudited(t *testing.T) {
 		return func() { f.ServeFrom(method, apitest.LocalAddr, "localhost", path, "{}", "Content-Type", kind) }
 	}
 
-	for _, x := range []struct {
+	for i, x := range []struct {
 		send func()
 		want string // the method and the field in the new "access" line; empty: there is none
 	}{
@@ -387,7 +403,7 @@ func TestWritesRefusedByProtocolAreAudited(t *testing.T) {
 			got += fmt.Sprint(l["method"], " ", l["field"])
 		}
 		if got != x.want {
-			t.Errorf("the audit has %q, want %q", got, x.want)
+			t.Errorf("request %d adds the audit line %q, want %q", i, got, x.want)
 		}
 	}
 }

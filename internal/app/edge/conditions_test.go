@@ -26,7 +26,7 @@ func TestEveryViewShowsEveryCondition(t *testing.T) {
 	f.Node.Health().Watch(func(l *health.List) { l.Add(*current.Load()...) })
 
 	for _, k := range health.Kinds {
-		if k.Outside {
+		if k.Outside { // the node itself cannot detect this kind
 			continue
 		}
 		for _, inForce := range []bool{true, false} {
@@ -53,6 +53,7 @@ func TestEveryViewShowsEveryCondition(t *testing.T) {
 			}
 		}
 
+		// A Passing condition is logged only if it lasts, which it does not here.
 		lines := strings.Count(f.Logs.String(), `"condition":"`+k.Name+`"`)
 		if !k.Passing && k.Level != hclog.Off && lines != 2 {
 			t.Errorf("the log has %d lines for %s, want its beginning and its end", lines, k.Name)
@@ -62,7 +63,8 @@ func TestEveryViewShowsEveryCondition(t *testing.T) {
 
 func lockedOut(f *apitest.Fixture) bool { return len(f.Node.Health().List().Of(health.LockedOut)) > 0 }
 
-// The node reports locked_out after ten calls with an unknown token, until ten minutes after the last one.
+// The health warning locked_out says that an application seems unable to authenticate. The node reports it after ten
+// calls with an unknown bearer token, until ten minutes after the last one.
 func TestUnknownTokensRaiseLockedOutWarning(t *testing.T) {
 	t.Parallel()
 	var minutes atomic.Int64

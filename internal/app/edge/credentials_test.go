@@ -18,8 +18,9 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// A writer with a grant for one tenant can write only within that tenant, by any method, whether it authenticates with
-// a certificate or a token.
+// A grant restricts a credential to revocations with certain claims. A writer with a grant for one tenant can write
+// only within that tenant, by any method, whether it authenticates with a certificate or a token. Each attempt is
+// audited.
 func TestGrantsLimitWrites(t *testing.T) {
 	t.Parallel()
 	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
@@ -76,6 +77,7 @@ func TestGrantsLimitWrites(t *testing.T) {
 		{"Revoke", `{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"token":"` + outside + `"}}`, "ok"},
 	}
 
+	// Each key is how the audit log names the caller.
 	for who, authenticate := range map[string]func(){
 		"revokd://prod/writer/shop": func() { s.As(shop) },
 		"token:till/": func() {
@@ -87,16 +89,20 @@ func TestGrantsLimitWrites(t *testing.T) {
 		for _, row := range rows {
 			before := strings.Count(s.AuditText(), `"who":"`+who)
 			r := s.Post(row.method, row.body)
-			if got := r.Detail.GetKind(); row.want == "ok" && r.Code != "ok" ||
-				row.want != "ok" && (r.Code != "permission_denied" || got != row.want) {
+			asWanted := r.Code == "ok"
+			if row.want != "ok" {
+				asWanted = r.Code == "permission_denied" && r.Detail.GetKind() == row.want
+			}
+			if !asWanted {
 				t.Errorf("as %s: %s %s = %+v, want %s", who, row.method, row.body, r, row.want)
 			}
-			if strings.Count(s.AuditText(), `"who":"`+who) != before+1 {
-				t.Errorf("as %s: %s adds no audit line or several, want one", who, row.method)
+			if added := strings.Count(s.AuditText(), `"who":"`+who) - before; added != 1 {
+				t.Errorf("as %s: %s adds %d audit lines, want 1", who, row.method, added)
 			}
 		}
 
-		// In a batch or a stream, only the item outside the grant is refused.
+		// In a batch or a stream, only the item outside the grant is refused. The stream repeats the batch, so its
+		// other item is "covered", which means already revoked.
 		items := []*revokdv1.RevokeRequest{
 			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "acme", "sub": "canary-q" + who[:5]}}}},
 			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sub": "canary-q"}}}},
@@ -164,8 +170,8 @@ func TestRemovedOrExpiredBearerTokenIsRefused(t *testing.T) {
 		return stream
 	}
 
-	if statusWith(oldToken) != "ok" || statusWith(newToken) != "ok" {
-		t.Error("Status fails with one of the two tokens, want both accepted")
+	if withOld, withNew := statusWith(oldToken), statusWith(newToken); withOld != "ok" || withNew != "ok" {
+		t.Errorf("Status = %s with the old token and %s with the new one, want ok for both", withOld, withNew)
 	}
 
 	// Remove one token while both have a stream open.
@@ -207,6 +213,7 @@ func TestRemovedOrExpiredBearerTokenIsRefused(t *testing.T) {
 		t.Errorf("Status without a credentials file = %s, want ok", statusWith(newToken))
 	}
 
+	// None of this has put a bearer token in the log.
 	for _, role := range pki.ClientRoles() {
 		if strings.Contains(s.Logs.String(), apitest.TokenOf(string(role))) {
 			t.Errorf("the log has the token of a %s, want no tokens there", role)
@@ -281,8 +288,9 @@ func TestFailedAuthenticationsAreLimited(t *testing.T) {
 		"10.0.0.1:1": http.StatusForbidden, "[::1]:1": http.StatusOK,
 		"[::ffff:10.0.0.1]:1": http.StatusForbidden, "nonsense": http.StatusForbidden,
 	} {
-		if code, _, text := statusFrom(addr, "Bearer "+apitest.TokenOf("reader")); code != want ||
-			want != http.StatusOK && !strings.Contains(text, `"kind":"plaintext"`) {
+		code, _, text := statusFrom(addr, "Bearer "+apitest.TokenOf("reader"))
+		wrongReason := code != http.StatusOK && !strings.Contains(text, `"kind":"plaintext"`)
+		if code != want || wrongReason {
 			t.Errorf("a valid token from %s gets %d %s, want %d", addr, code, text, want)
 		}
 	}
@@ -362,8 +370,8 @@ func TestWriteRateIsLimitedPerWriterAndIssuer(t *testing.T) {
 	}
 }
 
-// A writer with a grant stores its revocations with the tenant. A Redis check by id that names no tenant must not
-// report them as active: it fails instead.
+// A writer that is restricted to one tenant stores its revocations with that tenant. A Redis check by id that names no
+// tenant cannot tell whether they apply to it, so it must fail instead of answering "active".
 func TestCheckWithoutTenantFailsForTenantRevocation(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) {
@@ -396,6 +404,7 @@ func TestCheckWithoutTenantFailsForTenantRevocation(t *testing.T) {
 	wantReply("REVOKD.CHECK ID x USER canary-bob SESSION s CLIENT c TENANT canary-acme ISSUER "+devissuer.Name,
 		"revoked")
 
+	// Once the block is lifted, the tenant no longer matters.
 	f.Post("Unblock", `{"who":{"user":"canary-bob","tenant":"canary-acme"}}`)
 	wantReply("REVOKD.CHECK USER canary-bob", "active")
 }

@@ -52,7 +52,9 @@ func counters(c meter.Collector) map[string]float64 {
 	return all
 }
 
-// A request gets the same response and changes the same metrics on the fast path as through net/http and Connect.
+// The fast path is the server's own HTTP/1.1 implementation for frequent calls. A request gets the same response and
+// changes the same metrics there as through net/http and Connect: without TLS, with a client certificate, and with a
+// bearer token.
 func TestFastPathMatchesNetHTTPAndConnect(t *testing.T) {
 	t.Parallel()
 	const reader = "tokens: [{name: shop, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"

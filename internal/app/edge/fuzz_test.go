@@ -79,7 +79,8 @@ func FuzzCalls(f *testing.F) {
 
 		// In a Struct, two bytes can decode to a hundred. The constant covers a batch with 1000 errors and audit lines,
 		// and what the node allocates in the background.
-		if spent > 5<<20+64<<10+uint64(len(body))*100 {
+		const fixedAllowance = 5<<20 + 64<<10 // 5 MiB and 64 KiB
+		if spent > fixedAllowance+uint64(len(body))*100 {
 			t.Errorf("%s allocates %d bytes for a body of %d, want at most 5 MiB plus 100 times the body",
 				name, spent, len(body))
 		}
@@ -93,8 +94,8 @@ func FuzzCalls(f *testing.F) {
 		switch {
 		case w.Code >= 500 || bytes.Contains(answer, []byte("grpc-status: 13")) ||
 			bytes.Contains(answer, []byte("grpc-status: 2\r")):
-			if !web || !bytes.Contains(answer, []byte("envelope")) &&
-				!bytes.Contains(answer, []byte("protocol error")) {
+			badFraming := bytes.Contains(answer, []byte("envelope")) || bytes.Contains(answer, []byte("protocol error"))
+			if !web || !badFraming {
 				t.Errorf("%s = %d %q for %q, want no internal error", name, w.Code, answer, body)
 			}
 		case w.Code == http.StatusOK && !web:

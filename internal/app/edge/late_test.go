@@ -34,6 +34,7 @@ func TestSyncReportsTimeOfDeadlines(t *testing.T) {
 		t.Fatalf("decoding the response of /v1/sync: %v, want JSON: %s", err, body)
 	}
 
+	// A write whose deadline is just before the reported time is refused as late. With an hour to spare, it succeeds.
 	for ms, want := range map[int64]int{-1: http.StatusConflict, time.Hour.Milliseconds(): http.StatusOK} {
 		res, body := f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", userWriteBody,
 			transport.HeaderDeadline, fmt.Sprint(answer.Time+ms))
@@ -60,6 +61,7 @@ func TestWriteAfterDeadlineIsRefused(t *testing.T) {
 			t.Fatalf("%s after its deadline = %+v %s, want 409 late with the node's time, on an open connection",
 				method, res, body)
 		}
+		// A malformed deadline is refused too. Neither refusal stores or audits anything.
 		if res, body := send("soon"); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "Deadline") {
 			t.Errorf("%s with a malformed deadline = %d %s, want 400 that names the header",
 				method, res.StatusCode, body)
@@ -69,6 +71,7 @@ func TestWriteAfterDeadlineIsRefused(t *testing.T) {
 				method, recordCount(f), lines)
 		}
 
+		// With a deadline computed from the node's time, the same write succeeds.
 		res, body = send(fmt.Sprint(now + time.Hour.Milliseconds()))
 		if res.StatusCode != http.StatusOK || res.Header[transport.HeaderTime] != nil || recordCount(f) == 0 {
 			t.Errorf("%s before its deadline = %+v %s, want 200 without the node's time, and a record",

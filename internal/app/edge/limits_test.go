@@ -190,10 +190,11 @@ func TestPublishedLimits(t *testing.T) {
 			t.Errorf("%s: the code has %s, want %s", l.what, l.has, l.want)
 		}
 		dir, name, _ := strings.Cut(l.test, " ")
-		sourceOf(t, dir, name)
+		sourceOf(t, dir, name) // fails if there is no such test
 		tables.Add("Limits of a node", l.what, l.has+l.more)
 	}
 
+	// The manual's second table has the limits of single request fields.
 	field := func(name, format string, values ...any) {
 		tables.Add("Limits of fields", name, fmt.Sprintf(format, values...))
 	}

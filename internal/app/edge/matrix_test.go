@@ -138,8 +138,9 @@ func TestRoutesMatchGoldenFile(t *testing.T) {
 	for _, r := range apitest.Start(t).Server.Routes() {
 		fmt.Fprintf(&got, "%s %s subtree=%t roles=%v open=%s body=%d stream=%t audit=%s\n",
 			cmp.Or(r.Method, "*"), r.Path, r.Subtree, r.Roles, r.Open, r.MaxBody, r.Stream, r.Audit)
-		if _, ok := matrix[cmp.Or(r.Method, http.MethodPost)+" "+r.Path]; !ok &&
-			(r.Open == "" || r.Open == server.Anybody) {
+		_, hasRow := matrix[cmp.Or(r.Method, http.MethodPost)+" "+r.Path]
+		needsRow := r.Open == "" || r.Open == server.Anybody // the other routes do their own authentication
+		if needsRow && !hasRow {
 			t.Errorf("%s has no row in the matrix, want one", r.Path)
 		}
 	}
@@ -178,7 +179,8 @@ func TestAccessMatrix(t *testing.T) {
 				code == http.StatusTooManyRequests && strings.Contains(text, "unknown or expired")
 			refused := unknown || code == http.StatusForbidden && strings.Contains(text, "role may not do this")
 			want := allowed(strings.Fields(roles))
-			if roles == noOne && who != "nobody" && who != "stranger" && who != "anybody" {
+			authenticated := who != "nobody" && who != "stranger" && who != "anybody"
+			if roles == noOne && authenticated {
 				// The 404 tells a client that the node lacks a method, rather than that its role may not call it.
 				if code != http.StatusNotFound {
 					t.Errorf("%s as %s: %d %s, want 404", row, who, code, text)

@@ -27,8 +27,9 @@ func matchItems(claims map[string]string, names ...string) (items []*revokdv1.Re
 	return items
 }
 
-// A grant and an issuer each have a quota of live revocations, which applies to every write method. A refusal names the
-// quota, and is counted and audited. Repeated writes, checks and admins are not limited.
+// A grant (the claims to which a credential is restricted) and an issuer each have a quota of unexpired revocations,
+// which applies to every write method. A refusal names the quota, and is counted and audited. Repeated writes, checks
+// and admins are not limited.
 func TestQuotasLimitGrantsAndIssuers(t *testing.T) {
 	t.Parallel()
 	const grant = "grants: [{iss: https://dev.revokd.test, tenant_id: canary-acme}], records: 4"
@@ -136,8 +137,8 @@ func TestQuotasLimitGrantsAndIssuers(t *testing.T) {
 	}
 }
 
-// One writer may introduce only 16 of the 64 live shapes (combinations of claim names), and the last 8 are reserved for
-// admins.
+// A shape is the combination of claim names in a revocation, and is live while a stored revocation has it. One writer
+// may introduce only 16 of the 64 live shapes, and the last 8 are reserved for admins.
 func TestClaimCombinationsAreLimitedPerWriter(t *testing.T) {
 	t.Parallel()
 	s := apitest.StartTLS(t)

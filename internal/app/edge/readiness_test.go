@@ -14,6 +14,8 @@ import (
 // A node that can check but not write passes /readyz?fallback=true, unless another node is ready.
 func TestReadOnlyNodeIsReadyOnlyAsFallback(t *testing.T) {
 	t.Parallel()
+
+	// A node with a full disk can still answer checks. It notices the full disk at its first write.
 	disk := &apitest.FaultyFS{FS: journal.OS()}
 	var peerReady atomic.Bool
 	diskFull := apitest.Start(t, func(c *apitest.Setup) {
@@ -27,6 +29,8 @@ func TestReadOnlyNodeIsReadyOnlyAsFallback(t *testing.T) {
 	if r := diskFull.Post("Revoke", `{"match":{"claims":{"iss":"i","jti":"a"}}}`); r.Detail.GetKind() != "disk_full" {
 		t.Fatalf("Revoke = %+v, want disk_full", r)
 	}
+
+	// A node without a quorum cannot even answer checks, so it is no fallback.
 	noQuorum := apitest.Start(t, func(c *apitest.Setup) { c.NoRun, c.Node.Cluster = true, &node.ClusterConfig{} })
 
 	for _, test := range []struct {

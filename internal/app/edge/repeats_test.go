@@ -130,6 +130,7 @@ func TestRepeatedWritesDoNotUseUpLimits(t *testing.T) {
 		send(provider.BackchannelPath, "logout_token", logout)
 	}
 
+	// Two new logouts still fit into the rate limits and the quota of 4 records.
 	bob := f.Mint(devissuer.Params{Sub: "canary-bob"})
 	eve := f.Mint(devissuer.Params{Sub: "canary-eve", Sid: "canary-2"})
 	send(oauth.RevokePath, "token", bob)
@@ -157,6 +158,7 @@ func TestRefusedCredentialsAreAuditedDuringFlood(t *testing.T) {
 		}
 	}
 
+	// Between two floods, send a wrong credential to OAuth and another to the console.
 	flood()
 	f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "client_secret=wrong", "Content-Type",
 		apitest.FormType)
@@ -165,6 +167,7 @@ func TestRefusedCredentialsAreAuditedDuringFlood(t *testing.T) {
 	flood()
 	stopAndReadSummaries(f) // stops the server, which writes the summaries
 
+	// A summary line has a count. Any other line stands for one refusal.
 	var all float64
 	var methods []any
 	for _, l := range f.AuditOf("access") {

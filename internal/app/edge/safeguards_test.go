@@ -26,7 +26,8 @@ func voidNotes(r apitest.Reply) (text string) {
 	return text
 }
 
-// A write that can match none of the tokens which the node has seen succeeds, but gets a "void" note that says why.
+// A node remembers which claims occur in the tokens that it checks. A write that can match no such token succeeds, but
+// its response has a warning (a "void" note) that says why.
 func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 	t.Parallel()
 	who := func(ids string) string { return `{"who":{"issuer":"` + apitest.AppIssuer + `",` + ids + `}}` }
@@ -67,6 +68,7 @@ func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"session":"7"`), wantNote: "names a session"},
 		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"user":"7","tenant":"a"`), wantNote: "names a tenant"},
 
+		// A numeric id that was formatted as a float still matches. It gets a note if it may have lost digits.
 		{token: `{"sub":12345678}`, method: "Revoke", body: who(`"user":"1.2345678e+07"`), revoked: true},
 		{token: `{"sub":"12345678"}`, method: "Block", body: who(`"user":"%!s(float64=1.2345678e+07)"`), revoked: true},
 		{token: `{"sub":"1.2345678e+07"}`, method: "Revoke", body: who(`"user":"1.2345678e+07"`), revoked: true},
@@ -74,6 +76,7 @@ func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 		{token: `{"sub":12345700}`, method: "Revoke", body: who(`"user":"1.23457e+07"`), wantNote: "void_number"},
 		{method: "Revoke", body: who(`"user":"1e+21"`), wantNote: "void_number"},
 
+		// An unknown key id gets a note, and so does a pattern in place of an issuer's name.
 		{method: "Revoke", body: key(devissuer.Name, "k9"), wantNote: "void_key"},
 		{method: "Revoke", body: key(apitest.AppIssuer, "k9")}, // a secret signs under any key id
 		{method: "Revoke", body: `{"who":{"issuer":"https://*.example","user":"7"}}`, wantNote: "void_issuer"},
@@ -90,8 +93,9 @@ func TestWriteThatMatchesNoTokenGetsNote(t *testing.T) {
 			}
 
 			r := f.Post(c.method, c.body)
-			if got := voidNotes(r); r.Code != "ok" || (got == "") != (c.wantNote == "") ||
-				!strings.Contains(got, c.wantNote) {
+			got := voidNotes(r)
+			unwantedNote := c.wantNote == "" && got != ""
+			if r.Code != "ok" || unwantedNote || !strings.Contains(got, c.wantNote) {
 				t.Errorf("%s = %s %s with the void notes %q, want ok with %q", c.method, r.Code, r.Text, got,
 					c.wantNote)
 			}
@@ -148,7 +152,7 @@ func TestLimitedReporterAffectsOnlyOwnLogouts(t *testing.T) {
 			return f.Post("Revoke", `{"who":{"user":"7"}}`)
 		}
 
-		// The report says that no token names a user.
+		// The report lists no claim names and says that this list is complete, so no token names a user.
 		r := logout(`{"Complete":true}`)
 		kinds := []string{r.Field("notes.0.kind"), r.Field("notes.1.kind")}
 		if (voidNotes(r) != "") != c.binding || !slices.Contains(kinds, "claim_not_seen") {
@@ -156,7 +160,8 @@ func TestLimitedReporterAffectsOnlyOwnLogouts(t *testing.T) {
 				c, r.Code, r.Text, r.Message)
 		}
 
-		// The report says that tokens have no iat, so a cutoff would also reject the next login.
+		// The report says that tokens have no iat and live for an hour (in ns). The node cannot tell old tokens from
+		// new ones then, so the logout would also reject the next login.
 		r = logout(`{"Names":["sub"],"Undated":3600000000000}`)
 		kinds = []string{r.Field("notes.0.kind"), r.Field("notes.1.kind")}
 		if r.Code != "ok" || !slices.Contains(kinds, "needs_iat") || (r.Field("usableAfter") == "") != c.binding {
@@ -166,7 +171,8 @@ func TestLimitedReporterAffectsOnlyOwnLogouts(t *testing.T) {
 	}
 }
 
-// The console warns before and after a write that matches no token.
+// The web console warns before and after a write that matches no token. p.Reads checks the heading and texts of a page,
+// p.Press opens the preview of an action, and p.Perform also confirms it.
 func TestConsoleWarnsOfVoidWrites(t *testing.T) {
 	t.Parallel()
 	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})

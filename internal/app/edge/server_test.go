@@ -135,7 +135,8 @@ func TestRequestsOfWebPagesAreRefused(t *testing.T) {
 		},
 		{name: "sandbox", header: map[string]string{"Origin": "null"}, status: 403, kind: "cross_site"},
 		{name: "old browser, same origin", header: map[string]string{"Origin": f.URL}, status: 200},
-		{name: "form", header: map[string]string{"Content-Type": "text/plain"}, status: 415},
+		// An HTML form can send only such content types.
+		{name: "text form", header: map[string]string{"Content-Type": "text/plain"}, status: 415},
 		{name: "form", header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"}, status: 415},
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath,
@@ -305,6 +306,7 @@ func TestServerSurvivesGarbage(t *testing.T) {
 	if res, _ := f.Get("/healthz"); res.StatusCode != http.StatusOK {
 		t.Errorf("GET /healthz afterwards = %d, want 200", res.StatusCode)
 	}
+	// The connection of that health check may still be open.
 	apitest.Eventually(t, "the closed connections are no longer counted",
 		func() bool { return f.Gauge("connections") <= 1 })
 }
@@ -313,7 +315,8 @@ func TestServerSurvivesGarbage(t *testing.T) {
 func TestOversizedHeadersGet431(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	for n, want := range map[int]string{14 << 10: " 200 ", 21 << 10: " 431 "} {
+	const KiB = 1 << 10
+	for n, want := range map[int]string{14 * KiB: " 200 ", 21 * KiB: " 431 "} {
 		c := dialAPI(f)
 		fmt.Fprintf(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nX: %s\r\n\r\n",
 			strings.Repeat("a", n))
@@ -562,7 +565,7 @@ func TestFullNodeRefusesWrites(t *testing.T) {
 	}
 }
 
-// A node accepts MaxLiveShapes combinations of claim names, and refuses the next.
+// A node accepts revocations with MaxLiveShapes different shapes (combinations of claim names), and refuses one more.
 func TestClaimCombinationsAreLimitedPerNode(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)

@@ -33,12 +33,20 @@ func TestShedBacksOff(t *testing.T) {
 		n, _ := slices.BinarySearch(rounds, d)
 		return n
 	}
-	if rounds[0] != lagPollInterval || countBefore(5*time.Second) != 5 || countBefore(time.Minute) > 11 ||
-		len(rounds)-countBefore(5*time.Minute) != 10 {
-		t.Errorf("a lagging node sheds at %v, want at once, 5 times in 5 s, "+
-			"at most 11 in 1 min, and 10 in the last 5 min", rounds)
+	if rounds[0] != lagPollInterval {
+		t.Errorf("a lagging node first sheds after %v, want %v (the first poll)", rounds[0], lagPollInterval)
+	}
+	if n := countBefore(5 * time.Second); n != 5 {
+		t.Errorf("a lagging node sheds %d times in the first 5 s, want 5: %v", n, rounds)
+	}
+	if n := countBefore(time.Minute); n > 11 {
+		t.Errorf("a lagging node sheds %d times in the first minute, want at most 11: %v", n, rounds)
+	}
+	if n := len(rounds) - countBefore(5*time.Minute); n != 10 {
+		t.Errorf("a lagging node sheds %d times in the last 5 min, want 10 (every 30 s): %v", n, rounds)
 	}
 
+	// This node lags at every other poll.
 	flapping := shedTimes(t, time.Minute, func(at time.Duration) bool { return at/lagPollInterval%2 == 0 })
 	if len(flapping) > 60 {
 		t.Errorf("a node that flaps sheds %d times a minute, want at most 60", len(flapping))

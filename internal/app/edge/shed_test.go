@@ -38,7 +38,8 @@ func postAndTraceConn(f *apitest.Fixture, c *http.Client, path, body string) (us
 	return used, string(b)
 }
 
-// After Shed, a caller moves to a new connection and then keeps that. A caller that accepts any staleness stays.
+// Shed asks all callers to reconnect, so that a load balancer can move them to another node. Each then opens one new
+// connection and keeps that. A caller that accepts stale verdicts (FRESHNESS_ANY) stays on its old connection.
 func TestShedMovesCallers(t *testing.T) {
 	t.Parallel()
 	const claims, anyAge = `"claims":{"jti":"a"}`, `,"freshness":"FRESHNESS_ANY"`
@@ -79,7 +80,8 @@ func TestShedMovesCallers(t *testing.T) {
 					stayed++
 				}
 			}
-			if stayed > test.maxOnOldConn || test.maxOnOldConn == 5 && stayed < 5 {
+			mustStay := test.maxOnOldConn == 5
+			if stayed > test.maxOnOldConn || mustStay && stayed < 5 {
 				t.Errorf("%d of 5 calls after Shed use the old connection, want %d", stayed, test.maxOnOldConn)
 			}
 			if next := call(); call() != next {
@@ -89,8 +91,8 @@ func TestShedMovesCallers(t *testing.T) {
 	}
 }
 
-// Shed does not close an idle connection, because a request may be on its way. The next response has "Connection:
-// close", and only then does the connection end.
+// Shed, which asks all callers to reconnect, does not close an idle connection, because a request may be on its way.
+// The next response has "Connection: close", and only then does the connection end.
 func TestShedAnswersIdleConnections(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{
@@ -99,6 +101,7 @@ func TestShedAnswersIdleConnections(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := apitest.Start(t)
+			// A premature close would race with the next request, so try many times.
 			for round := range 100 {
 				c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
 				if err != nil {
@@ -130,7 +133,7 @@ func TestShedAnswersIdleConnections(t *testing.T) {
 	}
 }
 
-// Shed makes a waiting long poll return at once.
+// Shed, which asks all callers to reconnect, makes a waiting long poll of /v1/sync return before its wait is over.
 func TestShedEndsLongPolls(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -159,8 +162,8 @@ func TestShedEndsLongPolls(t *testing.T) {
 	<-ended
 }
 
-// A shed Redis connection is closed only after an error reply, because some clients fail a command if they find their
-// connection closed.
+// Shed asks all callers to reconnect. But a Redis connection is closed only after an error reply, because some clients
+// fail a command if they find their connection closed.
 func TestShedClosesRedisOnlyAfterErrorReply(t *testing.T) {
 	t.Parallel()
 	healthy := apitest.Start(t, apitest.SingleKey)
@@ -180,7 +183,10 @@ func TestShedClosesRedisOnlyAfterErrorReply(t *testing.T) {
 	c = apitest.DialRedis(t, unready.ServeRedis())
 	c.Do("PING")
 	unready.Server.Shed()
-	if got := c.Do("EXISTS", "revoked:a"); !strings.Contains(got, "LOADING") || c.Answer() != "closed" {
-		t.Fatalf("EXISTS at an unready node after Shed = %s, want LOADING and a closed connection", got)
+	if got := c.Do("EXISTS", "revoked:a"); !strings.Contains(got, "LOADING") {
+		t.Fatalf("EXISTS at an unready node after Shed = %s, want LOADING", got)
+	}
+	if got := c.Answer(); got != "closed" {
+		t.Fatalf("Answer() after the error reply = %s, want closed", got)
 	}
 }

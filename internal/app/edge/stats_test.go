@@ -70,6 +70,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 			strings.Contains(text, `revokd_records_by_rule{claims="iss,jti",rule="deny"} 1`)
 	})
 
+	// /metrics shows the expected values for these events.
 	_, text := f.Get("/metrics")
 	for _, want := range []string{
 		`revokd_peer_view_age_seconds{peer="n2"} `, `revokd_peer_audit_age_seconds{peer="n2"} `,
@@ -215,6 +216,7 @@ func TestStatsAreShown(t *testing.T) {
 		}
 	}
 
+	// Neither table lists a field that no longer exists.
 	for _, rows := range []map[string]string{metricOf, noMetric} {
 		for name := range rows {
 			if !seen[name] {

@@ -24,7 +24,8 @@ var checkTexts = map[string]bool{
 	`{"payload":"e3\n0="}`: false, `{"token":"a\"}`: false, "\ufeff{}": false, `{"token":1}`: false, `[]`: false,
 }
 
-// fastDecodeCheck decodes only plain requests, and leaves all others to protojson.
+// fastDecodeCheck decodes only plain requests, and leaves all others to protojson. The test also pins the number of
+// fields in the response, on which its counterpart fastEncodeActive depends.
 func TestFastDecodeCheckAcceptsOnlyPlainRequests(t *testing.T) {
 	for text, want := range checkTexts {
 		if fastDecodeCheck([]byte(text), new(pb.CheckRequest)) != want {

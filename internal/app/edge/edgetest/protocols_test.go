@@ -155,6 +155,7 @@ func TestRequestSizeLimitsAreExact(t *testing.T) {
 		}
 	}
 
+	// Neither accepted nor refused requests keep their share of the server's memory budget.
 	apitest.Eventually(t, "all bytes are given back", func() bool { return f.Gauge("pending_bytes") == 0 })
 }
 
@@ -241,7 +242,7 @@ func TestRevokeStreamWorksOverGRPC(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// The last response has the totals.
+	// The last response has the totals. The test's node has no journal, so it reports the durability "memory".
 	var last *revokdv1.RevokeStreamResponse
 	for {
 		m := new(revokdv1.RevokeStreamResponse)

@@ -13,10 +13,10 @@ type Option func(*config)
 
 // config holds what the options have set.
 type config struct {
-	domain app.DomainConfig // how the node verifies tokens and finds their user and session
-	signer crypto.Signer    // the private key that signs tokens; if nil, the HMAC secret does
-	claims Claims           // added to every token
-	client client.Config
+	domain     app.DomainConfig // how the node verifies tokens and finds their user and session
+	signingKey crypto.Signer    // the private key that signs tokens; if nil, the HMAC secret does
+	claims     Claims           // added to every token
+	client     client.Config
 }
 
 // WithSecret sets the HMAC key that the application signs its tokens with.
@@ -24,7 +24,7 @@ func WithSecret(secret []byte) Option {
 	return func(c *config) {
 		c.domain.Secret = secret
 		c.domain.PublicKey = nil
-		c.signer = nil
+		c.signingKey = nil
 	}
 }
 
@@ -34,7 +34,7 @@ func WithSigningKey(key crypto.Signer) Option {
 	return func(c *config) {
 		c.domain.Secret = nil
 		c.domain.PublicKey = key.Public()
-		c.signer = key
+		c.signingKey = key
 	}
 }
 

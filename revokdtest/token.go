@@ -46,7 +46,7 @@ var signingMethodByCurve = map[string]jwt.SigningMethod{
 // methodAndKey returns the signing method and the key for [Node.Token]. It need not handle unsupported keys, because
 // the node does not start with one.
 func (c *config) methodAndKey() (jwt.SigningMethod, any) {
-	switch key := c.signer.(type) {
+	switch key := c.signingKey.(type) {
 	case nil:
 		return jwt.SigningMethodHS256, c.domain.Secret
 	case *rsa.PrivateKey:
@@ -54,5 +54,5 @@ func (c *config) methodAndKey() (jwt.SigningMethod, any) {
 	case *ecdsa.PrivateKey:
 		return signingMethodByCurve[key.Params().Name], key
 	}
-	return jwt.SigningMethodEdDSA, c.signer
+	return jwt.SigningMethodEdDSA, c.signingKey
 }

@@ -20,9 +20,9 @@ import (
 // contain each machine's own address, so the code in this file discovers it.
 
 const (
-	gossipPort     = "7956"
-	resolveTimeout = 3 * time.Second // for resolving all names of --join
-	probeTimeout   = time.Second     // for the test connection that peerURL makes
+	gossipPort         = "7956"
+	seedResolveTimeout = 3 * time.Second // for resolving all names of --join
+	portProbeTimeout   = time.Second     // for the test connection that peerURL makes
 )
 
 // setSecretDefaults applies the defaults of a node that has a cluster secret: the API listens on all interfaces, the
@@ -62,7 +62,7 @@ func (c *AgentConfig) normalizeGossipAdvertise() error {
 // that is published on the standard port 443.
 func peerURL(scheme, addr, defaultPort string) string {
 	if full := withPort(addr, defaultPort); full != addr {
-		conn, err := net.DialTimeout("tcp", full, probeTimeout)
+		conn, err := net.DialTimeout("tcp", full, portProbeTimeout)
 		if err == nil {
 			_ = conn.Close() // the connection was only a test
 			addr = full
@@ -184,7 +184,7 @@ func seedHost(seed string) string {
 
 // resolveSeeds returns the IP addresses of the --join entries, and whether each entry has one.
 func resolveSeeds(ctx context.Context, seeds []string, resolve resolveFunc) (ips []netip.Addr, complete bool) {
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, seedResolveTimeout)
 	defer cancel()
 
 	found := make([][]netip.Addr, len(seeds))

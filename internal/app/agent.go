@@ -313,7 +313,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if err := a.completeAddrs(ctx, own, net.DefaultResolver.LookupNetIP); err != nil {
 		return err
 	}
-	defer a.closePeers()
+	defer a.closePeerConns()
 
 	if err := a.listenRedis(ctx); err != nil {
 		return err
@@ -322,7 +322,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		defer a.redisListener.Close()
 	}
 	if cfg.PprofAddr != "" {
-		a.pprof, err = listenProfiles(ctx, cfg.PprofAddr, cfg.Profiles, net.DefaultResolver.LookupNetIP, cfg.Logger)
+		a.pprof, err = listenPprof(ctx, cfg.PprofAddr, cfg.Profiles, net.DefaultResolver.LookupNetIP, cfg.Logger)
 		if err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ import (
 )
 
 // With only --jwt-secret-file, a node checks and revokes tokens with any iss or none.
-func TestSecretFileIsEnough(t *testing.T) {
+func TestSecretFileAloneAcceptsTokensOfAnyIssuer(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(file, []byte("super-secret\n"), 0o600); err != nil {
 		t.Fatal(err)

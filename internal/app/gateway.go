@@ -100,8 +100,8 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 	f.cfg.Client.Logger = cfg.Logger
 	// The callback after a TLS reload is empty, because the client itself closes connections that it no longer trusts.
 	f.reloader = newReloader(cfg.Logger,
-		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
-		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }, func() {}))
+		issuerFileGroup(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
+		tlsFileGroup(cfg.TLS, func() *pki.Source { return f.tls }, func() {}))
 
 	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, "", cfg.Logger); err != nil {
 		return nil, err

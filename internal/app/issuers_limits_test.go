@@ -11,7 +11,7 @@ import (
 )
 
 // The token cache gets a third of the heap limit, but at most 64 MiB.
-func TestTokenCacheFollowsTheHeap(t *testing.T) {
+func TestTokenCacheSizeDependsOnHeapLimit(t *testing.T) {
 	// Restore the limit afterwards. SetMemoryLimit(-1) only reads it.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	const MiB, noLimit = 1 << 20, math.MaxInt64

@@ -75,7 +75,7 @@ func TestMetricsAddrServesNoAPI(t *testing.T) {
 }
 
 // A gateway or sidecar does not start if --metrics-addr is malformed or in use, and the error names the flag.
-func TestMetricsAddrRefused(t *testing.T) {
+func TestUnusableMetricsAddrFailsStart(t *testing.T) {
 	t.Parallel()
 	taken := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer taken.Close()

@@ -71,7 +71,7 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	}
 
 	c := a.cfg.Cluster.ClusterConfig
-	c.Dial = a.dial
+	c.Dial = a.dialReplicationStream
 	c.Policy = a.fetchPolicy
 	c.Share = a.exchangeReports
 	c.AutoVoters = a.cfg.Dev
@@ -159,8 +159,8 @@ func readGossipKeys(path string) ([][]byte, error) {
 	return keys, nil
 }
 
-// dial opens a replication stream to another node.
-func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error) {
+// dialReplicationStream opens a replication stream to another node.
+func (a *agent) dialReplicationStream(ctx context.Context, name, addr string) (node.Stream, error) {
 	client, scheme := a.peerTransport(name)
 
 	// ctx bounds only the dial. The stream must outlive it.

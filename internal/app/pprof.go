@@ -39,7 +39,7 @@ func resolvePprofAddr(ctx context.Context, addr string, resolve resolveFunc) (ne
 	return at, nil
 }
 
-func listenProfiles(
+func listenPprof(
 	ctx context.Context, addr string, h http.Handler, resolve resolveFunc, log hclog.Logger,
 ) (*pprofServer, error) {
 	at, err := resolvePprofAddr(ctx, addr, resolve)

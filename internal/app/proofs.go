@@ -28,19 +28,19 @@ type nodeClients func(context.Context) []revokdv1connect.ClusterServiceClient
 // that the keys may be wrong. If askAtStart is true, it also asks once without a warning, as soon as the process is
 // ready. It runs until ctx is canceled.
 func pollVerifiedKeys(
-	ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, pending bool,
+	ctx context.Context, v *token.Verifier, t *health.Tracker, nodes nodeClients, askAtStart bool,
 ) error {
 	for sleep(ctx, time.Second) {
 		list := t.List()
 		inDoubt := len(list.Of(health.WrongKeys, health.UnusedKeys, health.LogoutsRefused)) > 0
-		if !pending && !inDoubt || len(list.WaitingFor()) > 0 {
+		if !askAtStart && !inDoubt || len(list.WaitingFor()) > 0 {
 			continue
 		}
 
 		for _, node := range nodes(ctx) {
 			fetchVerifiedKeys(ctx, v, node)
 		}
-		pending = false
+		askAtStart = false
 		sleep(ctx, verifiedKeysPollInterval)
 	}
 	return nil

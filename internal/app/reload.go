@@ -25,20 +25,20 @@ const setPolicyTimeout = 30 * time.Second
 func (a *agent) newReloader() *reloader {
 	c := &a.cfg
 	return newReloader(c.Logger,
-		issuerFiles(&c.Domain, c.IssuersFile, a.loadIssuers),
+		issuerFileGroup(&c.Domain, c.IssuersFile, a.loadIssuers),
 		&fileGroup{flag: "--config", paths: fixedPaths(c.ConfigFile), load: a.loadSettings},
 		&fileGroup{flag: "--cluster-secret-file", paths: fixedPaths(c.ClusterSecretFile), load: a.loadSecret},
 		&fileGroup{flag: "--credentials", paths: fixedPaths(c.CredentialsFile), load: a.loadCredentials},
-		tlsFiles(c.TLS, func() *pki.Source { return a.tls }, a.disconnectUntrusted),
+		tlsFileGroup(c.TLS, func() *pki.Source { return a.tls }, a.disconnectUntrusted),
 	)
 }
 
 // applyNothing is the [applyFunc] for files that the server is not configured to use.
 func applyNothing(context.Context) error { return nil }
 
-// issuerFiles returns the files to watch for changes of the issuers: the --issuers file and the key files that it
+// issuerFileGroup returns the files to watch for changes of the issuers: the --issuers file and the key files that it
 // names, or else the files of --jwt-secret-file.
-func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (applyFunc, error)) *fileGroup {
+func issuerFileGroup(d *DomainConfig, issuersFile string, load func(bool) (applyFunc, error)) *fileGroup {
 	if issuersFile == "" {
 		return &fileGroup{flag: "--jwt-secret-file", paths: fixedPaths(d.SecretFiles...), load: load}
 	}
@@ -51,9 +51,9 @@ func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (applyFunc
 	}}
 }
 
-// tlsFiles returns the group of the TLS files. source returns the pki.Source that reads them, and reloaded is called
-// after each reload.
-func tlsFiles(c TLSConfig, source func() *pki.Source, reloaded func()) *fileGroup {
+// tlsFileGroup returns the group of the TLS files. source returns the pki.Source that reads them, and reloaded is
+// called after each reload.
+func tlsFileGroup(c TLSConfig, source func() *pki.Source, reloaded func()) *fileGroup {
 	const flags = "--tls-cert, --tls-key, --tls-ca"
 	return &fileGroup{flag: flags, paths: fixedPaths(c.Cert, c.Key, c.CA), load: func(bool) (applyFunc, error) {
 		if !c.enabled() {

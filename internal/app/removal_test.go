@@ -341,7 +341,7 @@ func TestRemovedCAClosesOutgoingConnections(t *testing.T) {
 	if err := a.loadTLS(); err != nil {
 		t.Fatal(err)
 	}
-	defer a.closePeers()
+	defer a.closePeerConns()
 
 	// dial starts a peer. It returns a function that calls the peer on a pooled connection, and a stream to it.
 	dial := func(ca testCA, name string) (call func() error, stream node.Stream) {
@@ -355,7 +355,7 @@ func TestRemovedCAClosesOutgoingConnections(t *testing.T) {
 			return err
 		}
 		wait.ForSuccess(t, 30*time.Second, name+" answers", call)
-		s := must(a.dial(t.Context(), name, addr))
+		s := must(a.dialReplicationStream(t.Context(), name, addr))
 		t.Cleanup(s.Close)
 		return call, s
 	}
@@ -364,7 +364,7 @@ func TestRemovedCAClosesOutgoingConnections(t *testing.T) {
 
 	// Stop trusting the old CA.
 	writeFile(t, trusted, next.text())
-	group := tlsFiles(a.cfg.TLS, func() *pki.Source { return a.tls }, a.disconnectUntrusted)
+	group := tlsFileGroup(a.cfg.TLS, func() *pki.Source { return a.tls }, a.disconnectUntrusted)
 	if err := newReloader(a.cfg.Logger, group).reloadAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}

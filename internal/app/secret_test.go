@@ -188,7 +188,7 @@ func TestRemovedSecretClosesOnlyItsConnections(t *testing.T) {
 // A former single node that is given --join and a cluster secret adopts the name of its existing data. ValidateConfig
 // refuses another name, under which it would start empty, and a secret with another fingerprint key, with which its
 // stored revocations would no longer match.
-func TestSingleNodeKeepsDataWhenJoiningWithSecret(t *testing.T) {
+func TestFormerSingleNodeMustJoinWithItsNameAndKey(t *testing.T) {
 	t.Parallel()
 
 	// Run a single node, which generates its key.
@@ -305,7 +305,7 @@ func TestSingleNodeWarnsOfLostJournal(t *testing.T) {
 
 // Earlier releases kept the values of Redis keys in a file, which a node deletes once it has migrated them. The file
 // disappears even without --redis-addr, because other nodes may serve Redis.
-func TestRedisValuesMoveWithoutRedis(t *testing.T) {
+func TestOldRedisValuesFileIsRemovedWithoutRedisAddr(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	// In base64, the file says that keys with the prefix "bl:" have the value "true".

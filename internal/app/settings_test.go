@@ -283,7 +283,7 @@ func TestRestartRefusesOrWarnsOfChangedSettings(t *testing.T) {
 
 // A running node with revocations refuses new settings that omit its session_claim, which may be an oversight. It
 // accepts them if they name the default claim, sid, explicitly.
-func TestReloadKeepsClaimNames(t *testing.T) {
+func TestSetPolicyRefusesOmittedSessionClaim(t *testing.T) {
 	t.Parallel()
 	err := runNodeIn(t, t.TempDir(), issuerEntry(`,"session_claim":"f"`), true, func(n *node.Node) {
 		revokeSomething(t, n)

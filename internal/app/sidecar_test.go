@@ -127,7 +127,7 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 // The header Revokd-After names writes that a check must take into account. A node, a gateway and a sidecar all ignore
 // a value that is not from their cluster, and answer 503 to one above the limit of 2048 bytes, except on /gateway/open.
 // All cases use one JWT, so the later ones find it in the cache.
-func TestFollowersAnswerAsTheirNode(t *testing.T) {
+func TestFollowersTreatInvalidRevokdAfterLikeNode(t *testing.T) {
 	t.Parallel()
 	domain := DomainConfig{Secret: []byte(oneSecret)}
 	node := startAgent(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: domain})

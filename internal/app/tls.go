@@ -88,8 +88,8 @@ func (a *agent) certificateRequest(role pki.Role) func() pki.Request {
 	}
 }
 
-// closePeers closes all connections to other nodes. Later calls open new ones.
-func (a *agent) closePeers() {
+// closePeerConns closes all connections to other nodes. Later calls open new ones.
+func (a *agent) closePeerConns() {
 	a.peersMu.Lock()
 	clients := a.peerClients
 	a.peerClients = nil

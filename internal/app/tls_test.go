@@ -205,7 +205,7 @@ func TestNodesReplicateOverTLS(t *testing.T) {
 }
 
 // An agent with wrong TLS files fails before it creates its data directory.
-func TestTLSFilesAreChecked(t *testing.T) {
+func TestBadTLSFilesFailBeforeDataDirIsCreated(t *testing.T) {
 	files := issueCertificates(t, "prod", "n1", "n2")
 	for name, c := range map[string]struct {
 		tls  TLSConfig

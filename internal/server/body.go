@@ -26,7 +26,7 @@ const MaxForm = 64 << 10
 type Body struct {
 	io.ReadCloser
 	server            *Server
-	limit, read       int64 // in bytes
+	limit, bytesRead  int64 // in bytes
 	budgetExemptBytes int64 // a body below this size is read even if Limits.Total is used up
 	err               error // once set, every Read returns it
 
@@ -41,13 +41,13 @@ func (b *Body) Read(p []byte) (int, error) {
 	}
 
 	// Read up to one byte beyond the limit, to detect a body that exceeds it.
-	n, err := b.ReadCloser.Read(p[:min(int64(len(p)), b.limit-b.read+1)])
-	b.read += int64(n)
+	n, err := b.ReadCloser.Read(p[:min(int64(len(p)), b.limit-b.bytesRead+1)])
+	b.bytesRead += int64(n)
 	b.addReserved(int64(n))
 	switch total := b.server.pendingBytes.Add(int64(n)); {
-	case b.read > b.limit:
+	case b.bytesRead > b.limit:
 		n, err = 0, b.tooLargeError()
-	case total > b.server.Limits.Total && b.read >= b.budgetExemptBytes:
+	case total > b.server.Limits.Total && b.bytesRead >= b.budgetExemptBytes:
 		n, err = 0, b.overloadError()
 	case err == nil || errors.Is(err, io.EOF):
 		return n, err

@@ -10,10 +10,10 @@ import (
 // fastConns tracks the connections that the fast path has hijacked from net/http, so that shutdown can close them. It
 // also implements net.Listener: net/http accepts from it the connections that the fast path hands back.
 type fastConns struct {
-	addr     net.Addr
-	returned chan net.Conn // carries connections from handBack to Accept
-	closed   chan struct{}
-	closing  atomic.Bool // Close has been called; written under mu
+	addr          net.Addr
+	returnedConns chan net.Conn // carries connections from handBack to Accept
+	closed        chan struct{}
+	closing       atomic.Bool // Close has been called; written under mu
 
 	mu      sync.Mutex
 	conns   map[*fastConn]struct{} // guarded by mu
@@ -22,7 +22,7 @@ type fastConns struct {
 
 func newFastConns(addr net.Addr) *fastConns {
 	return &fastConns{
-		addr: addr, returned: make(chan net.Conn), closed: make(chan struct{}),
+		addr: addr, returnedConns: make(chan net.Conn), closed: make(chan struct{}),
 		conns: map[*fastConn]struct{}{},
 	}
 }
@@ -49,7 +49,7 @@ func (l *fastConns) remove(c *fastConn) {
 // handBack passes a connection to net/http. It returns false if the server is shutting down.
 func (l *fastConns) handBack(c net.Conn) bool {
 	select {
-	case l.returned <- c:
+	case l.returnedConns <- c:
 		return true
 	case <-l.closed:
 		return false
@@ -60,7 +60,7 @@ func (l *fastConns) Addr() net.Addr { return l.addr }
 
 func (l *fastConns) Accept() (net.Conn, error) {
 	select {
-	case c := <-l.returned:
+	case c := <-l.returnedConns:
 		return c, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
@@ -92,7 +92,7 @@ func (l *fastConns) drain(ctx context.Context) (interrupted bool) {
 		defer l.mu.Unlock()
 		for c := range l.conns {
 			some.Store(true)
-			_ = c.accepted.Close() // the connection's goroutine then fails and exits
+			_ = c.acceptedConn.Close() // the connection's goroutine then fails and exits
 			c.ctx.cancel()
 		}
 	})()

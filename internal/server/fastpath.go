@@ -30,12 +30,12 @@ const (
 
 // fastConn is a connection on the fast path.
 type fastConn struct {
-	server   *Server
-	registry *fastConns
-	accepted *conn
-	stream   net.Conn     // what requests are read from: accepted itself, or a TLS connection over it
-	state    atomic.Int32 // connBusy, connIdle or connClosing
-	ctx      disconnectContext
+	server       *Server
+	registry     *fastConns
+	acceptedConn *conn
+	stream       net.Conn     // what requests are read from: acceptedConn itself, or a TLS connection over it
+	state        atomic.Int32 // connBusy, connIdle or connClosing
+	ctx          disconnectContext
 
 	unread        []byte // received bytes that are not processed yet
 	buf           []byte // the read buffer, which unread points into
@@ -87,7 +87,7 @@ func (s *Server) switchToFastPath(w http.ResponseWriter, r *http.Request) {
 
 	// Register the connection before hijacking it, so that shutdown cannot miss it.
 	accepted.tls = r.TLS
-	c := &fastConn{server: s, registry: s.fastConns.Load(), accepted: accepted, buf: make([]byte, 4<<10)}
+	c := &fastConn{server: s, registry: s.fastConns.Load(), acceptedConn: accepted, buf: make([]byte, 4<<10)}
 	c.ctx.Context, c.ctx.cancel = context.WithCancel(context.WithoutCancel(r.Context()))
 	defer c.ctx.cancel()
 	if !c.registry.add(c) {
@@ -158,7 +158,7 @@ func (c *fastConn) serveLoop(early []byte, first *http.Request) (handBack bool) 
 	}).WithContext(&c.ctx)
 
 	// Assume for now that hijacking this connection was useless. The loop clears the backoff once it serves a request.
-	c.accepted.backoffRequests = fastPathBackoff
+	c.acceptedConn.backoffRequests = fastPathBackoff
 	c.prepareNextRequest(first.Method, time.Now())
 	for {
 		c.skipCRLF()
@@ -175,7 +175,7 @@ func (c *fastConn) serveLoop(early []byte, first *http.Request) (handBack bool) 
 		if !c.serveRequest() {
 			return false
 		}
-		c.accepted.backoffRequests = 0
+		c.acceptedConn.backoffRequests = 0
 	}
 }
 

@@ -96,7 +96,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	s.mu.Lock()
 	s.ended = true
 	s.mu.Unlock()
-	s.running.Wait()
+	s.runningHandlers.Wait()
 	s.Logger.Info("stopped")
 	return err
 }
@@ -107,7 +107,7 @@ func (s *Server) rootHandler(w http.ResponseWriter, r *http.Request) {
 	if !s.beginHandler() {
 		panic(http.ErrAbortHandler)
 	}
-	defer s.running.Done()
+	defer s.runningHandlers.Done()
 
 	// net/http does not set r.TLS on a connection that the fast path has handed back, so restore it.
 	if own, ok := r.Context().Value(connKey{}).(*conn); ok && r.TLS == nil {
@@ -117,13 +117,13 @@ func (s *Server) rootHandler(w http.ResponseWriter, r *http.Request) {
 	s.switchToFastPath(w, r)
 }
 
-// beginHandler adds a handler to s.running. It returns false, and adds none, if the server has ended.
+// beginHandler adds a handler to s.runningHandlers. It returns false, and adds none, if the server has ended.
 func (s *Server) beginHandler() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.ended {
 		return false
 	}
-	s.running.Add(1)
+	s.runningHandlers.Add(1)
 	return true
 }

@@ -151,10 +151,10 @@ type Server struct {
 	detachedCtx    context.Context // the parent of detached calls; canceled when Drain has passed
 	cancelDetached context.CancelFunc
 
-	stopping chan struct{} // closed when the context of Serve has ended
-	mu       sync.RWMutex  // guards ended; held for reading during running.Add
-	ended    bool          // no further handler may begin
-	running  sync.WaitGroup
+	stopping        chan struct{} // closed when the context of Serve has ended
+	mu              sync.RWMutex  // guards ended; held for reading during runningHandlers.Add
+	ended           bool          // no further handler may begin
+	runningHandlers sync.WaitGroup
 }
 
 // New returns a Server with the routes for health and readiness. Errors match [revocation.ErrInvalid].

@@ -18,7 +18,7 @@ import (
 
 // While a health condition holds, /readyz, /metrics, the console and Status all show it. /readyz needs no credential,
 // so it omits the detail. The log records its start and its end.
-func TestEveryViewShowsEveryCondition(t *testing.T) {
+func TestHealthConditionsAppearOnEveryStatusPage(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	var current atomic.Pointer[health.List]

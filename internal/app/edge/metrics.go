@@ -10,7 +10,7 @@ import (
 
 // Limits of a [NewMetricsServer], which asks for no credential.
 const (
-	maxScrapers = 100 // open connections
+	maxMetricsConns = 100 // open connections
 	// metricsDrainTimeout is how long running scrapes may continue at shutdown. It is short because this server stops
 	// after the API server, and Docker kills a process that takes more than 10 s to stop.
 	metricsDrainTimeout = time.Second
@@ -21,7 +21,7 @@ const (
 func NewMetricsServer(api *server.Server) (*server.Server, error) {
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Now: time.Now}), Health: api.Health, Hosts: []string{"*"},
-		Limits: server.Limits{Connections: maxScrapers}, Drain: metricsDrainTimeout, Logger: api.Logger,
+		Limits: server.Limits{Connections: maxMetricsConns}, Drain: metricsDrainTimeout, Logger: api.Logger,
 	})
 	if err != nil {
 		return nil, err

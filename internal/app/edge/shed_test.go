@@ -93,7 +93,7 @@ func TestShedMovesCallers(t *testing.T) {
 
 // Shed, which asks all callers to reconnect, does not close an idle connection, because a request may be on its way.
 // The next response has "Connection: close", and only then does the connection end.
-func TestShedAnswersIdleConnections(t *testing.T) {
+func TestShedClosesIdleConnectionOnlyAfterNextResponse(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{
 		"fast path": "/v1/sync", "net/http": "/revokd.v1.RevocationService/Status",

@@ -11,14 +11,16 @@ import (
 
 // Call describes who sent a request, and over which protocol.
 type Call struct {
-	Caller    *Caller // nil if callers need no credential
-	Untrusted bool    // the caller is unauthenticated, so the request is audited only if it changes something
-	From      string  // address of the connection
-	Service   string  // full name of the service of an RPC; empty for other protocols
-	Method    string  // the method's name in the audit log
-	ID        string  // the request id; if empty, one is generated for the audit log
-	Trace     string  // the header traceparent (W3C); may be empty
-	Err       error   // why the protocol refused the whole request; the service then only audits it
+	Caller *Caller // nil if callers need no credential
+	// Untrusted says that the caller is unauthenticated. Such a request is audited only if it changes something.
+	Untrusted bool
+	From      string // address of the connection
+	Service   string // full name of the service of an RPC; empty for other protocols
+	Method    string // the method's name in the audit log
+	ID        string // the request id; if empty, one is generated for the audit log
+	Trace     string // the header traceparent (W3C); may be empty
+	// Err is set if the protocol layer has already refused the request. The service then only audits it.
+	Err error
 }
 
 // Caller is the sender of a request. Role says which methods it may use, and the embedded [admission.Caller] what it

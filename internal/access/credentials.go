@@ -25,11 +25,12 @@ import (
 
 // Limits of a credentials file.
 const (
-	MaxFile          = 1 << 20
-	MaxEntries       = 1000
-	MaxGrants        = 16
-	MaxLifetime      = 400 * 24 * time.Hour // how far in the future a token may expire when the file is read
-	maxTokensPerName = 2                    // unexpired tokens per name; two overlap while one replaces the other
+	MaxFile     = 1 << 20
+	MaxEntries  = 1000
+	MaxGrants   = 16
+	MaxLifetime = 400 * 24 * time.Hour // how far in the future a token may expire when the file is read
+	// maxTokensPerName limits the unexpired tokens with the same name. It allows an old token and its replacement.
+	maxTokensPerName = 2
 	// minRate and maxRate bound an entry's rate limit, in records per second. A stream waits for its rate limit, and
 	// below minRate a message with a full batch would time out.
 	minRate    = 50
@@ -43,10 +44,11 @@ var ErrFile = errors.New("malformed")
 // Credentials is the content of a credentials file: bearer tokens by their hashes, and the limits of writers by name.
 // It is immutable. The nil Credentials has no tokens and limits nobody.
 type Credentials struct {
-	tokens           []hashedToken
-	certLimits       map[string]limits // by name, and by name in lower case
-	issuers          []string          // the iss of every grant in the file
-	hasClusterSecret bool              // the credentials derived from the cluster secret are included
+	tokens []hashedToken
+	// certLimits holds the limits of each listed certificate, under its name and also under that name in lower case.
+	certLimits       map[string]limits
+	issuers          []string // the iss of every grant in the file
+	hasClusterSecret bool     // the credentials derived from the cluster secret are included
 }
 
 // hashedToken is a valid entry of a bearer token: its hash, and the caller that it authenticates.
@@ -112,7 +114,7 @@ type credentialsFile struct {
 	Certificates []limits     `yaml:"certificates"`
 }
 
-// TokenEntry is the entry of a token in a file.
+// TokenEntry is an element of the list "tokens" in a credentials file.
 type TokenEntry struct {
 	limits  `yaml:",inline"`
 	SHA256  string `yaml:"sha256"`

@@ -42,7 +42,7 @@ type Config struct {
 	// check and revoke tokens without TLS. If Apps is set, connections from all other networks except loopback are
 	// refused. If it is nil, any address is allowed. It must be nil if TLS is set.
 	Apps func(local, remote netip.Addr) bool
-	// AppActions limits the applications that show no credential. 0: no limit.
+	// AppActions is the set of writes that applications without a credential may make. If it is 0, all are allowed.
 	AppActions admission.Actions
 	Now        func() time.Time // the wall clock, for the expiry of credentials; required
 	// Trusted tracks running calls, so that they can be canceled when their credential is removed. If it is nil, the
@@ -186,7 +186,8 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 	return &c, nil
 }
 
-// IdentifyAny is like Identify, but a sender without a credential is named by its address, and stranger is true.
+// IdentifyAny is like Identify, but also accepts a sender without a credential. It then returns a caller that is named
+// after the sender's IP address, and sets stranger.
 func (g *Guard) IdentifyAny(s Sender) (c *Caller, stranger bool, err error) {
 	if !s.Certified() && (!s.HasSecret || g.Credentials() == nil) {
 		return Application(s.host()), true, nil

@@ -11,8 +11,9 @@ import (
 
 // Event is the content of a line. Empty fields are left out. No field may contain a token or a key.
 type Event struct {
-	Kind string    // "write", "receipt", "cluster", "access" or "rehearsal" (a dry run)
-	Time time.Time // zero: the time of Append
+	Kind string // "write", "receipt", "cluster", "access" or "rehearsal" (a dry run)
+	// Time is when the event happened. If it is zero, Append uses the current time.
+	Time time.Time
 
 	// The caller and the call.
 	Method  string
@@ -22,7 +23,8 @@ type Event struct {
 	From    string // remote address of the connection
 
 	// The subject of the call.
-	Item   int // position in a batch or a stream, from 1; 0: the call has only one item
+	// Item is the position in a batch or a stream, counted from 1. It is 0 if the call has only one item.
+	Item   int
 	Target string
 	Match  [16]byte // keyed hash of the revoked claims and the rule; zero if there is none
 	// Also has further hashes like Match, in hex, for equivalent spellings of the claim values, such as 1 and "1". It

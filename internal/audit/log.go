@@ -51,7 +51,9 @@ const (
 
 // Config configures a [Log]. Zero fields mean the defaults.
 type Config struct {
-	Dir  string // required; created if its parent exists, and locked against other processes
+	// Dir is the directory of the audit files, and is required. Open creates it, but not its parent, and locks it
+	// against other processes.
+	Dir  string
 	Node string // named in the first line of each file
 
 	FileBytes int64         // size at which a new file begins
@@ -123,12 +125,14 @@ type Log struct {
 	file         *file
 	lostReported uint64 // number of lost lines that a "lost" line has already reported
 	needsNewFile bool   // an fsync has failed, so the log must start a new file
-	mayRetry     bool   // after a failure: a second has passed, so writing may be tried again
-	tornLogged   bool   // a partial line was warned about; keeps retries from repeating the warning
-	writeBuf     []byte // the buffer for a write, reused
-	fileMu       sync.Mutex
-	unsynced     atomic.Bool // lines were written since the last fsync
-	syncErrors   chan error  // fsync errors, from the syncer to the writer
+	// mayRetry limits the attempts to write after a failure. It is set once a second, and cleared by each attempt.
+	mayRetry bool
+	// tornLogged is set once the warning about a partial line has been logged, so that retries do not repeat it.
+	tornLogged bool
+	writeBuf   []byte // the buffer for a write, reused
+	fileMu     sync.Mutex
+	unsynced   atomic.Bool // lines were written since the last fsync
+	syncErrors chan error  // fsync errors, from the syncer to the writer
 }
 
 // lineBatch is a batch of lines that share one write (group commit).
@@ -463,7 +467,7 @@ func (l *Log) logStall(hangs bool) {
 	}
 }
 
-// markRecovered marks the log as writable, and logs that if it had failed.
+// markRecovered clears l.writeErr after a successful write. If there was an error, it logs the recovery.
 func (l *Log) markRecovered() {
 	l.tornLogged = false
 	if l.writeErr.Swap(nil) != nil {

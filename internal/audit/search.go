@@ -109,7 +109,8 @@ func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 // search is the state of a call of [Log.Search].
 type search struct {
 	Query
-	from, until  string // in timeFormat, which sorts as a string
+	// from and until are Query.From and Query.Until in timeFormat, in which times can be compared as strings.
+	from, until  string
 	stopBefore   string // the backward scan stops at the first line that is older than this time
 	wantedHashes map[string]bool
 	found        Found
@@ -302,7 +303,8 @@ func eachLineBackwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) 
 			b = b[:start]
 		}
 		if len(b) > maxLineBytes {
-			b = b[len(b)-1:] // too long for a line; keep the newline, to find the lines before it
+			// This is too long to be an audit line. Drop all but its newline, and go on to the lines before it.
+			b = b[len(b)-1:]
 		}
 	}
 	return nil

@@ -18,19 +18,21 @@ import (
 
 // Report is the result of [Verify].
 type Report struct {
-	Files   int
-	Lines   uint64
-	Bytes   int64
-	Nodes   []string // nodes that have written the files; more than one if files were moved
-	First   Head     // the beginning of the remaining chain
-	Last    Head     // the end of the chain
-	From    time.Time
-	Until   time.Time
-	Lost    uint64  // lines that could not be written, according to the chain
-	Torn    []Place // remains of interrupted writes that a later line describes, so the chain is intact
-	Open    int64   // bytes of an incomplete line at the end: a write is under way, or a crash has interrupted it
-	Missing *Head   // the line that Verify was told to expect (its anchor), if the chain lacks it
-	Break   *Place  // the first line that breaks the chain; nil if none does
+	Files int
+	Lines uint64
+	Bytes int64
+	Nodes []string // nodes that have written the files; more than one if files were moved
+	First Head     // the beginning of the remaining chain
+	Last  Head     // the end of the chain
+	From  time.Time
+	Until time.Time
+	Lost  uint64 // lines that could not be written, according to the chain
+	// Torn lists the partial lines that interrupted writes have left. They do not break the chain, because the next
+	// valid line records their size and hash.
+	Torn    []Place
+	Open    int64  // bytes of an incomplete line at the end: a write is under way, or a crash has interrupted it
+	Missing *Head  // the line that Verify was told to expect (its anchor), if the chain lacks it
+	Break   *Place // the first line that breaks the chain; nil if none does
 }
 
 // Whole reports whether the chain is intact and contains the anchor line that was passed to [Verify], if any.

@@ -59,7 +59,9 @@ const DefaultCaller = "app"
 
 // File is the content of a cluster secret file.
 type File struct {
-	secrets []secret // never empty; the first is in use, and the others are only accepted
+	// secrets is never empty. Nodes derive their own credentials from the first secret. They also accept credentials
+	// that are derived from the others, which allows a rotation.
+	secrets []secret
 	callers []caller // no two have the same name
 }
 

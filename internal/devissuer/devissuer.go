@@ -131,11 +131,14 @@ func (i *Issuer) TokenIssuer() token.Issuer {
 
 // Params describes the token to mint. Zero fields mean the defaults.
 type Params struct {
-	Sub, Sid string         // left out if empty
-	TTL      time.Duration  // exp - iat; default [DefaultTTL], 1 s to 400 days
-	IssuedAt time.Time      // default: now, truncated to seconds; a given time keeps its milliseconds
-	Alg      string         // default EdDSA
-	Claims   map[string]any // further claims, which override jti, sub and sid; not iss, iat or exp
+	Sub, Sid string // left out if empty
+	// TTL is the time from iat to exp. It must be between 1 s and 400 days, and defaults to [DefaultTTL].
+	TTL time.Duration
+	// IssuedAt becomes the iat, including its milliseconds. It defaults to the current time in whole seconds.
+	IssuedAt time.Time
+	Alg      string // default EdDSA
+	// Claims holds further claims. They may override jti, sub and sid, but must not include iss, iat or exp.
+	Claims map[string]any
 }
 
 // Mint signs a token. Errors are *revocation.FieldError.

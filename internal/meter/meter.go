@@ -59,9 +59,10 @@ func NewGaugeFunc(name, help string, value func() float64) Collector {
 // Histogram counts observations in buckets.
 type Histogram struct {
 	series
-	bounds []float64       // the inclusive upper bounds of the buckets, in ascending order
-	counts []atomic.Uint64 // not cumulative; the last is for values above all bounds
-	sum    atomic.Uint64   // the sum of all observations, as math.Float64bits
+	bounds []float64 // the inclusive upper bounds of the buckets, in ascending order
+	// counts has the number of observations in each bucket alone. An extra last element counts those above all bounds.
+	counts []atomic.Uint64
+	sum    atomic.Uint64 // the sum of all observations, as math.Float64bits
 }
 
 // NewHistogram returns a histogram without labels. bounds are the rising upper bounds of the buckets.

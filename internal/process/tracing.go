@@ -28,13 +28,16 @@ import (
 // variables; without those, tracing is off.
 type TraceConfig struct {
 	Endpoint string // URL of the receiver; /v1/traces is appended if it has no path
-	// Sample is the fraction of writes, from 0 to 1, to trace if the caller has made no sampling decision. Empty:
-	// OTEL_TRACES_SAMPLER, else defaultSampleRatio.
+	// Sample is the fraction of writes, from 0 to 1, to trace if the caller has made no sampling decision. If it is
+	// empty, OTEL_TRACES_SAMPLER applies or, without that variable, defaultSampleRatio.
 	Sample string
 
-	Getenv func(string) string // for tests; nil: os.Getenv, which the OpenTelemetry SDK always uses
+	// Getenv replaces os.Getenv in tests, if it is not nil. The OpenTelemetry SDK still reads the real environment.
+	Getenv func(string) string
 
-	Shutdown time.Duration // how long to wait for the last spans at shutdown; set by tests; 0: traceShutdownTimeout
+	// Shutdown is how long to wait for the export of the last spans. It defaults to traceShutdownTimeout, and only
+	// tests set it.
+	Shutdown time.Duration
 }
 
 const (

@@ -42,14 +42,16 @@ const (
 
 // Refusal is the part of an error that a caller may see.
 type Refusal struct {
-	Code       Code
-	Kind       string // one of the kinds in docs/api/refusals.md
-	Field      string // the request field at fault, if any
-	ValueKind  string // what kind of value the field had, such as "string"; never the value itself
-	Limit      string // what would be accepted, or another remedy
-	Message    string // never the text of an unknown error, which may contain secrets
-	RetryAfter int    // seconds; 0: no advice
-	Cause      error  // the sentinel error in the table that matched; nil if none did
+	Code      Code
+	Kind      string // one of the kinds in docs/api/refusals.md
+	Field     string // the request field at fault, if any
+	ValueKind string // what kind of value the field had, such as "string"; never the value itself
+	Limit     string // what would be accepted, or another remedy
+	// Message describes the refusal. It never has the text of an unknown error, because that may contain secrets.
+	Message string
+	// RetryAfter is how many seconds the caller should wait before a retry, or 0 if there is no such advice.
+	RetryAfter int
+	Cause      error // the sentinel error in the table that matched; nil if none did
 }
 
 // Final reports whether the same request would be refused again. Otherwise it may succeed later.

@@ -32,7 +32,7 @@ type Caller struct {
 	// Stream says that the caller uses a stream. It gets the rate limit of streams, and backpressure instead of a
 	// refusal.
 	Stream bool
-	// Actions limits what the caller may do within its grants. 0: no limit.
+	// Actions is the set of writes that the caller may make within its grants. If it is 0, all are allowed.
 	Actions Actions
 	// Idle says that the call is known to change nothing, so it is not charged to a rate limit.
 	Idle bool

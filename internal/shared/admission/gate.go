@@ -31,9 +31,11 @@ type Config struct {
 	// The node is full once the table holds Records records. An admin's blocks and unblocks may add Reserve more.
 	Records, Reserve int
 	// OwnRecords limits the live records that this node itself has written, and Own returns their current number.
-	OwnRecords    int
-	Own           func() int
-	IssuerRecords int // quota of live records that non-admins write on this node for one issuer; 0: no limit
+	OwnRecords int
+	Own        func() int
+	// IssuerRecords is the quota per issuer: how many unexpired records callers other than admins may have written on
+	// this node. If it is 0, there is no limit.
+	IssuerRecords int
 	Rotations     int // largest number of refresh token rotations per second; 0: no limit
 }
 
@@ -200,7 +202,8 @@ func (g *Gate) Pending() int { return int(g.pendingRecords.Load()) }
 // Full returns the error that a logout would get because the node has no room for more records, or nil. The error names
 // the flag to raise.
 func (g *Gate) Full() error {
-	const recordsPerLogout = 2 // the records of a user's logout
+	// A user's logout takes two records.
+	const recordsPerLogout = 2
 	return g.checkCapacity(g.cfg.Records, recordsPerLogout)
 }
 

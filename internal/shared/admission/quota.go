@@ -303,8 +303,8 @@ func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record
 
 	// Collect the expiry bucket of each record that has to be charged.
 	var until []uint32
-	// Auxiliary records, which store the history of another record, are free if the write is charged for anything else.
-	// Otherwise they cost one charge together. part is their latest expiry.
+	// Some records only store the history of another record. They are free if the write is charged for anything else,
+	// and otherwise count as one record together. The variable part holds their latest expiry bucket.
 	var part uint32
 	for i, r := range records {
 		paid := t.chargedUntil[r.Fingerprint]
@@ -332,8 +332,8 @@ func (t *Ticket) chargeQuotas(plan *revocation.Plan, records []revocation.Record
 	return charges, nil
 }
 
-// recordCharges adds charges to the ticket and notes the records as paid for. A repeat of one of them later in the same
-// call then costs nothing, although the table may not have it yet.
+// recordCharges adds charges to the ticket, and enters the records in t.chargedUntil. If the same call writes one of
+// these records again, it is then not charged twice, although the table may not have it yet.
 func (t *Ticket) recordCharges(charges []charge, records []revocation.Record, now int64) {
 	if len(charges) == 0 {
 		return

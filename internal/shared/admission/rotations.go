@@ -9,8 +9,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Rotations of refresh tokens have rate limits and quotas of their own, and leave a part of the memory free. So they
-// can never crowd out a logout.
+// To rotate a refresh token is to replace it with a new one, which takes a write. These writes have rate limits and
+// quotas of their own, and may not use all of the memory, so that they can never crowd out a logout.
 
 // ErrRotations means that a node, or one credential, rotates more tokens in a second than it may.
 var ErrRotations = errors.New("more rotations than are allowed in a second")

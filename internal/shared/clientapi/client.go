@@ -28,9 +28,12 @@ type Client interface {
 // Freshness says how up to date the client's replica must be for a check to accept a token. The zero Freshness requires
 // that it was in sync with a majority of the voting nodes within the client's configured MaxStaleness.
 type Freshness struct {
-	All, Any     bool // All: in sync with all voting nodes, not just a majority; Any: accept any staleness
+	// All requires that the replica was in sync with all voting nodes, not just a majority. Any accepts the replica
+	// however stale it is.
+	All, Any     bool
 	MaxStaleness time.Duration
-	Synthetic    bool // the claims are not from a real token, so they are not reported to the nodes
+	// Synthetic says that the checked claims are not from a real token, and must not be reported to the nodes.
+	Synthetic bool
 }
 
 // Nodes calls the nodes with the client's retries and failover.

@@ -11,8 +11,8 @@ import (
 // clock stops, and only the wall clock is corrected later. Never use Elapsed for expiry, because setting the wall clock
 // forward makes everything look old.
 //
-// If the wall clock steps back by up to a second, Elapsed may miss that much of a later pause. The zero Elapsed is not
-// usable; see [NewElapsed]. It is safe for concurrent use.
+// If the wall clock steps back by up to a second and the machine is paused later, Elapsed may undercount the pause by
+// the size of that step. The zero Elapsed is not usable; see [NewElapsed]. It is safe for concurrent use.
 type Elapsed struct {
 	clock       Clock
 	missedNanos atomic.Int64 // total nanoseconds that the wall clock has gained on the monotonic one; never decreases
@@ -22,8 +22,10 @@ type Elapsed struct {
 	cached         atomic.Int64
 	cachedAtCycles atomic.Uint64
 
-	skew   atomic.Int64 // wall minus runtime clock (see readFast) at fastMono's last full comparison, in nanoseconds
-	system systemClock  // the same as clock if that is the system clock, and otherwise nil
+	// skew is how many nanoseconds the wall clock was ahead of the Go runtime's monotonic clock when fastMono last took
+	// its slow path.
+	skew   atomic.Int64
+	system systemClock // the same as clock if that is the system clock, and otherwise nil
 
 	mu          sync.Mutex
 	knownOffset time.Duration // wall-minus-monotonic offset that is already accounted for; guarded by mu
@@ -120,7 +122,8 @@ func (e *Elapsed) Recent() time.Duration {
 // of the machine. Those advance the wall clock but not the Go runtime's monotonic clock. So fastMono takes the slow
 // path only if the difference between the two clocks (the skew) has changed.
 func (e *Elapsed) fastMono() time.Duration {
-	// Load e.skew first. It is stored last, so e.missedNanos is then sure to include every pause that known reflects.
+	// Load e.skew before e.missedNanos. The slow path below stores them in the opposite order, so if the loaded skew
+	// includes a pause of the machine, e.missedNanos does too.
 	known := time.Duration(e.skew.Load())
 	mono, skew := e.system.readFast()
 	if (skew - known).Abs() < compareEvery {

@@ -62,15 +62,19 @@ type Guard struct {
 	cfg   GuardConfig
 	clock Clock
 
-	mu            sync.Mutex    // guards the fields below
-	expectedWall  time.Time     // what the wall clock should have shown at the last reading, had it never jumped
-	lastMono      time.Duration // monotonic clock at the last reading
-	forwardBudget time.Duration // how far the expected time may still follow the wall clock forward
-	jumpOffset    time.Duration // wall minus expected time at the last jump; new jumps are measured from it
-	stableSince   time.Duration // mono at the last jump, or at the start
-	jumped        bool          // whether there has been a jump
-	aheadOfPeers  time.Duration // how far the wall clock is ahead of the median of other machines
-	unconfirmed   bool          // the wall clock was unset or far from HighWater at startup, and is not accepted yet
+	mu           sync.Mutex    // guards the fields below
+	expectedWall time.Time     // what the wall clock should have shown at the last reading, had it never jumped
+	lastMono     time.Duration // monotonic clock at the last reading
+	// forwardBudget is how far expectedWall may still be advanced to follow small forward steps of the wall clock.
+	forwardBudget time.Duration
+	// jumpOffset is how far the wall clock was ahead of expectedWall after the last jump. Only a change of that
+	// distance counts as a new jump.
+	jumpOffset time.Duration
+	// stableSince is the monotonic time of the last jump or, if there has been none, of the start.
+	stableSince  time.Duration
+	jumped       bool          // whether there has been a jump
+	aheadOfPeers time.Duration // how far the wall clock is ahead of the median of other machines
+	unconfirmed  bool          // the wall clock was unset or far from HighWater at startup, and is not accepted yet
 }
 
 // Reading is the result of [Guard.Read]: the time by which records expire, and the state of the wall clock.
@@ -179,7 +183,7 @@ func (g *Guard) Read() Reading {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	// Advance the expected time by the monotonic clock, and refill the budget.
+	// Advance expectedWall by the monotonic time that has passed, and refill forwardBudget in proportion.
 	wall, mono := g.readClocks()
 	elapsed := mono - g.lastMono
 	g.expectedWall = g.expectedWall.Add(elapsed)
@@ -203,7 +207,8 @@ func (g *Guard) Read() Reading {
 			offset = 0
 		}
 	case offset >= -g.cfg.Step && offset <= g.cfg.Step:
-		// Follow a step back completely, and a step forward within the budget.
+		// The wall clock has made at most a small step. Follow it completely if it went back, and otherwise only as far
+		// as forwardBudget allows.
 		follow := min(offset, g.forwardBudget)
 		g.expectedWall = g.expectedWall.Add(follow)
 		g.forwardBudget = min(g.cfg.Step, g.forwardBudget-follow)

@@ -27,15 +27,20 @@ const (
 // Kind is the definition of one type of problem: its name, severity, message and remedy. A [Condition] is an occurrence
 // of it.
 type Kind struct {
-	Name     string // never changes: alerts match it, and nodes send it to each other
+	// Name identifies the kind. It must never change, because alerts match it and nodes send it to each other.
+	Name     string
 	Severity Severity
 	Message  string // a format for fmt.Sprintf, whose arguments are passed to [Kind.New]
 	Remedy   string // what to do, in Markdown; the word NAMES is replaced by [Condition.Names]
-	Alert    string // the Prometheus alert that fires for it; empty: the general alert for its severity
+	// Alert names the Prometheus alert that fires for this kind. If it is empty, the general alert for the severity
+	// does.
+	Alert string
 
 	Unready bool // the process is not ready
-	Writes  bool // with Unready: only writes fail, and checks still get fresh verdicts
-	Warns   bool // it is among the warnings of /readyz, although its severity is Info
+	// Writes qualifies Unready: only writes fail, while checks still get up-to-date verdicts.
+	Writes bool
+	// Warns makes /readyz list the condition among its warnings, although its severity is only Info.
+	Warns   bool
 	Outside bool // only the console and Prometheus can detect it, and not the node itself
 
 	// Meaning and Example are for the manual's list of reasons why a node is not ready. Example is a typical excerpt of

@@ -43,10 +43,12 @@ type Relation int
 
 // The relations.
 const (
-	Same     Relation = iota
-	Expired           // shares no id, but has no unexpired revocation either, so it may be from any cluster
-	Other             // has unexpired revocations of another cluster with the same fingerprint key
-	OtherKey          // is from a cluster with another fingerprint key
+	Same Relation = iota
+	// Expired means that the backup shares no id with the cluster, and has no unexpired revocation. Ids are dropped
+	// when their records expire, so it may be from this cluster or from another.
+	Expired
+	Other    // has unexpired revocations of another cluster with the same fingerprint key
+	OtherKey // is from a cluster with another fingerprint key
 )
 
 // errStop ends the reading of a backup as soon as the answer is known.

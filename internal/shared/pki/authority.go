@@ -133,10 +133,13 @@ func Open(dir string) (*Authority, error) {
 
 // Request describes a certificate to issue.
 type Request struct {
-	Role     Role
-	Name     string
-	Hosts    []string      // nodes only: DNS names and IPs for ordinary TLS clients; loopback is always added
-	Lifetime time.Duration // 0: CertificateLifetime
+	Role Role
+	Name string
+	// Hosts lists the DNS names and IP addresses that ordinary TLS clients verify. Only nodes may have hosts, and they
+	// always get the loopback ones too.
+	Hosts []string
+	// Lifetime is how long the certificate is valid. If it is 0, CertificateLifetime applies.
+	Lifetime time.Duration
 }
 
 // Issued has the paths and the identity of a new certificate.

@@ -48,7 +48,8 @@ type Source struct {
 // tlsMaterial is an immutable snapshot of the trusted CAs and our own certificate and key. A reload replaces it as a
 // whole.
 type tlsMaterial struct {
-	files        [3][]byte // CA, Cert and Key as read
+	// files holds the contents of the CA, certificate and key files, in that order.
+	files        [3][]byte
 	derivedCAs   []*Authority
 	trustedCAs   []*x509.Certificate // the CAs of the file, and the derived ones
 	roots        *x509.CertPool
@@ -172,7 +173,7 @@ func (s *Source) buildMaterial(files [3][]byte, derived []*Authority) (*tlsMater
 		}
 	}
 	for _, c := range authorities {
-		// A root certificate is trusted without a check of its signature, so it must be a CA certificate.
+		// crypto/x509 trusts any certificate in the pool of roots, even that of a node. So admit only CA certificates.
 		if !c.BasicConstraintsValid || !c.IsCA {
 			return nil, fmt.Errorf("%s: %w: the file has a certificate that is not a CA certificate", s.cfg.CA, ErrFile)
 		}

@@ -23,7 +23,8 @@ type Set struct {
 
 // Difference is one setting in which two sets differ.
 type Difference struct {
-	Setting      string // as the operator knows it: a flag, or a field of the issuers file
+	// Setting is the name by which the operator knows the setting: a flag, or a field of the issuers file.
+	Setting      string
 	Issuer       string // the entry of the issuers file, if any
 	Ours, Theirs string // the two values; empty if only their hashes were compared
 
@@ -137,7 +138,8 @@ func Compare(ours, theirs Set) (list []Difference) {
 		}
 	}
 
-	if issuersDiffer { // every digest covers the names of the issuers, so all of them differ
+	// The issuers' names are hashed into every digest. If they differ, all digests do, so report only the issuers.
+	if issuersDiffer {
 		return append(list, Difference{Setting: issuersSetting})
 	}
 	for _, digest := range slices.Sorted(maps.Keys(ours.Digests)) {

@@ -11,7 +11,7 @@ import (
 // below it, and a client with a timeout of ten seconds still has time to retry on another node.
 const limitSeconds = 5
 
-// ErrOverdue describes an operation that has exceeded the limit.
+// ErrOverdue describes a disk operation that has been running for more than limitSeconds.
 var ErrOverdue = errors.New("a write or fsync has hung for 5 s")
 
 // Detector watches the operations of one goroutine. Any goroutine may call Overdue and Stalled.

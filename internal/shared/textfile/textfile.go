@@ -127,10 +127,11 @@ func NewReader(r io.Reader) io.Reader {
 }
 
 type reader struct {
-	in            *bufio.Reader
-	detected      bool
-	utf16Order    binary.ByteOrder // of UTF-16; nil: the text is UTF-8
-	highSurrogate rune             // a pending high surrogate, or 0
+	in       *bufio.Reader
+	detected bool
+	// utf16Order is the byte order if the input is UTF-16, and nil if it is UTF-8.
+	utf16Order    binary.ByteOrder
+	highSurrogate rune // a pending high surrogate, or 0
 	buf           []byte
 	out           []byte // the part of buf that has not been read
 }

@@ -54,8 +54,11 @@ type Transport struct {
 	// by a shared set before the first request.
 	Trusted *trust.Set
 
-	pool   atomic.Pointer[http.Transport] // serves new calls: the embedded Transport, or a clone after Reconnect
-	config *tls.Config                    // nil without TLS, unlike TLSClientConfig, which net/http always fills in
+	// pool is the connection pool for new calls. It starts as the embedded Transport, and Reconnect replaces it with a
+	// clone.
+	pool atomic.Pointer[http.Transport]
+	// config is nil if TLS is off. TLSClientConfig cannot tell that, because net/http always fills it in.
+	config *tls.Config
 	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	justReconnected atomic.Bool        // Reconnect has run within the last reconnectEvery
@@ -117,7 +120,8 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	}
 	t.Protocols.SetUnencryptedHTTP2(cfg == nil)
 	t.Protocols.SetHTTP2(cfg != nil)
-	t.Protocols.SetHTTP1(cfg != nil) // for gateways without HTTP/2: unary calls work, bidirectional streams do not
+	// Allow HTTP/1.1 for proxies without HTTP/2. Unary calls work through them, but bidirectional streams do not.
+	t.Protocols.SetHTTP1(cfg != nil)
 	t.pool.Store(t.Transport)
 	return t
 }
@@ -129,7 +133,8 @@ func (t *Transport) dialTLS(ctx context.Context, network, addr string) (net.Conn
 	if err != nil {
 		return nil, err
 	}
-	end := func() { _ = raw.Close() } // without the close_notify of TLS, which may block
+	// end closes the TCP connection directly, because closing the TLS connection sends an alert, which may block.
+	end := func() { _ = raw.Close() }
 	cfg := t.Trusted.Handshake(raw.(*trackedConn).ctx, t.TLSClientConfig, end)
 	if cfg.ServerName == "" {
 		cfg.ServerName, _, _ = net.SplitHostPort(addr)

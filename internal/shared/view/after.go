@@ -25,9 +25,9 @@ type Position struct {
 
 // Limits of the header Revokd-After.
 const (
-	// AfterLife is how long a consistency token (see [After]) is valid: an hour. A token names origins, which are runs
-	// of nodes, and replicas forget old origins. AfterLife is shorter than that takes, so an unknown origin in a valid
-	// token always means that the replica is behind.
+	// AfterLife is how long a consistency token (see [After]) is valid: an hour. A token names origins, each of which
+	// is one run of a node. Replicas forget an old origin only after twice that time. So if a replica does not know an
+	// origin in a valid token, it has not forgotten the origin, but has yet to receive it.
 	AfterLife = replication.ForgetAfter / 2
 	// MaxAfter limits the total length of the consistency tokens of one check, in bytes.
 	MaxAfter = 2048

@@ -39,9 +39,11 @@ const Brief time.Duration = -1
 // Filtered is a Bloom filter of all live records of a replica, plus the state that a client needs to resume replication
 // from there. Every record up to the sequence numbers in Origins is in Filter or has expired.
 type Filtered struct {
-	KeyID   uint64               // identifies the cluster's set of keys for hashing claims
-	Keys    []revocation.RingKey // the keys that the records may have been hashed with
-	Guarded int64                // the time before the records were read, in Unix milliseconds ([clock.Guard])
+	KeyID uint64               // identifies the cluster's set of keys for hashing claims
+	Keys  []revocation.RingKey // the keys that the records may have been hashed with
+	// Guarded is the time just before the records were read, in Unix milliseconds of the clock by which records expire
+	// ([clock.Guard]).
+	Guarded int64
 	Origins []FilteredOrigin
 	Live    []revocation.LiveClass
 	Filter  *bloom.Filter // nil in an [Outline]

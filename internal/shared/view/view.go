@@ -1,6 +1,7 @@
-// Package view holds the code that nodes and client replicas share. [Store] adapts a table of revocations to the state
-// machine of cluster/replication. [Freshness] tracks a replica's staleness. [After] handles the consistency tokens of
-// the header Revokd-After, and waits for the writes that they name. [LateTokens] reports a fault of the issuer.
+// Package view holds the code with which nodes and clients alike maintain their view: their local copy, or replica, of
+// the cluster's revocations. [Store] adapts a table of revocations to the state machine of cluster/replication.
+// [Freshness] tracks a replica's staleness. [After] handles the consistency tokens of the header Revokd-After, and
+// waits for the writes that they name. [LateTokens] reports a fault of the issuer.
 //
 // A replica that is staler than the caller allows never gives an Active verdict. The package starts no goroutine. A
 // Store may be used only under the lock of the state machine, and its zero value is not usable. A Freshness is
@@ -22,7 +23,8 @@ import (
 // Store implements [replication.Store] on a table of revocations.
 type Store struct {
 	Table *revocation.Table
-	// Trusted reports whether the wall clock is reliable enough to validate the times in records. Nil means never.
+	// Trusted reports whether the wall clock is reliable enough to validate the times in records. If it is nil, those
+	// times are never validated.
 	Trusted func() bool
 }
 
@@ -128,8 +130,9 @@ func (s *Store) Size() int {
 	return records
 }
 
-// Early returns a predicate for the records that a scan must send first, or nil if there are none. These exempt a
-// session from a logout of all sessions; if the logout arrived first, the session would be revoked in between.
+// Early returns a predicate for the records that must be sent first when the table is copied to a peer, or nil if there
+// are none. These records exempt one session from a logout of all sessions of a user. If the logout arrived first, the
+// peer would reject that session until the exemption followed.
 func (s *Store) Early(now replication.Now) func(*replication.Record) bool {
 	if !s.Table.Keeps(now.Guarded) {
 		return nil

@@ -166,7 +166,7 @@ type observation struct {
 	restarts  uint32 // the replica's restart count at that check; the top bit is set after an eviction
 }
 
-// evictedBit marks a sighting whose revocation the replica has since evicted, after the retention.
+// evictedBit is set in observation.restarts once the replica has evicted the revocation, after its retention.
 const evictedBit = 1 << 31
 
 const chunkSize = 1 << 12

@@ -87,7 +87,7 @@ type Transport struct {
 	Token string               // a fixed token; ignored if File is set
 	File  string               // a file with the token, which is read again every five seconds
 	Mono  func() time.Duration // required with File: a monotonic clock
-	// Read returns the token in File. Nil: [ReadFile].
+	// Read reads the token from File. If it is nil, [ReadFile] is used.
 	Read func(path string) (string, error)
 
 	mu     sync.Mutex    // guards the fields below

@@ -28,9 +28,11 @@ const (
 type Framed struct {
 	in *bufio.Reader
 
-	out      io.Writer
-	buffer   []byte
-	writeErr error // sticky: after a partial write, the next frame would be read as the rest of this one
+	out    io.Writer
+	buffer []byte
+	// writeErr is the first error of a write, which all later writes return too. After a partial write, the receiver
+	// would take the next frame for the rest of the truncated one.
+	writeErr error
 }
 
 // NewFramed returns a stream over conn. The caller closes conn.

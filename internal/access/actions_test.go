@@ -8,8 +8,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 
-// The field actions limits a caller. An empty or malformed value is refused, because reading it as absent would give
-// all rights.
+// The key "actions" in a credentials file lists the kinds of writes that a caller may make. Without the key the set is
+// 0, which allows all of them. Parse refuses an empty or malformed value, because reading it as absent would give all
+// rights.
 func TestActionsFieldLimitsCallerOrIsRefused(t *testing.T) {
 	const refused = admission.Actions(255) // not a real set: marks the cases that Parse must refuse
 	for text, want := range map[string]admission.Actions{
@@ -37,7 +38,8 @@ func TestActionsFieldLimitsCallerOrIsRefused(t *testing.T) {
 			t.Errorf("Parse(%q) = %v, with actions %v; want nil and %v", text, err, got.Actions, want)
 		}
 
-		// A caller that was authenticated before there was a file keeps its rights only if the file sets no actions.
+		// Still reports whether a caller that was authenticated earlier has unchanged rights. For one from before there
+		// was a file, that is true only if the file sets no actions.
 		var noFile *Credentials
 		unlimited := noFile.Certificate(shop)
 		if got := set.Still(&unlimited, noon); got != (want == 0) {

@@ -71,10 +71,12 @@ certificates:
 // A token authenticates the caller of its entry until it expires, and no similar text does.
 func TestTokenAuthenticatesUntilItExpires(t *testing.T) {
 	s, c := sampleCredentials(t)
+	// The caller has the fields of its entry. Its name in logs ends with the first 8 digits of the token's hash.
 	if c.Name != "login" || c.Role != pki.RoleSubscriberWriter || c.Rate != 50 || len(c.Grants) != 2 ||
 		c.String() != "token:login/"+hashOf(firstToken)[:8] || !c.ByToken() {
 		t.Errorf("Token(first token) = %+v, want login as subscriber+writer with rate 50 and 2 grants", c)
 	}
+
 	// The second token of the sample expires one second after noon.
 	if s.Tokens(noon) != 2 || s.Tokens(noon.Add(time.Second)) != 1 {
 		t.Errorf("Tokens() = %d, and %d a second later; want 2 and 1", s.Tokens(noon), s.Tokens(noon.Add(time.Second)))
@@ -87,6 +89,7 @@ func TestTokenAuthenticatesUntilItExpires(t *testing.T) {
 		}
 	}
 
+	// Near misses of the token, its hash and an overlong text authenticate nobody.
 	for _, unknown := range []string{
 		"", firstToken + "a", firstToken[1:], strings.ToUpper(firstToken), hashOf(firstToken), strings.Repeat("a", 257),
 	} {
@@ -151,7 +154,8 @@ func TestNarrowAddsClaimsOfGrant(t *testing.T) {
 	}
 }
 
-// A certificate has the grants that the file lists for its name. Nodes and unlisted names have no limits.
+// A certificate may write only within the claim values (grants) that the file lists for its name. Nodes and unlisted
+// names have no limits.
 func TestCertificateGetsGrantsListedForItsName(t *testing.T) {
 	s, _ := sampleCredentials(t)
 	limited := s.Certificate(shopID)
@@ -163,13 +167,15 @@ func TestCertificateGetsGrantsListedForItsName(t *testing.T) {
 
 	other := s.Certificate(unlistedID)
 	node := s.Certificate(pki.Identity{Cluster: "prod", Role: pki.RoleNode, Name: "shop"})
+	// The empty match stands for all tokens, so only a caller without limits is granted it.
 	if !other.Granted(revocation.Match{}) || !node.Granted(revocation.Match{}) {
 		t.Errorf("Certificate() has grants %v for an unlisted name and %v for a node, want none",
 			other.Grants, node.Grants)
 	}
 }
 
-// Still is true only while a caller's credential is valid and has exactly the same rights.
+// Credentials.Still checks a caller that was authenticated earlier against the current file. It is true only if the
+// caller's credential has not expired and has exactly the same rights.
 func TestStillNeedsSameRights(t *testing.T) {
 	same, login := sampleCredentials(t)
 	shop, unlisted := same.Certificate(shopID), same.Certificate(unlistedID)
@@ -218,7 +224,8 @@ func TestNilCredentialsHaveNoTokensOrLimits(t *testing.T) {
 	}
 }
 
-// The error for an invalid file says where and why, and quotes neither a token nor a hash.
+// Parse refuses an invalid credentials file with an error that says where and why, and that quotes neither a token nor
+// a hash. It accepts files that are exactly at the limits.
 func TestParseRefusesInvalidFiles(t *testing.T) {
 	// entry returns a valid token entry with changes of the form field=value.
 	entry := func(changes ...string) string {
@@ -346,7 +353,8 @@ func TestUnquotedIDsKeepTheirSpelling(t *testing.T) {
 	}
 }
 
-// Parse reads an entry from NewEntry back with all its fields. The entry does not contain the token.
+// Parse reads an entry from NewEntry back with all its fields, and the entry does not contain the token. NewEntry
+// refuses arguments that would make an invalid entry.
 func TestNewEntryRoundTrip(t *testing.T) {
 	grants := []revocation.Match{
 		mustMatch(t, "iss=https://a.example"), mustMatch(t, "iss=https://b.example,tenant:=7,vip:=true"),
@@ -401,7 +409,9 @@ func FuzzParse(f *testing.F) {
 		var err error
 		// The YAML library allocates 770 bytes for each nested bracket.
 		alloctest.AtMost(t, 1000*len(b)+256<<10, func() { s, err = Parse(b, noon) })
-		if (s == nil) == (err == nil) || err != nil && !errors.Is(err, ErrFile) {
+		parsed := s != nil && err == nil
+		refused := s == nil && errors.Is(err, ErrFile)
+		if !parsed && !refused {
 			t.Fatalf("Parse() = %v, %v; want either credentials or ErrFile", s, err)
 		}
 	})

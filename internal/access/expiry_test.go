@@ -10,7 +10,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
-// EndingCertificates lists a token that is in use once its expiry is less than EndsSoon away, and not earlier.
+// EndingCertificates, which covers bearer tokens too, lists a token that is in use once it expires within EndsSoon (30
+// days), and not earlier.
 func TestTokenInUseIsReportedBeforeItExpires(t *testing.T) {
 	text, now := bearer.New(), noon
 	file := "tokens: [{name: app, role: writer, expires: 2027-01-01T00:00:00Z, sha256: " + hashOf(text) + "}]"
@@ -34,7 +35,8 @@ func TestTokenInUseIsReportedBeforeItExpires(t *testing.T) {
 	}
 }
 
-// Extend changes the expiry of one token, and no other byte.
+// Extend changes the expiry of one token in the text of a credentials file, and no other byte. It returns nil if the
+// file lacks the token, and fails if the edit would affect another token too.
 func TestExtendChangesOnlyTheExpiry(t *testing.T) {
 	const token, old, renewed = "aaaaaaaaaaaaaaaaaaaaaaaa", "2026-11-02T12:00:00Z", "2027-06-01T00:00:00Z"
 	until, _ := time.Parse(time.RFC3339, renewed)
@@ -52,6 +54,7 @@ func TestExtendChangesOnlyTheExpiry(t *testing.T) {
 		}
 	}
 
+	// This file has only the other token.
 	other := "tokens:\n- {name: b, sha256: " + theirs + ", role: reader, expires: &end " + old + "}\n"
 	if got, err := Extend([]byte(other), token, until, noon); got != nil || err != nil {
 		t.Errorf("Extend(file without the token) = %q, %v; want nil, nil", got, err)

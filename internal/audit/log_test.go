@@ -153,6 +153,7 @@ func TestAppendWritesJSONLines(t *testing.T) {
 		t.Fatalf("the file has %d lines, want 3", len(got))
 	}
 
+	// Line 2 has all fields of the first event. Its hash is left to Verify, below.
 	want := map[string]any{
 		"n": 2.0, "event": "write", "time": "2026-01-02T03:04:06.000006Z", "method": "Revoke",
 		"request": "0000000000000001", "item": 3.0, "who": "login", "role": "writer",
@@ -165,18 +166,22 @@ func TestAppendWritesJSONLines(t *testing.T) {
 	if fmt.Sprint(got[1]) != fmt.Sprint(want) {
 		t.Errorf("line 2 = %v\nwant %v", got[1], want)
 	}
+
+	// In line 3, the special characters have survived, and the list of 100 claims is truncated.
 	if c := got[2]["comment"].(string); !strings.HasPrefix(c, "\x00\ufffd\u0085é\U0001f600aaa") ||
 		len(got[2]["claims"].([]any)) != maxListItems {
 		t.Errorf("line 3 has comment %.40q and claims %v, want U+FFFD for the invalid byte and %d claims",
 			c, got[2]["claims"], maxListItems)
 	}
 
+	// The hashes of the three lines form a valid chain.
 	if r := verifyDir(t, dir, nil, nil); !r.Whole() || r.Lines != 3 || r.Last.N != 3 || fmt.Sprint(r.Nodes) != "[n1]" {
 		t.Errorf("Verify() = %+v, want an intact chain of 3 lines from n1", r)
 	}
 }
 
-// The hash chain stays intact across restarts and rotations, with concurrent writers.
+// The hash chain stays intact across restarts and rotations, with concurrent writers. Verify can check all of it, a
+// part of it, and whether it contains a given line.
 func TestChainContinuesAcrossRestartsAndFiles(t *testing.T) {
 	const runs, writers, eventsPerWriter = 3, 8, 50
 	dir := t.TempDir()
@@ -279,7 +284,8 @@ func TestOpenLocksAndCloseEndsTheLog(t *testing.T) {
 	}
 }
 
-// Each change of the key starts a new file, and Verify needs every key that the chain has used.
+// With an HMAC key, each change of the key starts a new file, and Verify needs every key that the chain has used. The
+// test also checks that malformed keys are refused, and that printing a key does not reveal it.
 func TestKeyedChainNeedsAllItsKeys(t *testing.T) {
 	key := func(c string) Key {
 		k, err := ParseKey(strings.Repeat(c, 32) + "\n")
@@ -439,11 +445,14 @@ func TestFullDiskLosesLinesAndRecordsTheirNumber(t *testing.T) {
 		l.appendEvents(t, 6, 8)
 		l.shutDown(t)
 
-		// The file has a begin line, three events, a torn line, a lost line and two events.
+		// The file has 8 valid lines: "begin", three events, a "torn" line that describes the partial write, a "lost"
+		// line that counts the four failed events, and two more events.
 		r := verifyFS(t, m)
 		if !r.Whole() || r.Lost != 4 || len(r.Torn) != 1 || r.Lines != 1+3+1+1+2 {
 			t.Errorf("Verify() = %+v, want an intact chain of 8 lines, with 4 lost and 1 torn", r)
 		}
+
+		// The minute of retries has not flooded the process's log.
 		if n := bytes.Count(log.Bytes(), []byte("\n")); n > 5 {
 			t.Errorf("the logger got %d lines, want at most 5 and not one for each retry:\n%s", n, &log)
 		}
@@ -531,7 +540,8 @@ func TestHeadIsLogged(t *testing.T) {
 	}
 }
 
-// A head needs a positive line number and a hash of 32 bytes.
+// ParseHead reads NUMBER:HASH, which identifies an audit line. It refuses a missing part, a number that is not
+// positive, and a hash that is not 32 bytes long.
 func TestParseHeadRefusesMalformedText(t *testing.T) {
 	for _, text := range []string{
 		"", "1", "1:", "0:" + strings.Repeat("00", 32), "x:" + strings.Repeat("00", 32),

@@ -44,7 +44,8 @@ func countdown(from, to int, keep func(i int) bool) (list []int) {
 	return list
 }
 
-// Search returns exactly the matching lines of all files, newest first, whatever the page size.
+// Search returns exactly the matching lines of all files, newest first, whatever the page size. It can continue from
+// any entry that it has returned, and it can be canceled.
 func TestSearchFiltersAndPages(t *testing.T) {
 	clock := clocktest.New(start)
 	dir := t.TempDir()
@@ -70,6 +71,7 @@ func TestSearchFiltersAndPages(t *testing.T) {
 
 	at := func(i int) time.Time { return start.Add(time.Duration(i) * time.Second) }
 	match := func(i byte) [16]byte { m := event(0).Match; m[0] = i; return m }
+	// In each case, keep says whether the query must find event i. Query.Most is the page size.
 	for name, c := range map[string]struct {
 		Query
 		keep func(i int) bool
@@ -121,6 +123,7 @@ func TestSearchFiltersAndPages(t *testing.T) {
 		t.Errorf("Search(before the newest entry) = %+v, %v; want %+v", again, err, found.Entries[1])
 	}
 
+	// A canceled search fails.
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := l.Search(canceled, Query{}); !errors.Is(err, context.Canceled) {
@@ -200,15 +203,21 @@ func TestSearchSkipsMalformedBytes(t *testing.T) {
 	}
 }
 
-// ParseMark accepts the empty string and the output of Mark.String, and refuses malformed text with ErrInvalid.
+// A Mark is a position in the audit log, written as FILE-OFFSET. ParseMark accepts that form and the empty string, and
+// refuses anything else with ErrInvalid.
 func TestParseMarkAcceptsOnlyFileDashOffset(t *testing.T) {
 	for text, ok := range map[string]bool{
 		"": true, "1-0": true, "17-4096": true, "1": false, "-1": false, "0-5": false, "1--5": false, "a-b": false,
 		"1-2-3": false, "99999999999999999999-1": false,
 	} {
-		if m, err := ParseMark(text); (err == nil) != ok || err != nil && !errors.Is(err, ErrInvalid) ||
-			ok && text != "" && m.String() != text {
-			t.Errorf("ParseMark(%q) = %v, %v; want valid: %t", text, m, err, ok)
+		m, err := ParseMark(text)
+		switch {
+		case !ok && !errors.Is(err, ErrInvalid):
+			t.Errorf("ParseMark(%q) = %v, %v; want ErrInvalid", text, m, err)
+		case ok && err != nil:
+			t.Errorf("ParseMark(%q) = %v, want no error", text, err)
+		case ok && text != "" && m.String() != text:
+			t.Errorf("ParseMark(%q).String() = %q, want the same text", text, m)
 		}
 	}
 }

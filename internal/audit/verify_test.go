@@ -79,7 +79,8 @@ func TestVerifyDetectsAnyChangedByte(t *testing.T) {
 				v := &verifier{hashers: map[string]*lineHasher{"": newLineHasher(Key{})}, lines: lines}
 				r := verifyWith(t, v, names, all)
 				// Damage to the very last newline looks like a write in progress, and is reported as one.
-				if r.Whole() && !(i == 1 && r.Open > 0 && at >= len(changed)-1) {
+				seemsInProgress := i == len(files)-1 && at >= len(changed)-1 && r.Open > 0
+				if r.Whole() && !seemsInProgress {
 					t.Fatalf("Verify with byte %d of file %d %s = %+v, want a break", at, i, what, r)
 				}
 			}
@@ -182,14 +183,17 @@ func TestVerifyLocatesTampering(t *testing.T) {
 			tc.files = tc.files[:1]
 		}
 		r := verifyContents(t, names, tc.files)
-		switch {
-		case tc.want == "" && r.Break != nil, tc.want != "" &&
-			(r.Break == nil || !strings.HasPrefix(r.Break.String(), tc.want)):
+		asExpected := r.Break == nil
+		if tc.want != "" {
+			asExpected = r.Break != nil && strings.HasPrefix(r.Break.String(), tc.want)
+		}
+		if !asExpected {
 			t.Errorf("%s: Verify() reports the break %v, want %q", tc.name, r.Break, tc.want)
 		}
 	}
 
-	// Lines that were removed at the very end are noticed only with an anchor.
+	// Verify notices lines that were removed at the very end only if it is given the number and hash of the former last
+	// line.
 	head := verifyContents(t, names, files).Last
 	v := newVerifier(nil, &head)
 	for i, b := range join(first, second[:2]) {
@@ -209,7 +213,8 @@ func replaceInLine(lines [][]byte, i int, old, with string) [][]byte {
 	return lines
 }
 
-// Files returns only audit files, in the order of their numbers, and fails if there are none.
+// Files returns only audit files, in the order of their numbers, and fails if there are none. Verify of the listed
+// files fails if its context is canceled.
 func TestFilesListsAuditFilesByNumber(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := Files([]string{dir}); err == nil {
@@ -219,6 +224,7 @@ func TestFilesListsAuditFilesByNumber(t *testing.T) {
 		t.Error("Files(missing directory) succeeded, want an error")
 	}
 
+	// The first two names are not those of audit files. The last number has a digit more than usual.
 	for _, name := range []string{
 		"audit-x.jsonl", "lock", "audit-0000000000000010.jsonl", "audit-0000000000000002.jsonl",
 		"audit-10000000000000002.jsonl",

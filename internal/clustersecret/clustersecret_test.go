@@ -41,6 +41,7 @@ func parse(t testing.TB, text string) *File {
 // change, or an upgrade would lock existing clusters and callers out.
 func TestDerivationMatchesVectors(t *testing.T) {
 	want := vectors(t)
+	// Each line after the secret defines a caller: its kind, its name and a salt.
 	f := parse(t, want["secret"]+"\napp shop salt1\nreader prometheus salt2\nadmin ann salt3\n")
 	block, _ := pem.Decode(f.AuthoritiesPEM())
 	cert, err := x509.ParseCertificate(block.Bytes)
@@ -154,8 +155,9 @@ func TestReadAcceptsAnyTextEncoding(t *testing.T) {
 	}
 }
 
-// During a rotation, Token returns the token of the new secret, whatever the order of the secrets in the file. That
-// also holds when the generation wraps around.
+// While the cluster secret is being replaced, its file has the old and the new one. Token then derives a caller's token
+// from the new secret, whatever their order. A one-byte counter, the generation, tells which is newer, so the test also
+// tries the values at which a signed or unsigned byte overflows.
 func TestTokenComesFromNewestSecret(t *testing.T) {
 	for _, generation := range []uint8{0, 127, 255} {
 		old := (&secret{seed: [32]byte{1}, fingerprintKey: [16]byte{2}, generation: generation}).line()
@@ -164,12 +166,15 @@ func TestTokenComesFromNewestSecret(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		// The file after the rotation has only the new secret, and the caller "a" with the salt "b".
+		// The new secret alone gives the caller "a" (with the salt "b") a new token, but keeps the key for hashing
+		// claims.
 		last := parse(t, next+"app a b")
 		if last.Key() != [16]byte{2} || last.Tokens()[0] == parse(t, old+"app a b").Tokens()[0] {
 			t.Errorf("Next gives the fingerprint key %x and the token %v, want the old key and a new token",
 				last.Key(), last.Tokens()[0])
 		}
+
+		// With both secrets, in either order, Token returns that new token.
 		for _, secrets := range []string{old + next, next + old} {
 			if got, err := parse(t, secrets+"app a b").Token("a"); got != last.Tokens()[0].Text || err != nil {
 				t.Errorf("generation %d: Token = %q, %v; want %q", generation, got, err, last.Tokens()[0].Text)

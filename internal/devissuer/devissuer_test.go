@@ -90,7 +90,7 @@ func TestMintKeepsMillisecondsOfIssuedAt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if iat, _ := tok.Claims.IssuedAt(); iat != now.UnixMilli() {
-		t.Fatalf("iat %d, want %d", iat, now.UnixMilli())
+		t.Fatalf("IssuedAt() of the minted token = %d ms, want %d", iat, now.UnixMilli())
 	}
 }
 
@@ -102,13 +102,13 @@ func TestMintRejectsInvalidParams(t *testing.T) {
 	}
 
 	for name, p := range map[string]Params{
-		"alg":        {Alg: "none"},
-		"short ttl":  {TTL: time.Millisecond},
-		"long ttl":   {TTL: 401 * 24 * time.Hour},
-		"iss":        {Claims: map[string]any{"iss": "x"}},
-		"exp":        {Claims: map[string]any{"exp": 1}},
-		"large":      {Claims: map[string]any{"x": strings.Repeat("x", token.MaxSize)}},
-		"iat by map": {Claims: map[string]any{"iat": 1}},
+		"unknown algorithm":  {Alg: "none"},
+		"TTL below a second": {TTL: time.Millisecond},
+		"TTL above 400 days": {TTL: 401 * 24 * time.Hour},
+		"reserved claim iss": {Claims: map[string]any{"iss": "x"}},
+		"reserved claim exp": {Claims: map[string]any{"exp": 1}},
+		"token too large":    {Claims: map[string]any{"x": strings.Repeat("x", token.MaxSize)}},
+		"reserved claim iat": {Claims: map[string]any{"iat": 1}},
 	} {
 		if _, err := i.Mint(p, now); !errors.Is(err, revocation.ErrInvalid) {
 			t.Errorf("%s: Mint = %v, want ErrInvalid", name, err)
@@ -123,6 +123,7 @@ func TestJWKSHasOnlyPublicKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// None of the private JWK parameters (RFC 7518, section 6) appears in the public set.
 	var private struct{ Keys []map[string]any }
 	if err := json.Unmarshal(i.Marshal(), &private); err != nil {
 		t.Fatal(err)
@@ -135,6 +136,7 @@ func TestJWKSHasOnlyPublicKeys(t *testing.T) {
 		}
 	}
 
+	// The public set is enough to verify tokens.
 	v, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{{Name: Name, KeysJSON: i.JWKS()}}})
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,8 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 )
 
-// Package meter gives the same page as the Prometheus client, also after concurrent updates.
+// After the same concurrent updates, package meter and the Prometheus client serve the same text, and choose the same
+// Content-Type for each Accept header.
 func TestSameAsPrometheus(t *testing.T) {
 	const help = "A \\ and a\nnew line."
 	bounds, labels := []float64{.25, 1, 2.5}, []string{"method", "code"}
@@ -44,6 +45,7 @@ func TestSameAsPrometheus(t *testing.T) {
 	// Scrape both, in each format.
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(theirCounter, theirHistogram, theirGauge)
+	// A nil collector and a metric without series must add nothing to the page.
 	ours := handler(meter.Group{histogram, nil, gauge, counter, meter.NewCounterVec("unused_total", help, "a")})
 	const protobuf = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"
 	const openMetrics = "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4"

@@ -139,6 +139,7 @@ func TestSampledWritesAreTraced(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Only the three sampled writes have spans.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.requestErrs != nil {
@@ -160,6 +161,7 @@ func TestSampledWritesAreTraced(t *testing.T) {
 		t.Errorf("the collector got %d spans, want %d", len(r.spans), wantSpans)
 	}
 
+	// All spans belong to the caller's trace, and have plausible times.
 	for _, s := range r.spans {
 		if hex.EncodeToString(s.GetTraceId()) != traceID {
 			t.Errorf("span %s has the trace id %x, want %s", s.GetName(), s.GetTraceId(), traceID)
@@ -169,6 +171,8 @@ func TestSampledWritesAreTraced(t *testing.T) {
 			t.Errorf("span %s lasts from %d to %d, want an interval in the last minute", s.GetName(), start, end)
 		}
 	}
+
+	// The spans have the request id and the error code, but none of the caller's data.
 	if raw := r.raw.String(); strings.Contains(raw, "canary") {
 		t.Errorf("the exported spans are %q, want no canary in them", raw)
 	} else if !strings.Contains(raw, request) || request == "" || !strings.Contains(raw, "invalid_argument") {

@@ -62,15 +62,19 @@ func TestRecordBudgetFitsCgroupLimit(t *testing.T) {
 	}{
 		{limit: 0, want: 0},
 		{limit: 512 * mib, want: 384 * mib, wantLog: "three quarters"},
-		{limit: 8 * mib, want: 16 * mib, wantLog: "three quarters"},
-		{limit: 64 << 30, want: 0}, // the default fits
+		{limit: 8 * mib, want: 16 * mib, wantLog: "three quarters"}, // 16 MiB is the smallest possible budget
+		{limit: 64 << 30, want: 0},                                  // the default budget of 8 GiB fits into 64 GiB
 		{maxMemory: 100 * mib, limit: 512 * mib, want: 100 * mib},
 		{maxMemory: 512 * mib, limit: 512 * mib, want: 512 * mib, wantLog: "may kill"},
 	} {
 		logged := new(strings.Builder)
 		log := hclog.New(&hclog.LoggerOptions{Output: logged})
 		got := fitMemory(c.maxMemory, c.limit, log)
-		if got != c.want || !strings.Contains(logged.String(), c.wantLog) || c.wantLog == "" && logged.String() != "" {
+		logMatches := strings.Contains(logged.String(), c.wantLog)
+		if c.wantLog == "" {
+			logMatches = logged.Len() == 0
+		}
+		if got != c.want || !logMatches {
 			t.Errorf("fitMemory(%d, %d) = %d and logs %q, want %d and %q",
 				c.maxMemory, c.limit, got, logged, c.want, c.wantLog)
 		}
@@ -80,6 +84,7 @@ func TestRecordBudgetFitsCgroupLimit(t *testing.T) {
 // limitHeap sets the runtime's memory limit, but not below minHeapLimit. It does nothing for 0, or if GOMEMLIMIT is
 // set.
 func TestLimitHeapRespectsMinimumAndGOMEMLIMIT(t *testing.T) {
+	// SetMemoryLimit(-1) only reads the limit. math.MaxInt64 means that there is none.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	for _, c := range []struct {
 		share, want int64

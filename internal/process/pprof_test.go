@@ -89,6 +89,7 @@ func TestProfilesRefuseWebPagesAndOverload(t *testing.T) {
 		}
 	}
 
+	// Occupy all slots for profiles, so that a further request is refused.
 	const maxProfiles = 2
 	srv := httptest.NewServer(h)
 	defer srv.Close()

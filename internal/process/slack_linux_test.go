@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// RelaxTimers raises the timer slack, except with GOMAXPROCS=1 or in a build with cgo.
+// RelaxTimers raises the timer slack, the time by which Linux may delay a thread's timed wakeup. It does nothing with
+// GOMAXPROCS=1 or in a build with cgo.
 func TestRelaxTimersRaisesSlackWithSeveralProcessors(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	slack := func() time.Duration {
@@ -25,6 +26,8 @@ func TestRelaxTimersRaisesSlackWithSeveralProcessors(t *testing.T) {
 	runtime.GOMAXPROCS(2)
 	RelaxTimers()
 	got, want := slack(), timerSlack
+
+	// Restore the slack. RelaxTimers uses the same system call, so if that is unsupported, it has changed nothing.
 	_, _, restored := syscall.AllThreadsSyscall(syscall.SYS_PRCTL, syscall.PR_SET_TIMERSLACK, uintptr(before), 0)
 	if errors.Is(restored, syscall.ENOTSUP) { // a build with cgo
 		want = before

@@ -42,8 +42,12 @@ func TestTracingNeedsValidEndpointAndSampleRatio(t *testing.T) {
 		}
 
 		err := c.cfg.Validate()
-		if (err == nil) != (c.refused == "") ||
-			err != nil && (!strings.HasPrefix(err.Error(), c.refused) || strings.Contains(err.Error(), "secret")) {
+		asExpected := err == nil
+		if c.refused != "" {
+			asExpected = err != nil && strings.HasPrefix(err.Error(), c.refused)
+		}
+		leaksPassword := err != nil && strings.Contains(err.Error(), "secret")
+		if !asExpected || leaksPassword {
 			t.Errorf("Validate() of %+v = %v, want %q and no password", c.cfg, err, c.refused)
 		}
 	}
@@ -70,6 +74,7 @@ func TestTraceErrorsAreLoggedOnceAMinute(t *testing.T) {
 // If a part of OTEL_RESOURCE_ATTRIBUTES is malformed, all of it is ignored with a warning. OTEL_SERVICE_NAME still
 // applies.
 func TestMalformedResourceAttributesAreIgnored(t *testing.T) {
+	// The table maps the variable to the expected attribute "team". A "zone" without a value is malformed.
 	for attributes, want := range map[string]string{"team=shop,zone=a": "shop", "team=shop,zone": "", "": ""} {
 		t.Setenv("OTEL_RESOURCE_ATTRIBUTES", attributes)
 		t.Setenv("OTEL_SERVICE_NAME", "logout")

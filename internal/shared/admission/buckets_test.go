@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Buckets tracks at most MaxBuckets keys. Further keys share one bucket, until refilled buckets can be dropped.
+// Buckets is a rate limiter with a token bucket for each of at most MaxBuckets keys. Further keys share one bucket.
+// Buckets refill over time, at the rate that was last given, and full ones are dropped to make room for new keys.
 func TestBucketsAreLimitedInNumber(t *testing.T) {
 	const perSecond, burst = 1, 2
 

@@ -68,19 +68,22 @@ func TestGrantsLimitRemoteCallers(t *testing.T) {
 	byHash := match(t, "iss=i,tenant_id=acme,token.sha256="+strings.Repeat("a", 64))
 	grants := []revocation.Match{match(t, "iss=i,tenant_id=acme")}
 
+	// Enter checks a real write, and Rehearse a dry run. Both must give the same answer.
 	for name, c := range map[string]struct {
 		by   *Caller
 		r    revocation.Request
 		want error
 	}{
-		"within":  {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: acme}, nil},
-		"outside": {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: other}, ErrGrant},
-		"partly outside": {
+		"match within the tenant": {&Caller{Remote: true, Grants: grants}, revocation.Request{Match: acme}, nil},
+		"match outside the tenant": {
+			&Caller{Remote: true, Grants: grants}, revocation.Request{Match: other}, ErrGrant,
+		},
+		"extra match outside the tenant": {
 			&Caller{Remote: true, Grants: grants},
 			revocation.Request{Match: acme, Also: []revocation.Match{other}},
 			ErrGrant,
 		},
-		"one token": {
+		"extra match outside the tenant, for a single token": {
 			&Caller{Remote: true, Grants: grants},
 			revocation.Request{Match: byHash, Also: []revocation.Match{other}},
 			nil,
@@ -99,8 +102,8 @@ func TestGrantsLimitRemoteCallers(t *testing.T) {
 	}
 }
 
-// A confirmation code is valid only for its caller and request. It works on every node, any number of times, until it
-// expires.
+// A request that revokes all tokens is first refused with a confirmation code, and must be repeated with it. The code
+// is valid only for its caller and request. It works on every node, any number of times, until it expires.
 func TestConfirmationCodeIsBoundToCallerAndRequest(t *testing.T) {
 	now := noon
 	cfg := Config{Now: func() time.Time { return now }}
@@ -138,13 +141,15 @@ func TestConfirmationCodeIsBoundToCallerAndRequest(t *testing.T) {
 		"an unblock needs no code": {by: admin, r: revocation.Request{Action: revocation.Unblock}},
 		"one user needs no code":   {by: admin, r: revocation.Request{Match: match(t, "sub=a")}},
 	} {
-		for _, g := range []*Gate{a, b, a} { // the issuing node, another node, and a repeated use
+		for i, g := range []*Gate{a, b, a} {
+			where := []string{"on the issuing node", "on another node", "on the issuing node again"}[i]
 			if err := enter(t, g, c.by, c.r, c.code); !errors.Is(err, c.want) {
-				t.Errorf("%s: Enter() = %v, want %v", name, err, c.want)
+				t.Errorf("%s: Enter() %s = %v, want %v", name, where, err, c.want)
 			}
 		}
 	}
 
+	// The code expires after exactly ConfirmTime.
 	now = noon.Add(ConfirmTime - time.Millisecond)
 	if err := enter(t, b, admin, all, asked.Code); err != nil {
 		t.Errorf("Enter just before the code expires = %v, want nil", err)
@@ -174,6 +179,8 @@ func TestRateLimitRefusesCallsAndDelaysStreams(t *testing.T) {
 	if _, err := g.Enter(t.Context(), w, requests("i", minBurst), ""); err != nil {
 		t.Errorf("Enter(a whole burst) = %v, want nil", err)
 	}
+
+	// The clock stands still and the rate is one record a second, so two more records need a wait of 2 s.
 	_, err := g.Enter(t.Context(), w, requests("i", 2), "")
 	if limit, ok := errors.AsType[*RateError](err); !ok || !errors.Is(err, ErrRate) || limit.Issuer ||
 		limit.Wait != 2*time.Second {
@@ -214,17 +221,22 @@ func TestRateLimitedCallIsRefunded(t *testing.T) {
 	if err := call("v", "full", "full"); err != nil {
 		t.Fatal(err)
 	}
+
+	// Writer w is refused whenever its call includes that issuer.
 	for range 10 { // repeated, because the issuers are charged in random map order
 		if limit, ok := errors.AsType[*RateError](call("w", "full", "free")); !ok || !limit.Issuer {
 			t.Fatalf("Enter(exhausted issuer) = %#v, want an issuer's RateError", limit)
 		}
 	}
+
+	// Both w and the issuer "free" still have their whole burst.
 	if err := call("w", "free", "free"); err != nil {
 		t.Errorf("Enter(a whole burst) after refused calls = %v, want nil", err)
 	}
 }
 
-// A ticket reserves memory until it is closed. Its quota stays charged, unless the write has failed.
+// A Ticket holds the reservations of one write. Its records count towards the node's capacity until it is closed. They
+// still count towards the issuer's quota afterwards, unless the write has failed.
 func TestTicketReservesMemoryAndQuota(t *testing.T) {
 	g := testGate(t, Config{Records: 2, OwnRecords: 2, IssuerRecords: 2})
 	now := noon.UnixMilli()
@@ -298,6 +310,7 @@ func TestRefusedDryRunRefundsNoQuota(t *testing.T) {
 	}
 	g.cfg.IssuerRecords--
 
+	// The quota is still used up, even for a claim name that the writer has used before.
 	if err := admit("c0", realWrite); !errors.Is(err, ErrQuota) {
 		t.Errorf("Admit(one record beyond the quota) = %v, want ErrQuota", err)
 	}

@@ -18,7 +18,9 @@ func TestExpiryBucketRoundsUp(t *testing.T) {
 	for left := uint32(0); left < 401*24*3600; left += 1 + left/1000 {
 		deadline := now + left
 		b := expiryBucket(deadline, now)
-		if b < deadline || b-deadline >= max(minBucketSeconds, left/8+1) || b < before {
+		maxRounding := max(minBucketSeconds, left/8+1)
+		roundedUp := b >= deadline && b-deadline < maxRounding
+		if !roundedUp || b < before {
 			t.Fatalf("expiryBucket(now+%d) = %d, want slightly above %d and at least %d", left, b, deadline, before)
 		}
 		seen[b], before = true, b
@@ -37,7 +39,8 @@ func TestExpiryBucketRoundsUp(t *testing.T) {
 	}
 }
 
-// Quotas beyond MaxAccounts share one account, until others have expired.
+// Each quota counts its records in an account. Once there are MaxAccounts of them, further quotas share a single
+// account, until the records of others have expired.
 func TestQuotasBeyondMaxAccountsShareOne(t *testing.T) {
 	q := newQuotas()
 	// chargeTo returns a charge to quota i, whose limit is one record, for a record that expires at the second until.
@@ -99,6 +102,7 @@ func TestIssuerAndGrantHaveSeparateQuotas(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: 2})
 	iss := match(t, "iss=i")
 	w := &Caller{Name: "w", Records: 2, Grants: []revocation.Match{iss}}
+	// Charge two records, which expire at second 1. The current time is second 0.
 	for range 2 {
 		if err := g.quotas.take(g.quotaCharges(w, iss, []uint32{1}, tagIssuer, tagGrant), 0, realWrite); err != nil {
 			t.Fatal(err)
@@ -133,10 +137,14 @@ func TestRestoreRefusesMalformedCounters(t *testing.T) {
 	}
 }
 
-// A quota counter is restored from the journal, saved when it changes, and deleted when it has expired or was refunded.
+// A quota has a counter, or bucket, for each expiry time of its records. Such a counter is restored from the journal,
+// saved when it changes, and deleted when it has expired or was refunded. A dry run leaves no counter behind, and
+// deletions are made in limited batches.
 func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	good := charge{account: revocation.Fingerprint{Hi: 1, Lo: 2}, until: 77} // expires at second 77
 	q := newQuotas()
+
+	// Restore a counter of 5 records. Its value in the journal is a varint.
 	if err := q.restore(good.key(), []byte{5}); err != nil || q.accounts[good.account].total != 5 ||
 		q.accounts[good.account].buckets[77] != (bucketCount{n: 5, onDisk: true}) {
 		t.Errorf("restore() = %v with account %+v, want 5 records in bucket 77", err, q.accounts[good.account])

@@ -46,6 +46,7 @@ func TestWriteReplacesAndCreateDoesNot(t *testing.T) {
 	}
 	wantContent("three")
 
+	// Write does not create a missing directory.
 	if err := atomicfile.Write(filepath.Join(dir, "none", "state"), nil); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Write(file in a missing directory) = %v, want ErrNotExist", err)
 	}

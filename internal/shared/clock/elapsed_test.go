@@ -10,7 +10,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 )
 
-// Elapsed counts a forward jump of the wall clock, which may be a paused machine, and ignores a jump back.
+// Elapsed counts a forward jump of the wall clock as time that has passed, because that is how a resumed virtual
+// machine sees the time for which it was stopped. It ignores a jump back. In the cases, Advance moves both clocks, and
+// Jump and Set only the wall clock.
 func TestElapsedCountsOnlyForwardJumps(t *testing.T) {
 	for name, c := range map[string]struct {
 		do   func(f *clocktest.Fake)
@@ -74,7 +76,8 @@ func TestElapsedSurvivesAbsurdWallClock(t *testing.T) {
 	}
 }
 
-// A pause of a minute counts even if the wall clock was set back by an hour before.
+// Elapsed counts the minute for which a virtual machine was paused, even if the wall clock was set back by an hour
+// before.
 func TestElapsedCountsPauseAfterJumpBack(t *testing.T) {
 	f := clocktest.New(noon)
 	e := clock.NewElapsed(f)
@@ -139,7 +142,7 @@ func TestElapsedFollowsSystemClock(t *testing.T) {
 	}
 }
 
-// Recent is never ahead of Mono, advances within 5 ms, and does not allocate.
+// Recent is a cached form of Mono. It is never ahead of Mono, advances within 5 ms, and does not allocate.
 func TestRecentLagsOnlyBriefly(t *testing.T) {
 	e := clock.NewElapsed(clock.System())
 	for range 20 {

@@ -51,7 +51,7 @@ func wantOK(t *testing.T, r clock.Reading) {
 	}
 }
 
-// Without jumps, the jump-filtered clock equals the wall clock.
+// If the wall clock never jumps, the Guard's time equals it, and the Guard reports the clock as ok.
 func TestGuardFollowsSteadyClock(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
 	wantOK(t, sim.guard.Read())
@@ -70,8 +70,9 @@ func TestSuspendIsNoJump(t *testing.T) {
 	})
 }
 
-// When the wall clock jumps and later returns, the jump-filtered clock is never ahead of the true time, so no record
-// expires early. The wall clock is distrusted for a minute after each jump.
+// When the wall clock jumps by more than 60 s and later returns, the Guard's time, by which records expire, is never
+// ahead of the true time. The Guard reports the size and direction of the jump, and distrusts the wall clock for a
+// minute after the jump and after the return.
 func TestWallClockJumpNeverExpiresRecordsEarly(t *testing.T) {
 	for _, by := range []time.Duration{
 		2 * time.Hour, time.Hour, -time.Hour, 30 * day, -30 * day, 61 * time.Second, -61 * time.Second,
@@ -80,6 +81,7 @@ func TestWallClockJumpNeverExpiresRecordsEarly(t *testing.T) {
 			sim := newSimulation(clock.GuardConfig{})
 			sim.runFor(time.Hour, time.Second, func(clock.Reading) {})
 
+			// The wall clock jumps, and stays wrong for three hours.
 			sim.Jump(by)
 			jumped := sim.trueTime
 			sim.runFor(3*time.Hour, time.Second, func(r clock.Reading) {
@@ -104,6 +106,7 @@ func TestWallClockJumpNeverExpiresRecordsEarly(t *testing.T) {
 				}
 			})
 
+			// The wall clock is corrected, which is another jump.
 			sim.Jump(-by)
 			r := sim.guard.Read()
 			wantFilteredTime(t, r, sim.trueTime)
@@ -166,7 +169,7 @@ func TestStepsAddUpToAJump(t *testing.T) {
 	}
 }
 
-// The jump-filtered clock follows a wall clock that drifts by less than the default of 5 s an hour.
+// The Guard's time follows a wall clock that drifts by less than GuardConfig.Drift, which defaults to 5 s an hour.
 func TestDriftIsFollowed(t *testing.T) {
 	for _, perHour := range []time.Duration{4 * time.Second, time.Second, -4 * time.Second} {
 		sim := newSimulation(clock.GuardConfig{})
@@ -190,13 +193,14 @@ func TestDriftIsBoundedByPeerClocks(t *testing.T) {
 		sim.guard.Ahead(r.Wall.Sub(sim.trueTime))
 	})
 
-	// The wall clock is corrected.
+	// Once the wall clock is corrected, the Guard shows the true time again.
 	sim.guard.Ahead(0)
 	sim.Jump(sim.trueTime.Sub(sim.Now()))
 	sim.runFor(time.Minute, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
 }
 
-// After a jump back, a forward jump is followed only as far as the true time.
+// The Guard follows a wall clock that jumps back by an hour. When it then jumps forward by three hours, the Guard
+// follows only as far as the true time.
 func TestForwardJumpAfterJumpBackStopsAtTrueTime(t *testing.T) {
 	sim := newSimulation(clock.GuardConfig{})
 	sim.Jump(-time.Hour)
@@ -205,7 +209,8 @@ func TestForwardJumpAfterJumpBackStopsAtTrueTime(t *testing.T) {
 	sim.runFor(time.Hour, time.Second, func(r clock.Reading) { wantFilteredTime(t, r, sim.trueTime) })
 }
 
-// A small forward step in every minute advances the jump-filtered clock by at most 5 s, plus 5 s an hour.
+// If the wall clock makes a small forward step in every minute, the Guard gains at most 5 s on the true time (the
+// default of GuardConfig.Step), plus 5 s an hour (that of GuardConfig.Drift).
 func TestSmallStepsGainOnlyTheBudget(t *testing.T) {
 	for _, by := range []time.Duration{4 * time.Second, 100 * time.Millisecond, time.Second} {
 		sim := newSimulation(clock.GuardConfig{})
@@ -238,8 +243,9 @@ func TestJitterUsesNoBudget(t *testing.T) {
 	}
 }
 
-// If the wall clock differs from the time on disk at a start, the jump-filtered clock continues from the earlier of the
-// two. It accepts the wall clock after the grace period of ten minutes.
+// HighWater is the last time that the previous run has saved on disk. If the wall clock differs from it at startup, the
+// Guard continues from the earlier of the two, and reports the clock as unconfirmed. It accepts the wall clock after a
+// grace period of ten minutes.
 func TestRestartContinuesFromHighWater(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -293,7 +299,8 @@ func TestRestartWithCorrectClockNeedsNoGracePeriod(t *testing.T) {
 	}
 }
 
-// A machine that boots in 1970 never accepts that time. The grace period begins when its clock is set.
+// The Guard neither trusts nor accepts a wall clock that shows 1970, whether or not there is a saved time on disk
+// (HighWater). Once the clock is set, the Guard accepts it after a grace period of ten minutes.
 func TestUnsetClockIsNeverAccepted(t *testing.T) {
 	for _, high := range []time.Time{{}, noon.Add(-time.Hour)} {
 		f := clocktest.New(time.Unix(40, 0))
@@ -336,8 +343,9 @@ func TestJumpRestartsGracePeriod(t *testing.T) {
 	})
 }
 
-// Whatever the wall clock does, the jump-filtered clock is never ahead of it, and gains at most Step, plus Drift per
-// hour, on the true time.
+// Whatever the wall clock does, the Guard's time is never ahead of it, and gains at most GuardConfig.Step, plus
+// GuardConfig.Drift per hour, on the true time. Without a saved time on disk, the clock is never reported as
+// unconfirmed.
 func TestGuardKeepsItsUpperBound(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		step := time.Duration(rapid.Int64Range(1, int64(20*time.Second)).Draw(t, "step"))
@@ -370,8 +378,8 @@ func TestGuardKeepsItsUpperBound(t *testing.T) {
 	})
 }
 
-// During the grace period, the jump-filtered clock is at most HighWater plus the time since the start. No jump shortens
-// that period.
+// If the wall clock at startup is more than 5 s from the time saved on disk (HighWater), it stays unconfirmed for at
+// least ten minutes, however it jumps. Meanwhile the Guard's time is at most HighWater plus the time since the start.
 func TestGuardKeepsItsUpperBoundAfterRestart(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		high := noon.Add(-time.Duration(rapid.Int64Range(-int64(40*day), int64(40*day)).Draw(t, "high water")))
@@ -388,7 +396,8 @@ func TestGuardKeepsItsUpperBoundAfterRestart(t *testing.T) {
 			if bound := high.Add(passed); r.Unconfirmed && r.Guarded.After(bound) {
 				t.Fatalf("Read().Guarded = %s after %s, want at most %s; clock: %s", r.Guarded, passed, bound, r)
 			}
-			if passed < 10*time.Minute && !r.Unconfirmed && noon.Sub(high).Abs() > 5*time.Second {
+			differedAtStart := noon.Sub(high).Abs() > 5*time.Second
+			if differedAtStart && passed < 10*time.Minute && !r.Unconfirmed {
 				t.Fatalf("Read().Unconfirmed = false after %s, want true for ten minutes", passed)
 			}
 		}
@@ -417,7 +426,9 @@ func TestConcurrentReadsKeepGuardAccurate(t *testing.T) {
 	wantFilteredTime(t, g.Read(), noon.Add(2*time.Second)) // 2000 steps of 1 ms
 }
 
-// Other machines can confirm the wall clock after a start, but cannot make the Guard follow a later jump.
+// After a long downtime, the Guard doubts the wall clock and continues from the time saved on disk (HighWater).
+// Confirm, which says that other machines agree with the wall clock, makes it accept that clock at once. Confirm cannot
+// make it follow a later jump.
 func TestConfirmEndsGracePeriodButAcceptsNoJump(t *testing.T) {
 	day := 24 * time.Hour
 	start := clock.Earliest.Add(100 * day)
@@ -440,8 +451,8 @@ func TestConfirmEndsGracePeriodButAcceptsNoJump(t *testing.T) {
 	}
 }
 
-// After a short downtime the clock is described as "ok". It is not if it is behind the time on disk, or far ahead of
-// it.
+// Reading.String says "ok" if the wall clock at startup is less than maxUsualDowntime (15 minutes) after the time saved
+// on disk. It does not if the clock is an hour before or after that time.
 func TestShortDowntimeIsReportedAsOK(t *testing.T) {
 	for gap, want := range map[time.Duration]bool{
 		0: true, 8 * time.Second: true, 10 * time.Minute: true, time.Hour: false, -time.Hour: false,

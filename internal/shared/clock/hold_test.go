@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A Holder keeps the jump-filtered clock in the past until Release, and can never advance it.
+// Holder.Hold keeps the Guard's time, by which records expire, in the past until Release. It can never advance that
+// time. Elapsed treats a Holder like the system clock.
 func TestHolderOnlyDelaysExpiry(t *testing.T) {
 	var h Holder
 	g := NewGuard(&h, GuardConfig{})
@@ -25,7 +26,8 @@ func TestHolderOnlyDelaysExpiry(t *testing.T) {
 		t.Errorf("Read().Guarded with a hold in the future = %v, want at most %v", r.Guarded, r.Wall)
 	}
 
-	// The demo times checks with a Holder, so they must run the same code as with the system clock.
+	// The demo measures the speed of token checks on a Holder. So Elapsed must use the same fast path for it as for the
+	// system clock, which it does if its field system is set.
 	if (NewElapsed(&h).system == nil) != (NewElapsed(system{}).system == nil) {
 		t.Error("NewElapsed treats a Holder differently from the system clock, want the same fast path")
 	}

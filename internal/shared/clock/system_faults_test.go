@@ -43,6 +43,8 @@ func TestWallClockFollowsControlFile(t *testing.T) {
 	}
 
 	wantShift(t, c, 30*time.Hour)
+
+	// A Guard sees the change from +30h to +32h as a jump of two hours.
 	g := clock.NewGuard(c, clock.GuardConfig{})
 	writeControlFile(t, path, "clock=32h\n")
 	wantShift(t, c, 32*time.Hour)

@@ -13,13 +13,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Each kind has a unique name, a message and a severity, and a remedy unless it is only Info.
+// Each kind of health condition has a unique name, a message and a severity. It also has a remedy, unless its severity
+// is only Info.
 func TestKindsAreComplete(t *testing.T) {
 	for _, k := range Kinds {
 		if Named(k.Name) != k || !regexp.MustCompile(`^[a-z_]+$`).MatchString(k.Name) {
 			t.Errorf("the name %q is malformed or used twice, want a unique name of a-z and _", k.Name)
 		}
-		if k.Message == "" || k.Severity == "" || k.Remedy == "" && k.Severity != Info {
+		lacksRemedy := k.Remedy == "" && k.Severity != Info
+		if k.Message == "" || k.Severity == "" || lacksRemedy {
 			t.Errorf("%s has message %q, severity %q and remedy %q, want all set",
 				k.Name, k.Message, k.Severity, k.Remedy)
 		}
@@ -37,7 +39,8 @@ func TestBecauseTakesKindOfRootCause(t *testing.T) {
 	}
 }
 
-// Anybody can read /readyz, so it has no details, and conditions that differ only in them appear once.
+// Readiness builds the answer of /readyz, and sorts conditions into reasons to wait, warnings and notes. Anybody can
+// read that answer, so it leaves out the details (here "canary"), and conditions that differ only in them appear once.
 func TestReadinessHidesDetails(t *testing.T) {
 	differ := SettingsDiffer.New("--skew")
 	got := List{differ.Detailed("canary 1"), differ.Detailed("canary 2"), Stopping.New(), AllIssuers.New()}.Readiness()
@@ -51,36 +54,37 @@ func TestReadinessHidesDetails(t *testing.T) {
 	}
 }
 
-// A Tracker logs a condition when it begins, once a day while it lasts, and when it ends (at level INFO). It does not
-// log a brief condition that is normal during a start or a reconnection.
+// A Tracker logs a health condition when it begins, once a day while it lasts, and when it ends (at level INFO).
+// Conditions such as NoQuorum are normal for a moment, so it logs those only if they last for 3 s, and not in the first
+// 10 s after the start.
 func TestTrackerLogsChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		source func(l *List, at time.Duration) // adds the conditions that hold at this time after the start
 		runs   time.Duration                   // how long the Tracker runs, in virtual time
 		want   string                          // the level and the kind of each line
 	}{
-		"the beginning and the end, twice": {func(l *List, at time.Duration) {
+		"each beginning and end is logged": {func(l *List, at time.Duration) {
 			l.AddIf(at%time.Minute < 5*time.Second, FileRefused.New("--a"))
 		}, 90 * time.Second, "ERROR file_refused INFO file_refused ERROR file_refused INFO file_refused"},
-		"a cause before its effect": {func(l *List, _ time.Duration) {
+		"a cause is logged before its effect": {func(l *List, _ time.Duration) {
 			l.Add(LogoutsClock.New(), ClockWrong.New("jumped"))
 		}, time.Minute, "WARN clock_wrong WARN logouts_clock"},
-		"a message that changes": {func(l *List, at time.Duration) {
+		"a changed message is not logged again": {func(l *List, at time.Duration) {
 			l.Add(LockedOut.New().About("", "%s", at))
 		}, time.Minute, "WARN locked_out"},
-		"two subjects": {func(l *List, _ time.Duration) {
+		"each subject is logged separately": {func(l *List, _ time.Duration) {
 			l.Add(NearNames.New().Detailed("a"), NearNames.New().Detailed("b"))
 		}, time.Minute, "WARN near_names WARN near_names"},
-		"a daily reminder": {func(l *List, _ time.Duration) {
+		"a lasting condition is logged daily": {func(l *List, _ time.Duration) {
 			l.Add(Insecure.New())
 		}, 25 * time.Hour, "WARN insecure WARN insecure"},
-		"a normal start": {func(l *List, at time.Duration) {
+		"a start of 5 s is not logged": {func(l *List, at time.Duration) {
 			l.AddIf(at < 5*time.Second, NoQuorum.New())
 		}, time.Minute, ""},
-		"a reconnection": {func(l *List, at time.Duration) {
+		"a reconnection of 2 s is not logged": {func(l *List, at time.Duration) {
 			l.AddIf(at%time.Minute < 2*time.Second, QuorumAtRisk.New(2, 3))
 		}, 5 * time.Minute, ""},
-		"a slow start": {func(l *List, at time.Duration) {
+		"a start of 15 s is logged": {func(l *List, at time.Duration) {
 			l.AddIf(at < 15*time.Second, NoQuorum.New())
 		}, time.Minute, "WARN no_quorum INFO no_quorum"},
 	} {
@@ -103,7 +107,8 @@ func TestTrackerLogsChanges(t *testing.T) {
 	}
 }
 
-// A streak lasts for streakTTL from its last refusal.
+// A Streak counts consecutive refused requests, and remembers the description of the last one. The count returns to 0
+// once there has been no refusal for streakTTL.
 func TestStreakEndsAfterAPause(t *testing.T) {
 	var s Streak
 	now := time.Now()
@@ -113,6 +118,6 @@ func TestStreakEndsAfterAPause(t *testing.T) {
 		t.Errorf("Get() = %d, %q, want 2, b", count, what)
 	}
 	if count, _ := s.Get(now.Add(2 * streakTTL)); count != 0 {
-		t.Errorf("Get() after a pause = %d, want 0", count)
+		t.Errorf("Get() more than streakTTL after the last refusal = %d, want 0", count)
 	}
 }

@@ -18,6 +18,8 @@ func TestSecretsAreNotMistakenForKeys(t *testing.T) {
 		"django-insecure-=k$ty(%41)!", `{"secret":"0123456789abcdef0123456789abcdef"}`,
 		"whsec_MfKQ9r8GKYqrTwjUPD8ILPZI",
 	}
+
+	// Add random secrets of 8 to 137 bytes, raw and in the usual encodings. The seed is fixed.
 	random := rand.NewChaCha8([32]byte{})
 	for n := range 2000 {
 		b := make([]byte, 8+n%130)

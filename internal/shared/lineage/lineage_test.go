@@ -52,8 +52,9 @@ func backUp(t *testing.T, dir string, key byte, users ...string) string {
 	return path
 }
 
-// Backups of one node belong to the same cluster across restarts, but not after it has started with a new disk. An
-// unrelated backup is Other if it has live revocations, and Expired if it has none.
+// Compare says that two backups of one node are from the Same cluster across restarts, but not after the node has
+// started with a new disk. An unrelated backup is Other if it has unexpired revocations, and Expired if it has none. It
+// is OtherKey if its claims are hashed with another key.
 func TestCompareTellsClustersApart(t *testing.T) {
 	const key, otherKey = 1, 2
 	dir := t.TempDir()

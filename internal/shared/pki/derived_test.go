@@ -41,8 +41,9 @@ func selfIssued(t *testing.T, cfg Config, now *clocktest.Fake, list ...*Authorit
 	return s
 }
 
-// A cluster moves from certificate files to a cluster secret, and then to the next secret. Nodes at neighbouring stages
-// connect, so each step can be rolled out one node at a time.
+// A cluster moves from certificate files to a CA that is derived from a shared cluster secret, and then to the next
+// secret. Nodes at neighbouring stages connect, so each step can be rolled out one node at a time. A node that trusts
+// both kinds of CA accepts from each only that CA's own cluster name.
 func TestAdjacentStagesOfSecretRotationConnect(t *testing.T) {
 	dir, now, old, next := t.TempDir(), clocktest.New(noon), newDerivedCA(t), newDerivedCA(t)
 	prod := createCA(t, dir, "prod")
@@ -67,8 +68,10 @@ func TestAdjacentStagesOfSecretRotationConnect(t *testing.T) {
 	for i, server := range stages {
 		for j, client := range stages {
 			l := connect(t, server.ServerConfig(), client.ClientConfig("n1"))
+			adjacent := max(i-j, j-i) <= 1
 			// Stages 2 and 4 connect too, because both have a certificate of the old secret.
-			want := max(i-j, j-i) <= 1 || min(i, j) == 2 && max(i, j) == 4
+			bothOfOldSecret := min(i, j) == 2 && max(i, j) == 4
+			want := adjacent || bothOfOldSecret
 			if got := l.serverErr == nil && l.clientErr == nil; got != want {
 				t.Errorf("stage %d dials stage %d: errors %v and %v, want success: %t",
 					j, i, l.serverErr, l.clientErr, want)
@@ -101,8 +104,8 @@ func TestSelfIssuedCertificateIsRenewed(t *testing.T) {
 	now, a := clocktest.New(noon), newDerivedCA(t)
 	s, last := selfIssued(t, Config{}, now, a), ""
 	for _, step := range []struct {
-		days int
-		new  bool
+		days int  // the time of the handshake, in days after the start
+		new  bool // whether the server must show a new key
 	}{
 		{days: 0, new: true},
 		{days: 29},

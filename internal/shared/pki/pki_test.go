@@ -201,7 +201,8 @@ func TestRoleHasOnlyItselfAndItsParts(t *testing.T) {
 	}
 }
 
-// After a handshake, each side knows the identity in the other's certificate.
+// After a TLS 1.3 handshake, each side knows the identity in the other's certificate. A client may have any role or no
+// certificate, and may verify the node by its host names instead. A server must have a certificate.
 func TestHandshakeIdentifiesBothSides(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
 	a := createCA(t, dir, "prod")
@@ -350,7 +351,8 @@ func TestHandshakeRefusesBadCertificates(t *testing.T) {
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.cert, nil },
 		}
 		l := connect(t, n1.ServerConfig(), client)
-		if !matchesError(l.serverErr, c.asClient) || (l.clientErr == nil) != (c.asClient == nil) {
+		clientAccepted, wantAccepted := l.clientErr == nil, c.asClient == nil
+		if !matchesError(l.serverErr, c.asClient) || clientAccepted != wantAccepted {
 			t.Errorf("%s: handshake with such a client = %v, want %v; the client got %v",
 				name, l.serverErr, c.asClient, l.clientErr)
 		}
@@ -395,9 +397,9 @@ func TestTLSSessionsAreNotResumed(t *testing.T) {
 	c := n.ClientConfig("")
 	c.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 	c.ServerName = "n1"
-	for range 3 {
+	for i := range 3 {
 		if l := connect(t, n.ServerConfig(), c); l.clientErr != nil || l.atServer.DidResume {
-			t.Fatalf("handshake = %v with DidResume %t, want nil and false", l.clientErr, l.atServer.DidResume)
+			t.Fatalf("handshake %d = %v with DidResume %t, want nil and false", i+1, l.clientErr, l.atServer.DidResume)
 		}
 	}
 }
@@ -455,6 +457,8 @@ func TestCreateAndIssueWriteExpectedCertificates(t *testing.T) {
 		t.Errorf("the CA has IsCA %t, MaxPathLen %d and NotAfter %v, want true, 0 and ten years",
 			a.cert.IsCA, a.cert.MaxPathLen, a.cert.NotAfter)
 	}
+
+	// Open reads the same CA back.
 	again, err := Open(dir)
 	if err != nil || again.Cluster() != "prod" || !again.cert.Equal(a.cert) {
 		t.Fatalf("Open() = %v, %v; want the CA that was created", again, err)
@@ -519,7 +523,8 @@ func TestCreateAndIssueWriteExpectedCertificates(t *testing.T) {
 	}
 }
 
-// Renew replaces the certificates of its own CA in a directory tree, and keeps their keys, hosts and lifetimes.
+// Renew replaces the certificates of its own CA in a directory tree, and keeps their keys, hosts and lifetimes, but
+// never beyond the CA's expiry. It renews a certificate of another CA only if that certificate's owner trusts both.
 func TestRenewKeepsKeysHostsAndLifetimes(t *testing.T) {
 	dir := t.TempDir()
 	a, other := createCA(t, filepath.Join(dir, "ca"), "prod"), createCA(t, filepath.Join(t.TempDir(), "ca"), "prod")
@@ -527,6 +532,7 @@ func TestRenewKeepsKeysHostsAndLifetimes(t *testing.T) {
 		Request{Role: RoleNode, Name: "n1", Hosts: []string{"n.example"}})
 	client := issue(t, a, dir, Request{Role: RoleWriter, Name: "login", Lifetime: 24 * time.Hour})
 	theirs := issue(t, other, filepath.Join(dir, "theirs"), Request{Role: RoleNode, Name: "n1"})
+	// Renew must skip a file that only has the name of a certificate.
 	if err := os.WriteFile(filepath.Join(dir, "notes.crt"), []byte("hello"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -646,6 +652,7 @@ func TestFilesAreOverwrittenOnlyWithForce(t *testing.T) {
 		}
 	}
 
+	// Without force, each of these calls fails and changes nothing.
 	before := contents()
 	if _, err := Create(dir, "prod", 0, keepExisting, noon); !errors.Is(err, os.ErrExist) {
 		t.Errorf("Create over an existing CA = %v, want ErrExist", err)
@@ -749,7 +756,8 @@ func TestOpenRefusesUnusableFiles(t *testing.T) {
 	}
 }
 
-// Reload keeps all former files if a new one is unusable. Usable files apply to the next connection.
+// If one of the TLS files is unusable, Reload fails and all former ones stay in use. A renewed certificate or an added
+// CA applies to the next connection. Expiry is checked at each handshake, without a reload.
 func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)
 	a := createCA(t, dir, "prod")
@@ -819,6 +827,7 @@ func TestReloadUsesAllNewFilesOrNone(t *testing.T) {
 		}
 	}
 
+	// A missing file is refused too.
 	if err := os.Remove(out.Key); err != nil {
 		t.Fatal(err)
 	}
@@ -962,12 +971,16 @@ func FuzzCertificates(f *testing.F) {
 		var certs []*x509.Certificate
 		var err error
 		alloctest.AtMost(t, 100*len(b)+64<<10, func() { certs, err = parseCerts(b) })
-		if (len(certs) == 0) == (err == nil) || err != nil && !errors.Is(err, ErrFile) {
+		parsed := len(certs) > 0 && err == nil
+		refused := len(certs) == 0 && errors.Is(err, ErrFile)
+		if !parsed && !refused {
 			t.Fatalf("parseCerts() = %d certificates, %v; want either some or ErrFile", len(certs), err)
 		}
 		for _, c := range certs {
-			if id, err := identityOf(c); (err == nil) != (id.validate() == nil) ||
-				err != nil && !errors.Is(err, ErrNoIdentity) {
+			id, err := identityOf(c)
+			identified := err == nil && id.validate() == nil
+			anonymous := errors.Is(err, ErrNoIdentity) && id.validate() != nil
+			if !identified && !anonymous {
 				t.Fatalf("identityOf() = %#v, %v; want either a valid identity or ErrNoIdentity", id, err)
 			}
 		}

@@ -29,6 +29,8 @@ func TestOpenConnectionFailsOnceItsCAIsRemoved(t *testing.T) {
 				t.Fatal(err)
 			}
 			client := s.ClientConfig("n1")
+
+			// Connect, and then change the trusted CAs.
 			l := connect(t, server, client)
 			if err := errors.Join(l.serverErr, l.clientErr, s.SetDerived(c.left)); err != nil {
 				t.Fatal(err)
@@ -40,6 +42,7 @@ func TestOpenConnectionFailsOnceItsCAIsRemoved(t *testing.T) {
 				t.Errorf("a handshake that began before the change = %v, want %v", err, c.want)
 			}
 
+			// Verify the first connection again on both sides, before and after its certificates have expired.
 			for _, when := range []string{"at once", "after the expiry"} {
 				if err := server.VerifyConnection(l.atServer); !errors.Is(err, c.want) {
 					t.Errorf("the server's VerifyConnection %s = %v, want %v", when, err, c.want)

@@ -119,6 +119,7 @@ func TestPathResolvesRelativeNamesAndTilde(t *testing.T) {
 		}
 	}
 
+	// The home of an unknown user is an error, and ~ is expanded even without a directory.
 	if got, err := Path(dir, "~nobody-of-that-name/a.key"); err == nil {
 		t.Errorf("Path(home of an unknown user) = %q, want an error", got)
 	}

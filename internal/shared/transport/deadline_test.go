@@ -39,8 +39,9 @@ func (n *timedNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// A write gets a deadline by its node's clock. If the node refuses it as late, the transport learns the node's time and
-// sends the write again.
+// Deadlines gives each write a deadline by its node's clock, normally 1 s ahead (WriteWindow). If the node refuses the
+// write as late, the transport learns the node's time from the refusal and sends the write again, up to maxSends times
+// in all. Reads get no deadline.
 func TestDeadlinesUseTheNodesClock(t *testing.T) {
 	const s = time.Second
 	type step struct {
@@ -76,7 +77,8 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 			}
 		}
 
-		// A node of release 0.5 never reports its time, so writes to it carry HeaderHedged.
+		// A node of release 0.5 ignores deadlines and never reports its time. Writes to it carry HeaderHedged instead,
+		// which lets it drop a write that the caller has canceled.
 		*n = timedNode{old: true}
 		if err := echo(WithWrite(t.Context()), &Deadlines{Base: n, Hedged: true}); err != nil || !n.hedged {
 			t.Errorf("write to a node of 0.5 = %v with hedged %t, want nil and true", err, n.hedged)

@@ -81,6 +81,7 @@ func TestMembersUseASingleNodeOnlyIfThereIsNoOther(t *testing.T) {
 			t.Errorf("%+v: a was used: %t, want %t", test, got, test.want)
 		}
 
+		// A caller with only one address uses whatever node is there.
 		m.Addrs = func() []string { return []string{"a"} }
 		if !h.callIsServed(t, m) {
 			t.Errorf("%+v: a was refused as the only address, want it used", test)
@@ -88,7 +89,8 @@ func TestMembersUseASingleNodeOnlyIfThereIsNoOther(t *testing.T) {
 	}
 }
 
-// Once an address has led to a cluster, a single node is never used again, even while that cluster is down.
+// Members uses a node that is in no cluster (here at address a) as long as nothing runs at the other address. Once that
+// address has led to a cluster, it never uses the single node again, even while the cluster is down.
 func TestMembersRefuseSingleNodeOnceAClusterWasSeen(t *testing.T) {
 	h, now := &fakeHosts{at: map[string]string{"a": "alone 1", "b": "refuses"}}, time.Duration(0)
 	addrs := func() []string { return []string{"a", "b"} }
@@ -97,11 +99,13 @@ func TestMembersRefuseSingleNodeOnceAClusterWasSeen(t *testing.T) {
 		t.Fatal("before any cluster: the call was refused or UsesAlone() = false, want the single node used")
 	}
 
+	// A cluster member starts at b. Members notices that when it probes again, after AloneFor.
 	h.at["b"], now = "member", now+AloneFor
 	if h.callIsServed(t, m) || m.UsesAlone() {
 		t.Fatal("beside a cluster: the call was served or UsesAlone() = true, want ErrAlone")
 	}
 
+	// The cluster member stops.
 	h.at["b"], now = "refuses", now+time.Hour
 	if h.callIsServed(t, m) {
 		t.Fatal("while the cluster is down: the call was served, want ErrAlone")

@@ -33,9 +33,9 @@ func TestHedgeRepeatsUnansweredDials(t *testing.T) {
 		heals    time.Duration // dials that start before this time are lost
 		trip     time.Duration // how long the answer to any other dial takes
 		late     bool          // attempts connect just as they are canceled
-		err      error
-		took     time.Duration // in virtual time
-		attempts int32
+		err      error         // the result of a dial that is not lost, and the expected one of hedgedDial
+		took     time.Duration // the expected duration, in virtual time
+		attempts int32         // the expected number of dials
 	}{
 		{name: "answered", trip: ms, took: ms, attempts: 1},
 		{name: "refused", trip: ms, err: refused, took: ms, attempts: 1},

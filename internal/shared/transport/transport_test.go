@@ -37,7 +37,8 @@ func (*partsReader) Close() error { return nil }
 
 func messagePrefix(n int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32(n)) }
 
-// An envelopeReader passes all bytes on unchanged, and no Read ends between a message's prefix and its first byte.
+// Connect writes the five-byte prefix of each stream message separately from the message. An envelopeReader passes all
+// bytes on unchanged, but no Read ends between a prefix and the first byte of its message.
 func TestEnvelopeReaderJoinsPrefixAndMessage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOf(rapid.IntRange(0, 40)).Draw(t, "sizes")
@@ -163,12 +164,14 @@ func TestStreamMessageTakesOneSocketWrite(t *testing.T) {
 		t.Errorf("%d messages took %d writes, want at most %d", count, n, count*3/2)
 	}
 	_ = out.Close()
+
+	// The transport has wrapped the body only in a copy of the request.
 	if req.Body != in {
 		t.Error("RoundTrip replaced the body of the caller's request, want it unchanged")
 	}
 }
 
-// Canceling the context ends a stream even if neither side is sending.
+// Canceling the context ends a stream even if neither side is sending. After Close, the transport refuses new requests.
 func TestStreamEndsWithContext(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush() // the client notices a failure
@@ -188,6 +191,7 @@ func TestStreamEndsWithContext(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The transport takes a body of unknown length for a stream.
 	req.ContentLength = -1
 	res, err := tr.RoundTrip(req)
 	if err != nil {
@@ -210,6 +214,7 @@ func TestStreamEndsWithContext(t *testing.T) {
 		t.Error("Read still blocks 10s after the cancellation, want an error")
 	}
 
+	// A closed transport makes no new connection.
 	if err := tr.Close(); err != nil {
 		t.Errorf("Close() = %v, want nil", err)
 	}
@@ -218,7 +223,8 @@ func TestStreamEndsWithContext(t *testing.T) {
 	}
 }
 
-// Refused returns the TLS alert if the server rejects our certificate, and nil for every other cause of a failure.
+// Transport.Refused diagnoses a failed call, by connecting again if the call's error (here io.EOF) does not tell the
+// cause. It returns the TLS alert if the server rejects our certificate, and nil for every other cause.
 func TestRefusedReportsOnlyRejectedCertificates(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.EnableHTTP2 = true
@@ -233,6 +239,8 @@ func TestRefusedReportsOnlyRejectedCertificates(t *testing.T) {
 		return tr.Refused(t.Context(), addr, io.EOF)
 	}
 
+	// The server rejects a client without a certificate. Given that alert as the call's error, Refused needs no
+	// address.
 	noCert := server.Client().Transport.(*http.Transport).TLSClientConfig
 	if err := probe(addr, noCert); err == nil || !strings.Contains(err.Error(), "certificate required") {
 		t.Errorf("Refused without a certificate = %v, want \"certificate required\"", err)
@@ -264,6 +272,7 @@ func TestRefusedReportsOnlyRejectedCertificates(t *testing.T) {
 		t.Errorf("Refused with an accepted certificate over HTTP/1.1 = %v, want nil", err)
 	}
 
+	// The client uses no TLS, or does not trust the server.
 	plain := New(nil, nil)
 	defer plain.Close()
 	if res, err := (&http.Client{Transport: plain}).Get("http://" + addr); err == nil {
@@ -276,6 +285,7 @@ func TestRefusedReportsOnlyRejectedCertificates(t *testing.T) {
 		t.Errorf("Refused when we distrust the server = %v, want nil", err)
 	}
 
+	// The server never answers the handshake, and then is gone.
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

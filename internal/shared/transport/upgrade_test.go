@@ -111,12 +111,14 @@ func TestUnaryCallsUseHTTP1WhileAStreamIsOpen(t *testing.T) {
 	_ = former.Close()
 	want("while a stream is open", u.call("/"), "HTTP/1.1")
 
+	// Calls that the server holds occupy all HTTP/1.1 slots.
 	var running []<-chan string
 	for range maxHTTP1Calls {
 		running = append(running, u.slowCall())
 	}
 	want("beyond the limit", u.call("/"), "HTTP/2.0")
 
+	// After the stream is closed, those calls still finish, but new ones use HTTP/2.
 	_ = stream.Close()
 	for range running {
 		u.release <- struct{}{}
@@ -146,6 +148,7 @@ func TestCallTakesOneWrite(t *testing.T) {
 		c, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return countingConn{c, &writes}, err
 	}
+	// Calls use HTTP/1.1 only while an upgraded stream is open, so keep one open until the end.
 	defer u.upgrade("/upgrade").Close()
 
 	for _, size := range []int{1, 8 << 10} {
@@ -189,7 +192,8 @@ func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 	return client, nil
 }
 
-// An unanswered call over HTTP/1.1 fails http1Grace after its stream has ended, so a frozen node cannot hold it.
+// Unary calls use HTTP/1.1 while an upgraded stream to their node is open. A call that the node never answers fails
+// http1Grace (5 s) after that stream is closed, so a frozen node cannot hold it.
 func TestUnansweredCallFailsAfterStreamCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ln := make(pipeListener)
@@ -222,7 +226,10 @@ func TestCloseEndsStreamsAndTheirCalls(t *testing.T) {
 	stream := u.upgrade("/upgrade")
 	done := u.slowCall()
 	_ = u.client.Transport.(*Transport).Close()
-	if _, err := stream.Read(make([]byte, 1)); err == nil || <-done != "failed" {
-		t.Fatalf("after Close, Read on the stream = %v; want both it and the running call to fail", err)
+	if _, err := stream.Read(make([]byte, 1)); err == nil {
+		t.Fatal("Read on the stream after Close succeeded, want an error")
+	}
+	if got := <-done; got != "failed" {
+		t.Fatalf("the call that was running during Close returned %q, want a failure", got)
 	}
 }

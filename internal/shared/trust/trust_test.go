@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Recheck ends the open entries that are no longer trusted, and waits for them. Add ends one that is untrusted from the
-// start.
+// Recheck aborts the running calls whose credential is no longer trusted, waits for them, and returns their number. Add
+// itself aborts a call that is untrusted from the start.
 func TestRecheckEndsOnlyUntrustedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Set

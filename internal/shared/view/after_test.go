@@ -17,13 +17,15 @@ const afterNow = int64(1_700_000_000_000)
 
 var afterKey = revocation.Key{1, 2, 3}
 
-// Read returns the positions that Text has encoded. There is no token for none or too many.
+// A consistency token names writes by their positions, each a writer (origin) and a sequence number. Read returns the
+// positions that Text has encoded. Text returns "" for no positions or too many.
 func TestConsistencyTokenRoundTrips(t *testing.T) {
 	a := NewAfter(afterKey)
 	rapid.Check(t, func(t *rapid.T) {
 		var want []Position
 		for i := range rapid.IntRange(1, maxPositions).Draw(t, "positions") {
 			number := rapid.Uint64Range(1, replication.MaxNumber).Draw(t, "number")
+			// The origins are arbitrary, but must differ, because Read merges positions with the same origin.
 			want = append(want, Position{replication.MakeOrigin(uint64(i+1)<<32, replication.Urgent), number})
 		}
 		text := a.Text(want, afterNow)
@@ -43,13 +45,16 @@ func TestConsistencyTokenRoundTrips(t *testing.T) {
 	}
 }
 
-// Read merges the positions of all valid consistency tokens, and ignores damaged, foreign and expired ones.
+// A consistency token names writes by their positions, each a writer (origin) and a sequence number. Read merges the
+// positions of all valid tokens, ignores damaged, foreign and expired ones, and refuses too many.
 func TestAfterReadMergesValidTokens(t *testing.T) {
 	a := NewAfter(afterKey)
 	first, second := Position{Origin: 16, Number: 7}, Position{Origin: 18, Number: 1 << 30}
 	one := a.Text([]Position{first}, afterNow)
 	two := a.Text([]Position{second}, afterNow)
 	later := a.Text([]Position{{Origin: 16, Number: 9}}, afterNow)
+
+	// Tokens are randomized: the same position gives a different one each time.
 	if again := a.Text([]Position{first}, afterNow); again == one {
 		t.Errorf("Text returned %q twice, want different tokens so that outsiders cannot compare them", one)
 	}
@@ -111,7 +116,8 @@ func TestAfterReadMergesValidTokens(t *testing.T) {
 	}
 }
 
-// A consistency token is encrypted, so its positions do not reveal how much is revoked.
+// A consistency token is encrypted, because the positions in it would reveal how much is revoked. The test looks for
+// the bytes of a position's origin id in the decoded token.
 func TestConsistencyTokenHidesItsPositions(t *testing.T) {
 	a := NewAfter(afterKey)
 	position := Position{Origin: 0x1122334455667788, Number: 42}

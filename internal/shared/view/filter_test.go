@@ -48,9 +48,13 @@ func filledTable(t *testing.T) *revocation.Table {
 	return table
 }
 
-// A filter has every record of its table, and ReadFiltered reads back what WriteTo has written.
+// Filter builds a Bloom filter that has every record of a table. ReadFiltered reads it back with its metadata from the
+// output of WriteTo, and refuses truncated, oversized and unknown encodings.
 func TestFilteredRoundTrip(t *testing.T) {
 	table := filledTable(t)
+
+	// The metadata lists the writers (origins), with arbitrary values. The vector gives only the first one a sequence
+	// number, which needs more than 32 bits.
 	origins := []replication.Origin{
 		{Index: 3, ID: 1 << 62, Node: "n1"}, {Index: 7, ID: 9, Node: "n2", Sealed: 5, Expires: 17},
 	}
@@ -66,6 +70,7 @@ func TestFilteredRoundTrip(t *testing.T) {
 		return true
 	})
 
+	// Write the filter and read it back, with a generous size limit of 1 MiB.
 	var b bytes.Buffer
 	if n, err := f.WriteTo(&b); err != nil || n != int64(b.Len()) {
 		t.Fatalf("WriteTo() = %d, %v; want %d, nil", n, err, b.Len())

@@ -36,7 +36,7 @@ func TestKeysRoundTrip(t *testing.T) {
 }
 
 // After the key for hashing claims is rotated, KeysOf reports until when the table has records hashed with the former
-// key. Before a rotation it reports 0.
+// key, and Filter lists both keys. Before a rotation, KeysOf reports the time 0.
 func TestKeysOfReportsRecordsOfFormerKey(t *testing.T) {
 	key, next := revocation.Key{1}, revocation.Key{2}
 	table := filledTable(t)
@@ -64,6 +64,7 @@ func TestKeysOfReportsRecordsOfFormerKey(t *testing.T) {
 		t.Errorf("Filter() = %+v, %v; want the keys %v", f, err, ring.Keys())
 	}
 
+	// A new table has no former key.
 	empty, err := revocation.NewTable(revocation.TableConfig{Key: key, Store: ttlstore.Config{Heap: true}})
 	if err != nil {
 		t.Fatal(err)

@@ -79,6 +79,7 @@ func TestMergeReportsRecordsCoveredOnlyByAJoin(t *testing.T) {
 	}
 
 	for i, test := range []struct {
+		// Both times are in Unix milliseconds. The logout revokes the tokens issued before cutoff.
 		cutoff, expires int64
 		dot             replication.Dot // the record's version: its writer and sequence number
 		want            replication.Merged

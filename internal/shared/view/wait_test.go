@@ -23,8 +23,9 @@ func (r lateReplica) Reach(ctx context.Context, needs []Position) bool {
 	return r.Holds(needs)
 }
 
-// Check waits for the writes that a consistency token names, if they could change the verdict. If they do not arrive in
-// time, the verdict is Unknown with CauseAfter.
+// A caller can require that a check sees its earlier writes. After.Check waits for those writes if they could change
+// the verdict, for at most AfterWait or half of the caller's remaining time. If they do not arrive, the verdict is
+// Unknown with CauseAfter.
 func TestAfterCheckWaitsForMissingWrites(t *testing.T) {
 	type verdict = revocation.Verdict
 	revokedBy := func(class revocation.Class, names ...string) verdict {
@@ -104,6 +105,7 @@ func TestAfterCheckWaitsForMissingWrites(t *testing.T) {
 				}
 
 				r := lateReplica{began.Add(test.arrives)}
+				// The position is arbitrary, because lateReplica ignores it.
 				v, held := NewAfter(afterKey).Check(ctx, r, []Position{{16, 1}}, !test.unreadable, func() verdict {
 					if r.Holds(nil) {
 						return test.after
@@ -122,11 +124,13 @@ func TestAfterCheckWaitsForMissingWrites(t *testing.T) {
 	}
 }
 
-// Only MaxWaiting checks wait. The others are answered at once, until there is room again.
+// At most MaxWaiting checks wait at the same time for writes that the replica lacks. For a further one, wait returns
+// false at once.
 func TestWaitingChecksAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, needs := NewAfter(afterKey), []Position{{16, 1}}
-		for range 2 { // the second round shows that the first has freed its places
+		a := NewAfter(afterKey)
+		needs := []Position{{Origin: 16, Number: 1}} // arbitrary, because lateReplica ignores it
+		for range 2 {                                // the second round shows that the first has freed its places
 			began := time.Now()
 			r := lateReplica{began.Add(AfterWait / 2)}
 			var waiting sync.WaitGroup

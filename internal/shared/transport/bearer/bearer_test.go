@@ -56,7 +56,8 @@ func (s *headerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody, Request: r}, nil
 }
 
-// A request that would carry the token in plain text to another machine fails with ErrPlaintext.
+// Transport adds the token to a copy of a request that uses TLS or goes to a loopback address. A request that would
+// carry the token in plain text to another machine fails with ErrPlaintext.
 func TestTokenIsSentOnlyOverTLSOrLoopback(t *testing.T) {
 	token := New()
 	for url, want := range map[string]bool{
@@ -72,8 +73,11 @@ func TestTokenIsSentOnlyOverTLSOrLoopback(t *testing.T) {
 		if err == nil {
 			res.Body.Close()
 		}
-		if (err == nil) != want || err != nil && !errors.Is(err, ErrPlaintext) ||
-			(base.header == "Bearer "+token) != want {
+		wantErr := ErrPlaintext
+		if want {
+			wantErr = nil
+		}
+		if sent := base.header == "Bearer "+token; sent != want || !errors.Is(err, wantErr) {
 			t.Errorf("RoundTrip(%s) = %v with header %q, want the token sent: %t", url, err, base.header, want)
 		}
 		if r.Header.Get("Authorization") != "" {

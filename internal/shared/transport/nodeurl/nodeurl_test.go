@@ -29,7 +29,8 @@ func newCACert(t *testing.T) []byte {
 	return b
 }
 
-// Parse reads back what Secret returns. The token appears neither in a printed URL nor in an error.
+// URL.Secret returns the complete URL, including its token. Parse reads it back, and it needs no quotes in an env file.
+// The token appears neither in a printed URL nor in an error.
 func TestSecretRoundTripsWithoutLeakingToken(t *testing.T) {
 	want := URL{
 		TLS: true, Addrs: []string{"10.0.0.1:7950", "[::1]:1", "n3.example:443"}, Name: "shop", Token: token + "+/=",
@@ -49,9 +50,9 @@ func TestSecretRoundTripsWithoutLeakingToken(t *testing.T) {
 	// A truncated URL is refused, or is valid with fewer parts. The token never becomes a host name.
 	for n := range len(text) {
 		u, err := Parse(text[:n])
-		if err == nil &&
-			(strings.Contains(u.String(), "canary") || !bytes.HasPrefix(want.Authorities, u.Authorities)) ||
-			err != nil && strings.Contains(err.Error(), "canary") {
+		leaksToken := strings.Contains(fmt.Sprint(u, err), "canary")
+		damagedCA := err == nil && !bytes.HasPrefix(want.Authorities, u.Authorities)
+		if leaksToken || damagedCA {
 			t.Errorf("Parse(first %d bytes) = %v, %v; want no token in either, and no damaged CA", n, u, err)
 		}
 	}
@@ -81,8 +82,9 @@ func TestParseNormalizesURLOrExplainsError(t *testing.T) {
 		strings.Repeat("a", MaxBytes+1):            "too large",
 	} {
 		u, err := Parse(text)
-		if err == nil && u.Secret() != want ||
-			err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary")) {
+		normalized := err == nil && u.Secret() == want
+		explained := err != nil && strings.Contains(err.Error(), want) && !strings.Contains(err.Error(), "canary")
+		if !normalized && !explained {
 			t.Errorf("Parse(%.40q) = %v, %v; want %q", text, u, err, want)
 		}
 	}

@@ -52,6 +52,8 @@ func readFull(c Conn, p []byte) (n int, err error) {
 // Serve and Write wait for the socket, transfer all bytes, and report deadlines and a closed connection.
 func TestServeAndWriteBehaveLikeNetConn(t *testing.T) {
 	client, c := connPair(t)
+
+	// Write sends 16 MiB, which the peer reads.
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<20) // more than the buffers of the system hold
 	sent := make(chan error, 1)
 	go func() {
@@ -79,6 +81,7 @@ func TestServeAndWriteBehaveLikeNetConn(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// An empty read returns at once, and a read after the deadline fails.
 	if n, err := readFull(c, nil); n != 0 || err != nil {
 		t.Errorf("readFull(empty buffer) = %d, %v; want 0, nil", n, err)
 	}
@@ -121,6 +124,7 @@ func TestReadReportsDataEOFAndDeadline(t *testing.T) {
 		t.Errorf("ReadAll() = %q, %v; want hello", got, err)
 	}
 
+	// Set a deadline in the past.
 	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}

@@ -176,7 +176,7 @@ func TestCertificateGetsGrantsListedForItsName(t *testing.T) {
 
 // Credentials.Still checks a caller that was authenticated earlier against the current file. It is true only if the
 // caller's credential has not expired and has exactly the same rights.
-func TestStillNeedsSameRights(t *testing.T) {
+func TestCallerStaysValidOnlyWithUnchangedRights(t *testing.T) {
 	same, login := sampleCredentials(t)
 	shop, unlisted := same.Certificate(shopID), same.Certificate(unlistedID)
 	otherQuota := login

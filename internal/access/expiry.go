@@ -53,7 +53,7 @@ func (e *expiryTracker) reset() {
 
 // EndingCertificates returns the expiry times of the recently used client certificates and tokens that expire soon.
 func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
-	e := &g.expiring
+	e := &g.expiringCredentials
 	now := g.cfg.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()

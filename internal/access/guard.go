@@ -52,12 +52,12 @@ type Config struct {
 
 // Guard identifies callers.
 type Guard struct {
-	cfg            Config
-	credentials    atomic.Pointer[Credentials]
-	failureLimiter admission.Buckets[string] // rate-limits wrong tokens, by the sender's IP address
-	wrongTokens    atomic.Uint64
-	recentRefusals health.Streak // recent refusals of credentials; see [Guard.Conditions]
-	expiring       expiryTracker
+	cfg                 Config
+	credentials         atomic.Pointer[Credentials]
+	failureLimiter      admission.Buckets[string] // rate-limits wrong tokens, by the sender's IP address
+	wrongTokens         atomic.Uint64
+	recentRefusals      health.Streak // recent refusals of credentials; see [Guard.Conditions]
+	expiringCredentials expiryTracker
 }
 
 // NewGuard returns a Guard. It starts no goroutine.
@@ -180,7 +180,7 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 		return nil, fmt.Errorf("%w: %w", refusal.ErrNoCredential, err)
 	}
 	if !known.isFromClusterSecret(id) { // certificates of the cluster secret renew themselves, so they need no warning
-		g.expiring.recordUse(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
+		g.expiringCredentials.recordUse(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
 	}
 	c := known.Certificate(id)
 	return &c, nil
@@ -207,7 +207,7 @@ func (g *Guard) identifyByToken(s Sender, known *Credentials) (*Caller, error) {
 		return nil, refusal.ErrPlaintext
 	}
 	if c, ok := known.Token(s.Secret, g.cfg.Now()); ok {
-		g.expiring.recordUse(pki.Identity{Role: c.Role, Name: c.Name}, c.Expires, g.cfg.Now())
+		g.expiringCredentials.recordUse(pki.Identity{Role: c.Role, Name: c.Name}, c.Expires, g.cfg.Now())
 		return &c, nil
 	}
 
@@ -247,7 +247,7 @@ func (g *Guard) Trusted() *trust.Set { return g.cfg.Trusted }
 // SetCredentials replaces the credentials for new requests. [trust.Set.Recheck] applies them to running calls.
 func (g *Guard) SetCredentials(known *Credentials) {
 	g.credentials.Store(known)
-	g.expiring.reset() // a token may have been renewed
+	g.expiringCredentials.reset() // a token may have been renewed
 }
 
 // CallContext returns a context that is canceled when caller's bearer token is removed from the credentials. Call done

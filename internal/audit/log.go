@@ -106,18 +106,18 @@ type Log struct {
 	log     hclog.Logger
 	dirLock io.Closer // the lock on the directory
 
-	mu         sync.Mutex // guards queue, spare and closed
+	mu         sync.Mutex // guards queue, spareBatch and closed
 	queue      *lineBatch // the lines for the next write; never nil
-	spare      *lineBatch // the last batch written, whose buffers are reused
+	spareBatch *lineBatch // the last batch written, whose buffers are reused
 	closed     bool
 	wakeWriter chan struct{} // signals that the queue has lines
 
-	stall        *stall.Detector       // detects that a disk operation of the writer goroutine hangs
-	writeErr     atomic.Pointer[error] // nil if the last write succeeded
-	linesWritten atomic.Uint64
-	linesLost    atomic.Uint64 // lines that could not be written
-	head         atomic.Pointer[Head]
-	fileCount    atomic.Int64
+	stallDetector *stall.Detector       // detects that a disk operation of the writer goroutine hangs
+	writeErr      atomic.Pointer[error] // nil if the last write succeeded
+	linesWritten  atomic.Uint64
+	linesLost     atomic.Uint64 // lines that could not be written
+	head          atomic.Pointer[Head]
+	fileCount     atomic.Int64
 
 	// Only the writer goroutine uses the fields from chain to writeBuf, except that the syncer goroutine also reads
 	// file. fileMu keeps the writer from replacing file during an fsync.
@@ -157,7 +157,7 @@ func Open(cfg Config) (*Log, error) {
 		syncErrors: make(chan error, 1),
 	}
 	l.chain.hasher = newLineHasher(cfg.Key)
-	l.stall = stall.New(l.logStall)
+	l.stallDetector = stall.New(l.logStall)
 
 	if err := cfg.FS.Mkdir(cfg.Dir); err != nil && !isExistError(err) {
 		return nil, fmt.Errorf("audit: %w", err)
@@ -221,7 +221,7 @@ var batchPool = sync.Pool{New: func() any { return new(lineBatch) }}
 // enqueue adds lines to the queue and waits until they are written.
 func (l *Log) enqueue(ctx context.Context, b *lineBatch) error {
 	// Wait for room in the queue.
-	overdue := l.stall.Overdue()
+	overdue := l.stallDetector.Overdue()
 	l.mu.Lock()
 	for !l.closed && len(l.queue.contents) > maxQueueBytes {
 		g := l.queue
@@ -275,7 +275,7 @@ func (l *Log) enqueue(ctx context.Context, b *lineBatch) error {
 
 // Failed returns the error that currently prevents writing, or nil. The error matches [ErrFailed].
 func (l *Log) Failed() error {
-	if l.stall.Stalled() {
+	if l.stallDetector.Stalled() {
 		return errOverdue
 	}
 	if err := l.writeErr.Load(); err != nil {
@@ -338,15 +338,15 @@ func (l *Log) runWriter(ctx context.Context) {
 		select {
 		case <-l.wakeWriter:
 			runtime.Gosched() // yield, so that callers about to append share this write
-			l.stall.Do(l.flush)
+			l.stallDetector.Do(l.flush)
 		case err := <-l.syncErrors:
 			l.needsNewFile = true
 			l.markFailed(err)
 		case <-t.C:
 			l.mayRetry = true
-			l.stall.Do(l.flush)
+			l.stallDetector.Do(l.flush)
 			if l.file != nil && l.Failed() == nil && l.rotationDue(0) {
-				l.stall.Do(func() {
+				l.stallDetector.Do(func() {
 					if err := l.rotate(); err != nil {
 						l.markFailed(err)
 					}
@@ -376,10 +376,10 @@ func (l *Log) flush() {
 	}
 
 	l.queue = newLineBatch()
-	if s := l.spare; s != nil {
+	if s := l.spareBatch; s != nil {
 		l.queue.contents = s.contents[:0]
 		l.queue.ends = s.ends[:0]
-		l.spare = nil
+		l.spareBatch = nil
 	}
 	l.mu.Unlock()
 
@@ -392,7 +392,7 @@ func (l *Log) flush() {
 	// Reuse the buffers, unless a large batch has inflated them.
 	if cap(g.contents) <= maxReusedBytes {
 		l.mu.Lock()
-		l.spare = g
+		l.spareBatch = g
 		l.mu.Unlock()
 	}
 	if cap(l.writeBuf) > maxReusedBytes {

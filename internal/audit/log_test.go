@@ -266,7 +266,7 @@ func TestOpenRefusesInvalidConfig(t *testing.T) {
 }
 
 // A directory has only one open Log, and a closed Log takes no lines.
-func TestOpenLocksAndCloseEndsTheLog(t *testing.T) {
+func TestSecondOpenAndAppendAfterCloseFail(t *testing.T) {
 	dir := t.TempDir()
 	l, err := Open(Config{Dir: dir})
 	if err != nil {

@@ -40,9 +40,9 @@ const minBucketSeconds = 64
 // account, which counts records in buckets by expiry time. Expiry times are rounded up, so no record stops counting too
 // early, and an account has few buckets.
 type quotas struct {
-	mu       sync.Mutex
-	accounts map[revocation.Fingerprint]*account
-	toDelete []charge // expired buckets that Forget has yet to delete from disk
+	mu             sync.Mutex
+	accounts       map[revocation.Fingerprint]*account
+	pendingDeletes []charge // expired buckets that Forget has yet to delete from disk
 }
 
 // account has the counters for one issuer or grant, which is known only by a keyed hash. Quotas beyond MaxAccounts
@@ -168,7 +168,7 @@ func (q *quotas) refundLocked(charges []charge) {
 // held.
 func (q *quotas) dropBucket(f revocation.Fingerprint, a *account, until uint32) {
 	if a.buckets[until].onDisk {
-		q.toDelete = append(q.toDelete, charge{account: f, until: until})
+		q.pendingDeletes = append(q.pendingDeletes, charge{account: f, until: until})
 	}
 	delete(a.buckets, until)
 }
@@ -241,8 +241,8 @@ func (g *Gate) Forget(put func(key string, value []byte)) { g.quotas.deleteFromD
 func (q *quotas) deleteFromDisk(put func(key string, value []byte)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	later := q.toDelete[min(len(q.toDelete), maxDeletesPerBatch):]
-	for _, c := range q.toDelete[:len(q.toDelete)-len(later)] {
+	later := q.pendingDeletes[min(len(q.pendingDeletes), maxDeletesPerBatch):]
+	for _, c := range q.pendingDeletes[:len(q.pendingDeletes)-len(later)] {
 		if a := q.accounts[c.account]; a != nil {
 			// If the bucket was created again after it was queued, its key may hold a live counter. Postpone the
 			// deletion.
@@ -253,7 +253,7 @@ func (q *quotas) deleteFromDisk(put func(key string, value []byte)) {
 		}
 		put(c.key(), nil)
 	}
-	q.toDelete = slices.Clone(later)
+	q.pendingDeletes = slices.Clone(later)
 }
 
 func (c *charge) key() string {

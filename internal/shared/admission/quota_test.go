@@ -186,24 +186,25 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	}
 	q.refund(one)
 	q.deleteFromDisk(b.put)
-	if len(*b) != 2 || (*b)[1].value != nil || len(q.toDelete) != 0 {
+	if len(*b) != 2 || (*b)[1].value != nil || len(q.pendingDeletes) != 0 {
 		t.Errorf("the writes after the refund are %+v with %d queued, want a save, a deletion and 0",
-			*b, len(q.toDelete))
+			*b, len(q.pendingDeletes))
 	}
 
 	// A dry run must not occupy an account that a real write may need.
-	if err := q.take(one, 0, dryRun); err != nil || len(q.toDelete) != 0 || len(q.accounts) != 0 {
-		t.Errorf("take(dry run) = %v, leaving accounts %v and deletions %v; want nothing", err, q.accounts, q.toDelete)
+	if err := q.take(one, 0, dryRun); err != nil || len(q.pendingDeletes) != 0 || len(q.accounts) != 0 {
+		t.Errorf("take(dry run) = %v, leaving accounts %v and deletions %v; want nothing",
+			err, q.accounts, q.pendingDeletes)
 	}
 
 	// One call deletes no more counters than fit in a batch.
 	for i := range maxDeletesPerBatch + 1 {
-		q.toDelete = append(q.toDelete, charge{account: good.account, until: uint32(i)})
+		q.pendingDeletes = append(q.pendingDeletes, charge{account: good.account, until: uint32(i)})
 	}
 	b = new(journalWrites)
 	q.deleteFromDisk(b.put)
-	if len(*b) != maxDeletesPerBatch || len(q.toDelete) != 1 {
+	if len(*b) != maxDeletesPerBatch || len(q.pendingDeletes) != 1 {
 		t.Errorf("deleteFromDisk deleted %d counters and left %d, want %d and 1",
-			len(*b), len(q.toDelete), maxDeletesPerBatch)
+			len(*b), len(q.pendingDeletes), maxDeletesPerBatch)
 	}
 }

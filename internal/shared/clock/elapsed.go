@@ -19,7 +19,7 @@ type Elapsed struct {
 	nextCompare atomic.Int64 // monotonic time at which the wall clock is read again
 
 	// The cached result of Recent, and the CPU's cycle counter when it was computed.
-	cached         atomic.Int64
+	cachedNanos    atomic.Int64
 	cachedAtCycles atomic.Uint64
 
 	// skew is how many nanoseconds the wall clock was ahead of the Go runtime's monotonic clock when fastMono last took
@@ -47,8 +47,9 @@ const (
 	// minStepBack is the smallest backward step of the wall clock that is taken as real. A delay between reading the
 	// two clocks looks like a small step back.
 	minStepBack = time.Second
-	maxMissed   = 100 * 365 * 24 * time.Hour // caps Elapsed.missedNanos and wall readings, so that sums cannot overflow
-	oldestWall  = -maxMissed                 // lower clamp for a wall clock that shows nonsense
+	// maxMissedTime caps Elapsed.missedNanos and the readings of the wall clock, so that sums cannot overflow.
+	maxMissedTime = 100 * 365 * 24 * time.Hour
+	oldestWall    = -maxMissedTime // lower clamp for a wall clock that shows nonsense
 )
 
 // NewElapsed returns an Elapsed that reads c.
@@ -56,7 +57,7 @@ func NewElapsed(c Clock) *Elapsed {
 	e := &Elapsed{clock: c}
 	e.system, _ = c.(systemClock)
 	e.knownOffset, _ = e.readClocks()
-	e.cached.Store(int64(e.Mono()))
+	e.cachedNanos.Store(int64(e.Mono()))
 	e.cachedAtCycles.Store(cycles())
 	return e
 }
@@ -66,7 +67,7 @@ func NewElapsed(c Clock) *Elapsed {
 func (e *Elapsed) readClocks() (ahead, mono time.Duration) {
 	wall := e.clock.Now().Sub(Earliest.Round(0))
 	mono = e.clock.Mono()
-	return min(max(wall, oldestWall), maxMissed) - mono, mono
+	return min(max(wall, oldestWall), maxMissedTime) - mono, mono
 }
 
 // Mono returns the time since some moment in the past. It never goes back.
@@ -88,7 +89,7 @@ func (e *Elapsed) compareClocks() time.Duration {
 	switch more := ahead - e.knownOffset; {
 	case more > 0:
 		extra := e.missedNanos.Load()
-		e.missedNanos.Store(extra + min(int64(more), int64(maxMissed)-extra))
+		e.missedNanos.Store(extra + min(int64(more), int64(maxMissedTime)-extra))
 		e.knownOffset = ahead
 	case more < -minStepBack:
 		e.knownOffset = ahead
@@ -105,14 +106,14 @@ func (e *Elapsed) Recent() time.Duration {
 	}
 	now := cycles()
 	if now-e.cachedAtCycles.Load() < maxCacheAgeCycles {
-		return time.Duration(e.cached.Load())
+		return time.Duration(e.cachedNanos.Load())
 	}
 
 	mono := e.fastMono()
 	// Only ever raise the cached value, so that a caller preempted since its read does not publish an old time.
-	cached := e.cached.Load()
-	for cached < int64(mono) && !e.cached.CompareAndSwap(cached, int64(mono)) {
-		cached = e.cached.Load()
+	cached := e.cachedNanos.Load()
+	for cached < int64(mono) && !e.cachedNanos.CompareAndSwap(cached, int64(mono)) {
+		cached = e.cachedNanos.Load()
 	}
 	e.cachedAtCycles.Store(now)
 	return mono

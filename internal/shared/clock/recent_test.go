@@ -27,7 +27,7 @@ func TestPreemptedCallerDoesNotSetRecentBack(t *testing.T) {
 		return time.Second
 	}
 	e.Recent()
-	if shown := time.Duration(e.cached.Load()); shown < time.Minute {
+	if shown := time.Duration(e.cachedNanos.Load()); shown < time.Minute {
 		t.Errorf("the cached time is %s, want at least 1m", shown)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // rereadEvery is how long the content of the control file is cached.
 const rereadEvery = 10 * time.Millisecond
 
-// controlFile is the file from which this process reads its faults.
+// active is the control file from which this process reads its faults.
 var active = open(os.Getenv(Env))
 
 // Value returns the value of name in the control file, or "" if it is not set.
@@ -26,7 +26,7 @@ func Value(name string) string {
 	return active.get().values[name]
 }
 
-// settingsCache caches the settings in a control file.
+// control caches the settings in a control file.
 type control struct {
 	path     string // empty if there is no control file
 	settings atomic.Pointer[Settings]
@@ -36,8 +36,7 @@ type control struct {
 	raw []byte     // the content at the last read
 }
 
-// newSettingsCache reads the file at path and panics if it is not a control file. With an empty path, there are no
-// faults.
+// open reads the file at path and panics if it is not a control file. With an empty path, there are no faults.
 func open(path string) *control {
 	c := &control{path: path}
 	c.settings.Store(&Settings{})

@@ -109,7 +109,7 @@ func TestTrackerLogsChanges(t *testing.T) {
 
 // A Streak counts consecutive refused requests, and remembers the description of the last one. The count returns to 0
 // once there has been no refusal for streakTTL.
-func TestStreakEndsAfterAPause(t *testing.T) {
+func TestStreakResetsAfterTTLWithoutRefusals(t *testing.T) {
 	var s Streak
 	now := time.Now()
 	s.Add("a", now)

@@ -38,9 +38,9 @@ type Tracker struct {
 
 	polls atomic.Int64 // the number of intervals that Run has waited; serves as the clock for logging
 
-	mu      sync.Mutex // guards the fields below
-	sources []Source
-	logged  map[conditionKey]logState // has an entry for each current condition
+	mu        sync.Mutex // guards the fields below
+	sources   []Source
+	logStates map[conditionKey]logState // has an entry for each current condition
 }
 
 type conditionKey struct{ kind, subject string }
@@ -62,11 +62,11 @@ func (t *Tracker) List() List {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	list := Gather(t.sources...)
-	before := t.logged
+	before := t.logStates
 	log := cmp.Or(t.Log, hclog.NewNullLogger())
 	now := time.Duration(t.polls.Load()) * pollEvery
 
-	t.logged = map[conditionKey]logState{}
+	t.logStates = map[conditionKey]logState{}
 	for _, c := range list {
 		k := conditionKey{c.Name, c.Subject}
 		s, known := before[k]
@@ -77,11 +77,11 @@ func (t *Tracker) List() List {
 			s = logState{nextLogAt: now + remindEvery, announced: true}
 			c.Log(log, cmp.Or(c.Level, hclog.Warn))
 		}
-		t.logged[k] = s
+		t.logStates[k] = s
 	}
 
 	for k, s := range before {
-		if _, lasts := t.logged[k]; !lasts && s.announced {
+		if _, lasts := t.logStates[k]; !lasts && s.announced {
 			log.Info("a condition has ended", "condition", k.kind, "subject", k.subject)
 		}
 	}

@@ -40,8 +40,8 @@ type Members struct {
 	Addrs func() []string
 	Mono  func() time.Duration
 
-	sawCluster atomic.Bool                // some address has led to a cluster; never reset
-	accepted   atomic.Pointer[singleNode] // the single node that was accepted last; nil if there has been none
+	sawCluster   atomic.Bool                // some address has led to a cluster; never reset
+	acceptedNode atomic.Pointer[singleNode] // the single node that was accepted last; nil if there has been none
 }
 
 // singleNode is a node without a cluster that may be used for a limited time.
@@ -67,7 +67,7 @@ func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // UsesAlone reports whether requests have gone to a single node, and no cluster has been seen yet.
-func (m *Members) UsesAlone() bool { return m.accepted.Load() != nil && !m.sawCluster.Load() }
+func (m *Members) UsesAlone() bool { return m.acceptedNode.Load() != nil && !m.sawCluster.Load() }
 
 // sendExpectingCluster adds [HeaderCluster] to r, so that a single node refuses it, and sends it.
 func (m *Members) sendExpectingCluster(r *http.Request) (*http.Response, error) {
@@ -83,7 +83,7 @@ func (m *Members) sendExpectingCluster(r *http.Request) (*http.Response, error) 
 // safe if each other address leads to the same process or certainly has no server. A timeout is not certain enough,
 // because a cluster may be there behind a partition.
 func (m *Members) acceptsSingleNode(r *http.Request, addrs []string) bool {
-	if n := m.accepted.Load(); n != nil && m.Mono() < n.until {
+	if n := m.acceptedNode.Load(); n != nil && m.Mono() < n.until {
 		return slices.Contains(n.addrs, r.URL.Host)
 	}
 
@@ -102,7 +102,7 @@ func (m *Members) acceptsSingleNode(r *http.Request, addrs []string) bool {
 		}
 	}
 	n.until = m.Mono() + AloneFor
-	m.accepted.Store(n)
+	m.acceptedNode.Store(n)
 	return true
 }
 

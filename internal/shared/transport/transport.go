@@ -64,10 +64,10 @@ type Transport struct {
 	justReconnected atomic.Bool        // Reconnect has run within the last reconnectEvery
 	cancelDials     context.CancelFunc // cancels all dials, which net/http lets outlive their requests
 
-	mu        sync.Mutex // guards the fields below
-	openConns map[*trackedConn]struct{}
-	dialing   map[chan struct{}]struct{} // a channel is closed when its dial has ended
-	closed    bool
+	mu           sync.Mutex // guards the fields below
+	openConns    map[*trackedConn]struct{}
+	pendingDials map[chan struct{}]struct{} // a channel is closed when its dial has ended
+	closed       bool
 
 	upgrades      map[*upgradedConn]struct{} // all upgrades that may still have open connections
 	upgradeByHost map[string]*upgradedConn   // for each host, the latest upgrade, while its stream is open
@@ -84,7 +84,7 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	t := &Transport{
 		Trusted: new(trust.Set), config: cfg, dial: dial, openConns: map[*trackedConn]struct{}{}, cancelDials: endDials,
 	}
-	t.dialing = map[chan struct{}]struct{}{}
+	t.pendingDials = map[chan struct{}]struct{}{}
 	t.upgrades = map[*upgradedConn]struct{}{}
 	t.upgradeByHost = map[string]*upgradedConn{}
 
@@ -225,7 +225,7 @@ func (t *Transport) Close() error {
 	t.mu.Lock()
 	t.closed = true
 	open := slices.Collect(maps.Keys(t.openConns))
-	dialing := slices.Collect(maps.Keys(t.dialing))
+	dialing := slices.Collect(maps.Keys(t.pendingDials))
 	children := slices.Collect(maps.Keys(t.upgrades))
 	t.mu.Unlock()
 
@@ -257,10 +257,10 @@ func (t *Transport) beginDial() (end func(), ok bool) {
 		return nil, false
 	}
 	ended := make(chan struct{})
-	t.dialing[ended] = struct{}{}
+	t.pendingDials[ended] = struct{}{}
 	return func() {
 		t.mu.Lock()
-		delete(t.dialing, ended)
+		delete(t.pendingDials, ended)
 		t.mu.Unlock()
 		close(ended)
 	}, true
@@ -304,7 +304,7 @@ const prefixBytes = 5
 // start of the message. The writer sends the message right after the prefix, so this does not block for long.
 type envelopeReader struct {
 	io.ReadCloser
-	left          uint32      // bytes of the current message that were not read yet
+	bytesLeft     uint32      // bytes of the current message that were not read yet
 	stopAfterFunc func() bool // unregisters the context.AfterFunc that closes the body on cancellation
 }
 
@@ -314,20 +314,20 @@ func (e *envelopeReader) Close() error {
 }
 
 func (e *envelopeReader) Read(p []byte) (n int, err error) {
-	if e.left == 0 {
+	if e.bytesLeft == 0 {
 		if len(p) <= prefixBytes {
 			return 0, io.ErrShortBuffer
 		}
 		if n, err = io.ReadFull(e.ReadCloser, p[:prefixBytes]); err != nil {
 			return n, err
 		}
-		e.left = binary.BigEndian.Uint32(p[1:])
-		if e.left == 0 {
+		e.bytesLeft = binary.BigEndian.Uint32(p[1:])
+		if e.bytesLeft == 0 {
 			return n, nil
 		}
 	}
 
-	m, err := e.ReadCloser.Read(p[n:][:min(len(p)-n, int(e.left))])
-	e.left -= uint32(m)
+	m, err := e.ReadCloser.Read(p[n:][:min(len(p)-n, int(e.bytesLeft))])
+	e.bytesLeft -= uint32(m)
 	return n + m, err
 }

@@ -172,7 +172,7 @@ func TestStreamMessageTakesOneSocketWrite(t *testing.T) {
 }
 
 // Canceling the context ends a stream even if neither side is sending. After Close, the transport refuses new requests.
-func TestStreamEndsWithContext(t *testing.T) {
+func TestCancelEndsIdleStreamAndCloseRefusesNewRequests(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush() // the client notices a failure
 		<-r.Context().Done()

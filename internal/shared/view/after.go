@@ -55,8 +55,8 @@ const (
 //
 // Each replica has its own After, which also counts the waiting checks.
 type After struct {
-	aead    cipher.AEAD
-	waiting atomic.Int32
+	aead          cipher.AEAD
+	waitingChecks atomic.Int32
 }
 
 const tokenVersion = "1"

@@ -171,25 +171,25 @@ const Oldest = time.Duration(math.MaxInt64)
 
 // Freshness says how up to date a replica is, compared with the voters (the nodes that count towards a quorum).
 type Freshness struct {
-	// The replica has every record that a majority of the voters had at the monotonic time quorum, and every record
-	// that any voter had at the monotonic time all.
-	quorum, all time.Duration
-	known       bool
-	soleVoter   bool // this replica is a majority by itself
+	// The replica has every record that a majority of the voters had at the monotonic time quorumSyncedAt, and every
+	// record that any voter had at the monotonic time allSyncedAt.
+	quorumSyncedAt, allSyncedAt time.Duration
+	known                       bool
+	soleVoter                   bool // this replica is a majority by itself
 }
 
 // NewFreshness returns the Freshness of a replica that was last in sync with a majority of the voters, and with all of
 // them, at these monotonic times. They come from [replication.Replica.FreshSince].
 func NewFreshness(quorum, all time.Duration) *Freshness {
-	return &Freshness{quorum: quorum, all: all, known: true, soleVoter: quorum == math.MaxInt64}
+	return &Freshness{quorumSyncedAt: quorum, allSyncedAt: all, known: true, soleVoter: quorum == math.MaxInt64}
 }
 
 // Age returns how long before the monotonic time now the replica was last in sync with a majority of the voters or, if
 // all is set, with all of them.
 func (f *Freshness) Age(now time.Duration, all bool) time.Duration {
-	since := f.quorum
+	since := f.quorumSyncedAt
 	if all {
-		since = f.all
+		since = f.allSyncedAt
 	}
 	switch {
 	case !f.known || since == math.MinInt64:

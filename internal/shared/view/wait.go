@@ -85,8 +85,8 @@ func identifiesSingleJWT(claim string) bool { return claim == "jti" || claim == 
 // wait waits until r has everything up to these positions, and reports whether it has. The limits are [AfterWait] and
 // [MaxWaiting].
 func (a *After) wait(ctx context.Context, r Replica, needs []Position) bool {
-	defer a.waiting.Add(-1)
-	if a.waiting.Add(1) > MaxWaiting {
+	defer a.waitingChecks.Add(-1)
+	if a.waitingChecks.Add(1) > MaxWaiting {
 		return false
 	}
 	ctx, cancel := clock.Within(ctx, AfterWait)

@@ -90,9 +90,9 @@ type Transport struct {
 	// Read reads the token from File. If it is nil, [ReadFile] is used.
 	Read func(path string) (string, error)
 
-	mu     sync.Mutex    // guards the fields below
-	cached string        // the last valid token in File
-	readAt time.Duration // when File was last read, by Mono
+	mu          sync.Mutex    // guards the fields below
+	cachedToken string        // the last valid token in File
+	readAt      time.Duration // when File was last read, by Mono
 }
 
 // RoundTrip implements [http.RoundTripper]. Errors match [ErrPlaintext] or [ErrMalformed], or are those of the file or
@@ -132,21 +132,21 @@ func (t *Transport) token() (string, error) {
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now := t.Mono(); t.cached == "" || now-t.readAt >= rereadEvery {
+	if now := t.Mono(); t.cachedToken == "" || now-t.readAt >= rereadEvery {
 		read := t.Read
 		if read == nil {
 			read = ReadFile
 		}
 		token, err := read(t.File)
-		if err != nil && t.cached == "" {
+		if err != nil && t.cachedToken == "" {
 			return "", err
 		}
 		if err == nil {
-			t.cached = token
+			t.cachedToken = token
 		}
 		t.readAt = now
 	}
-	return t.cached, nil
+	return t.cachedToken, nil
 }
 
 // Loopback reports whether a host, without a port, is this machine. It does not ask the resolver.

@@ -80,6 +80,9 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 	})
 
 	run("the token of RevokeAll names its writes", func(t *testing.T, c *Client, s, other *server) {
+		s.revoke(t, denyOldTokens(t, 0, 100)...) // earlier writes
+		waitCaughtUp(t, c, s)
+
 		// The client builds this consistency token itself, from the receipts of two chunks.
 		bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
 		if err != nil {
@@ -98,7 +101,10 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		}
 	})
 
-	run("a missing write makes the verdict Unknown", func(t *testing.T, c *Client, _, other *server) {
+	run("a missing write makes the verdict Unknown", func(t *testing.T, c *Client, s, other *server) {
+		s.revoke(t, denyOldTokens(t, 0, 100)...) // earlier writes
+		waitCaughtUp(t, c, s)
+
 		receipt, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "own"}, ExpiresAt(time.Now().Add(time.Hour)))
 		if err != nil || receipt.After == "" {
 			t.Fatalf("Revoke = %+v, %v, want a consistency token", receipt, err)

@@ -32,6 +32,7 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 				}
 
 				dryRun(t, c)
+				dryRun(t, c) // the first run must not have changed the recent checks
 
 				if n := s.node.Status().Table.Items; n != 0 {
 					t.Errorf("the node has %d records after the dry run, want 0", n)

@@ -220,7 +220,9 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 		}
 		write := func() {
 			s.revoke(t, draw())
-			time.Sleep(time.Millisecond) // so that the next write or filter is newer in virtual time too
+			if inBubble() {
+				time.Sleep(time.Millisecond) // so that the next write or filter is newer in virtual time too
+			}
 		}
 
 		for range 60 {
@@ -513,6 +515,7 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 					c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
 					fault(c, s)
 
+					time.Sleep(time.Millisecond) // so that the replica is too stale for strict
 					strict := CheckOptions{MaxStaleness: time.Nanosecond}
 					for _, matched := range []*revocation.Claims{userClaims(t, "ann", "old1"), later} {
 						for api, err := range map[string]error{

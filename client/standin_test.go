@@ -294,7 +294,7 @@ func TestReplicaTakesOverWithoutAGap(t *testing.T) {
 			}
 			if h.Status().Ready {
 				left--
-			} else if i > 10 {
+			} else if i > 10 && inBubble() {
 				time.Sleep(time.Millisecond) // lets virtual time pass, without which the start cannot end
 			}
 

@@ -71,9 +71,11 @@ func TestCertificateMapUsesOnlyLeafCertificates(t *testing.T) {
 
 // A certificate map with more than maxKeys members is refused.
 func TestCertificateMapIsLimitedInSize(t *testing.T) {
-	certificate := certificateOf(rs)
-	m := map[string]string{}
-	for n := range maxKeys + 1 {
+	certificate := certificateOf(rs) + certificateOf(ed)
+	m := map[string]string{ // invalid members count too
+		"cut": certificateOf(ed)[:99], "text": "no secret", "damaged": inPEM("CERTIFICATE", []byte("0000")),
+	}
+	for n := range maxKeys + 1 - len(m) {
 		m[fmt.Sprint(n)] = certificate
 	}
 	if _, err := parseKeySet(must(json.Marshal(m))); err == nil {

@@ -104,6 +104,7 @@ func TestTogetherReportsSeveralHosts(t *testing.T) {
 func TestTogetherPolicyHasOnlyDefaults(t *testing.T) {
 	v := anyIssVerifier()
 	expectAccepted(t, v, `"iss":"https://a.example"`, `"iss":"https://b.example"`)
+	expectAccepted(t, v, issVariants...)
 
 	p := v.Policy()
 	if !p.Together || len(p.Issuers) > 0 {

@@ -349,6 +349,8 @@ func TestAddWaitsForCatchUpUnderTheCurrentList(t *testing.T) {
 func machineAfterAddingB(t *testing.T) *Machine {
 	t.Helper()
 	m := machineWaitingToAddB(t)
+	m.Step(caughtUp("B", "A", m.Hash()+1)) // a report under another list must leave no trace
+	m.Step(Tick{Now: 2000})
 	m.Step(caughtUp("B", "A", m.Hash()))
 	stepAndCheckResult(t, m, Tick{Now: 3000}, nil)
 	return m

@@ -159,10 +159,10 @@ func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 	switch {
 	case lifetime == 0:
 		lifetime = defaultTokenLifetime
+	case lifetime%revocation.Year == 0:
 		// For a token without iat, the issue time is estimated as exp minus the lifetime. If the stated lifetime is too
 		// long, a new token looks old, and an earlier logout revokes it. A value such as 10y or "unlimited" is more
 		// likely a generous limit than the exact lifetime, so turn the estimate off for whole years.
-	case lifetime%revocation.Year == 0:
 		withoutIAT = 0
 	}
 

@@ -34,7 +34,7 @@ func write(t *testing.T, path, content string) {
 // eventually waits until ok is true, because the control file is cached. Any goroutine may call it.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	err := wait.Poll(10*time.Second, time.Millisecond, func() error {
+	err := wait.Poll(10*time.Second, 0, func() error {
 		if !ok() {
 			return fmt.Errorf("%s: the settings are %q", what, active.get())
 		}

@@ -263,12 +263,8 @@ func TestRefusedReportsOnlyRejectedCertificates(t *testing.T) {
 		t.Errorf("Refused with an accepted certificate = %v, want nil", err)
 	}
 
-	// Without HTTP/2 the server waits for a request, so Refused returns only when its context ends.
-	http1 := New(withCert, nil)
-	defer http1.Close()
-	brief, cancelBrief := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancelBrief()
-	if err := http1.Refused(brief, addr, io.EOF); err != nil {
+	// Without HTTP/2 the server waits for a request, so Refused must give up by itself, after dialTimeout.
+	if err := probe(addr, withCert); err != nil {
 		t.Errorf("Refused with an accepted certificate over HTTP/1.1 = %v, want nil", err)
 	}
 

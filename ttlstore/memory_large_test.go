@@ -1,6 +1,6 @@
-//go:build !race
+//go:build !race || long
 
-// The tests in this file use a store from a single goroutine, and would take minutes under the race detector.
+// These tests fill large tables, which takes minutes under the race detector. There they need the tag long.
 
 package ttlstore
 

@@ -193,6 +193,10 @@ func TestConsole(t *testing.T) {
 
 	t.Run("without scripts", func(t *testing.T) {
 		b := b.in(t)
+		// A node has its first numbers after ten seconds. Wait for them while the page still updates itself.
+		b.open(n1 + "/console/live")
+		b.says("node n1")
+
 		b.scripts(false)
 		defer b.scripts(true)
 		for page, says := range map[string]string{"/console/cluster": "All nodes are ready", "/console/live": "node n1", "/console/history": "password changed"} {

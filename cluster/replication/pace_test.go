@@ -186,7 +186,7 @@ func (f *pacedMesh) holds(j, i int, d Dot) bool {
 	return f.replicas[j].ReachedOrigin(f.replicas[i].OriginOf(d), d.Number())
 }
 
-// If no write waits for the peers, they get each record at once, but share one fsync and one version vector among many.
+// If no write waits for the peers, each peer gets every record at once, but fsyncs and acknowledges them in one batch.
 func TestFsyncsAndVectorsAreBatched(t *testing.T) {
 	f := newPacedMesh(t, 5)
 
@@ -195,9 +195,11 @@ func TestFsyncsAndVectorsAreBatched(t *testing.T) {
 	for range maxSyncDelay / time.Millisecond {
 		d = f.write(nodeA, WaitSelf)
 		for j := 1; j < 5; j++ {
-			if !f.holds(j, nodeA, d) || f.syncs[j] > 0 || len(f.vectors) > 0 {
-				t.Fatalf("node %d has the record: %v, after %d fsyncs and the vectors %v; want true, 0, none",
-					j, f.holds(j, nodeA, d), f.syncs[j], f.vectors)
+			if !f.holds(j, nodeA, d) {
+				t.Fatalf("node %d lacks record %d right after the write, want it there", j, d.Number())
+			}
+			if f.syncs[j] > 0 || len(f.vectors) > 0 {
+				t.Fatalf("before the delay: %d fsyncs on node %d, vectors %v, want none", f.syncs[j], j, f.vectors)
 			}
 		}
 		f.run(time.Millisecond)
@@ -211,9 +213,9 @@ func TestFsyncsAndVectorsAreBatched(t *testing.T) {
 	// The acknowledgements arrive with one batched version vector from each peer.
 	f.run(maxVectorDelay - maxSyncDelay)
 	f.wantConfirmed(nodeA, d, 4, "after the batched vector")
-	for way, n := range f.vectors {
-		if n != 1 {
-			t.Errorf("node %d sent %d vectors to node %d, want 1", way[0], n, way[1])
+	for link, n := range f.vectors {
+		if sender, receiver := link[0], link[1]; n != 1 {
+			t.Errorf("node %d sent %d vectors to node %d, want 1", sender, n, receiver)
 		}
 	}
 }

@@ -274,10 +274,12 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	return r.mergeConsecutive(o, first, b, p.id, p.name == o.Node)
 }
 
-// mergeConsecutive merges the encoded records in b into the store, journals them, and raises the version vector unless
-// they follow a gap. They belong to o, and their sequence numbers start at first, which must be above o.applied. from
-// is the session that delivered them, or 0 for gossip. direct is true if they come straight from their writer. On an
-// error, the caller must close the session.
+// mergeConsecutive merges and journals a run of records of the origin o, which b holds in encoded form. It raises the
+// version vector unless records before the run are still missing. On an error, the caller must close the session.
+//
+//   - first: the sequence number of the first record, which must be above o.applied
+//   - from: the session that delivered the run, or 0 for gossip
+//   - direct: whether the run comes straight from its writer
 func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerID, direct bool) error {
 	last := first + uint64(len(b)/RecordSize) - 1
 	usage := r.usageOf(o.Node)

@@ -27,8 +27,8 @@ type networkLookups struct {
 	route   func(to netip.Addr) netip.Addr
 }
 
-// mustDiscoverOwnAddr reports whether the node is a member of a cluster that listens on all interfaces, and was not
-// told which address to advertise.
+// mustDiscoverOwnAddr reports whether the node is a member of a cluster with a cluster secret, listens on all
+// interfaces, and was not told which address to advertise.
 func (c *AgentConfig) mustDiscoverOwnAddr() bool {
 	anywhere := func(addr string) bool {
 		host := strings.TrimSpace(seedHost(addr))

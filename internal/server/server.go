@@ -147,8 +147,10 @@ type Server struct {
 	serverTLS       *tls.Config  // Config.TLS plus the handshake hook of [Server.tlsConfig]; nil without TLS
 	pendingBytes    atomic.Int64 // bytes of all requests in progress
 
-	detachedSlots  Slots           // limits the calls that continue after a disconnect; see [Route.Revokes]
-	detachedCtx    context.Context // the parent of detached calls; canceled when Drain has passed
+	// A call of a route with [Route.Revokes] continues after its caller has disconnected. detachedSlots limits these
+	// calls, and detachedCtx is their parent context. A shutdown cancels it after the duration [Config.Drain].
+	detachedSlots  Slots
+	detachedCtx    context.Context
 	cancelDetached context.CancelFunc
 
 	stopping        chan struct{} // closed when the context of Serve has ended

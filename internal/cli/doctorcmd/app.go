@@ -150,8 +150,8 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 		return err
 	}
 
-	// The dry run may have warned that a logout misses the refresh token unless it is passed along. Drop that warning
-	// if this test will observe what the application's logout does to the refresh token.
+	// The dry run may have warned that the refresh token stays valid unless the application passes it to the logout.
+	// Drop that guess if this test will observe the result, through the refresh route or by checking the token itself.
 	if a.logoutRoute != nil &&
 		(a.refreshRoute != nil || a.initialTokens.refresh != "" && !r.hasOpaqueRefresh() && !a.everywhere) {
 		tested := func(p problem) bool { return p.Kind == revocation.NoteNeedsRefreshToken }

@@ -72,8 +72,8 @@ func (g *Gateway) Routes() []server.Route {
 	})
 }
 
-// Intercept implements [server.Interceptor]. It answers 421 to a misconfigured proxy that asks / or a health endpoint,
-// because the proxy would take their 200 as permission for every request.
+// Intercept implements [server.Interceptor]. It answers 421 if a misconfigured proxy sends its auth request to "/",
+// "/healthz" or "/readyz", because the proxy would take their 200 as permission for every request.
 func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 	if path := r.URL.Path; path != "/" && path != "/healthz" && path != "/readyz" {
 		return false

@@ -361,8 +361,8 @@ func codecField(msg proto.Message) []byte {
 	return b
 }
 
-// Decoded returns the decoding error that a codec has stored in m, or nil. A client that sends the field
-// codecFieldNumber itself gets an error too.
+// Decoded returns the error with which decoding m has failed, or nil. The codecs store that error in m, as an unknown
+// protobuf field with the reserved number codecFieldNumber. A request that already has such a field is an error too.
 func Decoded(m any) error {
 	msg, _ := m.(proto.Message)
 	b := codecField(msg)

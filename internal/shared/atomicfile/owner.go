@@ -62,7 +62,8 @@ func Mkdir(dir string) error {
 func MkdirAll(dir string) error {
 	parent := filepath.Dir(filepath.Clean(dir))
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && parent != dir && MkdirAll(parent) == nil {
-		_ = Mkdir(dir) // another process may have been faster; any other error recurs below
+		// Another process may have created dir meanwhile, which is fine. os.MkdirAll reports any other failure.
+		_ = Mkdir(dir)
 	}
 	return os.MkdirAll(dir, 0o700)
 }

@@ -91,9 +91,9 @@ func (c Condition) For(names ...string) Condition {
 	return c
 }
 
-// Because returns c with the messages of causes appended, separated by sep. The result takes the kind, and so the
-// remedy, of the root cause. That is whichever of c and the causes comes first in [Kinds], where causes precede their
-// effects.
+// Because returns c with the messages of the given conditions appended, separated by sep. Of all their kinds and its
+// own, the result takes the one that comes first in [Kinds]. That list is ordered from cause to effect, so the result
+// shows the remedy for the root cause.
 func (c Condition) Because(causes List, sep string) Condition {
 	var messages []string
 	for _, cause := range causes {

@@ -13,10 +13,11 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/rawsock"
 )
 
-// A unary call is much cheaper over HTTP/1.1 than over HTTP/2, above all on the node's fast path. But a proxy may speak
-// only HTTP/2, and HTTP/1.1 has no pings to detect a frozen node. An upgraded replication stream proves that HTTP/1.1
-// gets through, and it ends when its node falls silent. So unary calls use HTTP/1.1 only while such a stream to their
-// host is open. Behind a load balancer they may reach another node than the stream, so they have a timeout too.
+// Unary calls use HTTP/1.1 while an upgraded replication stream to their host is open, and HTTP/2 otherwise.
+//
+// HTTP/1.1 is much cheaper, but a proxy may speak only HTTP/2, and HTTP/1.1 has no pings to detect a frozen node. The
+// stream solves both problems: it proves that HTTP/1.1 gets through, and it closes when its node falls silent. A load
+// balancer may send a call and the stream to different nodes, so the calls also have a timeout.
 
 const (
 	// maxHTTP1Calls is how many calls to a host use HTTP/1.1 at a time. Each needs a connection, so the rest use

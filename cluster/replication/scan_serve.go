@@ -39,11 +39,11 @@ type scanCursor struct {
 
 // scanBatch describes one batch of a scan: the records that go into one message.
 type scanBatch struct {
-	frame       frameType
-	records     int
-	origins     []*origin // origins that the records' dots refer to, sorted by index
-	definitions []uint64  // ids of the definitions that the records need, sorted
-	next        scanCursor
+	frame         frameType
+	records       int
+	origins       []*origin // origins that the records' dots refer to, sorted by index
+	definitionIDs []uint64  // ids of the definitions that the records need, sorted
+	next          scanCursor
 }
 
 // receiveScan accepts or refuses a peer's request for a scan. fillScan sends the records.
@@ -246,7 +246,7 @@ func (r *Replica) readBatch(it *scanIterator) (batch scanBatch, entries []byte) 
 		} else {
 			d = 0
 		}
-		batch.definitions = insertSorted(batch.definitions, r.cfg.DefinitionID(rec), cmp.Compare)
+		batch.definitionIDs = insertSorted(batch.definitionIDs, r.cfg.DefinitionID(rec), cmp.Compare)
 		entries = appendDot(append(entries, rec[:]...), d)
 		batch.records++
 		return batch.records < r.cfg.ScanPiece
@@ -280,7 +280,7 @@ func (r *Replica) fillDependencies(w *writer, p *peer, c scanBatch) {
 	for _, o := range c.origins {
 		r.fillOrigin(w, p, o)
 	}
-	for _, id := range c.definitions {
+	for _, id := range c.definitionIDs {
 		r.fillDefinition(w, p, id)
 	}
 }

@@ -27,9 +27,9 @@ type networkLookups struct {
 	route   func(to netip.Addr) netip.Addr
 }
 
-// mustDiscoverOwnAddr reports whether the node is a member of a cluster with a cluster secret, listens on all
+// needsAddrDiscovery reports whether the node is a member of a cluster with a cluster secret, listens on all
 // interfaces, and was not told which address to advertise.
-func (c *AgentConfig) mustDiscoverOwnAddr() bool {
+func (c *AgentConfig) needsAddrDiscovery() bool {
 	anywhere := func(addr string) bool {
 		host := strings.TrimSpace(seedHost(addr))
 		ip, _ := netip.ParseAddr(host)

@@ -163,7 +163,7 @@ func TestOwnAddrIsDiscoveredOnlyIfNoFlagNamesIt(t *testing.T) {
 		g.Seeds = []string{"m1:7956"}
 		g.Bind = c.bind
 		g.Advertise = c.advertise
-		if got := cfg.mustDiscoverOwnAddr(); got != c.want {
+		if got := cfg.needsAddrDiscovery(); got != c.want {
 			t.Errorf("mustDiscoverOwnAddr() with %+v = %v, want %v", c, got, c.want)
 		}
 	}

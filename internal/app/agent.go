@@ -298,7 +298,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	// Open the ports, but only after the node has found its own address, which may take a while. A closed port makes
 	// clients try another node at once, whereas an open port would keep them waiting.
 	var own netip.Addr
-	if cfg.mustDiscoverOwnAddr() {
+	if cfg.needsAddrDiscovery() {
 		own = a.awaitOwnAddr(ctx, networkLookups{net.DefaultResolver.LookupNetIP, interfaceAddrs, routeSource})
 		if ctx.Err() != nil {
 			return nil

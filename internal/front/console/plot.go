@@ -18,7 +18,7 @@ const (
 // The minimum and the maximum length of a plot's time axis. Between these, the axis begins at the oldest sample.
 const (
 	shortestPlot = 5 * time.Minute
-	longestPlot  = time.Hour
+	maxPlotSpan  = time.Hour
 )
 
 // plot is a line chart of up to the last hour, with a summary as text.
@@ -54,7 +54,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 			}
 		}
 		if len(s.times) > 0 {
-			past = min(max(past, now.Sub(s.times[0])), longestPlot)
+			past = min(max(past, now.Sub(s.times[0])), maxPlotSpan)
 		}
 	}
 	edge := roundUp(top)

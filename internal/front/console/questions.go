@@ -51,8 +51,8 @@ func (f *lookupResult) describeQuestions() string {
 	return joinWithAnd(labels)
 }
 
-// maxClaimAnswers limits the claim values that a person can add to a lookup.
-const maxClaimAnswers = 32
+// maxClaimValues limits the claim values that a person can add to a lookup.
+const maxClaimValues = 32
 
 // readClaimAnswers copies the claim values from the form into s.Known.
 func (v *request) readClaimAnswers(s *subject) (err error) {
@@ -67,7 +67,7 @@ func (v *request) readClaimAnswers(s *subject) (err error) {
 		case looksLikeBoolOrArray(text):
 			return userError("This value may be a list or a boolean, and rules distinguish these from strings. " +
 				"Paste a token of the user instead.")
-		case len(s.Known) == maxClaimAnswers:
+		case len(s.Known) == maxClaimValues:
 			return userError("These are too many answers. Paste a token instead.")
 		case !none:
 			if text, err = cleanID("", "claim", text); err != nil {

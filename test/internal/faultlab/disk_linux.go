@@ -9,12 +9,16 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/history"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/internal/harness"
@@ -135,4 +139,108 @@ func (w *Network) OnDisk(m *harness.Member, rule *revokdv1.Rule) bool {
 // MatchOf returns a match for the tokens of the test issuer that have this value in a claim.
 func MatchOf(claim, value string) *revokdv1.Match {
 	return &revokdv1.Match{Claims: map[string]string{"iss": harness.Issuer, claim: value}}
+}
+
+// disk makes the files of a node fail, until it is started again on a good disk.
+func (f *Faults) disk(rng *rand.Rand, hold time.Duration) bool {
+	m := f.reserve(rng)
+	if m == nil {
+		return false
+	}
+	defer f.release(m)
+
+	f.tr.Fault(m, "disk="+[]string{"ENOSPC", "EIO-write", "EIO-fsync"}[rng.IntN(3)])
+	failed := false
+	// The fault lasts for all of hold, even if a write hits it earlier.
+	for end := time.Now().Add(hold); time.Now().Before(end); time.Sleep(50 * time.Millisecond) { // between polls
+		if st, err := f.Status(m); err == nil && st.GetJournal().GetError() != "" {
+			failed = true
+		}
+	}
+
+	f.Crash(m)
+	f.tr.Fault(m, "")
+	f.Restart(m)
+	return failed
+}
+
+// reserveForDataLoss reserves a node whose data may be destroyed, or returns nil. Only one node may lose its data until
+// the cluster has settled again, because two could hold the only copies of an acknowledged record.
+func (f *Faults) reserveForDataLoss(rng *rand.Rand) *harness.Member {
+	f.Mu.Lock()
+	lossy := f.DataLost
+	f.DataLost = true
+	f.Mu.Unlock()
+	if lossy {
+		return nil
+	}
+	return f.reserve(rng)
+}
+
+// wipe restarts a node without its journal.
+func (f *Faults) wipe(rng *rand.Rand, hold time.Duration) bool {
+	m := f.reserveForDataLoss(rng)
+	if m == nil {
+		return false
+	}
+	defer f.release(m)
+
+	f.Crash(m)
+	if err := os.RemoveAll(f.tr.Path(m.Name + "/journal")); err != nil {
+		f.tr.T.Error(err)
+	}
+	time.Sleep(rand.N(hold)) // for which it is down
+	f.Restart(m)
+	return true
+}
+
+// damage flips a bit in the journal of a node. The node must either lose nothing or refuse to start. If it refuses, the
+// journal is deleted, as the manual advises.
+func (f *Faults) damage(rng *rand.Rand, hold time.Duration) bool {
+	m := f.reserveForDataLoss(rng)
+	if m == nil {
+		return false
+	}
+	defer f.release(m)
+	f.Crash(m)
+
+	// Flip a bit in the first half of the largest file.
+	files, err := filepath.Glob(f.tr.Path(m.Name + "/journal/*"))
+	if err != nil || len(files) == 0 {
+		f.tr.T.Errorf("%s has no journal: %v", m.Name, err)
+	}
+	largest, size := "", int64(0)
+	for _, name := range files {
+		if st, err := os.Stat(name); err == nil && st.Mode().IsRegular() && st.Size() > size {
+			largest, size = name, st.Size()
+		}
+	}
+	b, err := os.ReadFile(largest)
+	if err != nil {
+		f.tr.T.Error(err)
+		return false
+	}
+	b[rng.IntN(len(b)/2+1)] ^= 1 << rng.IntN(8)
+	if err := os.WriteFile(largest, b, 0o600); err != nil {
+		f.tr.T.Error(err)
+	}
+
+	ctx, cancel := context.WithTimeout(f.tr.T.Context(), harness.Patience)
+	defer cancel()
+	p, err := agentproc.Start(ctx, f.tr.AgentConfig(m, true))
+	if err == nil { // the bit was not in use
+		f.tr.T.Cleanup(p.Kill)
+		m.Proc = p
+		return false
+	}
+	if !strings.Contains(err.Error(), "damage") && !strings.Contains(err.Error(), "corrupt") {
+		f.tr.T.Errorf("start of %s with a flipped bit in %s: %v, want an error that names the damage",
+			m.Name, filepath.Base(largest), err)
+	}
+
+	if err := os.RemoveAll(f.tr.Path(m.Name + "/journal")); err != nil {
+		f.tr.T.Error(err)
+	}
+	f.Restart(m)
+	return true
 }

@@ -1,4 +1,4 @@
-<!-- The libraries of TestJJWT. As extensions, "mvn validate" fetches them without any plugin. -->
+<!-- The libraries of TestRealJJWT. As extensions, "mvn validate" fetches them without any plugin. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>test</groupId>

@@ -3,9 +3,11 @@ package apitest
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,10 +54,16 @@ func DialRedis(t testing.TB, addr string) *RedisConn {
 // NewRedisConn wraps a connection, and closes it at the end of the test.
 func NewRedisConn(t testing.TB, c net.Conn) *RedisConn {
 	t.Cleanup(func() { c.Close() })
+	conn := &RedisConn{t, c, bufio.NewReader(c)}
+	conn.renewDeadline()
+	return conn
+}
+
+// renewDeadline limits the next command and its reply, so that a server that hangs fails the test.
+func (c *RedisConn) renewDeadline() {
 	if err := c.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
-		t.Fatal(err)
+		c.Fatal(err)
 	}
-	return &RedisConn{t, c, bufio.NewReader(c)}
 }
 
 // Do sends a command and returns its reply in the form of [RedisConn.Answer].
@@ -71,16 +79,21 @@ func (c *RedisConn) Send(args ...string) {
 	for _, a := range args {
 		b = fmt.Appendf(b, "$%d\r\n%s\r\n", len(a), a)
 	}
+
+	c.renewDeadline()
 	if _, err := c.Write(b); err != nil {
 		c.Fatal(err)
 	}
 }
 
 // Answer reads one reply and formats it: bulk strings in quotes, arrays in brackets, maps in braces. It returns
-// "closed" if the connection has ended.
+// "closed" if the connection has ended, and "timeout" if no reply came in time.
 func (c *RedisConn) Answer() string {
 	c.Helper()
 	line, err := c.reader.ReadString('\n')
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return "timeout"
+	}
 	if err != nil {
 		return "closed"
 	}

@@ -142,14 +142,14 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 		disk := &apitest.FaultyFS{FS: journal.OS()}
 		full := newServerWith(t, anyPort,
 			node.Config{Key: testKey, Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk})
-		healthy := newServer(t, anyPort)
+		healthy := &balancer{network: network{to: newServer(t, anyPort).addr}}
 
 		var redialed atomic.Int32
-		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if disk.On.Load() && redialed.Add(1) <= maxAttempts {
 				return dialServer(ctx, network, full.addr)
 			}
-			return dialServer(ctx, network, healthy.addr)
+			return healthy.dial(ctx, network, addr)
 		}
 		c := openReady(t, Config{Addrs: oneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
 		apitest.Eventually(t, "the node with the disk is ready", func() bool { return len(full.node.Ready()) == 0 })
@@ -157,6 +157,8 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 		disk.On.Store(true)
 		defer disk.On.Store(false)
 		c.conn.Reconnect()
+		// Reconnect spares a connection that a background call is using, and the write could reuse it.
+		healthy.freeze(healthy.stream.Load())
 		if _, err := c.RevokeSubject(t.Context(), "i", "alice"); err != nil || redialed.Load() <= maxAttempts {
 			t.Errorf("RevokeSubject = %v after %d connections, want success at the healthy node", err, redialed.Load())
 		}

@@ -198,8 +198,9 @@ func TestInvalidUTF8DoesNotSpoilBatch(t *testing.T) {
 
 // A full batch is sent at once. Revocations with another acknowledgement level are not part of it, and go on waiting in
 // a batch of their own.
+//
+// The test is not parallel: in real time, other tests can delay a batch, which is then rightly hedged.
 func TestFullBatchIsSentWithoutOtherAckLevels(t *testing.T) {
-	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		var p revokeRecorder
 		c, release := busyClient(t, &p)

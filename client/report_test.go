@@ -150,8 +150,9 @@ func (w withoutReport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // Writes work with a node of an earlier release that takes no reports of the tokens' claim names. The client tries an
 // unchanged report only once, so that later writes do not pay for it.
+//
+// The test is not parallel: in real time, other tests can delay a report, which is then rightly sent again.
 func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
-	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
 		cfg := withTestDefaults(Config{Addrs: []string{s.addr}})

@@ -31,6 +31,14 @@ func dial(t *testing.T, conn *transport.Transport, base, header, name string) (e
 	return stream, err
 }
 
+// awaitHello reads the first frames of a session. A node that ends a stream while it is writing them sends no reason.
+func awaitHello(t *testing.T, s exchange.Stream) {
+	t.Helper()
+	if hello, err := s.Receive(); len(hello.GetFrames()) == 0 {
+		t.Fatalf("Receive = %v, %v, want the first frames", hello, err)
+	}
+}
+
 // finalError returns the error with which a stream ends.
 func finalError(s exchange.Stream) (err error) {
 	for err == nil {
@@ -89,6 +97,7 @@ func TestUpgradedStreamClosesCleanlyFromEitherSide(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		awaitHello(t, stream)
 		return stream, conn
 	}
 	awaitFollowers := func(n int) {
@@ -211,6 +220,8 @@ func TestShedEndsStreamsOfClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	awaitHello(t, other)
+	awaitHello(t, client)
 
 	f.Server.Shed()
 	if err := finalError(client); connect.CodeOf(err) != connect.CodeUnavailable ||

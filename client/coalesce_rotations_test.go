@@ -331,8 +331,10 @@ func TestRotationsThatSkipBatch(t *testing.T) {
 
 // Many callers renew their sessions, and then reuse a token. Each gets its own successors, and sees its session revoked
 // as soon as Rotate has reported the reuse.
+//
+// The test is not parallel: in real time, other tests can delay a call until it is hedged. The callers renew without a
+// pause, so the node may get to the slower attempt after the next renewal, and then takes it for a reuse.
 func TestConcurrentRotations(t *testing.T) {
-	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -140,7 +141,7 @@ func TestGrantsLimitWrites(t *testing.T) {
 // A caller may have two bearer tokens at once. When one is removed or expires, it is refused and its open streams end.
 func TestRemovedOrExpiredBearerTokenIsRefused(t *testing.T) {
 	t.Parallel()
-	now := apitest.Noon
+	apiClock := clocktest.New(apitest.Noon)
 	// These select two of apitest's tokens. Despite their labels, both get the same name and role here.
 	const oldToken, newToken = "writer", "reader"
 	entry := func(role, expires string) string {
@@ -149,8 +150,8 @@ func TestRemovedOrExpiredBearerTokenIsRefused(t *testing.T) {
 	const farExpiry = "2026-12-01T00:00:00Z"
 	both := apitest.ParseCredentials(t, "tokens: ["+entry(oldToken, farExpiry)+","+entry(newToken, farExpiry)+"]")
 	s := apitest.StartTLS(t, func(c *apitest.Setup) {
-		c.API.Credentials, c.API.Now = both,
-			func() time.Time { return now }
+		c.API.Credentials = both
+		c.API.Now = apiClock.Now
 	})
 	s.As(s.Source(t, pki.RoleReader, "bare").ClientConfig("n1"))
 	statusWith := func(token string) string {
@@ -202,7 +203,7 @@ func TestRemovedOrExpiredBearerTokenIsRefused(t *testing.T) {
 		t.Errorf("Receive() on the expired token's stream = %v, want unauthenticated", err)
 	}
 	_ = ending.CloseResponse()
-	now = apitest.Noon.Add(time.Second / 2)
+	apiClock.Advance(time.Second / 2)
 	if statusWith(newToken) != "unauthenticated" {
 		t.Errorf("Status with the expired token = %s, want unauthenticated", statusWith(newToken))
 	}
@@ -225,10 +226,10 @@ func TestRemovedOrExpiredBearerTokenIsRefused(t *testing.T) {
 // addresses are not affected.
 func TestFailedAuthenticationsAreLimited(t *testing.T) {
 	t.Parallel()
-	now := apitest.Noon
+	apiClock := clocktest.New(apitest.Noon)
 	f := apitest.Start(t, func(c *apitest.Setup) {
 		c.API.Credentials = apitest.Tokens(t)
-		c.API.Now = func() time.Time { return now }
+		c.API.Now = apiClock.Now
 	})
 	statusFrom := func(addr, header string) (int, http.Header, string) {
 		r := httptest.NewRequest(http.MethodPost, "http://localhost"+revokdv1connect.RevocationServiceStatusProcedure,
@@ -274,11 +275,11 @@ func TestFailedAuthenticationsAreLimited(t *testing.T) {
 	}
 
 	// The address gets a new attempt after six seconds.
-	now = now.Add(6*time.Second - time.Millisecond)
+	apiClock.Advance(6*time.Second - time.Millisecond)
 	if code, _, _ := statusFrom(a, wrong[0]); code != http.StatusTooManyRequests {
 		t.Errorf("a wrong token after 5.999 s gets %d, want 429", code)
 	}
-	now = now.Add(time.Millisecond)
+	apiClock.Advance(time.Millisecond)
 	if code, _, _ := statusFrom(a, wrong[0]); code != http.StatusUnauthorized {
 		t.Errorf("a wrong token after 6 s gets %d, want 401", code)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
@@ -248,10 +249,10 @@ func TestPipelineRepliesStayInOrder(t *testing.T) {
 // Redis clients are authenticated, limited by roles and grants, and audited as clients of the API are.
 func TestClientsAreAuthenticatedAuthorizedAndAudited(t *testing.T) {
 	t.Parallel()
-	now := apitest.Noon
+	apiClock := clocktest.New(apitest.Noon)
 	f := apitest.Start(t, func(s *apitest.Setup) {
 		s.API.Credentials, s.API.Dev, s.Others = apitest.Tokens(t), nil, []string{"https://other.example"}
-		s.API.Now = func() time.Time { return now }
+		s.API.Now = apiClock.Now
 	})
 	addr := f.ServeRedis()
 
@@ -309,7 +310,7 @@ func TestClientsAreAuthenticatedAuthorizedAndAudited(t *testing.T) {
 	`))
 
 	// An open connection loses its rights when its credential expires or is removed.
-	now = apitest.Noon.Add(time.Hour)
+	apiClock.Advance(time.Hour)
 	reader.Script("EXISTS blacklist:canary-2 -> -NOAUTH Authentication required.")
 	writer.Script("EXISTS blacklist:canary-2 -> 1")
 	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: []"))

@@ -19,7 +19,7 @@ func TestRedisConnOutlivesItsTimeout(t *testing.T) {
 			_, _ = io.WriteString(server, "+PONG\r\n")
 		}()
 
-		time.Sleep(time.Hour)
+		time.Sleep(time.Hour) // in virtual time, and far beyond the timeout of a command
 		if got := c.Do("PING"); got != "+PONG" {
 			t.Errorf("Do(PING) after an hour = %s, want +PONG", got)
 		}

@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -272,7 +273,7 @@ func (p *frontProgram) step(op, arg byte) {
 		p.stepByAPI(op, arg)
 	}
 	for i, k := range p.tokens {
-		if got, want := p.nodeVerdict(k), p.model.verdict(k, p.now()); got.GetVerdict() != want {
+		if got, want := p.nodeVerdict(k.payload()), p.model.verdict(k, p.now()); got.GetVerdict() != want {
 			p.Fatalf("Node.Check() of token %d = %v, want %s as in the model", i, got, want)
 		}
 	}
@@ -343,8 +344,8 @@ func (p *frontProgram) stepByAPI(op, arg byte) {
 }
 
 // nodeVerdict asks the node itself.
-func (p *frontProgram) nodeVerdict(k frontToken) *revokdv1.CheckResponse {
-	c, err := revocation.ParseClaims(k.payload())
+func (p *frontProgram) nodeVerdict(payload []byte) *revokdv1.CheckResponse {
+	c, err := revocation.ParseClaims(payload)
 	if err != nil {
 		p.Fatal(err)
 	}
@@ -433,9 +434,19 @@ func (p *frontProgram) checkAll() {
 		res, err := by.client.CheckBatch(p.Context(), connect.NewRequest(m))
 		p.checkErr(by, "check", err, false)
 		for j, k := range p.tokens {
-			got, want := res.Msg.GetResults()[j], p.nodeVerdict(k)
+			// In claims, a time in whole seconds is an integer, whereas the payload writes it as a float. Floats are
+			// looked up last, so the two forms may name different rules if several revoke the token.
+			payload := k.payload()
+			if m.Items[j].GetClaims() != nil {
+				payload = bytes.ReplaceAll(payload, []byte(".000"), nil)
+			}
+
+			got, want := res.Msg.GetResults()[j], p.nodeVerdict(payload)
 			if got.GetError() != nil || !proto.Equal(got.GetResponse(), want) {
 				p.Fatalf("CheckBatch of token %d by %s = %v, want %v", j, by.name, got, want)
+			}
+			if model := p.model.verdict(k, p.now()); want.GetVerdict() != model {
+				p.Fatalf("CheckBatch of token %d by %s = %v, want %s as in the model", j, by.name, got, model)
 			}
 			p.seen[want.GetVerdict().String()] = true
 		}
@@ -464,6 +475,7 @@ func FuzzFronts(f *testing.F) {
 		"\x00\x00\x02\x00\x1b\x04\x07\x00",                 // the exempted session is already revoked
 		"\x00\x00\x14\x00\x07\x00\x1d\x00\x07\x00",         // a block and an unblock
 		"\x00\x00\x0c\x04\x06\x04\x06\x02\x07\x00",         // a block expires
+		"\x00\x00\x41\x00\x01\x00\x07\x00",                 // two rules revoke a token, and one of them names exp
 		"\x00\x08\x06\x09\x07\x00",                         // long expired
 		"\x00\x08\x01\x01\x06\x04\x06\x05\x29\x01\x06\x00\x29\x01\x07\x00",
 		"\x00\x00\x0b\x04\x06\x00\x2b\x00\x07\x00\x06\x08\x06\x05\x06\x02\x07\x00",

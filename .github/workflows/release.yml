@@ -8,7 +8,7 @@ permissions:
 jobs:
   dist:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 350
     container:
       image: golang:1.26-bookworm
       options: --privileged --init # the tests make network namespaces and mounts

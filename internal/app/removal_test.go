@@ -211,8 +211,9 @@ func removals(t *testing.T) map[string]removal {
 		return testCaller{tls: &tls.Config{InsecureSkipVerify: true}, token: token}
 	}
 
+	// The remaining entry needs the same expiry in both versions of the file, because a change would end its streams.
+	now := time.Now()
 	entry := func(token string) string {
-		now := time.Now()
 		e := must(access.NewEntry(token, "ann", pki.RoleAdmin, nil, 0, 0, now.Add(time.Hour), now))
 		return string(must(e.YAML()))
 	}

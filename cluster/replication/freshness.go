@@ -36,6 +36,9 @@ func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 	p.probes = slices.DeleteFunc(p.probes, func(q probe) bool {
 		return !q.answered && r.now.Mono > q.sentAt+probeTimeout
 	})
+	if r.cfg.Client && r.scan != nil { // a session without probes is silent while the scan waits, and is closed
+		p.makeRoomForProbe()
+	}
 	if len(p.probes) >= maxProbes {
 		return
 	}
@@ -47,6 +50,14 @@ func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 		p.reads.requested = r.reads.begun
 	}
 	r.queueUintFrame(p, frameProbe, p.lastRequestID)
+}
+
+// makeRoomForProbe forgets the newest probe if it has been answered and the list is full. Answered probes are kept
+// until their records arrive, which can take long.
+func (p *peer) makeRoomForProbe() {
+	if len(p.probes) == maxProbes && p.probes[maxProbes-1].answered {
+		p.probes = p.probes[:maxProbes-1]
+	}
 }
 
 func (r *Replica) receiveProbe(p *peer, f *reader) {

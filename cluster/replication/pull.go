@@ -189,10 +189,7 @@ func (r *Replica) awaitsPush(p *peer, o *origin) bool {
 		return false
 	}
 
-	// Make room for another probe. Answered probes are kept until their records arrive, so they may fill the list.
-	if len(p.probes) == maxProbes && p.probes[maxProbes-1].answered {
-		p.probes = p.probes[:maxProbes-1]
-	}
+	p.makeRoomForProbe()
 	r.maybeProbe(p, pullTimeout)
 	return true
 }

@@ -511,3 +511,20 @@ func TestBrokenSessionResumesScan(t *testing.T) {
 		}
 	}
 }
+
+// A client whose scan lasts long goes on probing. Otherwise neither side would send anything while the scan waits for
+// its turn, and both would close the session as silent.
+func TestClientProbesThroughoutLongScan(t *testing.T) {
+	c := newScanCluster(t, storeSize, largeCache)
+	f := c.addEmptyClients(1)[0]
+	c.runTicks(6) // let the scan begin
+
+	for range 2 * maxProbes {
+		c.advanceClock(f.cfg.ProbeEvery)
+		c.tick()
+		if at := f.peers[f.id].probeSentAt; at != c.now.Mono || f.scan == nil {
+			t.Fatalf("the last probe is %s old, and the scan is %v, want a new probe in a scan", c.now.Mono-at, f.scan)
+		}
+	}
+	c.runUntilCaughtUp(c.clients)
+}

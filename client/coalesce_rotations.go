@@ -7,6 +7,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -51,6 +52,10 @@ func (c *Client) coalesceRotation(
 		return c.rotateAlone(ctx, addr, req)
 	}
 
+	// If the batch is canceled, its node may be stalled, and a hedge about to spend the token elsewhere. With a new
+	// deadline, the call that replaces the batch could still be carried out after the session's next renewals.
+	again := transport.AsOfNow(ctx)
+
 	if index == 0 { // in a goroutine, so that this caller can leave while the batch waits
 		go c.sendRotations(context.WithoutCancel(ctx), addr, b)
 	}
@@ -63,7 +68,7 @@ func (c *Client) coalesceRotation(
 	if r := b.results[index]; r.response != nil || r.err != nil {
 		return r.response, r.err
 	}
-	return c.rotateAlone(ctx, addr, req)
+	return c.rotateAlone(again, addr, req)
 }
 
 // sendRotations sends b when it is due, and sets its results.

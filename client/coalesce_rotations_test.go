@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"path"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/shared/transport"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -262,6 +264,56 @@ func TestRotationBatchEndsWithAnyCaller(t *testing.T) {
 			wantOutcome(t, "rotated", results[1-leaver])
 		}
 	})
+}
+
+// A batch is canceled when the hedge of one caller has succeeded, at which time those of the others are about to. The
+// calls that replace it go to the same, stalled address. With a new deadline they could be carried out there after two
+// more renewals, and end their sessions.
+func TestCanceledBatchGetsNoNewDeadline(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		b := newBusyRotator(t)
+		deadlines := make(chan string, 100)
+		b.members.Base = deadlineRecorder{b.members.Base, deadlines}
+		if _, err := b.Rotate(t.Context(), refreshToken(t, rand.Text(), 0), unbatched); err != nil {
+			t.Fatalf("Rotate: %v", err) // from here on the client knows the node's clock
+		}
+		for len(deadlines) > 0 {
+			<-deadlines
+		}
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		b.enqueue(ctx, t, refreshToken(t, rand.Text(), 0))
+		stays := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
+		latest := time.Now().Add(transport.WriteWindow).UnixMilli()
+		b.onBatch = func(r *http.Request) (*http.Response, error) {
+			time.Sleep(transport.WriteWindow / 4) // the address is stalled
+			cancel()
+			<-r.Context().Done()
+			close(b.allowSingles)
+			return nil, r.Context().Err()
+		}
+		b.send()
+
+		wantOutcome(t, "rotated", stays)
+		if got, err := strconv.ParseInt(<-deadlines, 10, 64); err != nil || got > latest {
+			t.Errorf("the call after the batch has the deadline %d (%v), want at most %d", got, err, latest)
+		}
+	})
+}
+
+// deadlineRecorder is a transport that passes on the deadline of each single rotation.
+type deadlineRecorder struct {
+	http.RoundTripper
+	deadlines chan<- string
+}
+
+func (d deadlineRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	if path.Base(r.URL.Path) == "Rotate" {
+		d.deadlines <- r.Header.Get(transport.HeaderDeadline)
+	}
+	return d.RoundTripper.RoundTrip(r)
 }
 
 // Whatever becomes of a batch, each caller gets its successor, and the batch ends without being sent again.

@@ -61,6 +61,14 @@ func WithWrite(ctx context.Context) context.Context {
 	return context.WithValue(ctx, isWriteKey{}, true)
 }
 
+type sentAtKey struct{}
+
+// AsOfNow returns a context whose write gets the deadline that it would get now, however much later it is sent. That
+// is for a write that repeats an earlier request. If the node refuses it as late, it is sent again as usual.
+func AsOfNow(ctx context.Context) context.Context {
+	return context.WithValue(ctx, sentAtKey{}, time.Now())
+}
+
 // RoundTrip implements [http.RoundTripper].
 func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.GetBody == nil || r.Context().Value(isWriteKey{}) == nil {
@@ -69,6 +77,10 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 
 	body := r.Body
 	window := WriteWindow
+	if at, ok := r.Context().Value(sentAtKey{}).(time.Time); ok {
+		window -= time.Since(at)
+	}
+
 	for sends := 1; ; sends++ {
 		sent := time.Now()
 		res, err := d.Base.RoundTrip(d.withDeadline(r, body, window))
@@ -86,7 +98,7 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, errLate
 		}
 
-		window = max(window, 2*time.Since(sent))
+		window = max(window, WriteWindow, 2*time.Since(sent))
 		if body, err = r.GetBody(); err != nil {
 			return nil, err
 		}

@@ -195,6 +195,40 @@ func TestRejectionClearsOnlyRevokedCookie(t *testing.T) {
 	})
 }
 
+// A password change revokes the old token and sets a new cookie. The refusal of a background request with the old one
+// may arrive later, so it clears nothing at first. A browser that keeps the dead cookie loses it with its next page, or
+// with a later background request.
+func TestBackgroundRefusalLeavesCookieAtFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		h := protect(n, greet, session, revokdhttp.Optional())
+		type logoutFunc = func(context.Context, string, ...client.Option) (client.Receipt, error)
+
+		for _, logout := range []logoutFunc{n.Logout, n.LogoutEverywhere} {
+			for header, left := range map[string]string{
+				"Sec-Fetch-Mode: cors": "session", "Sec-Fetch-Mode: same-origin": "session",
+				"Sec-Fetch-Mode: no-cors": "session", "Sec-Fetch-Mode: websocket": "session",
+				"Accept: application/json, text/plain, */*": "session", "Accept: text/event-stream": "session",
+				"Sec-Fetch-Mode: navigate": "", "Accept: text/html,*/*;q=0.8": "", "Accept: */*": "",
+			} {
+				token := n.Token("ann")
+				must(logout(t.Context(), token))
+				time.Sleep(8 * time.Second) // virtual time; the logout may have taken another second
+				loggedIn(t, token).want(header+", at first", h, 401, left, header)
+
+				time.Sleep(3 * time.Second)
+				b := loggedIn(t, token)
+				b.want(header+", later", h, 401, "", header)
+				b.want(header+", as a guest", h, 200, "", header)
+			}
+		}
+
+		// No revocation has ended a token that is too old, so no new cookie is on its way.
+		tooOld := n.Token("bob", revokdtest.Claims{"iat": time.Now().Unix() - 100*24*3600})
+		loggedIn(t, tooOld).want("too old", h, 401, "", "Sec-Fetch-Mode: cors")
+	})
+}
+
 // Only the named cookie is cleared, and only if it has Path=/ and no Domain. If its name begins with __Host- or
 // __Secure-, the header that clears it has the attribute Secure, as browsers require.
 func TestOnlyNamedRootCookieIsCleared(t *testing.T) {

@@ -46,6 +46,11 @@ func tokenFrom(find func(*http.Request) string, removal string) Option {
 // token. After any other refusal the cookie stays. An expired token, for example, may still be renewed by another
 // route.
 //
+// In the first 10 s after a revocation, a background request leaves the cookie too, because its refusal could arrive
+// after the response to a password change and delete the new cookie. Such a request is known by its header
+// Sec-Fetch-Mode, or else by an Accept header that names other types than HTML. A minimum version has no time, so its
+// refusals always clear the cookie.
+//
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].
 //
@@ -92,8 +97,9 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
 			if o.clearCookieHeader != "" && raw != "" {
+				clearNow := shouldClearCookie(err) && !mayCrossNewCookie(r, c, raw)
 				ctx = (&tokenCookie{clearHeader: o.clearCookieHeader, raw: raw, verifier: v}).
-					track(ctx, w.Header(), err)
+					track(ctx, w.Header(), clearNow)
 			}
 
 			switch {

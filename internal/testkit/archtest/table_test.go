@@ -160,6 +160,7 @@ var clockReaders = map[string]string{
 	"client/revokdauth":         "exp and nbf follow the wall clock, as in other verifiers",
 	"token": "the age of a saved key set; tokens are checked at the time that the " +
 		"caller gives",
+	"client/revokdhttp":                   "the age of a revocation, which decides only whether a cookie is cleared",
 	"client/revokdjwt":                    "the default of Config.Now, as in golang-jwt",
 	"revokdtest":                          "tokens and clocks of a test follow package time, which synctest replaces",
 	"internal/front/rpc":                  "deadlines of streams",

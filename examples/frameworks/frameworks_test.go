@@ -3,8 +3,10 @@ package frameworks
 import (
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"github.com/gofiber/fiber/v2/middleware/adaptor"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/revokdtest"
 )
 
@@ -65,6 +68,31 @@ func TestFrameworks(t *testing.T) {
 			want(t, service, http.StatusOK, "GET", "/me", laptop)
 		})
 	}
+}
+
+// A *gin.Context compiles as the context of a logout, but hides the request's token. The error says what to pass.
+func TestLogoutWithGinContextNamesTheRemedy(t *testing.T) {
+	t.Parallel()
+	node := revokdtest.New(t)
+	service, err := Gin(node.Client, node.Secret)
+	if err != nil {
+		t.Fatal(err)
+	}
+	service.(*gin.Engine).POST("/gin", func(c *gin.Context) {
+		_, err := revokdauth.Logout(c)
+		for _, err := range []error{err, revokdauth.Decode(c, new(any))} {
+			if !errors.Is(err, revokdauth.ErrNoToken) || !strings.Contains(err.Error(), "c.Request.Context()") {
+				t.Errorf("Logout(c) or Decode(c) = %v, want ErrNoToken and the remedy", err)
+			}
+		}
+		if _, err := revokdauth.Logout(c.Request.Context()); err != nil {
+			t.Errorf("Logout(c.Request.Context()) = %v, want nil", err)
+		}
+	})
+
+	token := node.Token("alice")
+	want(t, service, http.StatusOK, "POST", "/gin", token)
+	want(t, service, http.StatusUnauthorized, "GET", "/me", token)
 }
 
 // A token of gin-jwt cannot be refreshed after its logout, although it has no sub, sid, jti or iat.

@@ -246,6 +246,7 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 	c.data.Store(h)
 	c.failover.notBefore = mono + min(stableSessionTime, c.failoverAge())
 	c.initialized.Store(true)
+	c.noteHeard()
 	c.stateChanged.Broadcast()
 	return nil
 }

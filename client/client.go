@@ -123,6 +123,7 @@ type Client struct {
 	policyAccepted  uint64               // highest such number whose answer was accepted
 	nodes           nodes
 	failover        failoverState
+	outage          outageState
 	logged          statusLog
 	target          string             // address that the next session must use; empty: any
 	attempt         *connAttempt       // the current connection attempt or session; nil between attempts
@@ -145,12 +146,14 @@ type Client struct {
 // for more than a second, it logs why: see [Config.Slog].
 //
 // The first checks wait for the copy. If that takes more than a moment, checks ask a node until it is done, and so they
-// do in [Filter] mode until a large filter has arrived. They wait for a busy node for up to 5 s, or in Filter mode for
-// [Config.AskTimeout]. If all nodes are lost meanwhile, checks are Unknown. [Client.Ready] waits until the replica can
-// answer by itself.
+// do in [Filter] mode until a large filter has arrived. Meanwhile a check waits for a busy node for up to 5 s, or half
+// of the time that its context has left. It is then refused, whatever [Config.OnUnknown] says. That policy applies
+// only in an outage: if all nodes refuse connections, have no quorum, or have been silent for 10 s (or MaxStaleness, if
+// that is shorter). [Client.Ready] waits until the replica can answer by itself.
 //
-// If [Config.OnUnknown] is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s.
-// The client then connects when it can. Open still fails if a node refuses the client.
+// If OnUnknown is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s. If a node
+// was merely silent, Allow has checks wait for it for another 3 s. The client then connects when it can. Open still
+// fails if a node refuses the client.
 func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -171,7 +174,8 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, errors.Join(err, c.conn.Close())
 	}
 
-	if c.initialized.Load() {
+	// A node that has not answered yet may only be busy, so tokens are not accepted unchecked either.
+	if c.initialized.Load() || cfg.OnUnknown.allow && isTimeout(c.lastError) {
 		c.beginFirstSync()
 	}
 	c.startGoroutines(ctx)
@@ -194,6 +198,7 @@ func (c *Client) startGoroutines(ctx context.Context) {
 	c.stop = stop
 	c.goroutines.Go(func() { c.conn.Watch(run) })
 	c.goroutines.Go(func() {
+		defer c.endFirstSync()
 		if !c.bootstrapLater(run) {
 			return
 		}
@@ -237,6 +242,7 @@ func newClient(cfg Config) *Client {
 		penalized: make(map[string]time.Duration),
 	}
 	c.failover = failoverState{wake: make(chan struct{}, 1), outdated: make(map[string]outdatedNode)}
+	c.outage.refused = make(map[string]bool)
 	mono := cfg.clock.Mono()
 	c.logged = statusLog{opened: mono, quietUntil: mono + startupGrace, refusals: make(map[string]refusal)}
 

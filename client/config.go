@@ -77,7 +77,7 @@ type Config struct {
 	Name string
 
 	Mode Mode
-	// AskTimeout bounds how long a check waits for nodes in Filter mode; default 500 ms.
+	// AskTimeout bounds how long a check waits for nodes in Filter mode, once the filter has arrived; default 500 ms.
 	AskTimeout time.Duration
 
 	Freshness    Freshness

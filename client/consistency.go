@@ -60,14 +60,20 @@ func After(ctx context.Context) string {
 // ignored.
 func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
 	if c.starting() {
-		v, done := c.checkDuringStart(ctx, claims, func(standIn *Client) revocation.Verdict {
-			return standIn.CheckContext(ctx, claims)
+		v, done := c.checkDuringStart(ctx, claims, func(asker *Client, askUntil time.Duration) revocation.Verdict {
+			return asker.checkContext(ctx, claims, askUntil)
 		})
 		if done {
 			return v
 		}
 	}
+	return c.checkContext(ctx, claims, 0)
+}
 
+// checkContext is CheckContext on this replica. askUntil is that of [CheckOptions].
+func (c *Client) checkContext(
+	ctx context.Context, claims *revocation.Claims, askUntil time.Duration,
+) revocation.Verdict {
 	o := CheckOptions{Freshness: c.cfg.Freshness, local: true}
 	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 && claims != nil {
 		v, held := c.checkAfter(ctx, claims, o, after)
@@ -76,6 +82,8 @@ func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) re
 		}
 		return v
 	}
+
+	o.askUntil = askUntil
 	return c.CheckFresh(claims, o)
 }
 
@@ -140,8 +148,8 @@ func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revoca
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
 	if c.starting() {
-		v, done := c.checkDuringStart(ctx, claims, func(standIn *Client) revocation.Verdict {
-			return standIn.checkNow(ctx, claims)
+		v, done := c.checkDuringStart(ctx, claims, func(asker *Client, _ time.Duration) revocation.Verdict {
+			return asker.checkNow(ctx, claims)
 		})
 		if done && v.Cause != revocation.CauseUnanswered { // otherwise the replica may still be in time
 			return v
@@ -200,7 +208,7 @@ func (c *Client) checkAtAnyAge(claims *revocation.Claims) (v revocation.Verdict,
 	defer runtime.KeepAlive(h)
 	if h.filtered != nil && c.ready.Load() &&
 		h.table.CheckWith(claims, c.now.Load(), h.filtered).Cause == revocation.CauseUnanswered {
-		return c.askNode(h, claims, false, 0, nil)
+		return c.askNode(h, claims, CheckOptions{}, 0)
 	}
 	return c.CheckFresh(claims, CheckOptions{Freshness: Any, local: true}), math.MaxInt64
 }

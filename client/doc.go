@@ -85,7 +85,7 @@
 // retried logout gets a later cutoff, unless the caller sets the time.
 //
 // During a long first sync, each token costs a call to a node every 5 s, and the nodes list the service twice. If that
-// node is healthy but too busy to answer, the token is rejected even if the client fails open.
+// node is too busy to answer within 5 s, the token is rejected even if the client fails open: see [Open].
 //
 // # What it promises
 //
@@ -144,8 +144,8 @@ package client
 // # Files
 //
 //   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
-//     contact with a node). firstsync.go has checks wait briefly after Open, and standin.go answers them during a
-//     long first sync.
+//     contact with a node). firstsync.go has checks wait after Open, standin.go answers them during a long first
+//     sync, and outage.go decides when they may fail open meanwhile.
 //   - Checks: check.go and consistency.go (consistency tokens and fresh reads). In Filter mode, filter.go asks nodes
 //     about hits, and filter_refresh.go replaces the filter.
 //   - Writes: logout.go and write.go have the calls, as do bulk.go (RevokeAll), dryrun.go and rotate.go (refresh

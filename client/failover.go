@@ -44,6 +44,9 @@ type failoverState struct {
 	keyMismatch  bool                    // all nodes that answered the last survey have another fingerprint key
 	outdated     map[string]outdatedNode // by address
 	stopPeriodic context.CancelFunc      // cancels the latest survey if it is periodic; see abandonSurvey
+	// nodeCannotAnswer says that the current node has told the last survey that it is not ready, or too stale for
+	// checks. A node that was silent has not.
+	nodeCannotAnswer bool
 }
 
 // outdatedNode is a healthy node whose voter list has a lower version than the list that this replica follows.
@@ -79,7 +82,10 @@ func (c *Client) planSurvey(mono time.Duration) {
 	s := &c.failover
 	due := mono >= s.balanceAt && c.stream != nil
 	if c.needsFailover() {
-		due = mono >= s.notBefore
+		// The first copy is stale until it ends, which says nothing about its node. It is left alone while it arrives,
+		// unless checks wait and must learn of an outage.
+		copying := c.stream != nil && !c.ready.Load() && c.core.Stats().Behind > 0 && c.firstSync.Load() == nil
+		due = mono >= s.notBefore && !copying
 		s.abandonSurvey()
 	} else {
 		s.failures = 0
@@ -108,13 +114,6 @@ func (c *Client) responsive(mono time.Duration) bool {
 		return mono-c.stream.lastHeard <= c.cfg.ProbeEvery+c.responseGrace()
 	}
 	return c.attempt != nil && mono-c.attempt.began <= c.responseGrace()
-}
-
-// inOutage reports whether the client has lost its node, or that node its quorum.
-func (c *Client) inOutage() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.stream == nil || !c.responsive(c.cfg.clock.Mono()) || c.needsFailover()
 }
 
 // mayBeBalanced reports whether a new connection to the only address may lead to another node; mu is held.
@@ -328,8 +327,9 @@ func (c *Client) failOver(reports []surveyReport, mono time.Duration) {
 	s.keyMismatch = slices.ContainsFunc(reports, foreign) &&
 		!slices.ContainsFunc(reports, func(r surveyReport) bool { return r.err == nil })
 
-		// A healthy node is left only if its voter list is outdated.
+	// A healthy node is left only if its voter list is outdated.
 	here := c.currentReport(reports)
+	s.nodeCannotAnswer = c.stream != nil && here.addr != "" && here.age > c.cfg.MaxStaleness && !isTimeout(here.err)
 	peer, outdated := c.outdatedPeer()
 	s.noBetterNode = false
 	outdated = outdated && c.healthy(here)

@@ -125,6 +125,7 @@ type filterQuery struct {
 	missing     []revocation.Fingerprint          // the fingerprints that still need a lookup
 	quorum, all time.Duration                     // the earliest answer.quorum and answer.all in known
 	after       []string                          // consistency tokens that the answering node must satisfy
+	askUntil    time.Duration                     // that of CheckOptions
 }
 
 // Held implements [revocation.Rest] from the cached answers. It adds a fingerprint without one to q.missing.
@@ -159,16 +160,16 @@ func (q *filterQuery) addAnswer(f revocation.Fingerprint, a answer) {
 // askNode completes a check that hit the filter, from cached answers or by asking a node. asOf is the time, on
 // Client.elapsed, as of which the answering nodes had caught up.
 func (c *Client) askNode(
-	h *replicaData, claims *revocation.Claims, all bool, limit time.Duration, after *[]string,
+	h *replicaData, claims *revocation.Claims, o CheckOptions, limit time.Duration,
 ) (v revocation.Verdict, asOf time.Duration) {
 	c.filterHits.Add(1)
 	q := &filterQuery{
 		filtered: h.filtered, notBefore: c.elapsed.Mono() - min(answerTTL, limit/2),
 		known:  make(map[revocation.Fingerprint]answer),
-		quorum: math.MaxInt64, all: math.MaxInt64,
+		quorum: math.MaxInt64, all: math.MaxInt64, askUntil: o.askUntil,
 	}
-	if after != nil { // cached answers may predate the writes that the consistency tokens name
-		q.after, q.notBefore = *after, math.MaxInt64
+	if o.after != nil { // cached answers may predate the writes that the consistency tokens name
+		q.after, q.notBefore = *o.after, math.MaxInt64
 	}
 
 	rounds := maxLookupRounds
@@ -193,7 +194,7 @@ func (c *Client) askNode(
 		}
 	}
 
-	if all {
+	if o.Freshness == All {
 		return v, q.all
 	}
 	return v, q.quorum
@@ -206,13 +207,13 @@ func (c *Client) lookUpMissing(q *filterQuery) bool {
 	resume := time.Duration(c.noLookupBefore.Load())
 	paused := c.cfg.clock.Mono() < resume
 	if q.filtered.isOutline() {
-		paused = resume != 0 && c.inOutage()
+		paused = resume != 0 && c.isCutOff()
 	}
 	if paused {
 		return false
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.AskTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), max(c.cfg.AskTimeout, q.askUntil-c.cfg.clock.Mono()))
 	defer cancel()
 
 	// A lookup with consistency tokens is neither shared nor cached.

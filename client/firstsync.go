@@ -9,34 +9,47 @@ import (
 )
 
 const (
-	// firstSyncWait is how long after Open checks wait in an outage. All checks share this time, so only the first of
-	// them are held up. Otherwise the replica or its stand-in can usually answer within milliseconds.
+	// firstSyncWait is how long after Open checks wait even in an outage. All checks share this time, so only the first
+	// of them are held up. Otherwise the replica or its stand-in can usually answer within milliseconds.
 	firstSyncWait = time.Second
-	// busyNodeWait is how long a check waits during the start while a node is healthy, but slow. Many replicas that
+	// busyNodeWait is how long a check waits during the start while there is no outage. Many replicas that
 	// start together can saturate their machines.
 	busyNodeWait = 5 * time.Second
 )
 
-// beginFirstSync makes checks wait until endFirstSync. It is only for a client whose Open has reached a node. A client
-// that has started without a node is serving requests by the time it finds one, and must not stall them.
+// beginFirstSync makes checks wait until endFirstSync. It is called once at most: after an outage the service is
+// serving requests by the time the client finds a node, and must not stall them.
 func (c *Client) beginFirstSync() {
 	c.firstSync.Store(new(make(chan struct{})))
-	time.AfterFunc(c.cfg.firstSyncWait, c.expireFirstSync)
+	c.expireFirstSync(c.cfg.firstSyncWait)
 }
 
-// expireFirstSync lets checks go on, unless the replica is still being copied from a healthy node. They would be
-// accepted by a service that fails open, which is for outages only.
-func (c *Client) expireFirstSync() {
-	c.mu.Lock()
-	copying := c.attempt != nil && !c.ready.Load() && !c.failover.noBetterNode
-	c.mu.Unlock()
+// expireFirstSync lets checks go on after the time left, once the replica is ready or there is an outage. Before that
+// they would be accepted unchecked by a service that fails open.
+func (c *Client) expireFirstSync(left time.Duration) {
+	time.AfterFunc(tickInterval, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
 
-	if copying && c.firstSync.Load() != nil {
-		time.AfterFunc(tickInterval, c.expireFirstSync)
-		return
-	}
-	c.endFirstSync()
+		left -= tickInterval
+		if c.ownNodeIsReplaying() {
+			left = c.cfg.firstSyncWait
+		}
+		if !c.initialized.Load() { // tick does not run yet
+			c.outage.silence += tickInterval
+		}
+
+		if left <= 0 && (c.ready.Load() || c.inOutage()) {
+			c.endFirstSync()
+		} else if c.firstSync.Load() != nil {
+			c.expireFirstSync(left)
+		}
+	})
 }
+
+// ownNodeIsReplaying reports whether an embedded node is still reading its journal. It refuses sessions meanwhile, but
+// that is part of the service's start, and no outage.
+func (c *Client) ownNodeIsReplaying() bool { return c.hooks.Replayed != nil && !c.hooks.Replayed() }
 
 // endFirstSync lets checks go on: the replica or its stand-in can answer, or there is an outage.
 func (c *Client) endFirstSync() {
@@ -47,7 +60,16 @@ func (c *Client) endFirstSync() {
 
 // starting reports whether a check must call checkDuringStart. The order of the loads matters, because the stand-in is
 // set before the wait ends.
-func (c *Client) starting() bool { return c.firstSync.Load() != nil || c.standIn.Load() != nil }
+func (c *Client) starting() bool { return c.firstSync.Load() != nil || c.asker() != nil }
+
+// asker returns the client that looks each token up on a node during the start: the stand-in, or c itself while it has
+// only the outline of a filter. It returns nil if there is none.
+func (c *Client) asker() *Client {
+	if p := c.data.Load().filtered; p != nil && p.isOutline() {
+		return c
+	}
+	return c.standIn.Load()
+}
 
 // complete reports whether the client has what its mode holds: all records, or the filter.
 func (c *Client) complete() bool {
@@ -55,17 +77,21 @@ func (c *Client) complete() bool {
 	return c.ready.Load() && c.standIn.Load() == nil && (p == nil || !p.isOutline() || c.isStandIn)
 }
 
-// checkDuringStart waits for the replica or its stand-in, and calls check on the latter. If done is false, the replica
-// must answer: because it can by now, or because there is an outage, in which it knows at least some revocations.
+// checkDuringStart waits for the replica or an asker, and calls check on the latter, whose lookups may last until
+// askUntil. If done is false, the replica must answer: because it can by now, or because there is an outage, in which
+// it knows at least some revocations.
 func (c *Client) checkDuringStart(
-	ctx context.Context, claims *revocation.Claims, check func(standIn *Client) revocation.Verdict,
+	ctx context.Context, claims *revocation.Claims,
+	check func(asker *Client, askUntil time.Duration) revocation.Verdict,
 ) (v revocation.Verdict, done bool) {
 	if claims == nil {
 		return v, false
 	}
 	c.reports.sampler.Offer(claims)
 
-	ctx, cancel := clock.Within(ctx, max(busyNodeWait, c.cfg.firstSyncWait))
+	limit := max(busyNodeWait, c.cfg.firstSyncWait)
+	askUntil := c.cfg.clock.Mono() + c.timeShare(ctx, limit, 2)
+	ctx, cancel := clock.Within(ctx, limit)
 	defer cancel()
 	if ended := c.firstSync.Load(); ended != nil {
 		select {
@@ -75,18 +101,18 @@ func (c *Client) checkDuringStart(
 		}
 	}
 
-	// The stand-in reports an outage as CauseNotReady. So CauseUnanswered means that its node is only slow.
-	for standIn := c.standIn.Load(); standIn != nil; standIn = c.standIn.Load() {
-		v = check(standIn)
+	// The asker reports an outage as CauseNotReady. So CauseUnanswered means that its node is only slow.
+	for asker := c.asker(); asker != nil; asker = c.asker() {
+		v = check(asker, askUntil)
 		if v.Cause != revocation.CauseUnanswered {
-			retired := c.standIn.Load() == nil
+			retired := c.asker() == nil
 			return v, v.Status != revocation.Unknown || !staleOrNotReady(v) && !retired
 		}
 
 		select {
 		case <-time.After(tickInterval):
 		case <-ctx.Done():
-			return v, true
+			return v, c.asker() != nil
 		}
 	}
 	return v, false

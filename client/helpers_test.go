@@ -354,7 +354,11 @@ var threeNodes = []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}
 type network struct {
 	to           string   // the address of the real node
 	frozen, down sync.Map // sets of addresses
+	pausedUntil  atomic.Pointer[time.Time]
 }
+
+// pause holds back what the node sends for a while, as if its process were stopped.
+func (n *network) pause(d time.Duration) { n.pausedUntil.Store(new(time.Now().Add(d))) }
 
 func (n *network) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if _, down := n.down.Load(addr); down {
@@ -377,6 +381,9 @@ type faultyConn struct {
 func (l faultyConn) Read(b []byte) (int, error) {
 	for {
 		n, err := l.Conn.Read(b)
+		if until := l.network.pausedUntil.Load(); until != nil && err == nil {
+			time.Sleep(time.Until(*until))
+		}
 		if _, frozen := l.network.frozen.Load(l.addr); !frozen || err != nil {
 			return n, err
 		}

@@ -309,6 +309,12 @@ var (
 	errSilent    = errors.New("no answer")
 )
 
+// isTimeout reports whether a call has failed because a node was silent, and so may only be busy.
+func isTimeout(err error) bool {
+	return errors.Is(err, errSilent) || errors.Is(err, context.DeadlineExceeded) ||
+		connect.CodeOf(err) == connect.CodeDeadlineExceeded
+}
+
 // signal does a non-blocking send on a wake-up channel with a buffer of one.
 func signal(wake chan<- struct{}) {
 	select {

@@ -1,16 +1,17 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/internal/shared/version"
 	"github.com/revokd/revokd/internal/shared/view"
@@ -49,34 +50,31 @@ type connAttempt struct {
 	addr   string
 	chosen bool          // the client picked this node with switchTo, rather than as the next in the list
 	opened bool          // the node accepted the session
+	served bool          // and it has sent a valid message
 	began  time.Duration // on the monotonic clock
 	cancel context.CancelFunc
+
+	reading atomic.Bool // a part of the next message has arrived since the last tick
 }
 
 // follow replicates from one node at a time, and reconnects to the next when a session ends, until ctx ends.
 func (c *Client) follow(ctx context.Context) {
-	defer c.endFirstSync()
 	untried := c.rankedAddresses()
-	var answered string // the node that has answered Open, which is the first one tried
 	for attempt := 0; ; attempt++ {
 		sessionCtx, cancel := context.WithCancel(ctx)
 		v := &connAttempt{cancel: cancel}
 		untried = c.beginAttempt(v, untried)
 		err := errNoAddress
 		if v.addr != "" {
-			err = c.session(sessionCtx, v.addr)
-		}
-
-		// Stop holding checks up if that node has not even accepted a session. A node that is still starting accepts a
-		// session and ends it, and is worth another try.
-		answered = cmp.Or(answered, v.addr)
-		if v.addr == answered && !v.opened {
-			c.endFirstSync()
+			err = c.session(sessionCtx, v)
 		}
 
 		took := c.cfg.clock.Mono() - v.began
 		lasted := took > stableSessionTime
 		if sessionCtx.Err() == nil && v.addr != "" && !lasted {
+			if !v.served {
+				c.noteRefusal(v.addr)
+			}
 			err = c.explainFailure(sessionCtx, v.addr, err)
 		}
 		cancel()
@@ -84,7 +82,7 @@ func (c *Client) follow(ctx context.Context) {
 			return
 		}
 
-		if lasted || v.opened && took > shedSessionTime {
+		if lasted || v.opened && took > shedSessionTime || c.ownNodeIsReplaying() {
 			attempt = 0
 		}
 		if len(c.lastAddresses()) == 1 { // an HTTP/2 connection would lead to the same node behind a load balancer
@@ -177,17 +175,19 @@ func (c *Client) sleepBackoff(ctx context.Context, attempt int) bool {
 }
 
 // session follows one node until the session or ctx ends.
-func (c *Client) session(ctx context.Context, addr string) error {
+func (c *Client) session(ctx context.Context, v *connAttempt) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
+	addr := v.addr
+	watched := &http.Client{Transport: transport.NoteReads{Base: c.http.Transport, Read: &v.reading}}
 	dial := exchange.Dial
 	if c.cfg.Mode == Filter { // checks wait for lookups, which must find a connection that is already open
 		dial = exchange.DialGRPC
 	}
 	dialTimer := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
 	request := c.nextPolicyRequest()
-	ex, first, err := dial(ctx, c.http, c.url(addr), http.Header{
+	ex, first, err := dial(ctx, watched, c.url(addr), http.Header{
 		headerClient: {c.cfg.Name}, headerFinds: {"2"}, headerVersion: {version.Module()},
 	})
 	switch { // refresh the policy before the session makes the replica fresh: it may have changed
@@ -278,7 +278,14 @@ func (c *Client) receive(s *stream, message []byte) error {
 		c.clearRefusals(c.node)
 	}
 	c.bytesIn += uint64(len(message))
-	return c.step(replication.Received{Peer: s.id, Message: message})
+
+	err := c.step(replication.Received{Peer: s.id, Message: message})
+	if err == nil {
+		c.attempt.served = true
+		c.attempt.reading.Store(false)
+		c.noteHeard()
+	}
+	return err
 }
 
 // clockNow returns the current times in the form that the state machine takes.

@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
 )
 
@@ -79,8 +81,13 @@ func (c *Client) handOver(standIn *Client) bool {
 // takeOver waits until the replica can answer in place of the stand-in, and then sends the checks to it.
 func (c *Client) takeOver(ctx context.Context, standIn *Client) {
 	// The copy lacks what was written while it was made, which the stand-in has already shown to checks. In an outage
-	// there is nothing to wait for.
-	_ = c.wait(ctx, func() bool { return c.ready.Load() && (!c.needsFailover() || standIn.needsFailover()) })
+	// there is nothing to wait for. A slow replica may never be fresh, so it is enough to have what its node had.
+	_ = c.wait(ctx, c.ready.Load)
+	copied := c.elapsed.Mono()
+	_ = c.wait(ctx, func() bool {
+		return !c.needsFailover() || c.inOutage() ||
+			slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool { return p.View >= copied })
+	})
 	if !standIn.needsFailover() {
 		read, cancel := clock.Within(ctx, readTimeout)
 		c.freshRead(read)

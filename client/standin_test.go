@@ -37,6 +37,11 @@ type heldStart struct {
 	noOutline  atomic.Bool  // requests for an outline fail
 	noLookups  atomic.Bool  // lookups fail, except the probes by which the client sees that the node is healthy
 	allLookups atomic.Int64
+
+	beforeSession func()        // if set, runs before each attempt to begin a session
+	lookupDelay   time.Duration // added to each lookup, except the probes
+	conns         sync.Map      // the set of all *heldConn
+	lastDialed    atomic.Pointer[string]
 }
 
 func newHeldStart(t *testing.T) *heldStart {
@@ -49,7 +54,10 @@ func newHeldStart(t *testing.T) *heldStart {
 // open opens the client, which fails open, so that a wrong verdict accepts a revoked token.
 func (h *heldStart) open(t *testing.T, cfg Config) {
 	t.Helper()
-	cfg.Addrs, cfg.Dial, cfg.OnUnknown = threeNodes[:1], h.dial, Allow()
+	cfg.Dial, cfg.OnUnknown = h.dial, Allow()
+	if cfg.Addrs == nil {
+		cfg.Addrs = threeNodes[:1]
+	}
 	cfg.Store.Heap, cfg.Store.Shards = true, 1
 	if cfg.firstSyncWait == 0 { // the speed of the machine must not matter
 		cfg.firstSyncWait, cfg.AskTimeout = time.Minute, time.Minute
@@ -83,7 +91,18 @@ func (h *heldStart) dial(ctx context.Context, network, addr string) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	return &heldConn{Conn: conn, released: h.released, closed: make(chan struct{})}, nil
+
+	held := &heldConn{Conn: conn, released: h.released, closed: make(chan struct{})}
+	h.conns.Store(held, true)
+	h.lastDialed.Store(&addr)
+	return held, nil
+}
+
+// closeConns ends all connections, as the death of the node does.
+func (h *heldStart) closeConns() {
+	for conn := range h.conns.Range {
+		_ = conn.(*heldConn).Close()
+	}
 }
 
 // heldConn passes only the first kilobytes of the stream of a Full replica, until it is released.
@@ -131,6 +150,14 @@ func (c heldCalls) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, errors.New("the call is blocked")
 	case lookup:
 		c.h.allLookups.Add(1)
+		if c.h.lookupDelay > 0 && !isProbe(r) {
+			select {
+			case <-time.After(c.h.lookupDelay):
+			case <-r.Context().Done():
+			}
+		}
+	case c.h.beforeSession != nil && r.Header.Get(headerClient) != "":
+		c.h.beforeSession()
 	case brief && c.h.oldNode:
 		r = r.Clone(r.Context())
 		r.URL.RawQuery = ""

@@ -27,8 +27,9 @@ const (
 func (c *Client) tick(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
-	var busyUntil, nextSample time.Duration
-	nextSweep := c.cfg.clock.Mono() + sweepInterval
+	var busyUntil, nextSample, pause time.Duration
+	lastTick := c.cfg.clock.Mono()
+	nextSweep := lastTick + sweepInterval
 	for {
 		select {
 		case <-ctx.Done():
@@ -43,12 +44,9 @@ func (c *Client) tick(ctx context.Context) {
 		c.adoptRing()
 		mono := c.advanceTime()
 
-		if s := c.stream; s != nil && mono-s.lastHeard > idleTimeout {
-			s.cancel()
-		}
-		if c.silentAtOnlyAddress(mono) {
-			c.attempt.cancel()
-		}
+		c.outage.silence += min(mono-lastTick, pause)
+		lastTick = mono
+		c.endSilentSession(mono)
 
 		c.planSurvey(mono)
 		if mono >= nextSample {
@@ -59,7 +57,8 @@ func (c *Client) tick(ctx context.Context) {
 			nextSample = mono + sampleInterval
 			signal(c.reports.wake)
 		}
-		t.Reset(c.planTick(mono))
+		pause = c.planTick(mono)
+		t.Reset(pause)
 		c.mu.Unlock()
 
 		c.logStatus()
@@ -67,6 +66,26 @@ func (c *Client) tick(ctx context.Context) {
 			nextSweep = mono + sweepInterval
 			c.data.Load().table.Sweep(c.now.Load())
 		}
+	}
+}
+
+// endSilentSession ends the session, or the attempt to begin one, if its node has been silent for too long; mu is held.
+func (c *Client) endSilentSession(mono time.Duration) {
+	if s := c.stream; s != nil {
+		// A start is when links and processors are saturated. One message of the copy can then take longer than
+		// idleTimeout to arrive, and so can the next turn of this process.
+		loading := c.isStandIn || !c.complete()
+		if c.attempt.reading.Swap(false) && loading {
+			s.lastHeard = mono
+			c.noteHeard()
+		}
+		if mono-s.lastHeard > idleTimeout && (!loading || c.outage.silence > idleTimeout) {
+			s.cancel()
+		}
+	}
+
+	if c.silentAtOnlyAddress(mono) {
+		c.attempt.cancel()
 	}
 }
 

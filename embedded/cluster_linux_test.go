@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
@@ -205,5 +206,35 @@ func TestFirstCheckInACluster(t *testing.T) {
 		for _, m := range all {
 			m.start(t)
 		}
+	}
+}
+
+// An instance that fails open waits for the others at its start too. They may have a logout that it has missed. If
+// they do not come, it accepts tokens.
+func TestFailOpenInstanceWaitsForTheOthers(t *testing.T) {
+	all := threeMembers(t, io.Discard)
+	logOutAtEach(t, all, "at first")
+	_ = all[0].Close()
+	missed := logOutAtEach(t, all[1:], "without the first instance")
+	for _, m := range all[1:] {
+		_ = m.Close()
+	}
+
+	all[0].cfg.OnUnknown = client.Allow()
+	all[0].start(t)
+	if err := all[0].verify(sign("alice")); err != nil {
+		t.Errorf("Verify without the other instances = %v, want nil", err)
+	}
+	_ = all[0].Close()
+
+	all[0].start(t)
+	verified := make(chan error)
+	go func() { verified <- all[0].verify(missed) }()
+	time.Sleep(1500 * time.Millisecond) // the others start later
+	for _, m := range all[1:] {
+		m.start(t)
+	}
+	if err := <-verified; err == nil {
+		t.Error("Verify of a token that the others have revoked = nil, want an error")
 	}
 }

@@ -128,17 +128,8 @@ func (c *Config) clientConfig() client.Config {
 	return client.Config{OnUnknown: c.OnUnknown, MaxStaleness: maxStaleness, Logger: c.logger()}
 }
 
-// clusterFormationWait is the period after Start during which checks block until the cluster has formed.
+// clusterFormationWait is how long checks wait for the cluster to form, once the node has read its journal.
 const clusterFormationWait = 5 * time.Second
-
-// clientHooks returns the client settings that client.Config does not export.
-func (c *Config) clientHooks() clientapi.Hooks {
-	h := clientapi.Hooks{Reword: withFieldNames}
-	if c.OnUnknown == (client.Policy{}) { // wait only under the default policy, which would deny the request
-		h.FirstSyncWait = clusterFormationWait
-	}
-	return h
-}
 
 // clientAddrs returns the API addresses that the client connects to. The first is own, the address of this node. The
 // hosts of Join follow, with the same port; the client uses them while this node is catching up or has failed.

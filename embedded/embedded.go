@@ -59,8 +59,9 @@ type Node struct {
 }
 
 // Start starts a node and its client. It returns before the instances have formed a cluster; [Node.Ready] waits for
-// that. During the first 5 s (1 s if Config.OnUnknown is set), checks block until the cluster has formed. After that
-// they answer Unknown until it has. ctx limits only the start, not the life of the node.
+// that. While the node reads its journal, and for 5 s after that, a check waits up to 5 s for the cluster and is then
+// refused, whatever Config.OnUnknown says. Later checks answer Unknown until the cluster has formed. ctx limits only
+// the start, not the life of the node.
 //
 // Errors match [client.ErrConfig], [client.ErrUnavailable] if another process has the port or the data, or the error of
 // ctx. They name the field of cfg that is at fault, and so do those of the Node's methods.
@@ -98,7 +99,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	select {
 	case addr := <-listening:
 		clientCfg.Addrs = cfg.clientAddrs(addr)
-		n.Client, err = client.Open(clientapi.WithHooks(startCtx, cfg.clientHooks()), clientCfg)
+		hooks := clientapi.Hooks{Reword: withFieldNames, FirstSyncWait: clusterFormationWait, Replayed: n.api.Replayed}
+		n.Client, err = client.Open(clientapi.WithHooks(startCtx, hooks), clientCfg)
 	case <-startCtx.Done():
 		err = startCtx.Err()
 	}

@@ -109,6 +109,8 @@ type Edge struct {
 	Recent  meter.Collector // the metrics from which Admin samples its history of recent load
 	Scraped meter.Collector // all metrics that /metrics serves
 
+	Replayed func() bool // reports whether the node has read its journal
+
 	checker   *service.Checker
 	writer    *service.Writer
 	providers *provider.Front
@@ -132,7 +134,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	}
 
 	cfg.Rates.Apply(cfg.Node)
-	e := &Edge{lagging: cfg.Node.Lagging}
+	e := &Edge{Replayed: cfg.Node.Replayed, lagging: cfg.Node.Lagging}
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
 	rules.AppActions = cfg.AppActions
 	rules.Trusted = cfg.Trusted

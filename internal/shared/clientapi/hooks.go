@@ -17,6 +17,8 @@ type Hooks struct {
 	Opened    func(client any)                          // gets the *client.Client that Open returns; may be nil
 
 	FirstSyncWait time.Duration // how long checks wait for the replica's first sync, if longer than the default
+	// Replayed, unless nil, reports whether the node in this process has read its journal. FirstSyncWait begins then.
+	Replayed func() bool
 	// NoStandIn keeps the client from forwarding checks to a node while its replica is still loading. It is for
 	// programs that wait for the first sync anyway.
 	NoStandIn bool

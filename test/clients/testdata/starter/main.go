@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/client"
@@ -31,6 +32,7 @@ type outcome struct {
 	First, Ready              time.Duration // from the call of Open
 	Bytes                     uint64
 	Records                   int
+	Dials, Sessions           int
 	Errors                    []string
 }
 
@@ -42,10 +44,13 @@ func (c slowConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func dialSlowly(ctx context.Context, network, addr string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-	if err != nil {
-		return nil, err
+var dials atomic.Int64
+
+func dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	dials.Add(1)
+	conn, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, network, addr)
+	if err != nil || *rate == 0 {
+		return conn, err
 	}
 	return slowConn{conn}, nil
 }
@@ -66,12 +71,9 @@ func main() {
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
-	cfg := client.Config{Addrs: flag.Args(), OnUnknown: client.Allow()}
+	cfg := client.Config{Addrs: flag.Args(), OnUnknown: client.Allow(), Dial: dial}
 	if *filter {
 		cfg.Mode = client.Filter
-	}
-	if *rate > 0 {
-		cfg.Dial = dialSlowly
 	}
 
 	began := time.Now()
@@ -97,6 +99,7 @@ func main() {
 
 	status := c.Status()
 	o.Ready, o.Bytes, o.Records = time.Since(began), status.BytesIn, status.Records
+	o.Dials, o.Sessions = int(dials.Load()), int(status.Sessions)
 	if err := json.NewEncoder(os.Stdout).Encode(o); err != nil {
 		log.Fatal(err)
 	}

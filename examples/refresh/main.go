@@ -51,6 +51,21 @@ func (s *site) refresh(w http.ResponseWriter, r *http.Request) error {
 	return s.issue(w, user, rotated.Next.SID, rotated.Next.Gen, rotated.Next.AuthTime)
 }
 
+// logout takes the refresh token, because the access token of an idle tab has expired.
+func (s *site) logout(w http.ResponseWriter, r *http.Request) error {
+	raw, _, err := s.verified(r, "refresh")
+	if err != nil {
+		return err
+	}
+	if _, err := s.revoked.Logout(r.Context(), raw); err != nil { // all tokens with its sid
+		return err
+	}
+	for name := range lifetimes {
+		http.SetCookie(w, &http.Cookie{Name: name, Path: "/", MaxAge: -1})
+	}
+	return nil
+}
+
 func (s *site) login(w http.ResponseWriter, r *http.Request) error {
 	want, known := passwords[r.PostFormValue("user")]
 	if !known || subtle.ConstantTimeCompare([]byte(want), []byte(r.PostFormValue("password"))) != 1 {
@@ -126,6 +141,16 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+func (s *site) routes() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(page) })
+	mux.Handle("POST /login", handler(s.login))
+	mux.Handle("POST /refresh", handler(s.refresh))
+	mux.Handle("POST /logout", handler(s.logout))
+	mux.Handle("GET /me", handler(s.me))
+	return mux
+}
+
 func run(addr string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // for the start
 	defer cancel()
@@ -137,19 +162,14 @@ func run(addr string) error {
 	if err := revoked.Ready(ctx); err != nil {
 		return err
 	}
-	key := cmp.Or(os.Getenv("JWT_SECRET"), rand.Text()+rand.Text()) // for a logout by token, the node needs it too
+	key := cmp.Or(os.Getenv("JWT_SECRET"), rand.Text()+rand.Text()) // for the logout, the node needs it too
 	s := &site{revoked: revoked, key: []byte(key)}
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(page) })
-	mux.Handle("POST /login", handler(s.login))
-	mux.Handle("POST /refresh", handler(s.refresh))
-	mux.Handle("GET /me", handler(s.me))
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
 		return err
 	}
 	log.Print("http://", listener.Addr(), " (alice, wonderland)")
-	return (&http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}).Serve(listener)
+	return (&http.Server{Handler: s.routes(), ReadHeaderTimeout: 5 * time.Second}).Serve(listener)
 }
 
 func main() {

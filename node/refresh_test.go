@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ type rotationCluster struct {
 	clock   *clocktest.Fake
 	muteC   atomic.Bool  // if set, c's messages are dropped as soon as c has stored a rotation
 	lastJTI atomic.Int64 // the number in the jti of the last token issued
+
+	lifetime, grace time.Duration // of its tokens and rotations; by default an hour and 30 s
 }
 
 // lossyStream is one of c's streams. It drops what c sends if rotationCluster.muteC says so.
@@ -125,7 +128,7 @@ func (m *rotationCluster) heal(links ...string) {
 func (m *rotationCluster) issue(claims string) string {
 	now := m.clock.Now().Unix()
 	return fmt.Sprintf(`{"iss":"i","sub":"alice","jti":"j%d","iat":%d,"exp":%d%s}`,
-		m.lastJTI.Add(1), now, now+3600, claims)
+		m.lastJTI.Add(1), now, now+int64(cmp.Or(m.lifetime, time.Hour)/time.Second), claims)
 }
 
 // login returns the payload of the first refresh token of a session.
@@ -160,6 +163,7 @@ func renewalOf(t testing.TB, n *Node, payload string) Renewal {
 func (m *rotationCluster) tryRotate(ctx context.Context, name, payload string) (Rotation, Receipt, error) {
 	n := m.nodes[name]
 	r := renewalOf(m.t, n, payload)
+	r.Grace = cmp.Or(m.grace, r.Grace)
 	results, receipt, err := n.Rotate(ctx, []Renewal{r}, nil)
 	if err != nil {
 		return Rotation{}, receipt, err
@@ -547,6 +551,45 @@ func TestMarksSurviveKeyRotation(t *testing.T) {
 			stop()
 
 			then(m, r0, r1)
+		})
+	}
+}
+
+// The grace period may be as long as a token lives. A repeat on the token's last day then gives a successor that
+// outlives the first one by almost a lifetime, and the mark must still detect its reuse. With a year the mark is cut to
+// the ceiling of 400 days, and with two years that ceiling does not apply.
+func TestGraceAsLongAsTheTokenLives(t *testing.T) {
+	t.Parallel()
+	const day = 24 * 60 * 60
+	for _, days := range []int{30, 90, 365, 730} {
+		t.Run(fmt.Sprint(days, " days"), func(t *testing.T) {
+			t.Parallel()
+			lifetime := time.Duration(days*day) * time.Second
+			m := newRotationCluster(t, func(c *Config) { c.Policy.Default.MaxTokenLifetime = lifetime })
+			m.lifetime, m.grace = lifetime, lifetime
+			r0 := m.login("s")
+			r1, first := m.rotate("a", r0, TurnRotated)
+
+			// The mark stays under the former fingerprint key.
+			key := revocation.Key{9}
+			stop := m.runClock()
+			for _, c := range []KeyChange{{Add: key}, {Use: key.ID()}} {
+				if err := m.node("a").ChangeKeys(t.Context(), c, time.Minute); err != nil {
+					t.Fatalf("ChangeKeys: %v", err)
+				}
+			}
+			stop()
+
+			m.advanceTo((days - 1) * day)
+			late, next := m.rotate("c", r0, TurnRepeated)
+			if next != first {
+				t.Errorf("Next of the repeat = %+v, want %+v as at first", next, first)
+			}
+			r2, _ := m.rotate("b", r1, TurnRotated)
+			m.rotate("a", r2, TurnRotated)
+
+			m.advanceTo((2*days-1)*day - 60)
+			m.rotate("c", late, TurnReused)
 		})
 	}
 }

@@ -121,15 +121,21 @@ func TestRotateTellsBadTokensFromReuse(t *testing.T) {
 }
 
 // A wrong option is the caller's fault, and must not look like an invalid token.
-func TestRotateRejectsZeroGrace(t *testing.T) {
+func TestRotateRejectsGraceOutOfRange(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		s := newServer(t, anyPort)
 		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
 		valid := signToken(t, issuerSecret, nil)
 
-		if _, err := c.Rotate(ctx, valid, Grace(0)); !errors.Is(err, ErrConfig) || errors.Is(err, ErrInvalid) {
-			t.Errorf("Rotate with Grace(0) = %v, want ErrConfig and not ErrInvalid", err)
+		const longest = 400 * 24 * time.Hour
+		for _, d := range []time.Duration{0, longest + time.Second} {
+			if _, err := c.Rotate(ctx, valid, Grace(d)); !errors.Is(err, ErrConfig) || errors.Is(err, ErrInvalid) {
+				t.Errorf("Rotate with Grace(%s) = %v, want ErrConfig and not ErrInvalid", d, err)
+			}
+		}
+		if r, err := c.Rotate(ctx, valid, Grace(longest)); err != nil || r.Outcome != "rotated" {
+			t.Errorf("Rotate with Grace(%s) = %+v, %v, want rotated: a refusal spends nothing", longest, r, err)
 		}
 	})
 }

@@ -19,11 +19,11 @@ import (
 const (
 	MinGrace     = time.Second
 	DefaultGrace = 30 * time.Second
-	MaxGrace     = 5 * time.Minute
+	MaxGrace     = revocation.MaxCeiling // the mark of a spent token is normally kept no longer
 )
 
 // ErrGraceOutOfRange refuses a grace period outside of the limits.
-var ErrGraceOutOfRange = refusal.Bad("grace", "out_of_range", "duration", "1 s to 5 min")
+var ErrGraceOutOfRange = refusal.Bad("grace", "out_of_range", "duration", "1 s to 400 days")
 
 // Renewal asks for the successor of a refresh token.
 type Renewal struct {

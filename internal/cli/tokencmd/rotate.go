@@ -18,7 +18,8 @@ func rotateCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "rotate [TOKEN]",
 		Short: "Spend a refresh token, and get the claims of the next one",
 		Long: `Spend a refresh token, and print the claims that go into the next one: sid, gen and auth_time. Within
---grace the same token gets the same answer again. A token that comes back later revokes its session.
+--grace the same token gets the same answer again. A token that comes back later, or after the next one
+was spent, revokes its session.
 
 The exit code is 0 if new tokens may be issued, 3 if the token is revoked or was reused, and 4 if the
 node cannot check it. It is 1 if the token has expired or does not verify, or if there was no
@@ -61,7 +62,7 @@ answer.`,
 	}
 
 	subject.addTokenFlags(cmd)
-	cmd.Flags().Var(&grace, "grace", "how long a spent token gets the same answer again: 1s to 5m (default 30s)")
+	cmd.Flags().Var(&grace, "grace", "how long a spent token gets the same answer again: 1s to 400d (default 30s)")
 	c.AddClientFlags(cmd)
 	return cmd
 }

@@ -564,13 +564,16 @@ func TestRotateRevokesTokenReusedAfterGrace(t *testing.T) {
 		command, want string
 	}{
 		// Invalid arguments do not use the token up. GRACE is the grace period in whole seconds.
-		{command: "R0 GRACE 0", want: "1 s to 5 min"},
-		{command: "R0 GRACE 1.5", want: "1 s to 5 min"},
+		{command: "R0 GRACE 0", want: "1 s to 400 days"},
+		{command: "R0 GRACE 1.5", want: "1 s to 400 days"},
+		{command: "R0 GRACE 34560001", want: "1 s to 400 days"},
+		{command: "R0 GRACE 18446744104", want: "1 s to 400 days"}, // in nanoseconds, this would wrap around to 30 s
 		{command: "R0 GRACE", want: "syntax error"},
 		{command: "a.b.c", want: `"outcome" "invalid"`},
 		// The first use succeeds, and so does a repetition within a grace period of 60 s.
 		{command: "R0", want: `"outcome" "rotated" ` + next},
 		{advance: time.Minute, command: "R0 grace 60", want: `"outcome" "repeated" ` + next},
+		{command: "R0 GRACE 34560000", want: `"outcome" "repeated" ` + next},
 		// The default grace period is shorter and has passed, so this is a reuse. The token then stays revoked until it
 		// expires.
 		{command: "R0", want: `"outcome" "reused" "reason" "token-reused" "sid" "" "gen" 0`},

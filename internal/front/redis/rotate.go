@@ -22,7 +22,7 @@ func (c *conn) rotateCommand(args [][]byte) {
 			c.fail(errSyntax + ": want " + c.command.syntax)
 			return
 		}
-		seconds, err := strconv.ParseUint(string(args[3]), 10, 16)
+		seconds, err := strconv.ParseUint(string(args[3]), 10, 32)
 		asked.Grace = time.Duration(seconds) * time.Second
 		if err != nil {
 			asked.Grace = 0 // the service refuses 0 with an error that states the limits

@@ -583,6 +583,20 @@ func TestWritesFailWhileReplicaLags(t *testing.T) {
 	}
 }
 
+// A sidecar passes on a grace period of many days.
+func TestRotateKeepsLongGrace(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	refresh := `{"token":"` + s.Mint(devissuer.Params{Sub: "canary-bob", Sid: "s1", TTL: time.Hour}) +
+		`","grace":"2592000s"}`
+	for _, want := range []string{"ROTATION_ROTATED", "ROTATION_REPEATED"} {
+		if r := s.Post("Rotate", refresh); r.Field("outcome") != want {
+			t.Errorf("Rotate = %+v, want %s", r, want)
+		}
+		s.node.Advance(30 * time.Minute)
+	}
+}
+
 // A write that missed its quorum returns a Revokd-After header only if the sidecar's replica has the write. A client
 // library sends that header with every check, so a replica without the write would answer unknown for every user.
 func TestUnconfirmedWriteReturnsAfterHeaderOnlyIfReplicaHasIt(t *testing.T) {

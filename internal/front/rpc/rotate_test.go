@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/token"
 )
 
 // Rotate refuses invalid claims and grace periods, names the field, and stores nothing. It accepts the highest valid
@@ -21,20 +22,20 @@ func TestRotateRefusesInvalidRequests(t *testing.T) {
 	}
 
 	for body, field := range map[string]string{
-		claims(`"sid":"canary","gen":-1`):                "gen",
-		claims(`"sid":"canary","gen":1.5`):               "gen",
-		claims(`"sid":"canary","gen":"1"`):               "gen",
-		claims(`"sid":"canary","gen":2147483647`):        "gen",
-		claims(`"sid":"canary","auth_time":"noon"`):      "auth_time",
-		claims(`"sid":"canary","auth_time":17936208000`): "auth_time",
-		claims(`"sid":["canary"],"jti":"canary"`):        "sid",
-		claims(`"sub":"canary"`):                         "claims",
-		claims(`"sid":"canary"`) + `,"grace":"0s"`:       "grace",
-		claims(`"sid":"canary"`) + `,"grace":"0.9s"`:     "grace",
-		claims(`"sid":"canary"`) + `,"grace":"-30s"`:     "grace",
-		claims(`"sid":"canary"`) + `,"grace":"301s"`:     "grace",
-		`"token":"a.b.c"`:                                "token",
-		``:                                               "token",
+		claims(`"sid":"canary","gen":-1`):                 "gen",
+		claims(`"sid":"canary","gen":1.5`):                "gen",
+		claims(`"sid":"canary","gen":"1"`):                "gen",
+		claims(`"sid":"canary","gen":2147483647`):         "gen",
+		claims(`"sid":"canary","auth_time":"noon"`):       "auth_time",
+		claims(`"sid":"canary","auth_time":17936208000`):  "auth_time",
+		claims(`"sid":["canary"],"jti":"canary"`):         "sid",
+		claims(`"sub":"canary"`):                          "claims",
+		claims(`"sid":"canary"`) + `,"grace":"0s"`:        "grace",
+		claims(`"sid":"canary"`) + `,"grace":"0.9s"`:      "grace",
+		claims(`"sid":"canary"`) + `,"grace":"-30s"`:      "grace",
+		claims(`"sid":"canary"`) + `,"grace":"34560001s"`: "grace",
+		`"token":"a.b.c"`:                                 "token",
+		``:                                                "token",
 	} {
 		if r := f.Post("Rotate", "{"+body+"}"); r.Code != "invalid_argument" || r.Detail.GetField() != field {
 			t.Errorf("Rotate({%s}) = %+v, want invalid_argument for the field %s", body, r, field)
@@ -102,6 +103,50 @@ func TestRotateCountsAllOutcomesAndAuditsOnlyReuse(t *testing.T) {
 	for outcome, n := range counts {
 		if line := fmt.Sprintf("revokd_rotations_total{outcome=%q} %d\n", outcome, n); !strings.Contains(page, line) {
 			t.Errorf("GET /metrics lacks a line, want %s", line)
+		}
+	}
+}
+
+// A token without a session stays revoked for the rest of a long grace period, whichever logout has ended the session
+// that its rotation began. The vectors of TestDoubleVectors have the same for tokens with a session.
+func TestLateRepeatWithoutSessionUndoesNoLogout(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	exp := apitest.Noon.Add(30 * day).Unix()
+	for name, first := range map[string]string{
+		"with a jti":   fmt.Sprintf(`{"sub":"ann","jti":"r0","iat":%d,"exp":%d}`, apitest.Noon.Unix(), exp),
+		"without jti":  fmt.Sprintf(`{"sub":"ann","iat":%d,"exp":%d}`, apitest.Noon.Unix(), exp),
+		"without iat":  fmt.Sprintf(`{"sub":"ann","jti":"r0","exp":%d}`, exp),
+		"with neither": fmt.Sprintf(`{"sub":"ann","exp":%d}`, exp),
+	} {
+		for _, scope := range []string{"SESSION", "EVERYWHERE", "OTHER_DEVICES"} {
+			t.Run(name+" "+scope, func(t *testing.T) {
+				t.Parallel()
+				f := apitest.Start(t, apitest.SingleKey, func(c *apitest.Setup) {
+					c.Issuer = func(i *token.Issuer) {
+						*i = token.Issuer{Secret: []byte(doubleSecret), MaxTokenLifetime: 30 * day}
+					}
+				})
+				renewal := `{"token":"` + signAt(t, first, apitest.Noon) + `","grace":"2592000s"}`
+				sid := f.Post("Rotate", renewal).Field("next.sid")
+
+				f.Advance(day + 499*time.Millisecond) // a logout then waits only 1 ms for the next second
+				if r := f.Post("Rotate", renewal); r.Field("outcome") != "ROTATION_REPEATED" {
+					t.Fatalf("Rotate after a day = %+v, want ROTATION_REPEATED", r)
+				}
+				if scope == "OTHER_DEVICES" {
+					sid = "another"
+				}
+				access := signAt(t, `{"sub":"ann","sid":"`+sid+`"}`, f.Clock.Now())
+				if r := f.Post("Logout", `{"token":"`+access+`","scope":"LOGOUT_SCOPE_`+scope+`"}`); r.Code != "ok" {
+					t.Fatalf("Logout = %+v, want no error", r)
+				}
+
+				f.Advance(29*day - time.Minute)
+				if r := f.Post("Rotate", renewal); r.Field("outcome") != "ROTATION_REVOKED" {
+					t.Errorf("Rotate in the token's last minute = %+v, want ROTATION_REVOKED", r)
+				}
+			})
 		}
 	}
 }

@@ -2760,7 +2760,7 @@ type RotateRequest struct {
 	//	*RotateRequest_Claims
 	//	*RotateRequest_Payload
 	Subject isRotateRequest_Subject `protobuf_oneof:"subject"`
-	// How long a spent token gets the same answer again: 1 s to 5 min. Default: 30 s.
+	// How long a spent token gets the same answer again, unless its successor is spent: 1 s to 400 days. Default: 30 s.
 	Grace         *durationpb.Duration `protobuf:"bytes,4,opt,name=grace,proto3" json:"grace,omitempty"`
 	KeyId         *string              `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"` // as in CheckRequest
 	unknownFields protoimpl.UnknownFields

@@ -3,7 +3,7 @@
 import { now, since } from './clock.js';
 import { isMisconfigured } from './nodes.js';
 import { aboutClaims, aboutToken, isObject, readObject, readRefusal, text } from './protocol.js';
-import { inRange, refuseOthers } from './settings.js';
+import { DAY, inRange, refuseOthers } from './settings.js';
 import { isNotImitated } from './stand-in.js';
 import type { Reply } from './transport.js';
 import type { Address } from './url.js';
@@ -16,7 +16,7 @@ export interface NowOptions {
 }
 
 export interface RotateOptions extends NowOptions {
-  /** How long a spent token gets the same answer again, for a second tab. 1 s to 5 minutes. Default: 30 s. */
+  /** How long a spent token gets the same answer, unless its successor is spent. 1 s to 400 days. Default: 30 s. */
   graceMs?: number | undefined;
 }
 
@@ -45,7 +45,7 @@ export async function checkNow(link: Link, token: unknown, options: NowOptions, 
 
 export async function rotate(link: Link, token: unknown, options: RotateOptions, timeoutMs: number): Promise<Judged> {
   refuseOthers(options, ['keyId', 'graceMs']);
-  const graceMs = inRange('graceMs', options.graceMs ?? 30_000, 1000, 300_000);
+  const graceMs = inRange('graceMs', options.graceMs ?? 30_000, 1000, 400 * DAY);
   const subject = subjectOf(token, options.keyId);
   if ('verdict' in subject) return { verdict: subject };
   // A silent node may have spent the token. A call to the next one after the grace period would look like theft.

@@ -23,6 +23,7 @@ export async function testRenewals(t, urlFile, other) {
     const next = await revokd.rotate(first, { graceMs: 300_000 });
     assert.deepEqual(next, { sid: next.sid, gen: 1, auth_time: claimsOf(first).iat });
     assert.deepEqual(await other.rotate(claimsOf(first), { graceMs: 300_000 }), next);
+    assert.deepEqual(await revokd.rotate(first, { graceMs: 400 * 86_400_000 }), next);
     const second = sign({ sub: 'rita', ...next });
     await revokd.allow(second);
     assert.equal((await revokd.rotate(second)).gen, 2);

@@ -19,7 +19,7 @@ export class Refused extends Error {
   }
 
   get code(): string {
-    const preconditions = ['lockout', 'next_login', 'incomplete', 'void'];
+    const preconditions = ['lockout', 'next_login', 'incomplete', 'void', 'expired'];
     return preconditions.includes(this.kind) ? 'failed_precondition' : 'invalid_argument';
   }
 }

@@ -327,6 +327,15 @@ test('a renewal goes on to a node with a majority, and fails closed', async (t) 
   await assert.rejects(well.revokd.rotate('a.b.c', { grace: 5 }), /no option grace,/);
 });
 
+test('a grace period may be 400 days, and no more', async (t) => {
+  const next = { sid: 's', gen: 1, auth_time: 2 };
+  const { revokd, calls } = await setUp(t, () => [200, { outcome: 'ROTATION_REPEATED', next }]);
+  const graceMs = 400 * 86_400_000;
+  assert.deepEqual(await revokd.rotate('a.b.c', { graceMs }), next);
+  await assert.rejects(revokd.rotate('a.b.c', { graceMs: graceMs + 1 }), RangeError);
+  assert.deepEqual(calls, [{ token: 'a.b.c', grace: '34560000.000s' }]);
+});
+
 test('the edge variant calls back when a watched token is revoked, unless the watch has ended', async (t) => {
   const answers = [{ verdict: 'revoked' }];
   const revoked = [200, { run: 'r', position: 1, changed: [], fresh_ms: 30_000, answers }];

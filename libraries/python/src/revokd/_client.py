@@ -113,7 +113,8 @@ class Revokd:
     def rotate(self, token_or_claims: Subject, *, key_id: str | None = None, grace: float = 30) -> Next:
         """Spends a verified refresh token, and returns the claims for the new tokens. It raises as allow does.
 
-        For grace seconds a spent token gets the same answer, so that two tabs can renew at once. Then it is Reused.
+        For grace seconds a spent token gets the same answer, so that two tabs can renew at once. Then it is Reused,
+        and also once its successor is spent. grace may be up to 400 days.
         """
         process = self._follower().process
         return run(_renewal.rotate(process, process.threads, token_or_claims, key_id, grace))

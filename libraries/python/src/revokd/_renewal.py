@@ -48,8 +48,8 @@ async def check(process: Process, driver: Driver, subject: Subject, key_id: str 
 
 
 async def rotate(process: Process, driver: Driver, subject: Subject, key_id: str | None, grace: float) -> Next:
-    if not 1 <= grace <= 300:
-        raise ValueError("grace: out of range: 1 to 300 seconds")
+    if not 1 <= grace <= 400 * 86400:
+        raise ValueError("grace: out of range: 1 second to 400 days")
     body = _request(subject, key_id)
     if isinstance(body, Verdict):
         raise tell(process, body).error()

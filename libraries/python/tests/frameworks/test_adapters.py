@@ -267,6 +267,7 @@ def test_rotate(revokd):
     following = revokd.rotate(first, grace=300)
     assert following == {"sid": following["sid"], "gen": 1, "auth_time": claims["iat"]}
     assert asyncio.run(revokd.aio.rotate(claims, grace=300)) == following
+    assert revokd.rotate(first, grace=400 * 86400) == following
     second = sign(**following)
     revokd.allow(second)
     assert revokd.rotate(second)["gen"] == 2

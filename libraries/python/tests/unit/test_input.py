@@ -63,6 +63,12 @@ def test_a_setting_out_of_range_is_refused(setting):
         Revokd("http://127.0.0.1:1", **setting)
 
 
+@pytest.mark.parametrize("grace", [0.9, 400 * 86400 + 1, float("inf"), float("nan")])
+def test_a_grace_period_out_of_range_is_refused(grace):
+    with Revokd("http://127.0.0.1:1", follow=False) as client, pytest.raises(ValueError, match="1 second to 400 days"):
+        client.rotate("a.b.c", grace=grace)
+
+
 @pytest.mark.parametrize(
     ("write", "error"),
     [

@@ -1,5 +1,6 @@
 """The app token_blacklist."""
 
+import contextlib
 import itertools
 import textwrap
 import time
@@ -10,8 +11,12 @@ from unittest import mock
 
 import time_machine
 from asgiref.sync import async_to_sync
+from django.conf import settings
 from django.contrib import admin
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
+from django.test import override_settings
+from django.utils import timezone
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
@@ -279,3 +284,47 @@ class Rows(WithUser):
         for _ in range(2):
             first.blacklist()
         self.assertEqual(active(first, renewed, other), [False, False, True])
+
+
+class LongGrace(WithUser):
+    """The grace period is as long as a refresh token lives, and the browser has lost the response of a renewal."""
+
+    def setUp(self):
+        super().setUp()
+        month = timedelta(days=30)
+        stack = contextlib.ExitStack()
+        self.addCleanup(stack.close)
+        stack.enter_context(override_settings(REVOKD={**settings.REVOKD, "rotation_grace": month.total_seconds()}))
+        stack.enter_context(mock.patch.object(tokens.RefreshToken, "lifetime", month))
+        stack.enter_context(FakeNode())
+        self.clock = stack.enter_context(time_machine.travel(time.time()))
+        self.browser = Browser(self.user)
+        self.lost = self.browser.stolen()
+        self.assertEqual(self.lost.renew(), 200)
+
+    def renew_after_weeks(self):
+        self.clock.shift(timedelta(days=29))
+        call_command("flushexpiredtokens")
+        return self.browser.renew()
+
+    def test_it_renews_weeks_later(self):
+        self.assertEqual((self.renew_after_weeks(), self.browser.me(), self.browser.renew()), (200, 200, 200))
+
+    def test_it_is_a_reuse_once_the_successor_is_spent(self):
+        self.assertEqual((self.lost.renew(), self.renew_after_weeks(), self.lost.renew()), (200, 401, 401))
+
+    def test_other_views_reject_the_spent_token(self):
+        self.assertRaisesRegex(TokenError, "blacklisted", *refresh_of(self.browser))
+
+    def test_a_logout_with_the_spent_token_holds(self):
+        del self.browser.cookies["access"]
+        self.browser.stolen().post("/logout/")
+        self.assertEqual(self.renew_after_weeks(), 401)
+
+    def test_blacklisting_the_rows_of_the_user_holds(self):
+        one_by_one(OutstandingToken.objects.filter(user=self.user, blacklistedtoken=None))
+        self.assertEqual(self.renew_after_weeks(), 401)
+
+    def test_a_row_that_is_not_dated_ahead_rejects_the_token(self):
+        rows.filter(token=row_of(self.browser)).update(blacklisted_at=timezone.now())
+        self.assertEqual(self.renew_after_weeks(), 401)

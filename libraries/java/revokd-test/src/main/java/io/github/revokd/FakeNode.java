@@ -12,7 +12,7 @@ final class FakeNode extends StandIn {
     static final Map<String, String> RECEIPT = Map.of("after", "fake");
 
     private static final long FRESH = 36_500 * FakeSettings.DAY; // Another thread may move the clock during a call.
-    private static final int MAX_GRACE = 300;
+    private static final int MAX_GRACE = 400 * 86_400; // in seconds
 
     volatile java.time.Clock clock = java.time.Clock.systemUTC();
     volatile boolean down;
@@ -102,7 +102,7 @@ final class FakeNode extends StandIn {
         String grace = request.has("grace") ? request.text("grace") : "30s";
         double seconds = grace.matches("\\d+(\\.\\d+)?s") ? Double.parseDouble(grace.replace("s", "")) : 0;
         if (seconds < 1 || seconds > MAX_GRACE) {
-            throw FakeRefusal.invalid("out_of_range", "grace: 1 s to 5 min");
+            throw FakeRefusal.invalid("out_of_range", "grace: 1 s to 400 days");
         }
         return rotations.rotate(renewed(request, now), (long) Math.ceil(seconds), now);
     }
@@ -115,7 +115,7 @@ final class FakeNode extends StandIn {
         }
         FakeToken token = tokens.raw(request.text("token"));
         if (token.lapsed(now)) {
-            throw FakeRefusal.invalid("expired", "the token has expired");
+            throw FakeRefusal.precondition("expired", "the token has expired");
         }
         return token;
     }

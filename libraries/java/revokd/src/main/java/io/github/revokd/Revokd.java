@@ -24,6 +24,7 @@ public final class Revokd implements AutoCloseable {
     public static final String AFTER = "Revokd-After";
 
     private static final Duration GRACE = Duration.ofSeconds(30);
+    private static final long MAX_GRACE = 400 * 86_400; // in seconds
 
     private final Core own;
     private Core inTest; // for the latest stand-in of all clients
@@ -112,7 +113,7 @@ public final class Revokd implements AutoCloseable {
         return rotate(token, GRACE);
     }
 
-    /** Is rotate with a grace period from 1 to 300 seconds. */
+    /** Is rotate with a grace period from 1 second to 400 days. */
     public Next rotate(String token, Duration grace) {
         return rotate(Key.ofToken(token), grace);
     }
@@ -294,7 +295,7 @@ public final class Revokd implements AutoCloseable {
 
     private Next rotate(Key key, Duration grace) {
         Core core = core();
-        return core.running.call(() -> core.renewals.rotate(key, Builder.millis("grace", grace, 1000, 300)));
+        return core.running.call(() -> core.renewals.rotate(key, Builder.millis("grace", grace, 1000, MAX_GRACE)));
     }
 
     private CompletableFuture<Receipt> writeLater(Supplier<Receipt> write) {

@@ -190,6 +190,7 @@ class ClientTest {
             assertThrows(RevokdException.Unknown.class, () -> alone.allowNow("a.b.c"));
             Revokd both = build(settings().url(url + "," + address));
             assertEquals(new Next("s", 1, 0), both.rotate("a.b.c", Duration.ofSeconds(300)));
+            assertEquals(new Next("s", 1, 0), both.rotate("a.b.c", Duration.ofDays(400)));
             assertEquals(Verdict.ACTIVE, both.checkNow("a.b.c"));
         } finally {
             parted.stop(0);
@@ -211,7 +212,7 @@ class ClientTest {
         for (Runnable mistake : List.<Runnable>of(
                 () -> revokd.revokeUser(null), () -> revokd.blockUser(""), () -> Who.user("a").inTenant(""),
                 () -> Write.match(Map.of()), () -> Write.match(Map.of("id", List.of())),
-                () -> Write.of("Check", Map.of()),
+                () -> Write.of("Check", Map.of()), () -> revokd.rotate("a.b.c", Duration.ofDays(400).plusMillis(1)),
                 () -> revokd.rotate("a.b.c", Duration.ofMillis(999)), () -> settings().timeout(Duration.ZERO),
                 () -> settings().maxLag(Duration.ofDays(1)), () -> settings().caFile(Path.of("ca.pem")).build())) {
             assertThrows(IllegalArgumentException.class, mistake::run);

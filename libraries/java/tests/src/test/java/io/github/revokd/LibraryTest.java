@@ -122,6 +122,7 @@ class LibraryTest {
                 Stream.generate(() -> revokd.rotateAsync(first, Duration.ofSeconds(300))).limit(8).toList();
         Set<Next> answers = tabs.stream().map(CompletableFuture::join).collect(Collectors.toSet());
         assertEquals(Set.of(new Next("tabs", 1, 1_700_000_000L)), answers);
+        assertEquals(answers, Set.of(revokd.rotate(first, Duration.ofDays(400))));
 
         String second = Node.sign(answers.iterator().next().claims());
         assertEquals(2, revokd.rotate(second).gen());

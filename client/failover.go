@@ -66,6 +66,11 @@ type surveyReport struct {
 // failoverAge is the staleness at which the client looks for another node. It leaves time to find one before checks
 // become Unknown.
 func (c *Client) failoverAge() time.Duration {
+	// Services that start together make the nodes lag, and their surveys would add to that. A stand-in can wait: its
+	// lookups try other nodes, and a node that is silent or partitioned loses the session anyway.
+	if c.isStandIn {
+		return min(c.cfg.MaxStaleness/2, outageSilence)
+	}
 	return min(c.cfg.MaxStaleness/2, c.cfg.ProbeEvery+maxHealthyStaleness)
 }
 
@@ -82,9 +87,9 @@ func (c *Client) planSurvey(mono time.Duration) {
 	s := &c.failover
 	due := mono >= s.balanceAt && c.stream != nil
 	if c.needsFailover() {
-		// The first copy is stale until it ends, which says nothing about its node. It is left alone while it arrives,
-		// unless checks wait and must learn of an outage.
-		copying := c.stream != nil && !c.ready.Load() && c.core.Stats().Behind > 0 && c.firstSync.Load() == nil
+		// The first copy is stale until it ends, which says nothing about its node. It is left alone while the stand-in
+		// answers the checks.
+		copying := !c.ready.Load() && c.standIn.Load() != nil
 		due = mono >= s.notBefore && !copying
 		s.abandonSurvey()
 	} else {

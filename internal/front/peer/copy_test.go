@@ -5,21 +5,31 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// A lagging node disconnects (sheds) a client only after that client has finished copying the table.
+// A lagging node disconnects (sheds) a client only after that client has finished copying the table. A first copy may
+// pause for longer than a later one.
 func TestLaggingNodeKeepsClientUntilTableIsCopied(t *testing.T) {
+	testShedAfterCopy(t, 0, maxCopyPause)
+	testShedAfterCopy(t, -1, maxFirstCopyPause)
+}
+
+// testShedAfterCopy sheds a client that reports the staleness ageMs, and whose copy may pause for up to pause.
+func testShedAfterCopy(t *testing.T, ageMs int64, pause time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		shed, s := make(chan struct{}), new(session)
+		s.update(&pb.ExchangeMessage{ViewAgeMs: &ageMs})
 		s.lastCopyAt.Store(time.Now().UnixMilli())
 		ended := make(chan error, 1)
 		go func() { ended <- s.awaitCloseReason(t.Context(), nil, shed) }()
 
 		// Ask for the disconnect while a copy is running. A copy counts as running as long as a large message is sent
-		// at least every maxCopyPause; lastCopyAt is the time of the last one.
+		// at least every pause; lastCopyAt is the time of the last one.
 		close(shed)
 		for range 100 {
-			time.Sleep(maxCopyPause / 2) // virtual time
+			time.Sleep(pause / 2) // virtual time
 			s.lastCopyAt.Store(time.Now().UnixMilli())
 		}
 		if len(ended) > 0 {
@@ -27,8 +37,10 @@ func TestLaggingNodeKeepsClientUntilTableIsCopied(t *testing.T) {
 		}
 
 		// No more large messages are sent, so the session ends.
-		if err := <-ended; !errors.Is(err, errLagging) {
-			t.Fatalf("awaitCloseReason after the copy = %v, want %v", err, errLagging)
+		copied := time.Now()
+		if err := <-ended; !errors.Is(err, errLagging) || time.Since(copied) > pause {
+			t.Fatalf("awaitCloseReason = %v after %s of virtual time, want %v within %s",
+				err, time.Since(copied), errLagging, pause)
 		}
 	})
 }

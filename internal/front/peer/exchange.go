@@ -48,10 +48,12 @@ const sendTimeout = 10 * time.Second
 const extendDeadlineEvery = time.Second
 
 // A new client first copies the node's whole table, in large messages. A session is assumed to be in that phase if it
-// has sent a message of at least minCopyBytes within the last maxCopyPause.
+// has sent a message of at least minCopyBytes within the last maxCopyPause. A client that has not reported a sync
+// yet gets maxFirstCopyPause, because a crowd of those makes both the node and each copy slow.
 const (
-	minCopyBytes = 8 << 10
-	maxCopyPause = 2 * time.Second
+	minCopyBytes      = 8 << 10
+	maxCopyPause      = 2 * time.Second
+	maxFirstCopyPause = 10 * time.Second
 )
 
 var errLagging = errors.New("the node lags behind a quorum of the voters: reconnect, to reach another one")
@@ -193,7 +195,11 @@ func (e *session) awaitCloseReason(ctx context.Context, stopping, shed <-chan st
 
 		// Postpone the disconnect while the client is copying the table. It would have to restart the copy at another
 		// node, and might never finish if all nodes lag.
-		left := time.Until(time.UnixMilli(e.lastCopyAt.Load()).Add(maxCopyPause))
+		pause := maxCopyPause
+		if _, synced := e.ViewAge(); !synced {
+			pause = maxFirstCopyPause
+		}
+		left := time.Until(time.UnixMilli(e.lastCopyAt.Load()).Add(pause))
 		if left <= 0 {
 			return connect.NewError(connect.CodeUnavailable, errLagging)
 		}

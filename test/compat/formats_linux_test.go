@@ -172,7 +172,7 @@ func TestPromisedDataLongLifetimes(t *testing.T) {
 				}
 			}
 		})
-	}, harness.PromisedCommit(t), harness.FifthRelease)
+	}, harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease)
 }
 
 // TestPromisedDataWithdrawnIDs: after a release has withdrawn a session id or a jti, the tokens from before stay
@@ -197,7 +197,7 @@ func TestPromisedDataWithdrawnIDs(t *testing.T) {
 				today.expect("a later "+scope+" with that id", later[scope], harness.ExitActive)
 			}
 		})
-	}, harness.PromisedCommit(t), harness.FifthRelease)
+	}, harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease)
 }
 
 // TestPromisedDataWithdrawnLogout: a logout everywhere that a release has withdrawn for tokens without iat admits
@@ -215,7 +215,7 @@ func TestPromisedDataWithdrawnLogout(t *testing.T) {
 			today.expect("a token without iat", key, harness.ExitActive)
 			today.expect("an old token with iat", dated, harness.ExitRevoked)
 		})
-	}, harness.PromisedCommit(t))
+	}, harness.PromisedCommit(t), harness.SixthRelease)
 }
 
 // TestPromisedDataLoweredLifetime: today's program can undo the lowering of a lifetime under a release. If it missed
@@ -236,7 +236,7 @@ func TestPromisedDataLoweredLifetime(t *testing.T) {
 			today.expect("a token revoked before the lowering", tokenOf("ann"), harness.ExitRevoked)
 			today.expect("a token revoked under the lower lifetime", tokenOf("bob"), harness.ExitRevoked)
 		})
-	}, harness.PromisedCommit(t))
+	}, harness.PromisedCommit(t), harness.SixthRelease)
 }
 
 // TestPromisedDataManyIssuers: today's program reads the settings of so many issuers that a release has stored them in
@@ -263,5 +263,5 @@ func TestPromisedDataManyIssuers(t *testing.T) {
 				today.expect("another token of the "+which+" issuer", tokenOf("bob"), harness.ExitActive)
 			}
 		})
-	}, harness.PromisedCommit(t))
+	}, harness.PromisedCommit(t), harness.SixthRelease)
 }

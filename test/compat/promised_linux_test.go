@@ -196,9 +196,13 @@ func awaitOutcomes(t *testing.T, api revokdv1connect.RevocationServiceClient, al
 }
 
 // TestPromisedCluster: nodes of the promised release and of today form one cluster, and the commands of both work with
-// both.
+// both. The same goes for 0.6, the last release whose nodes report no conditions and whose commands read none.
 func TestPromisedCluster(t *testing.T) {
-	old := harness.PromisedProgram(t, "")
+	forEachRelease(t, formsClusterWith, harness.PromisedCommit(t), harness.SixthRelease)
+}
+
+func formsClusterWith(t *testing.T, commit string) {
+	old := harness.ProgramOf(t, commit, "")
 	f := harness.NewFleetOf(t, []string{old, "", old, ""}, "--redis-addr", "127.0.0.1:0")
 	commands := map[string]*harness.Node{
 		"the promised command": harness.NewNode(t, ""), "today's command": harness.NewNode(t, ""),
@@ -209,7 +213,9 @@ func TestPromisedCluster(t *testing.T) {
 	var all []outcome
 	for by, n := range commands {
 		for _, m := range f.Nodes[:2] {
-			all = append(all, applyEvents(t, eventsOf(harness.PromisedCommit(t)), n, m.Proc.URL, by+" on "+m.Name)...)
+			all = append(all, applyEvents(t, eventsOf(commit), n, m.Proc.URL, by+" on "+m.Name)...)
+			n.Must(t, "status", "--addr", m.Proc.URL)
+			n.Must(t, "health", "--addr", m.Proc.URL)
 		}
 	}
 	for _, m := range f.Nodes {
@@ -248,8 +254,8 @@ func TestPromisedCluster(t *testing.T) {
 // and revokes.
 func TestPromisedClient(t *testing.T) {
 	forEachRelease(t, servesClientOf,
-		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease,
-		harness.SecondRelease, harness.FirstRelease)
+		harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease, harness.FourthRelease,
+		harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
 }
 
 // serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
@@ -341,8 +347,8 @@ func servesClientOf(t *testing.T, commit string) {
 // TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
 	forEachRelease(t, opensDataOf,
-		harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease,
-		harness.SecondRelease, harness.FirstRelease)
+		harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease, harness.FourthRelease,
+		harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
 }
 
 func opensDataOf(t *testing.T, commit string) {
@@ -400,8 +406,8 @@ func opensDataOf(t *testing.T, commit string) {
 // TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
 // Without the key a revoked token is active, and without the values an application that compares them accepts it.
 func TestPromisedFiles(t *testing.T) {
-	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.FifthRelease, harness.FourthRelease,
-		harness.ThirdRelease, harness.SecondRelease)
+	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease,
+		harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease)
 }
 
 func opensFilesOf(t *testing.T, commit string) {

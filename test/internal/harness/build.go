@@ -55,6 +55,7 @@ const (
 	ThirdRelease  = "cbd89d5ddc570e928e7f7c4e436ec1e2e1f4a9fe" // 0.3 adds parts, rotation marks and Redis values
 	FourthRelease = "6e5ca4b2274b5ed5107fe80bc2e972310c46c53f" // 0.4 adds the cluster secret and stored settings
 	FifthRelease  = "b861ec46f71d39e225d420cc3a663591ea7d1686" // 0.5 adds long lifetimes and withdrawn ids
+	SixthRelease  = "6a4b1317e87657a410b20cbcd47d4a71a744e057" // 0.6 adds lowered lifetimes and many issuers
 )
 
 // PromisedCommit returns the commit in .ci/promised. Today's nodes must form a cluster with its nodes, and read all of

@@ -3,8 +3,14 @@
 package compat_test
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +18,9 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/journal"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -61,14 +69,18 @@ func (n *storingNode) start(lifetime string, issuers ...string) {
 		}
 		entries = append(entries, entry)
 	}
+	n.startWith(entries)
+}
+
+// startWith starts or restarts the node with these entries in its issuers file. The file "secret" has storedSecret.
+func (n *storingNode) startWith(entries []map[string]string) {
+	n.t.Helper()
 	settings, err := json.Marshal(map[string]any{"issuers": entries})
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	for name, content := range map[string][]byte{"secret": []byte(storedSecret), "issuers.json": settings} {
-		if err := os.WriteFile(filepath.Join(n.Home, name), content, 0o600); err != nil {
-			n.t.Fatal(err)
-		}
+		n.write(name, content)
 	}
 
 	if n.proc == nil {
@@ -77,6 +89,15 @@ func (n *storingNode) start(lifetime string, issuers ...string) {
 		n.proc.Kill()
 	}
 	n.proc, _ = n.Start(n.t)
+}
+
+// write writes a file below the node's home, and creates its directory.
+func (n *storingNode) write(name string, content []byte) {
+	n.t.Helper()
+	path := filepath.Join(n.Home, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600)); err != nil {
+		n.t.Fatal(err)
+	}
 }
 
 // run runs a command of the node's program against the node.
@@ -113,6 +134,32 @@ func (n *storingNode) revokedUntil(token string) time.Time {
 		n.t.Fatal(err)
 	}
 	return res.Msg.GetRule().GetExpiresAt().AsTime()
+}
+
+// conditions returns the messages of the node's conditions of one kind.
+func (n *storingNode) conditions(kind *health.Kind) (messages []string) {
+	n.t.Helper()
+	api := harness.Client(n.t, n.proc.URL)
+	res, err := api.Status(n.t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	for _, c := range res.Msg.GetConditions() {
+		if c.GetKind() == kind.Name {
+			messages = append(messages, c.GetMessage())
+		}
+	}
+	return messages
+}
+
+// onEmptyDisk returns a node that has not started yet, with the program and the fingerprint key of n, but no data.
+func (n *storingNode) onEmptyDisk() *storingNode {
+	n.t.Helper()
+	other := &storingNode{Node: harness.NewNode(n.t, ""), t: n.t}
+	other.Program = n.Program
+	identity := filepath.Join(n.Dir(), "identity.json")
+	other.write(strings.TrimPrefix(identity, n.Home), []byte(harness.ReadFile(n.t, identity)))
+	return other
 }
 
 // handOver backs the node up and kills it. It then runs test twice with a node of today that has not started yet: on
@@ -264,4 +311,132 @@ func TestPromisedDataManyIssuers(t *testing.T) {
 			}
 		})
 	}, harness.PromisedCommit(t), harness.SixthRelease)
+}
+
+// TestPromisedDataJournalID: by the id that a release has given a journal, today's program tells the backups of that
+// node from those of another with the same key. The node has no records, so its data has no other id.
+func TestPromisedDataJournalID(t *testing.T) {
+	const own, foreign = "revokd-20200101T000000Z.backup", "revokd-20200102T000000Z.backup"
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		old.start("7d", storedIssuer)
+		old.run("backup", "empty")
+
+		// Both backups have a revocation, so --keep may remove one only if it is from the same cluster.
+		restored, stranger := old.onEmptyDisk(), old.onEmptyDisk()
+		restored.Must(t, "restore", filepath.Join(old.Home, "empty"), "--node-name", "dev")
+		backups := map[string][]byte{}
+		for name, n := range map[string]*storingNode{own: restored, foreign: stranger} {
+			n.start("7d", storedIssuer)
+			n.run("revoke", "--issuer", storedIssuer, "--user=ann")
+			n.run("backup", name)
+			n.proc.Kill()
+			backups[name] = []byte(harness.ReadFile(t, filepath.Join(n.Home, name)))
+		}
+
+		old.handOver(func(today *storingNode) {
+			for name, content := range backups {
+				today.write(filepath.Join("backups", name), content)
+			}
+			today.start("8d", storedIssuer) // a changed setting makes the node write its metadata at once
+			out := today.Must(today.t, "backup", "backups", "--keep=1", "--addr", today.proc.URL)
+
+			for name, want := range map[string]bool{own: false, foreign: true} {
+				if _, err := os.Stat(filepath.Join(today.Home, "backups", name)); (err == nil) != want {
+					today.t.Errorf("backup --keep=1 has kept %s: %t, want %t: %s", name, err == nil, want, out)
+				}
+			}
+			if want := foreign + " is from another cluster"; !strings.Contains(out, want) {
+				today.t.Errorf("backup --keep=1: %s, want %q", out, want)
+			}
+		})
+	}, harness.PromisedCommit(t))
+}
+
+// TestPromisedDataVerifiedKeys: today's program does not take bad tokens for a fault of the keys and audiences that
+// have passed a token under a release. Only the data directory has that knowledge, and a backup does not.
+func TestPromisedDataVerifiedKeys(t *testing.T) {
+	const badTokens = 25 // enough for each warning
+	public, private, _ := ed25519.GenerateKey(nil)
+	_, forged, _ := ed25519.GenerateKey(nil)
+	jwks := fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k1","x":%q}]}`,
+		base64.RawURLEncoding.EncodeToString(public))
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write(jwks)
+	}))
+	t.Cleanup(provider.Close)
+
+	// A key is stored as a hash of its secret, its public key or its URL. The last issuer gets no good token.
+	type issuer struct {
+		name, field, source string
+		method              jwt.SigningMethod
+		key, forged         any
+	}
+	issuers := []issuer{
+		{"by-secret", "secret_file", "secret", jwt.SigningMethodHS256, []byte(storedSecret), []byte("guessed")},
+		{"by-file", "keys_file", "jwks.json", jwt.SigningMethodEdDSA, private, forged},
+		{"by-url", "jwks_url", provider.URL, jwt.SigningMethodEdDSA, private, forged},
+		{"unused", "secret_file", "secret", jwt.SigningMethodHS256, []byte(storedSecret), []byte("guessed")},
+	}
+	used := issuers[:len(issuers)-1]
+	var entries []map[string]string
+	for _, i := range issuers {
+		entries = append(entries, map[string]string{"issuer": i.name, i.field: i.source, "audiences": "api"})
+	}
+
+	storedBy(t, func(t *testing.T, n *storingNode) {
+		sign := func(i issuer, key any, audience string) string {
+			now := time.Now().Unix()
+			token := jwt.NewWithClaims(i.method, jwt.MapClaims{
+				"iss": i.name, "aud": audience, "sub": "ann", "jti": rand.Text(), "iat": now, "exp": now + 600,
+			})
+			token.Header["kid"] = "k1"
+			raw, err := token.SignedString(key)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return raw
+		}
+
+		n.write("jwks.json", jwks)
+		n.startWith(entries)
+		for _, i := range used {
+			n.expect("a good token of "+i.name, sign(i, i.key, "api"), harness.ExitActive)
+		}
+		harness.WaitFor(t, "the node has saved each issuer's key and audience", func() error {
+			if files, _ := filepath.Glob(filepath.Join(n.Dir(), "issuers", "*.verified")); len(files) != 2*len(used) {
+				return fmt.Errorf("it has %q", files)
+			}
+			return nil
+		})
+
+		// Today's program gets no good token, from which it would learn the same again.
+		n.Program = harness.Program(t, "")
+		n.startWith(entries)
+		api := harness.Client(t, n.proc.URL)
+		for _, i := range issuers {
+			for range badTokens {
+				req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: sign(i, i.forged, "api")}}
+				if res, err := api.Check(t.Context(), connect.NewRequest(req)); err == nil &&
+					res.Msg.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE {
+					t.Fatalf("Check of a forged token of %s = %v, want it rejected", i.name, res.Msg)
+				}
+			}
+		}
+		if got := n.conditions(health.WrongKeys); len(got) != 1 || !strings.Contains(got[0], " of unused ") {
+			t.Errorf("after forged tokens, wrong_keys = %q, want one for the unused issuer alone", got)
+		}
+
+		for range badTokens {
+			token := sign(used[0], used[0].key, "another")
+			req := &revokdv1.LogoutRequest{Target: &revokdv1.LogoutRequest_Token{Token: token}}
+			if res, err := api.Logout(t.Context(), connect.NewRequest(req)); err == nil {
+				t.Fatalf("Logout of a token for another audience = %v, want an error", res.Msg)
+			}
+		}
+		foreign, refused := n.conditions(health.ForeignTokens), n.conditions(health.LogoutsRefused)
+		if len(foreign) != 1 || len(refused) != 0 {
+			t.Errorf("after logouts for another audience, foreign_tokens = %q and %s = %q, want only the first",
+				foreign, health.LogoutsRefused.Name, refused)
+		}
+	}, harness.PromisedCommit(t))
 }

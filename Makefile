@@ -129,7 +129,7 @@ hostile: ## every port attacked while others use it
 	go test -tags long -count=1 -timeout 5m -v ./test/overload
 
 .PHONY: load
-load: ## a burst, a crowd of REVOKD_LOAD subscribers (default 100; each needs 3 MiB in the test), slow ones, a reconnect storm, logouts, while others are served
+load: ## a burst, a crowd of REVOKD_LOAD subscribers (default 50 a core, at most 2000; each needs 3 MiB in the test), slow ones, a reconnect storm, logouts, while others are served
 	go test -tags long,nightly -count=1 -timeout 20m -v ./test/overload
 
 .PHONY: compose

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -27,6 +29,17 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
+// The default size of the loads. The subscribers share the cores with the nodes, so a crowd that is too large for the
+// machine starves them.
+const (
+	loadPerCore = 50
+	maxLoad     = 2000 // each subscriber needs 3 MiB
+)
+
+// connsPerSubscriber is how many connections a replica keeps open, as docs/contributing/node-details.md says: one for
+// its replication stream, and one for its reports on the tokens that it checks.
+const connsPerSubscriber = 2
+
 // loadRun puts one load after another on a cluster of real nodes.
 type loadRun struct {
 	*harness.Secured
@@ -34,7 +47,7 @@ type loadRun struct {
 	size  int
 
 	subscribers []*replica.Client
-	conns       sync.Map         // the set of the subscribers' open *throttledConn
+	conns       sync.Map         // each open *throttledConn of the subscribers, with the index of its owner
 	peakConns   map[string]int64 // the peak number of connections, by node
 	quiet, busy []time.Duration  // the users' p99 before and during each load
 }
@@ -42,13 +55,13 @@ type loadRun struct {
 // TestNightlyLoad: under heavy load, ordinary users see no error, acknowledged revocations are enforced, memory stays
 // within docs/operations/sizing.md, and the nodes release their resources afterwards.
 //
-// REVOKD_LOAD is the size n of the loads (default 100): n subscribers, n idle connections, n/50 slow subscribers, a
-// burst of 20n records, and 40n logouts of one account. The subscribers together receive about two million records.
+// REVOKD_LOAD is the size n of the loads (default loadPerCore for each core): n subscribers, n idle connections, n/50
+// slow subscribers, a burst of 20n records, and 40n logouts of one account. The subscribers together receive about two
+// million records.
 func TestNightlyLoad(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(30)) // with thousands of replicas, memory is scarcer than time
-	l := &loadRun{
-		Secured: harness.NewSecured(t, 3), size: harness.FromEnv(t, "REVOKD_LOAD", 100), peakConns: map[string]int64{},
-	}
+	size := harness.FromEnv(t, "REVOKD_LOAD", min(loadPerCore*runtime.GOMAXPROCS(0), maxLoad))
+	l := &loadRun{Secured: harness.NewSecured(t, 3), size: size, peakConns: map[string]int64{}}
 	l.users = &users{
 		T: t, url: l.Nodes[0].Proc.URL, client: func() *http.Client { return harness.HTTPSClient(t, l.Admin) },
 	}
@@ -63,6 +76,7 @@ func TestNightlyLoad(t *testing.T) {
 	l.during("a crowd comes", l.openSubscribers)
 	defer l.closeSubscribers()
 	idle := l.openIdleConns()
+	l.openSecondConns()
 	crowded := l.footprints()
 	l.during("it is told", func() { l.revokeAndAwait("told") })
 	l.during("some of it are slow", l.slow)
@@ -193,8 +207,9 @@ func (c *throttledConn) Close() error {
 	return c.Conn.Close()
 }
 
-// subscribe opens a replica that reads at the rate in slow. With keep set, its connections are tracked in l.conns.
-func (l *loadRun) subscribe(ctx context.Context, slow *atomic.Int64, keep bool) (*replica.Client, error) {
+// subscribe opens a replica that reads at the rate in slow. index is its place in l.subscribers, under which its
+// connections are tracked in l.conns, or -1 if it has none.
+func (l *loadRun) subscribe(ctx context.Context, slow *atomic.Int64, index int) (*replica.Client, error) {
 	cfg := replica.Config{TLS: l.Admin, ProbeEvery: 2 * time.Second, MaxStaleness: 10 * time.Second}
 	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := (&net.Dialer{Timeout: harness.Patience}).DialContext(ctx, network, addr)
@@ -203,8 +218,8 @@ func (l *loadRun) subscribe(ctx context.Context, slow *atomic.Int64, keep bool) 
 		}
 		c := &throttledConn{Conn: conn, slow: slow}
 		c.onClose = func() { l.conns.Delete(c) }
-		if keep {
-			l.conns.Store(c, nil)
+		if index >= 0 {
+			l.conns.Store(c, index)
 		}
 		return c, nil
 	}
@@ -240,7 +255,7 @@ func (l *loadRun) openSubscribers() {
 	l.subscribers = make([]*replica.Client, l.size)
 	fast := new(atomic.Int64)
 	inParallel(l.size, func(i int) {
-		c, err := l.subscribe(ctx, fast, true)
+		c, err := l.subscribe(ctx, fast, i)
 		if err != nil {
 			l.Errorf("subscriber %d: %v", i, err)
 		}
@@ -249,6 +264,33 @@ func (l *loadRun) openSubscribers() {
 	if l.Failed() {
 		l.FailNow()
 	}
+}
+
+// openSecondConns has each subscriber check a token, and waits until it has opened the connection for its reports.
+// Before that, the nodes have fewer open files and goroutines than a crowd at work needs.
+func (l *loadRun) openSecondConns() {
+	l.Helper()
+	waiting := map[int]bool{}
+	for i, c := range l.subscribers {
+		harness.Verdict(c, "nobody's")
+		waiting[i] = true
+	}
+
+	// Each counts once, because a replica closes its idle connections when it begins another session.
+	harness.WaitFor(l.T, "each subscriber has opened its second connection", func() error {
+		open := map[int]int{}
+		for conn, owner := range l.conns.Range {
+			i := owner.(int)
+			if conn.(*throttledConn).RemoteAddr().String() == l.subscribers[i].Status().Node {
+				open[i]++
+			}
+		}
+		maps.DeleteFunc(waiting, func(i int, _ bool) bool { return open[i] >= connsPerSubscriber })
+		if len(waiting) > 0 {
+			return fmt.Errorf("%d have not", len(waiting))
+		}
+		return nil
+	})
 }
 
 // closeSubscribers closes the replicas, and checks that their connections are closed.
@@ -366,7 +408,7 @@ func (l *loadRun) slow() {
 	var clients []*replica.Client
 	rates := []*atomic.Int64{new(atomic.Int64), new(atomic.Int64)} // of half of them each
 	for i := range max(2, l.size/50) {
-		c, err := l.subscribe(ctx, rates[i%2], false)
+		c, err := l.subscribe(ctx, rates[i%2], -1)
 		if err != nil {
 			l.Fatal(err)
 		}

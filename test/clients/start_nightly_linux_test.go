@@ -23,6 +23,19 @@ func TestNightlyStartingCrowd(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// With no more right to the processors than a service, the nodes are slow: a write may not be confirmed in time,
+	// and a check may be refused. But every replica becomes ready, and no revoked token passes.
+	t.Run("equal priority", func(t *testing.T) {
+		c := newStartedCluster(t, []string{"", "", ""}, 2_000_000)
+		c.niceness = 0
+		o := c.start(t, 50)
+		o.wantOneCopy(t)
+		if o.Accepted > 0 || o.Sessions > 50*5 {
+			t.Errorf("%d revoked tokens were accepted, and 50 replicas began %d sessions, want 0 and at most 5 each",
+				o.Accepted, o.Sessions)
+		}
+	})
+
 	for name, program := range map[string]string{"no limit": "", "in a container": limited} {
 		t.Run(name, func(t *testing.T) {
 			c := newStartedCluster(t, []string{program, program, program}, 2_000_000)

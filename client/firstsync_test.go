@@ -96,8 +96,8 @@ func TestFirstChecksWaitForFirstSync(t *testing.T) {
 	})
 }
 
-// If there is no node to sync with, checks wait only during the first second after Open. A check with a context waits for
-// at most half of its time, and a sidecar's check does not wait at all.
+// If there is no node to sync with, checks wait only during the first second after Open. A check with a context waits
+// for at most half of its time, and a sidecar's check does not wait at all.
 func TestFirstSyncWaitIsBounded(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Addrs: threeNodes}

@@ -205,7 +205,8 @@ func TestStartWaitsForOwnNodesJournal(t *testing.T) {
 			Replayed:  replayed.Load,
 			Transport: func(next http.RoundTripper) http.RoundTripper { return sessionGate{next, refuse} },
 		}
-		c, err := openClient(clientapi.WithHooks(t.Context(), hooks), Config{Addrs: []string{s.addr}, OnUnknown: Allow()})
+		cfg := Config{Addrs: []string{s.addr}, OnUnknown: Allow()}
+		c, err := openClient(clientapi.WithHooks(t.Context(), hooks), cfg)
 		if err != nil {
 			t.Fatalf("Open: %v", err)
 		}

@@ -184,6 +184,7 @@ func newFakeNode(b *testing.B, c *Client) *fakeNode {
 	s.core.Step(c.clockNow(), replication.SetVoters{Voters: voters, Self: true})
 	s.core.Step(c.clockNow(), replication.Connected{Peer: 1, Client: true})
 	c.mu.Lock()
+	c.attempt = new(connAttempt)
 	c.stream = &stream{id: 1, cancel: func() {}, wake: make(chan struct{}, 1)}
 	_ = c.step(replication.Connected{Peer: 1})
 	c.mu.Unlock()

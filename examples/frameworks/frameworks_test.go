@@ -1,12 +1,11 @@
 package frameworks
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -70,29 +69,39 @@ func TestFrameworks(t *testing.T) {
 	}
 }
 
-// A *gin.Context compiles as the context of a logout, but hides the request's token. The error says what to pass.
-func TestLogoutWithGinContextNamesTheRemedy(t *testing.T) {
+// A *gin.Context serves as the context of its request, although by default it hides the values of that one.
+func TestGinContextHasTheToken(t *testing.T) {
 	t.Parallel()
 	node := revokdtest.New(t)
-	service, err := Gin(node.Client, node.Secret)
-	if err != nil {
-		t.Fatal(err)
-	}
-	service.(*gin.Engine).POST("/gin", func(c *gin.Context) {
-		_, err := revokdauth.Logout(c)
-		for _, err := range []error{err, revokdauth.Decode(c, new(any))} {
-			if !errors.Is(err, revokdauth.ErrNoToken) || !strings.Contains(err.Error(), "c.Request.Context()") {
-				t.Errorf("Logout(c) or Decode(c) = %v, want ErrNoToken and the remedy", err)
+	for _, fallback := range []bool{false, true} {
+		service, err := Gin(node.Client, node.Secret)
+		if err != nil {
+			t.Fatal(err)
+		}
+		engine := service.(*gin.Engine)
+		engine.ContextWithFallback = fallback
+		engine.POST("/gin", func(c *gin.Context) {
+			ctx, cancel := context.WithCancel(c)
+			defer cancel()
+			if user := revokdauth.User(ctx); user != "alice" {
+				t.Errorf("User(a context derived from c) = %q, want alice", user)
 			}
-		}
-		if _, err := revokdauth.Logout(c.Request.Context()); err != nil {
-			t.Errorf("Logout(c.Request.Context()) = %v, want nil", err)
-		}
-	})
+			if _, err := revokdauth.Logout(c); err != nil {
+				t.Errorf("Logout(c) = %v, want nil", err)
+			}
 
-	token := node.Token("alice")
-	want(t, service, http.StatusOK, "POST", "/gin", token)
-	want(t, service, http.StatusUnauthorized, "GET", "/me", token)
+			for _, guest := range []*http.Request{nil, httptest.NewRequest("POST", "/", nil)} {
+				c.Request = guest
+				if _, err := revokdauth.Logout(c); err != revokdauth.ErrNoToken {
+					t.Errorf("Logout(c) without a token = %v, want ErrNoToken itself", err)
+				}
+			}
+		})
+
+		token := node.Token("alice")
+		want(t, service, http.StatusOK, "POST", "/gin", token)
+		want(t, service, http.StatusUnauthorized, "GET", "/me", token)
+	}
 }
 
 // A token of gin-jwt cannot be refreshed after its logout, although it has no sub, sid, jti or iat.

@@ -213,7 +213,11 @@ func (c *Client) lookUpMissing(q *filterQuery) bool {
 		return false
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), max(c.cfg.AskTimeout, q.askUntil-c.cfg.clock.Mono()))
+	timeout := c.cfg.AskTimeout
+	if q.askUntil != 0 {
+		timeout = q.askUntil - c.cfg.clock.Mono()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
 	// A lookup with consistency tokens is neither shared nor cached.

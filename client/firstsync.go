@@ -90,7 +90,7 @@ func (c *Client) checkDuringStart(
 	c.reports.sampler.Offer(claims)
 
 	limit := max(busyNodeWait, c.cfg.firstSyncWait)
-	askUntil := c.cfg.clock.Mono() + c.timeShare(ctx, limit, 2)
+	began, share := c.cfg.clock.Mono(), c.timeShare(ctx, limit, 2)
 	ctx, cancel := clock.Within(ctx, limit)
 	defer cancel()
 	if ended := c.firstSync.Load(); ended != nil {
@@ -103,7 +103,7 @@ func (c *Client) checkDuringStart(
 
 	// The asker reports an outage as CauseNotReady. So CauseUnanswered means that its node is only slow.
 	for asker := c.asker(); asker != nil; asker = c.asker() {
-		v = check(asker, askUntil)
+		v = check(asker, began+max(share, asker.cfg.AskTimeout))
 		if v.Cause != revocation.CauseUnanswered {
 			retired := c.asker() == nil
 			return v, v.Status != revocation.Unknown || !staleOrNotReady(v) && !retired

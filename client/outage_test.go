@@ -219,3 +219,21 @@ func TestStartWaitsForOwnNodesJournal(t *testing.T) {
 		wantStatus(t, c, "old0", revocation.Revoked)
 	})
 }
+
+// A replica that has copied a node without a quorum may lack revocations. It does not replace a fresh stand-in.
+func TestStaleReplicaDoesNotTakeOver(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		alone := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
+		c := openWithoutWaiting(t, Config{Addrs: []string{alone.addr}}, nil)
+		waitFor(t, c, "the end of the copy", c.ready.Load)
+		standIn := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*readTimeout)
+		defer cancel()
+		c.takeOver(ctx, standIn)
+		if ctx.Err() == nil {
+			t.Error("takeOver has returned while only the stand-in is fresh, want it to wait")
+		}
+	})
+}

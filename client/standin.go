@@ -80,15 +80,16 @@ func (c *Client) handOver(standIn *Client) bool {
 
 // takeOver waits until the replica can answer in place of the stand-in, and then sends the checks to it.
 func (c *Client) takeOver(ctx context.Context, standIn *Client) {
-	// The copy lacks what was written while it was made, which the stand-in has already shown to checks. In an outage
-	// there is nothing to wait for. A slow replica may never be fresh, so it is enough to have what its node had.
+	// The copy lacks what was written while it was made, which the stand-in has already shown to checks. So the replica
+	// must be fresh. If the stand-in is not fresh either, it must at least have what its node has, except in an outage.
+	standInLags := func() bool { return standIn.fresh.Load().Age(standIn.elapsed.Mono(), false) > c.failoverAge() }
 	_ = c.wait(ctx, c.ready.Load)
 	copied := c.elapsed.Mono()
 	_ = c.wait(ctx, func() bool {
-		return !c.needsFailover() || c.inOutage() ||
-			slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool { return p.View >= copied })
+		caughtUp := slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool { return p.View >= copied })
+		return !c.needsFailover() || standInLags() && (caughtUp || c.inOutage())
 	})
-	if !standIn.needsFailover() {
+	if !standInLags() {
 		read, cancel := clock.Within(ctx, readTimeout)
 		c.freshRead(read)
 		cancel()

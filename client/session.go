@@ -257,11 +257,13 @@ func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 		for {
 			c.mu.Lock()
 			b = c.core.Fill(c.clockNow(), s.id, b[:0])
+			copying := !c.ready.Load() && c.core.Stats().Behind > 0
 			c.mu.Unlock()
 			if len(b) == 0 {
 				break
 			}
-			if err := ex.Send(&revokdv1.ExchangeMessage{Frames: b, ViewAgeMs: c.stalenessMillis()}); err != nil {
+			m := &revokdv1.ExchangeMessage{Frames: b, ViewAgeMs: c.stalenessMillis(), Copying: copying}
+			if err := ex.Send(m); err != nil {
 				s.cancel()
 				return
 			}

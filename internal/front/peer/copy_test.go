@@ -5,22 +5,20 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // A lagging node disconnects (sheds) a client only after that client has finished copying the table. A first copy may
 // pause for longer than a later one.
 func TestLaggingNodeKeepsClientUntilTableIsCopied(t *testing.T) {
-	testShedAfterCopy(t, 0, maxCopyPause)
-	testShedAfterCopy(t, -1, maxFirstCopyPause)
+	testShedAfterCopy(t, false, maxCopyPause)
+	testShedAfterCopy(t, true, maxFirstCopyPause)
 }
 
-// testShedAfterCopy sheds a client that reports the staleness ageMs, and whose copy may pause for up to pause.
-func testShedAfterCopy(t *testing.T, ageMs int64, pause time.Duration) {
+// testShedAfterCopy sheds a client whose copy may pause for up to pause.
+func testShedAfterCopy(t *testing.T, first bool, pause time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		shed, s := make(chan struct{}), new(session)
-		s.update(&pb.ExchangeMessage{ViewAgeMs: &ageMs})
+		s.copying.Store(first)
 		s.lastCopyAt.Store(time.Now().UnixMilli())
 		ended := make(chan error, 1)
 		go func() { ended <- s.awaitCloseReason(t.Context(), nil, shed) }()

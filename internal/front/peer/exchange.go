@@ -48,8 +48,8 @@ const sendTimeout = 10 * time.Second
 const extendDeadlineEvery = time.Second
 
 // A new client first copies the node's whole table, in large messages. A session is assumed to be in that phase if it
-// has sent a message of at least minCopyBytes within the last maxCopyPause. A client that has not reported a sync
-// yet gets maxFirstCopyPause, because a crowd of those makes both the node and each copy slow.
+// has sent a message of at least minCopyBytes within the last maxCopyPause. A client that says that its first copy
+// is unfinished gets maxFirstCopyPause, because a crowd of such clients makes the node and each copy slow.
 const (
 	minCopyBytes      = 8 << 10
 	maxCopyPause      = 2 * time.Second
@@ -175,6 +175,7 @@ type session struct {
 	// lastCopyAt is when the last message of at least minCopyBytes was sent, in Unix milliseconds. Such large messages
 	// indicate that the peer is copying the table.
 	lastCopyAt atomic.Int64
+	copying    atomic.Bool // the client's last message said that its first copy is unfinished
 	reportedAge
 }
 
@@ -196,7 +197,7 @@ func (e *session) awaitCloseReason(ctx context.Context, stopping, shed <-chan st
 		// Postpone the disconnect while the client is copying the table. It would have to restart the copy at another
 		// node, and might never finish if all nodes lag.
 		pause := maxCopyPause
-		if _, synced := e.ViewAge(); !synced {
+		if e.copying.Load() {
 			pause = maxFirstCopyPause
 		}
 		left := time.Until(time.UnixMilli(e.lastCopyAt.Load()).Add(pause))
@@ -228,6 +229,7 @@ func (e *session) Receive() ([]byte, error) {
 
 	e.call.Body.Release(e.call.Body.Take()) // return the message's bytes to the server's memory budget
 	e.update(m)
+	e.copying.Store(m.GetCopying())
 	if len(m.GetFrames()) > replication.MaxMessage {
 		return nil, fmt.Errorf("%w: %d bytes", replication.ErrProtocol, len(m.GetFrames()))
 	}

@@ -144,8 +144,10 @@ type ExchangeMessage struct {
 	ViewAgeMs *int64 `protobuf:"zigzag64,2,opt,name=view_age_ms,json=viewAgeMs,proto3,oneof" json:"view_age_ms,omitempty"`
 	// In a node's first message to a client replica: its policy as in IdentityResponse, and the id of the first
 	// fingerprint key. Nodes before release 0.5 send neither.
-	Policy        []byte `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
-	KeyId         uint64 `protobuf:"varint,4,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	Policy []byte `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
+	KeyId  uint64 `protobuf:"varint,4,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	// From a client replica: its first sync still lacks records that the node has. Clients before 0.8 never say so.
+	Copying       bool `protobuf:"varint,5,opt,name=copying,proto3" json:"copying,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +208,13 @@ func (x *ExchangeMessage) GetKeyId() uint64 {
 		return x.KeyId
 	}
 	return 0
+}
+
+func (x *ExchangeMessage) GetCopying() bool {
+	if x != nil {
+		return x.Copying
+	}
+	return false
 }
 
 type LookupRequest struct {
@@ -2763,12 +2772,13 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x06mutual\x18\x03 \x01(\bR\x06mutual\">\n" +
 	"\x0eReportResponse\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
-	"\ahearsay\x18\x02 \x01(\fR\ahearsay\"\x8d\x01\n" +
+	"\ahearsay\x18\x02 \x01(\fR\ahearsay\"\xa7\x01\n" +
 	"\x0fExchangeMessage\x12\x16\n" +
 	"\x06frames\x18\x01 \x01(\fR\x06frames\x12#\n" +
 	"\vview_age_ms\x18\x02 \x01(\x12H\x00R\tviewAgeMs\x88\x01\x01\x12\x16\n" +
 	"\x06policy\x18\x03 \x01(\fR\x06policy\x12\x15\n" +
-	"\x06key_id\x18\x04 \x01(\x04R\x05keyIdB\x0e\n" +
+	"\x06key_id\x18\x04 \x01(\x04R\x05keyId\x12\x18\n" +
+	"\acopying\x18\x05 \x01(\bR\acopyingB\x0e\n" +
 	"\f_view_age_ms\"`\n" +
 	"\rLookupRequest\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\x04R\x05keyId\x12\"\n" +

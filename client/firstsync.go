@@ -103,7 +103,9 @@ func (c *Client) checkDuringStart(
 
 	// The asker reports an outage as CauseNotReady. So CauseUnanswered means that its node is only slow.
 	for asker := c.asker(); asker != nil; asker = c.asker() {
-		v = check(asker, began+max(share, asker.cfg.AskTimeout))
+		// A lookup that begins late still gets AskTimeout, as far as limit allows.
+		least := asker.cfg.AskTimeout
+		v = check(asker, min(max(began+share, c.cfg.clock.Mono()+least), began+max(limit, least)))
 		if v.Cause != revocation.CauseUnanswered {
 			retired := c.asker() == nil
 			return v, v.Status != revocation.Unknown || !staleOrNotReady(v) && !retired

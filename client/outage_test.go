@@ -237,3 +237,20 @@ func TestStaleReplicaDoesNotTakeOver(t *testing.T) {
 		}
 	})
 }
+
+// A check that has spent most of its time waiting for the stand-in still gives its lookup the whole AskTimeout.
+func TestLateLookupGetsAskTimeout(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		h := newHeldStart(t)
+		h.lookupDelay = 1500 * time.Millisecond
+		h.beforeSession = sync.OnceFunc(func() { time.Sleep(1500 * time.Millisecond) })
+		h.open(t, Config{firstSyncWait: firstSyncWait, AskTimeout: 3 * time.Second})
+
+		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
+		defer cancel()
+		if err := h.AllowContext(ctx, aliceClaims(t, "good")); err != nil {
+			t.Errorf("AllowContext = %v, want nil", err)
+		}
+	})
+}

@@ -196,36 +196,71 @@ func TestRejectionClearsOnlyRevokedCookie(t *testing.T) {
 }
 
 // A password change revokes the old token and sets a new cookie. The refusal of a background request with the old one
-// may arrive later, so it clears nothing at first. A browser that keeps the dead cookie loses it with its next page, or
-// with a later background request.
-func TestBackgroundRefusalLeavesCookieAtFirst(t *testing.T) {
+// may arrive later, so at first it only marks the cookie. That browser is a guest from its next request on, and loses
+// the cookie with its next page, or with a later background request.
+func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		h := protect(n, greet, session, revokdhttp.Optional())
 		type logoutFunc = func(context.Context, string, ...client.Option) (client.Receipt, error)
+		const both, mark = "session revoked.session", "revoked.session"
 
 		for _, logout := range []logoutFunc{n.Logout, n.LogoutEverywhere} {
 			for header, left := range map[string]string{
-				"Sec-Fetch-Mode: cors": "session", "Sec-Fetch-Mode: same-origin": "session",
-				"Sec-Fetch-Mode: no-cors": "session", "Sec-Fetch-Mode: websocket": "session",
-				"Accept: application/json, text/plain, */*": "session", "Accept: text/event-stream": "session",
+				"Sec-Fetch-Mode: cors": both, "Sec-Fetch-Mode: same-origin": both,
+				"Sec-Fetch-Mode: no-cors": both, "Sec-Fetch-Mode: websocket": both,
+				"Accept: application/json, text/plain, */*": both, "Accept: text/event-stream": both,
 				"Sec-Fetch-Mode: navigate": "", "Accept: text/html,*/*;q=0.8": "", "Accept: */*": "",
 			} {
 				token := n.Token("ann")
 				must(logout(t.Context(), token))
 				time.Sleep(8 * time.Second) // virtual time; the logout may have taken another second
-				loggedIn(t, token).want(header+", at first", h, 401, left, header)
+				b := loggedIn(t, token)
+				b.want(header+", at first", h, 401, left, header)
+				b.want(header+", as a guest", h, 200, left, header)
 
 				time.Sleep(3 * time.Second)
-				b := loggedIn(t, token)
-				b.want(header+", later", h, 401, "", header)
-				b.want(header+", as a guest", h, 200, "", header)
+				b.want(header+", still as a guest", h, 200, strings.TrimPrefix(left, "session "), header)
+				loggedIn(t, token).want(header+", later", h, 401, "", header)
 			}
 		}
 
+		const background = "Sec-Fetch-Mode: cors"
+		b := loggedIn(t, revokedToken(t, n))
+		b.want("a private route", protect(n, greet, session), 401, both, background)
+		b.want("a private route again", protect(n, greet, session), 401, both, background)
+		b.want("a page", h, 200, mark, "Sec-Fetch-Mode: navigate")
+		time.Sleep(25 * time.Hour)
+		b.want("after the token has expired", h, 200, "", background)
+
 		// No revocation has ended a token that is too old, so no new cookie is on its way.
 		tooOld := n.Token("bob", revokdtest.Claims{"iat": time.Now().Unix() - 100*24*3600})
-		loggedIn(t, tooOld).want("too old", h, 401, "", "Sec-Fetch-Mode: cors")
+		loggedIn(t, tooOld).want("too old", h, 401, "", background)
+	})
+}
+
+// A mark hides its own token from handlers, and nothing else. So a single-page application can log in again at once.
+func TestMarkHidesOnlyItsToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		const background, all = "Sec-Fetch-Mode: cors", "theme session revoked.session"
+		var user, cookies string
+		login := protect(n, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			user, cookies = revokdauth.User(r.Context()), r.Header.Get("Cookie")
+			http.SetCookie(w, &http.Cookie{Name: "session", Value: n.Token("ann"), Path: "/"})
+		}), session, revokdhttp.Optional())
+
+		b := newBrowser(t, "theme=dark; Path=/", "session="+revokedToken(t, n)+"; Path=/")
+		b.want("the refusal", login, 401, all, background)
+		b.want("the login", login, 200, all, background)
+		if user != "" || !strings.HasPrefix(cookies, "theme=dark; revoked.session=") {
+			t.Errorf("the login sees the user %q and the cookies %q, want a guest without its token", user, cookies)
+		}
+
+		b.want("the next request", login, 200, all, background)
+		if user != "ann" {
+			t.Errorf("after the login the user is %q, want ann", user)
+		}
 	})
 }
 

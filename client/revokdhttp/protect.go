@@ -6,17 +6,16 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
-	"github.com/revokd/revokd/internal/shared/setcookie"
 )
 
 // An Option changes where [Protect] finds the token, whether it needs one, or how it refuses a request.
 type Option func(*options)
 
 type options struct {
-	findToken         func(*http.Request) (string, error)
-	onError           func(http.ResponseWriter, *http.Request, Refusal, error)
-	optional          bool
-	clearCookieHeader string // the Set-Cookie value that deletes the token's cookie; empty without [Cookie]
+	findToken func(*http.Request) (string, error)
+	onError   func(http.ResponseWriter, *http.Request, Refusal, error)
+	optional  bool
+	cookie    string // the name of the token's cookie; empty without [Cookie]
 }
 
 // Optional lets a request without a token pass. For its handler revokdauth.Claims is nil. A token that is present must
@@ -31,11 +30,11 @@ func TokenFrom(find func(*http.Request) string) Option {
 	return tokenFrom(find, "")
 }
 
-// tokenFrom implements [TokenFrom] and [Cookie]. removal is the Set-Cookie value that deletes the cookie, if any.
-func tokenFrom(find func(*http.Request) string, removal string) Option {
+// tokenFrom implements [TokenFrom] and [Cookie]. cookie is the name of the cookie that find reads, if any.
+func tokenFrom(find func(*http.Request) string, cookie string) Option {
 	return func(o *options) {
 		o.findToken = func(r *http.Request) (string, error) { return find(r), nil }
-		o.clearCookieHeader = removal
+		o.cookie = cookie
 	}
 }
 
@@ -46,10 +45,11 @@ func tokenFrom(find func(*http.Request) string, removal string) Option {
 // token. After any other refusal the cookie stays. An expired token, for example, may still be renewed by another
 // route.
 //
-// In the first 10 s after a revocation, a background request leaves the cookie too, because its refusal could arrive
-// after the response to a password change and delete the new cookie. Such a request is known by its header
-// Sec-Fetch-Mode, or else by an Accept header that names other types than HTML. A minimum version has no time, so its
-// refusals always clear the cookie.
+// In the first 10 s after a revocation, the refusal of a background request could arrive after the response to a
+// password change, and delete the new cookie. So it sets the cookie revoked.NAME instead, with a hash of the token.
+// From then on [Optional] treats that browser as a guest, and hides the token's cookie from its handler. A background
+// request is known by its header Sec-Fetch-Mode, or else by an Accept header that names other types than HTML. A
+// minimum version has no time, so its refusals always clear the cookie.
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].
@@ -62,7 +62,7 @@ func Cookie(name string) Option {
 			return ""
 		}
 		return c.Value
-	}, setcookie.Removal(name))
+	}, name)
 }
 
 // OnError lets answer respond to a refused request in place of [Refusal.Write]. Its last argument is the reason.
@@ -90,16 +90,23 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			ctx := r.Context()
 			raw, err := o.findToken(r)
-			if o.optional && isAnonymous(r, raw, err) {
+			hasCookie := o.cookie != "" && raw != ""
+			marked := hasCookie && o.optional && isMarked(r, o.cookie, raw)
+			if marked {
+				r = withoutCookie(r, o.cookie)
+			}
+
+			if marked || o.optional && isAnonymous(r, raw, err) {
 				ctx = client.WithAfter(ctx, r.Header[client.HeaderAfter]...)
 				err = nil
 			} else if err == nil {
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
-			if o.clearCookieHeader != "" && raw != "" {
-				clearNow := shouldClearCookie(err) && !mayCrossNewCookie(r, c, raw)
-				ctx = (&tokenCookie{clearHeader: o.clearCookieHeader, raw: raw, verifier: v}).
-					track(ctx, w.Header(), clearNow)
+			if hasCookie {
+				ctx = (&tokenCookie{name: o.cookie, raw: raw, verifier: v}).track(ctx)
+				if marked || shouldClearCookie(err) {
+					dropCookie(w.Header(), r, c, o.cookie, raw)
+				}
 			}
 
 			switch {

@@ -1,0 +1,77 @@
+package revokdhttp
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/shared/setcookie"
+	"github.com/revokd/revokd/token"
+)
+
+// Browsers delete a cookie whatever its value is. So a refusal that arrives after the cookie of a new session, as in
+// the response to a password change, would end that session. Where that can happen, the refusal sets a mark instead:
+// a second cookie with a hash of the revoked token. A marked cookie counts as deleted, and a new token has no mark.
+
+const (
+	renewalTime = 10 * time.Second // how long after a revocation a new cookie may still be on its way to the browser
+	markPrefix  = "revoked."       // precedes the name of the token's cookie in that of its mark
+)
+
+// dropCookie adds the header to h that deletes or marks the cookie name, which has the revoked token raw.
+func dropCookie(h http.Header, r *http.Request, c *client.Client, name, raw string) {
+	value := setcookie.Removal(name)
+	if claims, err := token.ParseUnverified(raw); err == nil && isBackground(r) {
+		// Abs keeps a wrong clock from making a revocation recent for long.
+		if ms, ok := c.Check(claims).Rule.Since(); ok && time.Since(time.UnixMilli(ms)).Abs() < renewalTime {
+			mark := markOf(name, raw)
+			if exp, ok := claims.ExpiresAt(); ok {
+				mark.Expires = time.UnixMilli(exp)
+			}
+			value = mark.String()
+		}
+	}
+
+	// Browsers apply Set-Cookie headers in order. Put the deletion first, so that it does not delete a new cookie that
+	// the application has already set.
+	h["Set-Cookie"] = append([]string{value}, h["Set-Cookie"]...)
+}
+
+// isBackground reports whether r says that it does not load a page. Browsers send Sec-Fetch-Mode only over HTTPS and to
+// localhost, but they accept HTML for every page.
+func isBackground(r *http.Request) bool {
+	if mode := r.Header.Get("Sec-Fetch-Mode"); mode != "" {
+		return mode != "navigate"
+	}
+	accept := r.Header.Get("Accept")
+	return accept != "" && accept != "*/*" && !strings.Contains(accept, "text/html")
+}
+
+// markOf returns the mark for the token raw in the cookie name.
+func markOf(name, raw string) *http.Cookie {
+	sum := sha256.Sum256([]byte(raw))
+	return &http.Cookie{Name: markPrefix + name, Value: hex.EncodeToString(sum[:8]), Path: "/", HttpOnly: true}
+}
+
+// isMarked reports whether r has the mark for the token raw in its cookie name.
+func isMarked(r *http.Request, name, raw string) bool {
+	mark, err := r.Cookie(markPrefix + name)
+	return err == nil && mark.Value == markOf(name, raw).Value
+}
+
+// withoutCookie returns a copy of r that lacks the cookie name, so that no handler can read its revoked token.
+func withoutCookie(r *http.Request, name string) *http.Request {
+	pairs := strings.Split(strings.Join(r.Header["Cookie"], "; "), ";")
+	others := slices.DeleteFunc(pairs, func(pair string) bool {
+		key, _, _ := strings.Cut(pair, "=")
+		return strings.TrimSpace(key) == name
+	})
+
+	r = r.Clone(r.Context())
+	r.Header.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
+	return r
+}

@@ -49,8 +49,9 @@ var forwardedRequestHeaders = []string{server.HeaderAfter, "Traceparent"}
 // nodes that choose selects. A node authorizes the call by the sidecar's credential, not by the caller's.
 func unaryRoute[Q, A any](f *Front, procedure string, choose nodeSelector) server.Route {
 	handle := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
+		var itemErrs []error
 		if connectapi.Revokes[procedure] {
-			defer func() { f.recordWriteOutcome(procedure, err) }()
+			defer func() { f.recordWriteOutcome(procedure, err, itemErrs...) }()
 		}
 
 		o := f.forward(ctx, choose, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
@@ -75,7 +76,7 @@ func unaryRoute[Q, A any](f *Front, procedure string, choose nodeSelector) serve
 		// Count the failed items of RevokeBatch, and add the sidecar's own health warnings to the response of Status.
 		if m, ok := theirs.Any().(*pb.RevokeBatchResponse); ok {
 			for _, r := range m.GetResults() {
-				f.recordItemError(procedure, r.GetError())
+				itemErrs = append(itemErrs, itemError(r))
 			}
 		}
 		if m, ok := theirs.Any().(*pb.StatusResponse); ok {

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -8,7 +9,6 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/shared/health"
-	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // failureCounter counts failed revocations, and limits the rate at which they are logged. They might otherwise go
@@ -33,14 +33,21 @@ func (f *Front) Conditions(l *health.List) {
 	}
 }
 
-// recordWriteOutcome records the outcome of a revocation. It counts and logs a failure. A nil err clears the health
-// warning about the last failure.
-func (f *Front) recordWriteOutcome(method string, err error) {
-	if err == nil {
+// recordWriteOutcome records the outcome of a revocation, or of a batch with the errors of its items. A success clears
+// the health warning about the last failure, unless another item of the same batch has failed.
+func (f *Front) recordWriteOutcome(method string, err error, itemErrs ...error) {
+	if err == nil && (len(itemErrs) == 0 || slices.Contains(itemErrs, nil)) {
 		f.lastFailureKind.Store(nil)
-		return
 	}
+	for _, err := range append(itemErrs, err) {
+		if err != nil {
+			f.recordFailure(method, err)
+		}
+	}
+}
 
+// recordFailure counts and logs a failed revocation.
+func (f *Front) recordFailure(method string, err error) {
 	r := refusal.Of(asRefusal(err))
 	counter := f.failedWrites
 	// Any visitor can cause a failure with a bad token. Such failures are counted separately, so that they neither
@@ -55,12 +62,5 @@ func (f *Front) recordWriteOutcome(method string, err error) {
 	if counter.logLimiter.AllowN(f.now(), 1) {
 		f.server.Logger.Warn("a logout or other write has failed, so its tokens may still be accepted",
 			"method", method, "code", string(r.Code), "kind", r.Kind)
-	}
-}
-
-// recordItemError counts and logs the error of one item of a batch. It does nothing if e is nil.
-func (f *Front) recordItemError(method string, e *pb.ItemError) {
-	if e != nil {
-		f.recordWriteOutcome(method, refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail())))
 	}
 }

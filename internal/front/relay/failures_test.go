@@ -107,3 +107,34 @@ func TestBadTokensNeitherAlertNorFloodTheLog(t *testing.T) {
 		t.Errorf("log after a Revoke while the node is down = %s, want kind=no_node", s.log.String())
 	}
 }
+
+// Each protocol raises logouts_lost by itself. A further failure does not clear it, but a success does.
+func TestEachFailedWriteRaisesLogoutsLost(t *testing.T) {
+	t.Parallel()
+	for name, write := range map[string]func(*sidecar, string){
+		"SETEX": func(s *sidecar, id string) { apitest.DialRedis(s, s.redis).Do("SETEX", "blacklist:"+id, "60", "1") },
+		"RevokeBatch": func(s *sidecar, id string) {
+			s.Post("RevokeBatch", `{"items":[{"who":{"user":"`+id+`"}}]}`)
+		},
+	} {
+		s := startSidecar(t, "writer", func(c *apitest.Setup) { c.Node.IssuerRecords = 1 })
+		want := func(when string, lost bool) {
+			t.Helper()
+			if _, page := s.Get("/readyz"); strings.Contains(page, "logouts_lost") != lost {
+				t.Errorf("%s %s: /readyz = %s, want logouts_lost: %t", name, when, page, lost)
+			}
+		}
+
+		s.up.down.Store(true)
+		write(s, "first")
+		want("without a node", true)
+		write(s, "first")
+		want("again", true)
+
+		s.up.down.Store(false)
+		write(s, "first")
+		want("with a node", false)
+		write(s, "second")
+		want("beyond the quota", true)
+	}
+}

@@ -26,10 +26,11 @@ func (f *Front) Write(
 	ctx context.Context, _ service.Call, requests []service.WriteRequest, o service.Options,
 ) (results []service.Result, receipt service.Receipt, err error) {
 	defer func() {
-		f.recordWriteOutcome(redisMethod, err)
+		itemErrs := make([]error, len(results))
 		for i := range results {
-			f.recordWriteOutcome(redisMethod, results[i].Err)
+			itemErrs[i] = results[i].Err
 		}
+		f.recordWriteOutcome(redisMethod, err, itemErrs...)
 	}()
 
 	if err := checkOptions(o); err != nil {
@@ -169,8 +170,16 @@ func isCleanEOF(err error) bool {
 }
 
 func resultOf(r *pb.RevokeResult) service.Result {
-	if e := r.GetError(); e != nil {
-		return service.Result{Err: refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail()))}
+	if err := itemError(r); err != nil {
+		return service.Result{Err: err}
 	}
 	return connectapi.ResultOf(r.GetResponse())
+}
+
+// itemError returns the error of one item of a batch, or nil.
+func itemError(r *pb.RevokeResult) error {
+	if e := r.GetError(); e != nil {
+		return refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail()))
+	}
+	return nil
 }

@@ -14,6 +14,7 @@ type clockCorrection struct {
 	mu        sync.Mutex    // guards the fields below; no other lock is taken while it is held
 	by        time.Duration // added to the wall clock
 	confirmed bool          // a majority has agreed on the time since the start, and since the clock was last set back
+	disputed  bool          // the clocks disagree, and no majority has decided between them
 	lastWall  int64         // the last uncorrected reading, in Unix milliseconds
 	// outdatedUntil is the monotonic time until which the peers' offsets may date from before the clock was set back.
 	outdatedUntil time.Duration
@@ -46,15 +47,25 @@ func (c *clockCorrection) update(offsets []time.Duration, majority int, now time
 
 	// Move only as far as a whole majority demands. With three clocks that is to the median. With two of three, any
 	// correction between them stays.
+	c.disputed = offsets[len(offsets)-1]-offsets[0] > warnClockSkew
 	for i := 0; i+majority <= len(offsets) && now >= c.outdatedUntil; i++ {
 		if offsets[i+majority-1]-offsets[i] <= warnClockSkew {
 			c.by, c.confirmed = min(max(c.by, offsets[len(offsets)-majority]), offsets[majority-1]), true
+			c.disputed = false
 		}
 	}
 
 	if c.by.Abs() > maxClockSkew { // the node refuses writes instead
 		c.by = 0
 	}
+}
+
+// isDisputed reports whether the corrected time may be wrong: the node cannot tell its own slow clock from a peer's
+// fast one.
+func (c *clockCorrection) isDisputed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.disputed
 }
 
 // updateClockCorrection passes the latest measurements to m.clockCorrection. replicator.mu must be held.

@@ -1,8 +1,11 @@
 package node
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/revokd/revokd/revocation"
 )
 
 // A node follows the clocks of a majority that agrees, in either direction, and otherwise keeps its last correction.
@@ -64,6 +67,37 @@ func TestClockFollowsOnlyAgreeingMajority(t *testing.T) {
 			})
 		})
 	}
+}
+
+// While no majority decides between clocks that differ, a cutoff at the current time has a note.
+func TestCutoffHasNoteWhileClocksAreDisputed(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		own := &adjustableClock{Clock: newRuntimeClock()}
+		m := newMeshWithClock(t, own)
+		a := m.nodes["a"]
+		want := func(when string, issuedBefore int64, noted bool) {
+			t.Helper()
+			time.Sleep(10 * time.Second) // virtual time, for the nodes to compare their clocks
+			r := revocation.Request{Match: match(t, "iss=i,sub=ann"), Cutoff: true, IssuedBefore: issuedBefore}
+			plan, err := a.plan(r, nil, a.tick())
+			got := slices.ContainsFunc(plan.Notes, func(n revocation.Note) bool { return n.Kind == "clock_wrong" })
+			if err != nil || got != noted {
+				t.Errorf("%s: plan() has the notes %v and the error %v, want clock_wrong: %t",
+					when, plan.Notes, err, noted)
+			}
+		}
+
+		want("with equal clocks", 0, false)
+		own.wallOffset.Store(int64(-5 * time.Second))
+		want("outvoted by two", 0, false)
+		m.stops["c"]()
+		want("beside one peer", 0, true)
+		want("with a stated time", time.Now().Add(-time.Minute).UnixMilli(), false)
+		own.wallOffset.Store(0)
+		time.Sleep(10 * time.Second)
+		want("set right", 0, false)
+	})
 }
 
 func wallError(n *Node) time.Duration {

@@ -70,6 +70,14 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 				"revokd status says which",
 		})
 	}
+	cutsOffNow := plan.Main().Class == revocation.ClassIssuedBefore && r.IssuedBefore == 0
+	if cutsOffNow && n.members != nil && n.members.clockCorrection.isDisputed() {
+		plan.Notes = append(plan.Notes, revocation.Note{
+			Kind: health.ClockWrong.Name,
+			Message: "the clocks of the nodes disagree, and no majority decides, so the latest login may stay valid, " +
+				"or the next one be rejected: check NTP, and then repeat the call",
+		})
+	}
 	n.addAdvice(&r, &plan, by)
 	return plan, nil
 }

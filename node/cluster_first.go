@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,7 +51,7 @@ type seed struct {
 // all interfaces. Then any local address matches, because a machine's own name often resolves to another address than
 // the one that it advertises.
 func (s *seed) matches(p cluster.Member, selfOnAllInterfaces bool) bool {
-	apiHost, _, _ := net.SplitHostPort(p.Meta.APIAddr)
+	apiHost := (&url.URL{Host: p.Meta.APIAddr}).Hostname() // the address may lack a port
 	return p.Addr.Port() == s.port &&
 		(slices.Contains(s.addrs, p.Addr.Addr()) || strings.EqualFold(apiHost, s.host) ||
 			selfOnAllInterfaces && s.isLocal)

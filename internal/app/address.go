@@ -23,6 +23,8 @@ const (
 	gossipPort         = "7956"
 	seedResolveTimeout = 3 * time.Second // for resolving all names of --join
 	portProbeTimeout   = time.Second     // for the test connection that peerURL makes
+	// quickProbeTimeout is for calls that have only a second. It leaves them time if a firewall drops the test.
+	quickProbeTimeout = portProbeTimeout / 2
 )
 
 // setSecretDefaults applies the defaults of a node that has a cluster secret: the API listens on all interfaces, the
@@ -60,9 +62,9 @@ func (c *AgentConfig) normalizeGossipAdvertise() error {
 // peerURL returns the base URL for addr, the API address that another node advertises. If addr has no port, peerURL
 // tests whether defaultPort accepts a connection, and uses it if so. Otherwise the URL has no port, which suits a node
 // that is published on the standard port 443.
-func peerURL(scheme, addr, defaultPort string) string {
+func peerURL(scheme, addr, defaultPort string, probeTimeout time.Duration) string {
 	if full := withPort(addr, defaultPort); full != addr {
-		conn, err := net.DialTimeout("tcp", full, portProbeTimeout)
+		conn, err := net.DialTimeout("tcp", full, probeTimeout)
 		if err == nil {
 			_ = conn.Close() // the connection was only a test
 			addr = full
@@ -223,7 +225,8 @@ func (c *AgentConfig) certificateHosts() []string {
 	machine, _ := os.Hostname()
 	hosts := append([]string{c.NodeName, machine}, c.TLSHosts...)
 	g := c.Cluster.Gossip
-	for _, addr := range append([]string{c.APIAddr, c.Cluster.APIAddr, g.Advertise}, g.Seeds...) {
+	advertised := withPort(c.Cluster.APIAddr, nodeurl.DefaultPort)
+	for _, addr := range append([]string{c.APIAddr, advertised, g.Advertise}, g.Seeds...) {
 		hosts = append(hosts, strings.TrimSuffix(seedHost(addr), "."))
 	}
 

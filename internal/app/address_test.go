@@ -2,6 +2,7 @@ package app
 
 import (
 	"net"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -50,8 +51,22 @@ func TestPeerURLUsesDefaultPortOnlyIfOpen(t *testing.T) {
 		{addr: "127.0.0.1:8000", defaultPort: openPort, want: "https://127.0.0.1:8000"},
 		{addr: "127.0.0.1", defaultPort: "0", want: "https://127.0.0.1"}, // nothing can listen on port 0
 	} {
-		if got := peerURL("https", c.addr, c.defaultPort); got != c.want {
+		if got := peerURL("https", c.addr, c.defaultPort, portProbeTimeout); got != c.want {
 			t.Errorf("peerURL(%q) with the default port %s = %q, want %q", c.addr, c.defaultPort, got, c.want)
+		}
+	}
+}
+
+// A node's own certificate is valid for the address that it advertises, with or without a port.
+func TestCertificateHasAdvertisedHost(t *testing.T) {
+	t.Parallel()
+	for addr, want := range map[string]string{
+		"n1.example:443": "n1.example", "n1.example": "n1.example", "192.0.2.1": "192.0.2.1", "[fd00::7]": "fd00::7",
+	} {
+		var c AgentConfig
+		c.Cluster.APIAddr = addr
+		if got := c.certificateHosts(); !slices.Contains(got, want) {
+			t.Errorf("certificateHosts() with --api-advertise %s = %q, want %s among them", addr, got, want)
 		}
 	}
 }

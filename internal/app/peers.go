@@ -159,15 +159,22 @@ func readGossipKeys(path string) ([][]byte, error) {
 	return keys, nil
 }
 
+// peerEndpoint returns the client and the base URL for the node that advertises the API address addr. Every call to
+// another member starts here, because addr may lack its port.
+func (a *agent) peerEndpoint(name, addr string, probeTimeout time.Duration) (client *http.Client, url string) {
+	client, scheme := a.peerTransport(name)
+	return client, peerURL(scheme, addr, nodeurl.DefaultPort, probeTimeout)
+}
+
 // dialReplicationStream opens a replication stream to another node.
 func (a *agent) dialReplicationStream(ctx context.Context, name, addr string) (node.Stream, error) {
-	client, scheme := a.peerTransport(name)
+	client, url := a.peerEndpoint(name, addr, portProbeTimeout)
 
 	// ctx bounds only the dial. The stream must outlive it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	header := http.Header{peer.HeaderNode: {a.cfg.NodeName}}
-	stream, _, err := exchange.Dial(life, client, peerURL(scheme, addr, nodeurl.DefaultPort), header)
+	stream, _, err := exchange.Dial(life, client, url, header)
 	if err != nil || !stop() {
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
@@ -206,9 +213,9 @@ func (d *clientStream) Close() { d.cancel() }
 
 // peerClient returns a client for the cluster API of another member.
 func (a *agent) peerClient(m cluster.Member) revokdv1connect.ClusterServiceClient {
-	client, scheme := a.peerTransport(m.Name)
+	client, url := a.peerEndpoint(m.Name, m.Meta.APIAddr, portProbeTimeout)
 	client = &http.Client{Transport: transport.MissingMethods{RoundTripper: client.Transport}}
-	return revokdv1connect.NewClusterServiceClient(client, peerURL(scheme, m.Meta.APIAddr, nodeurl.DefaultPort))
+	return revokdv1connect.NewClusterServiceClient(client, url)
 }
 
 // fetchPolicy fetches another node's policy: its token lifetimes and other issuer settings.
@@ -224,10 +231,9 @@ func (a *agent) fetchPolicy(ctx context.Context, name, addr string) (revocation.
 // exchangeReports sends another node our summary of the claim names and formats seen in tokens, and returns that node's
 // summary.
 func (a *agent) exchangeReports(ctx context.Context, name, addr string, ours node.Report) (node.Report, error) {
-	client, scheme := a.peerTransport(name)
+	client, url := a.peerEndpoint(name, addr, quickProbeTimeout)
 	m := &revokdv1.ReportRequest{Seen: ours.Seen, Hearsay: ours.Hearsay, Mutual: true}
-	res, err := revokdv1connect.NewReplicationServiceClient(client, scheme+"://"+addr).
-		Report(ctx, connect.NewRequest(m))
+	res, err := revokdv1connect.NewReplicationServiceClient(client, url).Report(ctx, connect.NewRequest(m))
 	if err != nil {
 		return node.Report{}, err
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
 // peersReadyTimeout limits anyPeerReady. It is shorter than the timeout of the readiness probe that waits for the
@@ -22,9 +21,8 @@ func (a *agent) anyPeerReady(ctx context.Context) bool {
 	defer cancel()
 
 	return slices.ContainsFunc(a.liveMembers(), func(m cluster.Member) bool {
-		client, scheme := a.peerTransport(m.Name)
-		url := peerURL(scheme, m.Meta.APIAddr, nodeurl.DefaultPort) + "/readyz"
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+		client, url := a.peerEndpoint(m.Name, m.Meta.APIAddr, quickProbeTimeout)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/readyz", nil)
 		if err != nil {
 			return false
 		}

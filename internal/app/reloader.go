@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/node"
 )
 
@@ -39,6 +40,9 @@ type fileGroup struct {
 
 	polledDigest, triedDigest string                 // digests of the files at the last poll, and at the last load
 	lastError                 atomic.Pointer[string] // why the last load failed; nil if it did not
+
+	wasLinked map[string]bool        // the paths whose files have been in a directory; see findReplaced
+	replaced  atomic.Pointer[string] // the path of a file whose successor cannot be seen; nil if there is none
 }
 
 func fixedPaths(list ...string) func() []string { return func() []string { return list } }
@@ -58,6 +62,22 @@ func (g *fileGroup) digest() string {
 	return string(sums)
 }
 
+// findReplaced looks for a file that is mounted by itself and has been replaced outside the container. The mount keeps
+// the old file, which is then in no directory. A file that never was in one, such as a here-document, does not count.
+func (g *fileGroup) findReplaced() {
+	var replaced *string
+	for _, path := range g.paths() {
+		switch info, err := os.Stat(path); {
+		case err != nil:
+		case !platform.Unlinked(info):
+			g.wasLinked[path] = true
+		case g.wasLinked[path]:
+			replaced = &path
+		}
+	}
+	g.replaced.Store(replaced)
+}
+
 // reloader applies changes of a server's configuration files while it runs.
 type reloader struct {
 	log    hclog.Logger
@@ -70,6 +90,8 @@ type reloader struct {
 func newReloader(log hclog.Logger, groups ...*fileGroup) *reloader {
 	for _, g := range groups {
 		g.triedDigest = g.digest()
+		g.wasLinked = map[string]bool{}
+		g.findReplaced()
 	}
 	return &reloader{log: log, groups: groups}
 }
@@ -98,6 +120,8 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, loaded fun
 func (r *reloader) poll(ctx context.Context) {
 	r.polls++
 	for _, g := range r.groups {
+		g.findReplaced()
+
 		// Skip files that are still changing, and those that were already tried unless a retry is due.
 		before := g.polledDigest
 		g.polledDigest = g.digest()
@@ -147,12 +171,15 @@ func (r *reloader) reloadAll(ctx context.Context) (err error) {
 	return nil
 }
 
-// conditions adds a health warning to l for each group whose changed files could not be loaded or applied.
+// conditions adds a health warning to l for each group whose changed files could not be seen, loaded or applied.
 func (r *reloader) conditions(l *health.List) {
 	for _, g := range r.groups {
 		if why := g.lastError.Load(); why != nil {
 			l.Add(health.FileRefused.New(g.flag).
 				About(*why, "a changed file cannot be used, so its former content stays in use: %s", *why))
+		}
+		if path := g.replaced.Load(); path != nil {
+			l.Add(health.FileReplaced.New(g.flag).About(*path, health.FileReplaced.Message, *path))
 		}
 	}
 }

@@ -93,6 +93,10 @@ type conn struct {
 	// listener.mu.
 	callers atomic.Pointer[[]*access.Caller]
 
+	// awaitedCertificate is set if the client had not given up when the server answered its ClientHello. It has if the
+	// node was paused, for example. Only the goroutine of the handshake uses it.
+	awaitedCertificate bool
+
 	// Only the goroutine that serves HTTP/1 changes these:
 	socket          io.ReadWriter // Conn, or a rawsock.Conn over it while the fast path has the connection
 	backoffRequests int           // requests to leave to net/http before the fast path tries again

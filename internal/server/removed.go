@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // This file closes a connection when the CA of its client certificate, or every credential that it has used, is
@@ -36,6 +37,7 @@ func (s *Server) tlsConfig() *tls.Config {
 			return nil, err
 		}
 		c := hello.Conn.(*conn)
+		c.awaitedCertificate = !platform.Readable(c.Conn)
 		return s.Guard.Trusted().Handshake(c.ctx, current, c.closeAfterGrace), nil
 	}
 	return cfg

@@ -17,7 +17,7 @@
 //   - route.go, handle.go: the routing table, and the checks that every request passes.
 //   - body.go, deadline.go: limits on request bodies and on time.
 //   - detach.go, late.go: writes whose caller has hung up, or has turned to another node.
-//   - refuse.go, stats.go, health.go: error responses, metrics and health checks.
+//   - refuse.go, stats.go, health.go, handshake.go: error responses, metrics, health checks and locked-out clients.
 //   - upgrade.go: switching a connection to another protocol.
 //   - fast*.go: the HTTP/1.1 fast path, which serves the most frequent requests with the same handlers but without
 //     net/http; see [Route.FastPathMethod].

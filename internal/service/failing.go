@@ -16,6 +16,14 @@ import (
 // minFailedLogouts is how many logouts must fail in a row before a warning. A few may just have a bad token.
 const minFailedLogouts = 5
 
+// After a change of the signing key, the users' tokens look like a visitor's forgeries. What differs is that they keep
+// coming, and that none succeeds.
+const (
+	rejectionBurst = 20               // so many rejections in a row are reported at once, for burstTime
+	burstTime      = 10 * time.Minute // less than the alert waits, so that one burst raises none
+	rejectionTTL   = 24 * time.Hour   // how long rejections are remembered, for a site with few logouts
+)
+
 // Conditions is a [health.Source] for the audit log, and for the causes that show only in refused writes.
 func (w *Writer) Conditions(l *health.List) {
 	l.AddIf(w.Ready() != nil, health.AuditFailed.New())
@@ -23,6 +31,10 @@ func (w *Writer) Conditions(l *health.List) {
 
 	count, kind := w.limitRefusals.Get(time.Now())
 	l.AddIf(count > 0, health.LogoutsLimit.New(kind).For(logoutRemedies[kind]))
+	if kind, ok := keepsFailing(&w.rejectedSinceGood, time.Now()); ok {
+		l.Add(health.LogoutsRejected.New(kind).For(logoutRemedies[kind]))
+	}
+
 	count, kind = w.failedLogouts.Get(time.Now())
 	if count >= minFailedLogouts {
 		l.Add(health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
@@ -41,6 +53,15 @@ func (w *Writer) Conditions(l *health.List) {
 	}
 }
 
+// keepsFailing reports whether the refusals in s are many and recent, or have gone on for longer than a burst. kind is
+// that of the last one.
+func keepsFailing(s *health.Streak, now time.Time) (kind string, ok bool) {
+	count, kind := s.Get(now)
+	first, last := s.Times(now)
+	return kind, count >= rejectionBurst && now.Sub(last) < burstTime ||
+		count >= minFailedLogouts && last.Sub(first) > burstTime
+}
+
 // trackLimitRefusal records the outcome of a write. Only success counts, and the refusals that last until records
 // expire: for a quota, or for too many combinations of claim names ([revocation.Shape]).
 func (w *Writer) trackLimitRefusal(err error) {
@@ -52,16 +73,20 @@ func (w *Writer) trackLimitRefusal(err error) {
 }
 
 // trackLogout records the outcome of a logout.
-func (w *Writer) trackLogout(err error) {
+func (w *Writer) trackLogout(req *LogoutRequest, err error) {
 	switch r := refusal.Of(err); {
 	case err == nil:
 		w.failedLogouts.End()
 		w.rejectedTokens.End()
+		if req.Who == nil { // a logout by id needs no key
+			w.rejectedSinceGood.End()
+		}
 	case logoutRemedies[r.Kind] == "", r.Kind == "missing" && r.Field == "who.user",
 		r.Cause == nil && (r.Field == "token" || r.Field == "refresh_token"):
 		// No setting helps, for example if a visitor who was not logged in logs out.
 	case r.BadInput() && slices.Contains(tokenRejections, r.Kind):
 		w.rejectedTokens.Add(r.Kind, time.Now())
+		w.rejectedSinceGood.Add(r.Kind, time.Now())
 	default:
 		w.failedLogouts.Add(r.Kind, time.Now())
 	}

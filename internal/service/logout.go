@@ -43,7 +43,7 @@ type LogoutRequest struct {
 func (w *Writer) Logout(
 	ctx context.Context, by Call, req LogoutRequest, opts Options,
 ) (_ Result, _ Receipt, err error) {
-	defer func() { w.trackLogout(err) }()
+	defer func() { w.trackLogout(&req, err) }()
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.WriteTimeout)
 	defer cancel()
 

@@ -65,6 +65,8 @@ type Writer struct {
 	limitRefusals  health.Streak // of writes, for a quota or the limit on shapes
 	rejectedTokens health.Streak // of logouts, whose tokens could not be verified
 	failedLogouts  health.Streak // of logouts, for any other cause that a setting can remedy
+	// rejectedSinceGood is like rejectedTokens, but remembers longer, and only a logout with a good token ends it.
+	rejectedSinceGood health.Streak
 }
 
 // NewWriter returns a Writer for the node of a Checker.
@@ -73,6 +75,7 @@ func NewWriter(c *Checker, cfg WriterConfig) *Writer {
 	w.cfg.Logger = cmp.Or(cfg.Logger, hclog.NewNullLogger())
 	w.warnLimiter = rate.NewLimiter(rate.Every(time.Second), 10)
 	w.mayMissLimiter.Interval = time.Minute
+	w.rejectedSinceGood.TTL = rejectionTTL
 	w.queue.writer = w
 	w.auditThrottle.refusalLimiter = rate.NewLimiter(refusalLinesPerSecond, refusalLinesBurst)
 	return w

@@ -106,7 +106,8 @@ func (w *watched) visit(token func() string) {
 	visitors.Wait()
 }
 
-// Whatever visitors send to a healthy cluster, nobody is paged and nothing warns, also after a restart.
+// Whatever visitors send to a healthy cluster, nobody is paged, also after a restart. Nothing warns, except that
+// the node cannot tell their logouts from those after a change of the key.
 func TestAlertsIgnoreStrangers(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
@@ -143,8 +144,10 @@ func TestAlertsIgnoreStrangers(t *testing.T) {
 		for w, scraped := range before {
 			w.visit(token)
 			got := w.fetch("/readyz", "")
-			if !strings.Contains(got, `"ready":true`) || strings.Contains(got, "warnings") {
-				t.Errorf("after %s, /readyz = %s, want no warning", what, got)
+			others := strings.Replace(got, `{"kind":"logouts_rejected","severity":"ticket"}`, "", 1)
+			if !strings.Contains(got, `"ready":true`) || strings.Contains(others, `"ticket"`) ||
+				strings.Contains(got, `"page"`) {
+				t.Errorf("after %s, /readyz = %s, want no warning but logouts_rejected", what, got)
 			}
 			w.wantPages(scraped)
 		}
@@ -161,7 +164,9 @@ func TestAlertsIgnoreStrangers(t *testing.T) {
 	for _, m := range s.Nodes[1:] {
 		w := &watched{T: t, Process: m.Proc}
 		w.visit(func() string { return shopToken(nil, "k1", "shop", "api") })
-		w.await("/readyz", `{"ready":true,"notes":`, "foreign_tokens")
+		w.await("/readyz", "foreign_tokens")
+		w.call("Logout", fmt.Sprintf(`{"token":%q}`, shopToken(s.key, "k1", "shop", "api")))
+		w.await("/readyz", `{"ready":true}`)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net/http"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -17,7 +18,7 @@ import (
 )
 
 // While a health condition holds, /readyz, /metrics, the console and Status all show it. /readyz needs no credential,
-// so it omits the detail. The log records its start and its end.
+// so it omits the detail and confidential conditions. The log records its start and its end.
 func TestHealthConditionsAppearOnEveryStatusPage(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -47,8 +48,8 @@ func TestHealthConditionsAppearOnEveryStatusPage(t *testing.T) {
 				"conditions": strings.Contains(status.Field("conditions"), k.Name),
 				"status":     strings.Contains(status.Field("notes")+status.Field("waitingFor"), "the detail"),
 			} {
-				if shown != inForce {
-					t.Errorf("%s shows %s: %t, want %t", view, k.Name, shown, inForce)
+				if want := inForce && (view != "/readyz" || !k.Confidential); shown != want {
+					t.Errorf("%s shows %s: %t, want %t", view, k.Name, shown, want)
 				}
 			}
 		}
@@ -58,6 +59,31 @@ func TestHealthConditionsAppearOnEveryStatusPage(t *testing.T) {
 		if !k.Passing && k.Level != hclog.Off && lines != 2 {
 			t.Errorf("the log has %d lines for %s, want its beginning and its end", lines, k.Name)
 		}
+	}
+}
+
+// /readyz points to a weak key only for a caller whose credential may read the status.
+func TestReadyzHidesWeaknessesFromStrangers(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Credentials = nil, apitest.Tokens(t)
+		c.API.Now = func() time.Time { return apitest.Noon }
+	})
+	readyz := func(token string) string {
+		_, page := f.Send(http.MethodGet, "/readyz", "", "", "Authorization", token)
+		return page
+	}
+	healthy := readyz("")
+	f.Node.Health().Watch(func(l *health.List) { l.Add(health.ShortSecret.New(), health.KeysWithoutTLS.New()) })
+
+	for _, token := range []string{"", "Bearer " + apitest.TokenOf("removed")} {
+		if got := readyz(token); got != healthy {
+			t.Errorf("/readyz for a stranger = %s, want %s", got, healthy)
+		}
+	}
+	got := readyz("Bearer " + apitest.TokenOf("reader"))
+	if !strings.Contains(got, health.ShortSecret.Name) || !strings.Contains(got, health.KeysWithoutTLS.Name) {
+		t.Errorf("/readyz for a reader = %s, want both conditions", got)
 	}
 }
 

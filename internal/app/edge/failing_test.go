@@ -49,8 +49,8 @@ func TestHealthShowsAnExhaustedQuota(t *testing.T) {
 	wantFailing(f, "limit", "")
 }
 
-// After five logouts with a bad signature, the node reports that its key may be wrong. It stops doing so for good once
-// the key has verified a token.
+// After five logouts with a bad signature, the node reports that its key may be wrong. Once the key has verified a
+// token it pages nobody, but warns if the rejections go on.
 func TestHealthShowsRefusedLogouts(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -78,10 +78,24 @@ func TestHealthShowsRefusedLogouts(t *testing.T) {
 	logOut(1, good)
 	wantFailing(f, "refused", "")
 
-	// The key is now known to be right, so further bad signatures are the callers' fault.
-	logOut(25, forged)
+	// The key has been right, so a few bad signatures are the callers' fault.
+	logOut(19, forged)
 	wantFailing(f, "refused", "")
 	if _, page := f.Get("/readyz"); strings.Contains(page, "warnings") || !strings.Contains(page, "foreign_tokens") {
 		t.Errorf("/readyz = %s, want only the note foreign_tokens", page)
+	}
+
+	// More of them may mean that the issuer has a new key. A logout by id does not speak against that.
+	logOut(1, forged)
+	wantFailing(f, "refused", "")
+	byID := f.Post("Logout", `{"who":{"user":"canary"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
+	if _, page := f.Get("/readyz"); byID.Field("outcome") == "" ||
+		!strings.Contains(page, `{"kind":"logouts_rejected","severity":"ticket"}`) {
+		t.Errorf("/readyz = %s after the logout %v, want the ticket logouts_rejected", page, byID)
+	}
+
+	logOut(1, other)
+	if _, page := f.Get("/readyz"); strings.Contains(page, "warnings") {
+		t.Errorf("/readyz = %s after a good logout, want no warning", page)
 	}
 }

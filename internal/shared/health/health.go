@@ -17,7 +17,7 @@ import (
 type Severity string
 
 // The severities. If an application's anonymous visitors can trigger a condition on a healthy node, such as with a bad
-// token, it must be Info, so that they cannot raise alerts.
+// token, it must not be Page. It is Ticket only if a real fault looks the same.
 const (
 	Page   Severity = "page"   // act now
 	Ticket Severity = "ticket" // act on the next working day
@@ -42,6 +42,8 @@ type Kind struct {
 	// Warns makes /readyz list the condition among its warnings, although its severity is only Info.
 	Warns   bool
 	Outside bool // only the console and Prometheus can detect it, and not the node itself
+	// Confidential hides the condition from callers of /readyz who have no credential, because it points to a weakness.
+	Confidential bool
 
 	// Meaning and Example are for the manual's list of reasons why a node is not ready. Example is a typical excerpt of
 	// the message, and Meaning explains it. A kind with a Meaning has a long remedy, which [Condition.Line] leaves out.

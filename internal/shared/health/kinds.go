@@ -86,6 +86,11 @@ var (
 		Message: "a changed file cannot be used, so its former content stays in use: %s: the log says why",
 		Remedy:  "correct the file",
 	})
+	FileReplaced = define(Kind{
+		Name: "file_replaced", Severity: Ticket, Note: "access_file", Level: hclog.Error,
+		Message: "a file that is mounted by itself was replaced or deleted, so its former content stays in use: %s",
+		Remedy:  "mount its directory instead, without `subPath` on Kubernetes, and restart the container",
+	})
 	Insecure = define(Kind{
 		Name: "insecure", Severity: Ticket, Alert: "RevokdInsecure",
 		Message: "insecure: anybody who reaches the API can read everything and, without --credentials, revoke " +
@@ -148,15 +153,14 @@ var (
 		Message: "the keys of an issuer have not been used yet, and many tokens name other keys or algorithms",
 		Remedy:  "if its users are rejected, check its keys in `--issuers`",
 	})
-	// ShortSecret and KeysWithoutTLS have vague names and messages on purpose: /readyz is public, and must not point
-	// attackers to a weakness.
+	// ShortSecret and KeysWithoutTLS have vague names on purpose: the port of --metrics-addr needs no credential.
 	ShortSecret = define(Kind{
-		Name: "key_file", Severity: Info, Note: "short_secret", Level: hclog.Off,
+		Name: "key_file", Severity: Info, Note: "short_secret", Level: hclog.Off, Confidential: true,
 		Message: "an issuer's key file needs attention",
 		Remedy:  "see Key files in docs/guide/tokens.md",
 	})
 	KeysWithoutTLS = define(Kind{
-		Name: "key_url", Severity: Info, Note: "keys_without_tls", Level: hclog.Off,
+		Name: "key_url", Severity: Info, Note: "keys_without_tls", Level: hclog.Off, Confidential: true,
 		Message: "the URL of an issuer's keys needs attention",
 		Remedy:  "check `--jwks-url`, `--issuer` or `--issuers`",
 	})
@@ -418,6 +422,13 @@ var (
 		Message: "the last logouts had tokens that were rejected with %s, although the same settings have verified " +
 			"others",
 		Remedy: "visitors can cause that. If your issuer has changed, NAMES",
+	})
+	// LogoutsRejected is no Page, because visitors can cause it while no user logs out.
+	LogoutsRejected = define(Kind{
+		Name: "logouts_rejected", Severity: Ticket,
+		Message: "the tokens of logouts keep being rejected with %s, and no logout by token has succeeded since",
+		Remedy: "unless only visitors send these, users stay logged in. Find out whether your issuer has changed, " +
+			"NAMES, and replay the missed logouts",
 	})
 	LogoutsLost = define(Kind{
 		Name: "logouts_lost", Severity: Page, Alert: "RevokdLogoutsLost",

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 )
@@ -10,18 +11,21 @@ import (
 const streakTTL = 10 * time.Minute
 
 // Streak counts consecutive refused requests. The zero value is ready for concurrent use.
-type Streak struct{ state atomic.Pointer[streakState] }
+type Streak struct {
+	TTL   time.Duration // replaces streakTTL, if it is not 0
+	state atomic.Pointer[streakState]
+}
 
 type streakState struct {
 	count       int
-	description string // describes the last refusal
-	at          time.Time
+	description string    // describes the last refusal
+	began, at   time.Time // the times of the first and the last refusal
 }
 
 // Add counts a refused request, which what describes. Concurrent calls may be counted as one.
 func (s *Streak) Add(what string, now time.Time) {
-	count, _ := s.Get(now)
-	s.state.Store(&streakState{count + 1, what, now})
+	before := s.current(now)
+	s.state.Store(&streakState{before.count + 1, what, before.began, now})
 }
 
 // End resets the count to zero. Call it when a request succeeds.
@@ -32,10 +36,21 @@ func (s *Streak) End() {
 }
 
 // Get returns the number of consecutive refusals and the description of the last one. It returns 0 and "" once the last
-// one is older than streakTTL.
+// one is older than the TTL.
 func (s *Streak) Get(now time.Time) (count int, what string) {
-	if last := s.state.Load(); last != nil && now.Sub(last.at) < streakTTL {
-		return last.count, last.description
+	state := s.current(now)
+	return state.count, state.description
+}
+
+// Times returns the times of the first and the last refusal. Both are now if Get returns 0.
+func (s *Streak) Times(now time.Time) (first, last time.Time) {
+	state := s.current(now)
+	return state.began, state.at
+}
+
+func (s *Streak) current(now time.Time) streakState {
+	if last := s.state.Load(); last != nil && now.Sub(last.at) < cmp.Or(s.TTL, streakTTL) {
+		return *last
 	}
-	return 0, ""
+	return streakState{began: now, at: now}
 }

@@ -1,4 +1,4 @@
-// Package platform hides how Windows differs from Unix in error numbers and file modes, and reads the heap's limit.
+// Package platform hides how Windows differs from Unix in errors, files and sockets, and reads the heap's limit.
 //
 // Package syscall defines ECONNREFUSED and the like on Windows too, but no call there returns them. Compare errors
 // with the constants of this package instead.

@@ -99,6 +99,16 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (*cluster, 
 	return c, c.ready()
 }
 
+// startAlone starts the only node of c.
+func (c *cluster) startAlone() (*node, error) {
+	n, err := c.newNode(1)
+	if err != nil {
+		return nil, err
+	}
+	n.alone, c.nodes = true, []*node{n}
+	return n, c.start(n)
+}
+
 // balancerHost is the load balancer's number for hostOf. The certificates of all nodes are valid for that host too.
 const balancerHost = 100
 

@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	parts        = flag.String("parts", "scripts,bugs,vectors,nodes,stray", "README.md lists them all")
+	parts        = flag.String("parts", "scripts,bugs,vectors,nodes,stray,conditions", "README.md lists them all")
 	vectorsFile  = flag.String("vectors", "revocation/testdata/vectors.txt", "the test vectors")
 	program      = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
 	firstSeed    = flag.Uint64("seed", 1, "the first history on real nodes")
@@ -81,7 +81,7 @@ func run(command []string) (err error) {
 	known := map[string]func() (string, error){
 		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
 		"stray": s.stray, "balancer": s.balancer, "delay": s.delay, "failover": s.failover, "restart": s.onlyNode,
-		"late": s.late,
+		"late": s.late, "conditions": s.conditions,
 	}
 	for name := range strings.SplitSeq(*parts, ",") {
 		if known[name] == nil {

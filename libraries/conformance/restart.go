@@ -23,12 +23,8 @@ func (s *suite) onlyNode() (string, error) {
 		return "", err
 	}
 
-	n, err := c.newNode(1)
+	n, err := c.startAlone()
 	if err != nil {
-		return "", err
-	}
-	n.alone, c.nodes = true, []*node{n}
-	if err := c.start(n); err != nil {
 		return "", err
 	}
 

@@ -26,7 +26,10 @@ func TestAdvertisedAddressWithoutPort(t *testing.T) {
 	for _, name := range []string{"n1", "n2"} {
 		m.Start(name, "--first-voters", "n1,n2", "--api-advertise", m.At(name))
 	}
-	awaitActive(m, "n1", "n2")
+	harness.WaitFor(t, "n1 is ready", func() error {
+		_, err := m.Try("health", "--addr", m.APIAddr("n1"))
+		return err
+	})
 
 	users := 0
 	harness.WaitFor(t, "n2 knows that users are e-mail addresses", func() error {
@@ -37,7 +40,7 @@ func TestAdvertisedAddressWithoutPort(t *testing.T) {
 		m.Must("check", harness.SignHS256(secret, claims), "--addr", m.APIAddr("n1"))
 
 		out, err := m.Try("logout", "--user", "4171", "--addr", m.APIAddr("n2"))
-		if err == nil || !strings.Contains(out+err.Error(), "e-mail") {
+		if err == nil || !strings.Contains(out, "e-mail") {
 			return fmt.Errorf("the logout of the user 4171 gives %q and the error %v", out, err)
 		}
 		return nil

@@ -152,7 +152,8 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		s.issuers = appendIssuers(s.issuers, t.caller.Grants)
 	}
 
-	for i, e := range in.Certificates {
+	for i := range in.Certificates {
+		e := &in.Certificates[i] // parsed in place, because the next loop copies it again
 		err := e.parseAndValidate()
 		if _, twice := s.certLimits[e.Name]; err == nil && twice {
 			err = errors.New("name: conflict: the name occurs twice")
@@ -160,12 +161,11 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: certificates[%d]: %w", ErrFile, i, err)
 		}
-		s.certLimits[e.Name] = e
+		s.certLimits[e.Name] = *e
 		s.issuers = appendIssuers(s.issuers, e.grants)
 	}
 
-	// Also index the entries in lower case, for a certificate whose name differs only in case. These copies are not
-	// parsed, so such a certificate gets the entry's rates, but not its grants and actions.
+	// Also index the entries in lower case, for a certificate whose name differs only in case.
 	for _, e := range in.Certificates {
 		if _, taken := s.certLimits[strings.ToLower(e.Name)]; !taken {
 			s.certLimits[strings.ToLower(e.Name)] = e

@@ -431,3 +431,18 @@ func TestCertificateRateIsFoundIgnoringCase(t *testing.T) {
 		}
 	}
 }
+
+// A certificate whose name differs from that of its entry only in case is held to the entry's grants and actions.
+func TestCertificateLimitsAreFoundIgnoringCase(t *testing.T) {
+	s, err := Parse([]byte("certificates: [{name: Shop, actions: [logout], grants: [{iss: a}]}]"), noon)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"Shop", "shop", "SHOP"} {
+		c := s.Certificate(pki.Identity{Role: pki.RoleWriter, Name: name})
+		granted := c.Granted(mustMatch(t, "iss=a,sub=1")) && !c.Granted(mustMatch(t, "iss=b,sub=1"))
+		if actions := c.Actions.Names(); !granted || !slices.Equal(actions, []string{"logout"}) {
+			t.Errorf("Certificate(%s) has grants %v and actions %v, want iss=a and logout", name, c.Grants, actions)
+		}
+	}
+}

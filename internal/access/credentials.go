@@ -174,6 +174,22 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 	return s, nil
 }
 
+// EmptyGrants returns the names of the entries whose key "grants" is an empty list or has no value, in a file that
+// [Parse] accepts. Such an entry allows every issuer, like one without the key, although its author may mean none.
+func EmptyGrants(b []byte) (names []string) {
+	var in struct {
+		Tokens, Certificates []map[string]any
+	}
+	_ = yaml.Unmarshal(b, &in) // Parse has reported any error
+	for _, e := range slices.Concat(in.Tokens, in.Certificates) {
+		value, stated := e["grants"]
+		if list, _ := value.([]any); stated && len(list) == 0 {
+			names = append(names, fmt.Sprint(e["name"]))
+		}
+	}
+	return names
+}
+
 func appendIssuers(list []string, grants []revocation.Match) []string {
 	for _, grant := range grants {
 		iss, _ := grant.Get("iss")

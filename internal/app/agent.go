@@ -294,6 +294,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if err := a.readCredentials(&a.auth); err != nil {
 		return err
 	}
+	a.warnOfEmptyGrants(&a.auth)
 
 	// Open the ports, but only after the node has found its own address, which may take a while. A closed port makes
 	// clients try another node at once, whereas an open port would keep them waiting.

@@ -40,7 +40,8 @@ func configValidateCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Check the settings of an agent, and every file that they name",
 		Long: `Read flags, environment and file like "revokd agent", read every file that they name, and list all
 errors. The command starts nothing, talks to nobody and writes nothing. The exit code is 1 if there
-is an error. Here an unknown variable that begins with REVOKD_ is an error too.`,
+is an error. Here an unknown variable that begins with REVOKD_ is an error too. Warnings go to
+stderr, and do not change the exit code.`,
 		Example: `  revokd config validate --config /etc/revokd/config.yaml`,
 		Args:    cmdutil.NoArguments,
 	}

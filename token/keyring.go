@@ -90,6 +90,7 @@ type keyring struct {
 	skipReasons    []string // the reasons why keys were unusable, for the log; they contain no key material
 	hasShortSecret bool     // a secret is shorter than minSecretBytes
 	multiTenant    bool     // the provider signs the tokens of many tenants with one of these keys
+	shared         []key    // the keys of files with multiTenant set, if the issuer accepts any iss
 	isCertMap      bool     // the source maps key ids to certificates, and is not a JWK set
 }
 

@@ -55,6 +55,7 @@ type issuer struct {
 
 	acceptsAnyIss  bool                   // tokens with any iss are accepted
 	keys           atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
+	sharedKeys     atomic.Pointer[[]key]  // see keyring.shared; nil before the first set, and never afterwards
 	slashOptional  bool                   // Name may differ from the tokens' iss by a trailing slash
 	discoveredName atomic.Pointer[string] // the issuer's name as its discovery document spells it; may be nil
 
@@ -229,6 +230,7 @@ func (i *issuer) updateKeys(ctx context.Context) error {
 	}
 
 	i.hasShortSecret.Store(set.hasShortSecret)
+	i.sharedKeys.Store(new(set.shared))
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.equal) {
 		i.setKeys(set.keys)
 		// Do not log the first load of local keys, because the startup message lists them already.
@@ -314,6 +316,12 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		set.keys = append(set.keys, one.keys...)
 		set.skipReasons = append(set.skipReasons, one.skipReasons...)
 		set.hasShortSecret = set.hasShortSecret || one.hasShortSecret
+
+		// From another source such keys are refused. Files must go on working for applications that check the issuer
+		// themselves, so the keys are only noted.
+		if one.multiTenant && i.acceptsAnyIss {
+			set.shared = append(set.shared, one.keys...)
+		}
 	}
 
 	i.fileInfos = infos
@@ -331,6 +339,10 @@ func (i *issuer) logWarnings(set *keyring) {
 		i.log.Warn("a secret is shorter than 32 bytes: "+
 			"anybody who has a token can try to guess it, and could then forge tokens",
 			"issuer", i.Name, "condition", health.ShortSecret.Name)
+	}
+	if set.shared != nil {
+		i.log.Warn("the provider uses these keys for all its customers, so tokens of every tenant are valid, " +
+			"and /gateway/require and --gateway-user-header reject them all: configure the issuer")
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/revokd/revokd/internal/shared/platform"
@@ -110,7 +111,7 @@ func TestRootKeepsOwners(t *testing.T) {
 			reissue := strings.Fields("ca issue node n1 --host n1 --ca etc/c/ca --out etc/c/nodes/n1 --force")
 			s.Must(s.T, reissue...)
 			s.want(cert, 0, serviceGroup, 0o644)
-			s.want(key, 0, serviceGroup, 0o640)
+			s.want(key, 0, serviceGroup, 0o644)
 
 			s.check(os.WriteFile(s.path("other"), nil, 0o644), os.Chown(s.path("other"), 1, 1))
 			s.check(os.Remove(s.path(key)), os.Symlink(s.path("other"), s.path(key)))
@@ -122,6 +123,54 @@ func TestRootKeepsOwners(t *testing.T) {
 			s.give("tmp", serviceUser, fs.ModeDir|fs.ModeSticky|0o777)
 			s.Must(s.T, "credentials", "new", "--name", "a", "--role", "reader", "--out", "tmp/token")
 			s.want("tmp/token", 0, 0, 0o600)
+		},
+		"a secret that root rotates": func(s site) {
+			rotate := func(dir string, uid int) {
+				s.Must(s.T, "secret", "init", "--cluster-secret-file", dir+"/secret")
+				s.give(dir+"/secret", uid, 0o444)
+				s.Must(s.T, "secret", "rotate", "begin", "--cluster-secret-file", dir+"/secret")
+			}
+			s.give("etc", 0, fs.ModeDir|0o755)
+			rotate("etc", serviceUser)
+			s.want("etc/secret", serviceUser, serviceGroup, 0o444)
+
+			// Where all may write, the file of a third user may have been planted.
+			s.give("tmp", serviceUser, fs.ModeDir|fs.ModeSticky|0o777)
+			rotate("tmp", serviceUser)
+			s.want("tmp/secret", serviceUser, serviceGroup, 0o444)
+			s.check(os.Remove(s.path("tmp/secret")))
+			rotate("tmp", 1)
+			s.want("tmp/secret", 0, 0, 0o600)
+		},
+		"a secret that another user rotates": func(s site) {
+			// The user cannot reach the program where it was built, and gets a copy.
+			s.give("etc", serviceUser, fs.ModeDir|0o700)
+			program, err := os.ReadFile(s.Program)
+			s.check(err, os.WriteFile(s.path("etc/revokd"), program, 0o700))
+			s.give("etc/revokd", serviceUser, 0o700)
+			s.Must(s.T, "secret", "init", "--cluster-secret-file", "etc/secret")
+			s.give("etc/secret", serviceUser, 0o640)
+			s.check(os.Chmod(filepath.Dir(s.Home), 0o711), os.Chmod(s.Home, 0o711))
+			rotate := func(step string, groups ...uint32) (warned bool) {
+				cmd := exec.Command("./revokd", "secret", "rotate", step, "--cluster-secret-file", "secret")
+				cmd.Dir = s.path("etc")
+				user := &syscall.Credential{Uid: serviceUser, Gid: 1, Groups: groups}
+				cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
+				out, err := cmd.CombinedOutput()
+				s.check(err)
+				return strings.Contains(string(out), "make sure that the node can read it")
+			}
+
+			if rotate("begin", serviceGroup) {
+				s.Error("secret rotate by a member of the file's group warns, want no warning")
+			}
+			s.want("etc/secret", serviceUser, serviceGroup, 0o640)
+
+			// The user's own group must not gain what the file's group loses.
+			if !rotate("switch") {
+				s.Error("secret rotate by another user does not warn, want a warning")
+			}
+			s.want("etc/secret", serviceUser, 1, 0o600)
 		},
 		"redirection to a file of the service's group": func(s site) {
 			f, err := os.Create(s.path("key"))

@@ -94,8 +94,8 @@ func (v volume) writeCredentials() (cluster string, err error) {
 	// start.
 	token, _ := secret.Token("prometheus")
 	return cluster, errors.Join(
-		atomicfile.Write(v.path(pki.AuthorityCert), secret.AuthoritiesPEM()),
-		atomicfile.Write(v.path(prometheusTokenFile), []byte(token)),
+		atomicfile.Rewrite(v.path(pki.AuthorityCert), secret.AuthoritiesPEM()),
+		atomicfile.Rewrite(v.path(prometheusTokenFile), []byte(token)),
 	)
 }
 

@@ -121,13 +121,13 @@ func (v volume) validateAndStore(s tokenSettings, key string) (keys string, err 
 
 	if key != "" {
 		s.Signer.KeyFile = v.path(composeJWTKeyFile)
-		if err := atomicfile.Write(s.Signer.KeyFile, []byte(key)); err != nil {
+		if err := atomicfile.Rewrite(s.Signer.KeyFile, []byte(key)); err != nil {
 			return "", err
 		}
 	}
 	text, err := yaml.Marshal(s)
 	if err == nil {
-		err = atomicfile.Write(v.path(composeConfigFile), text)
+		err = atomicfile.Rewrite(v.path(composeConfigFile), text)
 	}
 	// Remove the key file if the keys now come from a URL. Keep it with an issuers file, which may refer to it.
 	if err == nil && cmp.Or(s.Signer.Issuer, s.Signer.JWKSURL) != "" {

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/clustersecret"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // This file has the commands that change the cluster secret file in place. Each is safe to repeat.
@@ -110,10 +111,23 @@ func editSecret(c *cmdutil.Env, edit clustersecret.Edit) (changed bool, err erro
 	}
 
 	path, _ := filepath.EvalSymlinks(c.SecretFile()) // on error path is empty, so the Stat below fails
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+	old, err := os.Stat(path)
+	if err != nil || !old.Mode().IsRegular() {
 		return false, errors.New("--cluster-secret-file: not allowed: only a regular file can be changed")
 	}
-	return true, atomicfile.Write(path, []byte(after))
+	err = atomicfile.Rewrite(path, []byte(after))
+
+	// Only root can give a file to another user, or to a group of which it is no member.
+	if now, _ := os.Stat(path); now != nil && describeAccess(now) != describeAccess(old) {
+		fmt.Fprintf(c.Stderr, "warning: the file had %s, and now has %s: make sure that the node can read it\n",
+			describeAccess(old), describeAccess(now))
+	}
+	return true, err
+}
+
+func describeAccess(info fs.FileInfo) string {
+	uid, gid := platform.Owner(info)
+	return fmt.Sprintf("owner %d:%d and mode %04o", uid, gid, info.Mode().Perm())
 }
 
 // printEditResult prints whether the file has changed, followed by state, which describes the file as it is now.

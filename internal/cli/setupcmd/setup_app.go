@@ -77,7 +77,7 @@ func (n *clusterSpec) addAppCredentials(out string, now time.Time) error {
 		return err
 	}
 	for _, file := range files {
-		if err := atomicfile.Write(file, credentials); err != nil {
+		if err := atomicfile.Rewrite(file, credentials); err != nil {
 			return err
 		}
 	}
@@ -142,7 +142,7 @@ func renewAppToken(dir string, lifetime time.Duration, now time.Time) (renewed [
 		if text == nil {
 			continue
 		}
-		if err := atomicfile.Write(path, text); err != nil {
+		if err := atomicfile.Rewrite(path, text); err != nil {
 			return nil, err
 		}
 		renewed = append(renewed, renewedToken{path, until})

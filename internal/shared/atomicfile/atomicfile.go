@@ -22,9 +22,10 @@ func Write(path string, content []byte) error {
 	return writeAtomically(path, writeBytes(content), os.Rename, 0o040)
 }
 
-// WritePublic is Write for content that is not secret. If root replaces a file, all read permissions are kept.
-func WritePublic(path string, content []byte) error {
-	return writeAtomically(path, writeBytes(content), os.Rename, 0o044)
+// Rewrite is Write for a file that belongs to the user, who has decided who may read it. An existing file keeps its
+// mode, and its owner and group as far as the process may set them.
+func Rewrite(path string, content []byte) error {
+	return writeAtomically(path, writeBytes(content), os.Rename, os.ModePerm)
 }
 
 // Create is Write for a file that must not exist: the error then matches [os.ErrExist] and the file is as it was.
@@ -45,8 +46,8 @@ func writeBytes(content []byte) func(io.Writer) error {
 	}
 }
 
-// writeAtomically fills a temporary file with write, and calls put to give it the name path. If root replaces an
-// existing file, keep selects the permission bits that are copied from that file.
+// writeAtomically fills a temporary file with write, and calls put to give it the name path. keep selects the
+// permission bits that are copied from an existing file: see [inheritOwner].
 func writeAtomically(
 	path string, write func(io.Writer) error, put func(from, to string) error, keep os.FileMode,
 ) (err error) {

@@ -101,3 +101,21 @@ func TestCreateFromIsAllOrNothing(t *testing.T) {
 		t.Errorf("ReadFile() = %q, %v; want \"first\"", b, err)
 	}
 }
+
+// Rewrite keeps the mode of a file, whoever calls it. A new file gets mode 0600.
+func TestRewriteKeepsMode(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "secret")
+	for i, mode := range []os.FileMode{0o600, 0o644, 0o660, 0o604} {
+		if i > 0 {
+			if err := os.Chmod(path, mode); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := atomicfile.Rewrite(path, []byte("text")); err != nil {
+			t.Fatal(err)
+		}
+		if info, err := os.Stat(path); err != nil || !modetest.Has(info, mode) {
+			t.Errorf("Stat() after Rewrite = %v, %v; want mode %04o", info, err, mode)
+		}
+	}
+}

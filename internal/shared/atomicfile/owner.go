@@ -15,14 +15,16 @@ func Inherit(f *os.File) { inheritOwner(f, "", 0) }
 
 // inheritOwner implements [Inherit]. old is the name of the file in the same directory that f is about to replace, or
 // "". If old is a regular file, f gets its owner and group instead of the directory's, and its permission bits masked
-// by keep.
+// by keep. Only if keep is [fs.ModePerm] does that also apply to users other than root.
 //
 // The directory's owner may have planted symbolic links, and may rename files at any time. So inheritOwner never takes
 // the owner from a link, changes only the open file, and first checks that this file is in the directory that it has
-// opened. It does nothing in a world-writable directory such as /tmp, whose owner need not be the file's intended user.
-// If chown fails, as on NFS, root remains the owner.
+// opened. If chown fails, as on NFS, root remains the owner.
+//
+// The owner of a world-writable directory such as /tmp need not be the file's intended user, and anybody may have
+// planted old there. So f inherits nothing there, except with fs.ModePerm from a file of this user or of that owner.
 func inheritOwner(f *os.File, old string, keep fs.FileMode) {
-	if os.Geteuid() != 0 {
+	if os.Geteuid() != 0 && keep != fs.ModePerm {
 		return
 	}
 	dir, err := os.OpenRoot(filepath.Dir(filepath.Clean(f.Name())))
@@ -34,15 +36,41 @@ func inheritOwner(f *os.File, old string, keep fs.FileMode) {
 	opened, _ := f.Stat() // after an error the info is nil, and os.SameFile below returns false
 	named, _ := dir.Lstat(filepath.Base(f.Name()))
 	model, err := dir.Stat(".")
-	if err != nil || !os.SameFile(opened, named) || model.Mode()&0o002 != 0 {
+	if err != nil || !os.SameFile(opened, named) {
 		return
 	}
 
-	if replaced, err := dir.Lstat(old); err == nil && replaced.Mode().IsRegular() {
-		model = replaced
+	public := model.Mode()&0o002 != 0
+	replaced, err := dir.Lstat(old)
+	regular := err == nil && replaced.Mode().IsRegular()
+	switch {
+	case regular && keep == fs.ModePerm && (!public || sameOwner(replaced, opened) || sameOwner(replaced, model)):
+		copyAccess(f, replaced)
+	case public || os.Geteuid() != 0:
+	case regular:
 		_ = f.Chmod(0o600 | replaced.Mode()&keep)
+		_ = f.Chown(platform.Owner(replaced))
+	default:
+		_ = f.Chown(platform.Owner(model))
 	}
-	_ = f.Chown(platform.Owner(model))
+}
+
+func sameOwner(a, b fs.FileInfo) bool {
+	x, _ := platform.Owner(a)
+	y, _ := platform.Owner(b)
+	return x == y
+}
+
+// copyAccess gives f the group, the mode and the owner of model. The owner comes last, because a process may be allowed
+// to change only its own files.
+func copyAccess(f *os.File, model fs.FileInfo) {
+	uid, gid := platform.Owner(model)
+	mode := model.Mode().Perm()
+	if f.Chown(-1, gid) != nil {
+		mode &= 0o707 | mode<<3 // f has another group, which must get no more than everybody has
+	}
+	_ = f.Chmod(mode)
+	_ = f.Chown(uid, -1)
 }
 
 // Mkdir creates a directory with mode 0700, and the owner that [Inherit] gives it.

@@ -227,7 +227,7 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 	}
 
 	for i, r := range list {
-		if err := atomicfile.WritePublic(r.Cert, contents[i]); err != nil {
+		if err := atomicfile.Rewrite(r.Cert, contents[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -288,7 +288,7 @@ func (a *Authority) writeCACert(path string, force bool) error {
 	case !force:
 		return fmt.Errorf("%s has another CA: %w", path, os.ErrExist)
 	}
-	return atomicfile.WritePublic(path, a.pem)
+	return atomicfile.Rewrite(path, a.pem)
 }
 
 var validHost = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)*[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$`)
@@ -370,7 +370,7 @@ func writeKeyPair(certFile, keyFile string, force bool, certify func(*ecdsa.Priv
 	}
 	putKey, putCert := atomicfile.Create, atomicfile.Create
 	if force {
-		putKey, putCert = atomicfile.Write, atomicfile.WritePublic
+		putKey, putCert = atomicfile.Rewrite, atomicfile.Rewrite
 	} else if _, err := os.Lstat(certFile); err == nil {
 		return fmt.Errorf("%s: %w", certFile, os.ErrExist)
 	}

@@ -180,10 +180,10 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 	}
 
 	relative := func(name string) string {
-		if name == "" || filepath.IsAbs(name) {
+		if name == "" {
 			return name
 		}
-		return filepath.Join(filepath.Dir(path), name)
+		return textfile.Join(filepath.Dir(path), name)
 	}
 
 	out := make([]token.Issuer, 0, len(file.Issuers))

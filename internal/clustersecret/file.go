@@ -136,8 +136,8 @@ func newCaller(kind Kind, name string) caller { return caller{kind, name, rand.T
 
 func (c caller) line() string { return string(c.kind) + " " + c.name + " " + c.salt + "\n" }
 
-// ReadText returns the text of a file, for [Parse]. An error includes path only if the file exists, because a user may
-// have passed the secret itself as the path.
+// ReadText returns the text of a file, for [Parse]. An error includes path only if it is known to be a file's name,
+// because a user may have passed the secret itself as the path.
 func ReadText(path string) ([]byte, error) {
 	return textfile.ReadSecret(path, MaxBytes)
 }

@@ -21,17 +21,10 @@ func Value(s string) string {
 // directory, because a shell does not do that in files, in variables or after "=". If a file exists under the literal
 // name, that file is used.
 func Path(dir, name string) (string, error) {
-	resolve := func(name string) string {
-		if dir != "" && !filepath.IsAbs(name) {
-			return filepath.Join(dir, name)
-		}
-		return name
-	}
-
-	if _, err := os.Lstat(resolve(name)); err != nil {
+	if _, err := os.Lstat(Join(dir, name)); err != nil {
 		name = Value(name)
 	}
-	plain := resolve(name)
+	plain := Join(dir, name)
 	if !strings.HasPrefix(name, "~") {
 		return plain, nil
 	}
@@ -57,5 +50,5 @@ func Path(dir, name string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("malformed: whose home directory %s is, is not known: write the whole path", tildePrefix)
 	}
-	return filepath.Join(home, filepath.FromSlash(rest)), nil
+	return Join(home, filepath.Join(".", filepath.FromSlash(rest))), nil
 }

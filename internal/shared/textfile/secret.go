@@ -6,32 +6,84 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 )
 
-// ReadSecret is like [Read], for a file that holds a secret. If the file does not exist, the error leaves out its name,
-// which may be the secret itself, passed by mistake.
+// ReadSecret is like [Read], for a file that holds a secret. Its errors pass through [HideName].
 func ReadSecret(path string, limit int64) ([]byte, error) {
 	b, err := Read(path, limit)
 	return b, HideName(err)
 }
 
-// HideName removes the file name from an error of the file system, unless that file exists. A name that does not exist
-// may be the secret itself, passed by mistake. The error still names the directories that exist, and still matches
-// errors such as [fs.ErrNotExist].
+// HideName removes the file name from an error of the file system, because it may be the secret itself, passed by
+// mistake. The error still names the directories that exist, and still matches errors such as [fs.ErrNotExist].
+//
+// Any text can be a secret, so its form proves nothing. The name stays only if the file system shows that it is one:
+// the file exists, a file beside it has almost that name, or [Join] has recognized it.
 func HideName(err error) error {
 	failed, ok := errors.AsType[*fs.PathError](err)
-	if !ok || exists(failed.Path) {
+	if !ok {
+		return err
+	}
+	if _, known := knownPaths.Load(failed.Path); known || exists(failed.Path) || isMistyped(failed.Path) {
 		return err
 	}
 
-	dir, where := filepath.Dir(failed.Path), " in "
-	for !exists(dir) && dir != filepath.Dir(dir) {
-		dir, where = filepath.Dir(dir), " in a directory below "
+	dir, where := existingParent(failed.Path), " in "
+	if dir != filepath.Dir(failed.Path) {
+		where = " in a directory below "
 	}
 	where = strings.TrimSuffix(where+dir, " in .")
 	return fmt.Errorf("cannot read the file%s: %w (its name is not shown, because it may be the secret itself)",
 		where, failed.Err)
+}
+
+// knownPaths is the set of the results of [Join] that are no secrets. The path alone cannot tell that later, because it
+// does not show which of its directories the user has written.
+var knownPaths sync.Map
+
+// Join returns the path of a file that a setting names. A relative name is relative to dir, unless that is empty.
+//
+// Errors may show that path if name leads through a directory that exists, or if it exists itself, if only in the
+// working directory.
+func Join(dir, name string) string {
+	path := name
+	if dir != "" && !filepath.IsAbs(name) {
+		path = filepath.Join(dir, name)
+	}
+
+	// Neither dir nor the root counts: the user has not written the former, and base64 may begin with a slash.
+	parent := existingParent(path)
+	if exists(name) || parent != filepath.Dir(parent) && (filepath.IsAbs(name) || parent != filepath.Clean(dir)) {
+		knownPaths.Store(path, true)
+	}
+	return path
+}
+
+// existingParent returns the nearest directory above path that exists.
+func existingParent(path string) string {
+	dir := filepath.Dir(path)
+	for !exists(dir) && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	return dir
+}
+
+// isMistyped reports whether the directory of path has a file whose name differs in at most two adjacent bytes.
+func isMistyped(path string) bool {
+	files, _ := os.ReadDir(filepath.Dir(path))
+	return slices.ContainsFunc(files, func(f fs.DirEntry) bool {
+		a, b := f.Name(), filepath.Base(path)
+		for a != "" && b != "" && a[0] == b[0] {
+			a, b = a[1:], b[1:]
+		}
+		for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
+			a, b = a[:len(a)-1], b[:len(b)-1]
+		}
+		return !f.IsDir() && max(len(a), len(b)) <= 2
+	})
 }
 
 func exists(path string) bool {

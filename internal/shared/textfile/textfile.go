@@ -4,7 +4,7 @@
 // decoded to UTF-8. Other formats, such as a legacy code page, an Excel workbook or an archive, are refused with an
 // error that names the format and the remedy. No error quotes the content.
 //
-// Nothing here keeps state between calls, and every function may be called by any number of goroutines.
+// Only [Join] keeps state between calls. Every function may be called by any number of goroutines.
 package textfile
 
 import (

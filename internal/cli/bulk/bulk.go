@@ -39,6 +39,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/shared/bulkstream"
 	"github.com/revokd/revokd/internal/shared/wire"
@@ -191,12 +192,18 @@ func (r *chunkSender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeS
 	}
 
 	// The run continues even if too few nodes have confirmed an earlier chunk. Each further chunk would probably wait
-	// for the whole ack timeout too, so full chunks ask only for a local ack. A partial chunk, usually the last, asks
-	// for the configured level again, and its confirmation includes the node's earlier writes.
+	// for the whole ack timeout too, so full chunks ask only for a local ack. A partial chunk asks for the configured
+	// level again, and its confirmation includes the node's earlier writes.
+	//
+	// All chunks of a slow input are partial, so they wait only as long as the next one takes to fill. They do ask,
+	// because the input may end without another line. Only the chunk that is known to be the last waits in full.
 	const local = revokdv1.AckLevel_ACK_LEVEL_LOCAL
 	postponed := len(r.unconfirmed) > 0 && c.full()
 	if postponed {
 		out.Options = &revokdv1.WriteOptions{Ack: local}
+	} else if len(r.unconfirmed) > 0 && c.readErr == nil {
+		limit := min(cmp.Or(r.cfg.Options.GetAckTimeout().AsDuration(), maxChunkDelay), maxChunkDelay)
+		out.Options = &revokdv1.WriteOptions{Ack: r.cfg.Options.GetAck(), AckTimeout: durationpb.New(limit)}
 	}
 
 	for attempt := 1; ; attempt++ {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -613,5 +614,48 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 		if missing := n.countMissing(ids); missing != 0 {
 			t.Errorf("%s: %d ids have not arrived, want 0", c.name, missing)
 		}
+	}
+}
+
+// Once too few nodes have confirmed a chunk, the following chunks of a slow input wait only briefly. They still ask for
+// the configured level, so the run succeeds if the missing node returns, even if the input ends without another line.
+func TestSlowInputWaitsOutAckTimeoutOnce(t *testing.T) {
+	const returnsAt = 3 // the first stream that enough nodes confirm
+	n := &fakeNode{confirm: func(stream int) (r *revokdv1.Receipt, err error) {
+		if stream < returnsAt {
+			err = connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
+		}
+		return &revokdv1.Receipt{Positions: []*revokdv1.Position{{Origin: 1, Number: uint64(stream)}}}, err
+	}}
+	options := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL, AckTimeout: durationpb.New(time.Minute)}
+
+	// Each line is written after the previous one has been settled, and so has a chunk of its own.
+	in, out := io.Pipe()
+	var timeouts []time.Duration
+	next := func() {
+		if len(timeouts) > returnsAt {
+			out.Close()
+			return
+		}
+		go fmt.Fprintf(out, "{\"jti\":\"%d\"}\n", len(timeouts))
+	}
+	next()
+	_, err := Run(t.Context(), Config{
+		Service: n.client(t), Input: in, Options: options, chunkDelay: time.Millisecond,
+		Settled: func(Progress) error {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			if got := n.options.GetAck(); got != options.GetAck() {
+				t.Errorf("chunk %d asked for %v, want %v", n.streams, got, options.GetAck())
+			}
+			timeouts = append(timeouts, n.options.GetAckTimeout().AsDuration())
+			next()
+			return nil
+		},
+	})
+
+	want := []time.Duration{time.Minute, maxChunkDelay, maxChunkDelay, time.Minute}
+	if err != nil || !slices.Equal(timeouts, want) {
+		t.Errorf("Run = %v with the ack timeouts %v, want nil and %v", err, timeouts, want)
 	}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,9 +12,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"connectrpc.com/connect"
 	"golang.org/x/sys/unix"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // terminalWithInput returns a pseudo-terminal on which the user has typed input.
@@ -112,5 +116,67 @@ func TestDestructiveCommandsAskAtTerminal(t *testing.T) {
 	root.SetArgs([]string{"leave", "--addr", node.URL})
 	if err := root.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), "not confirmed") {
 		t.Errorf("revokd leave with Ctrl-C = %v, want \"not confirmed\"", err)
+	}
+}
+
+// askingNode answers every revocation with a request for a confirmation, unless it carries the code.
+type askingNode struct {
+	revokdv1connect.UnimplementedRevocationServiceHandler
+	confirmed atomic.Bool
+}
+
+func (n *askingNode) Revoke(
+	_ context.Context, req *connect.Request[revokdv1.RevokeRequest],
+) (*connect.Response[revokdv1.RevokeResponse], error) {
+	if req.Msg.GetOptions().GetConfirmation() == "CODE" {
+		n.confirmed.Store(true)
+		return connect.NewResponse(new(revokdv1.RevokeResponse)), nil
+	}
+	err := connect.NewError(connect.CodeFailedPrecondition, errors.New("confirm it"))
+	detail, _ := connect.NewErrorDetail(&revokdv1.Confirmation{Code: "CODE"})
+	err.AddDetail(detail)
+	return nil, err
+}
+
+// promptWatcher is a stderr that calls itself when a question is printed.
+type promptWatcher func()
+
+func (asked promptWatcher) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), "Type yes") {
+		asked()
+	}
+	return len(b), nil
+}
+
+// Only "yes" answers a question that the node asks. Ctrl-C and Ctrl-D end it like any other answer.
+func TestQuestionOfNodeEndsOnInterrupt(t *testing.T) {
+	handler := new(askingNode)
+	_, h := revokdv1connect.NewRevocationServiceHandler(handler)
+	node := httptest.NewUnstartedServer(h)
+	node.Config.Protocols = new(http.Protocols)
+	node.Config.Protocols.SetUnencryptedHTTP2(true)
+	node.Start()
+	defer node.Close()
+
+	const ctrlC = "" // the terminal turns it into a signal, so nothing can be read
+	for _, typed := range []string{ctrlC, "\x04", "no\n", "yes\n"} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		stderr := promptWatcher(func() {
+			if typed == ctrlC {
+				interrupt()
+			}
+		})
+		root := NewRoot(&cmdutil.Env{Stdin: terminalWithInput(t, typed), Stdout: io.Discard, Stderr: stderr})
+		root.SetArgs([]string{"revoke", "--everything", "--addr", node.URL})
+
+		want := "not confirmed: nothing was done"
+		if typed == "yes\n" {
+			want = "<nil>"
+		}
+		if err := root.ExecuteContext(ctx); fmt.Sprint(err) != want || handler.confirmed.Load() != (err == nil) {
+			t.Errorf("revokd revoke --everything with the answer %q = %v, confirmed: %t; want %s",
+				typed, err, handler.confirmed.Load(), want)
+		}
 	}
 }

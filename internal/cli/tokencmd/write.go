@@ -7,11 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
-	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -147,7 +145,7 @@ func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Re
 		if asked == nil {
 			break
 		}
-		if err = askConfirmation(c, asked, err); err != nil {
+		if err = askConfirmation(ctx, c, asked, err); err != nil {
 			break
 		}
 		o.Confirmation = asked.GetCode()
@@ -171,16 +169,14 @@ func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Re
 
 // askConfirmation prompts the user to confirm a dangerous write. Without a terminal, or with JSON output, it returns an
 // error that carries the code for --confirm.
-func askConfirmation(c *cmdutil.Env, asked *revokdv1.Confirmation, err error) error {
-	in, ok := c.Stdin.(*os.File)
-	if !ok || !isatty.IsTerminal(in.Fd()) || c.Output == "json" {
+func askConfirmation(ctx context.Context, c *cmdutil.Env, asked *revokdv1.Confirmation, err error) error {
+	if !c.AtTerminal() || c.Output == "json" {
 		return &cmdutil.NeedsConfirmationError{Err: err, Asked: asked}
 	}
 
-	fmt.Fprintf(c.Stderr, "%s\nType yes to do it: ", cmdutil.ConfirmText(asked, err))
-	line, readErr := bufio.NewReader(io.LimitReader(in, 64)).ReadString('\n')
-	if readErr != nil || strings.TrimSpace(line) != "yes" {
-		return errors.New("not confirmed: nothing was done")
+	in := bufio.NewReader(io.LimitReader(c.Stdin, 64))
+	if c.Confirm(ctx, in, cmdutil.ConfirmText(asked, err)+"\nType yes to do it: ", "yes", "yes") != nil {
+		return errors.New("not confirmed: nothing was done") // Confirm may advise --yes, which does not apply here
 	}
 	return nil
 }

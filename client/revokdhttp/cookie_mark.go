@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 const (
 	renewalTime = 10 * time.Second // how long after a revocation a new cookie may still be on its way to the browser
 	markPrefix  = "revoked."       // precedes the name of the token's cookie in that of its mark
+	markMaxAge  = 400 * 24 * 3600  // in seconds, the most that browsers allow: the cookie may outlive its token
 )
 
 // dropCookie adds the header to h that deletes or marks the cookie name, which has the revoked token raw.
@@ -28,11 +28,7 @@ func dropCookie(h http.Header, r *http.Request, c *client.Client, name, raw stri
 	if claims, err := token.ParseUnverified(raw); err == nil && isBackground(r) {
 		// Abs keeps a wrong clock from making a revocation recent for long.
 		if ms, ok := c.Check(claims).Rule.Since(); ok && time.Since(time.UnixMilli(ms)).Abs() < renewalTime {
-			mark := markOf(name, raw)
-			if exp, ok := claims.ExpiresAt(); ok {
-				mark.Expires = time.UnixMilli(exp)
-			}
-			value = mark.String()
+			value = markOf(name, raw).String()
 		}
 	}
 
@@ -54,24 +50,21 @@ func isBackground(r *http.Request) bool {
 // markOf returns the mark for the token raw in the cookie name.
 func markOf(name, raw string) *http.Cookie {
 	sum := sha256.Sum256([]byte(raw))
-	return &http.Cookie{Name: markPrefix + name, Value: hex.EncodeToString(sum[:8]), Path: "/", HttpOnly: true}
+	return &http.Cookie{
+		Name: markPrefix + name, Value: hex.EncodeToString(sum[:8]), Path: "/", MaxAge: markMaxAge, HttpOnly: true,
+	}
 }
 
-// isMarked reports whether r has the mark for the token raw in its cookie name.
-func isMarked(r *http.Request, name, raw string) bool {
+// checkMark reports whether r has the mark for the token raw in its cookie name. If r has the mark of a token that is
+// gone, it adds the header to h that deletes the mark.
+func checkMark(h http.Header, r *http.Request, name, raw string) (marked bool) {
 	mark, err := r.Cookie(markPrefix + name)
-	return err == nil && mark.Value == markOf(name, raw).Value
-}
-
-// withoutCookie returns a copy of r that lacks the cookie name, so that no handler can read its revoked token.
-func withoutCookie(r *http.Request, name string) *http.Request {
-	pairs := strings.Split(strings.Join(r.Header["Cookie"], "; "), ";")
-	others := slices.DeleteFunc(pairs, func(pair string) bool {
-		key, _, _ := strings.Cut(pair, "=")
-		return strings.TrimSpace(key) == name
-	})
-
-	r = r.Clone(r.Context())
-	r.Header.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
-	return r
+	if err != nil {
+		return false
+	}
+	marked = mark.Value == markOf(name, raw).Value
+	if !marked {
+		h.Add("Set-Cookie", setcookie.Removal(mark.Name))
+	}
+	return marked
 }

@@ -230,8 +230,13 @@ func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 		b.want("a private route", protect(n, greet, session), 401, both, background)
 		b.want("a private route again", protect(n, greet, session), 401, both, background)
 		b.want("a page", h, 200, mark, "Sec-Fetch-Mode: navigate")
+		b.want("the next page", h, 200, "", "Sec-Fetch-Mode: navigate")
+
+		// The cookie may outlive its token.
+		b = loggedIn(t, revokedToken(t, n))
+		b.want("before the token expires", h, 401, both, background)
 		time.Sleep(25 * time.Hour)
-		b.want("after the token has expired", h, 200, "", background)
+		b.want("after it has expired", h, 200, mark, background)
 
 		// No revocation has ended a token that is too old, so no new cookie is on its way.
 		tooOld := n.Token("bob", revokdtest.Claims{"iat": time.Now().Unix() - 100*24*3600})
@@ -257,9 +262,37 @@ func TestMarkHidesOnlyItsToken(t *testing.T) {
 			t.Errorf("the login sees the user %q and the cookies %q, want a guest without its token", user, cookies)
 		}
 
-		b.want("the next request", login, 200, all, background)
+		b.want("the next request", login, 200, "theme session", background)
 		if user != "ann" {
 			t.Errorf("after the login the user is %q, want ann", user)
+		}
+	})
+}
+
+// A guest may log in while a slow request is open. So only a prompt response deletes the marked cookie, in whichever
+// way it begins.
+func TestOnlyPromptResponseDeletesMarkedCookie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		const background, both = "Sec-Fetch-Mode: cors", "session revoked.session"
+		for name, respond := range map[string]func(http.ResponseWriter){
+			"nothing":     func(http.ResponseWriter) {},
+			"WriteHeader": func(w http.ResponseWriter) { w.WriteHeader(200) },
+			"Write":       func(w http.ResponseWriter) { must(w.Write([]byte("guest"))) },
+			"Flush":       func(w http.ResponseWriter) { w.(http.Flusher).Flush() },
+		} {
+			after := func(d time.Duration) http.Handler {
+				return protect(n, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					time.Sleep(d) // virtual time
+					respond(w)
+				}), session, revokdhttp.Optional())
+			}
+
+			b := loggedIn(t, revokedToken(t, n))
+			b.want(name+", the refusal", after(0), 401, both, background)
+			time.Sleep(11 * time.Second)
+			b.want(name+", a long poll", after(time.Second), 200, both, background)
+			b.want(name+", a prompt response", after(0), 200, "revoked.session", background)
 		}
 	})
 }

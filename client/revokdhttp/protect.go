@@ -90,26 +90,25 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			ctx := r.Context()
 			raw, err := o.findToken(r)
-			hasCookie := o.cookie != "" && raw != ""
-			marked := hasCookie && o.optional && isMarked(r, o.cookie, raw)
-			if marked {
-				r = withoutCookie(r, o.cookie)
-			}
-
-			if marked || o.optional && isAnonymous(r, raw, err) {
+			marked := o.cookie != "" && checkMark(w.Header(), r, o.cookie, raw)
+			guest := o.optional && marked
+			if guest || o.optional && isAnonymous(r, raw, err) {
 				ctx = client.WithAfter(ctx, r.Header[client.HeaderAfter]...)
 				err = nil
 			} else if err == nil {
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
-			if hasCookie {
+			if o.cookie != "" && raw != "" {
 				ctx = (&tokenCookie{name: o.cookie, raw: raw, verifier: v}).track(ctx)
-				if marked || shouldClearCookie(err) {
+				if marked && err != nil || shouldClearCookie(err) {
 					dropCookie(w.Header(), r, c, o.cookie, raw)
 				}
 			}
 
 			switch {
+			case guest:
+				drop := func() { dropCookie(w.Header(), r, c, o.cookie, raw) }
+				serveGuest(next, w, r.WithContext(ctx), o.cookie, drop)
 			case err == nil:
 				next.ServeHTTP(w, r.WithContext(ctx))
 			case o.onError != nil:

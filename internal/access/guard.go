@@ -55,6 +55,7 @@ type Guard struct {
 	cfg                 Config
 	credentials         atomic.Pointer[Credentials]
 	failureLimiter      admission.Buckets[string] // rate-limits wrong tokens, by the sender's IP address
+	hangUpLimiter       admission.Buckets[struct{}]
 	wrongTokens         atomic.Uint64
 	recentRefusals      health.Streak // recent refusals of credentials; see [Guard.Conditions]
 	expiringCredentials expiryTracker
@@ -196,6 +197,17 @@ func (g *Guard) IdentifyAny(s Sender) (c *Caller, stranger bool, err error) {
 	return c, false, err
 }
 
+// IsReader reports whether the sender has shown a credential that may read the status. It is for a public route, and so
+// does not count a wrong token against the sender.
+func (g *Guard) IsReader(s Sender) bool {
+	if known := g.Credentials(); known != nil && s.HasSecret {
+		c, ok := known.Token(s.Secret, g.cfg.Now())
+		return ok && c.Has(Readers)
+	}
+	c, err := g.Identify(s)
+	return err == nil && c.Has(Readers)
+}
+
 // FailuresPerMinute is the number of wrong tokens that one address may send in a minute.
 const FailuresPerMinute = 10
 
@@ -220,6 +232,17 @@ func (g *Guard) identifyByToken(s Sender, known *Credentials) (*Caller, error) {
 
 // LockedOut records that a caller at host was refused because its credential is not accepted.
 func (g *Guard) LockedOut(host string) { g.recentRefusals.Add(host, g.cfg.Now()) }
+
+// hangUpsPerSecond is how many calls of [Guard.HungUp] count in a second.
+const hangUpsPerSecond = 4
+
+// HungUp is LockedOut for a caller that has hung up on the node's certificate without saying why. Callers that time out
+// just as the node answers look the same. They come in a burst when it has paused, so a burst counts only once.
+func (g *Guard) HungUp(host string) {
+	if _, ok := g.hangUpLimiter.Take(struct{}{}, hangUpsPerSecond, 1, 1, g.cfg.Now()); ok {
+		g.LockedOut(host)
+	}
+}
 
 // minRefusalsToReport is how many recent refusals it takes until Conditions reports them. A person who mistypes a token
 // stays below it.

@@ -23,8 +23,15 @@ const (
 // rejected the other's certificate, it reports the client to the guard as locked out. Otherwise nobody would notice an
 // application that still trusts the CA of an old cluster secret, because it never gets to send a request.
 func (s *Server) countFailedHandshake(c net.Conn, state http.ConnState) {
-	if secure, ok := c.(*tls.Conn); ok && state == http.StateClosed && failedOnCertificate(secure) {
-		s.Guard.LockedOut(access.HostOf(c.RemoteAddr().String()))
+	secure, ok := c.(*tls.Conn)
+	if !ok || state != http.StateClosed || !failedOnCertificate(secure) {
+		return
+	}
+
+	if host := access.HostOf(c.RemoteAddr().String()); errors.Is(secure.Handshake(), io.EOF) {
+		s.Guard.HungUp(host)
+	} else {
+		s.Guard.LockedOut(host)
 	}
 }
 

@@ -6,10 +6,14 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/shared/health"
 )
 
 // impatientConn hangs up when its client would wait for the server.
@@ -77,6 +81,34 @@ func TestWhichHandshakesFailOnCertificate(t *testing.T) {
 			}
 		})
 	}
+}
+
+// hungUp is a client's connection that has ended without an alert.
+type hungUp struct{ net.Conn }
+
+func (hungUp) Read([]byte) (int, error) { return 0, io.EOF }
+func (hungUp) RemoteAddr() net.Addr     { return &net.TCPAddr{} }
+
+// After a pause of the node, many clients may have timed out just as it answered. Only hang-ups that go on count.
+func TestBurstOfHangUpsIsNoLockout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Server{Config: Config{Guard: access.NewGuard(access.Config{Now: time.Now})}}
+		lockedOutAfter := func(count int, every time.Duration) bool {
+			for range count {
+				time.Sleep(every) // virtual time
+				c := &conn{Conn: hungUp{}, socket: hungUp{}, awaitedCertificate: true}
+				s.countFailedHandshake(tls.Server(c, new(tls.Config)), http.StateClosed)
+			}
+			return len(health.Gather(s.Guard.Conditions)) > 0
+		}
+
+		if lockedOutAfter(500, time.Millisecond) {
+			t.Error("a burst of hang-ups raises locked_out, want no condition")
+		}
+		if !lockedOutAfter(10, time.Minute) {
+			t.Error("a hang-up every minute raises no condition, want locked_out")
+		}
+	})
 }
 
 // socketPair returns both ends of a TCP connection.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
@@ -30,8 +29,7 @@ func healthz(w http.ResponseWriter, _ *http.Request) {
 // another node is ready. That is for load balancers that send no traffic at all when every node is unready. It is a
 // parameter rather than a route so that the same probe works with earlier releases, which ignore it.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
-	caller, err := s.Guard.Identify(RequestOf(r.Context()).Sender)
-	mayRead := err == nil && caller.Has(access.Readers)
+	mayRead := s.Guard.IsReader(RequestOf(r.Context()).Sender)
 	conditions := s.Health.List().Where(func(c health.Condition) bool { return mayRead || !c.Confidential })
 
 	ofChecks := conditions.Where(func(c health.Condition) bool { return !c.Writes })

@@ -81,7 +81,9 @@ func TestCutoffHasNoteWhileClocksAreDisputed(t *testing.T) {
 			time.Sleep(10 * time.Second) // virtual time, for the nodes to compare their clocks
 			r := revocation.Request{Match: match(t, "iss=i,sub=ann"), Cutoff: true, IssuedBefore: issuedBefore}
 			plan, err := a.plan(r, nil, a.tick())
-			got := slices.ContainsFunc(plan.Notes, func(n revocation.Note) bool { return n.Kind == "clock_wrong" })
+			got := slices.ContainsFunc(plan.Notes, func(n revocation.Note) bool {
+				return n.Kind == "clock_wrong" && n.MayMiss()
+			})
 			if err != nil || got != noted {
 				t.Errorf("%s: plan() has the notes %v and the error %v, want clock_wrong: %t",
 					when, plan.Notes, err, noted)

@@ -20,6 +20,7 @@ func (n Note) Void() bool { return strings.HasPrefix(n.Kind, "void_") }
 func (n Note) MayMiss() bool {
 	return slices.Contains([]string{
 		NoteMayMiss, NoteFormNotSeen, NoteClaimNotSeen, NoteNeedsRefreshToken, NoteRepeatedSession, NoteOtherIssuer,
+		"clock_wrong", // from package node, and named after the condition
 	}, n.Kind)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -129,7 +130,9 @@ func (w *Writer) tryLogout(
 			continue // the logout everywhere with the same user's token has already reported what it can miss
 		}
 		// NoteSeveralClaims is normal for a logout by id. With a token it means that sub looks like a constant.
-		if n.MayMiss() || n.Kind == revocation.NoteOutlived || n.Kind == revocation.NoteEarlierClient ||
+		// A wrong clock is no fault of the tokens or settings.
+		if n.MayMiss() && n.Kind != health.ClockWrong.Name ||
+			n.Kind == revocation.NoteOutlived || n.Kind == revocation.NoteEarlierClient ||
 			n.Kind == revocation.NoteSeveralClaims && !kind.byUserID {
 			d.addProblemFromText(n.Kind, kind.phrase+" would warn: ", n.Message)
 		} else if !out.Fails && n.Kind != revocation.NoteSeveralClaims { // out.Claims names the claim anyway

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -63,11 +64,12 @@ func (g *fileGroup) digest() string {
 }
 
 // findReplaced looks for a file that is mounted by itself and has been replaced outside the container. The mount keeps
-// the old file, which is then in no directory. A file that never was in one, such as a here-document, does not count.
+// the old file, which is then in no directory. It must have been in one before: some file systems count no links.
 func (g *fileGroup) findReplaced() {
 	var replaced *string
 	for _, path := range g.paths() {
-		switch info, err := os.Stat(path); {
+		target, _ := filepath.EvalSymlinks(path) // empty for /dev/fd/N of a deleted file, which is no mount
+		switch info, err := os.Stat(target); {
 		case err != nil:
 		case !platform.Unlinked(info):
 			g.wasLinked[path] = true

@@ -78,7 +78,8 @@ func (w *Writer) trackLogout(req *LogoutRequest, err error) {
 	case err == nil:
 		w.failedLogouts.End()
 		w.rejectedTokens.End()
-		if req.Who == nil { // a logout by id needs no key
+		// A logout by id needs no key, so it outweighs only a few rejections.
+		if count, _ := w.rejectedSinceGood.Get(time.Now()); req.Who == nil || count < rejectionBurst {
 			w.rejectedSinceGood.End()
 		}
 	case logoutRemedies[r.Kind] == "", r.Kind == "missing" && r.Field == "who.user",

@@ -65,7 +65,7 @@ type Writer struct {
 	limitRefusals  health.Streak // of writes, for a quota or the limit on shapes
 	rejectedTokens health.Streak // of logouts, whose tokens could not be verified
 	failedLogouts  health.Streak // of logouts, for any other cause that a setting can remedy
-	// rejectedSinceGood is like rejectedTokens, but remembers longer, and only a logout with a good token ends it.
+	// rejectedSinceGood is like rejectedTokens, but remembers longer, and a logout by id does not always end it.
 	rejectedSinceGood health.Streak
 }
 

@@ -166,7 +166,7 @@ func TestAlertsIgnoreStrangers(t *testing.T) {
 		w.visit(func() string { return shopToken(nil, "k1", "shop", "api") })
 		w.await("/readyz", "foreign_tokens")
 		w.call("Logout", fmt.Sprintf(`{"token":%q}`, shopToken(s.key, "k1", "shop", "api")))
-		w.await("/readyz", `{"ready":true}`)
+		w.await("/readyz", `{"ready":true,"notes":`)
 	}
 }
 

@@ -85,17 +85,23 @@ func TestHealthShowsRefusedLogouts(t *testing.T) {
 		t.Errorf("/readyz = %s, want only the note foreign_tokens", page)
 	}
 
-	// More of them may mean that the issuer has a new key. A logout by id does not speak against that.
+	// Twenty in a row may mean that the issuer has a new key. A logout by id then no longer speaks against that.
+	byID := func() { f.Post("Logout", `{"who":{"user":"canary"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`) }
+	wantTicket := func(after string, want bool) {
+		t.Helper()
+		wantFailing(f, "refused", "")
+		_, page := f.Get("/readyz")
+		if strings.Contains(page, `{"kind":"logouts_rejected","severity":"ticket"}`) != want {
+			t.Errorf("/readyz = %s after %s, want logouts_rejected: %t", page, after, want)
+		}
+	}
+	byID()
+	logOut(19, forged)
+	wantTicket("a logout by id amid 38 rejections", false)
 	logOut(1, forged)
-	wantFailing(f, "refused", "")
-	byID := f.Post("Logout", `{"who":{"user":"canary"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
-	if _, page := f.Get("/readyz"); byID.Field("outcome") == "" ||
-		!strings.Contains(page, `{"kind":"logouts_rejected","severity":"ticket"}`) {
-		t.Errorf("/readyz = %s after the logout %v, want the ticket logouts_rejected", page, byID)
-	}
-
+	wantTicket("20 rejections", true)
+	byID()
+	wantTicket("a later logout by id", true)
 	logOut(1, other)
-	if _, page := f.Get("/readyz"); strings.Contains(page, "warnings") {
-		t.Errorf("/readyz = %s after a good logout, want no warning", page)
-	}
+	wantTicket("a good token", false)
 }

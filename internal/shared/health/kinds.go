@@ -89,7 +89,7 @@ var (
 	FileReplaced = define(Kind{
 		Name: "file_replaced", Severity: Ticket, Note: "access_file", Level: hclog.Error,
 		Message: "a file that is mounted by itself was replaced or deleted, so its former content stays in use: %s",
-		Remedy:  "mount its directory instead, without `subPath` on Kubernetes, and restart the container",
+		Remedy:  "restart the container. To avoid that, mount the directory, without `subPath` on Kubernetes",
 	})
 	Insecure = define(Kind{
 		Name: "insecure", Severity: Ticket, Alert: "RevokdInsecure",
@@ -427,8 +427,8 @@ var (
 	LogoutsRejected = define(Kind{
 		Name: "logouts_rejected", Severity: Ticket,
 		Message: "the tokens of logouts keep being rejected with %s, and no logout by token has succeeded since",
-		Remedy: "unless only visitors send these, users stay logged in. Find out whether your issuer has changed, " +
-			"NAMES, and replay the missed logouts",
+		Remedy: "unless only visitors send these, users may stay logged in. Find out whether your issuer has " +
+			"changed, NAMES, and replay the missed logouts",
 	})
 	LogoutsLost = define(Kind{
 		Name: "logouts_lost", Severity: Page, Alert: "RevokdLogoutsLost",

@@ -29,7 +29,12 @@ func helm(args ...string) (string, error) {
 // render returns the objects of a release in the namespace auth, by kind and name.
 func render(t *testing.T, release string, args ...string) map[string]manifest.Object {
 	t.Helper()
-	out, err := helm(append([]string{"template", release, chartDir, "--namespace", "auth"}, args...)...)
+	return renderChart(t, chartDir, release, args...)
+}
+
+func renderChart(t *testing.T, dir, release string, args ...string) map[string]manifest.Object {
+	t.Helper()
+	out, err := helm(append([]string{"template", release, dir, "--namespace", "auth"}, args...)...)
 	if err != nil {
 		t.Fatalf("helm template %q: %v: %s", args, err, out)
 	}
@@ -202,6 +207,7 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"revokd " + key + "replicas=2":                        "/replicas",
 		"revokd " + key + "replicaCount=5":                    "replicaCount",
 		"revokd " + key + "restore.form=/backup":              "form",
+		"revokd " + key + "clusterDomain=.local":              "/clusterDomain",
 		"a.b " + key:                                          "the release's name",
 	} {
 		out, err := helm(slices.Concat([]string{"template"}, strings.Fields(args), []string{chartDir})...)

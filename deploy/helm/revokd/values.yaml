@@ -10,6 +10,9 @@ imagePullSecrets: [] # such as [{name: registry}]
 # Default: the name of the StatefulSet. Give each release a cluster secret of its own.
 existingSecret: ""
 
+# The DNS domain of your Kubernetes cluster, for the full names in the nodes' certificates.
+clusterDomain: cluster.local
+
 jwt:
   # Who signs your tokens. Set exactly one of these four.
   keyFiles: [] # files in the Secret, each with an HMAC secret or public keys, such as [jwt.key]
@@ -53,6 +56,7 @@ restore:
   from: ""
 
 # Any other setting of the nodes, such as [{name: REVOKD_USER_CLAIM, value: userId}].
+# It replaces the chart's own setting, except that the names in REVOKD_TLS_HOST are added to the chart's.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

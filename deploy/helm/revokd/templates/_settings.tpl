@@ -1,4 +1,4 @@
-{{/* The environment of a node. */}}
+{{/* The variables of a node that extraEnv can replace. */}}
 {{- define "revokd.settings" -}}
 {{- $name := include "revokd.name" . -}}
 - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -29,5 +29,31 @@
 - {name: REVOKD_SHUTDOWN_DELAY, value: 5s}
 - {name: REVOKD_LOG_FORMAT, value: json}
 - {name: REVOKD_CLUSTER_SECRET_FILE, value: /secrets/cluster.secret}
-- {name: REVOKD_TLS_HOST, value: "{{ $name }}-api.$(POD_NAMESPACE).svc"}
+{{- end }}
+
+{{/*
+The further names in a node's certificate. It takes root and extra, which is REVOKD_TLS_HOST of extraEnv, or empty.
+The node adds the short names of its pod and of the headless Service by itself.
+*/}}
+{{- define "revokd.tlsHosts" -}}
+{{- $name := include "revokd.name" .root }}
+{{- $full := print "$(POD_NAMESPACE).svc." (.root.Values.clusterDomain | default "cluster.local") }}
+{{- $hosts := list (print $name "-api.$(POD_NAMESPACE).svc") (print $name "-api." $full) (print $name "." $full)
+  (print "$(REVOKD_NODE_NAME)." $name "." $full) | join "," }}
+{{- $optional := false }}
+{{- range .extra.valueFrom }}{{ $optional = .optional }}{{ end }}
+{{- if not .extra }}
+- {name: REVOKD_TLS_HOST, value: {{ quote $hosts }}}
+{{- else if .extra.value }}
+- {name: REVOKD_TLS_HOST, value: {{ print $hosts "," (toString .extra.value | trimAll "\"' \n") | quote }}}
+{{- else if and .extra.valueFrom (not $optional) }}
+- {name: EXTRA_TLS_HOST, valueFrom: {{ toJson .extra.valueFrom }}}
+- {name: REVOKD_TLS_HOST, value: {{ print $hosts ",$(EXTRA_TLS_HOST)" | quote }}}
+{{- else }}
+{{- /*
+A node would not start with more: an empty value is for nodes without a cluster secret, and the kubelet does not expand
+a reference to an optional variable that is missing.
+*/}}
+- {{ toJson .extra }}
+{{- end }}
 {{- end }}

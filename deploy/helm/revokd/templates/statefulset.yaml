@@ -49,9 +49,14 @@ spec:
             - {{ toJson . }}
             {{- end }}
             {{- end }}
+            {{- $hosts := dict }}
             {{- range .Values.extraEnv }}
+            {{- if eq .name "REVOKD_TLS_HOST" }}{{ $hosts = . }}{{ else }}
             - {{ toJson . }}
             {{- end }}
+            {{- end }}
+            {{- /* It comes last, because a variable can refer only to earlier ones. */}}
+            {{- include "revokd.tlsHosts" (dict "root" . "extra" $hosts) | trim | nindent 12 }}
           ports:
             - {name: api, containerPort: 7950}
             - {name: gossip, containerPort: 7956}

@@ -1,0 +1,71 @@
+//go:build long
+
+package chart_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/test/internal/manifest"
+)
+
+const someKey = "--set=jwt.keyFiles={jwt.key}"
+
+// environment returns the variables of the first node of the release revokd, as the kubelet expands them. A variable
+// from a ConfigMap has the name of its key as its value.
+func environment(t *testing.T, args ...string) map[string]string {
+	t.Helper()
+	set := render(t, "revokd", append(args, someKey)...)["StatefulSet/revokd"]
+	fields := map[any]string{"metadata.name": "revokd-0", "metadata.namespace": "auth", "status.podIP": "10.0.0.1"}
+
+	env := map[string]string{}
+	var expand []string
+	for _, v := range manifest.At(t, set, "spec", "template", "spec", "containers", 0, "env").([]any) {
+		name := manifest.At(t, v, "name").(string)
+		if _, twice := env[name]; twice {
+			t.Errorf("%q gives %s twice, which server-side apply refuses", args, name)
+		}
+
+		value, _ := v.(manifest.Object)["value"].(string)
+		switch from, _ := v.(manifest.Object)["valueFrom"].(manifest.Object); {
+		case from == nil:
+			env[name] = strings.NewReplacer(expand...).Replace(value)
+		case from["fieldRef"] != nil:
+			env[name] = fields[manifest.At(t, from, "fieldRef", "fieldPath")]
+		default:
+			env[name] = manifest.At(t, from, "configMapKeyRef", "key").(string)
+		}
+		expand = append(expand, "$("+name+")", env[name])
+	}
+	return env
+}
+
+// A certificate has the full names of the Services and the pod, and then those of the user.
+func TestChartCertificateNames(t *testing.T) {
+	const (
+		own = "revokd-api.auth.svc,revokd-api.auth.svc.cluster.local,revokd.auth.svc.cluster.local," +
+			"revokd-0.revokd.auth.svc.cluster.local"
+		host = `{"name":"REVOKD_TLS_HOST",`
+		from = host + `"valueFrom":{"configMapKeyRef":{"name":"names","key":"a.example"`
+	)
+	for _, c := range []struct{ extraEnv, want string }{
+		{"", own},
+		{host + `"value":"a.example,b.example"}`, own + ",a.example,b.example"},
+		{host + `"value":"\"a.example\""}`, own + ",a.example"}, // a node strips quotes only around the whole value
+		{`{"name":"ZONE","value":"example"},` + host + `"value":"a.$(ZONE)"}`, own + ",a.example"},
+		{`{"name":"REVOKD_NODE_NAME","value":"n1"}`, strings.Replace(own, "revokd-0", "n1", 1)},
+		{from + `}}}`, own + ",a.example"},
+		// Appending to these would keep a node from starting.
+		{from + `,"optional":true}}}`, "a.example"},
+		{host + `"value":""}`, ""},
+	} {
+		if got := environment(t, "--set-json=extraEnv=["+c.extraEnv+"]")["REVOKD_TLS_HOST"]; got != c.want {
+			t.Errorf("extraEnv [%s] gives the names %q, want %q", c.extraEnv, got, c.want)
+		}
+	}
+
+	want := strings.ReplaceAll(own, "cluster.local", "k8s.example")
+	if got := environment(t, "--set=clusterDomain=k8s.example")["REVOKD_TLS_HOST"]; got != want {
+		t.Errorf("clusterDomain gives the names %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,57 @@
+//go:build long
+
+package chart_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// The values of an installation of the last release give the same objects with today's chart. That also holds with
+// helm upgrade --reuse-values, which takes the defaults of the old chart, and so lacks all new values.
+func TestChartKeepsInstallations(t *testing.T) {
+	released := harness.TreeOf(t, strings.TrimSpace(harness.ReadFile(t, "../../.ci/promised")))
+	oldChart := released + "/deploy/helm/revokd"
+	reusing := filepath.Join(t.TempDir(), "revokd")
+	if err := os.CopyFS(reusing, os.DirFS(chartDir)); err != nil {
+		t.Fatal(err)
+	}
+	harness.MustRun(t, "cp", oldChart+"/values.yaml", reusing)
+
+	// Other tests pin what is meant to change.
+	changed := regexp.MustCompile(`^Pod/\S+-test-voters\.|^PrometheusRule/\S+\.spec\.|\.relabelings\.`)
+	// The certificate's names may grow, and move among the variables.
+	moreNames, envIndex := regexp.MustCompile(`(-api\.\$\(POD_NAMESPACE\)\.svc),.*"`), regexp.MustCompile(`\.env\.\d+`)
+	lines := func(dir, values string) (all []string) {
+		for name, o := range renderChart(t, dir, "shop", values) {
+			for _, line := range slices.DeleteFunc(leaves(name, o), changed.MatchString) {
+				all = append(all, envIndex.ReplaceAllString(moreNames.ReplaceAllString(line, `$1"`), ".env"))
+			}
+		}
+		return all
+	}
+
+	for _, values := range []string{
+		someKey,
+		someKey + ",resources.limits.memory=8Gi",
+		"--values=" + released + "/test/chart/" + allValues,
+	} {
+		before := lines(oldChart, values)
+		for _, dir := range []string{chartDir, reusing} {
+			after := lines(dir, values)
+			for _, line := range slices.Concat(before, after) {
+				if had, has := slices.Contains(before, line), slices.Contains(after, line); had != has {
+					t.Errorf("%s with %s: %s: before %t, now %t", dir, values, line, had, has)
+				}
+			}
+		}
+	}
+}

@@ -3,9 +3,11 @@
 package chart_test
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/revokd/revokd/test/internal/harness"
 	"github.com/revokd/revokd/test/internal/manifest"
 )
 
@@ -67,5 +69,47 @@ func TestChartCertificateNames(t *testing.T) {
 	want := strings.ReplaceAll(own, "cluster.local", "k8s.example")
 	if got := environment(t, "--set=clusterDomain=k8s.example")["REVOKD_TLS_HOST"]; got != want {
 		t.Errorf("clusterDomain gives the names %q, want %q", got, want)
+	}
+}
+
+// Records get 1GiB by default. In a pod that is too small for that, the node fits them to its limit. The user's own
+// value always holds, with a warning if it does not fit.
+func TestChartMaxMemory(t *testing.T) {
+	const own = `"extraEnv":[{"name":"REVOKD_MAX_MEMORY","value":"100MiB"}]`
+	limit := func(quantity string) string { return `"resources":{"limits":{"memory":` + quantity + `}}` }
+	for _, c := range []struct {
+		values, want string
+		warns        bool
+	}{
+		{"", "1GiB", false},
+		{`"resources":null`, "1GiB", false},
+		{`"resources":{"limits":null}`, "1GiB", false},
+		{limit(`"8Gi"`), "1GiB", false},
+		{limit(`"1Pi"`), "1GiB", false},
+		{limit(`"1.25Gi"`), "1GiB", false},
+		{limit(`"2G"`), "1GiB", false},
+		{limit(`"2e9"`), "1GiB", false},
+		{limit(`2147483648`), "1GiB", false},
+		{limit(`"1279Mi"`), "", false},
+		{limit(`"256Mi"`), "", false},
+		{limit(`"0.5Gi"`), "", false},
+		{limit(`"1300M"`), "", false},
+		{limit(`"1288490188800m"`), "", false}, // how Kubernetes writes 1.2Gi
+		{limit(`268435456`), "", false},
+		{limit(`"256Mi"`) + `,"maxMemory":"128MiB"`, "128MiB", false},
+		{limit(`"256Mi"`) + `,"maxMemory":"1GiB"`, "1GiB", true}, // as after --reuse-values
+		{limit(`"256Mi"`) + `,"maxMemory":"1GiB",` + own, "100MiB", false},
+		{`"maxMemory":"2GiB"`, "2GiB", true},
+	} {
+		values := filepath.Join(t.TempDir(), "values.json")
+		harness.WritePublic(t, values, "{"+c.values+"}")
+		if got := environment(t, "--values", values)["REVOKD_MAX_MEMORY"]; got != c.want {
+			t.Errorf("{%s} gives REVOKD_MAX_MEMORY=%q, want %q", c.values, got, c.want)
+		}
+
+		out, err := helm("install", "revokd", chartDir, "--dry-run=client", someKey, "--values", values)
+		if _, notes, _ := strings.Cut(out, "\nNOTES:"); err != nil || strings.Contains(notes, "maxMemory") != c.warns {
+			t.Errorf("{%s} gives %v and the notes %s; want a warning: %t", c.values, err, notes, c.warns)
+		}
 	}
 }

@@ -27,7 +27,8 @@ jwt:
 replicas: 3
 
 # The memory for revocations, in MiB or GiB. Raise resources with it: docs/operations/sizing.md says by how much.
-maxMemory: 1GiB
+# Default: 1GiB. With a memory limit below 1280Mi, three quarters of that limit.
+maxMemory: ""
 resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 2Gi}

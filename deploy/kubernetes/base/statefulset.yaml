@@ -86,6 +86,7 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 1
           # REVOKD_MAX_MEMORY is for records; docs/operations/sizing.md has the rest of the sum.
+          # With a limit below 1280Mi, remove that variable. The node then fits its records to the limit.
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}

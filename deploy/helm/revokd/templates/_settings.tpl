@@ -25,7 +25,9 @@
 {{- with .Values.jwt.tokenLifetime }}
 - {name: REVOKD_TOKEN_LIFETIME, value: {{ quote . }}}
 {{- end }}
-- {name: REVOKD_MAX_MEMORY, value: {{ quote .Values.maxMemory }}}
+{{- with include "revokd.maxMemory" . }}
+- {name: REVOKD_MAX_MEMORY, value: {{ quote . }}}
+{{- end }}
 - {name: REVOKD_SHUTDOWN_DELAY, value: 5s}
 - {name: REVOKD_LOG_FORMAT, value: json}
 - {name: REVOKD_CLUSTER_SECRET_FILE, value: /secrets/cluster.secret}

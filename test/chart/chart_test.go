@@ -216,3 +216,22 @@ func TestChartRefusesBadValues(t *testing.T) {
 		}
 	}
 }
+
+// helm test asks each node for its health, and one whether it hears from all voters. The program has these flags.
+func TestChartTestPods(t *testing.T) {
+	objects := render(t, "revokd", someKey)
+	for pod, want := range map[string]string{
+		"0":      "health --addr=https://revokd-0.revokd.auth.svc:7950",
+		"2":      "health --addr=https://revokd-2.revokd.auth.svc:7950",
+		"voters": "--freshness=all",
+	} {
+		args := manifest.Texts(manifest.At(t, objects["Pod/revokd-test-"+pod], "spec", "containers", 0, "args"))
+		cmd, flags, err := manifest.NewRoot().Find(args)
+		if err == nil {
+			err = cmd.ParseFlags(flags)
+		}
+		if err != nil || !strings.Contains(strings.Join(args, " "), want) {
+			t.Errorf("revokd-test-%s runs %q: %v; want a valid command with %s", pod, args, err, want)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -208,7 +209,10 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"revokd " + key + "replicaCount=5":                    "replicaCount",
 		"revokd " + key + "restore.form=/backup":              "form",
 		"revokd " + key + "clusterDomain=.local":              "/clusterDomain",
-		"a.b " + key:                                          "the release's name",
+		"revokd " + key + "fullnameOverride=Auth":             "fullnameOverride",
+		"revokd " + key + "service.type=ExternalName":         "/service/type",
+		"revokd " + key + "service.nodePort=30950":            "service.type",
+		"a.b " + key: "the release's name",
 	} {
 		out, err := helm(slices.Concat([]string{"template"}, strings.Fields(args), []string{chartDir})...)
 		if err == nil || !strings.Contains(out, want) {
@@ -233,5 +237,53 @@ func TestChartTestPods(t *testing.T) {
 		if err != nil || !strings.Contains(strings.Join(args, " "), want) {
 			t.Errorf("revokd-test-%s runs %q: %v; want a valid command with %s", pod, args, err, want)
 		}
+	}
+}
+
+// fullnameOverride replaces the release's name everywhere but in the label that tells releases apart.
+func TestChartFullnameOverride(t *testing.T) {
+	for _, values := range []string{"monitoring.enabled=true", "restore.from=/backup"} {
+		for name, o := range render(t, "shop", someKey, "--set=fullnameOverride=denylist,"+values) {
+			if !strings.Contains(name, "denylist") {
+				t.Errorf("there is %s, want only names with denylist", name)
+			}
+			for _, line := range leaves(name, o) {
+				if strings.Contains(line, "shop") && !strings.HasSuffix(line, `app.kubernetes.io/instance="shop"`) {
+					t.Errorf("%s has the release's name", line)
+				}
+			}
+		}
+	}
+}
+
+// The settings under service reach the Service for clients and the backups that use it, but not the headless Service.
+func TestChartService(t *testing.T) {
+	const file = "testdata/service-values.yaml"
+	objects := render(t, "revokd", someKey, "--values", file)
+
+	want := manifest.Documents(t, file)[0]["service"].(manifest.Object)
+	got := leaves("", objects["Service/revokd-api"])
+	for key, value := range want {
+		path := ".spec." + key
+		switch key {
+		case "labels":
+			path = ".metadata.labels"
+		case "port", "nodePort":
+			path = ".spec.ports.0." + key
+		}
+		for _, line := range leaves(path, value) {
+			if !slices.Contains(got, line) {
+				t.Errorf("the Service has %q, want %s", got, line)
+			}
+		}
+	}
+
+	backup := manifest.At(t, objects["CronJob/revokd-backup"], "spec", "jobTemplate", "spec", "template", "spec")
+	args := manifest.Texts(manifest.At(t, backup, "containers", 0, "args"))
+	if !slices.Contains(args, "--addr=https://revokd-api:443") {
+		t.Errorf("the backup has the arguments %q, want the Service's port", args)
+	}
+	if plain := render(t, "revokd", someKey)["Service/revokd"]; !reflect.DeepEqual(objects["Service/revokd"], plain) {
+		t.Errorf("the headless Service is %v, want %v", objects["Service/revokd"], plain)
 	}
 }

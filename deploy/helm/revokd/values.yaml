@@ -6,6 +6,10 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: [] # such as [{name: registry}]
 
+# The name of the StatefulSet, with which all other names begin. It cannot change after the installation.
+# Default: the name of the release, with -revokd unless it contains that word.
+fullnameOverride: ""
+
 # The Secret that has cluster.secret, and the files that jwt names. The chart never makes one.
 # Default: the name of the StatefulSet. Give each release a cluster secret of its own.
 existingSecret: ""
@@ -71,6 +75,20 @@ podLabels: {}
 podAnnotations: {}
 # For the Service that leads to ready nodes.
 serviceAnnotations: {}
+
+# The Service that leads to ready nodes. Kubernetes has the defaults for what is empty here.
+# Callers from outside also need networkPolicy.extraIngress, and their name for it in REVOKD_TLS_HOST of extraEnv.
+service:
+  type: "" # ClusterIP, NodePort or LoadBalancer
+  port: 7950
+  nodePort: 0
+  clusterIP: ""
+  loadBalancerIP: ""
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ""
+  sessionAffinity: ClientIP # a library forgets its verdicts when it meets another node
+  labels: {}
 
 # On OpenShift, set runAsUser, runAsGroup and fsGroup to null: it assigns its own.
 podSecurityContext:

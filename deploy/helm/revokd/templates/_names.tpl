@@ -1,6 +1,13 @@
 {{/* The name of the StatefulSet, with which all other names begin. */}}
 {{- define "revokd.name" -}}
-{{ .Release.Name }}{{ if not (contains "revokd" .Release.Name) }}-revokd{{ end }}
+{{- if .Values.fullnameOverride }}{{ .Values.fullnameOverride }}
+{{- else }}{{ .Release.Name }}{{ if not (contains "revokd" .Release.Name) }}-revokd{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The port of the Service for clients. helm upgrade --reuse-values can leave service unset. */}}
+{{- define "revokd.servicePort" -}}
+{{ (.Values.service).port | default 7950 | int }}
 {{- end }}
 
 {{- define "revokd.secret" -}}

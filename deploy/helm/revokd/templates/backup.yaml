@@ -21,7 +21,7 @@ spec:
                 - backup
                 - /backup
                 - --keep={{ int .Values.backup.keep }}
-                - --addr=https://{{ include "revokd.name" . }}-api:7950
+                - --addr=https://{{ include "revokd.name" . }}-api:{{ include "revokd.servicePort" . }}
               volumeMounts:
                 - {name: backup, mountPath: /backup}
                 - {name: secrets, mountPath: /secrets, readOnly: true}

@@ -12,12 +12,24 @@ spec:
     - {name: gossip-udp, port: 7956, targetPort: gossip-udp, protocol: UDP}
 ---
 # For clients that take only one address.
+{{- $service := .Values.service | default dict }}
+{{- $metadata := dict "root" . "suffix" "-api" "labels" $service.labels "annotations" .Values.serviceAnnotations }}
 apiVersion: v1
 kind: Service
-metadata:
-  {{- include "revokd.metadata" (dict "root" . "suffix" "-api" "annotations" .Values.serviceAnnotations) | nindent 2 }}
+metadata: {{- include "revokd.metadata" $metadata | nindent 2 }}
 spec:
-  sessionAffinity: ClientIP # a library forgets its verdicts when it meets another node
+  {{- /* What is not set stays out, so that an upgrade does not undo a change that was made with kubectl. */}}
+  {{- range $field, $value := omit $service "labels" "port" "nodePort" "sessionAffinity" }}
+  {{- if $value }}
+  {{ $field }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+  sessionAffinity: {{ $service.sessionAffinity | default "ClientIP" }}
   selector: {{ include "revokd.selector" . }}
   ports:
-    - {name: api, port: 7950, targetPort: api}
+    - name: api
+      port: {{ include "revokd.servicePort" . }}
+      targetPort: api
+      {{- with $service.nodePort }}
+      nodePort: {{ int . }}
+      {{- end }}

@@ -1,7 +1,24 @@
 {{- /* The mistakes for which values.schema.json has no clear message. */}}
 {{- $name := include "revokd.name" . }}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,44}$" $name) }}
-{{- fail (printf "the release's name gives %q: want a letter, then at most 44 letters, digits or dashes" $name) }}
+{{- $source := ternary "the release's name" "fullnameOverride" (empty .Values.fullnameOverride) }}
+{{- fail (printf "%s gives %q: want a lower-case letter, then at most 44 of them, digits or dashes" $source $name) }}
+{{- end }}
+
+{{- /* Renamed nodes would get new volumes, and form an empty cluster. helm template cannot see this. */}}
+{{- if and .Release.IsUpgrade (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- if eq (toJson .spec.selector.matchLabels) (include "revokd.selector" $) }}
+{{- fail (printf "fullnameOverride cannot change: the nodes are named %s, and as %s they would accept revoked tokens"
+  .metadata.name $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- with .Values.service }}
+{{- if and (or .nodePort .externalTrafficPolicy) (not (has .type (list "NodePort" "LoadBalancer"))) }}
+{{- fail "service.nodePort and service.externalTrafficPolicy need the service.type NodePort or LoadBalancer" }}
+{{- end }}
 {{- end }}
 
 {{- with .Values.jwt }}

@@ -1,6 +1,7 @@
 //go:build long
 
-// Package chart_test renders the Helm chart and compares it with the Kustomize files. It needs helm.
+// Package chart_test renders the Helm chart and compares it with the Kustomize files. It needs helm, promtool
+// and the git history.
 package chart_test
 
 import (

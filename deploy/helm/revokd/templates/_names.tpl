@@ -10,6 +10,11 @@
 {{ (.Values.service).port | default 7950 | int }}
 {{- end }}
 
+{{/* What tells releases apart in Prometheus. It is also valid as the label of a pod. */}}
+{{- define "revokd.release" -}}
+{{ include "revokd.name" . }}.{{ .Release.Namespace }}
+{{- end }}
+
 {{- define "revokd.secret" -}}
 {{ .Values.existingSecret | default (include "revokd.name" .) }}
 {{- end }}

@@ -15,4 +15,9 @@ spec:
         ca: {secret: {name: {{ $secret }}, key: ca.crt}}
       authorization:
         credentials: {name: {{ $secret }}, key: token}
+      {{- if .Values.monitoring.rules }}
+      # The rules of other releases ignore what has this label. A release without rules may rely on theirs.
+      relabelings:
+        - {action: replace, targetLabel: revokd_release, replacement: {{ include "revokd.release" . | quote }}}
+      {{- end }}
 {{- end }}

@@ -8,3 +8,8 @@ spec:
   podMetricsEndpoints:
     - port: revokd-metrics
       interval: 15s
+      # If the pod's label revokd.dev/release names a release of the chart, only that one's rules watch the sidecar.
+      relabelings:
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_label_revokd_dev_release]
+          targetLabel: revokd_release

@@ -144,6 +144,7 @@ func (h helmStory) shareNamespace() {
 	const inShop = "kubectl -n revokd exec shop-revokd-0 -- revokd "
 	h.Prints(inShop+"voters", ": shop-revokd-0, shop-revokd-1, shop-revokd-2")
 	h.Prints(inShop+"check "+h.Revoked, "^active")
+	h.Sh("helm -n revokd test shop")
 	h.CheckApps("a second release")
 	h.Sh("helm -n revokd uninstall shop")
 }

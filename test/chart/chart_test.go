@@ -222,21 +222,15 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
-// helm test asks each node for its health, and one whether it hears from all voters. The program has these flags.
+// helm test asks each node for its health, and fails if one more failure would lose the quorum.
 func TestChartTestPods(t *testing.T) {
 	objects := render(t, "revokd", someKey)
-	for pod, want := range map[string]string{
-		"0":      "health --addr=https://revokd-0.revokd.auth.svc:7950",
-		"2":      "health --addr=https://revokd-2.revokd.auth.svc:7950",
-		"voters": "--freshness=all",
-	} {
-		args := manifest.Texts(manifest.At(t, objects["Pod/revokd-test-"+pod], "spec", "containers", 0, "args"))
-		cmd, flags, err := manifest.NewRoot().Find(args)
-		if err == nil {
-			err = cmd.ParseFlags(flags)
-		}
-		if err != nil || !strings.Contains(strings.Join(args, " "), want) {
-			t.Errorf("revokd-test-%s runs %q: %v; want a valid command with %s", pod, args, err, want)
+	for _, pod := range []string{"Pod/revokd-test-0", "Pod/revokd-test-2"} {
+		got := strings.Join(leaves("", objects[pod]), "\n")
+		for _, want := range []string{`args.0="health"`, `name="REVOKD_FAIL_ON"`, `value="quorum_at_risk"`} {
+			if !strings.Contains(got, want) {
+				t.Errorf("%s has:\n%s\nwant %s", pod, got, want)
+			}
 		}
 	}
 }

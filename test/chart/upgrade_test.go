@@ -27,7 +27,7 @@ func TestChartKeepsInstallations(t *testing.T) {
 	harness.MustRun(t, "cp", oldChart+"/values.yaml", reusing)
 
 	// Other tests pin what is meant to change.
-	changed := regexp.MustCompile(`^Pod/\S+-test-voters\.|^PrometheusRule/\S+\.spec\.|\.relabelings\.`)
+	changed := regexp.MustCompile(`^Pod/\S+-test-\d\.\S+\.env\.1\.|^PrometheusRule/\S+\.spec\.|\.relabelings\.`)
 	// The certificate's names may grow, and move among the variables.
 	moreNames, envIndex := regexp.MustCompile(`(-api\.\$\(POD_NAMESPACE\)\.svc),.*"`), regexp.MustCompile(`\.env\.\d+`)
 	lines := func(dir, values string) (all []string) {

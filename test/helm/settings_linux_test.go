@@ -117,8 +117,7 @@ func (h helmStory) goBack() {
 	h.Sh("helm -n revokd rollback revokd --wait")
 	h.AwaitNodes(3)
 	h.Await(kubelab.InNode(0) + "health 2>&1 | grep 'one more failure loses the quorum'")
-	h.Fails(testNodes, "revokd-test-voters.*[fF]ailed")
-	h.Sh(testNodes + " --filter '!name=revokd-test-voters'")
+	h.Fails(testNodes, "revokd-test-0.*[fF]ailed")
 	h.Sh(removeVoters)
 	expectThree()
 
@@ -127,11 +126,6 @@ func (h helmStory) goBack() {
 	h.Sh(h.Block("Upgrade", 0))
 	h.AwaitNodes(3)
 	expectThree()
-
-	// The made-up token of the test is not among those that this revokes.
-	revoke := kubelab.InNode(0) + "revoke --everything"
-	h.Sh(revoke + " --confirm $(" + revoke + ` 2>&1 | grep -oP -- '--confirm \K\w+')`)
-	h.Sh(testNodes)
 }
 
 // overrideName shows that fullnameOverride names a new release, and cannot rename one that exists.
@@ -145,6 +139,6 @@ func (h helmStory) overrideName() {
 	h.Sh(`kubectl -n revokd create secret generic other --from-file cluster.secret=<(revokd secret new) \
 		--from-file jwt.key`)
 	h.Sh(second + ",fullnameOverride=denylist")
-	h.Prints("helm -n revokd test shop", "denylist-test-voters")
+	h.Prints("helm -n revokd test shop", "denylist-test-0")
 	h.Fails(second, refusal)
 }

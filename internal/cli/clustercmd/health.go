@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,12 +23,14 @@ import (
 
 func healthCommand(c *cmdutil.Env) *cobra.Command {
 	var live bool
+	var failOn string
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Report with the exit code whether the node or sidecar is ready",
 		Long: `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for
-containers and in scripts. Whatever else is wrong goes to stderr as a warning or a note, and does not
-change the exit code. "revokd status" has the same list, with details that need a credential.
+containers and in scripts. Whatever else is wrong goes to stderr as a warning or a note, and changes
+the exit code only with --fail-on. "revokd status" has the same list, with details that need a
+credential.
 
 Beside a sidecar or gateway the command reports that, and not the nodes of REVOKD_URL. It looks for
 one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:7950.`,
@@ -35,6 +38,10 @@ one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:795
   until revokd health >/dev/null 2>&1; do sleep 0.1; done`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			fatal, err := parseKinds(cmp.Or(failOn, c.Getenv("REVOKD_FAIL_ON")))
+			if err != nil {
+				return err
+			}
 			p, err := findHealthTarget(cmd, c)
 			if err != nil {
 				return err
@@ -42,13 +49,27 @@ one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:795
 			if live {
 				return reportAlive(cmd.Context(), c, p)
 			}
-			return reportReady(cmd.Context(), c, p)
+			return reportReady(cmd.Context(), c, p, fatal)
 		},
 	}
 
 	c.AddClientFlags(cmd)
 	cmd.Flags().BoolVar(&live, "live", false, "only ask whether the process is alive, for a liveness probe")
+	cmd.Flags().StringVar(&failOn, "fail-on", "",
+		"also exit with 1 for these `conditions`, such as quorum_at_risk,voter_missing (env REVOKD_FAIL_ON)")
+	cmd.MarkFlagsMutuallyExclusive("live", "fail-on")
 	return cmd
+}
+
+// parseKinds splits the value of --fail-on. It refuses an unknown kind, which would never fail.
+func parseKinds(list string) ([]string, error) {
+	kinds := strings.Fields(strings.ReplaceAll(list, ",", " "))
+	for _, kind := range kinds {
+		if k := health.Named(kind); k == nil || k.Outside {
+			return nil, cmdutil.Usagef("--fail-on: nodes report no %q: see docs/operations/monitor.md", kind)
+		}
+	}
+	return kinds, nil
 }
 
 // healthTarget is the node, sidecar or gateway that "revokd health" queries.
@@ -160,8 +181,9 @@ func reportAlive(ctx context.Context, c *cmdutil.Env, p *healthTarget) error {
 	return c.PrintValue(map[string]bool{"alive": true}, func(w io.Writer) { fmt.Fprintln(w, "alive") })
 }
 
-// reportReady prints whether p is ready, with its warnings. It returns exit code 1 if p is not ready.
-func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget) error {
+// reportReady prints whether p is ready, with its warnings. It returns exit code 1 if p is not ready, or has a
+// condition of one of the kinds in fatal.
+func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget, fatal []string) error {
 	status, body, err := p.get(ctx, c, "/readyz")
 	var r health.Readiness
 	switch {
@@ -189,7 +211,8 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget) error {
 		}
 	}
 
-	if err == nil && !r.Ready {
+	isFatal := func(l health.Label) bool { return slices.Contains(fatal, l.Kind) }
+	if err == nil && (!r.Ready || slices.ContainsFunc(r.Conditions, isFatal)) {
 		err = cmdutil.ExitCode(cmdutil.ExitError)
 	}
 	return err

@@ -29,7 +29,7 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{ toJson .Values.securityContext }}
 {{- end }}
 
-{{/* What the containers share that run a command and end. */}}
+{{/* What the containers share that run a command and end. env comes last, so that it can be extended. */}}
 {{- define "revokd.jobContainer" -}}
 {{ include "revokd.container" . }}
 resources: {{ toJson .Values.jobResources }}

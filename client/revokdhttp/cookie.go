@@ -19,6 +19,7 @@ func shouldClearCookie(err error) bool { return errors.Is(err, client.ErrRevoked
 type tokenCookie struct {
 	name     string
 	raw      string               // the token in the cookie
+	hidden   bool                 // the cookie is marked, and was removed from the request
 	verifier *revokdauth.Verifier // verifies the token again after a logout
 	outer    *tokenCookie         // the cookie found by an enclosing Protect middleware, or nil
 }
@@ -29,6 +30,20 @@ type cookieKey struct{}
 func (c *tokenCookie) track(ctx context.Context) context.Context {
 	c.outer, _ = ctx.Value(cookieKey{}).(*tokenCookie)
 	return context.WithValue(ctx, cookieKey{}, c)
+}
+
+// hiddenToken returns the token of the cookie name, if an enclosing Protect middleware has removed that from the
+// request. An inner one needs it to refuse the token and clear its cookie.
+func hiddenToken(ctx context.Context, name string) string {
+	if name == "" {
+		return ""
+	}
+	for c, _ := ctx.Value(cookieKey{}).(*tokenCookie); c != nil; c = c.outer {
+		if c.hidden && c.name == name {
+			return c.raw
+		}
+	}
+	return ""
 }
 
 // clearRevokedCookies is called after a logout. It verifies the token in each of the request's token cookies again, and

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,4 +68,17 @@ func checkMark(h http.Header, r *http.Request, name, raw string) (marked bool) {
 		h.Add("Set-Cookie", setcookie.Removal(mark.Name))
 	}
 	return marked
+}
+
+// withoutCookie returns a copy of r that lacks the cookie name, so that no handler can read its revoked token.
+func withoutCookie(r *http.Request, name string) *http.Request {
+	pairs := strings.Split(strings.Join(r.Header["Cookie"], "; "), ";")
+	others := slices.DeleteFunc(pairs, func(pair string) bool {
+		key, _, _ := strings.Cut(pair, "=")
+		return strings.TrimSpace(key) == name
+	})
+
+	r = r.Clone(r.Context())
+	r.Header.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
+	return r
 }

@@ -197,7 +197,7 @@ func TestRejectionClearsOnlyRevokedCookie(t *testing.T) {
 
 // A password change revokes the old token and sets a new cookie. The refusal of a background request with the old one
 // may arrive later, so at first it only marks the cookie. That browser is a guest from its next request on, and loses
-// the cookie with its next page, or with a later background request.
+// the cookie with its next page, or with a later refusal.
 func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
@@ -220,7 +220,7 @@ func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 				b.want(header+", as a guest", h, 200, left, header)
 
 				time.Sleep(3 * time.Second)
-				b.want(header+", still as a guest", h, 200, strings.TrimPrefix(left, "session "), header)
+				b.want(header+", still as a guest", h, 200, left, header)
 				loggedIn(t, token).want(header+", later", h, 401, "", header)
 			}
 		}
@@ -236,7 +236,7 @@ func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 		b = loggedIn(t, revokedToken(t, n))
 		b.want("before the token expires", h, 401, both, background)
 		time.Sleep(25 * time.Hour)
-		b.want("after it has expired", h, 200, mark, background)
+		b.want("after it has expired", h, 200, mark, "Sec-Fetch-Mode: navigate")
 
 		// No revocation has ended a token that is too old, so no new cookie is on its way.
 		tooOld := n.Token("bob", revokdtest.Claims{"iat": time.Now().Unix() - 100*24*3600})
@@ -269,31 +269,20 @@ func TestMarkHidesOnlyItsToken(t *testing.T) {
 	})
 }
 
-// A guest may log in while a slow request is open. So only a prompt response deletes the marked cookie, in whichever
-// way it begins.
-func TestOnlyPromptResponseDeletesMarkedCookie(t *testing.T) {
+// A private route below an optional one keeps the mark, and clears the cookie in the end.
+func TestMarkInNestedMiddleware(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)
 		const background, both = "Sec-Fetch-Mode: cors", "session revoked.session"
-		for name, respond := range map[string]func(http.ResponseWriter){
-			"nothing":     func(http.ResponseWriter) {},
-			"WriteHeader": func(w http.ResponseWriter) { w.WriteHeader(200) },
-			"Write":       func(w http.ResponseWriter) { must(w.Write([]byte("guest"))) },
-			"Flush":       func(w http.ResponseWriter) { w.(http.Flusher).Flush() },
-		} {
-			after := func(d time.Duration) http.Handler {
-				return protect(n, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-					time.Sleep(d) // virtual time
-					respond(w)
-				}), session, revokdhttp.Optional())
-			}
+		public := protect(n, greet, session, revokdhttp.Optional())
+		private := protect(n, protect(n, greet, session), session, revokdhttp.Optional())
 
-			b := loggedIn(t, revokedToken(t, n))
-			b.want(name+", the refusal", after(0), 401, both, background)
-			time.Sleep(11 * time.Second)
-			b.want(name+", a long poll", after(time.Second), 200, both, background)
-			b.want(name+", a prompt response", after(0), 200, "revoked.session", background)
-		}
+		b := loggedIn(t, revokedToken(t, n))
+		b.want("the first poll", private, 401, both, background)
+		b.want("the second poll", private, 401, both, background)
+		b.want("a public route", public, 200, both, background)
+		time.Sleep(11 * time.Second)
+		b.want("a later poll", private, 401, "revoked.session", background)
 	})
 }
 

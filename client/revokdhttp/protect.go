@@ -1,6 +1,7 @@
 package revokdhttp
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 
@@ -47,9 +48,10 @@ func tokenFrom(find func(*http.Request) string, cookie string) Option {
 //
 // In the first 10 s after a revocation, the refusal of a background request could arrive after the response to a
 // password change, and delete the new cookie. So it sets the cookie revoked.NAME instead, with a hash of the token.
-// From then on [Optional] treats that browser as a guest, and hides the token's cookie from its handler. A background
-// request is known by its header Sec-Fetch-Mode, or else by an Accept header that names other types than HTML. A
-// minimum version has no time, so its refusals always clear the cookie.
+// From then on [Optional] treats that browser as a guest, and hides the token's cookie from its handler. The next page
+// clears the cookie, and so does a refusal after those 10 s. A background request is known by its header
+// Sec-Fetch-Mode, or else by an Accept header that names other types than HTML. A minimum version has no time, so its
+// refusals always clear the cookie.
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].
@@ -90,8 +92,13 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			ctx := r.Context()
 			raw, err := o.findToken(r)
+			raw = cmp.Or(raw, hiddenToken(ctx, o.cookie))
 			marked := o.cookie != "" && checkMark(w.Header(), r, o.cookie, raw)
 			guest := o.optional && marked
+			if guest {
+				r = withoutCookie(r, o.cookie)
+			}
+
 			if guest || o.optional && isAnonymous(r, raw, err) {
 				ctx = client.WithAfter(ctx, r.Header[client.HeaderAfter]...)
 				err = nil
@@ -99,16 +106,14 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
 			}
 			if o.cookie != "" && raw != "" {
-				ctx = (&tokenCookie{name: o.cookie, raw: raw, verifier: v}).track(ctx)
-				if marked && err != nil || shouldClearCookie(err) {
+				ctx = (&tokenCookie{name: o.cookie, raw: raw, hidden: guest, verifier: v}).track(ctx)
+				// A guest's background request may stay open for long, and the user may log in meanwhile.
+				if shouldClearCookie(err) || marked && (err != nil || guest && !isBackground(r)) {
 					dropCookie(w.Header(), r, c, o.cookie, raw)
 				}
 			}
 
 			switch {
-			case guest:
-				drop := func() { dropCookie(w.Header(), r, c, o.cookie, raw) }
-				serveGuest(next, w, r.WithContext(ctx), o.cookie, drop)
 			case err == nil:
 				next.ServeHTTP(w, r.WithContext(ctx))
 			case o.onError != nil:

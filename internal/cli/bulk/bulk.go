@@ -17,7 +17,8 @@
 //   - Lines are sent and settled in order, in chunks. A line is settled when the node has acknowledged its chunk, or
 //     when the node or this package has rejected it. [Progress] counts only settled lines.
 //   - A rejected line does not stop the others. After any other error, such as a full or unreachable node, Run sends
-//     the chunk again, to another node if there is one. It gives up after several attempts.
+//     the chunk again, to another node if there is one. It gives up after several attempts. If too few nodes have
+//     confirmed the lines when the input ends, it may send the last line again, to wait for them.
 //   - Delivery is therefore at least once. A repeated line changes nothing, except that one which revokes all tokens
 //     issued so far, and has no "issued_before", then also revokes those issued between the two deliveries.
 //   - About one chunk is read ahead, which bounds memory.
@@ -142,6 +143,9 @@ type chunkSender struct {
 	confirmed      receipts // receipts of the chunks that have reached as many nodes as the ack level requires
 	unconfirmed    receipts // receipts of the chunks that are stored, but not known to have reached that many
 	unconfirmedErr error    // the node's last error about missing confirmations
+
+	hurried    bool         // the last chunk did not wait for the whole ack timeout
+	lastStored []parsedLine // the last line that the node has accepted, if there is one
 }
 
 // sendAll sends each chunk to the node and adds it to r.progress, until the input ends or an error occurs.
@@ -167,6 +171,12 @@ func (r *chunkSender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 
 	if !errors.Is(c.readErr, io.EOF) {
 		return fmt.Errorf("%w: %w", ErrInput, c.readErr)
+	}
+
+	// If the input has ended only after its last chunk, the full wait is still owed. A node waits only for the writes
+	// of a stream, so send the last line again. If that fails, the lines stay unconfirmed.
+	if len(r.unconfirmed) > 0 && r.hurried {
+		_, _ = r.sendChunk(ctx, chunk{lines: r.lastStored, readErr: io.EOF})
 	}
 	if len(r.unconfirmed) > 0 {
 		return fmt.Errorf("%w: %w", ErrUnconfirmed, r.unconfirmedErr)
@@ -196,12 +206,13 @@ func (r *chunkSender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeS
 	// level again, and its confirmation includes the node's earlier writes.
 	//
 	// All chunks of a slow input are partial, so they wait only as long as the next one takes to fill. They do ask,
-	// because the input may end without another line. Only the chunk that is known to be the last waits in full.
+	// to notice when the nodes are back. Only the chunk that is known to be the last waits in full.
 	const local = revokdv1.AckLevel_ACK_LEVEL_LOCAL
 	postponed := len(r.unconfirmed) > 0 && c.full()
+	r.hurried = postponed || len(r.unconfirmed) > 0 && c.readErr == nil
 	if postponed {
 		out.Options = &revokdv1.WriteOptions{Ack: local}
-	} else if len(r.unconfirmed) > 0 && c.readErr == nil {
+	} else if r.hurried {
 		limit := min(cmp.Or(r.cfg.Options.GetAckTimeout().AsDuration(), maxChunkDelay), maxChunkDelay)
 		out.Options = &revokdv1.WriteOptions{Ack: r.cfg.Options.GetAck(), AckTimeout: durationpb.New(limit)}
 	}
@@ -264,7 +275,7 @@ func (r *chunkSender) recordResults(lines []parsedLine, totals *revokdv1.RevokeS
 	}
 
 	sent := int64(0)
-	for _, l := range lines {
+	for i, l := range lines {
 		refusal := Refusal{Line: l.lineNumber, Err: l.err}
 		if l.req != nil {
 			refusal.Item = refused[sent]
@@ -280,6 +291,8 @@ func (r *chunkSender) recordResults(lines []parsedLine, totals *revokdv1.RevokeS
 					return err
 				}
 			}
+		} else if l.req != nil {
+			r.lastStored = lines[i : i+1]
 		}
 
 		for _, name := range l.ignoredColumns {

@@ -659,3 +659,34 @@ func TestSlowInputWaitsOutAckTimeoutOnce(t *testing.T) {
 		t.Errorf("Run = %v with the ack timeouts %v, want nil and %v", err, timeouts, want)
 	}
 }
+
+// If the input ends after a chunk that has waited only briefly, its last line is sent again for the full wait. It
+// counts once.
+func TestEndOfSlowInputWaitsInFull(t *testing.T) {
+	options := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL, AckTimeout: durationpb.New(time.Minute)}
+	n := &fakeNode{confirm: func(stream int) (r *revokdv1.Receipt, err error) {
+		if stream <= 2 {
+			err = connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
+		}
+		return &revokdv1.Receipt{Positions: []*revokdv1.Position{{Origin: 1, Number: uint64(min(stream, 2))}}}, err
+	}}
+
+	in, out := io.Pipe()
+	go fmt.Fprintln(out, `{"jti":"1"}`)
+	p, err := Run(t.Context(), Config{
+		Service: n.client(t), Input: in, Options: options, chunkDelay: time.Millisecond,
+		Settled: func(p Progress) error {
+			if p.Line == 1 {
+				go fmt.Fprintln(out, `{"jti":"2"}`)
+				return nil
+			}
+			return out.Close()
+		},
+	})
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if timeout := n.options.GetAckTimeout().AsDuration(); err != nil || p.Revoked != 2 || timeout != time.Minute {
+		t.Errorf("Run = %+v, %v with the last ack timeout %s, want 2 revoked, nil and 1m", p, err, timeout)
+	}
+}

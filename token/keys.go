@@ -320,7 +320,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		// From another source such keys are refused. Files must go on working for applications that check the issuer
 		// themselves, so the keys are only noted.
 		if one.multiTenant && i.acceptsAnyIss {
-			set.shared = append(set.shared, one.keys...)
+			set.shared = append(set.shared, one.withIssuer...)
 		}
 	}
 

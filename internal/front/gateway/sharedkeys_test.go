@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"bytes"
+	"encoding/base64"
 	"os"
 	"path/filepath"
 	"strings"
@@ -41,7 +42,10 @@ func TestSharedKeysAuthenticateNobody(t *testing.T) {
 				s.Gateway, s.Tokens.Remember = &c.settings, 1<<20
 				s.Issuer = func(i *token.Issuer) {
 					keys := bytes.ReplaceAll(i.KeysJSON, []byte(`"kty"`), []byte(c.mark+`"kty"`))
-					i.KeysJSON, i.SecretFiles = nil, []string{save(keys), save([]byte(apitest.AppSecret))}
+					// The application's own key is in the same file.
+					own := base64.RawURLEncoding.EncodeToString([]byte(apitest.AppSecret))
+					keys = bytes.Replace(keys, []byte("[{"), []byte(`[{"kty":"oct","k":"`+own+`"},{`), 1)
+					i.KeysJSON, i.SecretFiles = nil, []string{save(keys)}
 					if !c.named {
 						i.Name = ""
 					}

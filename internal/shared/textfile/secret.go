@@ -44,10 +44,13 @@ func HideName(err error) error {
 // does not show which of its directories the user has written.
 var knownPaths sync.Map
 
+// keyFileExtensions end the usual names of key files. ".key" and ".secret" are missing, because secrets end so too.
+var keyFileExtensions = []string{".pem", ".txt", ".json", ".crt", ".token"}
+
 // Join returns the path of a file that a setting names. A relative name is relative to dir, unless that is empty.
 //
-// Errors may show that path if name leads through a directory that exists, or if it exists itself, if only in the
-// working directory.
+// Errors may show that path if name exists, if only in the working directory, or if it leads through a directory that
+// exists and has the extension of a key file. The directory alone proves nothing: a template may have added it.
 func Join(dir, name string) string {
 	path := name
 	if dir != "" && !filepath.IsAbs(name) {
@@ -56,7 +59,8 @@ func Join(dir, name string) string {
 
 	// Neither dir nor the root counts: the user has not written the former, and base64 may begin with a slash.
 	parent := existingParent(path)
-	if exists(name) || parent != filepath.Dir(parent) && (filepath.IsAbs(name) || parent != filepath.Clean(dir)) {
+	hasDir := parent != filepath.Dir(parent) && (filepath.IsAbs(name) || parent != filepath.Clean(dir))
+	if exists(name) || hasDir && slices.Contains(keyFileExtensions, filepath.Ext(name)) {
 		knownPaths.Store(path, true)
 	}
 	return path

@@ -51,7 +51,7 @@ func TestReplacedFileOfContainer(t *testing.T) {
 				defer res.Body.Close()
 				page, _ := io.ReadAll(res.Body)
 				if strings.Count(p.Stderr(), "changed files are in use") != reloads ||
-					strings.Contains(string(page), "mount its directory") != replaced {
+					strings.Contains(string(page), "file_replaced") != replaced {
 					return errors.New(string(page) + p.Stderr())
 				}
 				return nil

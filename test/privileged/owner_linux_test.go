@@ -3,6 +3,7 @@
 package privileged_test
 
 import (
+	"encoding/hex"
 	"bytes"
 	"errors"
 	"io/fs"
@@ -111,7 +112,7 @@ func TestRootKeepsOwners(t *testing.T) {
 			reissue := strings.Fields("ca issue node n1 --host n1 --ca etc/c/ca --out etc/c/nodes/n1 --force")
 			s.Must(s.T, reissue...)
 			s.want(cert, 0, serviceGroup, 0o644)
-			s.want(key, 0, serviceGroup, 0o644)
+			s.want(key, 0, serviceGroup, 0o640)
 
 			s.check(os.WriteFile(s.path("other"), nil, 0o644), os.Chown(s.path("other"), 1, 1))
 			s.check(os.Remove(s.path(key)), os.Symlink(s.path("other"), s.path(key)))
@@ -141,6 +142,18 @@ func TestRootKeepsOwners(t *testing.T) {
 			s.check(os.Remove(s.path("tmp/secret")))
 			rotate("tmp", 1)
 			s.want("tmp/secret", 0, 0, 0o600)
+		},
+		"a secret with an ACL": func(s site) {
+			// user::rw-, user:1:r--, group::---, mask::r--, other::---
+			acl, err := hex.DecodeString("02000000" + "01000600ffffffff" + "0200040001000000" + "04000000ffffffff" +
+				"10000400ffffffff" + "20000000ffffffff")
+			s.Must(s.T, "secret", "init", "--cluster-secret-file", "secret")
+			s.check(err, syscall.Setxattr(s.path("secret"), "system.posix_acl_access", acl, 0))
+
+			s.Must(s.T, "secret", "rotate", "begin", "--cluster-secret-file", "secret")
+			if got := platform.ACL(s.path("secret")); string(got) != string(acl) {
+				s.Errorf("the ACL after secret rotate is %x, want %x", got, acl)
+			}
 		},
 		"a secret that another user rotates": func(s site) {
 			// The user cannot reach the program where it was built, and gets a copy.

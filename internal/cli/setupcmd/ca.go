@@ -68,7 +68,7 @@ func caInitCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Make the private CA of a cluster. Every node and client needs ` + pki.AuthorityCert + `. ` +
 			pki.AuthorityKey + ` issues certificates. Keep it in a safe place and not on a node. Both files have
 mode 0600. Existing files are not overwritten without --force, which makes all earlier certificates
-useless. A replaced file keeps its mode and owner.`,
+useless.`,
 		Example: `  revokd ca init --cluster prod
   revokd ca init --cluster prod --out /secure/ca --lifetime 3650d`,
 		Args: cmdutil.NoArguments,
@@ -170,7 +170,7 @@ func caIssueCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Issue a certificate to a node or a client",
 		Long: `Issue a certificate. The command writes NAME.crt and NAME.key with mode 0600 to the directory of
 --out, and a copy of ` + pki.AuthorityCert + `. A node or a client needs nothing else. Existing
-files are not overwritten without --force, and keep their mode and owner.`,
+files are not overwritten without --force.`,
 		Example: `  revokd ca issue node n1 --host 10.0.0.1
   revokd ca issue client login --role writer`,
 		Args: cmdutil.NoArguments,

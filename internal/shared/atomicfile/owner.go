@@ -45,7 +45,7 @@ func inheritOwner(f *os.File, old string, keep fs.FileMode) {
 	regular := err == nil && replaced.Mode().IsRegular()
 	switch {
 	case regular && keep == fs.ModePerm && (!public || sameOwner(replaced, opened) || sameOwner(replaced, model)):
-		copyAccess(f, replaced)
+		copyAccess(f, replaced, platform.ACL(filepath.Join(dir.Name(), old)))
 	case public || os.Geteuid() != 0:
 	case regular:
 		_ = f.Chmod(0o600 | replaced.Mode()&keep)
@@ -61,14 +61,15 @@ func sameOwner(a, b fs.FileInfo) bool {
 	return x == y
 }
 
-// copyAccess gives f the group, the mode and the owner of model. The owner comes last, because a process may be allowed
-// to change only its own files.
-func copyAccess(f *os.File, model fs.FileInfo) {
+// copyAccess gives f the group, the mode and the owner of model, and its access control list acl. The owner comes last,
+// because a process may be allowed to change only its own files.
+func copyAccess(f *os.File, model fs.FileInfo, acl []byte) {
 	uid, gid := platform.Owner(model)
 	mode := model.Mode().Perm()
 	if f.Chown(-1, gid) != nil {
 		mode &= 0o707 | mode<<3 // f has another group, which must get no more than everybody has
 	}
+	platform.SetACL(f, acl) // without it, the group bits would be the group's rights, and not the list's mask
 	_ = f.Chmod(mode)
 	_ = f.Chown(uid, -1)
 }

@@ -370,7 +370,7 @@ func writeKeyPair(certFile, keyFile string, force bool, certify func(*ecdsa.Priv
 	}
 	putKey, putCert := atomicfile.Create, atomicfile.Create
 	if force {
-		putKey, putCert = atomicfile.Rewrite, atomicfile.Rewrite
+		putKey, putCert = atomicfile.Write, atomicfile.Rewrite // the key may be replaced because it was readable
 	} else if _, err := os.Lstat(certFile); err == nil {
 		return fmt.Errorf("%s: %w", certFile, os.ErrExist)
 	}

@@ -17,11 +17,10 @@
 //   - Lines are sent and settled in order, in chunks. A line is settled when the node has acknowledged its chunk, or
 //     when the node or this package has rejected it. [Progress] counts only settled lines.
 //   - A rejected line does not stop the others. After any other error, such as a full or unreachable node, Run sends
-//     the chunk again, to another node if there is one. It gives up after several attempts. If too few nodes have
-//     confirmed the lines when the input ends, it may send the last line again, to wait for them.
+//     the chunk again, to another node if there is one. It gives up after several attempts.
 //   - Delivery is therefore at least once. A repeated line changes nothing, except that one which revokes all tokens
 //     issued so far, and has no "issued_before", then also revokes those issued between the two deliveries.
-//   - About one chunk is read ahead, which bounds memory.
+//   - At most two chunks are read ahead, which bounds memory.
 //
 // # Goroutines
 //
@@ -143,24 +142,28 @@ type chunkSender struct {
 	confirmed      receipts // receipts of the chunks that have reached as many nodes as the ack level requires
 	unconfirmed    receipts // receipts of the chunks that are stored, but not known to have reached that many
 	unconfirmedErr error    // the node's last error about missing confirmations
-
-	hurried    bool         // the last chunk did not wait for the whole ack timeout
-	lastStored []parsedLine // the last line that the node has accepted, if there is one
 }
 
 // sendAll sends each chunk to the node and adds it to r.progress, until the input ends or an error occurs.
 func (r *chunkSender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	var c chunk
+	var next *chunk // has been received ahead
 	for c.readErr == nil {
-		select {
-		case c = <-chunks:
-		case <-ctx.Done():
+		if next != nil {
+			c = *next
+		} else {
+			select {
+			case c = <-chunks:
+			case <-ctx.Done():
+			}
 		}
+		next = r.lookAhead(c, chunks)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 
-		totals, err := r.sendChunk(ctx, c)
+		followed := next != nil && slices.ContainsFunc(next.lines, func(l parsedLine) bool { return l.req != nil })
+		totals, err := r.sendChunk(ctx, c, followed)
 		if err == nil && len(c.lines) > 0 {
 			err = r.recordResults(c.lines, totals)
 		}
@@ -172,21 +175,29 @@ func (r *chunkSender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	if !errors.Is(c.readErr, io.EOF) {
 		return fmt.Errorf("%w: %w", ErrInput, c.readErr)
 	}
-
-	// If the input has ended only after its last chunk, the full wait is still owed. A node waits only for the writes
-	// of a stream, so send the last line again. If that fails, the lines stay unconfirmed.
-	if len(r.unconfirmed) > 0 && r.hurried {
-		_, _ = r.sendChunk(ctx, chunk{lines: r.lastStored, readErr: io.EOF})
-	}
 	if len(r.unconfirmed) > 0 {
 		return fmt.Errorf("%w: %w", ErrUnconfirmed, r.unconfirmedErr)
 	}
 	return nil
 }
 
+// lookAhead returns the chunk after c, if it comes soon and decides how long c waits for confirmations. Otherwise it
+// returns nil.
+func (r *chunkSender) lookAhead(c chunk, chunks <-chan chunk) *chunk {
+	if len(r.unconfirmed) == 0 || c.full() || c.readErr != nil {
+		return nil
+	}
+	select {
+	case next := <-chunks:
+		return &next
+	case <-time.After(2 * maxChunkDelay):
+		return nil
+	}
+}
+
 // sendChunk sends the valid lines of c to a node, with up to maxAttempts attempts, and returns the node's counts for
-// them. It returns nil if c has no valid line.
-func (r *chunkSender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
+// them. It returns nil if c has no valid line. followed says that further valid lines are known to come.
+func (r *chunkSender) sendChunk(ctx context.Context, c chunk, followed bool) (*revokdv1.RevokeStreamResponse, error) {
 	var numbers []int64
 	out := bulkstream.Chunk{Options: r.cfg.Options, Describe: func(e *revokdv1.IndexedError) error {
 		return fmt.Errorf("line %d: %s", numbers[e.GetIndex()], e.GetError().GetMessage())
@@ -205,14 +216,13 @@ func (r *chunkSender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeS
 	// for the whole ack timeout too, so full chunks ask only for a local ack. A partial chunk asks for the configured
 	// level again, and its confirmation includes the node's earlier writes.
 	//
-	// All chunks of a slow input are partial, so they wait only as long as the next one takes to fill. They do ask,
-	// to notice when the nodes are back. Only the chunk that is known to be the last waits in full.
+	// All chunks of a slow input are partial. One that may be the last must wait in full, because nothing can ask for
+	// its confirmation later. The others wait only as long as a chunk takes to fill, to notice when the nodes are back.
 	const local = revokdv1.AckLevel_ACK_LEVEL_LOCAL
 	postponed := len(r.unconfirmed) > 0 && c.full()
-	r.hurried = postponed || len(r.unconfirmed) > 0 && c.readErr == nil
 	if postponed {
 		out.Options = &revokdv1.WriteOptions{Ack: local}
-	} else if r.hurried {
+	} else if followed {
 		limit := min(cmp.Or(r.cfg.Options.GetAckTimeout().AsDuration(), maxChunkDelay), maxChunkDelay)
 		out.Options = &revokdv1.WriteOptions{Ack: r.cfg.Options.GetAck(), AckTimeout: durationpb.New(limit)}
 	}
@@ -275,7 +285,7 @@ func (r *chunkSender) recordResults(lines []parsedLine, totals *revokdv1.RevokeS
 	}
 
 	sent := int64(0)
-	for i, l := range lines {
+	for _, l := range lines {
 		refusal := Refusal{Line: l.lineNumber, Err: l.err}
 		if l.req != nil {
 			refusal.Item = refused[sent]
@@ -291,8 +301,6 @@ func (r *chunkSender) recordResults(lines []parsedLine, totals *revokdv1.RevokeS
 					return err
 				}
 			}
-		} else if l.req != nil {
-			r.lastStored = lines[i : i+1]
 		}
 
 		for _, name := range l.ignoredColumns {

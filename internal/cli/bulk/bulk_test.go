@@ -617,76 +617,38 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 	}
 }
 
-// Once too few nodes have confirmed a chunk, the following chunks of a slow input wait only briefly. They still ask for
-// the configured level, so the run succeeds if the missing node returns, even if the input ends without another line.
-func TestSlowInputWaitsOutAckTimeoutOnce(t *testing.T) {
-	const returnsAt = 3 // the first stream that enough nodes confirm
+// Once too few nodes have confirmed a chunk, a partial chunk waits only briefly if further lines follow. The last one
+// with a valid line waits in full, even if the input ends only later.
+func TestSlowInputWaitsOutAckTimeoutOnlyAtItsEnds(t *testing.T) {
+	const lines = 4
 	n := &fakeNode{confirm: func(stream int) (r *revokdv1.Receipt, err error) {
-		if stream < returnsAt {
+		if stream < lines {
 			err = connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
 		}
 		return &revokdv1.Receipt{Positions: []*revokdv1.Position{{Origin: 1, Number: uint64(stream)}}}, err
 	}}
 	options := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL, AckTimeout: durationpb.New(time.Minute)}
 
-	// Each line is written after the previous one has been settled, and so has a chunk of its own.
-	in, out := io.Pipe()
-	var timeouts []time.Duration
-	next := func() {
-		if len(timeouts) > returnsAt {
-			out.Close()
-			return
-		}
-		go fmt.Fprintf(out, "{\"jti\":\"%d\"}\n", len(timeouts))
+	chunks := make(chan chunk, lines+1)
+	for i := range int64(lines) {
+		chunks <- chunk{lines: []parsedLine{{lineNumber: i + 1, req: new(revokdv1.RevokeRequest)}}}
 	}
-	next()
-	_, err := Run(t.Context(), Config{
-		Service: n.client(t), Input: in, Options: options, chunkDelay: time.Millisecond,
-		Settled: func(Progress) error {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			if got := n.options.GetAck(); got != options.GetAck() {
-				t.Errorf("chunk %d asked for %v, want %v", n.streams, got, options.GetAck())
-			}
-			timeouts = append(timeouts, n.options.GetAckTimeout().AsDuration())
-			next()
-			return nil
-		},
-	})
+	chunks <- chunk{readErr: io.EOF}
+
+	var timeouts []time.Duration
+	r := &chunkSender{cfg: Config{Service: n.client(t), Options: options, Settled: func(Progress) error {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if got := n.options.GetAck(); got != options.GetAck() {
+			t.Errorf("chunk %d asked for %v, want %v", n.streams, got, options.GetAck())
+		}
+		timeouts = append(timeouts, n.options.GetAckTimeout().AsDuration())
+		return nil
+	}}}
+	err := r.sendAll(t.Context(), chunks)
 
 	want := []time.Duration{time.Minute, maxChunkDelay, maxChunkDelay, time.Minute}
 	if err != nil || !slices.Equal(timeouts, want) {
-		t.Errorf("Run = %v with the ack timeouts %v, want nil and %v", err, timeouts, want)
-	}
-}
-
-// If the input ends after a chunk that has waited only briefly, its last line is sent again for the full wait. It
-// counts once.
-func TestEndOfSlowInputWaitsInFull(t *testing.T) {
-	options := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL, AckTimeout: durationpb.New(time.Minute)}
-	n := &fakeNode{confirm: func(stream int) (r *revokdv1.Receipt, err error) {
-		if stream <= 2 {
-			err = connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
-		}
-		return &revokdv1.Receipt{Positions: []*revokdv1.Position{{Origin: 1, Number: uint64(min(stream, 2))}}}, err
-	}}
-
-	in, out := io.Pipe()
-	go fmt.Fprintln(out, `{"jti":"1"}`)
-	p, err := Run(t.Context(), Config{
-		Service: n.client(t), Input: in, Options: options, chunkDelay: time.Millisecond,
-		Settled: func(p Progress) error {
-			if p.Line == 1 {
-				go fmt.Fprintln(out, `{"jti":"2"}`)
-				return nil
-			}
-			return out.Close()
-		},
-	})
-
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if timeout := n.options.GetAckTimeout().AsDuration(); err != nil || p.Revoked != 2 || timeout != time.Minute {
-		t.Errorf("Run = %+v, %v with the last ack timeout %s, want 2 revoked, nil and 1m", p, err, timeout)
+		t.Errorf("sendAll = %v with the ack timeouts %v, want nil and %v", err, timeouts, want)
 	}
 }

@@ -48,6 +48,12 @@ func isBackground(r *http.Request) bool {
 	return accept != "" && accept != "*/*" && !strings.Contains(accept, "text/html")
 }
 
+// loadsPage reports whether r says that it loads a page. A request may say neither this nor [isBackground].
+func loadsPage(r *http.Request) bool {
+	return !isBackground(r) &&
+		(r.Header.Get("Sec-Fetch-Mode") != "" || strings.Contains(r.Header.Get("Accept"), "text/html"))
+}
+
 // markOf returns the mark for the token raw in the cookie name.
 func markOf(name, raw string) *http.Cookie {
 	sum := sha256.Sum256([]byte(raw))

@@ -229,6 +229,7 @@ func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 		b := loggedIn(t, revokedToken(t, n))
 		b.want("a private route", protect(n, greet, session), 401, both, background)
 		b.want("a private route again", protect(n, greet, session), 401, both, background)
+		b.want("a request of unknown kind", h, 200, both, "Accept: */*")
 		b.want("a page", h, 200, mark, "Sec-Fetch-Mode: navigate")
 		b.want("the next page", h, 200, "", "Sec-Fetch-Mode: navigate")
 

@@ -49,9 +49,9 @@ func tokenFrom(find func(*http.Request) string, cookie string) Option {
 // In the first 10 s after a revocation, the refusal of a background request could arrive after the response to a
 // password change, and delete the new cookie. So it sets the cookie revoked.NAME instead, with a hash of the token.
 // From then on [Optional] treats that browser as a guest, and hides the token's cookie from its handler. The next page
-// clears the cookie, and so does a refusal after those 10 s. A background request is known by its header
-// Sec-Fetch-Mode, or else by an Accept header that names other types than HTML. A minimum version has no time, so its
-// refusals always clear the cookie.
+// behind Protect clears the cookie, and so does a refusal after those 10 s. Until then other routes still see it. A
+// background request is known by its header Sec-Fetch-Mode, or else by an Accept header that names other types than
+// HTML. A minimum version has no time, so its refusals always clear the cookie.
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].
@@ -107,8 +107,8 @@ func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http
 			}
 			if o.cookie != "" && raw != "" {
 				ctx = (&tokenCookie{name: o.cookie, raw: raw, hidden: guest, verifier: v}).track(ctx)
-				// A guest's background request may stay open for long, and the user may log in meanwhile.
-				if shouldClearCookie(err) || marked && (err != nil || guest && !isBackground(r)) {
+				// A guest's other requests may stay open for long, and the user may log in meanwhile.
+				if shouldClearCookie(err) || marked && (err != nil || guest && loadsPage(r)) {
 					dropCookie(w.Header(), r, c, o.cookie, raw)
 				}
 			}

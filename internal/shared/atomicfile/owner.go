@@ -66,10 +66,11 @@ func sameOwner(a, b fs.FileInfo) bool {
 func copyAccess(f *os.File, model fs.FileInfo, acl []byte) {
 	uid, gid := platform.Owner(model)
 	mode := model.Mode().Perm()
-	if f.Chown(-1, gid) != nil {
-		mode &= 0o707 | mode<<3 // f has another group, which must get no more than everybody has
+
+	// If f has another group, or the group bits were only the mask of acl, the group gets no more than everybody has.
+	if err := errors.Join(f.Chown(-1, gid), platform.SetACL(f, acl)); err != nil {
+		mode &= 0o707 | mode<<3
 	}
-	platform.SetACL(f, acl) // without it, the group bits would be the group's rights, and not the list's mask
 	_ = f.Chmod(mode)
 	_ = f.Chown(uid, -1)
 }

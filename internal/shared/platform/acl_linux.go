@@ -18,9 +18,11 @@ func ACL(path string) []byte {
 	return acl[:n]
 }
 
-// SetACL gives f an access control list, unless acl is empty or the file system refuses it.
-func SetACL(f *os.File, acl []byte) {
-	if len(acl) > 0 {
-		_ = unix.Fsetxattr(int(f.Fd()), aclAttribute, acl, 0)
+// SetACL replaces the access control list that f may have inherited from its directory. acl may be empty.
+func SetACL(f *os.File, acl []byte) error {
+	_ = unix.Fremovexattr(int(f.Fd()), aclAttribute) // fails if there is none
+	if len(acl) == 0 {
+		return nil
 	}
+	return unix.Fsetxattr(int(f.Fd()), aclAttribute, acl, 0)
 }

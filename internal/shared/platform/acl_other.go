@@ -8,4 +8,4 @@ import "os"
 func ACL(string) []byte { return nil }
 
 // SetACL does nothing.
-func SetACL(*os.File, []byte) {}
+func SetACL(*os.File, []byte) error { return nil }

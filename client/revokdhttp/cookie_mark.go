@@ -48,10 +48,9 @@ func isBackground(r *http.Request) bool {
 	return accept != "" && accept != "*/*" && !strings.Contains(accept, "text/html")
 }
 
-// loadsPage reports whether r says that it loads a page. A request may say neither this nor [isBackground].
+// loadsPage reports whether r says that it loads a page. Over plain HTTP, browsers send only the second header.
 func loadsPage(r *http.Request) bool {
-	return !isBackground(r) &&
-		(r.Header.Get("Sec-Fetch-Mode") != "" || strings.Contains(r.Header.Get("Accept"), "text/html"))
+	return r.Header.Get("Sec-Fetch-Mode") == "navigate" || r.Header.Get("Upgrade-Insecure-Requests") == "1"
 }
 
 // markOf returns the mark for the token raw in the cookie name.

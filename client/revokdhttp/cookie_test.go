@@ -229,7 +229,7 @@ func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 		b := loggedIn(t, revokedToken(t, n))
 		b.want("a private route", protect(n, greet, session), 401, both, background)
 		b.want("a private route again", protect(n, greet, session), 401, both, background)
-		b.want("a request of unknown kind", h, 200, both, "Accept: */*")
+		b.want("a script that loads HTML", h, 200, both, "Accept: text/html, */*")
 		b.want("a page", h, 200, mark, "Sec-Fetch-Mode: navigate")
 		b.want("the next page", h, 200, "", "Sec-Fetch-Mode: navigate")
 
@@ -237,7 +237,7 @@ func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 		b = loggedIn(t, revokedToken(t, n))
 		b.want("before the token expires", h, 401, both, background)
 		time.Sleep(25 * time.Hour)
-		b.want("after it has expired", h, 200, mark, "Sec-Fetch-Mode: navigate")
+		b.want("after it has expired", h, 200, mark, "Upgrade-Insecure-Requests: 1")
 
 		// No revocation has ended a token that is too old, so no new cookie is on its way.
 		tooOld := n.Token("bob", revokdtest.Claims{"iat": time.Now().Unix() - 100*24*3600})

@@ -49,8 +49,10 @@ func tokenFrom(find func(*http.Request) string, cookie string) Option {
 // In the first 10 s after a revocation, the refusal of a background request could arrive after the response to a
 // password change, and delete the new cookie. So it sets the cookie revoked.NAME instead, with a hash of the token.
 // From then on [Optional] treats that browser as a guest, and hides the token's cookie from its handler. The next page
-// behind Protect clears the cookie, and so does a refusal after those 10 s. Until then other routes still see it. A
-// background request is known by its header Sec-Fetch-Mode, or else by an Accept header that names other types than
+// behind Protect clears the cookie, and so does a refusal after those 10 s. Until then other routes still see it. If
+// the user logs in while that page loads, in another tab, the page clears the new cookie.
+//
+// A background request is known by its header Sec-Fetch-Mode, or else by an Accept header that names other types than
 // HTML. A minimum version has no time, so its refusals always clear the cookie.
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout

@@ -162,7 +162,8 @@ func (r *chunkSender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 			return context.Cause(ctx)
 		}
 
-		followed := next != nil && slices.ContainsFunc(next.lines, func(l parsedLine) bool { return l.req != nil })
+		followed := next != nil && !next.full() &&
+			slices.ContainsFunc(next.lines, func(l parsedLine) bool { return l.req != nil })
 		totals, err := r.sendChunk(ctx, c, followed)
 		if err == nil && len(c.lines) > 0 {
 			err = r.recordResults(c.lines, totals)
@@ -196,7 +197,7 @@ func (r *chunkSender) lookAhead(c chunk, chunks <-chan chunk) *chunk {
 }
 
 // sendChunk sends the valid lines of c to a node, with up to maxAttempts attempts, and returns the node's counts for
-// them. It returns nil if c has no valid line. followed says that further valid lines are known to come.
+// them. It returns nil if c has no valid line. followed says that the next chunk will ask for confirmations too.
 func (r *chunkSender) sendChunk(ctx context.Context, c chunk, followed bool) (*revokdv1.RevokeStreamResponse, error) {
 	var numbers []int64
 	out := bulkstream.Chunk{Options: r.cfg.Options, Describe: func(e *revokdv1.IndexedError) error {

@@ -68,7 +68,8 @@ func copyAccess(f *os.File, model fs.FileInfo, acl []byte) {
 	mode := model.Mode().Perm()
 
 	// If f has another group, or the group bits were only the mask of acl, the group gets no more than everybody has.
-	if err := errors.Join(f.Chown(-1, gid), platform.SetACL(f, acl)); err != nil {
+	// Root fails only in a restricted container. It keeps the bits, because a node may read the file by them.
+	if err := errors.Join(f.Chown(-1, gid), platform.SetACL(f, acl)); err != nil && os.Geteuid() != 0 {
 		mode &= 0o707 | mode<<3
 	}
 	_ = f.Chmod(mode)

@@ -20,8 +20,8 @@ func ACL(path string) []byte {
 
 // SetACL replaces the access control list that f may have inherited from its directory. acl may be empty.
 func SetACL(f *os.File, acl []byte) error {
-	_ = unix.Fremovexattr(int(f.Fd()), aclAttribute) // fails if there is none
 	if len(acl) == 0 {
+		_ = unix.Fremovexattr(int(f.Fd()), aclAttribute) // fails if there is none
 		return nil
 	}
 	return unix.Fsetxattr(int(f.Fd()), aclAttribute, acl, 0)

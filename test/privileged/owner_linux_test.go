@@ -3,8 +3,8 @@
 package privileged_test
 
 import (
-	"encoding/hex"
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"io/fs"
 	"os"

@@ -42,6 +42,13 @@ func newAdminAPI(i *token.Issuer) *adminAPI {
 	}
 }
 
+// withTimeout returns a copy of a for another goroutine, with another limit for each call.
+func (a *adminAPI) withTimeout(d time.Duration) *adminAPI {
+	other, client := *a, *a.client
+	other.client, client.Timeout = &client, d
+	return &other
+}
+
 // get fetches path from the realm's admin API, and decodes the JSON into answer. If a call with the cached access token
 // fails, it logs in again and retries once: that token may have expired, or lack a newly granted role.
 func (a *adminAPI) get(ctx context.Context, path string, answer any) error {

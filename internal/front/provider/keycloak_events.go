@@ -32,8 +32,10 @@ type realmEvent struct {
 	client, formerClient string
 	userCreatedAt        int64 // when the user was created, if that was recently
 
-	partlyApplied bool // the targets that need no lookup were already sent for revocation; see [errPartlyApplied]
-	postponements int  // how often the event was postponed with [errTooEarly]
+	searchState
+	timeouts      int // how many of its searches have timed out
+	revokedEarly  int // how many of its targets were sent for revocation while it waited for a search
+	postponements int // how often the event was postponed with [errTooEarly]
 }
 
 type eventDetails struct {
@@ -51,6 +53,7 @@ type eventDetails struct {
 // the fields that affect tokens are decoded. A field is absent if the request did not change it.
 type representation struct {
 	eventSettings
+	sessionLimits
 	Enabled, ServiceAccountsEnabled, RememberMe *bool
 	Active                                      *bool // SCIM's name for Enabled
 	NotBefore                                   json.RawMessage
@@ -140,7 +143,7 @@ var (
 // Keycloak issues no tokens while it is disabled, and nothing has to be undone when it is enabled again.
 func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 	if e.Type != "" {
-		return r.userTargets(ctx, e)
+		return r.userTargets(e)
 	}
 
 	route, id, inner := e.route()
@@ -161,7 +164,7 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 			return user, nil
 		}
 	case "ACTION USER users/*/reset-password":
-		if !r.isSignUpStep(ctx, e, id) {
+		if !r.isSignUpStep(e, id) {
 			return user, nil
 		}
 	case "ACTION USER users/*/consents/*":
@@ -184,15 +187,15 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 		return r.clientTargets(ctx, e, id)
 	case "UPDATE REALM clients/*": // a partial import has replaced a client, or one of its roles
 		if sent.present && sent.ClientID == "" {
-			return nil, r.errorIfOfflineSessions(ctx, e)
+			return nil, e.errorIfOfflineSessions()
 		}
 		return r.clientTargets(ctx, e, id)
 	case "ACTION REALM logout-all":
 		return []target{{until: e.Time}}, nil
 	case "UPDATE REALM ":
-		return r.realmTargets(ctx, e)
+		return e.realmTargets()
 	case "DELETE IDENTITY_PROVIDER identity-provider/instances/*":
-		list, err := r.sessionTargets(ctx, e, func(login *eventDetails) bool { return login.IdentityProvider == id })
+		list, err := e.sessionTargets(func(login *eventDetails) bool { return login.IdentityProvider == id })
 		return list, cmp.Or(err, error(errUnknownBrokeredSessions))
 	case "DELETE ORGANIZATION organizations/*", "DELETE COMPONENT components/*":
 		return nil, errUnknownUsers
@@ -225,7 +228,7 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 	// someOf returns the offline sessions that it finds in Keycloak's login events. Older sessions may have no such
 	// event any more, so it always returns an error too, to warn the operator.
 	someOf := func(query string) ([]target, error) {
-		list, err := r.offlineSessions(ctx, e, query)
+		list, err := e.offlineSessions(query)
 		return list, cmp.Or(err, error(errUnknownOfflineSessions))
 	}
 
@@ -235,9 +238,9 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 		"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/users/*", // from the admin console; may name no role
 		"DELETE CLIENT_ROLE_MAPPING ui-ext/role-mapping-delete/users/*":
 		if sent := &e.Representation; sent.present && !sent.hasOfflineRole {
-			return r.offlineSessions(ctx, e, "user="+url.QueryEscape(id))
+			return e.offlineSessions("user=" + url.QueryEscape(id))
 		}
-		if r.isSignUpStep(ctx, e, id) {
+		if r.isSignUpStep(e, id) {
 			return nil, nil
 		}
 		return []target{{until: e.Time, user: id}}, nil
@@ -252,7 +255,7 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 		"DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/*":
 		return someOf("")
 	case "UPDATE REALM groups/*", "UPDATE REALM realms/*": // a partial import has replaced a group or a role
-		return nil, r.errorIfOfflineSessions(ctx, e)
+		return nil, e.errorIfOfflineSessions()
 	}
 
 	switch {
@@ -262,14 +265,14 @@ func (r *realm) offlineTargets(ctx context.Context, e *realmEvent) ([]target, er
 	case e.Representation.hasOfflineRole:
 		return someOf("")
 	}
-	return nil, r.errorIfOfflineSessions(ctx, e)
+	return nil, e.errorIfOfflineSessions()
 }
 
 // errorIfOfflineSessions returns errUnknownOfflineSessions if the realm has offline sessions. It is for routine events,
 // such as deleting a group, that could invalidate any offline token but hardly ever do. Revoking all offline sessions
 // each time would be too disruptive, so the operator is only warned.
-func (r *realm) errorIfOfflineSessions(ctx context.Context, e *realmEvent) error {
-	list, err := r.offlineSessions(ctx, e, "")
+func (e *realmEvent) errorIfOfflineSessions() error {
+	list, err := e.offlineSessions("")
 	if len(list) > 0 {
 		return errUnknownOfflineSessions
 	}
@@ -277,11 +280,11 @@ func (r *realm) errorIfOfflineSessions(ctx context.Context, e *realmEvent) error
 }
 
 // realmTargets is [realm.targets] for an update of the realm's settings.
-func (r *realm) realmTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
+func (e *realmEvent) realmTargets() (list []target, err error) {
 	// Switching "Remember me" off ends the sessions that used it. Keycloak reports each of them, but only minutes
 	// later.
 	if isFalse(e.Representation.RememberMe) {
-		list, err = r.sessionTargets(ctx, e, func(login *eventDetails) bool { return login.RememberMe == "true" })
+		list, err = e.sessionTargets(func(login *eventDetails) bool { return login.RememberMe == "true" })
 	}
 	if until := e.cutoff(); until != 0 {
 		list = append(list, target{until: until})
@@ -323,7 +326,7 @@ func (r *realm) clientTargets(ctx context.Context, e *realmEvent, id string) (li
 	if !noAccount {
 		return list, nil
 	}
-	account, err := r.serviceAccountTargets(ctx, e, name)
+	account, err := e.serviceAccountTargets(name)
 	return append(list, account...), err
 }
 
@@ -344,7 +347,7 @@ var (
 const sessionDeletedEvent = "USER_SESSION_DELETED"
 
 // userTargets is [realm.targets] for a user event.
-func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
+func (r *realm) userTargets(e *realmEvent) (list []target, err error) {
 	add := func(t target) {
 		if t != (target{}) { // an empty target would revoke all tokens of the realm
 			t.until = e.Time
@@ -394,7 +397,7 @@ func (r *realm) userTargets(ctx context.Context, e *realmEvent) (list []target, 
 		}
 	case "CODE_TO_TOKEN_ERROR":
 		if e.Error == "invalid_code" && e.UserID == "" {
-			return r.reusedCodeTargets(ctx, e)
+			return e.reusedCodeTargets()
 		}
 	}
 	return list, nil

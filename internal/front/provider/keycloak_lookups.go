@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"slices"
 	"time"
@@ -16,36 +15,14 @@ import (
 // lookupEventTypes are the types of user events that revoke nothing, and are read only to interpret another event.
 var lookupEventTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN"}
 
-// maxLookupEvents is the most events that one lookup reads.
-const maxLookupEvents = 1000
-
-// errLookupFailed means that a query to Keycloak has failed. The event that needed it is retried in the next poll.
-var errLookupFailed = errors.New("an event needs a lookup that Keycloak has not answered")
-
-// queryUserEvents returns the latest user events that fit a query, newest first.
-func (r *realm) queryUserEvents(ctx context.Context, query string) (events []realmEvent, err error) {
-	if r.lookupTimedOut {
-		return nil, errLookupFailed
-	}
-	if err := r.api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookupEvents, query), &events); err != nil {
-		r.lookupTimedOut = errors.Is(err, context.DeadlineExceeded)
-		return nil, errLookupFailed
-	}
-	return events, nil
-}
-
-// latestEvents returns the realm's latest user events of the given types. The result for each type is cached until the
-// next poll.
-func (r *realm) latestEvents(ctx context.Context, types ...string) (all []realmEvent, err error) {
+// latestEvents returns the realm's latest user events of the given types.
+func (e *realmEvent) latestEvents(types ...string) (all []realmEvent, err error) {
 	for _, name := range types {
-		if _, known := r.eventsByType[name]; !known {
-			events, err := r.queryUserEvents(ctx, "type="+name)
-			if err != nil {
-				return nil, err
-			}
-			r.eventsByType[name] = events
+		events, err := e.search("type=" + name)
+		if err != nil {
+			return nil, err
 		}
-		all = append(all, r.eventsByType[name]...)
+		all = append(all, events...)
 	}
 	return all, nil
 }
@@ -61,21 +38,24 @@ const signUpWindow = time.Hour
 // isSignUpStep reports whether e only sets up a new user, who has certainly not logged in yet. Such an event must
 // revoke nothing. A backend may set a new user's password and log the user in within one second. As iat has only whole
 // seconds, a revocation for the password change would also hit that first token.
-func (r *realm) isSignUpStep(ctx context.Context, e *realmEvent, user string) bool {
+func (r *realm) isSignUpStep(e *realmEvent, user string) bool {
 	s := &r.settings
 	if e.userCreatedAt <= r.incompleteUntil || !s.saves("LOGIN") ||
 		s.EventsExpiration > 0 && r.now-e.userCreatedAt >= s.EventsExpiration*1000 {
 		return false // a login might be missing from the events
 	}
 
-	all, err := r.queryUserEvents(ctx, "user="+url.QueryEscape(user))
+	all, err := e.search("user=" + url.QueryEscape(user))
+	if errors.Is(err, errSearching) {
+		return true // for now, because a revocation cannot be taken back
+	}
 	return err == nil && len(all) < maxLookupEvents &&
 		!slices.ContainsFunc(all, func(earlier realmEvent) bool { return earlier.succeededBefore(e) })
 }
 
 // sessionTargets returns a target for each session that began before e and whose LOGIN event satisfies fits.
-func (r *realm) sessionTargets(ctx context.Context, e *realmEvent, fits func(*eventDetails) bool) ([]target, error) {
-	logins, err := r.latestEvents(ctx, "LOGIN")
+func (e *realmEvent) sessionTargets(fits func(*eventDetails) bool) ([]target, error) {
+	logins, err := e.latestEvents("LOGIN")
 	var list []target
 	for _, l := range logins {
 		if l.succeededBefore(e) && l.SessionID != "" && fits(&l.Details) {
@@ -87,12 +67,12 @@ func (r *realm) sessionTargets(ctx context.Context, e *realmEvent, fits func(*ev
 
 // offlineSessions returns the offline sessions that began before the event. query filters the user events to search;
 // if it is empty, the whole realm is searched. Each target names its client, because clients can share a session id.
-func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string) (list []target, err error) {
+func (e *realmEvent) offlineSessions(query string) (list []target, err error) {
 	var logins []realmEvent
 	if query == "" {
-		logins, err = r.latestEvents(ctx, "LOGIN", "CODE_TO_TOKEN")
+		logins, err = e.latestEvents("LOGIN", "CODE_TO_TOKEN")
 	} else {
-		logins, err = r.queryUserEvents(ctx, query)
+		logins, err = e.search(query)
 	}
 
 	for _, l := range logins {
@@ -107,8 +87,8 @@ func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string
 
 // serviceAccountTargets returns the tokens of a client's removed service account. The account's user id is taken from
 // its saved logins, because the event does not have it.
-func (r *realm) serviceAccountTargets(ctx context.Context, e *realmEvent, client string) ([]target, error) {
-	logins, err := r.queryUserEvents(ctx, "type=CLIENT_LOGIN&client="+url.QueryEscape(client))
+func (e *realmEvent) serviceAccountTargets(client string) ([]target, error) {
+	logins, err := e.search("type=CLIENT_LOGIN&client=" + url.QueryEscape(client))
 	for _, l := range logins {
 		if l.succeededBefore(e) && l.UserID != "" { // a login after the event belongs to a new service account
 			return []target{{until: e.Time, user: l.UserID}}, nil
@@ -126,8 +106,8 @@ func (r *realm) serviceAccountTargets(ctx context.Context, e *realmEvent, client
 // reusedCodeTargets returns the tokens that Keycloak invalidates when an authorization code is reused: those of the
 // code's session and client. The event's session id comes from the unverified code, so it counts only if tokens were
 // issued for that session. Otherwise anybody could fill the store with revocations of made-up sessions.
-func (r *realm) reusedCodeTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
-	exchanges, err := r.latestEvents(ctx, "CODE_TO_TOKEN")
+func (e *realmEvent) reusedCodeTargets() (list []target, err error) {
+	exchanges, err := e.latestEvents("CODE_TO_TOKEN")
 	for _, x := range exchanges {
 		if e.SessionID == "" || x.SessionID != e.SessionID || !x.succeededBefore(e) {
 			continue

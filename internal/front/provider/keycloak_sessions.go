@@ -8,8 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-
-	"github.com/revokd/revokd/revocation"
 )
 
 // Revoking by user id and time alone is imprecise. A token's sub may differ from Keycloak's user id, or be missing. And
@@ -31,30 +29,16 @@ const (
 	maxPostponements = 3
 )
 
-// The errors that postpone an event.
-var (
-	// errPartlyApplied means that the tokens which an event names directly are revoked, but its sessions still need a
-	// slow lookup. [realm.apply] handles the other events first, and then returns to this one.
-	errPartlyApplied = errors.New("only the tokens that the event names are revoked so far")
-	// errTooEarly postpones an event until the second in which it happened is over. A login later in that second must
-	// be exempt from the cutoff, and an exemption cannot be added afterwards.
-	errTooEarly = errors.New("more logins may follow in the second of the event")
-)
+// errTooEarly postpones an event until the second in which it happened is over. A login later in that second must be
+// exempt from the cutoff, and an exemption cannot be added afterwards.
+var errTooEarly = errors.New("more logins may follow in the second of the event")
 
 // resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
-// that it finds in Keycloak's login events. If only some are known, it returns those and an error.
+// that it finds in Keycloak's login events. If only some are known, it returns those and an error. If a search must run
+// first, it revokes what is certain without it, and returns errSearching.
 func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
+	e.wantedQuery = ""
 	named, err := r.targets(ctx, e)
-
-	// Lookups are slow. On the first pass, only revoke what is certain without them.
-	if !e.partlyApplied && slices.ContainsFunc(named, e.needsLoginLookup) {
-		for _, t := range named {
-			list = append(list, e.partKnownWithoutLookup(t))
-		}
-		e.partlyApplied = true
-		r.revokeEarly(list)
-		return nil, errPartlyApplied
-	}
 
 	for _, t := range named {
 		more := []target{t}
@@ -62,19 +46,24 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 		switch {
 		case t.user != "":
 			more, failed = r.resolveUser(ctx, e, t)
-		case e.needsLoginLookup(t):
-			more, failed = r.resolveGrant(ctx, e, t)
+		case t.client != "" && t.client == e.Details.RevokedClient && e.UserID != "":
+			more, failed = r.resolveGrant(e, t)
 		}
 		list = append(list, more...)
 		err = cmp.Or(failed, err)
 	}
-	return list, err
-}
+	if e.wantedQuery == "" {
+		return list, err
+	}
 
-// needsLoginLookup reports whether the user's login events must be looked up to find all sessions that end with t. That
-// is so if t names a user, or a client whose refresh token or consent e has revoked.
-func (e *realmEvent) needsLoginLookup(t target) bool {
-	return t.user != "" || t.client != "" && t.client == e.Details.RevokedClient && e.UserID != ""
+	if len(named) > e.revokedEarly {
+		e.revokedEarly = len(named)
+		for i, t := range named {
+			named[i] = e.partKnownWithoutLookup(t)
+		}
+		r.revokeEarly(named)
+	}
+	return nil, errSearching
 }
 
 // partKnownWithoutLookup returns the part of t that can be revoked without reading the saved logins. If the user can
@@ -92,22 +81,26 @@ func (e *realmEvent) partKnownWithoutLookup(t target) target {
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
 	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
 	lastLogin := e.Time/1000*1000 + 1000 + loginSaveDelayMillis
-	if e.allowsLogin() && r.now < lastLogin && e.postponements < maxPostponements && !r.lastPollFailed {
+	inTime := cmp.Or(e.searchedAt, r.now) >= lastLogin
+	if e.allowsLogin() && !inTime && e.postponements < maxPostponements && !r.lastPollFailed && e.timeoutErr == nil {
 		if e.postponements == 0 { // the earlier sessions can be revoked at once
-			sessions, _, _ := r.userSessions(ctx, e, user.user, e.Time)
-			ended, _ := e.splitSessions(sessions, user.client)
+			sessions, _, err := r.userSessions(e, user.user, e.Time)
+			if errors.Is(err, errSearching) {
+				return nil, err
+			}
+			ended, _ := e.splitSessions(r.withoutDeadSessions(ctx, e, sessions), user.client)
 			r.revokeEarly(ended)
 		}
 		e.postponements++
 		return nil, errTooEarly
 	}
 
-	sessions, complete, err := r.userSessions(ctx, e, user.user, lastLogin)
+	sessions, complete, err := r.userSessions(e, user.user, lastLogin)
 	if err == nil && !complete {
 		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
 	}
 
-	ended, spared := e.splitSessions(sessions, user.client)
+	ended, spared := e.splitSessions(r.withoutDeadSessions(ctx, e, sessions), user.client)
 	if len(spared) == 0 {
 		return append([]target{user}, ended...), err
 	}
@@ -142,25 +135,24 @@ func (e *realmEvent) allowsLogin() bool {
 }
 
 // resolveGrant expands grant, the target for a client whose refresh token was revoked. If that was the last client in
-// its session, Keycloak removes the session, so the result also has the session's other tokens.
-func (r *realm) resolveGrant(ctx context.Context, e *realmEvent, grant target) ([]target, error) {
-	sessions, _, err := r.userSessions(ctx, e, e.UserID, e.Time)
-	if at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session }); at >= 0 {
-		return append([]target{grant}, sessions[at].removeClient(e, grant.client)...), nil
-	}
-	if err == nil {
+// its session, Keycloak removes the session, so the result also has the session's exchanged tokens.
+func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
+	sessions, _, err := r.userSessions(e, e.UserID, e.Time)
+	at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session })
+	if err == nil && (at < 0 || !r.settings.saves("TOKEN_EXCHANGE")) {
 		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
 	}
-	return []target{grant}, err
+	if at < 0 {
+		return []target{grant}, err
+	}
+	return append([]target{grant}, sessions[at].removeClient(e, grant.client)...), nil
 }
 
 // userSessions rebuilds a user's sessions from Keycloak's events, oldest first. It includes those begun by the time
 // until, each in the state that it had just before e. complete is false if sessions may be missing.
-func (r *realm) userSessions(
-	ctx context.Context, e *realmEvent, user string, until int64,
-) (sessions []*session, complete bool, err error) {
+func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions []*session, complete bool, err error) {
 	types := slices.DeleteFunc(slices.Clone(sessionEventTypes), r.settings.isUnsupported)
-	events, err := r.queryUserEvents(ctx, url.Values{"user": {user}, "type": types}.Encode())
+	events, err := e.search(url.Values{"user": {user}, "type": types}.Encode())
 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
@@ -174,6 +166,11 @@ func (r *realm) userSessions(
 				online: clientSet{}, offline: clientSet{}, exchangeClients: clientSet{},
 			}
 			sessions = append(sessions, byID[saved.SessionID])
+		}
+		if s := byID[saved.SessionID]; s != nil {
+			s.lastSeen = saved.Time
+			s.hadOnlineToken = s.hadOnlineToken || saved.Details.RefreshTokenType == "Refresh"
+			s.hadOfflineToken = s.hadOfflineToken || saved.Details.RefreshTokenType == "Offline"
 		}
 
 		switch d := &saved.Details; {
@@ -190,8 +187,7 @@ func (r *realm) userSessions(
 
 	// Assume that no session is missing in two cases. Either the user was created recently. Or Keycloak keeps events
 	// for at least the maximum session lifetime, and a session from before e was found.
-	lifetime := cmp.Or(r.issuer.MaxSessionLifetime, revocation.DefaultMaxSessionLifetime).Milliseconds()
-	expire := r.settings.EventsExpiration > 0 && r.settings.EventsExpiration*1000 < lifetime
+	expire := r.settings.EventsExpiration > 0 && r.settings.EventsExpiration*1000 < r.maxSessionLifetime()
 	reachBack := e.userCreatedAt != 0 || !expire && len(sessions) > 0 && !sessions[0].beganAfterEvent
 	return sessions, reachBack && len(events) < maxLookupEvents && r.settings.saves("LOGIN"), err
 }
@@ -208,7 +204,13 @@ type session struct {
 	exchangeClients clientSet
 	beganAfterEvent bool // the session began after the event that is being resolved
 	ended           bool // an earlier event has invalidated all tokens of the session
+
+	lastSeen                        int64 // the time of its last event
+	hadOnlineToken, hadOfflineToken bool  // the kinds of refresh tokens that its events name
 }
+
+// isOnlineOnly reports whether the events show that the session has no offline part. A LOGIN alone may not show that.
+func (s *session) isOnlineOnly() bool { return s.hadOnlineToken && !s.hadOfflineToken }
 
 // replay updates the session with one of its saved events.
 func (s *session) replay(e *realmEvent) {
@@ -231,11 +233,10 @@ func (s *session) replay(e *realmEvent) {
 }
 
 // removeClient removes from the session a client whose refresh token or consent e has revoked. If that was the last
-// client, Keycloak silently removes the session too. removeClient then returns the further tokens that this
-// invalidates.
+// client, Keycloak silently removes the session too. removeClient then returns the session's exchanged tokens. It never
+// returns the whole session, which may have further clients whose logins are not among the saved events.
 func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	kind := e.Details.RefreshTokenType
-	joined := s.online[client] || s.offline[client]
 	isConsent := kind == "" && e.Details.TokenID == ""
 
 	// Decide whether the event can remove the online session, the offline session, or both. Revoking a consent never
@@ -250,12 +251,7 @@ func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 		delete(s.offline, client)
 	}
 
-	switch removed := online && len(s.online) == 0 || offline && len(s.offline) == 0; {
-	case removed && joined && len(s.online)+len(s.offline) == 0:
-		return []target{s.target(e, "")}
-	case removed:
-		// Revoke only the tokens from token exchanges, because the session id may still be in use. Either its online or
-		// its offline session may remain, or it may have clients whose login events Keycloak has deleted.
+	if online && len(s.online) == 0 || offline && len(s.offline) == 0 {
 		for _, name := range slices.Sorted(maps.Keys(s.exchangeClients)) {
 			list = append(list, s.target(e, name))
 		}

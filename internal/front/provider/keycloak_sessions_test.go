@@ -1,13 +1,10 @@
 package provider
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -64,17 +61,22 @@ func TestEventRevokesSessionsThatKeycloakEndsWithIt(t *testing.T) {
 		{"LOGIN s web, LOGOUT s web, LOGIN s web", deleted, user + session},
 		{"LOGIN s web, LOGIN s app Offline, LOGOUT s web", deleted, user + session},
 
-		{"LOGIN s web, TOKEN_EXCHANGE s api", revoked, web + session},
+		{"LOGIN s web, TOKEN_EXCHANGE s api", revoked, web + api},
 		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api", revoked, web},
 		{"LOGIN s web, TOKEN_EXCHANGE s api Refresh", revoked, web},
-		{"LOGIN s web, LOGIN s app, REVOKE_GRANT s app Refresh", revoked, web + session},
-		{"LOGIN s web, LOGIN s app, REVOKE_GRANT t app", revoked, web + session},
+		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api, REVOKE_GRANT s app Refresh", revoked, web + api},
+		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api, REVOKE_GRANT t app", revoked, web + api},
 		{"LOGIN s web, LOGIN s app Offline, TOKEN_EXCHANGE s api", revoked, web + api},
-		{"LOGIN s web, CODE_TO_TOKEN s web Offline", offline, web + session},
+		{"LOGIN s web, CODE_TO_TOKEN s web Offline, TOKEN_EXCHANGE s api", offline, web + api},
 		{"LOGIN s web Offline, LOGIN s app Offline", offline, web},
 		{"TOKEN_EXCHANGE s api", offline, web + api},
 		{"LOGIN s web", consent, "user:u client:web; " + web},
-		{"LOGIN s web Offline", consent, "user:u client:web; " + web + session},
+		{"LOGIN s web Offline, TOKEN_EXCHANGE s api", consent, "user:u client:web; " + web + api},
+
+		// Another client may have joined the session by a login that is not saved, so the session is not revoked.
+		{"LOGIN s web", revoked, web},
+		{"LOGIN s web Offline", offline, web},
+		{"LOGIN s web Offline", consent, "user:u client:web; " + web},
 	} {
 		w := newWatcher(t, validSecret)
 		for event := range strings.SplitSeq(c.before, ", ") {
@@ -104,7 +106,7 @@ func TestPasswordResetExemptsLaterLoginInSameSecond(t *testing.T) {
 		var list []target
 		poll := func() {
 			_ = w.r.poll(t.Context(), w.now, w.lifetime)
-			w.r.apply(t.Context(), func(more []target, _ error) bool { list = append(list, more...); return true })
+			w.apply(t, func(more []target, _ error) bool { list = append(list, more...); return true })
 			w.now += pauseAfterPostponing.Milliseconds()
 		}
 
@@ -137,24 +139,6 @@ func TestInferredSessionGetsCutoff(t *testing.T) {
 	l, err := (&session{id: "s"}).target(e, "").logout("https://id.example", policy, noon.UnixMilli())
 	if err != nil || !l.ClockAhead || l.Requests[0].IssuedBefore == 0 {
 		t.Errorf("logout = %+v, %v, want a cutoff and ClockAhead", l, err)
-	}
-}
-
-// For a deleted user, the node looks up the user's logins in Keycloak to find the sessions. If those lookups time out,
-// all deleted users are still revoked. Only two requests are made, the first lookup and its retry, and the other events
-// skip theirs.
-func TestUserIsRevokedWhileLookupsHang(t *testing.T) {
-	t.Parallel()
-	w := newWatcher(t, validSecret)
-	w.lookupErr = context.DeadlineExceeded
-	for n := range 10 {
-		w.addAdminEvent(w.now, fmt.Sprint("DELETE USER users/", n), "")
-	}
-
-	if list, err := w.pollAfter(t, pollInterval); len(list) != 10 || !errors.Is(err, errLookupFailed) ||
-		w.lookups != 2 {
-		t.Errorf("the poll revokes %q, %v after %d lookups; want 10 users, errLookupFailed after 2",
-			describeTargets(list), err, w.lookups)
 	}
 }
 
@@ -202,38 +186,11 @@ func TestRevokedAccessTokenDetachesClients(t *testing.T) {
 	}
 
 	// The client web is now the last one in session s, so the session ends with its refresh token.
+	w.addUserEvent(w.now-1, "TOKEN_EXCHANGE s reports")
 	w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
-	if list, _ := w.pollAfter(t, pollInterval); !strings.Contains(describeTargets(list), "session:s; ") {
-		t.Errorf("the poll revokes %q, want the whole session s", describeTargets(list))
+	if list, _ := w.pollAfter(t, pollInterval); !strings.Contains(describeTargets(list), "client:reports; ") {
+		t.Errorf("the poll revokes %q, want the session's exchanged token", describeTargets(list))
 	}
-}
-
-// Slow lookups for a backlog are interrupted after one poll interval, so that a new event does not wait for all of
-// them.
-func TestNewEventOvertakesSlowLookups(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newWatcher(t, validSecret)
-
-		// Queue five deletions, each of which needs a slow lookup, and apply them for one round.
-		w.lookupTime = pollInterval * 2 / 3
-		for n := range int64(5) {
-			w.addAdminEvent(w.now-n, fmt.Sprint("DELETE USER users/", n), "")
-		}
-		_ = w.r.poll(t.Context(), w.now, w.lifetime)
-		more := w.r.apply(t.Context(), func([]target, error) bool { return true })
-
-		// Add a new event, and record how many lookups were made before its user is revoked.
-		w.addAdminEvent(w.now+1, "DELETE USER users/new", "")
-		waited := 0
-		w.r.revokeEarly = func([]target) { waited = w.lookups }
-		list, err := w.pollAfter(t, pollInterval)
-		// Two of the five lookups use up the first round. The second round has the other three events and the new one.
-		if !more || waited != 2 || len(list) != 4 || err != nil {
-			t.Errorf("apply = %t; the next poll began after %d lookups and revokes %q, %v; want true, 2 and 4 targets",
-				more, waited, describeTargets(list), err)
-		}
-	})
 }
 
 // The node reports logins_unsaved if some sessions of a deleted user may be missing from Keycloak's saved logins.
@@ -288,6 +245,19 @@ func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 	}
 }
 
+// The end of a session reaches an exchanged token only if the exchange is saved, so the node reports if it is not.
+func TestUnsavedTokenExchangesAreReported(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, validSecret)
+	w.settings["enabledEventTypes"] = slices.DeleteFunc(w.settings["enabledEventTypes"].([]string),
+		func(name string) bool { return name == "TOKEN_EXCHANGE" })
+	w.addUserEvent(w.now, "LOGIN s web")
+	w.addUserEvent(w.now+1, "REVOKE_GRANT s web Refresh")
+	if _, err := w.pollAfter(t, pollInterval); err != nil || w.conditions() != "logins_unsaved" {
+		t.Errorf("poll = %v with the conditions %q, want logins_unsaved", err, w.conditions())
+	}
+}
+
 // Polling goes on if Keycloak fails every query for one event type, even if the realm's settings list that type.
 func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 	t.Parallel()
@@ -305,6 +275,7 @@ func TestUnsupportedEventTypeDoesNotStopPolling(t *testing.T) {
 		for _, types := range [][]string{listed, all} {
 			w.settings["enabledEventTypes"] = types
 			w.addUserEvent(w.now, "LOGIN s web")
+			w.addUserEvent(w.now, "TOKEN_EXCHANGE s api")
 			w.addUserEvent(w.now+1, "REVOKE_GRANT s web Refresh")
 			if list, err := w.pollAfter(t, pollInterval); len(list) != 2 || err != nil || w.conditions() != want {
 				t.Errorf("without %s: the poll revokes %q, %v, conditions %q; want 2 targets and %q",
@@ -343,7 +314,7 @@ func TestPostponedEventRevokesEarlierSessionsAtOnce(t *testing.T) {
 	w.r.revokeEarly = func(list []target) { revokedEarly = append(revokedEarly, list...) }
 	for range 2 {
 		_ = w.r.poll(t.Context(), w.now+400, w.lifetime)
-		w.r.apply(t.Context(), func([]target, error) bool { return true })
+		w.apply(t, func([]target, error) bool { return true })
 	}
 
 	// The user is revoked up to the previous second, and the earlier session up to the reset. The second poll repeats

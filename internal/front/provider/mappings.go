@@ -1,11 +1,11 @@
 package provider
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strconv"
@@ -168,20 +168,25 @@ func validateRule(r rule) error {
 	return nil
 }
 
-// webhookLogout returns the revocations that an authenticated webhook asks for. The body is one event or a list of
-// events.
+// webhookLogout returns the revocations that an authenticated webhook asks for. The body is one event, a list of
+// events, or one event on each line (JSON Lines).
 func webhookLogout(
 	from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64,
 ) (l service.ProviderLogout, err error) {
-	var all any
-	body = []byte(textfile.TrimMark(string(body)))
-	d := json.NewDecoder(bytes.NewReader(body))
+	var events []any
+	d := json.NewDecoder(strings.NewReader(textfile.TrimMark(string(body))))
 	d.UseNumber()
-	if !json.Valid(body) || d.Decode(&all) != nil {
-		return l, refusal.Bad("body", "malformed", "", "JSON")
+	for first := true; ; first = false {
+		var value any
+		if err := d.Decode(&value); err == io.EOF && !first {
+			break
+		} else if err != nil {
+			return l, refusal.Bad("body", "malformed", "", "JSON")
+		}
+		events = append(events, listOf(value)...)
 	}
 
-	for _, e := range listOf(all) {
+	for _, e := range events {
 		if _, ok := e.(map[string]any); !ok {
 			return l, refusal.Bad("body", "malformed", "", "an object, or a list of objects")
 		}

@@ -2,7 +2,8 @@
 // [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, Shared Signals events, Keycloak's admin
 // actions, and webhooks. [Front.Run] polls the events of Keycloak: realm.go says what is read and what was missed,
 // keycloak_events.go which tokens an event ends, and keycloak_sessions.go and keycloak_lookups.go what it takes from
-// saved logins. signals_stream.go tracks whether a transmitter of Shared Signals has stopped its stream.
+// saved logins, which keycloak_search.go fetches. signals_stream.go tracks whether a transmitter of Shared Signals has
+// stopped its stream.
 //
 // # What it promises
 //
@@ -19,7 +20,7 @@
 //
 // # Goroutines
 //
-// [Front.Run] has one for each Keycloak realm that it polls.
+// [Front.Run] has one for each Keycloak realm that it polls, and one for each running search of saved events.
 package provider
 
 import (

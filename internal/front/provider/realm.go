@@ -18,14 +18,16 @@ type realm struct {
 	realmState
 	issuer      *token.Issuer
 	api         *adminAPI
+	searcher    *searcher
 	refetchKeys func()
+	fillingUp   func() bool // reports whether the node is running out of room for records
 	// revokeEarly revokes some of an event's targets before its slow lookups. It may fail silently, because all targets
 	// are revoked again afterwards.
 	revokeEarly func([]target)
 
 	settings        eventSettings
 	lastPollFailed  bool             // the last poll could not read everything
-	pending         []*realmEvent    // the events that were read and not yet applied
+	pending         []*realmEvent    // the events that were read and not yet applied, except those in searcher
 	userCreatedAt   map[string]int64 // maps the id of each new user to the time of its creation
 	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
 	typesProbedAt   int64            // when [realm.probeTypes] last queried Keycloak
@@ -33,21 +35,23 @@ type realm struct {
 	// affected sessions.
 	lastUnresolvedAt int64
 	allInvalidUntil  int64 // all tokens issued up to this time have expired or are revoked
+	ages             sessionAges
 
 	// The state of the current poll.
-	now            int64                   // when the poll began, in Unix milliseconds
-	hasPostponed   bool                    // an event was postponed with [errTooEarly]
-	lookupTimedOut bool                    // a lookup has timed out, so further lookups fail at once
-	clientsListed  bool                    // the list of clients was requested
-	listClientsErr error                   // the error from requesting the list of clients
-	eventsByType   map[string][]realmEvent // caches the results of [realm.latestEvents] by event type
+	now            int64 // when the poll began, in Unix milliseconds
+	hasPostponed   bool  // an event was postponed with [errTooEarly]
+	oldest         int64 // all tokens issued before this time have expired
+	clientsListed  bool  // the list of clients was requested
+	listClientsErr error // the error from requesting the list of clients
 }
 
 func newRealm(i *token.Issuer, s realmState) *realm {
 	if s.Clients == nil {
 		s.Clients = map[string]string{}
 	}
-	return &realm{realmState: s, issuer: i, api: newAdminAPI(i), userCreatedAt: map[string]int64{}}
+	return &realm{
+		realmState: s, issuer: i, api: newAdminAPI(i), searcher: newSearcher(), userCreatedAt: map[string]int64{},
+	}
 }
 
 // poll fetches Keycloak's new events into r.pending. It ignores those older than lifetime, whose tokens have all
@@ -61,13 +65,12 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	}
 
 	// Reset the state of the poll. It counts as failed until both feeds have been read.
-	r.now = now
+	r.now, r.oldest = now, oldest
 	r.clientsListed = false
-	r.eventsByType = map[string][]realmEvent{}
 	r.lastPollFailed = true
 	r.hasPostponed = false
-	r.lookupTimedOut = false
 	r.allInvalidUntil = max(r.allInvalidUntil, oldest)
+	r.searcher.forget(r.allInvalidUntil)
 	if r.Gap.To < oldest {
 		r.Gap = gap{}
 	}
@@ -121,27 +124,18 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	return cmp.Or(err, settingsErr)
 }
 
-// readFeed returns the new events of a feed, and adds them to r.pending. It sorts that queue newest first, with partly
-// applied events last, so that new events do not wait for a backlog. It records a gap if events were lost.
+// readFeed returns the new events of a feed, and adds them to r.pending. It sorts that queue newest first, so that new
+// events do not wait for a backlog. It records a gap if events were lost.
 func (r *realm) readFeed(ctx context.Context, f *feed, query string, oldest int64) ([]*realmEvent, error) {
 	from := f.Read
 	events, lost, err := f.read(ctx, r.api, query, oldest, r.now)
 	if lost {
 		r.Gap.add(from, r.now, reasonEventsDeleted)
 		r.incompleteUntil = max(r.incompleteUntil, r.now)
-
 	}
 	if len(events) > 0 {
 		r.pending = slices.Concat(events, r.pending)
-		slices.SortStableFunc(r.pending, func(a, b *realmEvent) int {
-			switch {
-			case a.partlyApplied == b.partlyApplied:
-				return cmp.Compare(b.Time, a.Time)
-			case a.partlyApplied:
-				return 1
-			}
-			return -1
-		})
+		slices.SortStableFunc(r.pending, func(a, b *realmEvent) int { return cmp.Compare(b.Time, a.Time) })
 	}
 	return events, err
 }
@@ -161,6 +155,9 @@ func (r *realm) trackAdminEvent(e *realmEvent) {
 		e.userCreatedAt = r.userCreatedAt[id]
 	case changesSettings(route):
 		r.incompleteUntil = max(r.incompleteUntil, e.Time)
+		if sent.sessionLimits != (sessionLimits{}) {
+			r.ages.changedAt = max(r.ages.changedAt, e.Time)
+		}
 	case e.ResourceType == "COMPONENT": // the changed component may be a signing key
 		r.refetchKeys()
 	case strings.HasSuffix(route, " clients/*") && (e.ResourceType == "CLIENT" || e.ResourceType == "REALM"):
@@ -179,51 +176,75 @@ func (r *realm) trackAdminEvent(e *realmEvent) {
 // maxEventsPerRound is the most events that are applied between two polls.
 const maxEventsPerRound = 500
 
-// apply resolves up to maxEventsPerRound pending events, and calls revoke with the targets and the error of each. If
-// revoke returns false, the event stays pending. more is true if further events are ready, so that the caller should
-// not pause.
-func (r *realm) apply(ctx context.Context, revoke func([]target, error) bool) (more bool) {
+// revokeFunc revokes the targets of an event, and gets the error from resolving it. If it returns false, the event is
+// retried after the next poll.
+type revokeFunc func([]target, error) bool
+
+// apply passes up to maxEventsPerRound pending events to [realm.applyEvent]. more is true if further events are ready,
+// so that the caller should not pause.
+func (r *realm) apply(ctx context.Context, revoke revokeFunc) (more bool) {
 	round := slices.Clone(r.pending[:min(len(r.pending), maxEventsPerRound)])
 	clear(r.pending[:len(round)]) // otherwise the queue's array would keep these events from being collected
 	r.pending = r.pending[len(round):]
-	more = len(r.pending) > 0
+	later := len(r.pending)
 
-	turn, cancel := context.WithTimeout(ctx, pollInterval)
-	defer cancel()
-	for ; len(round) > 0; round = round[1:] {
-		e := round[0]
-		// Once this round has taken a whole poll interval, leave the remaining lookups for the next one, so that new
-		// events are fetched in time.
-		if e.partlyApplied && turn.Err() != nil && !r.lookupTimedOut {
-			r.pending = append(r.pending, e)
-			more = true
-			continue
-		}
+	for _, e := range round {
+		r.applyEvent(ctx, e, revoke)
+	}
+	return later > 0 && len(r.pending) == later
+}
 
-		list, err := r.resolveTargets(ctx, e)
-		if errors.Is(err, errPartlyApplied) {
-			round = append(round, e)
-			continue
-		}
+// applyEvent resolves an event and revokes its targets. If that is not possible yet, the event goes to the searcher, or
+// back to r.pending.
+func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc) {
+	list, err := r.resolveTargets(ctx, e)
+	if errors.Is(err, errSearching) {
+		r.searcher.add(e)
+		return
+	}
 
-		early := errors.Is(err, errTooEarly)
-		if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
-			r.pending = append(r.pending, e)
-			r.hasPostponed = r.hasPostponed || early
-			more = false
-			continue
-		}
+	e.searchState = searchState{} // a retry needs fresh results
+	early := errors.Is(err, errTooEarly)
+	if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
+		r.pending = append(r.pending, e)
+		r.hasPostponed = r.hasPostponed || early
+		return
+	}
 
-		// A target with only a time revokes all older tokens of the realm. Events that were lost before that time no
-		// longer matter, so their gap can be forgotten.
-		if at := slices.IndexFunc(list, func(t target) bool { return t == target{until: t.until} }); at >= 0 {
-			r.allInvalidUntil = max(r.allInvalidUntil, list[at].until+999)
-			if r.allInvalidUntil >= r.Gap.To {
-				r.Gap = gap{}
-			}
+	// A target with only a time revokes all older tokens of the realm. Events that were lost before that time no longer
+	// matter, so their gap can be forgotten.
+	if at := slices.IndexFunc(list, func(t target) bool { return t == target{until: t.until} }); at >= 0 {
+		r.allInvalidUntil = max(r.allInvalidUntil, list[at].until+999)
+		if r.allInvalidUntil >= r.Gap.To {
+			r.Gap = gap{}
 		}
 	}
-	return more
+}
+
+// pause waits for d until the next poll, or less once an event is postponed. Meanwhile it runs searches, and applies
+// their events.
+func (r *realm) pause(ctx context.Context, d time.Duration, revoke revokeFunc) {
+	over := time.After(d)
+	var postponed <-chan time.Time
+	for {
+		r.searcher.start(ctx, r.api, r.now)
+		if r.hasPostponed && !r.lastPollFailed && postponed == nil {
+			postponed = time.After(pauseAfterPostponing)
+		}
+
+		select {
+		case s := <-r.searcher.finished:
+			for _, e := range r.searcher.finish(s, r.now, r.lastPollFailed) {
+				r.applyEvent(ctx, e, revoke)
+			}
+		case <-over:
+			return
+		case <-postponed:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // status returns the realm's status after a poll, for the node's health conditions.
@@ -232,5 +253,7 @@ func (r *realm) status() sourceStatus {
 		gap: r.Gap, unsavedTypes: r.settings.unsavedTypes(),
 		oldKeycloak:   r.settings.isUnsupported(sessionDeletedEvent) && !r.lastPollFailed,
 		loginsMissing: r.lastUnresolvedAt > r.allInvalidUntil,
+		slowSearch:    max(r.searcher.stalledAt, r.searcher.gaveUpAt) > r.allInvalidUntil,
+		oldSessions:   r.ages.assumedOpenAt > r.allInvalidUntil && r.ages.limits == sessionLimits{},
 	}
 }

@@ -2,6 +2,7 @@ package provider
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,18 +25,22 @@ const validSecret = "right"
 
 // fakeRealm is an [http.RoundTripper] that imitates the admin API of a Keycloak realm.
 type fakeRealm struct {
-	admin, user     []fakeEvent
-	settings        map[string]any
-	clients         string // the list of clients as JSON; if empty, a request for it gets 403
-	listStatus      int    // if not 0, the status of a request for the list of clients
-	down            bool
-	unsupportedType string        // a type of user events that this release does not have
-	lookupErr       error         // unless nil, the result of a query for a user's events
-	lookups         int           // counts the queries for a user's events
-	lookupTime      time.Duration // how long a query for a user's events takes
-	logins          int           // counts the service account's logins; only the last one's token is valid
-	eventsServed    int           // counts the events that were returned
-	beforePage      func()        // called before each page of admin events
+	admin, user                  []fakeEvent
+	settings                     map[string]any
+	clients                      string // the list of clients as JSON; if empty, a request for it gets 403
+	listStatus                   int    // if not 0, the status of a request for the list of clients
+	down                         bool
+	unsupportedType              string                          // a type of user events that this release does not have
+	realmJSON                    string                          // the realm's settings; if empty, a request for them gets 403
+	lookups                      int                             // counts the queries for a user's events
+	lookupTime                   func(user string) time.Duration // unless nil, how long a query for a user's events takes
+	openLookups, mostOpenLookups int                             // how many such queries are running, and were at most
+	logins                       int                             // counts the service account's logins; each one's token is its number
+	expiredLogins                int                             // the tokens up to this number are invalid
+	eventsServed                 int                             // counts the events that were returned
+	beforePage                   func()                          // called before each page of admin events
+
+	mu sync.Mutex // held by add and RoundTrip, which may run beside a search
 }
 
 type fakeEvent struct {
@@ -49,6 +55,9 @@ func (k *fakeRealm) add(raw string) {
 	if err := json.Unmarshal([]byte(raw), &e); err != nil {
 		panic(err)
 	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	list := &k.user
 	if e.Type == "" {
 		list = &k.admin
@@ -65,6 +74,17 @@ func (k *fakeRealm) addAdminEvent(at int64, what, representation string) {
 }
 
 func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
+	if user := r.URL.Query().Get("user"); user != "" {
+		if err := k.search(r.Context(), user); err != nil {
+			return nil, err
+		}
+	}
+	if strings.HasSuffix(r.URL.Path, "/admin-events") {
+		k.beforePage()
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	w := httptest.NewRecorder()
 	page := func(list []fakeEvent) {
 		q := r.URL.Query()
@@ -85,14 +105,6 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 		fmt.Fprint(w, "["+strings.Join(found, ",")+"]")
 	}
 
-	if r.URL.Query().Has("user") {
-		k.lookups++
-		time.Sleep(k.lookupTime) // imitates a slow Keycloak, in synctest's virtual time
-		if k.lookupErr != nil {
-			return nil, k.lookupErr
-		}
-	}
-
 	switch path := strings.TrimPrefix(r.URL.Host+r.URL.Path, "keycloak/auth"); {
 	case k.down:
 		w.WriteHeader(http.StatusBadGateway)
@@ -100,13 +112,14 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.FormValue("client_id") == "revokd":
 		k.logins++
 		fmt.Fprintf(w, `{"access_token":"%d"}`, k.logins)
-	case r.Header.Get("Authorization") != fmt.Sprint("Bearer ", k.logins):
+	case bearerNumber(r) <= k.expiredLogins:
 		w.WriteHeader(http.StatusUnauthorized)
 	case path == "/admin/realms/shop/events/config":
 		_ = json.NewEncoder(w).Encode(k.settings)
 	case path == "/admin/realms/shop/admin-events":
-		k.beforePage()
 		page(k.admin)
+	case path == "/admin/realms/shop" && k.realmJSON != "":
+		fmt.Fprint(w, k.realmJSON)
 	case slices.Contains(r.URL.Query()["type"], k.unsupportedType):
 		w.WriteHeader(http.StatusInternalServerError)
 	case path == "/admin/realms/shop/events":
@@ -119,6 +132,30 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 		w.WriteHeader(http.StatusForbidden)
 	}
 	return w.Result(), nil
+}
+
+func bearerNumber(r *http.Request) int {
+	n, _ := strconv.Atoi(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+	return n
+}
+
+// search counts a query for a user's events, and takes its time.
+func (k *fakeRealm) search(ctx context.Context, user string) error {
+	var takes time.Duration
+	k.mu.Lock()
+	k.lookups++
+	k.openLookups++
+	k.mostOpenLookups = max(k.mostOpenLookups, k.openLookups)
+	if k.lookupTime != nil {
+		takes = k.lookupTime(user)
+	}
+	k.mu.Unlock()
+
+	sleepUnlessCanceled(ctx, takes)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.openLookups--
+	return ctx.Err()
 }
 
 // watcher polls a fakeRealm as a node would, with a clock that the test sets.
@@ -137,7 +174,8 @@ func newWatcher(t *testing.T, secret string) *watcher {
 	w := &watcher{now: noon.UnixMilli(), issuer: i}
 	w.fakeRealm = &fakeRealm{beforePage: func() {}, settings: map[string]any{
 		"adminEventsEnabled": true, "adminEventsDetailsEnabled": true, "eventsEnabled": true,
-		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupEventTypes),
+		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupEventTypes,
+			[]string{"TOKEN_EXCHANGE"}),
 	}}
 	w.lifetime = 24 * time.Hour
 	w.start(realmState{})
@@ -149,6 +187,7 @@ func (w *watcher) start(s realmState) {
 	w.r = newRealm(w.issuer, s)
 	w.r.api.client.Transport, w.r.refetchKeys = w.fakeRealm, func() {}
 	w.r.revokeEarly = func([]target) {}
+	w.r.fillingUp = func() bool { return false }
 }
 
 // restart imitates a restart of the node: only the saved state survives.
@@ -163,12 +202,27 @@ func (w *watcher) restart() {
 func (w *watcher) pollAfter(t *testing.T, d time.Duration) (all []target, err error) {
 	w.now += d.Milliseconds()
 	err = w.r.poll(t.Context(), w.now, w.lifetime)
-	for w.r.apply(t.Context(), func(list []target, unclear error) bool {
+	for w.apply(t, func(list []target, unclear error) bool {
 		all, err = append(all, list...), errors.Join(err, unclear)
 		return true
 	}) || w.r.hasPostponed && len(w.r.pending) > 0 {
 	}
 	return all, err
+}
+
+// apply is [realm.apply], but also waits for the searches, and applies their events.
+func (w *watcher) apply(t *testing.T, revoke revokeFunc) (more bool) {
+	more = w.r.apply(t.Context(), revoke)
+	q := w.r.searcher
+	for {
+		q.start(t.Context(), w.r.api, w.now)
+		if q.quick.running+q.slow.running == 0 {
+			return more
+		}
+		for _, e := range q.finish(<-q.finished, w.now, w.r.lastPollFailed) {
+			w.r.applyEvent(t.Context(), e, revoke)
+		}
+	}
 }
 
 // Each admin event revokes the right tokens. These cases add to the real events of
@@ -537,12 +591,12 @@ func TestPollAppliesEachEventOnce(t *testing.T) {
 				w.beforePage, w.eventsServed = func() {}, 0
 			} else if random.IntN(10) == 0 {
 				add(100, maxEventDelay/2)
-				w.logins++ // invalidates the service account's token
+				w.expiredLogins = w.logins // invalidates the service account's token
 			}
 			if err := w.r.poll(t.Context(), w.now, w.lifetime); err != nil {
 				t.Fatal(err)
 			}
-			w.r.apply(t.Context(), func(list []target, _ error) bool {
+			w.apply(t, func(list []target, _ error) bool {
 				// Returning false reports a failed write, so the event must be offered again.
 				if !calm && random.IntN(50) == 0 {
 					return false

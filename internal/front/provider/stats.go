@@ -62,6 +62,8 @@ type sourceStatus struct {
 	// loginsMissing is true if Keycloak may have lacked the login events needed to find all sessions of a logged-out
 	// user.
 	loginsMissing bool
+	slowSearch    bool // searches of the saved events time out, or one was given up
+	oldSessions   bool // sessions that have probably ended were revoked, because the realm's limits are unknown
 }
 
 func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
@@ -233,10 +235,14 @@ func (s *logoutStats) Conditions(l *health.List) {
 			l.Add(health.EventsUnsaved.New().For(status.unsavedTypes).
 				About(issuer, "some ways to revoke tokens of %s are missed", issuer))
 		}
-		l.AddIf(status.oldKeycloak, health.OldKeycloak.New().About(issuer, "%s: %s", issuer,
-			health.OldKeycloak.Message))
-		l.AddIf(status.loginsMissing,
-			health.LoginsUnsaved.New().About(issuer, "%s: %s", issuer, health.LoginsUnsaved.Message))
+
+		addIf := func(applies bool, k *health.Kind) {
+			l.AddIf(applies, k.New().About(issuer, "%s: %s", issuer, k.Message))
+		}
+		addIf(status.oldKeycloak, health.OldKeycloak)
+		addIf(status.loginsMissing, health.LoginsUnsaved)
+		addIf(status.slowSearch, health.SlowSearch)
+		addIf(status.oldSessions, health.OldSessions)
 	}
 
 	l.AddIf(s.clock().Sub(s.lastFailureAt) < time.Hour, health.ProviderLogoutsRefused.New())

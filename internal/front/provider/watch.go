@@ -76,6 +76,9 @@ func (f *Front) watchRealm(ctx context.Context, i *token.Issuer) {
 	r := newRealm(i, readState(file))
 	r.refetchKeys = func() { f.checker.RefetchKeys(i.Name) }
 	r.revokeEarly = func(list []target) { f.revokeEarly(ctx, i, list) }
+	r.fillingUp = f.checker.FillingUp
+	revoke := func(list []target, err error) bool { return f.applyEvent(ctx, i, list, err) }
+	defer r.searcher.running.Wait()
 	save := func() {
 		if err := r.realmState.write(file); err != nil {
 			f.log.Warn("the position in the events of Keycloak cannot be saved", "issuer", i.Name, "error", err)
@@ -92,7 +95,7 @@ func (f *Front) watchRealm(ctx context.Context, i *token.Issuer) {
 			lifetime = max(lifetime, policy.Settings(name).Retained().MaxTokenLifetime)
 		}
 		err := r.poll(ctx, now, lifetime+maxMessageAge)
-		more := r.apply(ctx, func(list []target, err error) bool { return f.applyEvent(ctx, i, list, err) })
+		more := r.apply(ctx, revoke)
 		if ctx.Err() != nil {
 			return
 		}
@@ -105,11 +108,11 @@ func (f *Front) watchRealm(ctx context.Context, i *token.Issuer) {
 
 		switch {
 		case r.lastPollFailed:
-			sleepUnlessCanceled(ctx, pauseAfterFailure)
-		case r.hasPostponed:
-			sleepUnlessCanceled(ctx, pauseAfterPostponing)
-		case !more:
-			sleepUnlessCanceled(ctx, pollInterval)
+			r.pause(ctx, pauseAfterFailure, revoke)
+		case more:
+			r.pause(ctx, 0, revoke)
+		default:
+			r.pause(ctx, pollInterval, revoke)
 		}
 	}
 }

@@ -456,6 +456,17 @@ var (
 		Remedy: "if clients exchange tokens, or their `sub` is not Keycloak's user id, some tokens may be accepted " +
 			"until you set Not before of the realm: see Saved logins in docs/guide/identity-providers.md",
 	})
+	SlowSearch = define(Kind{
+		Name: "slow_search", Severity: Ticket,
+		Message: "Keycloak takes too long to search its saved events, so tokens that it rejects may be accepted",
+		Remedy: "create the index `IDX_EVENT_ENTITY_USER_ID_TYPE` in its database: see Large realms in " +
+			"docs/guide/identity-providers.md",
+	})
+	OldSessions = define(Kind{
+		Name: "old_sessions", Severity: Info,
+		Message: "records are spent on Keycloak sessions that have probably timed out long ago",
+		Remedy:  "give the service account the role `view-realm`, so that nodes can read how long sessions last",
+	})
 	UnnamedSessions = define(Kind{
 		Name: "unnamed_sessions", Severity: Ticket,
 		Message: "an identity provider's logouts name a session, and its tokens do not",

@@ -1,0 +1,77 @@
+package provider
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// Keycloak before 26.5 saves no event when a session times out, so each login of the past year may look like an open
+// session. This file finds the sessions that are too old to have a valid token.
+
+// sessionLimits are the settings of a realm that limit the age of its online sessions, in seconds. A client can only
+// shorten them.
+type sessionLimits struct {
+	SSOSessionMaxLifespan, SSOSessionMaxLifespanRememberMe int64
+}
+
+// sessionAges is what a realm knows about how long its sessions last.
+type sessionAges struct {
+	limits    sessionLimits // zero if the service account may not read them
+	readAt    int64
+	changedAt int64 // the time of the last admin event that may have changed the limits
+	// assumedOpenAt is the time of the last event that revoked very old sessions, because the limits were unknown.
+	assumedOpenAt int64
+}
+
+// withoutDeadSessions removes the sessions that need no revocation for e. An offline session is always kept, because
+// refreshing it leaves no event and extends it without limit.
+func (r *realm) withoutDeadSessions(ctx context.Context, e *realmEvent, sessions []*session) []*session {
+	// outlived returns a test for the sessions that have no valid token if they lasted at most this many milliseconds.
+	outlived := func(millis int64) func(*session) bool {
+		return func(s *session) bool { return !s.ended && s.isOnlineOnly() && s.lastSeen+millis < r.oldest }
+	}
+	if !slices.ContainsFunc(sessions, outlived(0)) {
+		return sessions
+	}
+
+	// After a change of the limits, tokens from the time of the former ones may still be valid.
+	longest := r.longestSession(ctx)
+	if longest > 0 && r.ages.changedAt < r.oldest {
+		return slices.DeleteFunc(sessions, outlived(longest))
+	}
+
+	// The issuer's setting is mostly a default, and the realm's sessions may last longer. So older ones are revoked
+	// too, unless that could take the room of logouts that are certain.
+	old := outlived(max(longest, r.maxSessionLifetime()))
+	switch {
+	case !slices.ContainsFunc(sessions, old):
+	case r.fillingUp():
+		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
+		sessions = slices.DeleteFunc(sessions, old)
+	case longest == 0:
+		r.ages.assumedOpenAt = max(r.ages.assumedOpenAt, e.Time)
+	}
+	return sessions
+}
+
+// longestSession returns how many milliseconds an online session can last, or 0 if that is unknown. Without the
+// optional role view-realm, Keycloak leaves the limits out of its answer.
+func (r *realm) longestSession(ctx context.Context) int64 {
+	a := &r.ages
+	if eventDelayPassed(a.readAt, r.now) {
+		a.limits, a.readAt = sessionLimits{}, r.now
+		_ = r.api.call(ctx, "/admin"+r.api.realmPath, nil, &a.limits)
+	}
+	if a.limits.SSOSessionMaxLifespan <= 0 {
+		return 0
+	}
+	return max(a.limits.SSOSessionMaxLifespan, a.limits.SSOSessionMaxLifespanRememberMe) * 1000
+}
+
+// maxSessionLifetime returns the issuer's max_session_lifetime in milliseconds.
+func (r *realm) maxSessionLifetime() int64 {
+	return cmp.Or(r.issuer.MaxSessionLifetime, revocation.DefaultMaxSessionLifetime).Milliseconds()
+}

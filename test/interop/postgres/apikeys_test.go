@@ -7,58 +7,14 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/revokd/revokd/test/interop/internal/programs"
 )
-
-// startPostgres starts a PostgreSQL that listens on a socket of its own, and returns the variables for its clients.
-func startPostgres(t *testing.T) (env []string) {
-	t.Helper()
-	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
-	if len(installed) == 0 {
-		t.Fatal("PostgreSQL is missing: .ci/rotation installs it")
-	}
-	dir, err := os.MkdirTemp("", "revokd-postgres") // that of t.TempDir is closed to other users
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-
-	var as *syscall.Credential
-	if os.Geteuid() == 0 { // PostgreSQL refuses root
-		nobody, err := user.Lookup("nobody")
-		if err != nil {
-			t.Fatal(err)
-		}
-		uid, _ := strconv.Atoi(nobody.Uid)
-		gid, _ := strconv.Atoi(nobody.Gid)
-		if err := os.Chown(dir, uid, gid); err != nil {
-			t.Fatal(err)
-		}
-		as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	}
-
-	control := func(args ...string) {
-		t.Helper()
-		cmd := exec.Command(filepath.Join(filepath.Dir(installed[0]), "pg_ctl"), append(args, "-D", "data")...)
-		cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Credential: as}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("pg_ctl %s: %v: %s", args[0], err, out)
-		}
-	}
-	control("initdb", "-o", "-U app -A trust --no-sync --locale=C")
-	control("start", "-l", "log", "-o", "-p 5432 -c listen_addresses= -c fsync=off -k "+dir)
-	t.Cleanup(func() { control("stop", "-m", "immediate") })
-	return []string{"PGHOST=" + dir, "PGUSER=app", "PGDATABASE=postgres"}
-}
 
 var (
 	guideCommands = regexp.MustCompile("(?s)<!-- api-keys test -->\n```sh\n(.*?)```")
@@ -91,7 +47,7 @@ func TestAPIKeysGuide(t *testing.T) {
 	script = awaitAnswers + guideAsk.ReplaceAllString(script, "await '$1' '$2'")
 
 	node := programs.Agent(t, t.TempDir(), "--no-issuer")
-	env := append(startPostgres(t), "REVOKD_URL="+node.URL, "HOME="+t.TempDir(),
+	env := append(programs.Postgres(t, ""), "REVOKD_URL="+node.URL, "HOME="+t.TempDir(),
 		"PATH="+filepath.Dir(programs.Program(t))+":"+os.Getenv("PATH"))
 	example := programs.BuildExample(t, "api-keys")
 	var urls, ports []string

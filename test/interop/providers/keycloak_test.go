@@ -97,9 +97,10 @@ func onUser(method, path, body string) func(*keycloakRealm, string, person) {
 
 // After each event in Keycloak, nginx refuses exactly the affected tokens, and the next login works. One realm only
 // pushes its events and another is only read, so neither way hides a fault of the other. REVOKD_KEYCLOAK names
-// the directory that .ci/keycloak has made, or the host:port of a Keycloak that was started as in runKeycloak.
+// the directory that .ci/keycloak has made, or the host:port of a Keycloak that was started as in runKeycloak. In that
+// case, the variables of psql must name its database.
 func TestNightlyKeycloak(t *testing.T) {
-	proxy := startKeycloak(t)
+	proxy, database := startKeycloak(t)
 	t.Run("pushed", func(t *testing.T) {
 		r := newKeycloakRealm(t, proxy, true)
 		if node := r.agent("--issuer", r.issuer); !strings.Contains(node.Stderr(), "without TLS") {
@@ -151,6 +152,7 @@ func TestNightlyKeycloak(t *testing.T) {
 	if !old { // the ways use features of the newest release, such as SCIM
 		t.Run("oracle", func(t *testing.T) { compareWithKeycloak(newKeycloakRealm(t, proxy, false)) })
 	}
+	t.Run("budget", func(t *testing.T) { checkBudget(newKeycloakRealm(t, proxy, false), database) })
 }
 
 // old reports whether Keycloak is the release before 26.5 that is tested.
@@ -161,7 +163,7 @@ func (r *keycloakRealm) readingAgent() *agentproc.Process {
 	r.write("keycloak.txt", shopSecret+"\n")
 	r.write("issuers.json", fmt.Sprintf(
 		`{"issuers":[{"issuer":%q,"discovery":true,"keycloak":{"secret_file":"keycloak.txt"}}]}`, r.issuer))
-	return r.agent("--issuers", "issuers.json")
+	return r.agent("--issuers", "issuers.json", "--audit-dir", "audit")
 }
 
 func (r *keycloakRealm) status() string {
@@ -194,26 +196,30 @@ func (r *keycloakRealm) gaps(node *agentproc.Process) {
 	says("expired or were cleared")
 }
 
-// startKeycloak returns the address of a proxy that takes every request to Keycloak.
-func startKeycloak(t *testing.T) *url.URL {
+// startKeycloak returns the address of a proxy that takes every request to Keycloak, and the variables with which psql
+// reaches its database.
+func startKeycloak(t *testing.T) (_ *url.URL, database []string) {
 	address := os.Getenv("REVOKD_KEYCLOAK")
 	if address == "" {
 		t.Fatal("REVOKD_KEYCLOAK must name the directory that .ci/keycloak has made")
 	}
 	if _, _, err := net.SplitHostPort(address); err != nil {
-		address = runKeycloak(t, address)
+		postgres := programs.FreeAddress(t)
+		database = programs.Postgres(t, postgres)
+		address = runKeycloak(t, address, postgres)
 	}
 	toKeycloak := func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", address }
 	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: toKeycloak})
 	t.Cleanup(proxy.Close)
-	return &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String()}
+	return &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String()}, database
 }
 
 // runKeycloak starts the Keycloak that is installed in home, and waits until it answers.
-func runKeycloak(t *testing.T, home string) (address string) {
+func runKeycloak(t *testing.T, home, postgres string) (address string) {
 	address = programs.FreeAddress(t)
 	host, port, _ := net.SplitHostPort(address)
-	cmd := exec.Command(filepath.Join(home, "bin", "kc.sh"), "start-dev", "--db=dev-mem",
+	cmd := exec.Command(filepath.Join(home, "bin", "kc.sh"), "start-dev", "--db=postgres",
+		"--db-url=jdbc:postgresql://"+postgres+"/postgres", "--db-username=app",
 		"--http-host="+host, "--http-port="+port)
 	if scim, _ := filepath.Glob(filepath.Join(home, "lib", "lib", "main", "*keycloak-scim*")); scim != nil {
 		cmd.Args = append(cmd.Args, "--features=scim-api")
@@ -287,7 +293,7 @@ func newKeycloakRealm(t *testing.T, proxy *url.URL, pushes bool) *keycloakRealm 
 		"clients":[{"id":%[1]q,%[2]s"clientId":%q,"secret":%q,"redirectUris":[%q]},
 			{"clientId":"revokd","secret":%[4]q,"serviceAccountsEnabled":true,"standardFlowEnabled":false}],
 		"users":[%[6]s,%s,{"username":"service-account-revokd","enabled":true,"serviceAccountClientId":"revokd",
-			"clientRoles":{"realm-management":["view-events"]}}]}`,
+			"clientRoles":{"realm-management":["view-events","view-realm"]}}]}`,
 		name, urls, shopID, shopSecret, s.callback(), keycloakUser("ann"), keycloakUser("bob")))
 	r.name, r.issuer = name, keycloakURL+"/realms/"+name
 	r.admin("PUT", "/events/config", strings.Replace(r.admin("GET", "/events/config", ""),

@@ -32,7 +32,8 @@ func (c cost) exceeds(limit cost, events int) bool {
 }
 
 // budgets has the most that each event may cost. Its user has logged in once a day for a year, and has an online
-// session and an offline one from a year ago.
+// session and an offline one from a year ago. Yesterday's session may have a valid token too. The cutoff for a user
+// takes four records, that for each of these three sessions two, and the issuer needs one.
 var budgets = []struct {
 	name  string
 	do    func(s *scene)
@@ -40,13 +41,13 @@ var budgets = []struct {
 }{
 	{"a logout", func(s *scene) {
 		s.form("logout", "pairwise", "refresh_token", s.tokens["online"].Refresh)
-	}, cost{0, 1, 1}},
+	}, cost{0, 2, 1}},
 	{"a revoked refresh token", func(s *scene) {
 		s.form("revoke", "pairwise", "token", s.tokens["online"].Refresh)
-	}, cost{1, 2, 1}},
-	{"a disabled user", onAnn("PUT", "", `{"enabled":false}`), cost{1, 7, 4}},
-	{"a deleted user", onAnn("DELETE", "", ""), cost{1, 7, 4}},
-	{"a sign-out", onAnn("POST", "/logout", ""), cost{2, 7, 5}},
+	}, cost{1, 3, 1}},
+	{"a disabled user", onAnn("PUT", "", `{"enabled":false}`), cost{1, 11, 4}},
+	{"a deleted user", onAnn("DELETE", "", ""), cost{1, 11, 4}},
+	{"a sign-out", onAnn("POST", "/logout", ""), cost{2, 11, 5}},
 }
 
 // longHistory is a realm with a year of saved events, and a node that reads it.

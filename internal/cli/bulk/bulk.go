@@ -20,7 +20,7 @@
 //     the chunk again, to another node if there is one. It gives up after several attempts.
 //   - Delivery is therefore at least once. A repeated line changes nothing, except that one which revokes all tokens
 //     issued so far, and has no "issued_before", then also revokes those issued between the two deliveries.
-//   - At most two chunks are read ahead, which bounds memory.
+//   - About two chunks are read ahead, which bounds memory.
 //
 // # Goroutines
 //
@@ -39,7 +39,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/shared/bulkstream"
 	"github.com/revokd/revokd/internal/shared/wire"
@@ -147,24 +146,16 @@ type chunkSender struct {
 // sendAll sends each chunk to the node and adds it to r.progress, until the input ends or an error occurs.
 func (r *chunkSender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	var c chunk
-	var next *chunk // has been received ahead
 	for c.readErr == nil {
-		if next != nil {
-			c = *next
-		} else {
-			select {
-			case c = <-chunks:
-			case <-ctx.Done():
-			}
+		select {
+		case c = <-chunks:
+		case <-ctx.Done():
 		}
-		next = r.lookAhead(c, chunks)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 
-		followed := next != nil && !next.full() &&
-			slices.ContainsFunc(next.lines, func(l parsedLine) bool { return l.req != nil })
-		totals, err := r.sendChunk(ctx, c, followed)
+		totals, err := r.sendChunk(ctx, c)
 		if err == nil && len(c.lines) > 0 {
 			err = r.recordResults(c.lines, totals)
 		}
@@ -182,23 +173,9 @@ func (r *chunkSender) sendAll(ctx context.Context, chunks <-chan chunk) error {
 	return nil
 }
 
-// lookAhead returns the chunk after c, if it comes soon and decides how long c waits for confirmations. Otherwise it
-// returns nil.
-func (r *chunkSender) lookAhead(c chunk, chunks <-chan chunk) *chunk {
-	if len(r.unconfirmed) == 0 || c.full() || c.readErr != nil {
-		return nil
-	}
-	select {
-	case next := <-chunks:
-		return &next
-	case <-time.After(2 * maxChunkDelay):
-		return nil
-	}
-}
-
 // sendChunk sends the valid lines of c to a node, with up to maxAttempts attempts, and returns the node's counts for
-// them. It returns nil if c has no valid line. followed says that the next chunk will ask for confirmations too.
-func (r *chunkSender) sendChunk(ctx context.Context, c chunk, followed bool) (*revokdv1.RevokeStreamResponse, error) {
+// them. It returns nil if c has no valid line.
+func (r *chunkSender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeStreamResponse, error) {
 	var numbers []int64
 	out := bulkstream.Chunk{Options: r.cfg.Options, Describe: func(e *revokdv1.IndexedError) error {
 		return fmt.Errorf("line %d: %s", numbers[e.GetIndex()], e.GetError().GetMessage())
@@ -214,18 +191,12 @@ func (r *chunkSender) sendChunk(ctx context.Context, c chunk, followed bool) (*r
 	}
 
 	// The run continues even if too few nodes have confirmed an earlier chunk. Each further chunk would probably wait
-	// for the whole ack timeout too, so full chunks ask only for a local ack. A partial chunk asks for the configured
-	// level again, and its confirmation includes the node's earlier writes.
-	//
-	// All chunks of a slow input are partial. One that may be the last must wait in full, because nothing can ask for
-	// its confirmation later. The others wait only as long as a chunk takes to fill, to notice when the nodes are back.
+	// for the whole ack timeout too, so full chunks ask only for a local ack. A partial chunk, usually the last, asks
+	// for the configured level again, and its confirmation includes the node's earlier writes.
 	const local = revokdv1.AckLevel_ACK_LEVEL_LOCAL
 	postponed := len(r.unconfirmed) > 0 && c.full()
 	if postponed {
 		out.Options = &revokdv1.WriteOptions{Ack: local}
-	} else if followed {
-		limit := min(cmp.Or(r.cfg.Options.GetAckTimeout().AsDuration(), maxChunkDelay), maxChunkDelay)
-		out.Options = &revokdv1.WriteOptions{Ack: r.cfg.Options.GetAck(), AckTimeout: durationpb.New(limit)}
 	}
 
 	for attempt := 1; ; attempt++ {

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -614,41 +613,5 @@ func TestReceiptCoversAllChunks(t *testing.T) {
 		if missing := n.countMissing(ids); missing != 0 {
 			t.Errorf("%s: %d ids have not arrived, want 0", c.name, missing)
 		}
-	}
-}
-
-// Once too few nodes have confirmed a chunk, a partial chunk waits only briefly if further lines follow. The last one
-// with a valid line waits in full, even if the input ends only later.
-func TestSlowInputWaitsOutAckTimeoutOnlyAtItsEnds(t *testing.T) {
-	const lines = 4
-	n := &fakeNode{confirm: func(stream int) (r *revokdv1.Receipt, err error) {
-		if stream < lines {
-			err = connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
-		}
-		return &revokdv1.Receipt{Positions: []*revokdv1.Position{{Origin: 1, Number: uint64(stream)}}}, err
-	}}
-	options := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL, AckTimeout: durationpb.New(time.Minute)}
-
-	chunks := make(chan chunk, lines+1)
-	for i := range int64(lines) {
-		chunks <- chunk{lines: []parsedLine{{lineNumber: i + 1, req: new(revokdv1.RevokeRequest)}}}
-	}
-	chunks <- chunk{readErr: io.EOF}
-
-	var timeouts []time.Duration
-	r := &chunkSender{cfg: Config{Service: n.client(t), Options: options, Settled: func(Progress) error {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if got := n.options.GetAck(); got != options.GetAck() {
-			t.Errorf("chunk %d asked for %v, want %v", n.streams, got, options.GetAck())
-		}
-		timeouts = append(timeouts, n.options.GetAckTimeout().AsDuration())
-		return nil
-	}}}
-	err := r.sendAll(t.Context(), chunks)
-
-	want := []time.Duration{time.Minute, maxChunkDelay, maxChunkDelay, time.Minute}
-	if err != nil || !slices.Equal(timeouts, want) {
-		t.Errorf("sendAll = %v with the ack timeouts %v, want nil and %v", err, timeouts, want)
 	}
 }

@@ -28,6 +28,9 @@ type chunk struct {
 
 func (c *chunk) full() bool { return len(c.lines) >= maxChunkLines || c.bytes >= maxChunkBytes }
 
+// complete reports whether no line can be added to c.
+func (c *chunk) complete() bool { return c.full() || c.readErr != nil }
+
 // parsedLine is a line of the input, with either its request or its error.
 type parsedLine struct {
 	lineNumber, endOffset int64 // the line number, and the input offset after the line
@@ -45,34 +48,52 @@ func readChunks(ctx context.Context, cfg Config, out chan<- chunk) {
 	end := make(chan error, 1)
 	go func() { end <- readLines(ctx, cfg, lines) }()
 
+	add := func(c *chunk, l parsedLine, ok bool) {
+		if !ok {
+			c.readErr = <-end
+			return
+		}
+		c.lines = append(c.lines, l)
+		c.bytes += l.size
+	}
+
+	var c chunk
 	for {
-		var c chunk
 		var due <-chan time.Time
-		late := false
-		for !late && !c.full() && c.readErr == nil {
+		for late := false; !late && !c.complete(); {
+			if due == nil && len(c.lines) > 0 {
+				due = time.After(cmp.Or(cfg.chunkDelay, maxChunkDelay))
+			}
 			select {
 			case l, ok := <-lines:
-				if !ok {
-					c.readErr = <-end
-					break
-				}
-				c.lines = append(c.lines, l)
-				c.bytes += l.size
-				if due == nil {
-					due = time.After(cmp.Or(cfg.chunkDelay, maxChunkDelay))
-				}
+				add(&c, l, ok)
 			case <-due:
 				late = true
 			}
 		}
 
-		select {
-		case out <- c:
-		case <-ctx.Done():
+		// The sender may be waiting out an ack timeout. Read on meanwhile, or a pipe would stand still, and advance by
+		// only a few lines for each timeout. These lines do not join c: with one chunk fewer, a paused voter would
+		// have one timeout less to confirm the list.
+		var next chunk
+		for taken := false; !taken; {
+			more := lines
+			if c.readErr != nil || next.complete() {
+				more = nil
+			}
+			select {
+			case l, ok := <-more:
+				add(&next, l, ok)
+			case out <- c:
+				taken = true
+			case <-ctx.Done():
+				taken = true
+			}
 		}
 		if c.readErr != nil {
 			return
 		}
+		c = next
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
@@ -29,7 +30,24 @@ func healthz(w http.ResponseWriter, _ *http.Request) {
 // another node is ready. That is for load balancers that send no traffic at all when every node is unready. It is a
 // parameter rather than a route so that the same probe works with earlier releases, which ignore it.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
-	mayRead := s.Guard.IsReader(RequestOf(r.Context()).Sender)
+	sender := RequestOf(r.Context()).Sender
+	if s.Guard.Open() && sender.Zone == access.Usual {
+		w.Header().Set(health.HeaderFull, health.FullPath)
+	}
+	s.writeReadiness(w, r, s.Guard.IsReader(sender))
+}
+
+// ConditionsRoute returns the route of [health.FullPath]. It is a path rather than a parameter of /readyz, because a
+// proxy may publish /readyz of a node that has no authentication.
+func (s *Server) ConditionsRoute() Route {
+	return Route{
+		Path: health.FullPath, Method: http.MethodGet, Roles: access.Readers,
+		Handler: func(w http.ResponseWriter, r *http.Request) { s.writeReadiness(w, r, true) },
+	}
+}
+
+// writeReadiness answers with the conditions. It leaves out the confidential ones unless the caller may read them.
+func (s *Server) writeReadiness(w http.ResponseWriter, r *http.Request, mayRead bool) {
 	conditions := s.Health.List().Where(func(c health.Condition) bool { return mayRead || !c.Confidential })
 
 	ofChecks := conditions.Where(func(c health.Condition) bool { return !c.Writes })

@@ -211,8 +211,8 @@ func (e *Edge) mountProtocols(cfg *Config) error {
 	return err
 }
 
-// Mount adds the routes of fronts (protocol handlers) to s. It also serves /metrics, from the collectors in others and
-// from each front that is itself a [meter.Collector], and returns all that /metrics shows.
+// Mount adds the routes of fronts (protocol handlers) to s. It also serves /conditions, and /metrics from the
+// collectors in others and from each front that is itself a [meter.Collector]. It returns all that /metrics shows.
 func Mount(
 	s *server.Server, version string, fronts []server.Front, others ...meter.Collector,
 ) (meter.Collector, error) {
@@ -223,6 +223,9 @@ func Mount(
 		if c, ok := f.(meter.Collector); ok {
 			others = append(others, c)
 		}
+	}
+	if err := s.Add(s.ConditionsRoute()); err != nil {
+		return nil, err
 	}
 	return metrics.Serve(s, version, meter.Group(others))
 }

@@ -76,6 +76,7 @@ var matrix = map[string]string{
 	"GET /readyz":                anyone,
 	"GET /.well-known/jwks.json": anyone,
 	"GET /metrics":               readers,
+	"GET /conditions":            readers,
 	"GET /filter":                subscribers,
 	"POST /backup":               adminOnly,
 	"POST /backup/stored":        adminOnly,

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -77,6 +78,7 @@ type healthTarget struct {
 	client       *http.Client
 	baseURL      string            // the target's URL, without a path
 	explainError func(error) error // adds advice to a connection error
+	header       http.Header       // of the last response
 }
 
 // get sends one GET request for path. It does not retry, because scripts that wait for a node run the command in a
@@ -94,6 +96,7 @@ func (p *healthTarget) get(ctx context.Context, c *cmdutil.Env, path string) (st
 		return 0, nil, p.explainError(err)
 	}
 	defer res.Body.Close()
+	p.header = res.Header
 
 	if body, err = io.ReadAll(io.LimitReader(res.Body, 64<<10)); err != nil {
 		return 0, nil, p.explainError(err)
@@ -126,7 +129,7 @@ func findHealthTarget(cmd *cobra.Command, c *cmdutil.Env) (*healthTarget, error)
 	}
 
 	client, base, err := c.HTTPClient()
-	return &healthTarget{client, base, c.ExplainFailure}, err
+	return &healthTarget{client: client, baseURL: base, explainError: c.ExplainFailure}, err
 }
 
 // sidecarAddr returns the address on this machine at which a sidecar with this environment would listen. It returns ""
@@ -181,16 +184,34 @@ func reportAlive(ctx context.Context, c *cmdutil.Env, p *healthTarget) error {
 	return c.PrintValue(map[string]bool{"alive": true}, func(w io.Writer) { fmt.Fprintln(w, "alive") })
 }
 
+// readiness asks the page at path whether p is ready.
+func (p *healthTarget) readiness(ctx context.Context, c *cmdutil.Env, path string) (r health.Readiness, err error) {
+	status, body, err := p.get(ctx, c, path)
+	if err == nil && (json.Unmarshal(body, &r) != nil || r.Ready != (status == http.StatusOK)) {
+		err = p.unexpectedStatus(path, status)
+	}
+	return r, err
+}
+
+// fullPageTimeout limits the request for [health.FullPath], which a proxy may drop.
+const fullPageTimeout = 500 * time.Millisecond
+
 // reportReady prints whether p is ready, with its warnings. It returns exit code 1 if p is not ready, or has a
 // condition of one of the kinds in fatal.
 func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget, fatal []string) error {
-	status, body, err := p.get(ctx, c, "/readyz")
-	var r health.Readiness
-	switch {
-	case err != nil:
+	r, err := p.readiness(ctx, c, "/readyz")
+	if err != nil {
 		return err
-	case json.Unmarshal(body, &r) != nil || r.Ready != (status == http.StatusOK):
-		return p.unexpectedStatus("/readyz", status)
+	}
+
+	// Without authentication, /readyz cannot tell an operator from a stranger, and hides some conditions. It alone
+	// decides whether p is ready, because a proxy may pass no other page.
+	if p.header.Get(health.HeaderFull) != "" {
+		brief, cancel := context.WithTimeout(ctx, fullPageTimeout)
+		defer cancel()
+		if full, err := p.readiness(brief, c, health.FullPath); err == nil && full.Ready == r.Ready {
+			r = full
+		}
 	}
 
 	r.Warnings = append(r.Warnings, c.Strays(ctx)...)

@@ -5,6 +5,13 @@ import (
 	"strings"
 )
 
+// FullPath is the page that answers like /readyz, but with the confidential conditions, and only to callers who may
+// read the status. /readyz names it in the header HeaderFull if it needs no credential.
+const (
+	FullPath   = "/conditions"
+	HeaderFull = "Revokd-Conditions"
+)
+
 // Readiness is the answer of /readyz. Anybody can read it.
 type Readiness struct {
 	Ready      bool     `json:"ready"` // a load balancer may send callers here

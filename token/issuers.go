@@ -196,6 +196,7 @@ type KeyState struct {
 
 	NoneVerified bool // the keys have rejected many tokens and verified none, so they are probably wrong
 	ShortSecret  bool // a secret is shorter than 32 bytes, so anybody who has a token can try to guess it
+	SharedKeys   bool // the issuer accepts any iss, and a file has keys that a provider uses for all its customers
 	SeveralHosts bool // the issuer accepts any iss, and verified tokens had iss URLs with different hosts
 	WithoutTLS   bool // the keys cross a private network without TLS
 

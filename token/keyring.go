@@ -90,8 +90,7 @@ type keyring struct {
 	skipReasons    []string // the reasons why keys were unusable, for the log; they contain no key material
 	hasShortSecret bool     // a secret is shorter than minSecretBytes
 	multiTenant    bool     // the provider signs the tokens of many tenants with one of these keys
-	withIssuer     []key    // the keys that name their issuer, as all of Entra's do, also those for personal accounts
-	shared         []key    // withIssuer of the files with multiTenant set, if the issuer accepts any iss
+	hasSharedKeys  bool     // like multiTenant, but for files, and only if the issuer accepts any iss
 	isCertMap      bool     // the source maps key ids to certificates, and is not a JWK set
 }
 
@@ -251,10 +250,5 @@ func (s *keyring) addJWK(raw json.RawMessage) {
 		s.addSkipReason("a secret that is a public key, with which anybody could sign")
 		return
 	}
-
-	before := len(s.keys)
 	s.add(key{kid: j.KID, alg: canonicalAlgorithm(j.Alg), key: k.Key()})
-	if j.Issuer != "" {
-		s.withIssuer = append(s.withIssuer, s.keys[before:]...)
-	}
 }

@@ -55,7 +55,6 @@ type issuer struct {
 
 	acceptsAnyIss  bool                   // tokens with any iss are accepted
 	keys           atomic.Pointer[[]key]  // the last good set, which is not empty; nil before the first one
-	sharedKeys     atomic.Pointer[[]key]  // see keyring.shared; nil before the first set, and never afterwards
 	slashOptional  bool                   // Name may differ from the tokens' iss by a trailing slash
 	discoveredName atomic.Pointer[string] // the issuer's name as its discovery document spells it; may be nil
 
@@ -68,6 +67,7 @@ type issuer struct {
 
 	lastReadErr    atomic.Pointer[string] // the error of the last read; nil or empty if there was none
 	hasShortSecret atomic.Bool            // a secret is shorter than minSecretBytes
+	hasSharedKeys  atomic.Bool            // see [KeyState.SharedKeys]
 	// firstIssHost is the host in the iss of the first verified token that named one. It is set only if acceptsAnyIss
 	// is true.
 	firstIssHost    atomic.Pointer[string]
@@ -230,7 +230,7 @@ func (i *issuer) updateKeys(ctx context.Context) error {
 	}
 
 	i.hasShortSecret.Store(set.hasShortSecret)
-	i.sharedKeys.Store(new(set.shared))
+	i.hasSharedKeys.Store(set.hasSharedKeys)
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.equal) {
 		i.setKeys(set.keys)
 		// Do not log the first load of local keys, because the startup message lists them already.
@@ -316,12 +316,9 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		set.keys = append(set.keys, one.keys...)
 		set.skipReasons = append(set.skipReasons, one.skipReasons...)
 		set.hasShortSecret = set.hasShortSecret || one.hasShortSecret
-
-		// From another source such keys are refused. Files must go on working for applications that check the issuer
-		// themselves, so the keys are only noted.
-		if one.multiTenant && i.acceptsAnyIss {
-			set.shared = append(set.shared, one.withIssuer...)
-		}
+		// From another source such keys are refused. In files they are only reported, because applications that check
+		// the tenant themselves rely on them.
+		set.hasSharedKeys = set.hasSharedKeys || one.multiTenant && i.acceptsAnyIss
 	}
 
 	i.fileInfos = infos
@@ -340,9 +337,8 @@ func (i *issuer) logWarnings(set *keyring) {
 			"anybody who has a token can try to guess it, and could then forge tokens",
 			"issuer", i.Name, "condition", health.ShortSecret.Name)
 	}
-	if set.shared != nil {
-		i.log.Warn("the provider uses these keys for all its customers, so tokens of every tenant are valid, " +
-			"and /gateway/require and --gateway-user-header reject them all: configure the issuer")
+	if set.hasSharedKeys && !i.hasSharedKeys.Load() {
+		health.SharedKeys.New().Log(i.log, hclog.Warn)
 	}
 }
 
@@ -620,6 +616,7 @@ func (v *Verifier) keyState(i *issuer) KeyState {
 		s.Err = *err
 	}
 	s.ShortSecret = i.hasShortSecret.Load()
+	s.SharedKeys = i.hasSharedKeys.Load()
 	s.SeveralHosts = i.sawSeveralHosts.Load()
 	return s
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/internal/shared/sharedkeys"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -21,15 +20,11 @@ type Text struct {
 	IgnoreOtherIssuers bool // a token of an issuer that is not configured counts as no token
 	Verified           bool // the caller has verified the token
 	Untrusted          bool // with Verified: the caller is not trusted, and could forge claims about any user
-	// Authenticates says that the application may take the answer as proof of who has sent the token. A token is then
-	// invalid if any customer of its provider could have got one like it: see [sharedkeys.Signed].
-	Authenticates bool
 }
 
 var (
 	errNoToken   = errors.New("the string contains no token")
 	errUntrusted = errors.New("an untrusted proxy vouches for a token")
-	errSharedKey = errors.New("the provider uses the key for all its customers, and no issuer is configured")
 )
 
 // verifyText verifies the token in a Text, after skipping an auth scheme such as "Bearer". That is the form of nearly
@@ -43,8 +38,6 @@ func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheSho
 
 	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
 	switch {
-	case err == nil && text.Authenticates && sharedkeys.Signed(c.verifier, raw):
-		return nil, errSharedKey
 	case err == nil:
 	case !text.IsBareToken && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
 		text.IgnoreOtherIssuers && errors.Is(err, token.ErrUnknownIssuer):

@@ -155,7 +155,6 @@ func (e *evaluation) checkValue(ctx context.Context, text string, header bool) s
 func (e *evaluation) checkToken(ctx context.Context, text service.Text, header bool) service.Status {
 	text.Verified = e.settings.Verified
 	text.Untrusted = e.request.untrusted
-	text.Authenticates = e.request.mode == modeRequire || e.settings.UserHeader != ""
 	// The header Revokd-After makes a check wait until the replica has certain writes. Wait only once per request.
 	q := service.CheckRequest{Text: text, After: e.request.awaitedWrites, NoWait: e.tokenCount > 0}
 	checkCtx := ctx

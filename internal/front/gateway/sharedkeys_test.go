@@ -2,7 +2,6 @@ package gateway_test
 
 import (
 	"bytes"
-	"encoding/base64"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,63 +13,52 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Keys in a file that a provider uses for all its customers authenticate nobody unless an issuer is configured. They
-// still serve a gateway that leaves authentication to others, and the keys of other files are not affected.
-func TestSharedKeysAuthenticateNobody(t *testing.T) {
+// Keys in a file that a provider uses for all its customers go on working, because the application may check the tenant
+// itself. Unless an issuer is configured, the log and the status warn of them, but not the public /readyz.
+func TestSharedKeysWorkAndAreReported(t *testing.T) {
 	const entra = `"issuer":"https://login.example/{tenantid}/v2.0",`
 	for name, c := range map[string]struct {
-		mark           string // a member of each key
-		named          bool   // the issuer is configured
-		settings       gateway.Settings
-		require, check string
+		mark     string // a member of each key
+		named    bool   // the issuer is configured
+		settings gateway.Settings
+		reported bool
 	}{
-		"shared keys":         {entra, false, gateway.Settings{}, "401 invalid", "200 active"},
-		"with a user header":  {entra, false, gateway.Settings{UserHeader: "X-User"}, "401 invalid", "401 invalid"},
-		"the proxy verifies":  {entra, false, gateway.Settings{Verified: true}, "200 active", "200 active"},
-		"with an issuer":      {entra, true, gateway.Settings{}, "200 active", "200 active"},
-		"keys without a mark": {"", false, gateway.Settings{}, "200 active", "200 active"},
+		"shared keys":         {mark: entra, reported: true},
+		"with a user header":  {mark: entra, settings: gateway.Settings{UserHeader: "X-User"}, reported: true},
+		"with an issuer":      {mark: entra, named: true},
+		"keys without a mark": {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			save := func(content []byte) string {
-				path := filepath.Join(t.TempDir(), "key")
-				if err := os.WriteFile(path, content, 0o600); err != nil {
-					t.Fatal(err)
-				}
-				return path
-			}
 			f := apitest.Start(t, apitest.SingleKey, func(s *apitest.Setup) {
-				s.Gateway, s.Tokens.Remember = &c.settings, 1<<20
+				s.Gateway = &c.settings
 				s.Issuer = func(i *token.Issuer) {
+					path := filepath.Join(t.TempDir(), "keys")
 					keys := bytes.ReplaceAll(i.KeysJSON, []byte(`"kty"`), []byte(c.mark+`"kty"`))
-					// The application's own key is in the same file.
-					own := base64.RawURLEncoding.EncodeToString([]byte(apitest.AppSecret))
-					keys = bytes.Replace(keys, []byte("[{"), []byte(`[{"kty":"oct","k":"`+own+`"},{`), 1)
-					i.KeysJSON, i.SecretFiles = nil, []string{save(keys)}
+					if err := os.WriteFile(path, keys, 0o600); err != nil {
+						t.Fatal(err)
+					}
+					i.KeysJSON, i.SecretFiles = nil, []string{path}
 					if !c.named {
 						i.Name = ""
 					}
 				}
 			})
 
-			// The path /gateway/check comes first, so that the token is in the cache afterwards.
 			header := "Bearer " + f.Mint(devissuer.Params{Sub: "ann"})
-			check := ask(t, f, gateway.CheckPath, "Authorization", header)
-			if got := ask(t, f, gateway.RequirePath, "Authorization", header); got != c.require || check != c.check {
-				t.Errorf("require, check = %q, %q; want %q, %q", got, check, c.require, c.check)
+			for _, path := range []string{gateway.CheckPath, gateway.RequirePath} {
+				if got := ask(t, f, path, "Authorization", header); !strings.HasPrefix(got, "200 active") {
+					t.Errorf("%s = %q, want 200 active", path, got)
+				}
 			}
 
-			warned := strings.Contains(f.Logs.String(), "for all its customers")
-			if want := c.mark != "" && !c.named; warned != want {
-				t.Errorf("the log has a warning: %t, want %t", warned, want)
+			status := f.Post("Status", "{}").Field("conditions")
+			for view, text := range map[string]string{"log": f.Logs.String(), "status": status} {
+				if got := strings.Contains(text, "key_scope"); got != c.reported {
+					t.Errorf("the %s has key_scope: %t, want %t", view, got, c.reported)
+				}
 			}
-
-			own, err := devissuer.MintWith([]byte(apitest.AppSecret), devissuer.Params{Sub: "bob"}, f.Clock.Now())
-			if err != nil {
-				t.Fatal(err)
-			}
-			got := ask(t, f, gateway.RequirePath, "Authorization", "Bearer "+own)
-			if !c.named && !strings.HasPrefix(got, "200 active") {
-				t.Errorf("require with a token of the other file = %q, want 200 active", got)
+			if _, page := f.Get("/readyz"); strings.Contains(page, "key_scope") {
+				t.Errorf("/readyz = %s, want no key_scope", page)
 			}
 		})
 	}

@@ -164,6 +164,14 @@ var (
 		Message: "the URL of an issuer's keys needs attention",
 		Remedy:  "check `--jwks-url`, `--issuer` or `--issuers`",
 	})
+	// SharedKeys has a vague name for the same reason.
+	SharedKeys = define(Kind{
+		Name: "key_scope", Severity: Ticket, Level: hclog.Off, Confidential: true,
+		Message: "a key file has keys that the provider uses for all its customers, so tokens of every tenant are " +
+			"valid",
+		Remedy: "use `--issuer` with the `iss` of your tenant, or `--issuers` with an entry that has this `issuer` " +
+			"and the file as `keys_file`",
+	})
 	SeveralHosts = define(Kind{
 		Name: "several_hosts", Severity: Info, Level: hclog.Off,
 		Message: "tokens name issuers at several hosts. If the hosts have separate users, a revocation of user 1 " +

@@ -124,7 +124,7 @@ type AgentConfig struct {
 	// Trace, FitMemory and Profiles affect the whole process. The revokd command therefore sets them (from package
 	// process), but a program that embeds a node does not. Each may be nil.
 	Trace     Tracing
-	FitMemory func(maxBytes int64, log hclog.Logger) int64 // returns the value to use for Node.Store.MaxBytes
+	FitMemory func(maxBytes int64, log hclog.Logger) (budget int64, fits bool) // budget becomes Node.Store.MaxBytes
 	Profiles  http.Handler
 	PprofAddr string // the loopback address at which Profiles is served; if empty, it is not served
 
@@ -240,6 +240,7 @@ type agent struct {
 	pprof         *pprofServer // may be nil
 	addressWatch  addressWatch
 
+	memoryUnfit  bool                     // --max-memory is too large for the container
 	journalLost  bool                     // the node started empty although it has run before
 	nameWarnings atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
 
@@ -386,10 +387,11 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	return c
 }
 
-// conditions adds health warnings to l: for a lost journal, --insecure, a missing --join, and certificates or
-// credentials that expire soon.
+// conditions adds health warnings to l: for a lost journal, too large a --max-memory, --insecure, a missing --join, and
+// certificates or credentials that expire soon.
 func (a *agent) conditions(l *health.List) {
 	l.AddIf(a.journalLost, health.JournalLost.New())
+	l.AddIf(a.memoryUnfit, health.MemoryLimit.New())
 	l.AddIf(a.cfg.Edge.Insecure, health.Insecure.New())
 	// A node with the cluster secret but no cluster is dangerous: clients trust it like a member, although it does not
 	// have the cluster's revocations.
@@ -407,7 +409,8 @@ func (a *agent) allowsRemote() bool {
 func (a *agent) assemble(ctx context.Context) (err error) {
 	// FitMemory must run before the verifier is built, because the size of the token cache depends on the heap limit.
 	if a.cfg.FitMemory != nil {
-		a.cfg.Node.Store.MaxBytes = a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
+		budget, fits := a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
+		a.cfg.Node.Store.MaxBytes, a.memoryUnfit = budget, !fits
 	}
 	if a.verifier, err = a.buildVerifier(); err != nil { // fail on bad issuers before anything is written
 		return err

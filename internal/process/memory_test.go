@@ -65,11 +65,18 @@ func TestRecordBudgetFitsCgroupLimit(t *testing.T) {
 		{limit: 8 * mib, want: 16 * mib, wantLog: "three quarters"}, // 16 MiB is the smallest possible budget
 		{limit: 64 << 30, want: 0},                                  // the default budget of 8 GiB fits into 64 GiB
 		{maxMemory: 100 * mib, limit: 512 * mib, want: 100 * mib},
+		{maxMemory: 1024 * mib, limit: 0, want: 1024 * mib},
+		{maxMemory: 1024 * mib, limit: 1280 * mib, want: 1024 * mib},
+		{maxMemory: 1024 * mib, limit: 1279 * mib, want: 1024 * mib, wantLog: "may kill"},
+		{maxMemory: 1024 * mib, limit: 256 * mib, want: 1024 * mib, wantLog: "may kill"},
 		{maxMemory: 512 * mib, limit: 512 * mib, want: 512 * mib, wantLog: "may kill"},
 	} {
 		logged := new(strings.Builder)
 		log := hclog.New(&hclog.LoggerOptions{Output: logged})
-		got := fitMemory(c.maxMemory, c.limit, log)
+		got, fits := fitMemory(c.maxMemory, c.limit, log)
+		if want := c.wantLog != "may kill"; fits != want {
+			t.Errorf("fitMemory(%d, %d) says that it fits: %t, want %t", c.maxMemory, c.limit, fits, want)
+		}
 		logMatches := strings.Contains(logged.String(), c.wantLog)
 		if c.wantLog == "" {
 			logMatches = logged.Len() == 0

@@ -398,6 +398,13 @@ var (
 
 // Conditions of a node that is close to a limit.
 var (
+	MemoryLimit = define(Kind{
+		Name: "memory_limit", Severity: Ticket,
+		Message: "--max-memory is above four fifths of the memory limit of the container or service, so the kernel " +
+			"may kill the node before it is full",
+		Remedy: "raise that limit, or remove `--max-memory`, so that the node fits its records to the limit. With " +
+			"the Helm chart, set `maxMemory: auto`",
+	})
 	NearlyFull = define(Kind{
 		Name: "nearly_full", Severity: Page, Alert: "RevokdFull",
 		Message: "records are above 95 %% of the limit",

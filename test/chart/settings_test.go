@@ -72,8 +72,8 @@ func TestChartCertificateNames(t *testing.T) {
 	}
 }
 
-// Records get 1GiB by default. In a pod that is too small for that, the node fits them to its limit. The user's own
-// value always holds, with a warning if it does not fit.
+// Records get maxMemory, by default 1GiB, whatever the limit is. The notes warn if it does not fit. Only "auto" leaves
+// the size to the node.
 func TestChartMaxMemory(t *testing.T) {
 	const own = `"extraEnv":[{"name":"REVOKD_MAX_MEMORY","value":"100MiB"}]`
 	limit := func(quantity string) string { return `"resources":{"limits":{"memory":` + quantity + `}}` }
@@ -90,12 +90,15 @@ func TestChartMaxMemory(t *testing.T) {
 		{limit(`"2G"`), "1GiB", false},
 		{limit(`"2e9"`), "1GiB", false},
 		{limit(`2147483648`), "1GiB", false},
-		{limit(`"1279Mi"`), "", false},
-		{limit(`"256Mi"`), "", false},
-		{limit(`"0.5Gi"`), "", false},
-		{limit(`"1300M"`), "", false},
-		{limit(`"1288490188800m"`), "", false}, // how Kubernetes writes 1.2Gi
-		{limit(`268435456`), "", false},
+		{limit(`"1279Mi"`), "1GiB", true},
+		{limit(`"256Mi"`), "1GiB", true},
+		{limit(`"0.5Gi"`), "1GiB", true},
+		{limit(`"1300M"`), "1GiB", true},
+		{limit(`"1288490188800m"`), "1GiB", true}, // how Kubernetes writes 1.2Gi
+		{limit(`268435456`), "1GiB", true},
+		{`"maxMemory":"auto"`, "", false},
+		{limit(`"256Mi"`) + `,"maxMemory":"auto"`, "", false},
+		{limit(`"256Mi"`) + `,"maxMemory":"auto",` + own, "100MiB", false},
 		{limit(`"256Mi"`) + `,"maxMemory":"128MiB"`, "128MiB", false},
 		{limit(`"256Mi"`) + `,"maxMemory":"1GiB"`, "1GiB", true}, // as after --reuse-values
 		{limit(`"256Mi"`) + `,"maxMemory":"1GiB",` + own, "100MiB", false},

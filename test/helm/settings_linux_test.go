@@ -27,7 +27,7 @@ func TestHelmSettings(t *testing.T) {
 
 const testNodes = "helm -n revokd test revokd"
 
-// takeOverSmallPods shows that running nodes keep their memory for records until their limit changes.
+// takeOverSmallPods shows that running nodes keep their memory for records until maxMemory is auto.
 func (h helmStory) takeOverSmallPods() {
 	harness.WritePublic(h.T, h.Dir+"/jwt.key", harness.ShopSecret)
 	harness.WritePublic(h.T, h.Dir+"/revokd.yaml", `image: {repository: registry.example/revokd, tag: "1"}
@@ -51,7 +51,7 @@ extraEnv: [{name: REVOKD_TLS_HOST, value: revokd.shop.example}]
 	}
 	h.ExpectRevoked(3)
 
-	h.Edit("revokd.yaml", "0.5Gi", "256Mi")
+	h.Edit("revokd.yaml", "0.5Gi}}", "256Mi}}\nmaxMemory: auto")
 	h.Edit("revokd.yaml", `"1"}`, `"2"}`)
 	h.Sh(h.Block("Upgrade", 0))
 	h.Prints(maxMemory, "^$")

@@ -31,8 +31,8 @@ jwt:
 replicas: 3
 
 # The memory for revocations, in MiB or GiB. Raise resources with it: docs/operations/sizing.md says by how much.
-# Default: 1GiB. With a memory limit below 1280Mi, three quarters of that limit.
-maxMemory: ""
+# With auto, a node takes three quarters of its memory limit, at most 8GiB. Use that with a limit below 1280Mi.
+maxMemory: 1GiB
 resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 2Gi}

@@ -25,8 +25,8 @@
 {{- with .Values.jwt.tokenLifetime }}
 - {name: REVOKD_TOKEN_LIFETIME, value: {{ quote . }}}
 {{- end }}
-{{- with include "revokd.maxMemory" . }}
-- {name: REVOKD_MAX_MEMORY, value: {{ quote . }}}
+{{- if ne .Values.maxMemory "auto" }}
+- {name: REVOKD_MAX_MEMORY, value: {{ quote .Values.maxMemory }}}
 {{- end }}
 - {name: REVOKD_SHUTDOWN_DELAY, value: 5s}
 - {name: REVOKD_LOG_FORMAT, value: json}

@@ -21,6 +21,7 @@ class State:
     stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
+    held: Exception | None = None  # the rejection of a spent token, which is raised if the view makes a new token
     new_users: set[Any] = field(default_factory=set)  # primary keys
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti

@@ -1,14 +1,16 @@
 """Logout views. libraries/logouts has the table of tokens and routes."""
 
 import contextlib
+import time
 from datetime import timedelta
 from unittest import mock
 
+import time_machine
 from django.test import RequestFactory
 from rest_framework.decorators import api_view, authentication_classes
 from rest_framework.response import Response
-from rest_framework_simplejwt import state, tokens
-from rest_framework_simplejwt.exceptions import TokenError
+from rest_framework_simplejwt import serializers, state, tokens, views
+from rest_framework_simplejwt.exceptions import InvalidToken, TokenError
 from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
 from suite import Browser, WithUser, active
 
@@ -99,3 +101,115 @@ class Spent(WithUser):
         for view, status in (reads, 200), (renews, 200), (logs_out, 401), (logs_out, 401):
             self.assertRaisesRegex(TokenError, "blacklisted", post, view, spent)
             self.assertEqual(browser.me(), status, view.__name__)
+
+
+class Tidy(serializers.TokenRefreshSerializer):
+    def validate(self, attrs):
+        try:
+            token = tokens.RefreshToken(attrs["refresh"])
+        except TokenError as error:
+            raise InvalidToken from error
+        if "closed" in token:
+            token.blacklist()
+        return super().validate(attrs)
+
+
+class TidyView(views.TokenRefreshView):
+    def post(self, request):
+        token = tokens.RefreshToken(request.data["refresh"])
+        if "closed" in token:
+            token.blacklist()
+        return super().post(request)
+
+
+class WithoutRotation(serializers.TokenRefreshSerializer):
+    def validate(self, attrs):
+        token = tokens.RefreshToken(attrs["refresh"])
+        if "closed" in token:
+            token.blacklist()
+        return {"access": str(token.access_token)}
+
+
+class Logout(serializers.TokenRefreshSerializer):
+    """It inherits only for the field."""
+
+    def validate(self, attrs):
+        token = tokens.RefreshToken(attrs["refresh"])
+        token.check_blacklist()
+        token.blacklist()
+        return {}
+
+
+class LogoutInSave(Tidy):
+    def save(self):
+        tokens.RefreshToken(self.validated_data["refresh"]).blacklist()
+
+
+class LogoutView(views.TokenRefreshView):
+    def post(self, request):
+        tokens.RefreshToken(request.data["refresh"]).blacklist()
+        return Response()
+
+
+@api_view(["POST"])
+def own_renewal(request):
+    serializer = Tidy(data=request.data)
+    serializer.is_valid(raise_exception=True)
+    return Response(serializer.validated_data)
+
+
+@api_view(["POST"])
+def own_logout(request):
+    serializer = Tidy(data=request.data)
+    serializer.is_valid(raise_exception=True)
+    tokens.RefreshToken(serializer.validated_data["refresh"]).blacklist()
+    return Response()
+
+
+def with_serializer(kind):
+    return views.TokenRefreshView.as_view(serializer_class=kind)
+
+
+class SecondTab(WithUser):
+    """Code in SimpleJWT's classes for renewals parses a spent token, and has a call of blacklist()."""
+
+    def renewed(self):
+        browser = Browser(self.user)
+        spent = browser.cookies["refresh"].value
+        self.assertEqual(browser.renew(), 200)
+        return browser, spent
+
+    def send(self, view, refresh):
+        request = RequestFactory().post("/", {"refresh": refresh}, "application/json")
+        return simplejwt.Middleware(view)(request).status_code
+
+    def test_a_renewal_is_refused_and_ends_no_session(self):
+        renewals = with_serializer(Tidy), TidyView.as_view(), own_renewal, with_serializer(WithoutRotation)
+        for number, view in enumerate(renewals):
+            with self.subTest(number):
+                browser, spent = self.renewed()
+                self.assertEqual([self.send(view, spent), browser.me(), browser.renew()], [401, 200, 200])
+
+    def test_a_logout_ends_the_session(self):
+        logouts = with_serializer(Logout), LogoutView.as_view(), with_serializer(LogoutInSave), own_logout
+        for number, view in enumerate(logouts):
+            with self.subTest(number):
+                browser, spent = self.renewed()
+                self.send(view, spent)
+                self.assertEqual([browser.me(), browser.renew()], [401, 401])
+
+    def test_a_logout_needs_no_majority(self):
+        browser, spent = self.renewed()
+        with mock.patch.object(simplejwt.client(), "allow_now", side_effect=Unavailable):
+            self.send(with_serializer(Logout), spent)
+        self.assertEqual(browser.me(), 401)
+
+    def test_a_reuse_ends_the_session_once_the_successor_is_spent(self):
+        browser, spent = self.renewed()
+        self.assertEqual([browser.renew(), self.send(with_serializer(Tidy), spent), browser.me()], [200, 401, 401])
+
+    def test_a_reuse_ends_the_session_after_the_grace_period(self):
+        with FakeNode(), time_machine.travel(time.time()) as clock:
+            browser, spent = self.renewed()
+            clock.shift(60)
+            self.assertEqual([self.send(with_serializer(Tidy), spent), browser.me()], [401, 401])

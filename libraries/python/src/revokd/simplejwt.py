@@ -29,10 +29,10 @@ from rest_framework_simplejwt.exceptions import TokenError
 from . import _blocks
 from ._client import Revokd, Token
 from ._renewal import Next
-from ._results import Denied, Receipt, Refused, RevokdError, log
+from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
-from .django import _request, _rotations, _stated
+from .django import _outages, _request, _rotations, _stated
 
 __all__ = [
     "AccessToken",
@@ -60,7 +60,7 @@ _OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change")
 @functools.cache
 def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
-    made = Revokd(**{name: value for name, value in _settings().items() if name not in _OWN_SETTINGS})
+    made = _Client(**{name: value for name, value in _settings().items() if name not in _OWN_SETTINGS})
     made._user_claim = lambda: _token_setting("USER_ID_CLAIM")
     if apps.apps_ready and not apps.is_installed("revokd.django"):
         log.warning('dj-rest-auth and the classes of SimpleJWT bypass revokd: add "revokd.django" to INSTALLED_APPS')
@@ -178,9 +178,17 @@ def _api_errors(denied: type[Exception] = TokenError) -> Iterator[None]:
     except Denied as error:
         raise denied(error.public) from error
     except RevokdError as error:
-        refusal = APIException(error.public, "revokd")
-        refusal.status_code = error.status
-        raise refusal from error
+        _outages.note(error)
+        raise _outages.api_error(error) from error
+
+
+class _Client(Revokd):
+    def allow(self, token: Token, *, after: str | None = None) -> None:
+        try:
+            super().allow(token, after=after)
+        except Unknown as error:  # An authentication class with its own parser calls this method itself.
+            _outages.note(error)
+            raise
 
 
 class _Backend:
@@ -391,11 +399,12 @@ class TokenVerifySerializer(serializers.TokenVerifySerializer):
 
 
 class Middleware:
-    """Passes the header Revokd-After to the checks, and answers for the errors of writes."""
+    """Passes the header Revokd-After to the checks, and answers for outages and the errors of writes."""
 
     sync_capable = async_capable = True
 
     def __init__(self, get_response: Callable[[HttpRequest], Any]) -> None:
+        _outages.install()
         self._next = get_response
         self._async = iscoroutinefunction(get_response)
         if self._async:

@@ -36,7 +36,7 @@ def test_with_a_real_node_and_token_blacklist(node):
 
 @pytest.mark.parametrize("flags", [[], ["--parallel", "2"]], ids=["serial", "parallel"])
 def test_without_a_node(flags):
-    run_suite("passwords", *flags)
+    run_suite("passwords", "outages", *flags)
 
 
 def test_the_app_changes_only_the_answers_to_revoked_tokens(node):

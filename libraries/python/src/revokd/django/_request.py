@@ -11,6 +11,8 @@ from typing import Any
 import jwt
 from rest_framework_simplejwt.settings import api_settings
 
+from .._results import Unknown
+
 _MAX_SENT = 100  # tokens of a request that are read
 
 
@@ -22,6 +24,8 @@ class State:
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
     held: Exception | None = None  # the rejection of a spent token, which is raised if the view makes a new token
+    outage: Unknown | None = None  # why a token could not be checked. The application may have caught it.
+    refusal: Exception | None = None  # the error of an authentication or permission class
     new_users: set[Any] = field(default_factory=set)  # primary keys
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti

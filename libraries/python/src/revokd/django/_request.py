@@ -23,7 +23,6 @@ class State:
     stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
-    held: Exception | None = None  # the rejection of a spent token, which is raised if the view makes a new token
     outage: Unknown | None = None  # why a token could not be checked. The application may have caught it.
     refusal: Exception | None = None  # the error of an authentication or permission class
     new_users: set[Any] = field(default_factory=set)  # primary keys

@@ -65,11 +65,10 @@ def _check_blacklist(original: _Method, token: Any) -> None:
     verifying = _request.deferred.get() is (token.token or token)
     try:
         original(token)
-    except TokenError as error:
+    except TokenError:
         if verifying and not isinstance(token, simplejwt.RenewedToken | simplejwt._LogoutToken):
-            _spent.rejected(token, error)
-        if not hasattr(token, "_revokd_held"):
-            raise
+            _spent.rejected(token)
+        raise
     if verifying:
         return
 
@@ -107,8 +106,6 @@ def _blacklist(original: _Method, token: Any) -> Any:
 
 def _set_jti(original: _Method, token: Any) -> None:
     """SimpleJWT calls it for each new token too."""
-    if held := _request.current().held:
-        raise held
     if hasattr(token, "_revokd_ended") or token.get("sid") in _request.current().ended:
         raise simplejwt._rotation_error()
     _request.current().spent.add(simplejwt._jti(token))

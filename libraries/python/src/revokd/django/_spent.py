@@ -11,49 +11,36 @@ import traceback
 from typing import Any
 
 from rest_framework.serializers import BaseSerializer
-from rest_framework_simplejwt.exceptions import InvalidToken, TokenError
+from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.serializers import TokenRefreshSerializer
 
 from .. import simplejwt
-from .._results import log
+from .._results import RevokdError, log
 from . import _request, _rotations
 
 
-class _Spent(InvalidToken, TokenError):
-    """Is 401 also outside the try in which the view has parsed the token."""
-
-
-def rejected(token: Any, error: TokenError) -> None:
-    """Ends the session of a blacklisted token if the client has sent it to code that was to blacklist it.
-
-    Projects derive logouts from SimpleJWT's classes for renewals too. So there the token of a second tab is held, and
-    the code shows what it is: a logout blacklists the token, and a renewal fails when it makes a new one.
-    """
+def rejected(token: Any) -> None:
+    """Ends the session of a blacklisted token if the client has sent it to code that was to blacklist it."""
     request, jti = _request.current(), simplejwt._jti(token)
     if request.stated or jti in request.spent or jti not in request.sent:
         return
 
-    calls, outside_renewal = _calls_of_view()
-    if "blacklist" not in calls or "set_jti" in calls:  # Both together are a renewal.
-        if _rotations.in_grace(token, simplejwt._grace()):
-            _warn()
-    elif "blacklist" not in outside_renewal and _rotations.in_grace(token, simplejwt._grace()):
-        request.held = _Spent(*error.args)
-        vars(token).update(_revokd_held=True, _renewal=False)  # A logout also works at a node that has no majority.
-    else:
-        with contextlib.suppress(TokenError):  # The view gets SimpleJWT's own error.
-            simplejwt._end_unless_revoked(token)
+    in_grace = _rotations.in_grace(token, simplejwt._grace())
+    calls = _calls_of_view(skip_renewal=False)
+    if "blacklist" in calls and "set_jti" not in calls:  # Both together are a renewal.
+        if not in_grace or "blacklist" in _calls_of_view(skip_renewal=True):
+            with contextlib.suppress(TokenError):  # The view gets SimpleJWT's own error.
+                simplejwt._end_unless_revoked(token)
+            return
+        with contextlib.suppress(RevokdError):
+            simplejwt._rotate(token)  # The node tells a second tab from a reuse, which ends the session.
+    if in_grace:
+        _warn()
 
 
-def _calls_of_view() -> tuple[set[str], set[str]]:
-    """Returns the names that the running functions of the view use, and the method save of its serializer.
-
-    The second set lacks those that only a refresh serializer or view uses, with what it has called.
-    """
-    from rest_framework_simplejwt.views import TokenRefreshView  # late, because it loads the project's classes
-
+def _calls_of_view(*, skip_renewal: bool) -> set[str]:
+    """Returns the names that the running functions of the view use, and the method save of its serializer."""
     names: set[str] = set()
-    inside: set[str] = set()
     saving: set[str] = set()
     for frame, _ in traceback.walk_stack(inspect.currentframe()):
         module = frame.f_globals.get("__name__", "")
@@ -62,11 +49,27 @@ def _calls_of_view() -> tuple[set[str], set[str]]:
         if module != "rest_framework_simplejwt.tokens":  # The constructor also makes new tokens.
             names.update(frame.f_code.co_names)
         owner: Any = frame.f_locals.get("self")
-        if issubclass(type(owner), TokenRefreshSerializer | TokenRefreshView):  # isinstance would load a lazy user.
-            inside, names = inside | names, set()
         if module == BaseSerializer.__module__ and isinstance(owner, BaseSerializer):
             saving.update(inspect.unwrap(owner.save).__code__.co_names)
-    return inside | names | saving, names | saving
+        if skip_renewal and _renews(owner):
+            names.clear()
+    return names | saving
+
+
+def _renews(owner: Any) -> bool:
+    """Its class does not show that a view or serializer goes on to SimpleJWT's renewal: logouts derive from it too."""
+    from rest_framework_simplejwt.views import TokenRefreshView  # late, because it loads the project's classes
+
+    kind = type(owner)  # isinstance would load a lazy user.
+    if _passes_on(kind, "post", TokenRefreshView):
+        kind = owner.get_serializer_class()
+    return _passes_on(kind, "validate", TokenRefreshSerializer)
+
+
+def _passes_on(kind: type, method: str, base: type) -> bool:
+    """Reports whether each override of a method of base calls the inherited one."""
+    overrides = (vars(c)[method] for c in kind.__mro__ if method in vars(c) and c not in base.__mro__)
+    return issubclass(kind, base) and all(method in inspect.unwrap(f).__code__.co_names for f in overrides)
 
 
 @functools.cache

@@ -116,18 +116,21 @@ class Tidy(serializers.TokenRefreshSerializer):
 
 class TidyView(views.TokenRefreshView):
     def post(self, request):
-        token = tokens.RefreshToken(request.data["refresh"])
+        try:
+            token = tokens.RefreshToken(request.data["refresh"])
+        except TokenError as error:
+            raise InvalidToken from error
         if "closed" in token:
             token.blacklist()
         return super().post(request)
 
 
-class WithoutRotation(serializers.TokenRefreshSerializer):
-    def validate(self, attrs):
-        token = tokens.RefreshToken(attrs["refresh"])
+class TidyField(serializers.TokenRefreshSerializer):
+    def validate_refresh(self, value):
+        token = tokens.RefreshToken(value)
         if "closed" in token:
             token.blacklist()
-        return {"access": str(token.access_token)}
+        return value
 
 
 class Logout(serializers.TokenRefreshSerializer):
@@ -147,8 +150,16 @@ class LogoutInSave(Tidy):
 
 class LogoutView(views.TokenRefreshView):
     def post(self, request):
-        tokens.RefreshToken(request.data["refresh"]).blacklist()
+        with contextlib.suppress(TokenError):
+            tokens.RefreshToken(request.data["refresh"]).blacklist()
         return Response()
+
+
+class AroundLogout(views.TokenRefreshView):
+    serializer_class = Logout
+
+    def post(self, request):
+        return super().post(request)
 
 
 @api_view(["POST"])
@@ -184,7 +195,7 @@ class SecondTab(WithUser):
         return simplejwt.Middleware(view)(request).status_code
 
     def test_a_renewal_is_refused_and_ends_no_session(self):
-        renewals = with_serializer(Tidy), TidyView.as_view(), own_renewal, with_serializer(WithoutRotation)
+        renewals = with_serializer(Tidy), TidyView.as_view(), own_renewal, with_serializer(TidyField)
         for number, view in enumerate(renewals):
             with self.subTest(number):
                 browser, spent = self.renewed()
@@ -192,7 +203,7 @@ class SecondTab(WithUser):
 
     def test_a_logout_ends_the_session(self):
         logouts = with_serializer(Logout), LogoutView.as_view(), with_serializer(LogoutInSave), own_logout
-        for number, view in enumerate(logouts):
+        for number, view in enumerate([*logouts, AroundLogout.as_view()]):
             with self.subTest(number):
                 browser, spent = self.renewed()
                 self.send(view, spent)

@@ -19,7 +19,7 @@ import (
 const (
 	maxLookupEvents = 1000 // the most events that one search reads
 	// maxQuickSearches is how many first attempts run at once, so that a user with very many events blocks no other.
-	maxQuickSearches = 4
+	maxQuickSearches = 2
 	// slowSearchTimeout replaces callTimeout in the second and last attempt. It is long because the database finishes
 	// an abandoned query anyway, so that short attempts would pile up there.
 	slowSearchTimeout = 3 * time.Minute

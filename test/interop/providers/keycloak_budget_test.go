@@ -111,7 +111,8 @@ func checkBudget(r *keycloakRealm, database []string) {
 func (h *longHistory) withoutIndex() {
 	h.sql(`DROP INDEX idx_event_entity_user_id_type`)
 	h.sql(`INSERT INTO event_entity (id, realm_id, event_time, type, client_id, user_id, session_id, details_json)
-		SELECT gen_random_uuid(), realm_id, event_time - 86400000 - n * 7919 % 2000000 * 15000, type, client_id,
+		SELECT gen_random_uuid(), realm_id, event_time - 2 * 86400000 - n * 7919 % 2000000 * 15000,
+			CASE n % 10 WHEN 0 THEN 'LOGOUT' ELSE type END, client_id,
 			md5((n % 50000)::text), gen_random_uuid(), repeat('-', 250)
 		FROM generate_series(1, 2000000::bigint) n,
 			(SELECT * FROM event_entity WHERE type = 'LOGIN' ORDER BY event_time DESC LIMIT 1) latest`)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -92,9 +91,10 @@ func (c *Checker) IssuerSettings() []*token.Issuer { return c.verifier.Issuers()
 // RefetchKeys schedules a refetch of an issuer's key set, because its provider has reported a change.
 func (c *Checker) RefetchKeys(issuer string) { c.verifier.Refetch(issuer) }
 
-// FillingUp reports whether the node is running out of room for records.
-func (c *Checker) FillingUp() bool {
-	return len(c.node.Health().List().Of(health.FillingUp, health.NearlyFull)) > 0
+// Room returns how many more records the node can hold.
+func (c *Checker) Room() int {
+	table := c.node.Status().Table
+	return table.Limit - table.Items
 }
 
 // IsInForce reports whether the revocation of a successful write request is in force, whether it is new or not. It is

@@ -42,10 +42,10 @@ func newAdminAPI(i *token.Issuer) *adminAPI {
 	}
 }
 
-// withTimeout returns a copy of a for another goroutine, with another limit for each call.
-func (a *adminAPI) withTimeout(d time.Duration) *adminAPI {
+// withoutTimeout returns a copy of a for another goroutine. Only their contexts limit its calls.
+func (a *adminAPI) withoutTimeout() *adminAPI {
 	other, client := *a, *a.client
-	other.client, client.Timeout = &client, d
+	other.client, client.Timeout = &client, 0
 	return &other
 }
 

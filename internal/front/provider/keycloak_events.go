@@ -33,9 +33,9 @@ type realmEvent struct {
 	userCreatedAt        int64 // when the user was created, if that was recently
 
 	searchState
-	timeouts      int // how many of its searches have timed out
-	revokedEarly  int // how many of its targets were sent for revocation while it waited for a search
-	postponements int // how often the event was postponed with [errTooEarly]
+	slowSince     int64 // when a search of the event first timed out
+	revokedEarly  int   // how many of its targets were sent for revocation while it waited for a search
+	postponements int   // how often the event was postponed with [errTooEarly]
 }
 
 type eventDetails struct {

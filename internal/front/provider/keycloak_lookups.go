@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -13,12 +14,12 @@ import (
 // still has, the "saved logins".
 
 // lookupEventTypes are the types of user events that revoke nothing, and are read only to interpret another event.
-var lookupEventTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN"}
+var lookupEventTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN", "TOKEN_EXCHANGE"}
 
 // latestEvents returns the realm's latest user events of the given types.
 func (e *realmEvent) latestEvents(types ...string) (all []realmEvent, err error) {
 	for _, name := range types {
-		events, err := e.search("type=" + name)
+		events, err := e.search(searchRealm, "type="+name)
 		if err != nil {
 			return nil, err
 		}
@@ -44,8 +45,11 @@ func (r *realm) isSignUpStep(e *realmEvent, user string) bool {
 		s.EventsExpiration > 0 && r.now-e.userCreatedAt >= s.EventsExpiration*1000 {
 		return false // a login might be missing from the events
 	}
+	if e.revokedEarly > 0 {
+		return false // an earlier search has failed, or has found a login
+	}
 
-	all, err := e.search("user=" + url.QueryEscape(user))
+	all, err := e.search(searchUser, "user="+url.QueryEscape(user))
 	if errors.Is(err, errSearching) {
 		return true // for now, because a revocation cannot be taken back
 	}
@@ -69,10 +73,13 @@ func (e *realmEvent) sessionTargets(fits func(*eventDetails) bool) ([]target, er
 // if it is empty, the whole realm is searched. Each target names its client, because clients can share a session id.
 func (e *realmEvent) offlineSessions(query string) (list []target, err error) {
 	var logins []realmEvent
-	if query == "" {
+	switch {
+	case query == "":
 		logins, err = e.latestEvents("LOGIN", "CODE_TO_TOKEN")
-	} else {
-		logins, err = e.search(query)
+	case strings.HasPrefix(query, "user="):
+		logins, err = e.search(searchUser, query)
+	default:
+		logins, err = e.search(searchRealm, query)
 	}
 
 	for _, l := range logins {
@@ -88,7 +95,7 @@ func (e *realmEvent) offlineSessions(query string) (list []target, err error) {
 // serviceAccountTargets returns the tokens of a client's removed service account. The account's user id is taken from
 // its saved logins, because the event does not have it.
 func (e *realmEvent) serviceAccountTargets(client string) ([]target, error) {
-	logins, err := e.search("type=CLIENT_LOGIN&client=" + url.QueryEscape(client))
+	logins, err := e.search(searchRealm, "type=CLIENT_LOGIN&client="+url.QueryEscape(client))
 	for _, l := range logins {
 		if l.succeededBefore(e) && l.UserID != "" { // a login after the event belongs to a new service account
 			return []target{{until: e.Time, user: l.UserID}}, nil

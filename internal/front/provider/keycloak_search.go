@@ -8,8 +8,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/revokd/revokd/internal/refusal"
 )
 
 // Without an index by user, Keycloak's database can take minutes for one search of the saved events. So searches run in
@@ -18,31 +16,39 @@ import (
 // Limits of searches.
 const (
 	maxLookupEvents = 1000 // the most events that one search reads
-	// maxQuickSearches is how many first attempts run at once, so that a user with very many events blocks no other.
-	maxQuickSearches = 2
-	// slowSearchTimeout replaces callTimeout in the second and last attempt. It is long because the database finishes
-	// an abandoned query anyway, so that short attempts would pile up there.
-	slowSearchTimeout = 3 * time.Minute
+	// firstSearchTimeout is how long an event waits before it is applied without its search.
+	firstSearchTimeout = 2 * callTimeout
+	// retryTimeout is long because the database finishes an abandoned query anyway, so that short ones would pile up.
+	retryTimeout = 5 * time.Minute
+	// Once a search has failed for retryPeriod, the retries of its kind are given up, except for one in each such
+	// period. That one notices when the index has been created.
+	retryPeriod = 10 * time.Minute
+)
+
+// searchKind separates searches that may differ in speed, so that they do not wait for each other.
+type searchKind int
+
+const (
+	searchSessions searchKind = iota // a user's sessions, after the user's cutoff is written
+	searchUser                       // a user's events, before anything is revoked
+	searchRealm                      // events by type or client, which need no index by user
+	searchKinds
 )
 
 var (
-	// errSearching means that an event must wait for the search in [realmEvent.wantedQuery].
+	// errSearching means that an event must wait for the search in [searchState.wantedQuery].
 	errSearching = errors.New("the event waits for a search")
-	// errLookupFailed means that a query to Keycloak has failed. The event that needed it is retried in the next poll.
+	// errLookupFailed means that a query to Keycloak has failed. Its event is retried after the next poll.
 	errLookupFailed = errors.New("an event needs a lookup that Keycloak has not answered")
-	// errSearchTooSlow ends the retries of an event.
-	errSearchTooSlow = refusal.Bad("user", "missing", "",
-		"a search of Keycloak's saved events was too slow and was given up, so only the tokens that the event names "+
-			"are revoked")
 )
 
 // search is one query for user events, and the events that wait for it.
 type search struct {
 	query     string
+	kind      searchKind
 	waiting   []*realmEvent
 	lane      *lane
 	startedAt int64 // the time of the last poll before the search began
-	answered  int   // [searcher.answered] when the search began
 
 	// The goroutine of the search sets these.
 	found []realmEvent // newest first
@@ -53,36 +59,40 @@ type search struct {
 // searchState is what an event has asked for and got since it last left the pending queue.
 type searchState struct {
 	wantedQuery string
+	wantedKind  searchKind
 	results     map[string]*search // by query
-	timeoutErr  error              // if not nil, a search has timed out, and further ones fail at once with this error
 	searchedAt  int64              // [search.startedAt] of the last result
+	timedOut    bool               // a search has timed out, so further ones fail at once
 }
 
 // search returns the latest user events that fit a query, newest first. If the query has not run yet, it requests that,
 // and returns errSearching.
-func (e *realmEvent) search(query string) ([]realmEvent, error) {
+func (e *realmEvent) search(kind searchKind, query string) ([]realmEvent, error) {
 	switch s := e.results[query]; {
 	case s != nil && s.err == nil:
 		return s.found, nil
-	case s != nil || e.timeoutErr != nil:
-		return nil, cmp.Or(e.timeoutErr, errLookupFailed)
+	case s != nil || e.timedOut:
+		return nil, errLookupFailed
+	case e.wantedQuery == "":
+		e.wantedQuery, e.wantedKind = query, kind
 	}
-	e.wantedQuery = cmp.Or(e.wantedQuery, query)
 	return nil, errSearching
 }
 
-// lane is a queue of searches. Those of the newest events are first, because their tokens live longest.
+// lane is a queue of searches that run one at a time, because a slow database only gets slower with more. Those of the
+// newest events are first, since their tokens live longest.
 type lane struct {
-	queue   []*search
-	byQuery map[string]*search // the searches in queue
-	running int
+	queue     []*search
+	byQuery   map[string]*search // the searches in queue
+	busy      bool
+	restUntil int64 // no search begins before this time
 }
 
 // add queues the search that e wants. Events share a search that has not begun.
 func (l *lane) add(e *realmEvent) {
 	s := l.byQuery[e.wantedQuery]
 	if s == nil {
-		s = &search{query: e.wantedQuery, lane: l}
+		s = &search{query: e.wantedQuery, kind: e.wantedKind, lane: l}
 		at, _ := slices.BinarySearchFunc(l.queue, e.Time-1, func(other *search, at int64) int {
 			return cmp.Compare(at, other.waiting[0].Time)
 		})
@@ -92,6 +102,7 @@ func (l *lane) add(e *realmEvent) {
 	s.waiting = append(s.waiting, e)
 }
 
+// next removes the first search from the queue, and returns it.
 func (l *lane) next() *search {
 	s := l.queue[0]
 	l.queue[0] = nil // otherwise the queue's array would keep the result from being collected
@@ -100,58 +111,70 @@ func (l *lane) next() *search {
 	return s
 }
 
+// removeUpTo removes the searches that only events up to this time wait for, and returns those events.
+func (l *lane) removeUpTo(until int64) (events []*realmEvent) {
+	l.queue = slices.DeleteFunc(l.queue, func(s *search) bool {
+		if slices.ContainsFunc(s.waiting, func(e *realmEvent) bool { return e.Time > until }) {
+			return false
+		}
+		events = append(events, s.waiting...)
+		delete(l.byQuery, s.query)
+		return true
+	})
+	return events
+}
+
 // searcher runs the searches of a realm. Its methods belong to the realm's goroutine.
 type searcher struct {
-	quick, slow lane // for first and for second attempts
-	finished    chan *search
-	running     sync.WaitGroup
-	answered    int // counts the searches that have succeeded within callTimeout
-
-	// stalledAt is when a search last timed out while no other succeeded. A quick success resets it to 0.
-	stalledAt int64
-	gaveUpAt  int64 // the time of the newest event whose search was given up
+	first, retries [searchKinds]lane  // retries has the searches of events whose first one has timed out
+	slowAt         [searchKinds]int64 // when the last search ended, if it was slow
+	finished       chan *search
+	running        sync.WaitGroup
 }
 
 func newSearcher() *searcher {
-	return &searcher{
-		quick: lane{byQuery: map[string]*search{}}, slow: lane{byQuery: map[string]*search{}},
-		finished: make(chan *search, maxQuickSearches+1),
+	q := &searcher{finished: make(chan *search, 2*searchKinds)}
+	for kind := range searchKinds {
+		q.first[kind].byQuery, q.retries[kind].byQuery = map[string]*search{}, map[string]*search{}
 	}
+	return q
 }
 
 // add puts e aside until [searcher.finish] returns it.
 func (q *searcher) add(e *realmEvent) {
-	if e.timeouts == 0 {
-		q.quick.add(e)
+	if e.slowSince == 0 {
+		q.first[e.wantedKind].add(e)
 	} else {
-		q.slow.add(e)
+		q.retries[e.wantedKind].add(e)
 	}
 }
 
-// start begins as many queued searches as may run. Each sends itself to q.finished.
+// start begins the next search of each idle lane. It sends itself to q.finished when it ends.
 func (q *searcher) start(ctx context.Context, api *adminAPI, now int64) {
-	run := func(l *lane, limit int, timeout time.Duration) {
-		for ; l.running < limit && len(l.queue) > 0; l.running++ {
-			s, api := l.next(), api.withTimeout(timeout)
-			s.startedAt, s.answered = now, q.answered
-			q.running.Go(func() {
-				s.run(ctx, api)
-				q.finished <- s
-			})
+	run := func(l *lane, timeout time.Duration) {
+		if l.busy || len(l.queue) == 0 || now < l.restUntil {
+			return
 		}
+		s, api := l.next(), api.withoutTimeout()
+		l.busy, s.startedAt = true, now
+		q.running.Go(func() {
+			s.run(ctx, api, timeout)
+			q.finished <- s
+		})
 	}
 
-	limit := maxQuickSearches
-	if q.stalledAt != 0 { // spare the database
-		limit = 1
+	for kind := range searchKinds {
+		run(&q.first[kind], firstSearchTimeout)
+		run(&q.retries[kind], retryTimeout)
 	}
-	run(&q.quick, limit, callTimeout)
-	run(&q.slow, 1, slowSearchTimeout)
 }
 
-func (s *search) run(ctx context.Context, api *adminAPI) {
+func (s *search) run(ctx context.Context, api *adminAPI, timeout time.Duration) {
 	// A proxy may end a slow search with any status, so only the duration tells it from other failures.
 	overdue := time.After(callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
 	s.err = api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookupEvents, s.query), &s.found)
 	select {
 	case <-overdue:
@@ -160,14 +183,17 @@ func (s *search) run(ctx context.Context, api *adminAPI) {
 	}
 }
 
-// finish gives the result of s to its events, and returns those that can now be resolved again. outage says that polls
-// fail too, in which case a timeout says nothing about the search.
+// finish gives the result of s to its events, and returns the events that can now be resolved again. outage says that
+// polls fail too, in which case a timeout says nothing about the search.
 func (q *searcher) finish(s *search, now int64, outage bool) []*realmEvent {
-	s.lane.running--
-	if s.err == nil && !s.slow {
-		q.answered++
-		q.stalledAt = 0
+	s.lane.busy = false
+	retries := &q.retries[s.kind]
+	if s.slow && !outage {
+		q.slowAt[s.kind] = now
+	} else if s.err == nil {
+		q.slowAt[s.kind], retries.restUntil = 0, 0
 	}
+
 	if s.err == nil || !s.slow {
 		for _, e := range s.waiting {
 			if e.results == nil {
@@ -178,38 +204,38 @@ func (q *searcher) finish(s *search, now int64, outage bool) []*realmEvent {
 		return s.waiting
 	}
 
-	// If no other search has succeeded meanwhile, the queued ones would time out too, one after the other.
-	if s.lane == &q.quick && s.answered == q.answered {
-		for len(q.quick.queue) > 0 {
-			s.waiting = append(s.waiting, q.quick.next().waiting...)
+	if !outage {
+		for _, e := range s.waiting {
+			e.slowSince = cmp.Or(e.slowSince, now)
 		}
-		if !outage {
-			q.stalledAt = now
+		if now-s.waiting[0].slowSince >= retryPeriod.Milliseconds() {
+			retries.restUntil = now + retryPeriod.Milliseconds()
 		}
 	}
 
-	for _, e := range s.waiting {
-		e.timeoutErr = errLookupFailed
-		if !outage {
-			e.timeouts++
-		}
-		if e.timeouts > 1 {
-			e.timeoutErr = errSearchTooSlow
-			q.gaveUpAt = max(q.gaveUpAt, e.Time)
-		}
+	// The searches behind s would probably time out too, one after the other. So apply their events without them for
+	// now. They keep their first attempt.
+	failed := s.waiting
+	if s.lane != retries {
+		failed = append(failed, s.lane.removeUpTo(s.waiting[0].Time)...)
 	}
-	return s.waiting
+	for _, e := range failed {
+		e.timedOut = true
+	}
+	return failed
 }
 
-// forget drops the second attempts for events up to a time whose tokens are all invalid. Otherwise that queue would
-// grow without end while events come faster than their searches.
+// forget drops the searches of events up to this time, whose tokens have expired. Otherwise the queues would grow
+// without end while events come faster than their searches.
 func (q *searcher) forget(until int64) {
-	matters := func(e *realmEvent) bool { return e.Time > until }
-	q.slow.queue = slices.DeleteFunc(q.slow.queue, func(s *search) bool {
-		if slices.ContainsFunc(s.waiting, matters) {
-			return false
-		}
-		delete(q.slow.byQuery, s.query)
-		return true
-	})
+	for kind := range searchKinds {
+		q.first[kind].removeUpTo(until)
+		q.retries[kind].removeUpTo(until)
+	}
+}
+
+// isSlow reports whether the last search of some kind was slow and ended after since, or a retry is outstanding.
+func (q *searcher) isSlow(since int64) bool {
+	return slices.Max(q.slowAt[:]) > since ||
+		slices.ContainsFunc(q.retries[:], func(l lane) bool { return l.busy || len(l.queue) > 0 })
 }

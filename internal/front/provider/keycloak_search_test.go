@@ -2,9 +2,7 @@ package provider
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +13,6 @@ type liveWatcher struct {
 	*watcher
 	ctx       context.Context
 	revokedAt map[string]time.Time // when each target, as describeTargets formats it, was first revoked
-	failures  error
 }
 
 // inVirtualTime runs a test with a realm in which a search for a user's events takes as long as lookupTime says.
@@ -25,7 +22,7 @@ func inVirtualTime(t *testing.T, lookupTime func(user string) time.Duration, tes
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &liveWatcher{watcher: newWatcher(t, validSecret), ctx: ctx, revokedAt: map[string]time.Time{}}
 		w.now, w.lookupTime = time.Now().UnixMilli(), lookupTime
-		w.r.revokeEarly = func(list []target) { w.revoke(list, nil) }
+		w.r.revokeEarly = func(list []target) bool { return w.revoke(list, nil) }
 		test(t, w)
 		cancel()
 		w.r.searcher.running.Wait()
@@ -38,12 +35,7 @@ func (w *liveWatcher) revoke(list []target, err error) bool {
 			w.revokedAt[name] = time.Now()
 		}
 	}
-	if err == nil {
-		return true
-	}
-	w.failures = errors.Join(w.failures, err)
-	status, _ := statusAndMessage(err)
-	return status != http.StatusServiceUnavailable
+	return err == nil || !isTemporary(err)
 }
 
 func (w *liveWatcher) runFor(d time.Duration) {
@@ -79,39 +71,36 @@ func always(d time.Duration) func(string) time.Duration {
 	return func(string) time.Duration { return d }
 }
 
-// While searches hang, every event still revokes at once what it names. Each search is given up after two attempts.
+// While searches by user hang, every event still revokes at once what it names, and other searches go on. The hanging
+// ones are given up except for a rare one, which catches up when they work again.
 func TestHangingSearchesDelayNoEventAndAreGivenUp(t *testing.T) {
 	inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {
-		const users = 10
+		const users = 30
 		for n := range users {
 			name := fmt.Sprint("u", n)
 			w.deleteUser(name)
 			w.add(fmt.Sprintf(`{"time":%d,"type":"LOGOUT","sessionId":"other%d"}`, w.now, n))
-			w.wantAtOnce(t, "user:"+name+"; ", fmt.Sprintf("session:other%d; ", n))
+			for _, kind := range []string{`"CODE_TO_TOKEN"`, `"CODE_TO_TOKEN_ERROR","error":"invalid_code"`} {
+				w.add(fmt.Sprintf(`{"time":%d,"type":%s,"sessionId":"reused%d","clientId":"web"}`, w.now, kind, n))
+			}
+			w.wantAtOnce(t, "user:"+name+"; ", fmt.Sprintf("session:other%d; ", n),
+				fmt.Sprintf("session:reused%d client:web; ", n))
 		}
 
-		w.runFor(users*2*slowSearchTimeout + time.Minute)
-		lookups := w.lookups
-		w.runFor(time.Hour)
-		// An attempt is repeated once after a new login. The users that were still queued skip their first attempt.
-		if want := 2 * (maxQuickSearches + users); lookups != want || w.lookups != want {
-			t.Errorf("Keycloak got %d searches, and %d an hour later; want %d", lookups, w.lookups, want)
-		}
-		if !errors.Is(w.failures, errSearchTooSlow) || w.conditions() != "slow_search" {
-			t.Errorf("failures %v, conditions %q; want errSearchTooSlow and slow_search", w.failures, w.conditions())
+		w.runFor(30 * time.Minute)
+		before := w.lookups
+		w.runFor(retryPeriod + retryTimeout)
+		if w.lookups-before > 1 || w.mostOpenLookups > 2 || w.conditions() != "slow_search" {
+			t.Errorf("Keycloak got %d more searches, and ran %d at once, conditions %q; want 1, 2 and slow_search",
+				w.lookups-before, w.mostOpenLookups, w.conditions())
 		}
 
-		// The tokens that may have been missed are still valid, so a quick search does not end the report.
 		w.lookupTime = nil
-		w.deleteUser("later")
-		w.wantAtOnce(t, "session:later; ")
-		if w.conditions() != "slow_search" {
-			t.Errorf("conditions after a quick search = %q, want slow_search", w.conditions())
-		}
-		w.lifetime = time.Minute
-		w.runFor(pollInterval)
-		if w.conditions() != "" {
-			t.Errorf("conditions after the tokens have expired = %q, want none", w.conditions())
+		w.runFor(retryPeriod + retryTimeout)
+		for n := range users {
+			if w.revokedAt[fmt.Sprintf("session:u%d; ", n)].IsZero() || w.conditions() != "" {
+				t.Errorf("with the index, session %d is not revoked, or the conditions are %q", n, w.conditions())
+			}
 		}
 	})
 }
@@ -134,15 +123,52 @@ func TestSlowSearchSucceedsAndIsReported(t *testing.T) {
 	})
 }
 
-// The searches for one user with very many events do not hold up those for others, in either attempt.
+// The retries for one user with very many events hold up no other search, even one that was queued behind the first.
 func TestSlowUserDelaysNoOtherSearch(t *testing.T) {
 	onlyBot := func(user string) time.Duration { return map[string]time.Duration{"bot": time.Hour}[user] }
 	inVirtualTime(t, onlyBot, func(t *testing.T, w *liveWatcher) {
+		w.deleteUser("behind")
+		w.now++
 		w.deleteUser("bot")
+		w.runFor(firstSearchTimeout + 2*pollInterval)
+		if w.revokedAt["session:behind; "].IsZero() || w.conditions() != "slow_search" {
+			t.Errorf("revoked: %v, conditions %q; want the other session, and slow_search", w.revokedAt, w.conditions())
+		}
+
 		for n := range 30 {
 			w.deleteUser(fmt.Sprint("u", n))
 			w.wantAtOnce(t, fmt.Sprintf("session:u%d; ", n))
 		}
+	})
+}
+
+// The search that tells a sign-up from a password reset neither waits for those of sessions, nor fails with them.
+func TestSignUpDoesNotDependOnOtherSearches(t *testing.T) {
+	onlyBot := func(user string) time.Duration { return map[string]time.Duration{"bot": time.Hour}[user] }
+	inVirtualTime(t, onlyBot, func(t *testing.T, w *liveWatcher) {
+		w.deleteUser("bot")
+		w.addUserEvent(w.now-5000, "LOGIN s web")
+		for _, name := range []string{"new", "u"} {
+			w.addAdminEvent(w.now-9000, "CREATE USER users/"+name, "{}")
+			w.addAdminEvent(w.now-3000, "ACTION USER users/"+name+"/reset-password", "")
+		}
+		w.wantAtOnce(t, "user:u; ")
+		w.runFor(time.Minute)
+		if at := w.revokedAt["user:new; "]; !at.IsZero() {
+			t.Errorf("the new user is revoked at %v, want never", at)
+		}
+	})
+}
+
+// If the tokens that an event names cannot be revoked, that is retried after each poll, and not only after the search.
+func TestFailedWriteDoesNotWaitForSearch(t *testing.T) {
+	inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {
+		working := w.r.revokeEarly
+		w.r.revokeEarly = func([]target) bool { return false }
+		w.deleteUser("ann")
+		w.runFor(pollInterval)
+		w.r.revokeEarly = working
+		w.wantAtOnce(t, "user:ann; ")
 	})
 }
 
@@ -156,29 +182,25 @@ func TestNewSearchOvertakesBacklog(t *testing.T) {
 		w.runFor(pollInterval)
 		w.deleteUser("new")
 		w.runFor(2 * takes)
-		if w.revokedAt["session:new; "].IsZero() || w.mostOpenLookups != maxQuickSearches {
-			t.Errorf("the new user's session is revoked at %v, with %d searches at once; want a time and %d",
-				w.revokedAt["session:new; "], w.mostOpenLookups, maxQuickSearches)
+		if w.revokedAt["session:new; "].IsZero() || w.mostOpenLookups != 1 {
+			t.Errorf("the new user's session is revoked at %v, with %d searches at once; want a time and 1",
+				w.revokedAt["session:new; "], w.mostOpenLookups)
 		}
 	})
 }
 
-// Once searches time out, a steady flow of events makes only two of them run at once, and their queue stays bounded.
-func TestStalledDatabaseIsSpared(t *testing.T) {
+// The queues stay bounded while events come faster than their searches.
+func TestSearchesOfExpiredEventsAreDropped(t *testing.T) {
 	inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {
 		w.lifetime = time.Minute
 		for n := range 200 {
-			if n == 30 {
-				w.mostOpenLookups = 0
-			}
 			w.deleteUser(fmt.Sprint("u", n))
 			w.runFor(pollInterval)
 		}
 
 		q := w.r.searcher
-		if queued := len(q.quick.queue) + len(q.slow.queue); w.mostOpenLookups > 2 || queued > 31 {
-			t.Errorf("%d searches ran at once, and %d are queued; want 2, and those of the last minute",
-				w.mostOpenLookups, queued)
+		if queued := len(q.first[searchSessions].queue) + len(q.retries[searchSessions].queue); queued > 31 {
+			t.Errorf("%d searches are queued, want only those of the last minute", queued)
 		}
 	})
 }
@@ -217,9 +239,9 @@ func TestLateResultOfEarlySearchIsNotFinal(t *testing.T) {
 // If the search for a password reset times out, the user's tokens from the second of the reset are revoked without it.
 func TestResetCoversItsSecondIfSearchTimesOut(t *testing.T) {
 	inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {
-		w.r.revokeEarly = func([]target) {}
+		w.r.revokeEarly = func([]target) bool { return true }
 		w.addAdminEvent(w.now, resetPassword, "")
-		w.runFor(2*callTimeout + pollInterval)
+		w.runFor(firstSearchTimeout + pollInterval)
 		if w.revokedAt["user:u; "].IsZero() {
 			t.Errorf("revoked: %v, want the user", w.revokedAt)
 		}

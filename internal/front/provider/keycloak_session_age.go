@@ -22,8 +22,33 @@ type sessionAges struct {
 	limits    sessionLimits // zero if the service account may not read them
 	readAt    int64
 	changedAt int64 // the time of the last admin event that may have changed the limits
-	// assumedOpenAt is the time of the last event that revoked very old sessions, because the limits were unknown.
-	assumedOpenAt int64
+
+	// The records that events have spent on sessions older than max_session_lifetime: in all, and for each event.
+	oldRecords   int
+	oldRecordsOf map[*realmEvent]int
+}
+
+// recordsPerSession is how many records the cutoff for a session takes.
+const recordsPerSession = 2
+
+// spend counts the records for an event's old sessions, unless all of them together would exceed room.
+func (a *sessionAges) spend(e *realmEvent, records, room int) bool {
+	total := a.oldRecords - a.oldRecordsOf[e] + records
+	if total > room {
+		return false
+	}
+	a.oldRecords, a.oldRecordsOf[e] = total, records
+	return true
+}
+
+// forget stops counting the records of events up to this time, which have been evicted.
+func (a *sessionAges) forget(until int64) {
+	for e, records := range a.oldRecordsOf {
+		if e.Time <= until {
+			a.oldRecords -= records
+			delete(a.oldRecordsOf, e)
+		}
+	}
 }
 
 // withoutDeadSessions removes the sessions that need no revocation for e. An offline session is always kept, because
@@ -44,17 +69,13 @@ func (r *realm) withoutDeadSessions(ctx context.Context, e *realmEvent, sessions
 	}
 
 	// The issuer's setting is mostly a default, and the realm's sessions may last longer. So older ones are revoked
-	// too, unless that could take the room of logouts that are certain.
-	old := outlived(max(longest, r.maxSessionLifetime()))
-	switch {
-	case !slices.ContainsFunc(sessions, old):
-	case r.fillingUp():
-		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
-		sessions = slices.DeleteFunc(sessions, old)
-	case longest == 0:
-		r.ages.assumedOpenAt = max(r.ages.assumedOpenAt, e.Time)
+	// too, as long as they leave as much room as they take. A full node would refuse the logouts of everybody.
+	recent := slices.DeleteFunc(slices.Clone(sessions), outlived(max(longest, r.maxSessionLifetime())))
+	if old := len(sessions) - len(recent); old == 0 || r.ages.spend(e, old*recordsPerSession, r.room()) {
+		return sessions
 	}
-	return sessions
+	r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
+	return recent
 }
 
 // longestSession returns how many milliseconds an online session can last, or 0 if that is unknown. Without the
@@ -62,6 +83,8 @@ func (r *realm) withoutDeadSessions(ctx context.Context, e *realmEvent, sessions
 func (r *realm) longestSession(ctx context.Context) int64 {
 	a := &r.ages
 	if eventDelayPassed(a.readAt, r.now) {
+		ctx, cancel := context.WithTimeout(ctx, pollInterval) // other events wait meanwhile
+		defer cancel()
 		a.limits, a.readAt = sessionLimits{}, r.now
 		_ = r.api.call(ctx, "/admin"+r.api.realmPath, nil, &a.limits)
 	}

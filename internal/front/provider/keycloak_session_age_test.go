@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -17,23 +18,24 @@ func TestDeadSessionsAreNotRevoked(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, realm string
-		fillingUp   bool
+		room        int    // for more records; 0 means plenty
 		update      string // the representation of a recent update of the realm
 		wantDays    int
 		want        string // the conditions
 	}{
 		{name: "Keycloak's default", realm: limits(10*3600, 0), wantDays: 1},
 		{name: "long sessions", realm: limits(90*day, 0), wantDays: 90},
-		{name: "long sessions, little room", realm: limits(90*day, 0), fillingUp: true, wantDays: 90},
+		{name: "long sessions, little room", realm: limits(90*day, 0), room: 10, wantDays: 90},
 		{name: "remember me", realm: limits(10*3600, 200*day), wantDays: 200},
 		{name: "another setting has changed", realm: limits(10*3600, 0), update: `{"loginTheme":"a"}`, wantDays: 1},
 		{name: "the limits may have been longer", realm: limits(10*3600, 0), update: limits(10*3600, 0), wantDays: 365},
 		{name: "no role", realm: `{"realm":"shop"}`, wantDays: 365, want: "old_sessions"},
 		{name: "a proxy hides the realm", wantDays: 365, want: "old_sessions"},
-		{name: "no role, little room", realm: `{"realm":"shop"}`, fillingUp: true, wantDays: 30, want: "logins_unsaved"},
+		{name: "no role, enough room", realm: `{"realm":"shop"}`, room: 670, wantDays: 365, want: "old_sessions"},
+		{name: "no role, little room", realm: `{"realm":"shop"}`, room: 669, wantDays: 30, want: "logins_unsaved"},
 	} {
 		w := newWatcher(t, validSecret)
-		w.realmJSON, w.r.fillingUp = c.realm, func() bool { return c.fillingUp }
+		w.realmJSON, w.r.room = c.realm, func() int { return cmp.Or(c.room, 1e6) }
 		if c.update != "" {
 			w.addAdminEvent(w.now-1000, "UPDATE REALM ", c.update)
 		}
@@ -61,5 +63,29 @@ func TestDeadSessionsAreNotRevoked(t *testing.T) {
 				t.Errorf("%s: the session %s is not revoked", c.name, name)
 			}
 		}
+	}
+}
+
+// If the realm's limits are unknown, the old sessions of many users take at most half of the room. They count no longer
+// once their records are evicted.
+func TestOldSessionsLeaveRoom(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, validSecret)
+	for n := range int64(50) {
+		w.addUserEvent(w.now-(100+n)*86400_000, fmt.Sprintf("LOGIN day%d web Refresh", n))
+	}
+
+	for range 2 {
+		room := 1000
+		w.r.room = func() int { return room }
+		for range 20 {
+			w.addAdminEvent(w.now, "DELETE USER users/u", "")
+			list, _ := w.pollAfter(t, pollInterval)
+			room -= recordsPerSession * strings.Count(describeTargets(list), "session:")
+		}
+		if room != 500 {
+			t.Errorf("room for %d of 1000 records is left, want 500", room)
+		}
+		w.now += w.lifetime.Milliseconds()
 	}
 }

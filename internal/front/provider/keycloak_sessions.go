@@ -33,6 +33,9 @@ const (
 // exempt from the cutoff, and an exemption cannot be added afterwards.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
 
+// errNotWritten postpones an event's search until the tokens that it names directly could be revoked.
+var errNotWritten = errors.New("the first revocations of the event have failed")
+
 // resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
 // that it finds in Keycloak's login events. If only some are known, it returns those and an error. If a search must run
 // first, it revokes what is certain without it, and returns errSearching.
@@ -57,11 +60,13 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 	}
 
 	if len(named) > e.revokedEarly {
-		e.revokedEarly = len(named)
 		for i, t := range named {
 			named[i] = e.partKnownWithoutLookup(t)
 		}
-		r.revokeEarly(named)
+		if !r.revokeEarly(named) {
+			return nil, errNotWritten
+		}
+		e.revokedEarly = len(named)
 	}
 	return nil, errSearching
 }
@@ -82,7 +87,7 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
 	lastLogin := e.Time/1000*1000 + 1000 + loginSaveDelayMillis
 	inTime := cmp.Or(e.searchedAt, r.now) >= lastLogin
-	if e.allowsLogin() && !inTime && e.postponements < maxPostponements && !r.lastPollFailed && e.timeoutErr == nil {
+	if e.allowsLogin() && !inTime && e.postponements < maxPostponements && !r.lastPollFailed && !e.timedOut {
 		if e.postponements == 0 { // the earlier sessions can be revoked at once
 			sessions, _, err := r.userSessions(e, user.user, e.Time)
 			if errors.Is(err, errSearching) {
@@ -138,21 +143,20 @@ func (e *realmEvent) allowsLogin() bool {
 // its session, Keycloak removes the session, so the result also has the session's exchanged tokens.
 func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
 	sessions, _, err := r.userSessions(e, e.UserID, e.Time)
-	at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session })
-	if err == nil && (at < 0 || !r.settings.saves("TOKEN_EXCHANGE")) {
+	if at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session }); at >= 0 {
+		return append([]target{grant}, sessions[at].removeClient(e, grant.client)...), nil
+	}
+	if err == nil {
 		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
 	}
-	if at < 0 {
-		return []target{grant}, err
-	}
-	return append([]target{grant}, sessions[at].removeClient(e, grant.client)...), nil
+	return []target{grant}, err
 }
 
 // userSessions rebuilds a user's sessions from Keycloak's events, oldest first. It includes those begun by the time
 // until, each in the state that it had just before e. complete is false if sessions may be missing.
 func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions []*session, complete bool, err error) {
 	types := slices.DeleteFunc(slices.Clone(sessionEventTypes), r.settings.isUnsupported)
-	events, err := e.search(url.Values{"user": {user}, "type": types}.Encode())
+	events, err := e.search(searchSessions, url.Values{"user": {user}, "type": types}.Encode())
 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
@@ -164,6 +168,7 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 			byID[saved.SessionID] = &session{
 				id: saved.SessionID, beganAfterEvent: saved.Type == "LOGIN" && !saved.succeededBefore(e),
 				online: clientSet{}, offline: clientSet{}, exchangeClients: clientSet{},
+				exchangesUnsaved: !r.settings.saves("TOKEN_EXCHANGE"),
 			}
 			sessions = append(sessions, byID[saved.SessionID])
 		}
@@ -201,9 +206,10 @@ type session struct {
 	online, offline clientSet // the clients that keep the online and the offline session alive
 	// exchangeClients has the clients that got only an access token, by token exchange. They do not keep the session
 	// alive, and their tokens become invalid when it ends.
-	exchangeClients clientSet
-	beganAfterEvent bool // the session began after the event that is being resolved
-	ended           bool // an earlier event has invalidated all tokens of the session
+	exchangeClients  clientSet
+	exchangesUnsaved bool // the realm does not save token exchanges, so exchangeClients may lack some
+	beganAfterEvent  bool // the session began after the event that is being resolved
+	ended            bool // an earlier event has invalidated all tokens of the session
 
 	lastSeen                        int64 // the time of its last event
 	hadOnlineToken, hadOfflineToken bool  // the kinds of refresh tokens that its events name
@@ -233,10 +239,12 @@ func (s *session) replay(e *realmEvent) {
 }
 
 // removeClient removes from the session a client whose refresh token or consent e has revoked. If that was the last
-// client, Keycloak silently removes the session too. removeClient then returns the session's exchanged tokens. It never
-// returns the whole session, which may have further clients whose logins are not among the saved events.
+// client, Keycloak silently removes the session too. removeClient then returns the session's exchanged tokens. The
+// session may have further clients whose logins are not among the saved events, so it returns the whole session only if
+// there is no other way to reach those tokens.
 func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	kind := e.Details.RefreshTokenType
+	joined := s.online[client] || s.offline[client]
 	isConsent := kind == "" && e.Details.TokenID == ""
 
 	// Decide whether the event can remove the online session, the offline session, or both. Revoking a consent never
@@ -251,7 +259,10 @@ func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 		delete(s.offline, client)
 	}
 
-	if online && len(s.online) == 0 || offline && len(s.offline) == 0 {
+	switch removed := online && len(s.online) == 0 || offline && len(s.offline) == 0; {
+	case removed && s.exchangesUnsaved && joined && len(s.online)+len(s.offline) == 0:
+		return []target{s.target(e, "")}
+	case removed:
 		for _, name := range slices.Sorted(maps.Keys(s.exchangeClients)) {
 			list = append(list, s.target(e, name))
 		}

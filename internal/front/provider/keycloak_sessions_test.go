@@ -154,10 +154,11 @@ func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 	w.addUserEvent(at-2, "REVOKE_GRANT s web Refresh")
 
 	var revokedEarly []target
-	w.r.revokeEarly = func(list []target) {
+	w.r.revokeEarly = func(list []target) bool {
 		if w.lookups == 0 {
 			revokedEarly = append(revokedEarly, list...)
 		}
+		return true
 	}
 	// The password reset is at first applied only up to the previous second, because u may log in again in this one.
 	want := []target{
@@ -245,16 +246,18 @@ func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 	}
 }
 
-// The end of a session reaches an exchanged token only if the exchange is saved, so the node reports if it is not.
-func TestUnsavedTokenExchangesAreReported(t *testing.T) {
+// If the realm does not save token exchanges, only the whole session reaches their tokens. The node asks for that type.
+func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 	t.Parallel()
 	w := newWatcher(t, validSecret)
 	w.settings["enabledEventTypes"] = slices.DeleteFunc(w.settings["enabledEventTypes"].([]string),
 		func(name string) bool { return name == "TOKEN_EXCHANGE" })
 	w.addUserEvent(w.now, "LOGIN s web")
 	w.addUserEvent(w.now+1, "REVOKE_GRANT s web Refresh")
-	if _, err := w.pollAfter(t, pollInterval); err != nil || w.conditions() != "logins_unsaved" {
-		t.Errorf("poll = %v with the conditions %q, want logins_unsaved", err, w.conditions())
+	list, err := w.pollAfter(t, pollInterval)
+	if got := describeTargets(list); !strings.Contains(got, "session:s; ") || w.conditions() != "events_unsaved" {
+		t.Errorf("the poll revokes %q, %v, conditions %q; want the session, and events_unsaved",
+			got, err, w.conditions())
 	}
 }
 
@@ -311,7 +314,7 @@ func TestPostponedEventRevokesEarlierSessionsAtOnce(t *testing.T) {
 	w.addUserEvent(w.now+300, "LOGIN after web")
 
 	var revokedEarly []target
-	w.r.revokeEarly = func(list []target) { revokedEarly = append(revokedEarly, list...) }
+	w.r.revokeEarly = func(list []target) bool { revokedEarly = append(revokedEarly, list...); return true }
 	for range 2 {
 		_ = w.r.poll(t.Context(), w.now+400, w.lifetime)
 		w.apply(t, func([]target, error) bool { return true })

@@ -20,10 +20,9 @@ type realm struct {
 	api         *adminAPI
 	searcher    *searcher
 	refetchKeys func()
-	fillingUp   func() bool // reports whether the node is running out of room for records
-	// revokeEarly revokes some of an event's targets before its slow lookups. It may fail silently, because all targets
-	// are revoked again afterwards.
-	revokeEarly func([]target)
+	room        func() int // returns how many more records the node can hold
+	// revokeEarly revokes some of an event's targets before its search. It returns false if that should be retried.
+	revokeEarly func([]target) bool
 
 	settings        eventSettings
 	lastPollFailed  bool             // the last poll could not read everything
@@ -51,6 +50,7 @@ func newRealm(i *token.Issuer, s realmState) *realm {
 	}
 	return &realm{
 		realmState: s, issuer: i, api: newAdminAPI(i), searcher: newSearcher(), userCreatedAt: map[string]int64{},
+		ages: sessionAges{oldRecordsOf: map[*realmEvent]int{}},
 	}
 }
 
@@ -70,7 +70,8 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	r.lastPollFailed = true
 	r.hasPostponed = false
 	r.allInvalidUntil = max(r.allInvalidUntil, oldest)
-	r.searcher.forget(r.allInvalidUntil)
+	r.searcher.forget(oldest)
+	r.ages.forget(oldest)
 	if r.Gap.To < oldest {
 		r.Gap = gap{}
 	}
@@ -205,7 +206,8 @@ func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc
 
 	e.searchState = searchState{} // a retry needs fresh results
 	early := errors.Is(err, errTooEarly)
-	if early || ctx.Err() != nil || (len(list) > 0 || err != nil) && !revoke(list, err) {
+	retry := early || errors.Is(err, errNotWritten) || ctx.Err() != nil
+	if retry || (len(list) > 0 || err != nil) && !revoke(list, err) {
 		r.pending = append(r.pending, e)
 		r.hasPostponed = r.hasPostponed || early
 		return
@@ -253,7 +255,7 @@ func (r *realm) status() sourceStatus {
 		gap: r.Gap, unsavedTypes: r.settings.unsavedTypes(),
 		oldKeycloak:   r.settings.isUnsupported(sessionDeletedEvent) && !r.lastPollFailed,
 		loginsMissing: r.lastUnresolvedAt > r.allInvalidUntil,
-		slowSearch:    max(r.searcher.stalledAt, r.searcher.gaveUpAt) > r.allInvalidUntil,
-		oldSessions:   r.ages.assumedOpenAt > r.allInvalidUntil && r.ages.limits == sessionLimits{},
+		slowSearch:    r.searcher.isSlow(r.allInvalidUntil),
+		oldSessions:   r.ages.oldRecords > 0 && r.ages.limits == sessionLimits{},
 	}
 }

@@ -25,20 +25,22 @@ const validSecret = "right"
 
 // fakeRealm is an [http.RoundTripper] that imitates the admin API of a Keycloak realm.
 type fakeRealm struct {
-	admin, user                  []fakeEvent
-	settings                     map[string]any
-	clients                      string // the list of clients as JSON; if empty, a request for it gets 403
-	listStatus                   int    // if not 0, the status of a request for the list of clients
-	down                         bool
-	unsupportedType              string                          // a type of user events that this release does not have
-	realmJSON                    string                          // the realm's settings; if empty, a request for them gets 403
-	lookups                      int                             // counts the queries for a user's events
-	lookupTime                   func(user string) time.Duration // unless nil, how long a query for a user's events takes
-	openLookups, mostOpenLookups int                             // how many such queries are running, and were at most
-	logins                       int                             // counts the service account's logins; each one's token is its number
-	expiredLogins                int                             // the tokens up to this number are invalid
-	eventsServed                 int                             // counts the events that were returned
-	beforePage                   func()                          // called before each page of admin events
+	admin, user     []fakeEvent
+	settings        map[string]any
+	clients         string // the list of clients as JSON; if empty, a request for it gets 403
+	listStatus      int    // if not 0, the status of a request for the list of clients
+	down            bool
+	unsupportedType string // a type of user events that this release does not have
+	realmJSON       string // the realm's settings; if empty, a request for them gets 403
+	logins          int    // counts the service account's logins; each one's token is its number
+	expiredLogins   int    // the tokens up to this number are invalid
+	eventsServed    int    // counts the events that were returned
+	beforePage      func() // called before each page of admin events
+
+	// Of the queries for a user's events: how many were made, are running, and have run at once.
+	lookups, openLookups, mostOpenLookups int
+	// Unless it is nil, lookupTime returns how long such a query takes.
+	lookupTime func(user string) time.Duration
 
 	mu sync.Mutex // held by add and RoundTrip, which may run beside a search
 }
@@ -74,6 +76,9 @@ func (k *fakeRealm) addAdminEvent(at int64, what, representation string) {
 }
 
 func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
 	if user := r.URL.Query().Get("user"); user != "" {
 		if err := k.search(r.Context(), user); err != nil {
 			return nil, err
@@ -174,8 +179,7 @@ func newWatcher(t *testing.T, secret string) *watcher {
 	w := &watcher{now: noon.UnixMilli(), issuer: i}
 	w.fakeRealm = &fakeRealm{beforePage: func() {}, settings: map[string]any{
 		"adminEventsEnabled": true, "adminEventsDetailsEnabled": true, "eventsEnabled": true,
-		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupEventTypes,
-			[]string{"TOKEN_EXCHANGE"}),
+		"enabledEventTypes": slices.Concat(requiredEventTypes, defaultEventTypes, optionalEventTypes, lookupEventTypes),
 	}}
 	w.lifetime = 24 * time.Hour
 	w.start(realmState{})
@@ -186,8 +190,8 @@ func newWatcher(t *testing.T, secret string) *watcher {
 func (w *watcher) start(s realmState) {
 	w.r = newRealm(w.issuer, s)
 	w.r.api.client.Transport, w.r.refetchKeys = w.fakeRealm, func() {}
-	w.r.revokeEarly = func([]target) {}
-	w.r.fillingUp = func() bool { return false }
+	w.r.revokeEarly = func([]target) bool { return true }
+	w.r.room = func() int { return 1e6 }
 }
 
 // restart imitates a restart of the node: only the saved state survives.
@@ -216,7 +220,7 @@ func (w *watcher) apply(t *testing.T, revoke revokeFunc) (more bool) {
 	q := w.r.searcher
 	for {
 		q.start(t.Context(), w.r.api, w.now)
-		if q.quick.running+q.slow.running == 0 {
+		if !slices.ContainsFunc(slices.Concat(q.first[:], q.retries[:]), func(l lane) bool { return l.busy }) {
 			return more
 		}
 		for _, e := range q.finish(<-q.finished, w.now, w.r.lastPollFailed) {

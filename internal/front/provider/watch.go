@@ -75,8 +75,8 @@ func (f *Front) watchRealm(ctx context.Context, i *token.Issuer) {
 	var saved int64
 	r := newRealm(i, readState(file))
 	r.refetchKeys = func() { f.checker.RefetchKeys(i.Name) }
-	r.revokeEarly = func(list []target) { f.revokeEarly(ctx, i, list) }
-	r.fillingUp = f.checker.FillingUp
+	r.revokeEarly = func(list []target) bool { return f.revokeEarly(ctx, i, list) }
+	r.room = f.checker.Room
 	revoke := func(list []target, err error) bool { return f.applyEvent(ctx, i, list, err) }
 	defer r.searcher.running.Wait()
 	save := func() {
@@ -130,17 +130,29 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 		return err == nil
 	}
 	f.recordFailure(err)
-	status, _ := statusAndMessage(err)
-	return status != http.StatusServiceUnavailable
+	return !isTemporary(err)
 }
 
-// revokeEarly revokes those targets of an event that are already known while the rest still needs lookups. It ignores
-// errors and updates no statistics, because [Front.applyEvent] handles the whole event later.
-func (f *Front) revokeEarly(ctx context.Context, i *token.Issuer, list []target) {
-	if l, err := f.logoutForTargets(i, list); err == nil && len(l.Requests) > 0 {
-		results, _ := f.write(ctx, eventCall(i), l, http.Header{})
+// revokeEarly revokes those targets of an event that are already known while the rest still needs lookups. It counts
+// only a temporary failure, for which it returns false, because [Front.applyEvent] handles the whole event later.
+func (f *Front) revokeEarly(ctx context.Context, i *token.Issuer, list []target) bool {
+	l, err := f.logoutForTargets(i, list)
+	if err == nil && len(l.Requests) > 0 {
+		var results []service.Result
+		results, err = f.write(ctx, eventCall(i), l, http.Header{})
 		f.logIfNewRevocation(l, results)
 	}
+
+	if err == nil || ctx.Err() != nil || !isTemporary(err) {
+		return true
+	}
+	f.recordFailure(err)
+	return false
+}
+
+func isTemporary(err error) bool {
+	status, _ := statusAndMessage(err)
+	return status == http.StatusServiceUnavailable
 }
 
 func (f *Front) logoutForTargets(i *token.Issuer, list []target) (service.ProviderLogout, error) {

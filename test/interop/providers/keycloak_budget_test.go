@@ -83,7 +83,7 @@ func checkBudget(r *keycloakRealm, database []string) {
 		for _, s := range scenes {
 			for name, t := range s.tokens {
 				active := r.active(t)
-				r.until(b.name+": the verdicts on the token "+name+" agree", func() bool { return r.accepts(t) == active })
+				r.until(b.name+": the verdicts agree on "+name, func() bool { return r.accepts(t) == active })
 			}
 		}
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// Postgres starts a PostgreSQL that listens on a socket of its own, and also on address unless that is empty. It returns
-// the variables for its clients.
+// Postgres starts a PostgreSQL that listens on a socket of its own, and also on address unless that is empty. It
+// returns the variables for its clients.
 func Postgres(t *testing.T, address string) (env []string) {
 	t.Helper()
 	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")

@@ -94,9 +94,10 @@ class ReactiveWays {
     }
 
     private static SecurityWebFilterChain chain(String way, ServerHttpSecurity http, Revokd revokd) {
-        http.securityMatcher(ServerWebExchangeMatchers.pathMatchers("/" + way + "/*"))
+        http.securityMatcher(ServerWebExchangeMatchers.pathMatchers("/" + way + "/**"))
                 .csrf(csrf -> csrf.disable())
-                .authorizeExchange(all -> all.pathMatchers("/*/open").permitAll().anyExchange().authenticated())
+                .authorizeExchange(all -> all.pathMatchers("/*/open", "/*/*/open").permitAll()
+                        .anyExchange().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
         if (way.equals("stated")) {
             http.logout(logout -> logout.logoutHandler(new RevokdServerLogoutHandler(revokd).refreshCookie("refresh")));

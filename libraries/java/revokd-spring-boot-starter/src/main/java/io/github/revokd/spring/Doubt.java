@@ -9,6 +9,8 @@ enum Doubt {
             + " If it is a JWT, call RevokdFilter.accepts or RevokdWebFilter.accepts where you verify it"),
     SESSION("the login of a JWT is also kept in an HTTP session, which no revocation ends:"
             + " set SessionCreationPolicy.STATELESS"),
+    HIDDEN("%s takes two tokens, but a revoked one is hidden from it. That ends only if each of its successful"
+            + " calls gives the other token to rotate, allowNow or logout"),
     EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
             + " name, and let its Path include the logout's"),
     LOGOUT("a logout has not revoked every JWT of its request. Name the user's cookies or headers in a"

@@ -28,7 +28,11 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
                         request.refuseLogoutInOutage();
                         return login.rejection != null ? Mono.error(login.rejection)
                                 : chain.filter(HidingWebRequest.hide(exchange, request.hidden));
-                    }));
+                    })).then(Mono.fromRunnable(() -> {
+                        if (!exchange.getResponse().isCommitted()) { // Without a body, that follows all filters.
+                            request.beforeResponse.run();
+                        }
+                    })).doFinally(signal -> request.atEnd.run()).then();
         }));
     }
 

@@ -48,6 +48,9 @@ final class Request {
     final Set<Token> loggedOut = new CopyOnWriteArraySet<>();
     /** On WebFlux, a publisher of the security context that checks whatever it loads, or null. */
     volatile Object checkedContext;
+    /** On WebFlux, the last two steps of a {@link PairRoute.Call}. */
+    volatile Runnable beforeResponse = () -> { };
+    volatile Runnable atEnd = () -> { };
 
     private final String route;
     private final Supplier<Stream<Entry<String, String>>> parts;

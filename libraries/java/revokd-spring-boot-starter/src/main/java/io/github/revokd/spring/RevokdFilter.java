@@ -27,7 +27,8 @@ import org.springframework.web.filter.OncePerRequestFilter;
  * prevents that with a 503 only for {@code DELETE} and for paths such as {@code logout}, {@code sign-out} or {@code
  * revoke}.
  *
- * <p>Public routes do not see a revoked token: one that requires its header or cookie gives 401.
+ * <p>Public routes do not see a revoked token: one that requires its header or cookie gives 401. The exception is a
+ * controller method that also takes a good token of the same user, and has that checked or logged out.
  */
 public final class RevokdFilter extends OncePerRequestFilter implements Ordered, ApplicationContextAware {
     static final int ORDER = HIGHEST_PRECEDENCE + 100;

@@ -24,7 +24,7 @@ import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RestController;
 
-/** Routes and logout handlers that get an access token and a refresh token. */
+/** Routes that take an access token and a refresh token. */
 @WithFakeRevokd
 class BothTokensTest {
     private static final List<String> RUNS = new CopyOnWriteArrayList<>();

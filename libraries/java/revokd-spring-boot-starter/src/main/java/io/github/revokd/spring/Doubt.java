@@ -13,6 +13,8 @@ enum Doubt {
             + " calls gives the other token to rotate, allowNow or logout"),
     EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
             + " name, and let its Path include the logout's"),
+    VALID_LOGIN("a logout has left its login valid, because the handler does not name the cookie or header of that"
+            + " token. Add it to the RevokdLogoutHandler or RevokdServerLogoutHandler"),
     LOGOUT("a logout has not revoked every JWT of its request. Name the user's cookies or headers in a"
             + " RevokdLogoutHandler or RevokdServerLogoutHandler");
 

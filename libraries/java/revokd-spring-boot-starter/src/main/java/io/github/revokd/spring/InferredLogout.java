@@ -23,8 +23,8 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
     static void install(Hooks hooks, List<?> filters) {
         filters.stream().filter(LogoutFilter.class::isInstance).forEach(filter -> Internals.replace(filter, "handler",
-                (kind, handlers) -> isStated(handlers) ? handlers : new InferredLogout(hooks, (LogoutHandler) handlers,
-                        filters, filters.subList(filters.indexOf(filter), filters.size()))));
+                (kind, handlers) -> new InferredLogout(hooks, (LogoutHandler) handlers, filters,
+                        filters.subList(filters.indexOf(filter), filters.size()))));
     }
 
     private static boolean isStated(Object handler) {
@@ -62,6 +62,13 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         Request request = Request.current();
         List<Token> tokens = filters.stream().map(filter -> Token.parse(credentials(filter, http)))
                 .filter(Objects::nonNull).distinct().toList();
+        request.laterLogins = tokens.isEmpty() ? hooks.places.tokens(request) : tokens;
+        request.laterUser = () -> ask(http, response);
+        if (isStated(handlers)) {
+            handlers.logout(http, response, user);
+            return;
+        }
+
         boolean required = user == null || !tokens.isEmpty(); // Otherwise an HTTP session ends.
         List<Token> sent = Logins.sent(request);
         boolean own = false;
@@ -97,10 +104,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         // Earlier requests do not tell, as in the first one after a start. So the filters are asked.
         RecordingRequest recording = new RecordingRequest(http);
-        List<String> hidden = List.copyOf(request.hidden.tokens());
-        Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
-                .map(own -> own.ask(recording, response)).filter(Logins::isUser).findFirst().orElse(null);
-        request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
+        Authentication user = ask(recording, response);
         Token named = Logins.named(user, request);
         List<Token> tokens = named == null ? List.copyOf(request.named) : List.of(named);
         if (!tokens.isEmpty()) {
@@ -120,6 +124,16 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         // The fallback, for an application that names no token.
         return own > 0 ? Logins.preferHeader(sent, request) : Logins.inHeader(request);
+    }
+
+    /** Returns the user that a later filter of the application's own sets, or null. */
+    private Authentication ask(HttpServletRequest http, HttpServletResponse response) {
+        Request request = Request.current();
+        List<String> hidden = List.copyOf(request.hidden.tokens());
+        Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
+                .map(own -> own.ask(http, response)).filter(Logins::isUser).findFirst().orElse(null);
+        request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
+        return user;
     }
 
     /** Returns what a filter would authenticate, or null. */

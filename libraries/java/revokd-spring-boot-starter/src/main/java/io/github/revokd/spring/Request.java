@@ -34,6 +34,10 @@ final class Request {
     volatile RevokdException revoked;
     /** Whether a handler has named the tokens of this logout, so that none is inferred. */
     volatile boolean statedLogout;
+    /** On servlets, /logout precedes the filters that authenticate. These are the tokens that they would read. */
+    volatile List<Token> laterLogins = List.of();
+    /** Runs those of the filters that are the application's own, and returns their user or null. */
+    volatile Supplier<Object> laterUser = () -> null;
     /** Whether a filter of the application's own has set the user. */
     volatile boolean ownLogin;
     /** The token that has passed last, or null. */

@@ -5,16 +5,20 @@ import io.github.revokd.RevokdException;
 import io.github.revokd.Write;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
+import java.util.ArrayList;
+import java.util.List;
 import org.springframework.security.core.Authentication;
+import org.springframework.security.web.authentication.logout.CookieClearingLogoutHandler;
 import org.springframework.security.web.authentication.logout.LogoutHandler;
 
 /**
  * Logs out the JWTs in the cookies and headers that it names, with their sessions. The starter then revokes no other
- * token of that request. A token may be missing, expired, spent or revoked, and the user may be null. It throws a
- * RevokdException in an outage, and if the node cannot verify a token.
+ * token of that request, and warns if the login stays valid. A token may be missing, expired, spent or revoked, and the
+ * user may be null. It throws a RevokdException in an outage, and if the node cannot verify a token.
  *
  * <p>If the node cannot verify a JWT, as with a former key, the logout revokes the others and fails with 400. The
- * handler throws if it finds more than 16 tokens.
+ * handler then deletes its cookies as {@code deleteCookies} does, unless the application still accepts the login. It
+ * throws if it finds more than 16 tokens.
  */
 public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler> implements LogoutHandler {
     private final Revokd revokd;
@@ -25,16 +29,20 @@ public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler>
 
     @Override
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
-        RevokdException.Refused refused = null;
-        for (Write write : begin(RevokdFilter.current(http))) {
+        Request request = RevokdFilter.current(http);
+        List<RevokdException.Refused> refusals = new ArrayList<>();
+        for (Write write : begin(request)) {
             try {
                 revokd.write(write);
             } catch (RevokdException.Refused refusal) { // A stale cookie must not save the others.
-                refused = refusal;
+                refusals.add(refusal);
             }
         }
-        if (refused != null) {
-            throw refused;
+        if (!refusals.isEmpty()) {
+            String[] cookies = deadCookies(revokd, user, request, refusals).join().toArray(String[]::new);
+            new CookieClearingLogoutHandler(cookies).logout(http, response, user);
+            throw refusals.get(refusals.size() - 1);
         }
+        warnIfLoginSurvives(revokd, user, request);
     }
 }

@@ -1,10 +1,15 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
-import java.util.concurrent.CompletableFuture;
+import io.github.revokd.RevokdException;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.springframework.http.ResponseCookie;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.web.server.WebFilterExchange;
 import org.springframework.security.web.server.authentication.logout.ServerLogoutHandler;
+import org.springframework.web.server.ServerWebExchange;
+import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /**
@@ -25,8 +30,22 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
     public Mono<Void> logout(WebFilterExchange exchange, Authentication user) {
         return Mono.deferContextual(context -> {
             Request request = context.getOrDefault(Request.class, RevokdWebFilter.read(exchange.getExchange()));
-            return Monos.of(CompletableFuture.allOf(
-                    begin(request).stream().map(revokd::writeAsync).toArray(CompletableFuture<?>[]::new)));
+            List<RevokdException.Refused> refusals = new CopyOnWriteArrayList<>();
+            return Flux.fromIterable(begin(request).stream().map(revokd::writeAsync).toList()) // All start at once.
+                    .concatMap(write -> Monos.of(write).doOnError(RevokdException.Refused.class, refusals::add)
+                            .onErrorComplete(RevokdException.Refused.class))
+                    .then(Mono.defer(() -> refusals.isEmpty() ? Mono.empty()
+                            : Monos.of(deadCookies(revokd, user, request, refusals))
+                                    .doOnNext(cookies -> delete(cookies, exchange.getExchange()))
+                                    .then(Mono.error(refusals.get(0)))))
+                    .then(Mono.fromRunnable(() -> warnIfLoginSurvives(revokd, user, request)));
         });
+    }
+
+    private static void delete(List<String> cookies, ServerWebExchange exchange) {
+        String path = exchange.getRequest().getPath().contextPath().value();
+        boolean secure = "https".equals(exchange.getRequest().getURI().getScheme());
+        cookies.forEach(name -> exchange.getResponse().addCookie(
+                ResponseCookie.from(name, "").maxAge(0).path(path.isEmpty() ? "/" : path).secure(secure).build()));
     }
 }

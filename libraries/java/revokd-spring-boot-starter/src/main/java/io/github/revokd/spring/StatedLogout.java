@@ -1,12 +1,19 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.Revokd;
+import io.github.revokd.RevokdException;
+import io.github.revokd.Verdict;
 import io.github.revokd.Write;
 import io.github.revokd.spring.fallback.Search;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
+import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
+import org.springframework.security.core.Authentication;
 import org.springframework.util.Assert;
 
 /** The cookies and headers that a logout handler of type H names. Each method may be called more than once. */
@@ -52,6 +59,40 @@ abstract class StatedLogout<H> {
             writes.add(Write.logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
         }
         return writes;
+    }
+
+    /** Follows a success. It only warns, because a token that no handler names may be shared, and it does not wait. */
+    void warnIfLoginSurvives(Revokd revokd, Authentication user, Request request) {
+        List<String> named = Stream.of(accessPlaces, refreshPlaces).flatMap(one -> tokens(request, one).stream())
+                .toList();
+        Stream.concat(login(user, request), request.laterLogins.stream()).limit(MAX_TOKENS)
+                .filter(token -> !named.contains(token.value())) // Another may have ended with its session.
+                .forEach(token -> token.checkAsync(revokd, request)
+                        .thenAccept(verdict -> Doubt.VALID_LOGIN.warnIf(verdict.kind() == Verdict.Kind.ACTIVE)));
+    }
+
+    /**
+     * Returns the cookies to delete after these refusals. Only the server can delete them, and no retry succeeds with
+     * a former key. But if the application still accepts the login, the node lacks its key, and a retry will.
+     */
+    CompletableFuture<List<String>> deadCookies(
+            Revokd revokd, Authentication user, Request request, List<RevokdException.Refused> refusals) {
+        if (refusals.stream().anyMatch(refusal -> refusal.status() != 400)) {
+            return CompletableFuture.completedFuture(List.of());
+        }
+        List<String> cookies = request.places().map(Map.Entry::getKey).distinct()
+                .filter(place -> accessPlaces.contains(place) || refreshPlaces.contains(place))
+                .filter(place -> place.startsWith(Request.COOKIE + " ")).map(place -> place.split(" ", 2)[1]).toList();
+        return login(request.laterUser.get() instanceof Authentication later ? later : user, request).findFirst()
+                .map(token -> token.checkAsync(revokd, request)
+                        .thenApply(verdict -> verdict.kind() == Verdict.Kind.REVOKED ? cookies : List.<String>of()))
+                .orElse(CompletableFuture.completedFuture(cookies));
+    }
+
+    /** Returns the JWT that has authenticated the request, if that is known. */
+    private static Stream<Token> login(Authentication user, Request request) {
+        return Stream.ofNullable(Logins.isUser(user) ? Logins.named(user, request) : request.login)
+                .filter(token -> token.signed() || token.claims() != null);
     }
 
     private static List<String> tokens(Request request, Set<String> places) {

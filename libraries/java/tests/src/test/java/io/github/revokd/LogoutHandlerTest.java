@@ -1,0 +1,160 @@
+package io.github.revokd;
+
+import static io.github.revokd.Program.until;
+import static org.junit.jupiter.api.Assertions.assertAll;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import io.github.revokd.spring.RevokdFilter;
+import io.github.revokd.spring.RevokdLogoutHandler;
+import io.github.revokd.spring.RevokdServerLogoutHandler;
+import io.github.revokd.spring.RevokdWebFilter;
+import jakarta.servlet.Filter;
+import jakarta.servlet.http.Cookie;
+import jakarta.servlet.http.HttpServletRequest;
+import java.io.IOException;
+import java.net.http.HttpResponse;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Logger;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.boot.WebApplicationType;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.context.annotation.Bean;
+import org.springframework.http.HttpCookie;
+import org.springframework.security.config.annotation.web.builders.HttpSecurity;
+import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
+import org.springframework.security.config.web.server.ServerHttpSecurity;
+import org.springframework.security.core.context.ReactiveSecurityContextHolder;
+import org.springframework.security.core.context.SecurityContextHolder;
+import org.springframework.security.web.SecurityFilterChain;
+import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
+import org.springframework.security.web.server.SecurityWebFilterChain;
+import org.springframework.test.util.ReflectionTestUtils;
+import org.springframework.web.server.WebFilter;
+import org.springframework.web.util.WebUtils;
+import reactor.core.publisher.Mono;
+import reactor.util.context.Context;
+
+/** The handler of the guide beside a real node. The filter takes the login from a header too. */
+class LogoutHandlerTest {
+    /** Ends the tokens of a key that the application has, and the node lacks. */
+    private static final String NEW_KEY = ".bmV3";
+    private static final String FORMER_KEY = ".b2xk";
+
+    private Revokd revokd;
+    private Browser browser;
+
+    @EnableAutoConfiguration
+    static class Servlet {
+        @Bean
+        SecurityFilterChain security(HttpSecurity http, Revokd revokd) throws Exception {
+            Filter filter = (any, response, chain) -> {
+                HttpServletRequest request = (HttpServletRequest) any;
+                Optional.ofNullable(WebUtils.getCookie(request, "access")).map(Cookie::getValue)
+                        .or(() -> Optional.ofNullable(request.getHeader(Ways.HEADER)))
+                        .filter(token -> verifies(token) && RevokdFilter.accepts(revokd, token))
+                        .ifPresent(token -> SecurityContextHolder.getContext().setAuthentication(Ways.user(null)));
+                chain.doFilter(request, response);
+            };
+            var handler = new RevokdLogoutHandler(revokd).cookie("access").refreshCookie("refresh");
+            return http.csrf(csrf -> csrf.disable())
+                    .logout(logout -> logout.addLogoutHandler(handler).deleteCookies("access", "refresh"))
+                    .addFilterBefore(filter, UsernamePasswordAuthenticationFilter.class).build();
+        }
+    }
+
+    @EnableAutoConfiguration
+    static class Reactive {
+        @Bean
+        SecurityWebFilterChain security(ServerHttpSecurity http, Revokd revokd) {
+            WebFilter filter = (exchange, chain) -> Mono
+                    .justOrEmpty(exchange.getRequest().getCookies().getFirst("access")).map(HttpCookie::getValue)
+                    .switchIfEmpty(Mono.justOrEmpty(exchange.getRequest().getHeaders().getFirst(Ways.HEADER)))
+                    .filter(LogoutHandlerTest::verifies).filterWhen(token -> RevokdWebFilter.accepts(revokd, token))
+                    .map(token -> ReactiveSecurityContextHolder.withAuthentication(Ways.user(null)))
+                    .defaultIfEmpty(Context.empty()).flatMap(context -> chain.filter(exchange).contextWrite(context));
+            var handler = new RevokdServerLogoutHandler(revokd).cookie("access").refreshCookie("refresh");
+            return http.csrf(csrf -> csrf.disable()).logout(logout -> logout.logoutHandler(handler))
+                    .addFilterAt(filter, SecurityWebFiltersOrder.AUTHENTICATION).build();
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void theHandler(boolean reactive, @TempDir Path directory) throws IOException {
+        try (Node node = Node.in(directory, false)) {
+            node.start();
+            try (var app = new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class)
+                    .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
+                    .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url=" + node.url,
+                            "--revokd.timeout=60")) {
+                revokd = app.getBean(Revokd.class);
+                browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
+                assertAll(this::warnsIfTheLoginStaysValid, this::deletesCookiesThatNoRetryNeeds);
+            }
+        }
+    }
+
+    private void warnsIfTheLoginStaysValid() throws ClassNotFoundException {
+        // A process logs each warning once, and other tests have run in this one.
+        Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), "VALID_LOGIN");
+        ((Set<?>) ReflectionTestUtils.getField(doubt, "logged")).clear();
+        List<String> log = new CopyOnWriteArrayList<>();
+        Logger logger = Logger.getLogger("revokd");
+        logger.setFilter(line -> !line.getMessage().contains("has left its login valid") || log.add("warned"));
+        try {
+            String login = Node.sign();
+            browser.status("GET /any", Ways.HEADER, login);
+            Map<String, String> session = Map.of("sub", "ann", "sid", "session-5d41402abc4b2a76");
+            assertEquals(302, logOut("refresh=" + Node.sign(session), Ways.HEADER, Node.sign(session)).statusCode());
+            assertEquals(302, logOut("access=" + Node.sign(), "X-Gateway", Node.sign()).statusCode());
+            assertEquals(List.of(), log, "after logouts that end their login");
+
+            assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, login).statusCode());
+            until("the warning", () -> !log.isEmpty());
+            assertEquals(Verdict.ACTIVE, revokd.check(login), "a token that the handler does not name");
+        } finally {
+            logger.setFilter(null);
+        }
+    }
+
+    private void deletesCookiesThatNoRetryNeeds() {
+        assertFails(signed(FORMER_KEY), signed(FORMER_KEY), List.of("access", "refresh"));
+
+        String good = Node.sign();
+        assertFails(signed(FORMER_KEY), good, List.of("access", "refresh"));
+        assertEquals(Verdict.REVOKED, revokd.checkNow(good), "the refresh token beside a former key");
+
+        good = Node.sign();
+        assertFails(good, signed(FORMER_KEY), List.of("access", "refresh"));
+        assertEquals(Verdict.REVOKED, revokd.checkNow(good), "the access token beside a former key");
+
+        assertFails(signed(NEW_KEY), signed(NEW_KEY), List.of()); // The retry works once the node has the key.
+    }
+
+    private void assertFails(String access, String refresh, List<String> deleted) {
+        HttpResponse<String> response = logOut("theme=dark; access=" + access + "; refresh=" + refresh, "X-Any", "1");
+        assertEquals(400, response.statusCode());
+        assertEquals(deleted, response.headers().allValues("Set-Cookie").stream()
+                .map(line -> line.replaceFirst("=; (?=.*Path=/)(?=.*(1970|Max-Age=0)).*", "")).sorted().toList());
+    }
+
+    private HttpResponse<String> logOut(String cookies, String header, String value) {
+        return browser.exchange("POST /logout", "", "Cookie", cookies, header, value);
+    }
+
+    private static String signed(String key) {
+        return Node.sign().replaceFirst("\\.[^.]*$", key);
+    }
+
+    private static boolean verifies(String token) {
+        return token.endsWith(NEW_KEY) || Ways.verifies(token);
+    }
+}

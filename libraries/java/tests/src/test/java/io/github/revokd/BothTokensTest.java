@@ -129,6 +129,7 @@ class BothTokensTest {
     }
 
     private void aLogoutRevokesTheRefreshToken() {
+        assertEquals(200, post("bye", revoked("ann"), revoked("ann")).statusCode(), "a call that teaches nothing");
         assertEquals(200, post("bye", sign("ann"), sign("ann")).statusCode());
         String refresh = sign("ann");
         assertEquals(200, post("bye", revoked("ann"), refresh).statusCode());

@@ -22,7 +22,7 @@ final class PairRoute {
     private final String name;
     /** Whether each header and cookie is required, by the keys of {@link Request#places}. */
     private final Map<String, Boolean> places = new HashMap<>();
-    /** Whether each successful call has used the second token. It is null before the first. */
+    /** Whether each successful call that saw its login has used the second token. It is null before the first. */
     private final AtomicReference<Boolean> usesSecond = new AtomicReference<>();
 
     PairRoute(HandlerMethod method) {
@@ -44,12 +44,15 @@ final class PairRoute {
         return places.size() > 1;
     }
 
-    /** Returns null unless the parameters have two JWTs, of which the application's filter has named one. */
+    /** Returns null unless the parameters have the login that a filter has named, and one more JWT of its user. */
     Call call(Request request) {
         List<Token> tokens = request.named.isEmpty() ? List.of() : Logins.in(request, places::containsKey);
         List<Token> logins = tokens.stream().filter(request.named::contains).toList();
-        return tokens.size() != 2 || logins.size() != 1 ? null
-                : new Call(request, logins.get(0), tokens.get(1 - tokens.indexOf(logins.get(0))));
+        String user = logins.size() == 1 && tokens.size() > 1 ? InferredTokens.subject(logins.get(0)) : null;
+        List<Token> others = tokens.stream()
+                .filter(token -> user != null && !logins.contains(token) && user.equals(InferredTokens.subject(token)))
+                .toList();
+        return others.size() == 1 ? new Call(request, logins.get(0), others.get(0)) : null;
     }
 
     private static String name(String stated, MethodParameter parameter) {
@@ -78,8 +81,7 @@ final class PairRoute {
 
         /** Reports whether the login is revoked, and the route is to see it if the second token is good. */
         boolean wantsLogin() {
-            String user = InferredTokens.subject(login);
-            if (request.hidden.shows(login.value()) || user == null || !user.equals(InferredTokens.subject(second))) {
+            if (request.hidden.shows(login.value())) {
                 return false;
             }
             // A route that can run without the login may work best that way, so only a required one gets a trial.
@@ -108,7 +110,7 @@ final class PairRoute {
 
         /** Call it before the response leaves. If that may rest on the revoked login alone, it discards and throws. */
         void judge(int status, Runnable discard) {
-            if (status >= 400) {
+            if (status >= 400 || !request.hidden.shows(login.value())) {
                 return;
             }
             usesSecond.updateAndGet(seen -> used && !Boolean.FALSE.equals(seen));

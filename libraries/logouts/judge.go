@@ -48,6 +48,7 @@ func (j *judge) compare(releases []release) {
 		}
 
 		j.findFalseSuccess(r, now)
+		j.findFailedRenewal(r, now)
 		var before []outcome
 		for _, release := range earlier {
 			if then, ok := release.outcomes[r]; ok {
@@ -67,6 +68,14 @@ func (j *judge) findFalseSuccess(r request, now outcome) {
 		if r.isLogout() && now.succeeded() && now.works[token] {
 			j.find(r, "%s survives a success", token)
 		}
+	}
+}
+
+// findFailedRenewal reports a renewal that fails although it has a good refresh token, and whatever else it needs.
+// findLockouts would miss it as soon as one release has had that fault.
+func (j *judge) findFailedRenewal(r request, now outcome) {
+	if r.route == "renew-both" && r.access != absent && r.refresh == fresh && !now.succeeded() {
+		j.find(r, "status %d beside a good refresh token", now.status)
 	}
 }
 

@@ -27,7 +27,9 @@ var (
 	states = []state{absent, fresh, expired, spent, revoked}
 
 	// sampled are the states of the access token and the refresh token under -sample.
-	sampled = [][2]state{{fresh, fresh}, {absent, fresh}, {fresh, spent}, {revoked, absent}, {expired, absent}}
+	sampled = [][2]state{
+		{fresh, fresh}, {absent, fresh}, {fresh, spent}, {revoked, absent}, {revoked, fresh}, {expired, absent},
+	}
 )
 
 // request is one test case: a call of a route with tokens in certain states.

@@ -150,6 +150,11 @@ const renew = (revokd) => async (request, response) => {
   response.json({ access: issue('access'), refresh: issue('refresh') });
 };
 
+// Public routes that take both tokens.
+const withAccess = (request, response, next) => (accessOf(request) ? next() : response.sendStatus(401));
+const logoutBoth = (revokd) => async (request, response) =>
+  response.json(await revokd.logout(accessOf(request), { refreshToken: refreshOf(request) }));
+
 const listed = [];
 for (const [adapter, make] of Object.entries(adapters)) {
   for (const ignoreExpiration of [false, true]) {
@@ -157,6 +162,11 @@ for (const [adapter, make] of Object.entries(adapters)) {
     const name = adapter + (ignoreExpiration ? '-ignoring-exp' : '');
     front.post(`/${name}/renew`, renew(revokd)).use(`/${name}`, await make(revokd, { ignoreExpiration }));
     const routes = [...(logouts[adapter] ?? ['logout']), ...(ignoreExpiration ? [] : ['renew', 'public'])];
+    if (name === 'express') {
+      front.post('/express/renew-both', withAccess, renew(revokd));
+      front.post('/express/logout-both', withAccess, logoutBoth(revokd));
+      routes.push('renew-both', 'logout-both');
+    }
     listed.push({ name, url: `${url}/${name}`, routes });
   }
 }

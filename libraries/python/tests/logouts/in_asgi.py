@@ -43,6 +43,10 @@ async def logout(request: Request):
     await revokd.aio.logout(await bearer_token(request), (await request.form())["refresh"])
 
 
+async def renew_both(request: Request):
+    return await renew(request) if await bearer_token(request) else Response(status_code=401)
+
+
 def behind_proxy(app, logout_path):
     """Both adapters read only Authorization, so an application with cookies copies its token there."""
 
@@ -59,7 +63,9 @@ app = FastAPI(exception_handlers={RevokdError: handle_error})
 private = [Depends(Bearer(revokd, verify))]
 app.post("/me", dependencies=private)(public)
 app.post("/logout", dependencies=private)(logout)
+app.post("/logout-both")(logout)
 app.post("/renew")(renew)
+app.post("/renew-both")(renew_both)
 app.post("/public")(public)
 api = behind_proxy(app, "/logout")
 

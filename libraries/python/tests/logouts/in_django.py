@@ -116,8 +116,18 @@ def other_tokens(request, raw):
             RefreshToken(row.token).blacklist()
 
 
+def access_of(request):
+    return request.COOKIES.get("access") or request.headers.get("Authorization", "").removeprefix("Bearer ")
+
+
+class RenewBoth(views.TokenRefreshView):
+    def post(self, request):
+        return super().post(request) if access_of(request) else Response(status=401)
+
+
 VIEWS = {
     "renew": views.TokenRefreshView.as_view(),
+    "renew-both": RenewBoth.as_view(),
     "public": view(parse, login=False),
     "other-rows": view(other_rows),
     "other-tokens": view(other_tokens),

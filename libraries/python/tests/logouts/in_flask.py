@@ -19,7 +19,8 @@ jwt = JWTManager(app, revokd=Revokd(**SETTINGS))
 @app.before_request
 def move_refresh_token():
     """The framework has one header for both tokens."""
-    if request.endpoint == "renew":
+    if request.endpoint in ("renew", "renew-both"):
+        request.environ["old_access"] = request.cookies.get("access") or request.headers.get("Authorization")
         request.environ["HTTP_AUTHORIZATION"] = "Bearer " + request.form["refresh"]
 
 
@@ -33,10 +34,15 @@ def renew():
     return {"access": access, "refresh": refresh}
 
 
+def renew_both():
+    return renew() if request.environ["old_access"] else ({}, 401)
+
+
 for name, view, options in [
     ("me", lambda: "", {}),
     ("public", lambda: "", {"optional": True}),
     ("renew", renew, {"refresh": True}),
+    ("renew-both", renew_both, {"refresh": True}),
     ("logout", logout, {}),
     ("logout-repeatable", logout, {"skip_revocation_check": True}),
 ]:

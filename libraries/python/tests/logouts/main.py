@@ -13,8 +13,8 @@ from uvicorn.middleware.wsgi import WSGIMiddleware
 
 APPLICATIONS = {
     "django": (in_django.app, in_django.ROUTES),
-    "flask": (WSGIMiddleware(in_flask.app), ["logout", "logout-repeatable", "renew", "public"]),
-    "fastapi": (in_asgi.api, ["logout", "renew", "public"]),
+    "flask": (WSGIMiddleware(in_flask.app), ["logout", "logout-repeatable", "renew", "renew-both", "public"]),
+    "fastapi": (in_asgi.api, ["logout", "logout-both", "renew", "renew-both", "public"]),
     "mcp-python": (in_asgi.mcp, ["logout", "renew", "public"]),
 }
 

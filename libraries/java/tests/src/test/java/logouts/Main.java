@@ -44,7 +44,11 @@ public final class Main {
     }
 
     private static String describe(String stack, String port, String way, String logouts) {
-        String routes = way.equals("stated") ? logouts : logouts + " renew public extend extend-required";
+        String others = " renew public extend extend-required";
+        if (way.equals("accepts") || way.equals("credentials")) {
+            others += " renew-both extend-both logout-both";
+        }
+        String routes = way.equals("stated") ? logouts : logouts + others;
         return """
                 {"name":"%s-%s","url":"http://127.0.0.1:%s/%2$s","gateway":true,"routes":["%s"]}"""
                 .formatted(stack, way, port, routes.replace(" ", "\",\""));

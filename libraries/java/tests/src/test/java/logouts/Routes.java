@@ -87,6 +87,40 @@ abstract class Routes {
         return extend(null, authorization);
     }
 
+    /** A public renewal that also reads the old access token, which may have expired. */
+    @PostMapping(path = "/*/renew-both", headers = "Cookie")
+    ResponseEntity<?> renewCookies(@CookieValue String access, @CookieValue String refresh) {
+        return renew(Optional.of(refresh), Optional.empty());
+    }
+
+    @PostMapping("/*/renew-both")
+    ResponseEntity<?> renewHeaders(@RequestHeader String authorization,
+            @RequestHeader("X-Refresh-Token") String refresh) {
+        return renew(Optional.empty(), Optional.of(refresh));
+    }
+
+    /** Is extend, although it takes the refresh token too. */
+    @PostMapping(path = "/*/extend-both", headers = "Cookie")
+    ResponseEntity<?> extendCookies(@CookieValue String access, @CookieValue String refresh) {
+        return extend(access, null);
+    }
+
+    @PostMapping("/*/extend-both")
+    ResponseEntity<?> extendHeaders(@RequestHeader String authorization,
+            @RequestHeader("X-Refresh-Token") String refresh) {
+        return extend(null, authorization);
+    }
+
+    /** A public logout that does nothing without an access token. */
+    @PostMapping("/*/logout-both")
+    void logoutBoth(@CookieValue(required = false) String access, @CookieValue(required = false) String refresh,
+            @RequestHeader(required = false) String authorization,
+            @RequestHeader(name = "X-Refresh-Token", required = false) String header) {
+        if (pick(access, authorization) != null) {
+            revokd.logout(pick(access, authorization), pick(refresh, header));
+        }
+    }
+
     private static String issue(String old, Map<String, ?> next, String type) {
         JwtClaimsSet claims = JwtClaimsSet.builder().claims(all -> all.putAll(DECODER.decode(old).getClaims()))
                 .claims(all -> all.putAll(next)).claim("type", type).claim("token_type", type)

@@ -29,7 +29,11 @@ record PairWebAdapter(Hooks hooks, Supplier<List<HandlerAdapter>> adapters) impl
                     : Monos.of(hooks.revokd().checkNowAsync(call.second.value())).doOnNext(call::show);
 
             ServerHttpResponse response = exchange.getResponse();
-            Runnable reset = OwnWebFilter.snapshot(exchange);
+            Runnable undo = OwnWebFilter.snapshot(exchange);
+            Runnable reset = () -> {
+                request.discarded = true;
+                undo.run();
+            };
             request.beforeResponse =
                     () -> call.judge(response.getStatusCode() == null ? 200 : response.getStatusCode().value(), reset);
             request.atEnd = call::end;

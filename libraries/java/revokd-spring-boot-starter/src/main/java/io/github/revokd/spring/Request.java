@@ -55,6 +55,8 @@ final class Request {
     /** On WebFlux, the last two steps of a {@link PairRoute.Call}. */
     volatile Runnable beforeResponse = () -> { };
     volatile Runnable atEnd = () -> { };
+    /** Whether that call's response was discarded. On a servlet container it cannot take a second body. */
+    volatile boolean discarded;
 
     private final String route;
     private final Supplier<Stream<Entry<String, String>>> parts;

@@ -39,7 +39,7 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
         }));
         return chain.filter(exchange).onErrorMap(MissingRequestValueException.class,
                         missing -> request.hides(missing.getName()) ? request.revoked : missing)
-                .onErrorResume(error -> answer(response, error))
+                .onErrorResume(error -> answer(response, error, request.discarded))
                 .contextWrite(context -> context.put(Request.class, request));
     }
 
@@ -61,12 +61,15 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
         refusal.headers().forEach(response.getHeaders()::set);
     }
 
-    private static Mono<Void> answer(ServerHttpResponse response, Throwable error) {
+    private static Mono<Void> answer(ServerHttpResponse response, Throwable error, boolean bodiless) {
         Refusal refusal = response.isCommitted() ? null : Refusal.of(error);
         if (refusal == null) {
             return Mono.error(error);
         }
         setStatus(response, refusal);
+        if (bodiless) {
+            return response.setComplete();
+        }
         response.getHeaders().setContentType(MediaType.APPLICATION_JSON);
         return response.writeWith(Mono.just(response.bufferFactory().wrap(refusal.body())));
     }

@@ -193,12 +193,13 @@ func (p *healthTarget) readiness(ctx context.Context, c *cmdutil.Env, path strin
 	return r, err
 }
 
-// fullPageTimeout limits the request for [health.FullPath], which a proxy may drop.
+// fullPageTimeout limits the request for [health.FullPath], which a proxy may drop. A slow link adds to it.
 const fullPageTimeout = 500 * time.Millisecond
 
 // reportReady prints whether p is ready, with its warnings. It returns exit code 1 if p is not ready, or has a
 // condition of one of the kinds in fatal.
 func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget, fatal []string) error {
+	began := time.Now()
 	r, err := p.readiness(ctx, c, "/readyz")
 	if err != nil {
 		return err
@@ -207,7 +208,7 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget, fatal []s
 	// Without authentication, /readyz cannot tell an operator from a stranger, and hides some conditions. It alone
 	// decides whether p is ready, because a proxy may pass no other page.
 	if p.header.Get(health.HeaderFull) != "" {
-		brief, cancel := context.WithTimeout(ctx, fullPageTimeout)
+		brief, cancel := context.WithTimeout(ctx, fullPageTimeout+2*time.Since(began))
 		defer cancel()
 		if full, err := p.readiness(brief, c, health.FullPath); err == nil && full.Ready == r.Ready {
 			r = full

@@ -18,8 +18,9 @@ const (
 	maxLookupEvents = 1000 // the most events that one search reads
 	// firstSearchTimeout is how long an event waits before it is applied without its search.
 	firstSearchTimeout = 2 * callTimeout
-	// retryTimeout is long because the database finishes an abandoned query anyway, so that short ones would pile up.
-	retryTimeout = 5 * time.Minute
+	// A retry may take as long as its search has been failing, up to maxRetryTimeout. So a request that was lost in a
+	// short fault is soon repeated, and yet slow queries, which the database finishes anyway, do not pile up.
+	maxRetryTimeout = 5 * time.Minute
 	// Once a search has failed for retryPeriod, the retries of its kind are given up, except for one in each such
 	// period. That one notices when the index has been created.
 	retryPeriod = 10 * time.Minute
@@ -82,9 +83,12 @@ func (e *realmEvent) search(kind searchKind, query string) ([]realmEvent, error)
 // lane is a queue of searches that run one at a time, because a slow database only gets slower with more. Those of the
 // newest events are first, since their tokens live longest.
 type lane struct {
-	queue     []*search
-	byQuery   map[string]*search // the searches in queue
-	busy      bool
+	queue   []*search
+	byQuery map[string]*search // the searches in queue
+	busy    bool
+	// reserved is how many searches at the head of queue no newer one may overtake. Without that, a steady flow of
+	// sign-ups would hold up a password reset, of which nothing is revoked before its search.
+	reserved  int
 	restUntil int64 // no search begins before this time
 }
 
@@ -93,10 +97,10 @@ func (l *lane) add(e *realmEvent) {
 	s := l.byQuery[e.wantedQuery]
 	if s == nil {
 		s = &search{query: e.wantedQuery, kind: e.wantedKind, lane: l}
-		at, _ := slices.BinarySearchFunc(l.queue, e.Time-1, func(other *search, at int64) int {
+		at, _ := slices.BinarySearchFunc(l.queue[l.reserved:], e.Time-1, func(other *search, at int64) int {
 			return cmp.Compare(at, other.waiting[0].Time)
 		})
-		l.queue = slices.Insert(l.queue, at, s)
+		l.queue = slices.Insert(l.queue, l.reserved+at, s)
 		l.byQuery[s.query] = s
 	}
 	s.waiting = append(s.waiting, e)
@@ -105,6 +109,10 @@ func (l *lane) add(e *realmEvent) {
 // next removes the first search from the queue, and returns it.
 func (l *lane) next() *search {
 	s := l.queue[0]
+	if l.reserved == 0 && s.kind != searchSessions {
+		l.reserved = min(len(l.queue), maxEventsPerRound)
+	}
+	l.reserved = max(l.reserved-1, 0)
 	l.queue[0] = nil // otherwise the queue's array would keep the result from being collected
 	l.queue = l.queue[1:]
 	delete(l.byQuery, s.query)
@@ -121,6 +129,7 @@ func (l *lane) removeUpTo(until int64) (events []*realmEvent) {
 		delete(l.byQuery, s.query)
 		return true
 	})
+	l.reserved = min(l.reserved, len(l.queue))
 	return events
 }
 
@@ -151,12 +160,14 @@ func (q *searcher) add(e *realmEvent) {
 
 // start begins the next search of each idle lane. It sends itself to q.finished when it ends.
 func (q *searcher) start(ctx context.Context, api *adminAPI, now int64) {
-	run := func(l *lane, timeout time.Duration) {
+	run := func(l *lane) {
 		if l.busy || len(l.queue) == 0 || now < l.restUntil {
 			return
 		}
 		s, api := l.next(), api.withoutTimeout()
 		l.busy, s.startedAt = true, now
+		failingFor := time.Duration(now-cmp.Or(s.waiting[0].slowSince, now)) * time.Millisecond
+		timeout := min(max(failingFor, firstSearchTimeout), maxRetryTimeout)
 		q.running.Go(func() {
 			s.run(ctx, api, timeout)
 			q.finished <- s
@@ -164,8 +175,8 @@ func (q *searcher) start(ctx context.Context, api *adminAPI, now int64) {
 	}
 
 	for kind := range searchKinds {
-		run(&q.first[kind], firstSearchTimeout)
-		run(&q.retries[kind], retryTimeout)
+		run(&q.first[kind])
+		run(&q.retries[kind])
 	}
 }
 

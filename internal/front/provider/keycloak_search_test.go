@@ -89,14 +89,14 @@ func TestHangingSearchesDelayNoEventAndAreGivenUp(t *testing.T) {
 
 		w.runFor(30 * time.Minute)
 		before := w.lookups
-		w.runFor(retryPeriod + retryTimeout)
+		w.runFor(retryPeriod + maxRetryTimeout)
 		if w.lookups-before > 1 || w.mostOpenLookups > 2 || w.conditions() != "slow_search" {
 			t.Errorf("Keycloak got %d more searches, and ran %d at once, conditions %q; want 1, 2 and slow_search",
 				w.lookups-before, w.mostOpenLookups, w.conditions())
 		}
 
 		w.lookupTime = nil
-		w.runFor(retryPeriod + retryTimeout)
+		w.runFor(retryPeriod + maxRetryTimeout)
 		for n := range users {
 			if w.revokedAt[fmt.Sprintf("session:u%d; ", n)].IsZero() || w.conditions() != "" {
 				t.Errorf("with the index, session %d is not revoked, or the conditions are %q", n, w.conditions())
@@ -109,7 +109,7 @@ func TestHangingSearchesDelayNoEventAndAreGivenUp(t *testing.T) {
 func TestSlowSearchSucceedsAndIsReported(t *testing.T) {
 	inVirtualTime(t, always(100*time.Second), func(t *testing.T, w *liveWatcher) {
 		w.deleteUser("ann")
-		w.runFor(3 * time.Minute)
+		w.runFor(6 * time.Minute)
 		if w.revokedAt["session:ann; "].IsZero() || w.conditions() != "slow_search" {
 			t.Errorf("revoked: %v, conditions %q; want the session, and slow_search", w.revokedAt, w.conditions())
 		}
@@ -160,13 +160,14 @@ func TestSignUpDoesNotDependOnOtherSearches(t *testing.T) {
 	})
 }
 
-// If the tokens that an event names cannot be revoked, that is retried after each poll, and not only after the search.
+// If the tokens that an event names cannot be revoked, that is retried after each poll, not only after a slow search.
 func TestFailedWriteDoesNotWaitForSearch(t *testing.T) {
 	inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {
 		working := w.r.revokeEarly
 		w.r.revokeEarly = func([]target) bool { return false }
 		w.deleteUser("ann")
-		w.runFor(pollInterval)
+		w.runFor(firstSearchTimeout + time.Minute)
+		clear(w.revokedAt)
 		w.r.revokeEarly = working
 		w.wantAtOnce(t, "user:ann; ")
 	})
@@ -185,6 +186,41 @@ func TestNewSearchOvertakesBacklog(t *testing.T) {
 		if w.revokedAt["session:new; "].IsZero() || w.mostOpenLookups != 1 {
 			t.Errorf("the new user's session is revoked at %v, with %d searches at once; want a time and 1",
 				w.revokedAt["session:new; "], w.mostOpenLookups)
+		}
+	})
+}
+
+// A request that is lost in a short fault is repeated soon.
+func TestLostRetryIsRepeatedSoon(t *testing.T) {
+	inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {
+		const fault = 30 * time.Second
+		w.deleteUser("ann")
+		w.runFor(fault)
+		w.lookupTime = nil
+		w.runFor(fault)
+		if w.revokedAt["session:ann; "].IsZero() {
+			t.Errorf("revoked: %v, want the session", w.revokedAt)
+		}
+	})
+}
+
+// Sign-ups that come faster than their searches do not hold up the password reset of another new user.
+func TestSignUpsDoNotStarvePasswordReset(t *testing.T) {
+	inVirtualTime(t, always(time.Second), func(t *testing.T, w *liveWatcher) {
+		setPassword := func(name string, at int64) {
+			w.addAdminEvent(at-9000, "CREATE USER users/"+name, "{}")
+			w.addAdminEvent(at, "ACTION USER users/"+name+"/reset-password", "")
+		}
+		w.addUserEvent(w.now-5000, "LOGIN s web")
+		setPassword("u", w.now-3000)
+		for round := range 5 {
+			for n := range 3 {
+				setPassword(fmt.Sprint("new", round, "-", n), w.now-2000)
+			}
+			w.runFor(pollInterval)
+		}
+		if w.revokedAt["user:u; "].IsZero() {
+			t.Errorf("revoked: %v, want the user u", w.revokedAt)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/revokd/revokd/revocation"
 )
@@ -17,8 +18,8 @@ type sessionLimits struct {
 	SSOSessionMaxLifespan, SSOSessionMaxLifespanRememberMe int64
 }
 
-// sessionAges is what a realm knows about how long its sessions last.
-type sessionAges struct {
+// realmSessions is what a realm knows about how long its sessions last.
+type realmSessions struct {
 	limits    sessionLimits // zero if the service account may not read them
 	readAt    int64
 	changedAt int64 // the time of the last admin event that may have changed the limits
@@ -32,7 +33,7 @@ type sessionAges struct {
 const recordsPerSession = 2
 
 // spend counts the records for an event's old sessions, unless all of them together would exceed room.
-func (a *sessionAges) spend(e *realmEvent, records, room int) bool {
+func (a *realmSessions) spend(e *realmEvent, records, room int) bool {
 	total := a.oldRecords - a.oldRecordsOf[e] + records
 	if total > room {
 		return false
@@ -42,13 +43,37 @@ func (a *sessionAges) spend(e *realmEvent, records, room int) bool {
 }
 
 // forget stops counting the records of events up to this time, which have been evicted.
-func (a *sessionAges) forget(until int64) {
+func (a *realmSessions) forget(until int64) {
 	for e, records := range a.oldRecordsOf {
 		if e.Time <= until {
 			a.oldRecords -= records
 			delete(a.oldRecordsOf, e)
 		}
 	}
+}
+
+// sessionAge is what the events of one session say about how long it can have lasted.
+type sessionAge struct {
+	lastSeen                        int64 // the time of its last event
+	hadOnlineToken, hadOfflineToken bool  // the kinds of refresh tokens that its events name
+	openLogins                      int   // the logins for which no event says what kind of token they got
+}
+
+func (s *sessionAge) note(e *realmEvent) {
+	kind := e.Details.RefreshTokenType
+	s.lastSeen = e.Time
+	s.hadOnlineToken = s.hadOnlineToken || kind == "Refresh"
+	s.hadOfflineToken = s.hadOfflineToken || kind == "Offline"
+	if e.Type == "LOGIN" && kind == "" {
+		s.openLogins++
+	} else if strings.HasSuffix(e.Type, "_TO_TOKEN") {
+		s.openLogins = max(s.openLogins-1, 0)
+	}
+}
+
+// isOnlineOnly reports whether the events show that the session has no offline part.
+func (s *sessionAge) isOnlineOnly() bool {
+	return s.hadOnlineToken && !s.hadOfflineToken && s.openLogins == 0
 }
 
 // withoutDeadSessions removes the sessions that need no revocation for e. An offline session is always kept, because

@@ -48,8 +48,11 @@ func TestDeadSessionsAreNotRevoked(t *testing.T) {
 		w.addUserEvent(long, "LOGIN offline web Refresh")
 		w.addUserEvent(long+1, "CODE_TO_TOKEN offline app Offline")
 		w.addUserEvent(long, "LOGIN unknown web") // its CODE_TO_TOKEN, which may have been offline, is missing
+		w.addUserEvent(long, "LOGIN device web")
+		w.addUserEvent(long+1, "CODE_TO_TOKEN device web Refresh")
+		w.addUserEvent(long+2, "LOGIN device cli") // likewise, although another client is known to be online
 		w.addUserEvent(long, "LOGIN restarted web Refresh")
-		w.addUserEvent(w.now-time.Hour.Milliseconds(), "LOGIN restarted web")
+		w.addUserEvent(w.now-time.Hour.Milliseconds(), "LOGIN restarted web Refresh")
 
 		w.addAdminEvent(w.now, "DELETE USER users/u", "")
 		list, err := w.pollAfter(t, pollInterval)
@@ -58,7 +61,7 @@ func TestDeadSessionsAreNotRevoked(t *testing.T) {
 			t.Errorf("%s: the sessions of %d days are revoked, %v, conditions %q; want %d and %q",
 				c.name, days, err, w.conditions(), c.wantDays, c.want)
 		}
-		for _, name := range []string{"day0", "offline", "unknown", "restarted"} {
+		for _, name := range []string{"day0", "offline", "unknown", "device", "restarted"} {
 			if !strings.Contains(got, "session:"+name+"; ") {
 				t.Errorf("%s: the session %s is not revoked", c.name, name)
 			}

@@ -33,7 +33,7 @@ const (
 // exempt from the cutoff, and an exemption cannot be added afterwards.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
 
-// errNotWritten postpones an event's search until the tokens that it names directly could be revoked.
+// errNotWritten postpones the retry of a slow search until the tokens that it names directly could be revoked.
 var errNotWritten = errors.New("the first revocations of the event have failed")
 
 // resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
@@ -63,10 +63,11 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 		for i, t := range named {
 			named[i] = e.partKnownWithoutLookup(t)
 		}
-		if !r.revokeEarly(named) {
+		if r.revokeEarly(named) {
+			e.revokedEarly = len(named)
+		} else if e.slowSince != 0 {
 			return nil, errNotWritten
 		}
-		e.revokedEarly = len(named)
 	}
 	return nil, errSearching
 }
@@ -168,14 +169,12 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 			byID[saved.SessionID] = &session{
 				id: saved.SessionID, beganAfterEvent: saved.Type == "LOGIN" && !saved.succeededBefore(e),
 				online: clientSet{}, offline: clientSet{}, exchangeClients: clientSet{},
-				exchangesUnsaved: !r.settings.saves("TOKEN_EXCHANGE"),
+				exchangesUnsaved: r.exchangesUnsavedAt > r.oldest,
 			}
 			sessions = append(sessions, byID[saved.SessionID])
 		}
 		if s := byID[saved.SessionID]; s != nil {
-			s.lastSeen = saved.Time
-			s.hadOnlineToken = s.hadOnlineToken || saved.Details.RefreshTokenType == "Refresh"
-			s.hadOfflineToken = s.hadOfflineToken || saved.Details.RefreshTokenType == "Offline"
+			s.note(&saved)
 		}
 
 		switch d := &saved.Details; {
@@ -207,16 +206,11 @@ type session struct {
 	// exchangeClients has the clients that got only an access token, by token exchange. They do not keep the session
 	// alive, and their tokens become invalid when it ends.
 	exchangeClients  clientSet
-	exchangesUnsaved bool // the realm does not save token exchanges, so exchangeClients may lack some
+	exchangesUnsaved bool // the realm has not saved all token exchanges, so exchangeClients may lack some
 	beganAfterEvent  bool // the session began after the event that is being resolved
 	ended            bool // an earlier event has invalidated all tokens of the session
-
-	lastSeen                        int64 // the time of its last event
-	hadOnlineToken, hadOfflineToken bool  // the kinds of refresh tokens that its events name
+	sessionAge
 }
-
-// isOnlineOnly reports whether the events show that the session has no offline part. A LOGIN alone may not show that.
-func (s *session) isOnlineOnly() bool { return s.hadOnlineToken && !s.hadOfflineToken }
 
 // replay updates the session with one of its saved events.
 func (s *session) replay(e *realmEvent) {

@@ -259,6 +259,19 @@ func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 		t.Errorf("the poll revokes %q, %v, conditions %q; want the session, and events_unsaved",
 			got, err, w.conditions())
 	}
+
+	// Once the type is saved, tokens of earlier exchanges stay valid for a while.
+	w.settings["enabledEventTypes"] = append(w.settings["enabledEventTypes"].([]string), "TOKEN_EXCHANGE")
+	for n, want := range []bool{true, false} {
+		session := fmt.Sprint("later", n)
+		w.addUserEvent(w.now, "LOGIN "+session+" web")
+		w.addUserEvent(w.now+1, "REVOKE_GRANT "+session+" web Refresh")
+		list, _ := w.pollAfter(t, pollInterval)
+		if got := strings.Contains(describeTargets(list), "session:"+session+"; "); got != want {
+			t.Errorf("%d token lifetimes later the whole session is revoked: %t, want %t", n, got, want)
+		}
+		w.now += w.lifetime.Milliseconds()
+	}
 }
 
 // Polling goes on if Keycloak fails every query for one event type, even if the realm's settings list that type.

@@ -24,17 +24,18 @@ type realm struct {
 	// revokeEarly revokes some of an event's targets before its search. It returns false if that should be retried.
 	revokeEarly func([]target) bool
 
-	settings        eventSettings
-	lastPollFailed  bool             // the last poll could not read everything
-	pending         []*realmEvent    // the events that were read and not yet applied, except those in searcher
-	userCreatedAt   map[string]int64 // maps the id of each new user to the time of its creation
-	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
-	typesProbedAt   int64            // when [realm.probeTypes] last queried Keycloak
+	settings           eventSettings
+	lastPollFailed     bool             // the last poll could not read everything
+	pending            []*realmEvent    // the events that were read and not yet applied, except those in searcher
+	userCreatedAt      map[string]int64 // maps the id of each new user to the time of its creation
+	incompleteUntil    int64            // user events up to this time may have been deleted, or not saved
+	exchangesUnsavedAt int64            // the last poll at which the realm did not save token exchanges
+	typesProbedAt      int64            // when [realm.probeTypes] last queried Keycloak
 	// lastUnresolvedAt is the time of the last event for which Keycloak's login events may not have revealed all
 	// affected sessions.
 	lastUnresolvedAt int64
 	allInvalidUntil  int64 // all tokens issued up to this time have expired or are revoked
-	ages             sessionAges
+	ages             realmSessions
 
 	// The state of the current poll.
 	now            int64 // when the poll began, in Unix milliseconds
@@ -50,7 +51,7 @@ func newRealm(i *token.Issuer, s realmState) *realm {
 	}
 	return &realm{
 		realmState: s, issuer: i, api: newAdminAPI(i), searcher: newSearcher(), userCreatedAt: map[string]int64{},
-		ages: sessionAges{oldRecordsOf: map[*realmEvent]int{}},
+		ages: realmSessions{oldRecordsOf: map[*realmEvent]int{}},
 	}
 }
 
@@ -85,6 +86,9 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 		return err
 	}
 	r.settings = settings
+	if !settings.saves("TOKEN_EXCHANGE") {
+		r.exchangesUnsavedAt = now
+	}
 	r.User.Retention = settings.EventsExpiration * 1000
 	settingsErr := settings.checkNeededEventsSaved()
 	if settingsErr != nil || r.Off {

@@ -133,8 +133,8 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 	return !isTemporary(err)
 }
 
-// revokeEarly revokes those targets of an event that are already known while the rest still needs lookups. It counts
-// only a temporary failure, for which it returns false, because [Front.applyEvent] handles the whole event later.
+// revokeEarly revokes those targets of an event that are already known while the rest still needs lookups. It returns
+// false after a temporary failure. It updates no statistics, because [Front.applyEvent] handles the whole event later.
 func (f *Front) revokeEarly(ctx context.Context, i *token.Issuer, list []target) bool {
 	l, err := f.logoutForTargets(i, list)
 	if err == nil && len(l.Requests) > 0 {
@@ -142,12 +142,7 @@ func (f *Front) revokeEarly(ctx context.Context, i *token.Issuer, list []target)
 		results, err = f.write(ctx, eventCall(i), l, http.Header{})
 		f.logIfNewRevocation(l, results)
 	}
-
-	if err == nil || ctx.Err() != nil || !isTemporary(err) {
-		return true
-	}
-	f.recordFailure(err)
-	return false
+	return err == nil || !isTemporary(err)
 }
 
 func isTemporary(err error) bool {

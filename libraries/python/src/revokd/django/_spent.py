@@ -48,28 +48,19 @@ def _calls_of_view(*, skip_renewal: bool) -> set[str]:
             break
         if module != "rest_framework_simplejwt.tokens":  # The constructor also makes new tokens.
             names.update(frame.f_code.co_names)
-        owner: Any = frame.f_locals.get("self")
-        if module == BaseSerializer.__module__ and isinstance(owner, BaseSerializer):
+        if module == BaseSerializer.__module__ and isinstance(owner := frame.f_locals.get("self"), BaseSerializer):
             saving.update(inspect.unwrap(owner.save).__code__.co_names)
-        if skip_renewal and _renews(owner):
-            names.clear()
+            if skip_renewal and frame.f_code.co_name == "is_valid" and _renews(type(owner)):
+                names.clear()
     return names | saving
 
 
-def _renews(owner: Any) -> bool:
-    """Its class does not show that a view or serializer goes on to SimpleJWT's renewal: logouts derive from it too."""
-    from rest_framework_simplejwt.views import TokenRefreshView  # late, because it loads the project's classes
-
-    kind = type(owner)  # isinstance would load a lazy user.
-    if _passes_on(kind, "post", TokenRefreshView):
-        kind = owner.get_serializer_class()
-    return _passes_on(kind, "validate", TokenRefreshSerializer)
-
-
-def _passes_on(kind: type, method: str, base: type) -> bool:
-    """Reports whether each override of a method of base calls the inherited one."""
-    overrides = (vars(c)[method] for c in kind.__mro__ if method in vars(c) and c not in base.__mro__)
-    return issubclass(kind, base) and all(method in inspect.unwrap(f).__code__.co_names for f in overrides)
+def _renews(kind: type) -> bool:
+    """Reports whether a serializer goes on to SimpleJWT's renewal. Logouts derive from that class too."""
+    own = (c for c in kind.__mro__ if "validate" in vars(c) and c not in TokenRefreshSerializer.__mro__)
+    return issubclass(kind, TokenRefreshSerializer) and all(
+        "validate" in inspect.unwrap(vars(c)["validate"]).__code__.co_names for c in own
+    )
 
 
 @functools.cache

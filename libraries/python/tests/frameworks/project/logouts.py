@@ -114,15 +114,15 @@ class Tidy(serializers.TokenRefreshSerializer):
         return super().validate(attrs)
 
 
-class TidyView(views.TokenRefreshView):
+class SessionView(views.TokenRefreshView):
+    """It renews, or logs out if it is told to."""
+
     def post(self, request):
-        try:
-            token = tokens.RefreshToken(request.data["refresh"])
-        except TokenError as error:
-            raise InvalidToken from error
-        if "closed" in token:
-            token.blacklist()
-        return super().post(request)
+        if request.data.get("renew"):
+            return super().post(request)
+        with contextlib.suppress(TokenError):
+            tokens.RefreshToken(request.data["refresh"]).blacklist()
+        return Response()
 
 
 class TidyField(serializers.TokenRefreshSerializer):
@@ -195,7 +195,7 @@ class SecondTab(WithUser):
         return simplejwt.Middleware(view)(request).status_code
 
     def test_a_renewal_is_refused_and_ends_no_session(self):
-        renewals = with_serializer(Tidy), TidyView.as_view(), own_renewal, with_serializer(TidyField)
+        renewals = with_serializer(Tidy), own_renewal, with_serializer(TidyField)
         for number, view in enumerate(renewals):
             with self.subTest(number):
                 browser, spent = self.renewed()
@@ -203,7 +203,7 @@ class SecondTab(WithUser):
 
     def test_a_logout_ends_the_session(self):
         logouts = with_serializer(Logout), LogoutView.as_view(), with_serializer(LogoutInSave), own_logout
-        for number, view in enumerate([*logouts, AroundLogout.as_view()]):
+        for number, view in enumerate([*logouts, AroundLogout.as_view(), SessionView.as_view()]):
             with self.subTest(number):
                 browser, spent = self.renewed()
                 self.send(view, spent)

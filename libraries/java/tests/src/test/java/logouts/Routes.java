@@ -99,7 +99,7 @@ abstract class Routes {
         return renew(Optional.empty(), Optional.of(refresh));
     }
 
-    /** Is extend, although it takes the refresh token too. */
+    /** Is extend, although it takes the refresh token too. It is not in revokd.both-tokens. */
     @PostMapping(path = "/*/extend-both", headers = "Cookie")
     ResponseEntity<?> extendCookies(@CookieValue String access, @CookieValue String refresh) {
         return extend(access, null);

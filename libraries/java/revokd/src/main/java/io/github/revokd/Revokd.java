@@ -1,6 +1,5 @@
 package io.github.revokd;
 
-import io.github.revokd.internal.Uses;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.EnumMap;
@@ -99,11 +98,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public Verdict checkNow(String token) {
-        Verdict verdict = core().renewals.check(Key.ofToken(token));
-        if (verdict.kind() == Verdict.Kind.ACTIVE) {
-            Uses.note(token);
-        }
-        return verdict;
+        return core().renewals.check(Key.ofToken(token));
     }
 
     public CompletableFuture<Verdict> checkNowAsync(String token) {
@@ -228,7 +223,6 @@ public final class Revokd implements AutoCloseable {
      * interrupt stays set, and ends no write but an unblock. Cancelling a future ends none.
      */
     public Receipt write(Write write) {
-        write.bodies.forEach(body -> body.values().forEach(Uses::note));
         Core core = core();
         return core.running.call(() -> core.writes.write(write));
     }
@@ -301,9 +295,7 @@ public final class Revokd implements AutoCloseable {
 
     private Next rotate(Key key, Duration grace) {
         Core core = core();
-        Next next = core.running.call(() -> core.renewals.rotate(key, Builder.millis("grace", grace, 1000, MAX_GRACE)));
-        Uses.note(key.text());
-        return next;
+        return core.running.call(() -> core.renewals.rotate(key, Builder.millis("grace", grace, 1000, MAX_GRACE)));
     }
 
     private CompletableFuture<Receipt> writeLater(Supplier<Receipt> write) {

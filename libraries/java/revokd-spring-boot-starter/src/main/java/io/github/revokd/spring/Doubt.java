@@ -9,8 +9,8 @@ enum Doubt {
             + " If it is a JWT, call RevokdFilter.accepts or RevokdWebFilter.accepts where you verify it"),
     SESSION("the login of a JWT is also kept in an HTTP session, which no revocation ends:"
             + " set SessionCreationPolicy.STATELESS"),
-    HIDDEN("%s takes two tokens, but a revoked one is hidden from it. That ends only if each of its successful"
-            + " calls gives the other token to rotate, allowNow or logout"),
+    HIDDEN("a revoked token was hidden from a public route. If that is a renewal or a logout that also takes a refresh"
+            + " token, checks it, and trusts no claim of the old token, add its path to revokd.both-tokens"),
     EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
             + " name, and let its Path include the logout's"),
     VALID_LOGIN("a logout has left its login valid, because the handler does not name the cookie or header of that"

@@ -17,8 +17,7 @@ final class HiddenValueResolver implements HandlerExceptionResolver {
     public ModelAndView resolveException(
             HttpServletRequest http, HttpServletResponse response, Object handler, Exception error) {
         Request request = Request.current();
-        if (error == request.revoked
-                || error instanceof MissingRequestHeaderException header && request.hides(header.getHeaderName())
+        if (error instanceof MissingRequestHeaderException header && request.hides(header.getHeaderName())
                 || error instanceof MissingRequestCookieException cookie && request.hides(cookie.getCookieName())
                 || error instanceof MissingServletRequestParameterException query
                         && request.hides(query.getParameterName())) {

@@ -2,14 +2,11 @@ package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
 import jakarta.servlet.Filter;
-import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import org.springframework.beans.factory.config.BeanPostProcessor;
@@ -23,7 +20,6 @@ import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
 import org.springframework.security.web.server.authentication.ServerAuthenticationFailureHandler;
 import org.springframework.security.web.server.authentication.logout.ServerLogoutHandler;
 import org.springframework.util.function.SingletonSupplier;
-import org.springframework.web.method.HandlerMethod;
 import org.springframework.web.server.WebFilter;
 
 /** Puts the check into each verifier of Spring Security that a bean leads to, and the revocation into its logouts. */
@@ -33,7 +29,6 @@ final class Hooks implements BeanPostProcessor {
 
     final Places places = new Places();
 
-    private final Map<Method, PairRoute> routes = new ConcurrentHashMap<>();
     private final ConfigurableListableBeanFactory beans;
     private final Supplier<Revokd> revokd; // looked up late, so that it is not made before the other post-processors
 
@@ -44,18 +39,6 @@ final class Hooks implements BeanPostProcessor {
 
     Revokd revokd() {
         return revokd.get();
-    }
-
-    /** Returns null unless the handler is a controller method that takes two headers or cookies. */
-    PairRoute pairRoute(Object handler) {
-        PairRoute route = handler instanceof HandlerMethod method
-                ? routes.computeIfAbsent(method.getMethod(), unused -> new PairRoute(method)) : null;
-        return route != null && route.takesTwo() ? route : null;
-    }
-
-    /** Returns all beans of a type in their order, which are looked up at the first use. */
-    <T> Supplier<List<T>> all(Class<T> type) {
-        return SingletonSupplier.of(() -> beans.getBeanProvider(type).orderedStream().toList());
     }
 
     @Override

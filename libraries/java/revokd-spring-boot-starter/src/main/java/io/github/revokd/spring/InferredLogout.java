@@ -60,11 +60,21 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
     @Override
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
         Request request = Request.current();
-        List<Token> tokens = filters.stream().map(filter -> Token.parse(credentials(filter, http)))
-                .filter(Objects::nonNull).distinct().toList();
+        boolean stated = isStated(handlers);
+        List<Token> tokens = List.of();
+        try {
+            tokens = filters.stream().map(filter -> Token.parse(credentials(filter, http)))
+                    .filter(Objects::nonNull).distinct().toList();
+        } catch (RuntimeException ofResolver) {
+            if (!stated) { // A handler needs no resolver, which may throw for a request without an access token.
+                throw ofResolver;
+            }
+        }
+
+        request.laterBearer = !tokens.isEmpty();
         request.laterLogins = tokens.isEmpty() ? hooks.places.tokens(request) : tokens;
         request.laterUser = () -> ask(http, response);
-        if (isStated(handlers)) {
+        if (stated) {
             handlers.logout(http, response, user);
             return;
         }

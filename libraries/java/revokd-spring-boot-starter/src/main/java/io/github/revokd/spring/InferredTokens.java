@@ -52,7 +52,7 @@ final class InferredTokens {
     }
 
     /** Returns the claim sub, or null. The node verifies the token. */
-    static String subject(Token token) {
+    private static String subject(Token token) {
         try {
             String payload = new String(Base64.getUrlDecoder().decode(token.value().split("\\.", -1)[1]), UTF_8);
             return Objects.toString(JSON.parseMap(payload).get("sub"), null);

@@ -30,6 +30,7 @@ final class LastFilter extends OncePerRequestFilter {
         Authentication user = SecurityContextHolder.getContext().getAuthentication();
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();
+            shared.warnIfLogoutLacksToken();
         }
         Doubt.SESSION.warnIf((shared.accepted != null || shared.ownLogin && shared.allowed != null
                 || !shared.found.isEmpty()) && WebUtils.getSessionAttribute(request, SESSION_KEY) != null);

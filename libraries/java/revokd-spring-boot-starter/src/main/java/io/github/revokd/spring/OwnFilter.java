@@ -95,20 +95,13 @@ record OwnFilter(Hooks hooks, Filter filter) implements Filter, Checked {
     /** A void run may have put the user into an attribute, and a renewed token into a header. */
     private Runnable snapshot(HttpServletRequest http, HttpServletResponse response, OwnLogin login) {
         List<String> attributes = Collections.list(http.getAttributeNames());
-        Runnable reset = snapshot(response);
+        Map<String, List<String>> headers = new LinkedHashMap<>();
+        response.getHeaderNames().forEach(name -> headers.put(name, List.copyOf(response.getHeaders(name))));
         return () -> {
             Collections.list(http.getAttributeNames()).stream().filter(name -> !attributes.contains(name))
                     .filter(name -> !name.endsWith(RevokdFilter.ALREADY_FILTERED_SUFFIX)) // or a bean runs twice
                     .forEach(http::removeAttribute);
             http.setAttribute(voidRun(), login);
-            reset.run();
-        };
-    }
-
-    static Runnable snapshot(HttpServletResponse response) {
-        Map<String, List<String>> headers = new LinkedHashMap<>();
-        response.getHeaderNames().forEach(name -> headers.put(name, List.copyOf(response.getHeaders(name))));
-        return () -> {
             response.reset();
             headers.keySet().removeAll(response.getHeaderNames()); // A container may keep its own.
             headers.forEach((name, values) -> values.forEach(value -> response.addHeader(name, value)));

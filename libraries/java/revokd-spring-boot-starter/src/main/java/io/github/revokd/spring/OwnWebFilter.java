@@ -97,7 +97,7 @@ record OwnWebFilter(Hooks hooks, WebFilter own, AtomicBoolean lazy) implements W
         }));
     }
 
-    static Runnable snapshot(ServerWebExchange exchange) {
+    private static Runnable snapshot(ServerWebExchange exchange) {
         ServerHttpResponse response = exchange.getResponse();
         List<String> attributes = List.copyOf(exchange.getAttributes().keySet());
         List<String> cookies = List.copyOf(response.getCookies().keySet());

@@ -30,6 +30,8 @@ final class Request {
     final Set<Token> found = new CopyOnWriteArraySet<>();
     /** The revoked tokens that the rest of the request does not see, because a public route might renew them. */
     final Hidden hidden = new Hidden(new CopyOnWriteArrayList<>());
+    /** Whether the route is among {@link BothTokens}, so that nothing is hidden. */
+    volatile boolean bothTokens;
     /** Why they are hidden, or null. */
     volatile RevokdException revoked;
     /** Whether a handler has named the tokens of this logout, so that none is inferred. */
@@ -38,6 +40,8 @@ final class Request {
     volatile List<Token> laterLogins = List.of();
     /** Runs those of the filters that are the application's own, and returns their user or null. */
     volatile Supplier<Object> laterUser = () -> null;
+    /** Whether one of Spring Security's filters would authenticate a token. Those cannot be asked. */
+    volatile boolean laterBearer;
     /** Whether a filter of the application's own has set the user. */
     volatile boolean ownLogin;
     /** The token that has passed last, or null. */
@@ -52,11 +56,6 @@ final class Request {
     final Set<Token> loggedOut = new CopyOnWriteArraySet<>();
     /** On WebFlux, a publisher of the security context that checks whatever it loads, or null. */
     volatile Object checkedContext;
-    /** On WebFlux, the last two steps of a {@link PairRoute.Call}. */
-    volatile Runnable beforeResponse = () -> { };
-    volatile Runnable atEnd = () -> { };
-    /** Whether that call's response was discarded. On a servlet container it cannot take a second body. */
-    volatile boolean discarded;
 
     private final String route;
     private final Supplier<Stream<Entry<String, String>>> parts;
@@ -97,16 +96,24 @@ final class Request {
     }
 
     void hideIfRevoked(Token token, RevokdException why) {
-        if (why instanceof RevokdException.Revoked) {
+        if (why instanceof RevokdException.Revoked && !bothTokens) {
             revoked = why;
             hidden.tokens().add(token.value());
         }
     }
 
-    /** Reports whether the header, cookie or parameter of this name is hidden. */
+    /** Reports whether the header, cookie or parameter of this name is hidden. Call it if a route requires that. */
     boolean hides(String name) {
-        return places().filter(place -> !hidden.shows(place.getValue())).map(Entry::getKey)
+        boolean hides = places().filter(place -> !hidden.shows(place.getValue())).map(Entry::getKey)
                 .anyMatch(key -> key.equalsIgnoreCase(name) || key.endsWith(" " + name));
+        Doubt.HIDDEN.warnIf(hides);
+        return hides;
+    }
+
+    /** A logout that takes its access token as optional may succeed without revoking the refresh token. */
+    void warnIfLogoutLacksToken() {
+        Doubt.HIDDEN.warnIf(revoked != null && LOGOUT.matcher(route).find()
+                && Logins.sent(this).stream().anyMatch(token -> hidden.shows(token.value())));
     }
 
     /** Returns a request that has only the query and these headers. */

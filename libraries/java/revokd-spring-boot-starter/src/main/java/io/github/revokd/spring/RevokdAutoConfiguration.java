@@ -68,22 +68,6 @@ public class RevokdAutoConfiguration {
         HiddenValueResolver revokdHiddenValueResolver() {
             return new HiddenValueResolver();
         }
-
-        @Bean
-        @ConditionalOnClass(Authentication.class)
-        PairAdapter revokdPairAdapter(Hooks hooks) {
-            return new PairAdapter(hooks, hooks.all(org.springframework.web.servlet.HandlerAdapter.class));
-        }
-    }
-
-    @Configuration(proxyBeanMethods = false)
-    @ConditionalOnClass(value = Authentication.class, name = "org.springframework.web.reactive.HandlerAdapter")
-    @ConditionalOnWebApplication(type = Type.REACTIVE)
-    static class WebFlux {
-        @Bean
-        PairWebAdapter revokdPairWebAdapter(Hooks hooks) {
-            return new PairWebAdapter(hooks, hooks.all(org.springframework.web.reactive.HandlerAdapter.class));
-        }
     }
 
     @Configuration(proxyBeanMethods = false)

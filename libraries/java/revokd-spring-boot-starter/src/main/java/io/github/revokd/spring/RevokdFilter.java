@@ -11,6 +11,7 @@ import java.io.IOException;
 import java.util.Collections;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
 import java.util.stream.Stream;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationContextAware;
@@ -27,13 +28,14 @@ import org.springframework.web.filter.OncePerRequestFilter;
  * prevents that with a 503 only for {@code DELETE} and for paths such as {@code logout}, {@code sign-out} or {@code
  * revoke}.
  *
- * <p>Public routes do not see a revoked token: one that requires its header or cookie gives 401. The exception is a
- * controller method that also takes a good token of the same user, and has that checked or logged out.
+ * <p>Public routes do not see a revoked token: one that requires its header or cookie gives 401. The property
+ * {@code revokd.both-tokens} lists the paths of those that do.
  */
 public final class RevokdFilter extends OncePerRequestFilter implements Ordered, ApplicationContextAware {
     static final int ORDER = HIGHEST_PRECEDENCE + 100;
 
     private ApplicationContext context;
+    private Set<String> bothTokens = Set.of();
 
     /**
      * Reports whether a verified token is active, for an authentication filter of the application's own. If not, let
@@ -69,6 +71,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
     @Override
     public void setApplicationContext(ApplicationContext applicationContext) {
         context = applicationContext;
+        bothTokens = BothTokens.paths(context.getEnvironment());
     }
 
     @Override
@@ -80,6 +83,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
         Request shared = read(request);
+        shared.bothTokens = bothTokens.contains(request.getRequestURI());
         RefusingResponse refusing = new RefusingResponse(response, shared, () -> Cors.add(context, request, response));
         Request.OF_THREAD.set(shared);
         try {

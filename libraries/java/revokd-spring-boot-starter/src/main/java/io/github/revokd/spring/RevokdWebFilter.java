@@ -3,8 +3,11 @@ package io.github.revokd.spring;
 import io.github.revokd.Revokd;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
 import java.util.stream.Stream;
+import org.springframework.context.EnvironmentAware;
 import org.springframework.core.Ordered;
+import org.springframework.core.env.Environment;
 import org.springframework.http.MediaType;
 import org.springframework.http.server.reactive.ServerHttpRequest;
 import org.springframework.http.server.reactive.ServerHttpResponse;
@@ -15,7 +18,9 @@ import org.springframework.web.server.WebFilterChain;
 import reactor.core.publisher.Mono;
 
 /** Is {@link RevokdFilter} for WebFlux and {@link RevokdReactiveJwtDecoder}. */
-public final class RevokdWebFilter implements WebFilter, Ordered {
+public final class RevokdWebFilter implements WebFilter, Ordered, EnvironmentAware {
+    private Set<String> bothTokens = Set.of();
+
     /** Is {@link RevokdFilter#accepts} for WebFlux. It never blocks. Make it a part of the Mono that you return. */
     public static Mono<Boolean> accepts(Revokd revokd, String token) {
         Token verified = new Token(token);
@@ -29,8 +34,14 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
     }
 
     @Override
+    public void setEnvironment(Environment environment) {
+        bothTokens = BothTokens.paths(environment);
+    }
+
+    @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
         Request request = read(exchange);
+        request.bothTokens = bothTokens.contains(exchange.getRequest().getPath().value());
         ServerHttpResponse response = exchange.getResponse();
         response.beforeCommit(() -> Mono.fromRunnable(() -> {
             if (response.getStatusCode() != null && request.wronglyDenied(response.getStatusCode().value())) {
@@ -39,7 +50,7 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
         }));
         return chain.filter(exchange).onErrorMap(MissingRequestValueException.class,
                         missing -> request.hides(missing.getName()) ? request.revoked : missing)
-                .onErrorResume(error -> answer(response, error, request.discarded))
+                .onErrorResume(error -> answer(response, error))
                 .contextWrite(context -> context.put(Request.class, request));
     }
 
@@ -61,15 +72,12 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
         refusal.headers().forEach(response.getHeaders()::set);
     }
 
-    private static Mono<Void> answer(ServerHttpResponse response, Throwable error, boolean bodiless) {
+    private static Mono<Void> answer(ServerHttpResponse response, Throwable error) {
         Refusal refusal = response.isCommitted() ? null : Refusal.of(error);
         if (refusal == null) {
             return Mono.error(error);
         }
         setStatus(response, refusal);
-        if (bodiless) {
-            return response.setComplete();
-        }
         response.getHeaders().setContentType(MediaType.APPLICATION_JSON);
         return response.writeWith(Mono.just(response.bufferFactory().wrap(refusal.body())));
     }

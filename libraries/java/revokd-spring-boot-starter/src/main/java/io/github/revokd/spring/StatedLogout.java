@@ -77,7 +77,7 @@ abstract class StatedLogout<H> {
      */
     CompletableFuture<List<String>> deadCookies(
             Revokd revokd, Authentication user, Request request, List<RevokdException.Refused> refusals) {
-        if (refusals.stream().anyMatch(refusal -> refusal.status() != 400)) {
+        if (request.laterBearer || refusals.stream().anyMatch(refusal -> refusal.status() != 400)) {
             return CompletableFuture.completedFuture(List.of());
         }
         List<String> cookies = request.places().map(Map.Entry::getKey).distinct()

@@ -68,7 +68,8 @@ def _check_blacklist(original: _Method, token: Any) -> None:
     except TokenError:
         if verifying and not isinstance(token, simplejwt.RenewedToken | simplejwt._LogoutToken):
             _spent.rejected(token)
-        raise
+        if not hasattr(token, "_revokd_repeated"):
+            raise
     if verifying:
         return
 

@@ -20,22 +20,28 @@ from . import _request, _rotations
 
 
 def rejected(token: Any) -> None:
-    """Ends the session of a blacklisted token if the client has sent it to code that was to blacklist it."""
+    """Ends the session of a blacklisted token if the client has sent it to code that was to blacklist it.
+
+    In a renewal, the token of a second tab goes on instead. It ends the session only if that call really runs.
+    """
     request, jti = _request.current(), simplejwt._jti(token)
     if request.stated or jti in request.spent or jti not in request.sent:
         return
 
     in_grace = _rotations.in_grace(token, simplejwt._grace())
     calls = _calls_of_view(skip_renewal=False)
-    if "blacklist" in calls and "set_jti" not in calls:  # Both together are a renewal.
-        if not in_grace or "blacklist" in _calls_of_view(skip_renewal=True):
-            with contextlib.suppress(TokenError):  # The view gets SimpleJWT's own error.
-                simplejwt._end_unless_revoked(token)
-            return
+    if "blacklist" not in calls or "set_jti" in calls:  # Both together are a renewal.
+        if in_grace:
+            _warn()
+        return
+
+    if in_grace and "blacklist" not in _calls_of_view(skip_renewal=True):
         with contextlib.suppress(RevokdError):
-            simplejwt._rotate(token)  # The node tells a second tab from a reuse, which ends the session.
-    if in_grace:
-        _warn()
+            simplejwt._rotate(token)  # The node tells a second tab from a reuse.
+            vars(token)["_revokd_repeated"] = True
+            return
+    with contextlib.suppress(TokenError):  # The view gets SimpleJWT's own error.
+        simplejwt._end_unless_revoked(token)
 
 
 def _calls_of_view(*, skip_renewal: bool) -> set[str]:

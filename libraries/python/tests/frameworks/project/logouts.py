@@ -143,6 +143,16 @@ class Logout(serializers.TokenRefreshSerializer):
         return {}
 
 
+class LogoutOrRenewal(serializers.TokenRefreshSerializer):
+    def validate(self, attrs):
+        token = tokens.RefreshToken(attrs["refresh"])
+        if "renew" in self.initial_data:
+            return super().validate(attrs)
+        token.check_blacklist()
+        token.blacklist()
+        return {}
+
+
 class LogoutInSave(Tidy):
     def save(self):
         tokens.RefreshToken(self.validated_data["refresh"]).blacklist()
@@ -194,16 +204,17 @@ class SecondTab(WithUser):
         request = RequestFactory().post("/", {"refresh": refresh}, "application/json")
         return simplejwt.Middleware(view)(request).status_code
 
-    def test_a_renewal_is_refused_and_ends_no_session(self):
+    def test_a_renewal_ends_no_session(self):
         renewals = with_serializer(Tidy), own_renewal, with_serializer(TidyField)
         for number, view in enumerate(renewals):
             with self.subTest(number):
                 browser, spent = self.renewed()
-                self.assertEqual([self.send(view, spent), browser.me(), browser.renew()], [401, 200, 200])
+                self.assertEqual([self.send(view, spent), browser.me(), browser.renew()], [200, 200, 200])
 
     def test_a_logout_ends_the_session(self):
         logouts = with_serializer(Logout), LogoutView.as_view(), with_serializer(LogoutInSave), own_logout
-        for number, view in enumerate([*logouts, AroundLogout.as_view(), SessionView.as_view()]):
+        others = with_serializer(LogoutOrRenewal), AroundLogout.as_view(), SessionView.as_view()
+        for number, view in enumerate(logouts + others):
             with self.subTest(number):
                 browser, spent = self.renewed()
                 self.send(view, spent)
@@ -211,8 +222,8 @@ class SecondTab(WithUser):
 
     def test_a_logout_needs_no_majority(self):
         browser, spent = self.renewed()
-        with mock.patch.object(simplejwt.client(), "allow_now", side_effect=Unavailable):
-            self.send(with_serializer(Logout), spent)
+        with mock.patch.object(simplejwt.client(), "rotate", side_effect=Unavailable):
+            self.send(with_serializer(LogoutOrRenewal), spent)
         self.assertEqual(browser.me(), 401)
 
     def test_a_reuse_ends_the_session_once_the_successor_is_spent(self):

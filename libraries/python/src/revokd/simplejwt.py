@@ -235,6 +235,7 @@ def _checking(verifier: Callable[..., Any], token: tokens.Token, *args: Any, **k
     _request.deferring(token.token or token, verifier, token, *args, **kwargs)
     with _api_errors():
         if isinstance(token, RenewedToken) and _rotates():
+            _request.current().repeated.discard(_jti(token))  # The node tells a second tab from a reuse.
             token.payload.update(_rotate(token))
             _request.current().spent.add(_jti(token))
         else:
@@ -268,6 +269,7 @@ def _end_session(token: tokens.Token) -> None:
     """The whole session ends, because rotation may have given a refresh token a twin or a successor."""
     if _request.current().stated:
         return
+    _request.current().repeated.discard(_jti(token))
     if "sid" in token.payload:
         client().revoke_session(_text(token))
         _request.current().ended.add(token["sid"])
@@ -404,13 +406,13 @@ class Middleware:
     sync_capable = async_capable = True
 
     def __init__(self, get_response: Callable[[HttpRequest], Any]) -> None:
-        _outages.install()
         self._next = get_response
         self._async = iscoroutinefunction(get_response)
         if self._async:
             markcoroutinefunction(self)
 
     def __call__(self, request: HttpRequest) -> Any:
+        _outages.install()
         if self._async:
             return self._call_async(request)
         with _request.scope(request) as state:

@@ -58,6 +58,22 @@ def test_the_app_changes_only_the_answers_to_revoked_tokens(node):
         assert adapted[state] == wanted, state
 
 
+def test_the_classes_of_the_project_are_not_loaded_before_a_server_forks():
+    """A thread that their module starts would be missing in the workers."""
+    program = """
+import sys
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+
+apps = ["django.contrib.auth", "django.contrib.contenttypes", "revokd.django"]
+settings.configure(SECRET_KEY="key", INSTALLED_APPS=apps)
+get_wsgi_application()
+assert "rest_framework.views" not in sys.modules
+"""
+    done = run("-c", program)
+    assert done.returncode == 0, done.stderr
+
+
 @pytest.mark.parametrize("method", ["Token.verify", "BlacklistMixin.check_blacklist"])
 def test_the_start_fails_without_a_method_that_the_app_replaces(method):
     program = f"""

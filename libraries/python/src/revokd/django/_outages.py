@@ -1,5 +1,6 @@
 """Many authentication classes catch every exception. The 401 that follows in an outage would end the login."""
 
+import functools
 from collections.abc import Callable
 from typing import Any
 
@@ -10,8 +11,10 @@ from . import _request
 from ._wrap import wrap
 
 
+@functools.cache
 def install() -> None:
-    from rest_framework.views import APIView  # late, because it loads the project's classes
+    """Call it in a request: the import loads the project's classes, whose threads would not survive a fork."""
+    from rest_framework.views import APIView
 
     # Errors of the view's own code do not count: the 401 for a wrong password has nothing to do with an outage.
     wrap(APIView, "initial", _admit)

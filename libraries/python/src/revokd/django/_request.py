@@ -23,6 +23,7 @@ class State:
     stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
+    repeated: set[str] = field(default_factory=set)  # the jti of each spent token that awaits its renewal or logout
     outage: Unknown | None = None  # why a token could not be checked. The application may have caught it.
     refusal: Exception | None = None  # the error of an authentication or permission class
     new_users: set[Any] = field(default_factory=set)  # primary keys
@@ -30,7 +31,7 @@ class State:
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti
     parsed: list[Any] = field(default_factory=list)  # the tokens that were given to a verifier
     verified: list[Any] = field(default_factory=list)  # the tokens that were accepted
-    afterwards: dict[str, Callable[[], None]] = field(default_factory=dict)  # by sid, what runs after the view
+    afterwards: dict[str, Callable[[], None]] = field(default_factory=dict)  # what runs after the view, once a key
 
     @functools.cached_property
     def sent(self) -> list[Any]:

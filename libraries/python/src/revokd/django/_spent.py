@@ -15,14 +15,14 @@ from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.serializers import TokenRefreshSerializer
 
 from .. import simplejwt
-from .._results import RevokdError, log
+from .._results import log
 from . import _request, _rotations
 
 
 def rejected(token: Any) -> None:
     """Ends the session of a blacklisted token if the client has sent it to code that was to blacklist it.
 
-    In a renewal, the token of a second tab goes on instead. It ends the session only if that call really runs.
+    In a renewal, the token of a second tab goes on instead. Its session ends unless it reaches the renewal.
     """
     request, jti = _request.current(), simplejwt._jti(token)
     if request.stated or jti in request.spent or jti not in request.sent:
@@ -36,12 +36,19 @@ def rejected(token: Any) -> None:
         return
 
     if in_grace and "blacklist" not in _calls_of_view(skip_renewal=True):
-        with contextlib.suppress(RevokdError):
-            simplejwt._rotate(token)  # The node tells a second tab from a reuse.
-            vars(token)["_revokd_repeated"] = True
-            return
+        vars(token).update(_revokd_repeated=True, _renewal=False)  # A logout needs no majority.
+        request.repeated.add(jti)
+        request.afterwards[f"spent {jti}"] = functools.partial(_end_if_undecided, token, request)
+        return
     with contextlib.suppress(TokenError):  # The view gets SimpleJWT's own error.
         simplejwt._end_unless_revoked(token)
+
+
+def _end_if_undecided(token: Any, request: _request.State) -> None:
+    """A logout may have stopped short of its call of blacklist(), because the token is already blacklisted."""
+    accepted = any(other is token for other in request.verified)
+    if accepted and not request.stated and simplejwt._jti(token) in request.repeated:
+        simplejwt._end_session(token)
 
 
 def _calls_of_view(*, skip_renewal: bool) -> set[str]:

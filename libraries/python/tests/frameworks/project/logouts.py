@@ -153,6 +153,17 @@ class LogoutOrRenewal(serializers.TokenRefreshSerializer):
         return {}
 
 
+class Refusing(LogoutOrRenewal):
+    """With a spent token it reaches neither the renewal nor its logout."""
+
+    def validate(self, attrs):
+        token = tokens.RefreshToken(attrs["refresh"])
+        if BlacklistedToken.objects.filter(token__jti=token["jti"]).exists():
+            raise InvalidToken
+        token.blacklist()
+        return super().validate(attrs)
+
+
 class LogoutInSave(Tidy):
     def save(self):
         tokens.RefreshToken(self.validated_data["refresh"]).blacklist()
@@ -213,7 +224,7 @@ class SecondTab(WithUser):
 
     def test_a_logout_ends_the_session(self):
         logouts = with_serializer(Logout), LogoutView.as_view(), with_serializer(LogoutInSave), own_logout
-        others = with_serializer(LogoutOrRenewal), AroundLogout.as_view(), SessionView.as_view()
+        others = *map(with_serializer, (LogoutOrRenewal, Refusing)), AroundLogout.as_view(), SessionView.as_view()
         for number, view in enumerate(logouts + others):
             with self.subTest(number):
                 browser, spent = self.renewed()
@@ -222,9 +233,16 @@ class SecondTab(WithUser):
 
     def test_a_logout_needs_no_majority(self):
         browser, spent = self.renewed()
-        with mock.patch.object(simplejwt.client(), "rotate", side_effect=Unavailable):
+        with mock.patch.multiple(simplejwt.client(), rotate=mock.DEFAULT, allow_now=mock.DEFAULT) as waits:
             self.send(with_serializer(LogoutOrRenewal), spent)
+        self.assertEqual([name for name, call in waits.items() if call.called], [])
         self.assertEqual(browser.me(), 401)
+
+    def test_a_renewal_without_a_majority_can_be_retried(self):
+        browser, spent = self.renewed()
+        with mock.patch.object(simplejwt.client(), "rotate", side_effect=Unavailable):
+            self.assertEqual(self.send(with_serializer(Tidy), spent), 503)
+        self.assertEqual([self.send(with_serializer(Tidy), spent), browser.me()], [200, 200])
 
     def test_a_reuse_ends_the_session_once_the_successor_is_spent(self):
         browser, spent = self.renewed()

@@ -79,7 +79,7 @@ class BothTokensTest {
             assertEquals(1, warned.size(), "warnings after an unlisted renewal");
             warned.clear();
             assertEquals(200, post("unlisted-logout", revoked(), sign()).statusCode());
-            assertEquals(1, warned.size(), "warnings after an unlisted logout");
+            Program.until("the warning after an unlisted logout", () -> !warned.isEmpty());
         }
     }
 

@@ -3,6 +3,7 @@ package io.github.revokd;
 import static io.github.revokd.Program.until;
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.github.revokd.spring.RevokdFilter;
 import io.github.revokd.spring.RevokdLogoutHandler;
@@ -20,6 +21,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.logging.Logger;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -28,6 +30,8 @@ import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.http.HttpCookie;
+import org.springframework.mock.web.MockHttpServletRequest;
+import org.springframework.mock.web.MockHttpServletResponse;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
@@ -54,7 +58,12 @@ class LogoutHandlerTest {
     @EnableAutoConfiguration
     static class Servlet {
         @Bean
-        SecurityFilterChain security(HttpSecurity http, Revokd revokd) throws Exception {
+        RevokdLogoutHandler handler(Revokd revokd) {
+            return new RevokdLogoutHandler(revokd).cookie("access").refreshCookie("refresh");
+        }
+
+        @Bean
+        SecurityFilterChain security(HttpSecurity http, Revokd revokd, RevokdLogoutHandler handler) throws Exception {
             Filter filter = (any, response, chain) -> {
                 HttpServletRequest request = (HttpServletRequest) any;
                 Optional.ofNullable(WebUtils.getCookie(request, "access")).map(Cookie::getValue)
@@ -63,7 +72,6 @@ class LogoutHandlerTest {
                         .ifPresent(token -> SecurityContextHolder.getContext().setAuthentication(Ways.user(null)));
                 chain.doFilter(request, response);
             };
-            var handler = new RevokdLogoutHandler(revokd).cookie("access").refreshCookie("refresh");
             return http.csrf(csrf -> csrf.disable())
                     .logout(logout -> logout.addLogoutHandler(handler).deleteCookies("access", "refresh"))
                     .addFilterBefore(filter, UsernamePasswordAuthenticationFilter.class).build();
@@ -73,14 +81,18 @@ class LogoutHandlerTest {
     @EnableAutoConfiguration
     static class Reactive {
         @Bean
-        SecurityWebFilterChain security(ServerHttpSecurity http, Revokd revokd) {
+        RevokdServerLogoutHandler handler(Revokd revokd) {
+            return new RevokdServerLogoutHandler(revokd).cookie("access").refreshCookie("refresh");
+        }
+
+        @Bean
+        SecurityWebFilterChain security(ServerHttpSecurity http, Revokd revokd, RevokdServerLogoutHandler handler) {
             WebFilter filter = (exchange, chain) -> Mono
                     .justOrEmpty(exchange.getRequest().getCookies().getFirst("access")).map(HttpCookie::getValue)
                     .switchIfEmpty(Mono.justOrEmpty(exchange.getRequest().getHeaders().getFirst(Ways.HEADER)))
                     .filter(LogoutHandlerTest::verifies).filterWhen(token -> RevokdWebFilter.accepts(revokd, token))
                     .map(token -> ReactiveSecurityContextHolder.withAuthentication(Ways.user(null)))
                     .defaultIfEmpty(Context.empty()).flatMap(context -> chain.filter(exchange).contextWrite(context));
-            var handler = new RevokdServerLogoutHandler(revokd).cookie("access").refreshCookie("refresh");
             return http.csrf(csrf -> csrf.disable()).logout(logout -> logout.logoutHandler(handler))
                     .addFilterAt(filter, SecurityWebFiltersOrder.AUTHENTICATION).build();
         }
@@ -97,15 +109,33 @@ class LogoutHandlerTest {
                             "--revokd.timeout=60")) {
                 revokd = app.getBean(Revokd.class);
                 browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
-                assertAll(this::warnsIfTheLoginStaysValid, this::deletesCookiesThatNoRetryNeeds);
+                assertAll(this::warnsIfTheLoginStaysValid, this::keepsCookiesForARetry);
+                if (reactive) {
+                    app.getBean(RevokdServerLogoutHandler.class).deleteUnverifiedCookies();
+                } else {
+                    app.getBean(RevokdLogoutHandler.class).deleteUnverifiedCookies();
+                }
+                deletesCookiesOfAFormerKey();
             }
         }
     }
 
+    @Test
+    void anOutageDeletesNoCookie() {
+        try (FakeRevokd fake = FakeRevokd.start()) {
+            fake.outage();
+            var request = new MockHttpServletRequest();
+            var response = new MockHttpServletResponse();
+            request.setCookies(new Cookie("access", Node.sign()));
+            var handler = new RevokdLogoutHandler(fake.client()).cookie("access").deleteUnverifiedCookies();
+            RevokdException error = assertThrows(RevokdException.class, () -> handler.logout(request, response, null));
+            assertEquals(503, error.status());
+            assertEquals(List.of(), response.getHeaders("Set-Cookie"));
+        }
+    }
+
     private void warnsIfTheLoginStaysValid() throws ClassNotFoundException {
-        // A process logs each warning once, and other tests have run in this one.
-        Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), "VALID_LOGIN");
-        ((Set<?>) ReflectionTestUtils.getField(doubt, "logged")).clear();
+        forget("VALID_LOGIN");
         List<String> log = new CopyOnWriteArrayList<>();
         Logger logger = Logger.getLogger("revokd");
         logger.setFilter(line -> !line.getMessage().contains("has left its login valid") || log.add("warned"));
@@ -125,7 +155,15 @@ class LogoutHandlerTest {
         }
     }
 
-    private void deletesCookiesThatNoRetryNeeds() {
+    private void keepsCookiesForARetry() throws ClassNotFoundException {
+        Set<?> warned = forget("KEPT_COOKIES");
+        assertFails(signed(NEW_KEY), signed(NEW_KEY), List.of());
+        assertFails("", signed(NEW_KEY), List.of());
+        assertFails(Node.sign(), signed(NEW_KEY), List.of());
+        assertEquals(1, warned.size(), "warnings");
+    }
+
+    private void deletesCookiesOfAFormerKey() {
         assertFails(signed(FORMER_KEY), signed(FORMER_KEY), List.of("access", "refresh"));
 
         String good = Node.sign();
@@ -135,8 +173,6 @@ class LogoutHandlerTest {
         good = Node.sign();
         assertFails(good, signed(FORMER_KEY), List.of("access", "refresh"));
         assertEquals(Verdict.REVOKED, revokd.checkNow(good), "the access token beside a former key");
-
-        assertFails(signed(NEW_KEY), signed(NEW_KEY), List.of()); // The retry works once the node has the key.
     }
 
     private void assertFails(String access, String refresh, List<String> deleted) {
@@ -148,6 +184,14 @@ class LogoutHandlerTest {
 
     private HttpResponse<String> logOut(String cookies, String header, String value) {
         return browser.exchange("POST /logout", "", "Cookie", cookies, header, value);
+    }
+
+    /** Returns the emptied record of a warning. A process logs each once, and other tests have run in this one. */
+    private static Set<?> forget(String warning) throws ClassNotFoundException {
+        Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), warning);
+        Set<?> logged = (Set<?>) ReflectionTestUtils.getField(doubt, "logged");
+        logged.clear();
+        return logged;
     }
 
     private static String signed(String key) {

@@ -10,11 +10,14 @@ enum Doubt {
     SESSION("the login of a JWT is also kept in an HTTP session, which no revocation ends:"
             + " set SessionCreationPolicy.STATELESS"),
     HIDDEN("a revoked token was hidden from a public route. If that is a renewal or a logout that also takes a refresh"
-            + " token, checks it, and trusts no claim of the old token, add its path to revokd.both-tokens"),
+            + " token, checks it, and trusts no claim of the old token, add its path to revokd.both-tokens."
+            + " That needs a filter that calls accepts"),
     EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
             + " name, and let its Path include the logout's"),
     VALID_LOGIN("a logout has left its login valid, because the handler does not name the cookie or header of that"
             + " token. Add it to the RevokdLogoutHandler or RevokdServerLogoutHandler"),
+    KEPT_COOKIES("a logout has failed and keeps its cookies, because the node cannot verify a token. Check the node's"
+            + " keys. With a former key, no retry succeeds: use the handler's deleteUnverifiedCookies"),
     LOGOUT("a logout has not revoked every JWT of its request. Name the user's cookies or headers in a"
             + " RevokdLogoutHandler or RevokdServerLogoutHandler");
 

@@ -71,9 +71,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
             }
         }
 
-        request.laterBearer = !tokens.isEmpty();
         request.laterLogins = tokens.isEmpty() ? hooks.places.tokens(request) : tokens;
-        request.laterUser = () -> ask(http, response);
         if (stated) {
             handlers.logout(http, response, user);
             return;
@@ -114,7 +112,10 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         // Earlier requests do not tell, as in the first one after a start. So the filters are asked.
         RecordingRequest recording = new RecordingRequest(http);
-        Authentication user = ask(recording, response);
+        List<String> hidden = List.copyOf(request.hidden.tokens());
+        Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
+                .map(own -> own.ask(recording, response)).filter(Logins::isUser).findFirst().orElse(null);
+        request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
         Token named = Logins.named(user, request);
         List<Token> tokens = named == null ? List.copyOf(request.named) : List.of(named);
         if (!tokens.isEmpty()) {
@@ -134,16 +135,6 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         // The fallback, for an application that names no token.
         return own > 0 ? Logins.preferHeader(sent, request) : Logins.inHeader(request);
-    }
-
-    /** Returns the user that a later filter of the application's own sets, or null. */
-    private Authentication ask(HttpServletRequest http, HttpServletResponse response) {
-        Request request = Request.current();
-        List<String> hidden = List.copyOf(request.hidden.tokens());
-        Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
-                .map(own -> own.ask(http, response)).filter(Logins::isUser).findFirst().orElse(null);
-        request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
-        return user;
     }
 
     /** Returns what a filter would authenticate, or null. */

@@ -30,7 +30,6 @@ final class LastFilter extends OncePerRequestFilter {
         Authentication user = SecurityContextHolder.getContext().getAuthentication();
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();
-            shared.warnIfLogoutLacksToken();
         }
         Doubt.SESSION.warnIf((shared.accepted != null || shared.ownLogin && shared.allowed != null
                 || !shared.found.isEmpty()) && WebUtils.getSessionAttribute(request, SESSION_KEY) != null);
@@ -42,6 +41,9 @@ final class LastFilter extends OncePerRequestFilter {
         }
         shared.authenticated(shared.allowed);
         chain.doFilter(request, response);
+        if (!Logins.isUser(user)) {
+            shared.warnIfLogoutLacksToken();
+        }
 
         // Spring Boot puts a filter that is a bean without an order behind this one.
         Authentication late = SecurityContextHolder.getContext().getAuthentication();

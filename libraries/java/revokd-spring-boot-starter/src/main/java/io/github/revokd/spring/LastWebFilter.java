@@ -26,10 +26,9 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
             return unchecked.map(loaded -> login.unchecked(loaded.getAuthentication(), false))
                     .flatMap(tokens -> Monos.judge(hooks.revokd(), login, tokens, request)).then(Mono.defer(() -> {
                         request.refuseLogoutInOutage();
-                        request.warnIfLogoutLacksToken();
                         return login.rejection != null ? Mono.error(login.rejection)
                                 : chain.filter(HidingWebRequest.hide(exchange, request.hidden));
-                    }));
+                    })).doOnSuccess(done -> request.warnIfLogoutLacksToken());
         }));
     }
 

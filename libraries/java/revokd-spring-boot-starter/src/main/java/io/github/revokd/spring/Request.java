@@ -38,10 +38,6 @@ final class Request {
     volatile boolean statedLogout;
     /** On servlets, /logout precedes the filters that authenticate. These are the tokens that they would read. */
     volatile List<Token> laterLogins = List.of();
-    /** Runs those of the filters that are the application's own, and returns their user or null. */
-    volatile Supplier<Object> laterUser = () -> null;
-    /** Whether one of Spring Security's filters would authenticate a token. Those cannot be asked. */
-    volatile boolean laterBearer;
     /** Whether a filter of the application's own has set the user. */
     volatile boolean ownLogin;
     /** The token that has passed last, or null. */
@@ -110,9 +106,9 @@ final class Request {
         return hides;
     }
 
-    /** A logout that takes its access token as optional may succeed without revoking the refresh token. */
+    /** Follows the route. A logout whose access token is optional may succeed without revoking the refresh token. */
     void warnIfLogoutLacksToken() {
-        Doubt.HIDDEN.warnIf(revoked != null && LOGOUT.matcher(route).find()
+        Doubt.HIDDEN.warnIf(revoked != null && !statedLogout && LOGOUT.matcher(route).find()
                 && Logins.sent(this).stream().anyMatch(token -> hidden.shows(token.value())));
     }
 

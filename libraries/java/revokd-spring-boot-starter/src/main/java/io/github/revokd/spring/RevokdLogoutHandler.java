@@ -16,9 +16,9 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
  * token of that request, and warns if the login stays valid. A token may be missing, expired, spent or revoked, and the
  * user may be null. It throws a RevokdException in an outage, and if the node cannot verify a token.
  *
- * <p>If the node cannot verify a JWT, as with a former key, the logout revokes the others and fails with 400. The
- * handler then deletes its cookies as {@code deleteCookies} does, unless the application still accepts the login. It
- * throws if it finds more than 16 tokens.
+ * <p>If the node cannot verify a JWT, as with a former key, the logout revokes the others and fails with 400. Its
+ * cookies then stay, unless you call {@link #deleteUnverifiedCookies}. The handler throws if it finds more than 16
+ * tokens.
  */
 public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler> implements LogoutHandler {
     private final Revokd revokd;
@@ -39,7 +39,7 @@ public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler>
             }
         }
         if (!refusals.isEmpty()) {
-            String[] cookies = deadCookies(revokd, user, request, refusals).join().toArray(String[]::new);
+            String[] cookies = deadCookies(request, refusals).toArray(String[]::new);
             new CookieClearingLogoutHandler(cookies).logout(http, response, user);
             throw refusals.get(refusals.size() - 1);
         }

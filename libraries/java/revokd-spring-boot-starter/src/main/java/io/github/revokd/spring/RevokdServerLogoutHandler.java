@@ -34,11 +34,13 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
             return Flux.fromIterable(begin(request).stream().map(revokd::writeAsync).toList()) // All start at once.
                     .concatMap(write -> Monos.of(write).doOnError(RevokdException.Refused.class, refusals::add)
                             .onErrorComplete(RevokdException.Refused.class))
-                    .then(Mono.defer(() -> refusals.isEmpty() ? Mono.empty()
-                            : Monos.of(deadCookies(revokd, user, request, refusals))
-                                    .doOnNext(cookies -> delete(cookies, exchange.getExchange()))
-                                    .then(Mono.error(refusals.get(0)))))
-                    .then(Mono.fromRunnable(() -> warnIfLoginSurvives(revokd, user, request)));
+                    .then(Mono.fromRunnable(() -> {
+                        if (!refusals.isEmpty()) {
+                            delete(deadCookies(request, refusals), exchange.getExchange());
+                            throw refusals.get(0);
+                        }
+                        warnIfLoginSurvives(revokd, user, request);
+                    }));
         });
     }
 

@@ -10,7 +10,6 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
@@ -23,6 +22,7 @@ abstract class StatedLogout<H> {
 
     private final Set<String> accessPlaces = ConcurrentHashMap.newKeySet();
     private final Set<String> refreshPlaces = ConcurrentHashMap.newKeySet();
+    private volatile boolean deletesUnverified;
 
     /** Names a cookie with the access token. */
     public H cookie(String name) {
@@ -42,6 +42,15 @@ abstract class StatedLogout<H> {
     /** Names a header with the refresh token. */
     public H refreshHeader(String name) {
         return add(refreshPlaces, name.toLowerCase(Locale.ROOT));
+    }
+
+    /**
+     * Deletes the named cookies if the node cannot verify a token. With a former key no retry succeeds, and only the
+     * server can delete them. But if the node merely lacks the key, the tokens stay valid and the browser cannot retry.
+     */
+    public H deleteUnverifiedCookies() {
+        deletesUnverified = true;
+        return self();
     }
 
     /** Turns the inference off for a request, and returns its logouts. A browser may send two cookies of one name. */
@@ -71,22 +80,16 @@ abstract class StatedLogout<H> {
                         .thenAccept(verdict -> Doubt.VALID_LOGIN.warnIf(verdict.kind() == Verdict.Kind.ACTIVE)));
     }
 
-    /**
-     * Returns the cookies to delete after these refusals. Only the server can delete them, and no retry succeeds with
-     * a former key. But if the application still accepts the login, the node lacks its key, and a retry will.
-     */
-    CompletableFuture<List<String>> deadCookies(
-            Revokd revokd, Authentication user, Request request, List<RevokdException.Refused> refusals) {
-        if (request.laterBearer || refusals.stream().anyMatch(refusal -> refusal.status() != 400)) {
-            return CompletableFuture.completedFuture(List.of());
+    /** Returns the cookies to delete after these refusals. */
+    List<String> deadCookies(Request request, List<RevokdException.Refused> refusals) {
+        if (refusals.stream().anyMatch(refusal -> refusal.status() != 400)) {
+            return List.of();
         }
         List<String> cookies = request.places().map(Map.Entry::getKey).distinct()
                 .filter(place -> accessPlaces.contains(place) || refreshPlaces.contains(place))
                 .filter(place -> place.startsWith(Request.COOKIE + " ")).map(place -> place.split(" ", 2)[1]).toList();
-        return login(request.laterUser.get() instanceof Authentication later ? later : user, request).findFirst()
-                .map(token -> token.checkAsync(revokd, request)
-                        .thenApply(verdict -> verdict.kind() == Verdict.Kind.REVOKED ? cookies : List.<String>of()))
-                .orElse(CompletableFuture.completedFuture(cookies));
+        Doubt.KEPT_COOKIES.warnIf(!deletesUnverified && !cookies.isEmpty());
+        return deletesUnverified ? cookies : List.of();
     }
 
     /** Returns the JWT that has authenticated the request, if that is known. */
@@ -100,9 +103,13 @@ abstract class StatedLogout<H> {
                 .filter(word -> Token.parse(word) != null).distinct().toList();
     }
 
-    @SuppressWarnings("unchecked") // H is the subclass.
     private H add(Set<String> places, String place) {
         places.add(place);
+        return self();
+    }
+
+    @SuppressWarnings("unchecked") // H is the subclass.
+    private H self() {
         return (H) this;
     }
 }

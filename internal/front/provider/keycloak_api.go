@@ -42,10 +42,10 @@ func newAdminAPI(i *token.Issuer) *adminAPI {
 	}
 }
 
-// withoutTimeout returns a copy of a for another goroutine. Only their contexts limit its calls.
-func (a *adminAPI) withoutTimeout() *adminAPI {
+// withTimeout returns a copy of a for another goroutine, with this limit for each call.
+func (a *adminAPI) withTimeout(limit time.Duration) *adminAPI {
 	other, client := *a, *a.client
-	other.client, client.Timeout = &client, 0
+	other.client, client.Timeout = &client, limit
 	return &other
 }
 

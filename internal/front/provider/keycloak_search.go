@@ -16,7 +16,8 @@ import (
 // Limits of searches.
 const (
 	maxLookupEvents = 1000 // the most events that one search reads
-	// firstSearchTimeout is how long an event waits before it is applied without its search.
+	// firstSearchTimeout is how long an event waits before it is applied without its search. That cannot be taken
+	// back, so there is time to repeat a lost request.
 	firstSearchTimeout = 2 * callTimeout
 	// A retry may take as long as its search has been failing, up to maxRetryTimeout. So a request that was lost in a
 	// short fault is soon repeated, and yet slow queries, which the database finishes anyway, do not pile up.
@@ -54,7 +55,7 @@ type search struct {
 	// The goroutine of the search sets these.
 	found []realmEvent // newest first
 	err   error
-	slow  bool // the search took at least callTimeout
+	slow  bool // the search took at least callTimeout, other than by repeating a lost request
 }
 
 // searchState is what an event has asked for and got since it last left the pending queue.
@@ -160,11 +161,11 @@ func (q *searcher) add(e *realmEvent) {
 
 // start begins the next search of each idle lane. It sends itself to q.finished when it ends.
 func (q *searcher) start(ctx context.Context, api *adminAPI, now int64) {
-	run := func(l *lane) {
+	run := func(l *lane, callLimit time.Duration) {
 		if l.busy || len(l.queue) == 0 || now < l.restUntil {
 			return
 		}
-		s, api := l.next(), api.withoutTimeout()
+		s, api := l.next(), api.withTimeout(callLimit)
 		l.busy, s.startedAt = true, now
 		failingFor := time.Duration(now-cmp.Or(s.waiting[0].slowSince, now)) * time.Millisecond
 		timeout := min(max(failingFor, firstSearchTimeout), maxRetryTimeout)
@@ -175,8 +176,8 @@ func (q *searcher) start(ctx context.Context, api *adminAPI, now int64) {
 	}
 
 	for kind := range searchKinds {
-		run(&q.first[kind])
-		run(&q.retries[kind])
+		run(&q.first[kind], callTimeout)
+		run(&q.retries[kind], maxRetryTimeout)
 	}
 }
 
@@ -189,7 +190,7 @@ func (s *search) run(ctx context.Context, api *adminAPI, timeout time.Duration) 
 	s.err = api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookupEvents, s.query), &s.found)
 	select {
 	case <-overdue:
-		s.slow = true
+		s.slow = s.err != nil || api.client.Timeout > callTimeout
 	default:
 	}
 }
@@ -219,8 +220,9 @@ func (q *searcher) finish(s *search, now int64, outage bool) []*realmEvent {
 		for _, e := range s.waiting {
 			e.slowSince = cmp.Or(e.slowSince, now)
 		}
-		if now-s.waiting[0].slowSince >= retryPeriod.Milliseconds() {
-			retries.restUntil = now + retryPeriod.Milliseconds()
+		// Only the start counts, because a request that was lost says nothing about the time after it.
+		if s.startedAt-s.waiting[0].slowSince >= retryPeriod.Milliseconds() {
+			retries.restUntil = s.startedAt + retryPeriod.Milliseconds()
 		}
 	}
 
@@ -243,6 +245,11 @@ func (q *searcher) forget(until int64) {
 		q.first[kind].removeUpTo(until)
 		q.retries[kind].removeUpTo(until)
 	}
+}
+
+// hasBacklog reports whether a first attempt waits for its turn.
+func (q *searcher) hasBacklog() bool {
+	return slices.ContainsFunc(q.first[:], func(l lane) bool { return len(l.queue) > 0 })
 }
 
 // isSlow reports whether the last search of some kind was slow and ended after since, or a retry is outstanding.

@@ -89,14 +89,14 @@ func TestHangingSearchesDelayNoEventAndAreGivenUp(t *testing.T) {
 
 		w.runFor(30 * time.Minute)
 		before := w.lookups
-		w.runFor(retryPeriod + maxRetryTimeout)
+		w.runFor(retryPeriod)
 		if w.lookups-before > 1 || w.mostOpenLookups > 2 || w.conditions() != "slow_search" {
 			t.Errorf("Keycloak got %d more searches, and ran %d at once, conditions %q; want 1, 2 and slow_search",
 				w.lookups-before, w.mostOpenLookups, w.conditions())
 		}
 
 		w.lookupTime = nil
-		w.runFor(retryPeriod + maxRetryTimeout)
+		w.runFor(retryPeriod + pollInterval)
 		for n := range users {
 			if w.revokedAt[fmt.Sprintf("session:u%d; ", n)].IsZero() || w.conditions() != "" {
 				t.Errorf("with the index, session %d is not revoked, or the conditions are %q", n, w.conditions())
@@ -173,6 +173,14 @@ func TestFailedWriteDoesNotWaitForSearch(t *testing.T) {
 	})
 }
 
+// The realms whose users match no token are those that depend on the search.
+func TestRefusalDoesNotHideFailedSearch(t *testing.T) {
+	t.Parallel()
+	if !needsRetry(errSessionMatchesNoToken, errLookupFailed) || needsRetry(errSessionMatchesNoToken, nil) {
+		t.Error("want a retry of a refused event if, and only if, its search has failed")
+	}
+}
+
 // A new event's search goes before those of a backlog.
 func TestNewSearchOvertakesBacklog(t *testing.T) {
 	const takes = pollInterval * 2 / 3
@@ -200,6 +208,64 @@ func TestLostRetryIsRepeatedSoon(t *testing.T) {
 		w.runFor(fault)
 		if w.revokedAt["session:ann; "].IsZero() {
 			t.Errorf("revoked: %v, want the session", w.revokedAt)
+		}
+	})
+}
+
+// One lost request neither turns a sign-up into a password reset, nor counts as a slow search.
+func TestLostSearchIsRepeated(t *testing.T) {
+	lost := false
+	onlyFirst := func(string) (takes time.Duration) {
+		if !lost {
+			lost, takes = true, time.Hour
+		}
+		return takes
+	}
+	inVirtualTime(t, onlyFirst, func(t *testing.T, w *liveWatcher) {
+		for _, name := range []string{"ann", "bob"} {
+			w.addAdminEvent(w.now-9000, "CREATE USER users/"+name, "{}")
+			w.addAdminEvent(w.now-3000, "ACTION USER users/"+name+"/reset-password", "")
+		}
+		for range 30 {
+			w.runFor(pollInterval)
+			if len(w.revokedAt) > 0 || w.conditions() != "" {
+				t.Fatalf("revoked: %v, conditions %q; want neither", w.revokedAt, w.conditions())
+			}
+		}
+	})
+}
+
+// After a fault of any length, the node catches up within the limit of a retry, or within one rest if it has given up.
+func TestSearchesCatchUpAfterFault(t *testing.T) {
+	for fault := time.Minute; fault < 3*retryPeriod; fault += 2 * time.Minute {
+		t.Run(fault.String(), func(t *testing.T) {
+			inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {
+				w.deleteUser("ann")
+				w.runFor(fault)
+				w.lookupTime = nil
+				limit := retryPeriod
+				if fault < retryPeriod {
+					limit = min(fault, maxRetryTimeout)
+				}
+				if w.runFor(limit + 2*pollInterval); w.revokedAt["session:ann; "].IsZero() {
+					t.Errorf("the session is not revoked %v after the fault", limit)
+				}
+			})
+		})
+	}
+}
+
+// A postponed event does not shorten the pause while searches are queued, because they begin only in a pause.
+func TestPostponedEventLeavesTimeForSearches(t *testing.T) {
+	const users = 10
+	inVirtualTime(t, always(pollInterval/(2*users)), func(t *testing.T, w *liveWatcher) {
+		for n := range users {
+			w.deleteUser(fmt.Sprint("u", n))
+		}
+		w.addAdminEvent(w.now+1, resetPassword, "")
+		w.runFor(time.Millisecond)
+		if synctest.Wait(); w.lookups != users+1 {
+			t.Errorf("Keycloak got %d searches in one pause, want %d", w.lookups, users+1)
 		}
 	})
 }

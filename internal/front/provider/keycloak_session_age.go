@@ -87,9 +87,10 @@ func (r *realm) withoutDeadSessions(ctx context.Context, e *realmEvent, sessions
 		return sessions
 	}
 
-	// After a change of the limits, tokens from the time of the former ones may still be valid.
+	// After a change of the limits, tokens from the time of the former ones may still be valid. And an unsaved
+	// exchange may have given a session an offline part.
 	longest := r.longestSession(ctx)
-	if longest > 0 && r.ages.changedAt < r.oldest {
+	if longest > 0 && max(r.ages.changedAt, r.ExchangesUnsavedAt) < r.oldest {
 		return slices.DeleteFunc(sessions, outlived(longest))
 	}
 

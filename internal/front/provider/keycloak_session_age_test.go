@@ -3,6 +3,7 @@ package provider
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +21,7 @@ func TestDeadSessionsAreNotRevoked(t *testing.T) {
 		name, realm string
 		room        int    // for more records; 0 means plenty
 		update      string // the representation of a recent update of the realm
+		unsaved     string // a type of event that the realm does not save
 		wantDays    int
 		want        string // the conditions
 	}{
@@ -29,6 +31,10 @@ func TestDeadSessionsAreNotRevoked(t *testing.T) {
 		{name: "remember me", realm: limits(10*3600, 200*day), wantDays: 200},
 		{name: "another setting has changed", realm: limits(10*3600, 0), update: `{"loginTheme":"a"}`, wantDays: 1},
 		{name: "the limits may have been longer", realm: limits(10*3600, 0), update: limits(10*3600, 0), wantDays: 365},
+		{
+			name: "an exchange may have made an offline session", realm: limits(10*3600, 0), unsaved: "TOKEN_EXCHANGE",
+			wantDays: 365, want: "events_unsaved",
+		},
 		{name: "no role", realm: `{"realm":"shop"}`, wantDays: 365, want: "old_sessions"},
 		{name: "a proxy hides the realm", wantDays: 365, want: "old_sessions"},
 		{name: "no role, enough room", realm: `{"realm":"shop"}`, room: 670, wantDays: 365, want: "old_sessions"},
@@ -36,6 +42,8 @@ func TestDeadSessionsAreNotRevoked(t *testing.T) {
 	} {
 		w := newWatcher(t, validSecret)
 		w.realmJSON, w.r.room = c.realm, func() int { return cmp.Or(c.room, 1e6) }
+		w.settings["enabledEventTypes"] = slices.DeleteFunc(w.settings["enabledEventTypes"].([]string),
+			func(name string) bool { return name == c.unsaved })
 		if c.update != "" {
 			w.addAdminEvent(w.now-1000, "UPDATE REALM ", c.update)
 		}

@@ -154,10 +154,13 @@ func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
 }
 
 // userSessions rebuilds a user's sessions from Keycloak's events, oldest first. It includes those begun by the time
-// until, each in the state that it had just before e. complete is false if sessions may be missing.
+// until, each in the state that it had just before e. complete is false if Keycloak may not have saved them all.
 func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions []*session, complete bool, err error) {
 	types := slices.DeleteFunc(slices.Clone(sessionEventTypes), r.settings.isUnsupported)
 	events, err := e.search(searchSessions, url.Values{"user": {user}, "type": types}.Encode())
+	if len(events) >= maxLookupEvents {
+		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
+	}
 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
@@ -169,7 +172,7 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 			byID[saved.SessionID] = &session{
 				id: saved.SessionID, beganAfterEvent: saved.Type == "LOGIN" && !saved.succeededBefore(e),
 				online: clientSet{}, offline: clientSet{}, exchangeClients: clientSet{},
-				exchangesUnsaved: r.exchangesUnsavedAt > r.oldest,
+				exchangesUnsaved: r.ExchangesUnsavedAt > r.oldest,
 			}
 			sessions = append(sessions, byID[saved.SessionID])
 		}
@@ -193,7 +196,7 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 	// for at least the maximum session lifetime, and a session from before e was found.
 	expire := r.settings.EventsExpiration > 0 && r.settings.EventsExpiration*1000 < r.maxSessionLifetime()
 	reachBack := e.userCreatedAt != 0 || !expire && len(sessions) > 0 && !sessions[0].beganAfterEvent
-	return sessions, reachBack && len(events) < maxLookupEvents && r.settings.saves("LOGIN"), err
+	return sessions, reachBack && r.settings.saves("LOGIN"), err
 }
 
 type clientSet map[string]bool

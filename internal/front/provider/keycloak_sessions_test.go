@@ -260,7 +260,12 @@ func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 			got, err, w.conditions())
 	}
 
-	// Once the type is saved, tokens of earlier exchanges stay valid for a while.
+	// Once the type is saved, tokens of earlier exchanges stay valid for a while, also after a restart.
+	file := stateFile(t.TempDir(), w.issuer.Name)
+	if err := w.r.realmState.write(file); err != nil {
+		t.Fatal(err)
+	}
+	w.start(readState(file))
 	w.settings["enabledEventTypes"] = append(w.settings["enabledEventTypes"].([]string), "TOKEN_EXCHANGE")
 	for n, want := range []bool{true, false} {
 		session := fmt.Sprint("later", n)
@@ -271,6 +276,22 @@ func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 			t.Errorf("%d token lifetimes later the whole session is revoked: %t, want %t", n, got, want)
 		}
 		w.now += w.lifetime.Milliseconds()
+	}
+}
+
+// A search returns only the latest events. It may miss an exchange, but also a client that keeps the session alive.
+func TestRevokedGrantReportsTruncatedSearch(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, validSecret)
+	for n := range int64(maxLookupEvents) {
+		w.addUserEvent(w.now-1-n, "TOKEN_EXCHANGE s gateway")
+	}
+	w.addUserEvent(w.now, "LOGIN s web")
+	w.addUserEvent(w.now+1, "REVOKE_GRANT s web Refresh")
+	list, err := w.pollAfter(t, pollInterval)
+	if got := describeTargets(list); strings.Contains(got, "session:s; ") || w.conditions() != "logins_unsaved" {
+		t.Errorf("the poll revokes %q, %v, conditions %q; want only clients, and logins_unsaved",
+			got, err, w.conditions())
 	}
 }
 

@@ -24,13 +24,12 @@ type realm struct {
 	// revokeEarly revokes some of an event's targets before its search. It returns false if that should be retried.
 	revokeEarly func([]target) bool
 
-	settings           eventSettings
-	lastPollFailed     bool             // the last poll could not read everything
-	pending            []*realmEvent    // the events that were read and not yet applied, except those in searcher
-	userCreatedAt      map[string]int64 // maps the id of each new user to the time of its creation
-	incompleteUntil    int64            // user events up to this time may have been deleted, or not saved
-	exchangesUnsavedAt int64            // the last poll at which the realm did not save token exchanges
-	typesProbedAt      int64            // when [realm.probeTypes] last queried Keycloak
+	settings        eventSettings
+	lastPollFailed  bool             // the last poll could not read everything
+	pending         []*realmEvent    // the events that were read and not yet applied, except those in searcher
+	userCreatedAt   map[string]int64 // maps the id of each new user to the time of its creation
+	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
+	typesProbedAt   int64            // when [realm.probeTypes] last queried Keycloak
 	// lastUnresolvedAt is the time of the last event for which Keycloak's login events may not have revealed all
 	// affected sessions.
 	lastUnresolvedAt int64
@@ -87,7 +86,7 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 	}
 	r.settings = settings
 	if !settings.saves("TOKEN_EXCHANGE") {
-		r.exchangesUnsavedAt = now
+		r.ExchangesUnsavedAt = now
 	}
 	r.User.Retention = settings.EventsExpiration * 1000
 	settingsErr := settings.checkNeededEventsSaved()
@@ -227,13 +226,17 @@ func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc
 	}
 }
 
-// pause waits for d until the next poll, or less once an event is postponed. Meanwhile it runs searches, and applies
-// their events.
+// pause waits for d until the next poll. Meanwhile it runs searches, and applies their events. It ends sooner once an
+// event is postponed, unless searches are queued: they begin only here.
 func (r *realm) pause(ctx context.Context, d time.Duration, revoke revokeFunc) {
 	over := time.After(d)
 	var postponed <-chan time.Time
+	due := false
 	for {
 		r.searcher.start(ctx, r.api, r.now)
+		if due && !r.searcher.hasBacklog() {
+			return
+		}
 		if r.hasPostponed && !r.lastPollFailed && postponed == nil {
 			postponed = time.After(pauseAfterPostponing)
 		}
@@ -246,7 +249,7 @@ func (r *realm) pause(ctx context.Context, d time.Duration, revoke revokeFunc) {
 		case <-over:
 			return
 		case <-postponed:
-			return
+			due = true
 		case <-ctx.Done():
 			return
 		}

@@ -20,6 +20,8 @@ type realmState struct {
 	Off     bool              `json:"off"` // at the last poll, the realm did not save all events
 	Gap     gap               `json:"gap"`
 	Clients map[string]string `json:"clients"` // maps a client's id in admin events to its name in tokens
+
+	ExchangesUnsavedAt int64 `json:"exchangesUnsavedAt,omitempty"` // the last poll at which that type was not saved
 }
 
 const realmStateVersion = 1

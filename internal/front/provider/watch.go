@@ -3,6 +3,7 @@ package provider
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"sync"
 	"time"
@@ -130,7 +131,13 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 		return err == nil
 	}
 	f.recordFailure(err)
-	return !isTemporary(err)
+	return !needsRetry(err, resolveErr)
+}
+
+// needsRetry reports whether an event that failed with err is applied again. Even if what is known of it was refused
+// for good, a failed lookup may still find sessions.
+func needsRetry(err, resolveErr error) bool {
+	return isTemporary(err) || errors.Is(resolveErr, errLookupFailed)
 }
 
 // revokeEarly revokes those targets of an event that are already known while the rest still needs lookups. It returns

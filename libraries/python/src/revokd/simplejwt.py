@@ -235,7 +235,7 @@ def _checking(verifier: Callable[..., Any], token: tokens.Token, *args: Any, **k
     _request.deferring(token.token or token, verifier, token, *args, **kwargs)
     with _api_errors():
         if isinstance(token, RenewedToken) and _rotates():
-            _request.current().repeated.discard(_jti(token))  # The node tells a second tab from a reuse.
+            _request.current().repeated.pop(_jti(token), None)  # The node tells a second tab from a reuse.
             token.payload.update(_rotate(token))
             _request.current().spent.add(_jti(token))
         else:
@@ -269,7 +269,8 @@ def _end_session(token: tokens.Token) -> None:
     """The whole session ends, because rotation may have given a refresh token a twin or a successor."""
     if _request.current().stated:
         return
-    _request.current().repeated.discard(_jti(token))
+    if _jti(token) in (repeated := _request.current().repeated):
+        repeated[_jti(token)] = True
     if "sid" in token.payload:
         client().revoke_session(_text(token))
         _request.current().ended.add(token["sid"])
@@ -412,7 +413,6 @@ class Middleware:
             markcoroutinefunction(self)
 
     def __call__(self, request: HttpRequest) -> Any:
-        _outages.install()
         if self._async:
             return self._call_async(request)
         with _request.scope(request) as state:
@@ -427,18 +427,28 @@ class Middleware:
     def process_exception(self, _: HttpRequest, error: Exception) -> JsonResponse | None:
         # A view outside REST framework does not handle the APIException of a token that it has parsed.
         cause = error.__cause__ if isinstance(error, APIException) else error
-        return JsonResponse({"detail": cause.public}, status=cause.status) if isinstance(cause, RevokdError) else None
+        return _error_response(cause) if isinstance(cause, RevokdError) else None
+
+
+def _error_response(error: RevokdError) -> JsonResponse:
+    return JsonResponse({"detail": error.public}, status=error.status)
 
 
 def _finish(state: _request.State, response: Any) -> Any:
     """Runs after the view, which alone decides what becomes of the tokens that it has made."""
+    if state.repeated and state.issued:  # It may be a reuse, which only the renewal would have noticed.
+        response = JsonResponse({"detail": "Token is blacklisted", "code": "token_not_valid"}, status=401)
     for token in state.issued:
         if token.get("sid") in state.ended and _contains(response, token):
             raise _rotation_error()
         if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
             _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
-    for step in state.afterwards.values():
-        step()
+
+    try:
+        for step in state.afterwards.values():
+            step()
+    except RevokdError as error:
+        return _error_response(error)
     return response
 
 

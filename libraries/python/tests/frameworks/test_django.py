@@ -58,16 +58,20 @@ def test_the_app_changes_only_the_answers_to_revoked_tokens(node):
         assert adapted[state] == wanted, state
 
 
-def test_the_classes_of_the_project_are_not_loaded_before_a_server_forks():
-    """A thread that their module starts would be missing in the workers."""
+def test_the_classes_of_the_project_are_not_loaded_before_its_views():
+    """A thread that their module starts would be missing in forked workers, and an import cycle might fail."""
     program = """
 import sys
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
+from django.http import HttpRequest
 
 apps = ["django.contrib.auth", "django.contrib.contenttypes", "revokd.django"]
 settings.configure(SECRET_KEY="key", INSTALLED_APPS=apps)
 get_wsgi_application()
+from revokd.simplejwt import Middleware
+
+Middleware(lambda request: None)(HttpRequest())
 assert "rest_framework.views" not in sys.modules
 """
     done = run("-c", program)

@@ -13,7 +13,7 @@ from ._wrap import wrap
 
 @functools.cache
 def install() -> None:
-    """Call it in a request: the import loads the project's classes, whose threads would not survive a fork."""
+    """Call it only in a view. The import loads the project's classes, which may start threads or use the database."""
     from rest_framework.views import APIView
 
     # Errors of the view's own code do not count: the 401 for a wrong password has nothing to do with an outage.

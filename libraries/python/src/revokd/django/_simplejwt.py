@@ -13,7 +13,7 @@ from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
 from .. import simplejwt
 from .._results import Expired
-from . import _request, _rotations, _spent
+from . import _outages, _request, _rotations, _spent
 from ._wrap import wrap
 
 _Method = Callable[..., Any]
@@ -28,13 +28,13 @@ def install() -> None:
     wrap(tokens.Token, "for_user", _for_user)
     wrap(TokenBackend, "decode", _decode)
     wrap(simplejwt._Backend, "decode", _decode)  # It skips the former for a token that it remembers.
+    wrap(Request, "__init__", _note_request)
 
     refresh: Any = tokens.RefreshToken
     refresh.no_copy_claims = simplejwt.RefreshToken.no_copy_claims
     if _rotations.ENABLED:
         wrap(tokens.BlacklistMixin, "verify", simplejwt._checking)
         wrap(tokens.BlacklistMixin, "check_blacklist", _check_blacklist)
-        wrap(Request, "__init__", _note_request)
     else:
         refresh.blacklist = lambda _: None
     wrap(refresh, "blacklist", _blacklist)
@@ -59,6 +59,7 @@ def _init(original: _Method, self: Any, token: Any = None, verify: bool = True) 
 def _note_request(original: _Method, self: Any, *args: Any, **kwargs: Any) -> None:
     original(self, *args, **kwargs)
     _request.current().http = self  # Only this one keeps a JSON body.
+    _outages.install()
 
 
 def _check_blacklist(original: _Method, token: Any) -> None:

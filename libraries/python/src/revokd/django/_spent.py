@@ -37,7 +37,7 @@ def rejected(token: Any) -> None:
 
     if in_grace and "blacklist" not in _calls_of_view(skip_renewal=True):
         vars(token).update(_revokd_repeated=True, _renewal=False)  # A logout needs no majority.
-        request.repeated.add(jti)
+        request.repeated.setdefault(jti, False)
         request.afterwards[f"spent {jti}"] = functools.partial(_end_if_undecided, token, request)
         return
     with contextlib.suppress(TokenError):  # The view gets SimpleJWT's own error.
@@ -47,7 +47,7 @@ def rejected(token: Any) -> None:
 def _end_if_undecided(token: Any, request: _request.State) -> None:
     """A logout may have stopped short of its call of blacklist(), because the token is already blacklisted."""
     accepted = any(other is token for other in request.verified)
-    if accepted and not request.stated and simplejwt._jti(token) in request.repeated:
+    if accepted and not request.stated and not request.repeated.get(simplejwt._jti(token), True):
         simplejwt._end_session(token)
 
 

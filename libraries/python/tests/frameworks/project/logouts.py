@@ -6,6 +6,7 @@ from datetime import timedelta
 from unittest import mock
 
 import time_machine
+from django.contrib.auth import get_user_model
 from django.test import RequestFactory
 from rest_framework.decorators import api_view, authentication_classes
 from rest_framework.response import Response
@@ -164,6 +165,15 @@ class Refusing(LogoutOrRenewal):
         return super().validate(attrs)
 
 
+class NewLogin(serializers.TokenRefreshSerializer):
+    def validate(self, attrs):
+        token = tokens.RefreshToken(attrs["refresh"])
+        if "renew" in self.initial_data:
+            return super().validate(attrs)
+        token.blacklist()
+        return {"refresh": str(tokens.RefreshToken.for_user(get_user_model().objects.get(pk=token["user_id"])))}
+
+
 class LogoutInSave(Tidy):
     def save(self):
         tokens.RefreshToken(self.validated_data["refresh"]).blacklist()
@@ -237,6 +247,16 @@ class SecondTab(WithUser):
             self.send(with_serializer(LogoutOrRenewal), spent)
         self.assertEqual([name for name, call in waits.items() if call.called], [])
         self.assertEqual(browser.me(), 401)
+
+    def test_a_logout_that_fails_after_the_view_is_503(self):
+        _, spent = self.renewed()
+        with mock.patch.object(simplejwt.client(), "revoke_session", side_effect=Unavailable):
+            self.assertEqual(self.send(with_serializer(Refusing), spent), 503)
+
+    def test_only_the_renewal_gives_new_tokens(self):
+        browser, spent = self.renewed()
+        self.assertEqual([self.send(with_serializer(NewLogin), spent), browser.me()], [401, 401])
+        self.assertEqual(self.send(with_serializer(NewLogin), Browser(self.user).cookies["refresh"].value), 200)
 
     def test_a_renewal_without_a_majority_can_be_retried(self):
         browser, spent = self.renewed()

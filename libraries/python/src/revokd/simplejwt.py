@@ -235,7 +235,7 @@ def _checking(verifier: Callable[..., Any], token: tokens.Token, *args: Any, **k
     _request.deferring(token.token or token, verifier, token, *args, **kwargs)
     with _api_errors():
         if isinstance(token, RenewedToken) and _rotates():
-            _request.current().repeated.pop(_jti(token), None)  # The node tells a second tab from a reuse.
+            _request.current().repeated.discard(_jti(token))
             token.payload.update(_rotate(token))
             _request.current().spent.add(_jti(token))
         else:
@@ -269,8 +269,7 @@ def _end_session(token: tokens.Token) -> None:
     """The whole session ends, because rotation may have given a refresh token a twin or a successor."""
     if _request.current().stated:
         return
-    if _jti(token) in (repeated := _request.current().repeated):
-        repeated[_jti(token)] = True
+    _request.current().repeated.discard(_jti(token))
     if "sid" in token.payload:
         client().revoke_session(_text(token))
         _request.current().ended.add(token["sid"])
@@ -402,7 +401,7 @@ class TokenVerifySerializer(serializers.TokenVerifySerializer):
 
 
 class Middleware:
-    """Passes the header Revokd-After to the checks, and answers for outages and the errors of writes."""
+    """Passes the header Revokd-After to the checks, and answers for the errors of writes."""
 
     sync_capable = async_capable = True
 
@@ -436,8 +435,6 @@ def _error_response(error: RevokdError) -> JsonResponse:
 
 def _finish(state: _request.State, response: Any) -> Any:
     """Runs after the view, which alone decides what becomes of the tokens that it has made."""
-    if state.repeated and state.issued:  # It may be a reuse, which only the renewal would have noticed.
-        response = JsonResponse({"detail": "Token is blacklisted", "code": "token_not_valid"}, status=401)
     for token in state.issued:
         if token.get("sid") in state.ended and _contains(response, token):
             raise _rotation_error()

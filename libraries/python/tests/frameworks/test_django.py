@@ -69,9 +69,10 @@ from django.http import HttpRequest
 apps = ["django.contrib.auth", "django.contrib.contenttypes", "revokd.django"]
 settings.configure(SECRET_KEY="key", INSTALLED_APPS=apps)
 get_wsgi_application()
+from rest_framework.request import Request
 from revokd.simplejwt import Middleware
 
-Middleware(lambda request: None)(HttpRequest())
+Middleware(Request)(HttpRequest())
 assert "rest_framework.views" not in sys.modules
 """
     done = run("-c", program)

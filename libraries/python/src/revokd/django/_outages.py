@@ -1,6 +1,6 @@
 """Many authentication classes catch every exception. The 401 that follows in an outage would end the login."""
 
-import functools
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -11,15 +11,13 @@ from . import _request
 from ._wrap import wrap
 
 
-@functools.cache
 def install() -> None:
-    """Call it only in a view. The import loads the project's classes, which may start threads or use the database."""
-    from rest_framework.views import APIView
-
-    # Errors of the view's own code do not count: the 401 for a wrong password has nothing to do with an outage.
-    wrap(APIView, "initial", _admit)
-    wrap(APIView, "permission_denied", _admit)  # for the permissions of an object
-    wrap(APIView, "handle_exception", _handle_exception)
+    """Waits for the project to import APIView. That loads its classes, which may start threads or use the database."""
+    if view := getattr(sys.modules.get("rest_framework.views"), "APIView", None):
+        # Errors of the view's own code do not count: the 401 for a wrong password has nothing to do with an outage.
+        wrap(view, "initial", _admit)
+        wrap(view, "permission_denied", _admit)  # for the permissions of an object
+        wrap(view, "handle_exception", _handle_exception)
 
 
 def note(error: RevokdError) -> None:

@@ -23,8 +23,7 @@ class State:
     stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
-    # By jti, the spent tokens that a view has got and no renewal has judged, and whether their logout has begun.
-    repeated: dict[str, bool] = field(default_factory=dict)
+    repeated: set[str] = field(default_factory=set)  # the jti of each spent token that awaits its renewal or logout
     outage: Unknown | None = None  # why a token could not be checked. The application may have caught it.
     refusal: Exception | None = None  # the error of an authentication or permission class
     new_users: set[Any] = field(default_factory=set)  # primary keys

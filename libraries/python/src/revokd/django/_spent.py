@@ -15,7 +15,7 @@ from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.serializers import TokenRefreshSerializer
 
 from .. import simplejwt
-from .._results import log
+from .._results import RevokdError, log
 from . import _request, _rotations
 
 
@@ -36,10 +36,12 @@ def rejected(token: Any) -> None:
         return
 
     if in_grace and "blacklist" not in _calls_of_view(skip_renewal=True):
-        vars(token).update(_revokd_repeated=True, _renewal=False)  # A logout needs no majority.
-        request.repeated.setdefault(jti, False)
-        request.afterwards[f"spent {jti}"] = functools.partial(_end_if_undecided, token, request)
-        return
+        with contextlib.suppress(RevokdError):
+            simplejwt._rotate(token)  # The view may give a login for the token, so the node must rule out a reuse.
+            vars(token)["_revokd_repeated"] = True
+            request.repeated.add(jti)
+            request.afterwards[f"spent {jti}"] = functools.partial(_end_if_undecided, token, request)
+            return
     with contextlib.suppress(TokenError):  # The view gets SimpleJWT's own error.
         simplejwt._end_unless_revoked(token)
 
@@ -47,7 +49,7 @@ def rejected(token: Any) -> None:
 def _end_if_undecided(token: Any, request: _request.State) -> None:
     """A logout may have stopped short of its call of blacklist(), because the token is already blacklisted."""
     accepted = any(other is token for other in request.verified)
-    if accepted and not request.stated and not request.repeated.get(simplejwt._jti(token), True):
+    if accepted and not request.stated and simplejwt._jti(token) in request.repeated:
         simplejwt._end_session(token)
 
 

@@ -243,9 +243,8 @@ class SecondTab(WithUser):
 
     def test_a_logout_needs_no_majority(self):
         browser, spent = self.renewed()
-        with mock.patch.multiple(simplejwt.client(), rotate=mock.DEFAULT, allow_now=mock.DEFAULT) as waits:
+        with mock.patch.object(simplejwt.client(), "rotate", side_effect=Unavailable):
             self.send(with_serializer(LogoutOrRenewal), spent)
-        self.assertEqual([name for name, call in waits.items() if call.called], [])
         self.assertEqual(browser.me(), 401)
 
     def test_a_logout_that_fails_after_the_view_is_503(self):
@@ -253,16 +252,10 @@ class SecondTab(WithUser):
         with mock.patch.object(simplejwt.client(), "revoke_session", side_effect=Unavailable):
             self.assertEqual(self.send(with_serializer(Refusing), spent), 503)
 
-    def test_only_the_renewal_gives_new_tokens(self):
+    def test_a_reuse_does_not_reach_the_code_of_the_serializer(self):
         browser, spent = self.renewed()
-        self.assertEqual([self.send(with_serializer(NewLogin), spent), browser.me()], [401, 401])
+        self.assertEqual([browser.renew(), self.send(with_serializer(NewLogin), spent), browser.me()], [200, 401, 401])
         self.assertEqual(self.send(with_serializer(NewLogin), Browser(self.user).cookies["refresh"].value), 200)
-
-    def test_a_renewal_without_a_majority_can_be_retried(self):
-        browser, spent = self.renewed()
-        with mock.patch.object(simplejwt.client(), "rotate", side_effect=Unavailable):
-            self.assertEqual(self.send(with_serializer(Tidy), spent), 503)
-        self.assertEqual([self.send(with_serializer(Tidy), spent), browser.me()], [200, 200])
 
     def test_a_reuse_ends_the_session_once_the_successor_is_spent(self):
         browser, spent = self.renewed()

@@ -247,7 +247,8 @@ func TestSearchesCatchUpAfterFault(t *testing.T) {
 				if fault < retryPeriod {
 					limit = min(fault, maxRetryTimeout)
 				}
-				if w.runFor(limit + 2*pollInterval); w.revokedAt["session:ann; "].IsZero() {
+				w.runFor(limit + 2*pollInterval)
+				if w.revokedAt["session:ann; "].IsZero() {
 					t.Errorf("the session is not revoked %v after the fault", limit)
 				}
 			})
@@ -264,7 +265,8 @@ func TestPostponedEventLeavesTimeForSearches(t *testing.T) {
 		}
 		w.addAdminEvent(w.now+1, resetPassword, "")
 		w.runFor(time.Millisecond)
-		if synctest.Wait(); w.lookups != users+1 {
+		synctest.Wait()
+		if w.lookups != users+1 {
 			t.Errorf("Keycloak got %d searches in one pause, want %d", w.lookups, users+1)
 		}
 	})

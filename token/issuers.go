@@ -67,6 +67,25 @@ func (s *issuerSet) forToken(c *revocation.Claims) (*issuer, error) {
 	return nil, unknownIssuerError(noIss)
 }
 
+// withoutKeys returns the issuer of a token that forToken has refused only for want of keys, or nil. That is the issuer
+// with NoKeys, or one whose discovery document has not been read yet.
+func (s *issuerSet) withoutKeys(c *revocation.Claims) *issuer {
+	if !s.together {
+		return nil
+	}
+	for _, i := range s.list {
+		if i.NoKeys || i.mayBeNamed(c.Issuer()) && i.discoveredName.Load() == nil {
+			return i
+		}
+	}
+	return nil
+}
+
+// mayBeNamed reports whether the discovery document of i decides if name is that of i.
+func (i *issuer) mayBeNamed(name string) bool {
+	return i.slashOptional && strings.TrimSuffix(i.Name, "/") == strings.TrimSuffix(name, "/")
+}
+
 // lookup returns the issuer with this name or else the longest pattern that fits it, or nil.
 func (s *issuerSet) lookup(name string) *issuer {
 	if i := s.byName[name]; i != nil {
@@ -85,7 +104,7 @@ func (s *issuerSet) lookup(name string) *issuer {
 // that name, or else the unnamed issuer, which accepts any iss.
 func (s *issuerSet) fallbackIssuer(name string, noIss bool) (*issuer, error) {
 	for _, i := range s.byName {
-		if !i.slashOptional || strings.TrimSuffix(i.Name, "/") != strings.TrimSuffix(name, "/") {
+		if !i.mayBeNamed(name) {
 			continue
 		}
 		exact := i.discoveredName.Load()

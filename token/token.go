@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"unsafe"
 
+	"github.com/revokd/revokd/internal/shared/vouch"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -104,9 +105,13 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	if err := p.read(e.raw); err != nil {
 		return nil, err
 	}
-	iss, err := v.issuers.Load().forToken(p.claims)
+	issuers := v.issuers.Load()
+	iss, err := issuers.forToken(p.claims)
 	if err != nil {
-		return nil, err
+		if iss = issuers.withoutKeys(p.claims); iss == nil {
+			return nil, err
+		}
+		return iss.acceptVouched(ctx, e, p, err)
 	}
 
 	// begin needs the key id, because a revocation may name it. If the header has no kid, the id is known only once a
@@ -120,7 +125,7 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	if !e.cacheHit {
 		k, err := v.verifySignature(ctx, iss, p, false)
 		if err != nil {
-			return nil, err
+			return iss.acceptVouched(ctx, e, p, err)
 		}
 
 		// A token without a kid gets the id of the key that verified it, even if that id is empty. If header.kid were
@@ -157,6 +162,21 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	default:
 		return nil, err
 	}
+}
+
+// acceptVouched ends the verification of a token that no key has verified. It returns keyErr, unless ctx has the
+// caller's statement that it has verified the token.
+func (i *issuer) acceptVouched(ctx context.Context, e *Entry, p *parsedToken, keyErr error) (*Token, error) {
+	if !vouch.Excuses(ctx, keyErr) {
+		return nil, keyErr
+	}
+	e.cache = nil // the statement is for one call
+
+	err := i.checkClaims(p, e.now)
+	if err != nil && !errors.Is(err, ErrExpired) {
+		return nil, err
+	}
+	return p.token(UserOf(p.claims, i.userClaim)), err
 }
 
 // UserOf returns the user's id from the named claim, or "" if there is none. An empty name selects sub or a usual

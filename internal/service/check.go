@@ -137,6 +137,8 @@ func (c *Checker) parseOrVerify(ctx context.Context, req *CheckRequest, res *Che
 	switch {
 	case req.Claims != nil:
 		res.claims = req.Claims
+	case req.Verified:
+		t, _, res.Err = c.verifyStated("token", req.Token)
 	case req.Text.Value == "":
 		t, res.Err = c.verifyWithShortcut(ctx, "token", req.Token, shortcut)
 	case req.Text.Verified:

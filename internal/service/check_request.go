@@ -13,6 +13,7 @@ type CheckRequest struct {
 	ExtraClaims []revocation.Match // further claims for the synthetic tokens of IDs; only for [Checker.Explain]
 	Text        Text               // a header or cookie that may contain the token
 	Token       string             // the raw token; may have quotes, spaces or an auth scheme around it
+	Verified    bool               // with Token: the caller says that it has verified it
 	// Message is the protocol's request message that Claims came from. It is only passed on to [Checker.OnSample], and
 	// may be nil.
 	Message any
@@ -30,8 +31,8 @@ type CheckResult struct {
 	Cause   string             // why Status is Unknown
 	Err     error              // why the check ended before the lookup, such as a bad signature
 	Verdict revocation.Verdict // the replica's verdict, if Err is nil
-	// Token is set if the token was verified here and has not expired. An Active result may lack it, unless
-	// [CheckRequest.NeedsToken] is set.
+	// Token is set if the token was verified, here or by [CheckRequest.Verified], and has not expired. An Active result
+	// may lack it, unless [CheckRequest.NeedsToken] is set.
 	Token *token.Token
 
 	claims *revocation.Claims // the claims that were checked; nil after a cache hit, and for a check by IDs

@@ -46,7 +46,7 @@ func (w *Writer) Conditions(l *health.List) {
 	passed := func(k token.KeyState) bool { return k.Verified && (k.Accepted || kind != "audience" && kind != "type") }
 	switch {
 	case count < minFailedLogouts:
-	case slices.ContainsFunc(w.checker.verifier.Keys(), passed):
+	case slices.ContainsFunc(w.checker.verifier.Keys(), passed), w.worksWithoutKeys.Load():
 		l.Add(health.ForeignTokens.New(kind).For(logoutRemedies[kind]))
 	default:
 		l.Add(health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
@@ -73,13 +73,19 @@ func (w *Writer) trackLimitRefusal(err error) {
 }
 
 // trackLogout records the outcome of a logout.
-func (w *Writer) trackLogout(req *LogoutRequest, err error) {
+func (w *Writer) trackLogout(plan *logoutPlan, err error) {
 	switch r := refusal.Of(err); {
+	case err == nil && plan.keyErr != nil && len(w.checker.verifier.Keys()) > 0:
+		// The node's keys have failed here too, so this must not hide that they fail other callers.
+		w.failedLogouts.End()
 	case err == nil:
 		w.failedLogouts.End()
 		w.rejectedTokens.End()
+		if plan.keyErr != nil {
+			w.worksWithoutKeys.Store(true)
+		}
 		// A logout by id needs no key, so it outweighs only a few rejections.
-		if count, _ := w.rejectedSinceGood.Get(time.Now()); req.Who == nil || count < rejectionBurst {
+		if count, _ := w.rejectedSinceGood.Get(time.Now()); !plan.byUserID || count < rejectionBurst {
 			w.rejectedSinceGood.End()
 		}
 	case logoutRemedies[r.Kind] == "", r.Kind == "missing" && r.Field == "who.user",

@@ -34,6 +34,8 @@ type LogoutRequest struct {
 	Reason       revocation.Reason // a zero or unknown reason is recorded as "logout"
 	Comment      string            // free text for the audit log
 	Err          error             // why the protocol could not parse the request; Logout then refuses and audits it
+
+	Verified, RefreshVerified bool // the caller says that it has verified Token, and RefreshToken
 }
 
 // Logout carries out a logout in one durable write. It returns once a newly issued token of the user would be accepted.
@@ -43,7 +45,6 @@ type LogoutRequest struct {
 func (w *Writer) Logout(
 	ctx context.Context, by Call, req LogoutRequest, opts Options,
 ) (_ Result, _ Receipt, err error) {
-	defer func() { w.trackLogout(&req, err) }()
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.WriteTimeout)
 	defer cancel()
 
@@ -51,6 +52,7 @@ func (w *Writer) Logout(
 	// and session are found. The first write request is the main one: if it is refused, the logout has failed. Write
 	// returns a result for each request even with an error.
 	plan := w.planLogout(ctx, by.Caller, &req)
+	defer func() { w.trackLogout(plan, err) }()
 	results, receipt, err := w.Write(ctx, by, plan.requests, opts)
 	if err = cmp.Or(err, results[0].Err); err != nil {
 		// A credential that may only log users out is refused (ErrAction) if the node does not know that the caller's

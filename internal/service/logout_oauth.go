@@ -17,7 +17,7 @@ func (w *Writer) RevokeToken(
 	var t *requestToken
 	err := parseErr
 	if err == nil {
-		t, err = p.verify(ctx, "token", raw, refresh)
+		t, err = p.verify(ctx, writeToken{field: "token", raw: raw}, refresh)
 	}
 
 	switch {

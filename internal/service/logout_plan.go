@@ -25,6 +25,7 @@ type logoutPlan struct {
 	requests      []WriteRequest       // at least one; if the first is refused, the logout has failed
 	mustRevoke    []*revocation.Claims // the request's tokens that must not be active afterwards
 	byUserID      bool                 // the logout names a user id instead of a token
+	keyErr        error                // why no key has verified a token that the caller says it has verified
 	notes         []revocation.Note    // warnings for the caller
 	incompleteErr error                // why the logout fails even if all write requests are stored
 	// newTokenDiffersAt is set if a token without a unique jti is revoked by its hash. A login in the same second would
@@ -55,7 +56,7 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *Logo
 			p.endSession(p.verifyRefreshToken(ctx, logout))
 		}
 	case logout.Scope == LogoutSession:
-		t, err := p.verify(ctx, "token", logout.Token, false)
+		t, err := p.verify(ctx, writeToken{"token", logout.Token, logout.Verified}, false)
 		if err != nil {
 			p.requests = []WriteRequest{{Target: ByToken, Err: err}}
 		}
@@ -85,6 +86,7 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *Logo
 	for i := range p.requests {
 		p.requests[i].Reason = reason
 		p.requests[i].Comment = logout.Comment
+		p.requests[i].Err = cmp.Or(p.requests[i].Err, confineStated(by, &p.requests[i].Request, p.keyErr))
 	}
 	return p
 }
@@ -96,16 +98,18 @@ type requestToken struct {
 	refresh bool // the caller or the token says that it is a refresh token
 }
 
-// verify verifies the token in the named field of the logout, and adds it to the node's statistics of tokens. An
-// expired token is no error. refresh says that the caller has passed it as a refresh token.
-func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool) (*requestToken, error) {
-	t, err := p.writer.checker.verifyToWrite(ctx, field, raw, awaitRefetch)
+// verify verifies a token of the logout, and adds it to the node's statistics of tokens. An expired token is no error.
+// refresh says that the caller has passed it as a refresh token.
+func (p *logoutPlan) verify(ctx context.Context, in writeToken, refresh bool) (*requestToken, error) {
+	t, keyErr, err := p.writer.checker.verifyFor(ctx, p.caller, in, awaitRefetch)
 	if t == nil {
 		return nil, err
 	}
+
+	p.keyErr = cmp.Or(p.keyErr, keyErr)
 	refresh = refresh || t.Claims.IsRefresh()
 	p.writer.node.SawAs(t.Claims, refresh)
-	return &requestToken{t.Claims, raw, refresh}, nil
+	return &requestToken{t.Claims, in.raw, refresh}, nil
 }
 
 // verifyRefreshToken returns the request's refresh token, or nil. One that cannot be verified fails the call, but does
@@ -114,7 +118,7 @@ func (p *logoutPlan) verifyRefreshToken(ctx context.Context, logout *LogoutReque
 	if logout.RefreshToken == "" {
 		return nil
 	}
-	t, err := p.verify(ctx, "refresh_token", logout.RefreshToken, true)
+	t, err := p.verify(ctx, writeToken{"refresh_token", logout.RefreshToken, logout.RefreshVerified}, true)
 	if err != nil {
 		p.incompleteErr = refusal.Because(err,
 			"this concerns the refresh token, and the rest of the logout was stored. Pass a "+
@@ -126,7 +130,7 @@ func (p *logoutPlan) verifyRefreshToken(ctx context.Context, logout *LogoutReque
 // endUser plans the cutoff for the user of the logout's token. If it returns an error, the caller must discard the
 // planned write requests.
 func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
-	t, err := p.verify(ctx, "token", logout.Token, false)
+	t, err := p.verify(ctx, writeToken{"token", logout.Token, logout.Verified}, false)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -145,7 +146,7 @@ func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 func (w *Writer) resolveToken(
 	ctx context.Context, by *access.Caller, req *WriteRequest, mode refetchMode, resolved *revocation.Request,
 ) error {
-	t, err := w.checker.verifyToWrite(ctx, "token", req.Token, mode)
+	t, keyErr, err := w.checker.verifyFor(ctx, by, writeToken{"token", req.Token, req.Verified}, mode)
 	if errors.Is(err, token.ErrKind) { // it may be the logout token of an identity provider
 		return w.resolveLogoutToken(ctx, by, req, resolved)
 	}
@@ -177,7 +178,8 @@ func (w *Writer) resolveToken(
 	if err != nil {
 		return err
 	}
-	return narrowToGrants(by, claims, resolved)
+	err = narrowToGrants(by, claims, resolved)
+	return cmp.Or(err, confineStated(by, resolved, keyErr))
 }
 
 // resolveSingleToken fills in the request that revokes only this token. The revocation lasts until the token's exp.

@@ -39,7 +39,9 @@ func (w *Writer) exemptionMatches(
 	ctx context.Context, exemption Exemption, cutoff revocation.Match,
 ) ([]revocation.Match, *revocation.Claims, error) {
 	if exemption.Kind == ExemptToken {
-		t, err := w.checker.verify(ctx, "keep.token", exemption.Value)
+		// No grant limits this statement, because the caller could as well name the session or the jti.
+		in := writeToken{"keep.token", exemption.Value, exemption.Verified}
+		t, _, err := w.checker.verifyFor(ctx, nil, in, ignoreRefetch)
 		if err != nil {
 			return nil, nil, err
 		}

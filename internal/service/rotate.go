@@ -12,6 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
 )
 
 // Limits and default of the grace period. A refresh token that is presented again within that time, for example by a
@@ -27,11 +28,12 @@ var ErrGraceOutOfRange = refusal.Bad("grace", "out_of_range", "duration", "1 s t
 
 // Renewal asks for the successor of a refresh token.
 type Renewal struct {
-	Token   string             // the raw token, which is verified first; ignored if Claims is set
-	Claims  *revocation.Claims // instead of Token: the claims of a token that the caller has verified
-	Payload []byte             // the exact JSON of Claims; may be nil
-	Grace   time.Duration      // the grace period, from MinGrace to MaxGrace
-	Err     error              // why the protocol could not parse the renewal
+	Token    string             // the raw token, which is verified first; ignored if Claims is set
+	Verified bool               // with Token: the caller says that it has verified it
+	Claims   *revocation.Claims // instead of Token: the claims of a token that the caller has verified
+	Payload  []byte             // the exact JSON of Claims; may be nil
+	Grace    time.Duration      // the grace period, from MinGrace to MaxGrace
+	Err      error              // why the protocol could not parse the renewal
 }
 
 // Turn is the outcome of a refresh token's rotation.
@@ -163,13 +165,15 @@ func (w *Writer) verifyRenewal(
 ) (none revocation.Refresh, err error) {
 	claims := r.Claims
 	payload := func() []byte { return r.Payload }
+	var keyErr error
 	switch {
 	case r.Err != nil:
 		return none, r.Err
 	case r.Grace < MinGrace || r.Grace > MaxGrace:
 		return none, ErrGraceOutOfRange
 	case claims == nil:
-		t, err := w.checker.verifyToWrite(ctx, "token", r.Token, mode)
+		var t *token.Token
+		t, keyErr, err = w.checker.verifyFor(ctx, by, writeToken{"token", r.Token, r.Verified}, mode)
 		if err != nil {
 			return none, err
 		}
@@ -188,7 +192,11 @@ func (w *Writer) verifyRenewal(
 	if err != nil {
 		return none, err
 	}
-	return refresh, by.MayRotate(policy, &end, r.Claims == nil)
+	err = by.MayRotate(policy, &end, r.Claims == nil)
+	if err == nil && keyErr != nil && by.MayRotate(policy, &end, false) != nil {
+		err = refuseStatement(keyErr)
+	}
+	return refresh, err
 }
 
 // payloadOf returns the payload of a token that has been verified.

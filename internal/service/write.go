@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -67,6 +68,8 @@ type Writer struct {
 	failedLogouts  health.Streak // of logouts, for any other cause that a setting can remedy
 	// rejectedSinceGood is like rejectedTokens, but remembers longer, and a logout by id does not always end it.
 	rejectedSinceGood health.Streak
+	// worksWithoutKeys says that the node has no keys, and has carried out a logout with a token all the same.
+	worksWithoutKeys atomic.Bool
 }
 
 // NewWriter returns a Writer for the node of a Checker.

@@ -12,6 +12,7 @@ type WriteRequest struct {
 	Target     Target          // which field names the tokens
 	Who        *revocation.Who // with ByWho: the ids of a user, session, client or tenant
 	Token      string          // with ByToken: the raw token
+	Verified   bool            // with ByToken: the caller says that it has verified Token
 	Scope      Scope           // with ByToken and ByPrepared: the token, its session or its user
 	Exemptions []Exemption     // the tokens and sessions to exempt; Resolve turns them into Request.Keep
 	Comment    string          // free text for the audit log
@@ -45,8 +46,9 @@ const (
 
 // Exemption names a token or a session that a cutoff does not revoke.
 type Exemption struct {
-	Kind  ExemptionKind
-	Value string
+	Kind     ExemptionKind
+	Value    string
+	Verified bool // with ExemptToken: the caller says that it has verified the token
 }
 
 // ExemptionKind says what the value of an [Exemption] is.

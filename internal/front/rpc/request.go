@@ -21,7 +21,7 @@ func toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckReque
 
 	switch m.GetSubject().(type) {
 	case *pb.CheckRequest_Token:
-		q.Token = m.GetToken()
+		q.Token, q.Verified = m.GetToken(), m.GetVerified()
 		return q, nil
 	case *pb.CheckRequest_Payload:
 		q.Claims, err = revocation.ParseClaims(m.GetPayload())
@@ -52,7 +52,7 @@ func revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
 	switch m.GetTarget().(type) {
 	case *pb.RevokeRequest_Token:
 		o.Target = service.ByToken
-		o.Token = m.GetToken()
+		o.Token, o.Verified = m.GetToken(), m.GetVerified()
 	case *pb.RevokeRequest_Match, *pb.RevokeRequest_Who:
 		o = connectapi.Named(m.GetMatch(), m.GetWho())
 	}
@@ -90,10 +90,10 @@ func scopeOf(s pb.Scope) (service.Scope, error) {
 	return 0, refusal.Bad("scope", "out_of_range", "integer", "SCOPE_TOKEN, SCOPE_SESSION or SCOPE_SUBJECT")
 }
 
-func exemptionOf(k *pb.Keep) service.Exemption {
-	switch k := k.GetKept().(type) {
+func exemptionOf(m *pb.Keep) service.Exemption {
+	switch k := m.GetKept().(type) {
 	case *pb.Keep_Token:
-		return service.Exemption{Kind: service.ExemptToken, Value: k.Token}
+		return service.Exemption{Kind: service.ExemptToken, Value: k.Token, Verified: m.GetVerified()}
 	case *pb.Keep_Session:
 		return service.Exemption{Kind: service.ExemptSession, Value: k.Session}
 	case *pb.Keep_Jti:

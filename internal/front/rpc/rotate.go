@@ -57,7 +57,9 @@ func (f *Front) rotateBatch(
 
 // renewalOf converts a request to rotate a refresh token. It reports an invalid message in the field Err.
 func renewalOf(m *pb.RotateRequest) service.Renewal {
-	r := service.Renewal{Token: m.GetToken(), Payload: m.GetPayload(), Grace: service.DefaultGrace}
+	r := service.Renewal{
+		Token: m.GetToken(), Verified: m.GetVerified(), Payload: m.GetPayload(), Grace: service.DefaultGrace,
+	}
 	if g := m.GetGrace(); g != nil {
 		r.Grace = g.AsDuration()
 	}

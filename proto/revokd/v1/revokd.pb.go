@@ -878,6 +878,7 @@ type Keep struct {
 	//	*Keep_Session
 	//	*Keep_Jti
 	Kept          isKeep_Kept `protobuf_oneof:"kept"`
+	Verified      bool        `protobuf:"varint,4,opt,name=verified,proto3" json:"verified,omitempty"` // with token: as in LogoutRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -946,6 +947,13 @@ func (x *Keep) GetJti() string {
 	return ""
 }
 
+func (x *Keep) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
+}
+
 type isKeep_Kept interface {
 	isKeep_Kept()
 }
@@ -983,9 +991,13 @@ type LogoutRequest struct {
 	Options      *WriteOptions `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
 	// The claim in which the caller's framework keeps the user, such as SimpleJWT's USER_ID_CLAIM. It takes the place of
 	// the node's rule for finding the user. LOGOUT_SCOPE_SESSION ignores it.
-	UserClaim     string `protobuf:"bytes,8,opt,name=user_claim,json=userClaim,proto3" json:"user_claim,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	UserClaim string `protobuf:"bytes,8,opt,name=user_claim,json=userClaim,proto3" json:"user_claim,omitempty"`
+	// The caller has verified the signature of `token`, so the node needs no key for it. All else about the token is
+	// checked as usual. Nodes and sidecars before 0.8 refuse the field as malformed: repeat the call without it.
+	Verified             bool `protobuf:"varint,9,opt,name=verified,proto3" json:"verified,omitempty"`
+	RefreshTokenVerified bool `protobuf:"varint,10,opt,name=refresh_token_verified,json=refreshTokenVerified,proto3" json:"refresh_token_verified,omitempty"` // the same for `refresh_token`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *LogoutRequest) Reset() {
@@ -1085,6 +1097,20 @@ func (x *LogoutRequest) GetUserClaim() string {
 	return ""
 }
 
+func (x *LogoutRequest) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
+}
+
+func (x *LogoutRequest) GetRefreshTokenVerified() bool {
+	if x != nil {
+		return x.RefreshTokenVerified
+	}
+	return false
+}
+
 type isLogoutRequest_Target interface {
 	isLogoutRequest_Target()
 }
@@ -1126,6 +1152,7 @@ type RevokeRequest struct {
 	Options       *WriteOptions          `protobuf:"bytes,10,opt,name=options,proto3" json:"options,omitempty"`
 	Keeps         []*Keep                `protobuf:"bytes,12,rep,name=keeps,proto3" json:"keeps,omitempty"`           // more of them, such as the refresh token of the same session; at most 8
 	Attachment    *Attachment            `protobuf:"bytes,13,opt,name=attachment,proto3" json:"attachment,omitempty"` // the value of a key of Redis; `revokd import` and sidecars send it
+	Verified      bool                   `protobuf:"varint,14,opt,name=verified,proto3" json:"verified,omitempty"`    // with token: as in LogoutRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1262,6 +1289,13 @@ func (x *RevokeRequest) GetAttachment() *Attachment {
 		return x.Attachment
 	}
 	return nil
+}
+
+func (x *RevokeRequest) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
 }
 
 type isRevokeRequest_Target interface {
@@ -2763,6 +2797,7 @@ type RotateRequest struct {
 	// How long a spent token gets the same answer again, unless its successor is spent: 1 s to 400 days. Default: 30 s.
 	Grace         *durationpb.Duration `protobuf:"bytes,4,opt,name=grace,proto3" json:"grace,omitempty"`
 	KeyId         *string              `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"` // as in CheckRequest
+	Verified      bool                 `protobuf:"varint,6,opt,name=verified,proto3" json:"verified,omitempty"`             // with token: as in LogoutRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2843,6 +2878,13 @@ func (x *RotateRequest) GetKeyId() string {
 		return *x.KeyId
 	}
 	return ""
+}
+
+func (x *RotateRequest) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
 }
 
 type isRotateRequest_Subject interface {
@@ -3174,6 +3216,7 @@ type CheckRequest struct {
 	// The kid in the header of the token whose claims or payload these are. Without it the answer is unknown for tokens
 	// that were issued before a key of their issuer was revoked.
 	KeyId         *string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"`
+	Verified      bool    `protobuf:"varint,7,opt,name=verified,proto3" json:"verified,omitempty"` // with token: as in LogoutRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3261,6 +3304,13 @@ func (x *CheckRequest) GetKeyId() string {
 		return *x.KeyId
 	}
 	return ""
+}
+
+func (x *CheckRequest) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
 }
 
 type isCheckRequest_Subject interface {
@@ -5080,12 +5130,13 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"3\n" +
 	"\x05Below\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\tR\x05claim\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value\"V\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value\"r\n" +
 	"\x04Keep\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\x1a\n" +
 	"\asession\x18\x02 \x01(\tH\x00R\asession\x12\x12\n" +
-	"\x03jti\x18\x03 \x01(\tH\x00R\x03jtiB\x06\n" +
-	"\x04kept\"\xbf\x02\n" +
+	"\x03jti\x18\x03 \x01(\tH\x00R\x03jti\x12\x1a\n" +
+	"\bverified\x18\x04 \x01(\bR\bverifiedB\x06\n" +
+	"\x04kept\"\x91\x03\n" +
 	"\rLogoutRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\"\n" +
 	"\x03who\x18\x02 \x01(\v2\x0e.revokd.v1.WhoH\x00R\x03who\x12,\n" +
@@ -5095,8 +5146,11 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\acomment\x18\x06 \x01(\tR\acomment\x121\n" +
 	"\aoptions\x18\a \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12\x1d\n" +
 	"\n" +
-	"user_claim\x18\b \x01(\tR\tuserClaimB\b\n" +
-	"\x06target\"\xc6\x04\n" +
+	"user_claim\x18\b \x01(\tR\tuserClaim\x12\x1a\n" +
+	"\bverified\x18\t \x01(\bR\bverified\x124\n" +
+	"\x16refresh_token_verified\x18\n" +
+	" \x01(\bR\x14refreshTokenVerifiedB\b\n" +
+	"\x06target\"\xe2\x04\n" +
 	"\rRevokeRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12(\n" +
 	"\x05match\x18\x02 \x01(\v2\x10.revokd.v1.MatchH\x00R\x05match\x12\"\n" +
@@ -5114,7 +5168,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05keeps\x18\f \x03(\v2\x0f.revokd.v1.KeepR\x05keeps\x125\n" +
 	"\n" +
 	"attachment\x18\r \x01(\v2\x15.revokd.v1.AttachmentR\n" +
-	"attachmentB\b\n" +
+	"attachment\x12\x1a\n" +
+	"\bverified\x18\x0e \x01(\bR\bverifiedB\b\n" +
 	"\x06target\"\xac\x01\n" +
 	"\n" +
 	"Attachment\x12\x12\n" +
@@ -5229,13 +5284,14 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05items\x18\x02 \x01(\x03R\x05items\"P\n" +
 	"\fIndexedError\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x03R\x05index\x12*\n" +
-	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xd9\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xf5\x01\n" +
 	"\rRotateRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x121\n" +
 	"\x06claims\x18\x02 \x01(\v2\x17.google.protobuf.StructH\x00R\x06claims\x12\x1a\n" +
 	"\apayload\x18\x03 \x01(\fH\x00R\apayload\x12/\n" +
 	"\x05grace\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05grace\x12\x1a\n" +
-	"\x06key_id\x18\x05 \x01(\tH\x01R\x05keyId\x88\x01\x01B\t\n" +
+	"\x06key_id\x18\x05 \x01(\tH\x01R\x05keyId\x88\x01\x01\x12\x1a\n" +
+	"\bverified\x18\x06 \x01(\bR\bverifiedB\t\n" +
 	"\asubjectB\t\n" +
 	"\a_key_id\"H\n" +
 	"\x04Next\x12\x10\n" +
@@ -5256,14 +5312,15 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\areceipt\x18\x02 \x01(\v2\x12.revokd.v1.ReceiptR\areceipt\"q\n" +
 	"\fRotateResult\x125\n" +
 	"\bresponse\x18\x01 \x01(\v2\x19.revokd.v1.RotateResponseR\bresponse\x12*\n" +
-	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\x9b\x02\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xb7\x02\n" +
 	"\fCheckRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x121\n" +
 	"\x06claims\x18\x02 \x01(\v2\x17.google.protobuf.StructH\x00R\x06claims\x12\x1a\n" +
 	"\apayload\x18\x03 \x01(\fH\x00R\apayload\x122\n" +
 	"\tfreshness\x18\x04 \x01(\x0e2\x14.revokd.v1.FreshnessR\tfreshness\x12>\n" +
 	"\rmax_staleness\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\fmaxStaleness\x12\x1a\n" +
-	"\x06key_id\x18\x06 \x01(\tH\x01R\x05keyId\x88\x01\x01B\t\n" +
+	"\x06key_id\x18\x06 \x01(\tH\x01R\x05keyId\x88\x01\x01\x12\x1a\n" +
+	"\bverified\x18\a \x01(\bR\bverifiedB\t\n" +
 	"\asubjectB\t\n" +
 	"\a_key_id\"B\n" +
 	"\x11CheckBatchRequest\x12-\n" +

@@ -1,0 +1,68 @@
+package service
+
+import (
+	"context"
+	"slices"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/vouch"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// A caller may state that it has verified a token. The node still tries the keys that it has at hand, but they do not
+// decide. If one of them fits, the call is the same as without the statement: a token without a kid gets the id of that
+// key, the key counts as proven, and the caller needs no right to name claims.
+
+// verifyStated is like verify, for a token that the caller says it has verified. It waits for no keys. keyErr is not
+// nil if the result rests on the statement, and says why no key has verified the token.
+func (c *Checker) verifyStated(field, raw string) (t *token.Token, keyErr, err error) {
+	var statement vouch.Statement
+	t, err = c.verify(vouch.With(canceledCtx, &statement), field, raw)
+	return t, refusal.InField(field, statement.KeyErr), err
+}
+
+// writeToken is a token in a request to write.
+type writeToken struct {
+	field  string // the name of the request's field, for errors
+	raw    string
+	stated bool // the caller says that it has verified the token
+}
+
+// verifyFor returns the token of a write by a caller. The results are those of [Checker.verifyStated].
+func (c *Checker) verifyFor(
+	ctx context.Context, by *access.Caller, in writeToken, mode refetchMode,
+) (t *token.Token, keyErr, err error) {
+	// A statement may not suffice for a caller with grants, so it is worth waiting for a key that makes it needless.
+	if !in.stated || by != nil && slices.ContainsFunc(by.Grants, isPartOfIssuer) {
+		t, err = c.verifyToWrite(ctx, in.field, in.raw, mode)
+		if !in.stated || t != nil {
+			return t, nil, err
+		}
+	}
+	return c.verifyStated(in.field, in.raw)
+}
+
+// isPartOfIssuer reports whether a grant names more than an issuer, such as a tenant.
+func isPartOfIssuer(grant revocation.Match) bool {
+	return !slices.Equal(grant.Names(), []string{"iss"})
+}
+
+// confineStated refuses a request that rests on a statement, as keyErr says, and has a match outside the caller's
+// grants. The node lets such a match pass if it names the same token as the main one, but stated claims could name
+// anybody's token.
+func confineStated(by *access.Caller, r *revocation.Request, keyErr error) error {
+	if keyErr != nil && by != nil && !by.Admin &&
+		slices.ContainsFunc(r.Also, func(m revocation.Match) bool { return !by.Granted(by.Respell(m)) }) {
+		return refuseStatement(keyErr)
+	}
+	return nil
+}
+
+// refuseStatement returns the error for a caller that lacks the right to state that it has verified a token. It is the
+// error that the call would get without the statement, so that a client handles both alike.
+func refuseStatement(keyErr error) error {
+	return refusal.Because(keyErr, "the credential is limited to a part of an issuer, so the node must verify this "+
+		"token itself: give the node the key, or the credential a grant for the whole issuer")
+}

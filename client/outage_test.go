@@ -158,11 +158,17 @@ func TestStartSurvivesLossOfOneNode(t *testing.T) {
 }
 
 // slowConn passes 10 kB a second, so that one message of the copy takes longer than idleTimeout.
-type slowConn struct{ net.Conn }
+type slowConn struct {
+	net.Conn
+	testEnded <-chan struct{} // a bubble's clock stops with its test, so a delay must end then too
+}
 
 func (c slowConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 1000)])
-	time.Sleep(time.Duration(n) * time.Second / 10_000)
+	select {
+	case <-time.After(time.Duration(n) * time.Second / 10_000):
+	case <-c.testEnded:
+	}
 	return n, err
 }
 
@@ -176,7 +182,7 @@ func TestSlowCopyKeepsItsSession(t *testing.T) {
 		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 			dials.Add(1)
 			conn, err := dialServer(ctx, network, s.addr)
-			return slowConn{conn}, err
+			return slowConn{conn, t.Context().Done()}, err
 		}
 
 		c := openWithoutWaiting(t, Config{Addrs: threeNodes, Dial: dial}, nil)

@@ -53,8 +53,12 @@ func isPartOfIssuer(grant revocation.Match) bool {
 // grants. The node lets such a match pass if it names the same token as the main one, but stated claims could name
 // anybody's token.
 func confineStated(by *access.Caller, r *revocation.Request, keyErr error) error {
-	if keyErr != nil && by != nil && !by.Admin &&
-		slices.ContainsFunc(r.Also, func(m revocation.Match) bool { return !by.Granted(by.Respell(m)) }) {
+	if keyErr == nil || by == nil || by.Admin {
+		return nil
+	}
+
+	outside := func(m revocation.Match) bool { return !by.Granted(by.Respell(m)) }
+	if !outside(r.Match) && slices.ContainsFunc(r.Also, outside) { // the node refuses a main match that is outside
 		return refuseStatement(keyErr)
 	}
 	return nil

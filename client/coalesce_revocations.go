@@ -101,5 +101,5 @@ func (c *Client) sendBatch(ctx context.Context, b *batch[*revokdv1.RevokeRequest
 // mayCoalesce reports whether a revocation may wait for a batch. An idempotency key and an ack timeout belong to a
 // whole call.
 func (c *Client) mayCoalesce(ctx context.Context, w *writeOptions) bool {
-	return w.idempotencyKey == "" && w.ackTimeout <= 0 && c.hasTimeForBatch(ctx)
+	return w.idempotencyKey == "" && w.ackTimeout <= 0 && len(w.verified) == 0 && c.hasTimeForBatch(ctx)
 }

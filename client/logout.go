@@ -20,6 +20,7 @@ import (
 func RefreshToken(token string) Option { return func(w *writeOptions) { w.refreshToken = token } }
 
 // Logout revokes the session of a signed token, or the token itself if it names no session. The token may have expired.
+// The node verifies it, unless the caller has done so and says it with [Verified].
 //
 // After a nil error, this client's checks reject the revoked tokens, and a new login works unless the user is blocked.
 // Logout waits for that, for up to a second plus the issuer's clock skew. If it may have missed tokens or locked the
@@ -70,6 +71,8 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	}
 
 	req.RefreshToken = validUTF8(w.refreshToken)
+	req.Verified = w.isVerified(req.GetToken())
+	req.RefreshTokenVerified = w.isVerified(req.RefreshToken) || clientapi.VerifiesRefresh(ctx, req.RefreshToken)
 	req.Comment = w.comment
 	req.Options = opts
 	req.Reason = revokdv1.Reason(wire.LogoutReason(w.reason))
@@ -77,7 +80,7 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
 			o := callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
-				return c.service(addr).Logout(ctx, connect.NewRequest(req))
+				return callStating(ctx, c.service(addr).Logout, req)
 			})
 			return c.finishWrite(ctx, o)
 		})

@@ -46,7 +46,7 @@ type Rotation struct {
 func Grace(d time.Duration) Option { return func(w *writeOptions) { w.grace = durationpb.New(d) } }
 
 // Rotate is called instead of a check when a refresh token is exchanged. The node verifies the token and marks it as
-// spent. The caller must make sure that it is a refresh token. All options but [Grace] are ignored.
+// spent. The caller must make sure that it is a refresh token. Only the options [Grace] and [Verified] count.
 //
 // If the error is nil, issue new tokens with the claims in Next. Concurrent calls for one token all get the same Next.
 // Answer 401 only if the error matches [ErrRevoked] or [ErrInvalid]. [Config.OnUnknown] does not apply.
@@ -62,7 +62,8 @@ func (c *Client) Rotate(ctx context.Context, token string, o ...Option) (Rotatio
 var errNoJWT = fmt.Errorf("%w: it is no signed JWT in compact form", ErrInvalid)
 
 // RotateVerified is [Client.Rotate] for a token that the caller has verified. It sends only the payload and the key
-// id, so the node needs no key of the issuer.
+// id, so the node needs no key of the issuer. Unlike the option [Verified], it cannot tell apart two tokens without a
+// jti that have the same user and times.
 func (c *Client) RotateVerified(ctx context.Context, token string, o ...Option) (Rotation, error) {
 	payload := jwtpart.Payload(token)
 	var fields map[string]any // not a struct, whose field would match "KID" as well as "kid"
@@ -84,6 +85,7 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 		apply(&w)
 	}
 	req.Grace = w.grace
+	req.Verified = w.isVerified(req.GetToken())
 
 	var retry atomic.Bool // attempts can overlap
 	type response = revokdv1.RotateResponse
@@ -117,7 +119,7 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 func (c *Client) rotateAlone(
 	ctx context.Context, addr string, req *revokdv1.RotateRequest,
 ) (*revokdv1.RotateResponse, error) {
-	res, err := c.service(addr).Rotate(ctx, connect.NewRequest(req))
+	res, err := callStating(ctx, c.service(addr).Rotate, req)
 	if err != nil {
 		return nil, err
 	}

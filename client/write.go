@@ -10,7 +10,7 @@ import (
 )
 
 // RevokeToken is for revoking one signed token, such as a leaked one, without ending its session as [Client.Logout]
-// would. The node verifies the token first.
+// would. The node verifies the token first, unless it is [Verified].
 func (c *Client) RevokeToken(ctx context.Context, token string, o ...Option) (Receipt, error) {
 	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: token}}, o)
 }
@@ -100,13 +100,17 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	req.IssuedBefore = timestampOrNil(w.issuedBefore)
 	req.ExpiresAt = timestampOrNil(w.expiresAt)
 	req.Keeps = w.keeps
+	req.Verified = w.isVerified(req.GetToken())
+	for _, k := range req.Keeps {
+		k.Verified = w.isVerified(k.GetToken())
+	}
 
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
 			alone := func() (Receipt, error) {
 				req.Options = opts // an item of a batch has none
 				return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
-					return c.service(addr).Revoke(ctx, connect.NewRequest(req))
+					return callStating(ctx, c.service(addr).Revoke, req)
 				})
 			}
 			if opts.Confirmation != "" || !c.mayCoalesce(ctx, &w) {

@@ -27,6 +27,7 @@ type writeOptions struct {
 	confirm        func(Confirmation) bool
 	refreshToken   string
 	keeps          []*revokdv1.Keep
+	verified       []string
 	grace          *durationpb.Duration
 }
 

@@ -95,7 +95,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	if len(after) > 0 {
 		ctx = client.WithAfter(ctx, after...)
 	}
-	r := &requestContext{Context: ctx, client: v.client}
+	r := &requestContext{Context: ctx, client: v.client, verifier: v}
 	mustWait := r.hasConsistencyTokens()
 
 	// Fast path: a cached token that no revocation can match is accepted without being parsed.

@@ -54,7 +54,7 @@ var functions = map[string]any{
 	"client.IssuedBefore": client.IssuedBefore, "client.Keep": client.Keep, "client.LoadTLS": client.LoadTLS,
 	"client.NewRows": client.NewRows[string], "client.Open": client.Open,
 	"client.RefreshToken": client.RefreshToken, "client.User": client.User[string],
-	"client.WithAfter": client.WithAfter,
+	"client.Verified": client.Verified, "client.WithAfter": client.WithAfter,
 	//lint:ignore SA1019 programs still call it
 	"client.Reason": client.Reason,
 

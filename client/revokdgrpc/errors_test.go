@@ -286,7 +286,7 @@ func TestMistakesGive500AndOutage503(t *testing.T) {
 		ahead := revokdtest.Claims{"iat": time.Now().Unix() + 50} // issued after the cutoff of a logout
 		decoded := revokdauth.Decode(request(n.Token("dan")), new(int))
 		for what, err := range map[string]error{
-			"a wrong key":          errorOf(revokdauth.Logout(request(other.Token("ann")))),
+			"a wrong key":          errorOf(n.Logout(t.Context(), other.Token("ann"))),
 			"no user":              errorOf(revokdauth.LogoutEverywhere(request(n.Token(nil)))),
 			"an incomplete logout": errorOf(revokdauth.LogoutEverywhere(request(n.Token("bob", ahead)))),
 			"a bad refresh token":  errorOf(revokdauth.Logout(request(n.Token("cy")), client.RefreshToken("opaque"))),

@@ -57,7 +57,7 @@ func (s *site) logout(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.revoked.Logout(r.Context(), raw); err != nil { // all tokens with its sid
+	if _, err := s.revoked.Logout(r.Context(), raw, client.Verified(raw)); err != nil { // all tokens with its sid
 		return err
 	}
 	for name := range lifetimes {

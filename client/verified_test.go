@@ -1,0 +1,145 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"connectrpc.com/connect"
+	"github.com/golang-jwt/jwt/v5"
+	"google.golang.org/protobuf/proto"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// callsWithTokens has each call that takes [Verified]. The access token a and the refresh token r are alice's.
+var callsWithTokens = map[string]struct {
+	call    func(ctx context.Context, c *Client, a, r string, o Option) error
+	revoked string // the letters of the tokens that must be revoked afterwards; o is on another device
+}{
+	"Logout": {func(ctx context.Context, c *Client, a, r string, o Option) error {
+		return errorOf(c.Logout(ctx, a, o, RefreshToken(r)))
+	}, "ar"},
+	"LogoutEverywhere": {func(ctx context.Context, c *Client, a, _ string, o Option) error {
+		return errorOf(c.LogoutEverywhere(ctx, a, o))
+	}, "aro"},
+	"LogoutOtherDevices": {func(ctx context.Context, c *Client, a, r string, o Option) error {
+		return errorOf(c.LogoutOtherDevices(ctx, a, RefreshToken(r), o))
+	}, "o"},
+	"RevokeToken": {func(ctx context.Context, c *Client, a, _ string, o Option) error {
+		return errorOf(c.RevokeToken(ctx, a, o))
+	}, "a"},
+	"Keep": {func(ctx context.Context, c *Client, a, _ string, o Option) error {
+		return errorOf(c.RevokeWho(ctx, Who{Issuer: "i", User: "alice"}, o, Keep(a)))
+	}, "ro"},
+	"Rotate": {func(ctx context.Context, c *Client, _, r string, o Option) error {
+		return errorOf(c.Rotate(ctx, r, o))
+	}, ""},
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// testCallsWithTokens makes each call with tokens that secret has signed, and states that they are verified.
+func testCallsWithTokens(t *testing.T, secret string, wrap func(http.RoundTripper) http.RoundTripper) {
+	for name, tt := range callsWithTokens {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				c := openWrapped(t, Config{Addrs: []string{newServer(t, anyPort).addr}}, wrap)
+				tokens := map[rune]string{}
+				for _, letter := range "aro" {
+					tokens[letter] = signToken(t, secret, jwt.MapClaims{"jti": "7c9e6679742540de" + string(letter)})
+				}
+
+				a, r := tokens['a'], tokens['r']
+				if err := tt.call(t.Context(), c, a, r, Verified(a, r)); err != nil {
+					t.Fatalf("%s = %v, want nil", name, err)
+				}
+				for letter, raw := range tokens {
+					claims, _ := token.ParseUnverified(raw)
+					want := strings.ContainsRune(tt.revoked, letter)
+					if got := c.Check(claims).Status == revocation.Revoked; got != want {
+						t.Errorf("Check(%c) is Revoked: %t, want %t", letter, got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestVerifiedTokensNeedNoKeyAtTheNode(t *testing.T) {
+	t.Parallel()
+	testCallsWithTokens(t, "a secret that the node lacks", func(next http.RoundTripper) http.RoundTripper { return next })
+}
+
+// Verified counts only for the tokens that it names.
+func TestVerifiedCoversNoOtherToken(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+		good := signToken(t, "the application's secret", jwt.MapClaims{"jti": "7c9e6679742540de"})
+		forged := signToken(t, "a guess", jwt.MapClaims{"jti": "944be07fc1f90ae7"})
+
+		errs := []error{
+			errorOf(c.Logout(t.Context(), forged, Verified(good))),
+			errorOf(c.Logout(t.Context(), good, Verified(good), RefreshToken(forged))),
+			errorOf(c.RevokeToken(t.Context(), forged, Verified(good))),
+			errorOf(c.Rotate(t.Context(), forged, Verified(good))),
+		}
+		for i, err := range errs {
+			if connect.CodeOf(err) != connect.CodeInvalidArgument {
+				t.Errorf("call %d with a forged token = %v, want invalid_argument", i, err)
+			}
+		}
+		wantStatus(t, c, "7c9e6679742540de", revocation.Revoked)
+		wantStatus(t, c, "944be07fc1f90ae7", revocation.Active)
+	})
+}
+
+// beforeStatements makes a node act like one of 0.7, by adding a field that it does not know to each request with a
+// statement.
+type beforeStatements struct {
+	next    http.RoundTripper
+	refused *atomic.Int32
+}
+
+func (b beforeStatements) RoundTrip(r *http.Request) (*http.Response, error) {
+	m, ok := map[string]proto.Message{
+		"Logout": new(revokdv1.LogoutRequest), "Revoke": new(revokdv1.RevokeRequest),
+		"Rotate": new(revokdv1.RotateRequest),
+	}[r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]]
+	if !ok {
+		return b.next.RoundTrip(r)
+	}
+
+	body, err := io.ReadAll(r.Body)
+	if err = errors.Join(err, proto.Unmarshal(body, m)); err != nil {
+		return nil, err
+	}
+	if dropStatements(m) {
+		b.refused.Add(1)
+		body = append(body, 0xf8, 0x07, 1) // field 127
+	}
+
+	r = r.Clone(r.Context())
+	r.Body, r.ContentLength, r.GetBody = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
+	return b.next.RoundTrip(r)
+}
+
+// A node of 0.7 gets the call again without the statement, and verifies the tokens itself.
+func TestVerifiedTokensBesideAnOlderNode(t *testing.T) {
+	t.Parallel()
+	var refused atomic.Int32
+	testCallsWithTokens(t, issuerSecret, func(next http.RoundTripper) http.RoundTripper {
+		return beforeStatements{next, &refused}
+	})
+	if got := int(refused.Load()); got < len(callsWithTokens) {
+		t.Errorf("the node has refused %d statements, want one for each of the %d calls", got, len(callsWithTokens))
+	}
+}

@@ -193,7 +193,8 @@ func (p *healthTarget) readiness(ctx context.Context, c *cmdutil.Env, path strin
 	return r, err
 }
 
-// fullPageTimeout limits the request for [health.FullPath], which a proxy may drop. A slow link adds to it.
+// fullPageTimeout limits the request for [health.FullPath], which a proxy may drop. A slow answer of /readyz adds at
+// most as much again, because it may mean a slow link, but also just a pause of the node.
 const fullPageTimeout = 500 * time.Millisecond
 
 // reportReady prints whether p is ready, with its warnings. It returns exit code 1 if p is not ready, or has a
@@ -208,7 +209,7 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget, fatal []s
 	// Without authentication, /readyz cannot tell an operator from a stranger, and hides some conditions. It alone
 	// decides whether p is ready, because a proxy may pass no other page.
 	if p.header.Get(health.HeaderFull) != "" {
-		brief, cancel := context.WithTimeout(ctx, fullPageTimeout+2*time.Since(began))
+		brief, cancel := context.WithTimeout(ctx, fullPageTimeout+min(2*time.Since(began), fullPageTimeout))
 		defer cancel()
 		if full, err := p.readiness(brief, c, health.FullPath); err == nil && full.Ready == r.Ready {
 			r = full

@@ -75,7 +75,8 @@ func testCallsWithTokens(t *testing.T, secret string, wrap func(http.RoundTrippe
 
 func TestVerifiedTokensNeedNoKeyAtTheNode(t *testing.T) {
 	t.Parallel()
-	testCallsWithTokens(t, "a secret that the node lacks", func(next http.RoundTripper) http.RoundTripper { return next })
+	unchanged := func(next http.RoundTripper) http.RoundTripper { return next }
+	testCallsWithTokens(t, "a secret that the node lacks", unchanged)
 }
 
 // Verified counts only for the tokens that it names.

@@ -2,6 +2,7 @@ package revokdauth_test
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -23,9 +24,7 @@ var ownSecret = []byte("a secret that the node has never seen")
 func ownToken(secret []byte, session string, more jwt.MapClaims) string {
 	now := time.Now().Unix()
 	claims := jwt.MapClaims{"sub": "ann", "sid": "3f2a9c41d7e8b605-" + session, "iat": now - 120, "exp": now + 3600}
-	for name, value := range more {
-		claims[name] = value
-	}
+	maps.Copy(claims, more)
 	return must(jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(secret))
 }
 
@@ -53,26 +52,28 @@ func TestLogoutsNeedNoKeyAtTheNode(t *testing.T) {
 // token by that.
 func TestLogoutVerifiesTheRefreshToken(t *testing.T) {
 	for name, tt := range map[string]struct {
-		secret     []byte
-		expiry     time.Duration
-		check      bool // the service's own middleware has verified the access token
-		status     int
-		sessionEnd bool
+		secret  []byte
+		expiry  time.Duration
+		check   bool // the service's own middleware has verified the access token
+		status  int
+		session int // the status of an access token of the refresh token's session, afterwards
 	}{
-		"good":         {ownSecret, time.Hour, false, 204, true},
-		"expired":      {ownSecret, -time.Minute, false, 204, true},
-		"forged":       {[]byte("a guess"), time.Hour, false, 500, false},
-		"behind Check": {ownSecret, time.Hour, true, 500, false},
+		"good":         {ownSecret, time.Hour, false, 204, 401},
+		"expired":      {ownSecret, -time.Minute, false, 204, 401},
+		"forged":       {[]byte("a guess"), time.Hour, false, 500, 200},
+		"behind Check": {ownSecret, time.Hour, true, 500, 200},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := revokdtest.New(t)
 				protect := must(revokdhttp.Protect(n.Client, revokdauth.Config{Secret: ownSecret}))
 				access := ownToken(ownSecret, "a", nil)
-				refresh := ownToken(tt.secret, "r", jwt.MapClaims{"typ": "refresh", "exp": time.Now().Add(tt.expiry).Unix()})
-				logout := revokdhttp.LogoutHandler(func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
+				exp := time.Now().Add(tt.expiry).Unix()
+				refresh := ownToken(tt.secret, "r", jwt.MapClaims{"typ": "refresh", "exp": exp})
+				withRefresh := func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
 					return revokdauth.Logout(ctx, client.RefreshToken(refresh))
-				})
+				}
+				logout := revokdhttp.LogoutHandler(withRefresh)
 
 				w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/logout", nil)
 				r.Header.Set("Authorization", "Bearer "+access)
@@ -88,7 +89,7 @@ func TestLogoutVerifiesTheRefreshToken(t *testing.T) {
 				c := overHTTP(protect)
 				c.expect(t, "the access token", access, 401)
 				c.expect(t, "the refresh token as an access token", refresh, 401)
-				c.expect(t, "its session", ownToken(ownSecret, "r", nil), map[bool]int{true: 401, false: 200}[tt.sessionEnd])
+				c.expect(t, "its session", ownToken(ownSecret, "r", nil), tt.session)
 			})
 		})
 	}

@@ -62,8 +62,8 @@ final class FakeNode extends StandIn {
             case "Revoke" -> write.revoke(body);
             case "Block" -> write.block(body);
             case "Unblock" -> write.unblock(body);
-            case "Check" -> check(FakeRequest.of(body, "token", "payload", "keyId", "freshness"), now);
-            case "Rotate" -> rotate(FakeRequest.of(body, "token", "payload", "keyId", "grace"), now);
+            case "Check" -> check(FakeRequest.of(body, "token", "verified", "payload", "keyId", "freshness"), now);
+            case "Rotate" -> rotate(FakeRequest.of(body, "token", "verified", "payload", "keyId", "grace"), now);
             default -> throw new NotImitatedError("the method " + method);
         };
     }

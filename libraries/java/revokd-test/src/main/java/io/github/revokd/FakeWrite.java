@@ -39,8 +39,8 @@ final class FakeWrite {
     }
 
     Map<String, Object> logout(Object json) {
-        FakeRequest request =
-                FakeRequest.of(json, "token", "who", "scope", "refreshToken", "userClaim", "reason", "comment");
+        FakeRequest request = FakeRequest.of(json, "token", "verified", "who", "scope", "refreshToken",
+                "refreshTokenVerified", "userClaim", "reason", "comment");
         request.requireOneOf("token", "who");
         String scope = request.choice("scope", SESSION, EVERYWHERE, OTHER_DEVICES);
         if (request.has("who")) {
@@ -58,7 +58,8 @@ final class FakeWrite {
     }
 
     Map<String, Object> revoke(Object json) {
-        FakeRequest request = FakeRequest.of(json, "token", "who", "match", "scope", "keeps", "reason", "comment");
+        FakeRequest request =
+                FakeRequest.of(json, "token", "verified", "who", "match", "scope", "keeps", "reason", "comment");
         request.requireOneOf("token", "who", "match");
         requireReason(request);
         if (request.has("token")) {
@@ -236,7 +237,7 @@ final class FakeWrite {
         List<Map<String, Object>> keeps = new ArrayList<>();
         for (Object item : given) {
             try {
-                FakeToken token = tokens.raw(FakeRequest.of(item, "token").text("token"));
+                FakeToken token = tokens.raw(FakeRequest.of(item, "token", "verified").text("token"));
                 if (token.lapsed(now)) {
                     note("keep_ignored", "a token to keep has expired");
                 } else {

@@ -9,6 +9,7 @@ import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.function.BooleanSupplier;
 
 /** The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md. */
@@ -31,21 +32,24 @@ final class Renewals {
         this.writes = writes;
     }
 
-    Verdict check(Key key) {
+    Verdict check(Key key, boolean verified) {
         Unchecked.noteCheck();
-        return checks.logged(ask("Check", key, Map.of("freshness", "FRESHNESS_NOW"), Long.MAX_VALUE).verdict);
+        Result result = ask("Check", key, verified, Map.of("freshness", "FRESHNESS_NOW"), Long.MAX_VALUE);
+        return checks.logged(result.verdict);
     }
 
-    Next rotate(Key key, long grace) {
+    Next rotate(Key key, boolean verified, long grace) {
+        Map<String, String> options = Map.of("grace", BigDecimal.valueOf(grace, 3) + "s");
         // A silent node may have spent the token. A call to the next one after the grace period would look like theft.
-        Result result = ask("Rotate", key, Map.of("grace", BigDecimal.valueOf(grace, 3) + "s"), grace / 2);
+        Result result = ask("Rotate", key, verified, options, grace / 2);
         Map<?, ?> answer = result.response == null ? Map.of() : result.response.json();
         if ("ROTATION_REUSED".equals(answer.get("outcome"))) {
             state.moveTo(result.node);
             if (key.claims()) { // Revoke takes no claims.
                 state.wrote(result.response.receiptAfter(), "Rotate", null);
             } else {
-                state.wrote(result.response.receiptAfter(), "Revoke", Write.sessionOf(key.text()).bodies.get(0));
+                Write revoke = Write.sessionOf(key.text()).verified(verified ? key.text() : null);
+                state.wrote(result.response.receiptAfter(), "Revoke", revoke.requests().get(0));
             }
             writes.settle();
             throw new RevokdException.Reused();
@@ -60,11 +64,11 @@ final class Renewals {
     }
 
     /** No node is asked later than most milliseconds after the first. */
-    private Result ask(String method, Key key, Map<String, String> options, long most) {
+    private Result ask(String method, Key key, boolean verified, Map<String, String> options, long most) {
         if (key.unfit() != null) {
             return new Result(key.unfit(), null, null);
         }
-        String body = request(key, options);
+        String body = request(key, verified, options);
         Deadline deadline = Deadline.in(Math.min(Writes.TIMEOUTS * state.settings.timeout(), most));
         long began = state.settings.clock().now();
         BooleanSupplier late = () -> state.settings.clock().now() - began >= most; // Stalls count at the nodes too.
@@ -119,7 +123,7 @@ final class Renewals {
     }
 
     /** The whole token travels, because claims alone miss a revocation by the hash of its text. */
-    private static String request(Key key, Map<String, String> options) {
+    private static String request(Key key, boolean verified, Map<String, String> options) {
         Map<String, String> request = new HashMap<>(options);
         if (key.claims()) {
             request.put("payload", Base64.getEncoder().encodeToString(key.text().getBytes(US_ASCII)));
@@ -129,7 +133,7 @@ final class Renewals {
         if (key.keyId() != null) {
             request.put("keyId", key.keyId());
         }
-        return Json.write(request);
+        return Json.write(Statements.add(request, verified ? Set.of(key.text()) : Set.of()));
     }
 
     /** Returns null if another node may do better. */

@@ -32,14 +32,22 @@ record Response(int status, String after, String time, String body) {
     }
 
     RevokdException.Refused refused(Nodes.Node node) {
-        Map<?, ?> answer = json();
-        List<?> details = Json.list(answer.get("details"));
-        Object kind = details.isEmpty() ? "" : Json.map(Json.map(details.get(0)).get("debug")).get("kind");
-        return new RevokdException.Refused(node + ": " + refusal(), Json.text(answer.get("code")), Json.text(kind));
+        return new RevokdException.Refused(node + ": " + refusal(), Json.text(json().get("code")), detail("kind"));
+    }
+
+    /** Reports whether the node could not read the request, as with a member that it does not know. */
+    boolean refusesBody() {
+        return status == 400 && RevokdException.Refused.INVALID.equals(json().get("code"))
+                && detail("kind").equals("malformed") && detail("field").equals("body");
     }
 
     /** Returns the text of Revokd-After for a write. */
     String receiptAfter() {
         return Json.map(json().get("receipt")).get("after") instanceof String text ? text : after;
+    }
+
+    private String detail(String name) {
+        List<?> details = Json.list(json().get("details"));
+        return details.isEmpty() ? "" : Json.text(Json.map(Json.map(details.get(0)).get("debug")).get(name));
     }
 }

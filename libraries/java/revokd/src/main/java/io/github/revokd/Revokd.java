@@ -23,7 +23,8 @@ public final class Revokd implements AutoCloseable {
     /** The name of the header that carries {@link Receipt#after}. */
     public static final String AFTER = "Revokd-After";
 
-    private static final Duration GRACE = Duration.ofSeconds(30);
+    static final Duration GRACE = Duration.ofSeconds(30);
+
     private static final long MAX_GRACE = 400 * 86_400; // in seconds
 
     private final Core own;
@@ -90,6 +91,14 @@ public final class Revokd implements AutoCloseable {
     }
 
     /**
+     * States that you have verified the signature of a token, so that the node needs no key to log it out or to renew
+     * it. With a token that your verifier has not accepted, anybody could log anybody out.
+     */
+    public VerifiedToken verified(String token) {
+        return new VerifiedToken(this, token);
+    }
+
+    /**
      * Is allow for a renewal without rotation. The node asks the voters first, so the verdict includes every write that
      * a majority had confirmed before the call. The node gets the whole token, and verifies it.
      */
@@ -98,7 +107,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public Verdict checkNow(String token) {
-        return core().renewals.check(Key.ofToken(token));
+        return core().renewals.check(Key.ofToken(token), false);
     }
 
     public CompletableFuture<Verdict> checkNowAsync(String token) {
@@ -115,12 +124,12 @@ public final class Revokd implements AutoCloseable {
 
     /** Is rotate with a grace period from 1 second to 400 days. */
     public Next rotate(String token, Duration grace) {
-        return rotate(Key.ofToken(token), grace);
+        return spend(Key.ofToken(token), false, grace);
     }
 
     /** Is rotate for a verified token that the node cannot read. keyId is the kid of its header, or null. */
     public Next rotateClaims(Map<String, ?> claims, String keyId, Duration grace) {
-        return rotate(Key.ofClaims(claims, keyId), grace);
+        return spend(Key.ofClaims(claims, keyId), false, grace);
     }
 
     public CompletableFuture<Next> rotateAsync(String token) {
@@ -281,7 +290,7 @@ public final class Revokd implements AutoCloseable {
         return core().settings.clock();
     }
 
-    private Core core() {
+    Core core() {
         StandIn standIn = StandIn.all;
         return standIn == null ? own : coreFor(standIn);
     }
@@ -293,9 +302,10 @@ public final class Revokd implements AutoCloseable {
         return inTest;
     }
 
-    private Next rotate(Key key, Duration grace) {
+    Next spend(Key key, boolean verified, Duration grace) {
         Core core = core();
-        return core.running.call(() -> core.renewals.rotate(key, Builder.millis("grace", grace, 1000, MAX_GRACE)));
+        return core.running.call(
+                () -> core.renewals.rotate(key, verified, Builder.millis("grace", grace, 1000, MAX_GRACE)));
     }
 
     private CompletableFuture<Receipt> writeLater(Supplier<Receipt> write) {

@@ -4,9 +4,11 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Set;
 
 /** A request for {@link Revokd#write}. It never changes: each option returns a new one. */
 public final class Write {
@@ -16,10 +18,13 @@ public final class Write {
     final List<Map<String, ?>> bodies;
     final boolean waits;
 
-    private Write(String method, List<Map<String, ?>> bodies, boolean waits) {
+    private final Set<String> verified;
+
+    private Write(String method, List<Map<String, ?>> bodies, boolean waits, Set<String> verified) {
         this.method = method;
         this.bodies = bodies;
         this.waits = waits;
+        this.verified = verified;
     }
 
     /** Is {@link Revokd#logout(String, String)}. */
@@ -46,7 +51,7 @@ public final class Write {
     public static Write tokens(String token, String... more) {
         List<Map<String, ?>> bodies = new ArrayList<>(List.of(named(token)));
         Arrays.stream(more).map(Write::named).forEach(bodies::add);
-        return new Write("Revoke", bodies, false);
+        return new Write("Revoke", bodies, false, Set.of());
     }
 
     /** Revokes all tokens of the session that a token belongs to. */
@@ -78,7 +83,7 @@ public final class Write {
     public static Write of(String method, Map<String, ?> request) {
         Settings.require(List.of("Logout", "Revoke", "Block", "Unblock").contains(method),
                 "method: must be one of Logout, Revoke, Block and Unblock");
-        return new Write(method, List.of(Map.copyOf(request)), false);
+        return new Write(method, List.of(Map.copyOf(request)), false, Set.of());
     }
 
     /** Spares these tokens of a revoked user, and their sessions. */
@@ -109,7 +114,25 @@ public final class Write {
 
     /** New tokens of a revoked user count from the next second on. With this option the write returns only then. */
     public Write waitUntilUsable() {
-        return new Write(method, bodies, true);
+        return new Write(method, bodies, true, verified);
+    }
+
+    /**
+     * States that you have verified the signatures of these tokens, so that the node needs no key for them. It applies
+     * where this write has one of them: as a token, as the refresh token, or in {@link #keep}. A null is skipped.
+     *
+     * <p>Never pass a token that your verifier has not accepted, such as a refresh token straight from a cookie:
+     * anybody could then log anybody out. An expired token with a valid signature may be passed.
+     */
+    public Write verified(String... tokens) {
+        Set<String> all = new HashSet<>(verified);
+        Arrays.stream(tokens).filter(token -> token != null && !token.isEmpty()).forEach(all::add);
+        return new Write(method, bodies, waits, all);
+    }
+
+    /** Returns the bodies with their statements. They come last, so that the order of the options does not matter. */
+    List<Map<String, ?>> requests() {
+        return bodies.stream().<Map<String, ?>>map(body -> Statements.add(body, verified)).toList();
     }
 
     private static Write logoutByToken(String scope, String token, String refreshToken) {
@@ -124,7 +147,7 @@ public final class Write {
             copy.put(name, value);
             changed.add(copy);
         }
-        return new Write(method, changed, waits);
+        return new Write(method, changed, waits, verified);
     }
 
     /** A token often comes straight from the body of a request, so a missing one is the fault of its sender. */

@@ -43,7 +43,7 @@ final class Writes {
         Set<Receipt.Note> notes = new LinkedHashSet<>();
         Map<?, ?> last = null;
         RevokdException.Refused refused = null;
-        for (Map<String, ?> body : write.bodies) {
+        for (Map<String, ?> body : write.requests()) {
             try {
                 Response response = send(write.method, body);
                 after.add(response.receiptAfter());

@@ -61,6 +61,37 @@ class LogoutTest {
     }
 
     @Test
+    void aStatementIsAboutOneToken() {
+        Write plain = Write.logout("a.b.c", "d.e.f");
+        assertEquals(plain.bodies, plain.verified("g.h.i", null, "").requests());
+        assertEquals(List.of(Map.of("token", "a.b.c", "refreshToken", "d.e.f", "refreshTokenVerified", true,
+                "scope", "LOGOUT_SCOPE_SESSION")), plain.verified("d.e.f").requests());
+        assertEquals(List.of(Map.of("token", "a.b.c", "verified", true), Map.of("token", "d.e.f")),
+                Write.revoke(Who.user("ann")).verified("a.b.c").keep("a.b.c", "d.e.f").requests().get(0).get("keeps"));
+    }
+
+    /** The call is then the plain one, with its result, and the next call makes its statement again. */
+    @Test
+    void anEarlierNodeGetsTheRequestWithoutStatements() throws IOException {
+        Revokd revokd = client(120_000, earlier("body"), stub(500, "{}", 0));
+        Unchecked.noteCheck();
+        Write logout = Write.logout("a.b.c", "d.e.f");
+        Write revoke = Write.revoke(Who.user("ann")).keep("a.b.c");
+        assertRepeats(() -> revokd.write(logout), () -> revokd.write(logout.verified("a.b.c", "d.e.f")));
+        assertRepeats(() -> revokd.write(revoke), () -> revokd.write(revoke.verified("a.b.c")));
+        assertRepeats(() -> revokd.allowNow("a.b.c"), revokd.verified("a.b.c")::allowNow);
+        assertRepeats(() -> revokd.rotate("a.b.c"), revokd.verified("a.b.c")::rotate);
+    }
+
+    @Test
+    void noOtherRefusalDropsAStatement() throws IOException {
+        assertThrows(RevokdException.Refused.class, client(120_000, earlier("token")).verified("a.b.c")::logout);
+        Revokd revokd = client(120_000, stub(400, malformed("body"), 0));
+        assertThrows(RevokdException.Refused.class, () -> revokd.logout("a.b.c"));
+        assertEquals(2, requests.size());
+    }
+
+    @Test
     void aMisspelledReasonIsLeftOut() {
         Write write = Write.logout("a.b.c", null);
         assertEquals("REASON_PASSWORD_CHANGED", write.reason("password_changed").bodies.get(0).get("reason"));
@@ -122,6 +153,37 @@ class LogoutTest {
             revokd.writeAsync(Write.logout("a.b.c", null)).cancel(true);
         }
         assertEquals(2, requests.size());
+    }
+
+    private void assertRepeats(Runnable plain, Runnable stated) {
+        requests.clear();
+        plain.run();
+        assertEquals("", log(stated));
+        assertEquals(3, requests.size());
+        assertEquals(requests.get(0), requests.get(2));
+    }
+
+    /** Returns a node that refuses statements as malformed, in this field. */
+    private String earlier(String field) throws IOException {
+        String address = stub(200, DONE, 0);
+        HttpServer stub = stubs.get(stubs.size() - 1);
+        stub.removeContext(Writes.SERVICE);
+        stub.createContext(Writes.SERVICE, call -> {
+            String body = new String(call.getRequestBody().readAllBytes(), UTF_8);
+            requests.add(Json.object(body));
+            boolean stated = body.contains("erified");
+            String answer = stated ? malformed(field) : Json.write(Map.of("verdict", "VERDICT_ACTIVE",
+                    "outcome", "ROTATION_ROTATED", "next", Map.of("sid", "s", "gen", 1)));
+            call.sendResponseHeaders(stated ? 400 : 200, answer.length());
+            call.getResponseBody().write(answer.getBytes(UTF_8));
+            call.close();
+        });
+        return address;
+    }
+
+    private static String malformed(String field) {
+        return Json.write(Map.of("code", "invalid_argument",
+                "details", List.of(Map.of("debug", Map.of("kind", "malformed", "field", field)))));
     }
 
     private static String log(Runnable call) {

@@ -1,0 +1,41 @@
+package io.github.revokd;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/** The members by which a request states that the caller has verified a token. */
+final class Statements {
+    /** The member with a token, and the one with the statement about it. Each item of keeps has the first pair. */
+    private static final Map<String, String> MEMBERS =
+            Map.of("token", "verified", "refreshToken", "refreshTokenVerified");
+
+    private Statements() { }
+
+    /** Returns the request with a statement for each of these tokens that it has. */
+    static Map<String, ?> add(Map<String, ?> request, Set<String> verified) {
+        return verified.isEmpty() ? request : only(request, verified);
+    }
+
+    /** Returns what to send instead if a node before 0.8 has refused the statements of a request, or else null. */
+    static String forEarlierNode(String json, Response response) {
+        if (!response.refusesBody()) {
+            return null;
+        }
+        Map<?, ?> request = Json.object(json);
+        Map<String, ?> plain = only(request, Set.of());
+        return plain.equals(request) ? null : Json.write(plain);
+    }
+
+    private static Map<String, ?> only(Map<?, ?> request, Set<String> verified) {
+        Map<String, Object> copy = new HashMap<>();
+        request.forEach((name, value) -> copy.put(String.valueOf(name), value));
+        MEMBERS.forEach((token, statement) ->
+                copy.compute(statement, (name, old) -> verified.contains(Json.text(copy.get(token))) ? true : null));
+        if (copy.get("keeps") instanceof List<?> keeps) {
+            copy.put("keeps", keeps.stream().map(keep -> only(Json.map(keep), verified)).toList());
+        }
+        return copy;
+    }
+}

@@ -1,0 +1,60 @@
+package io.github.revokd;
+
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A token whose signature the application has verified, from {@link Revokd#verified}. Each method is that of
+ * {@link Revokd}, but the node needs no key. For a refresh token beside it, and for other writes and their futures, use
+ * {@link Write#verified}.
+ */
+public final class VerifiedToken {
+    private final Revokd revokd;
+    private final String token;
+
+    VerifiedToken(Revokd revokd, String token) {
+        this.revokd = revokd;
+        this.token = token;
+    }
+
+    public Receipt logout() {
+        return revokd.write(Write.logout(token, null).verified(token));
+    }
+
+    public Receipt logoutEverywhere() {
+        return revokd.write(Write.logoutEverywhere(token, null).verified(token));
+    }
+
+    public Receipt logoutOtherDevices() {
+        return revokd.write(Write.logoutOtherDevices(token, null).verified(token));
+    }
+
+    public void allowNow() {
+        checkNow().allow();
+    }
+
+    public Verdict checkNow() {
+        return revokd.core().renewals.check(Key.ofToken(token), true);
+    }
+
+    public CompletableFuture<Verdict> checkNowAsync() {
+        return CompletableFuture.supplyAsync(this::checkNow, revokd.core().renewalPool);
+    }
+
+    public Next rotate() {
+        return rotate(Revokd.GRACE);
+    }
+
+    public Next rotate(Duration grace) {
+        return revokd.spend(Key.ofToken(token), true, grace);
+    }
+
+    public CompletableFuture<Next> rotateAsync() {
+        return rotateAsync(Revokd.GRACE);
+    }
+
+    public CompletableFuture<Next> rotateAsync(Duration grace) {
+        Core core = revokd.core();
+        return core.running.callAsync(() -> rotate(grace), core.renewalPool);
+    }
+}

@@ -48,7 +48,6 @@ import org.springframework.web.bind.annotation.RestController;
 @RestController
 @CrossOrigin("https://app.example")
 public class App {
-    /** The secret is that in the file which revokd reads. */
     private static final SecretKey KEY = Keys.hmacShaKeyFor(System.getenv("JWT_SECRET").getBytes(UTF_8));
 
     private final Map<String, String> passwords = new ConcurrentHashMap<>(Map.of("ann", "tulip", "bob", "daisy"));
@@ -110,7 +109,7 @@ public class App {
     @PostMapping("/refresh")
     Map<String, String> refresh(@RequestBody Form form) {
         Claims claims = refreshTokens.parseSignedClaims(form.refresh()).getPayload();
-        revokd.allowNow(form.refresh());
+        revokd.verified(form.refresh()).allowNow();
         String access = sign(claims.getSubject(), claims.get("sid", String.class), "access", 900);
         return Map.of("access", access, "refresh", form.refresh());
     }
@@ -126,19 +125,19 @@ public class App {
 
     @PostMapping("/logout-here")
     ResponseEntity<Void> logout(Authentication user) {
-        return ResponseEntity.ok().header(Revokd.AFTER, revokd.logout(token(user)).after()).build();
+        return ResponseEntity.ok().header(Revokd.AFTER, revokd.verified(token(user)).logout().after()).build();
     }
 
     @PostMapping("/logout-everywhere")
     void logoutEverywhere(Authentication user) {
-        revokd.logoutEverywhere(token(user));
+        revokd.verified(token(user)).logoutEverywhere();
     }
 
     @PostMapping("/password")
     void changePassword(Authentication user, @RequestBody Form form) {
-        revokd.logoutOtherDevices(token(user));
+        revokd.verified(token(user)).logoutOtherDevices();
         passwords.put(user.getName(), form.password());
-        revokd.logoutOtherDevices(token(user)); // for logins with the old password meanwhile
+        revokd.verified(token(user)).logoutOtherDevices(); // for logins with the old password meanwhile
     }
 
     @DeleteMapping("/me")
@@ -146,6 +145,7 @@ public class App {
         revokd.blockUser(user.getName());
     }
 
+    /** Returns the token that authenticate has verified. */
     private static String token(Authentication user) {
         return (String) user.getCredentials();
     }

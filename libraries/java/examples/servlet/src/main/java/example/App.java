@@ -68,7 +68,7 @@ public class App {
     @PostMapping("/refresh")
     Tokens refresh(@RequestBody Form form) {
         Jwt old = refreshTokens.decode(String.valueOf(form.refresh())); // accepts only refresh tokens
-        Next next = revokd.rotate(old.getTokenValue());
+        Next next = revokd.verified(old.getTokenValue()).rotate();
         return Users.issue(old.getSubject(), next.claims()); // copies sid, gen and auth_time into both tokens
     }
 
@@ -83,20 +83,20 @@ public class App {
 
     @PostMapping("/logout-here")
     ResponseEntity<Void> logout(@AuthenticationPrincipal Jwt jwt) {
-        Receipt receipt = revokd.logout(jwt.getTokenValue());
+        Receipt receipt = revokd.verified(jwt.getTokenValue()).logout();
         return ResponseEntity.ok().header(Revokd.AFTER, receipt.after()).build();
     }
 
     @PostMapping("/logout-everywhere")
     void logoutEverywhere(@AuthenticationPrincipal Jwt jwt) {
-        revokd.logoutEverywhere(jwt.getTokenValue());
+        revokd.verified(jwt.getTokenValue()).logoutEverywhere();
     }
 
     @PostMapping("/password")
     void changePassword(@AuthenticationPrincipal Jwt jwt, @RequestBody Form form) {
-        revokd.logoutOtherDevices(jwt.getTokenValue()); // for a new password
+        revokd.verified(jwt.getTokenValue()).logoutOtherDevices(); // for a new password
         Users.PASSWORDS.put(jwt.getSubject(), form.password());
-        revokd.logoutOtherDevices(jwt.getTokenValue()); // for logins with the old password meanwhile
+        revokd.verified(jwt.getTokenValue()).logoutOtherDevices(); // for logins with the old password meanwhile
     }
 
     @DeleteMapping("/me")

@@ -24,7 +24,6 @@ import org.springframework.security.oauth2.jwt.NimbusJwtEncoder;
 
 /** What stands for the user table and the signing of your application. */
 public final class Users {
-    /** The secret is that in the file which revokd reads. */
     public static final SecretKey KEY = new SecretKeySpec(System.getenv("JWT_SECRET").getBytes(UTF_8), "HmacSHA256");
     public static final Map<String, String> PASSWORDS = new ConcurrentHashMap<>(Map.of("ann", "tulip", "bob", "daisy"));
 

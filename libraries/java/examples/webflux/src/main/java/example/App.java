@@ -71,7 +71,7 @@ public class App {
     @PostMapping("/refresh")
     Mono<Tokens> refresh(@RequestBody Form form) {
         return refreshTokens.decode(String.valueOf(form.refresh())).flatMap(old ->
-                Mono.fromFuture(revokd.rotateAsync(old.getTokenValue()))
+                Mono.fromFuture(revokd.verified(old.getTokenValue()).rotateAsync())
                         .map(next -> Users.issue(old.getSubject(), next.claims())));
     }
 
@@ -86,18 +86,21 @@ public class App {
 
     @PostMapping("/logout-here")
     Mono<ResponseEntity<Void>> logout(@AuthenticationPrincipal Jwt jwt) {
-        return write(Write.logout(jwt.getTokenValue(), null))
+        String token = jwt.getTokenValue();
+        return write(Write.logout(token, null).verified(token))
                 .map(receipt -> ResponseEntity.ok().header(Revokd.AFTER, receipt.after()).build());
     }
 
     @PostMapping("/logout-everywhere")
     Mono<Void> logoutEverywhere(@AuthenticationPrincipal Jwt jwt) {
-        return write(Write.logoutEverywhere(jwt.getTokenValue(), null)).then();
+        String token = jwt.getTokenValue();
+        return write(Write.logoutEverywhere(token, null).verified(token)).then();
     }
 
     @PostMapping("/password")
     Mono<Void> changePassword(@AuthenticationPrincipal Jwt jwt, @RequestBody Form form) {
-        Write others = Write.logoutOtherDevices(jwt.getTokenValue(), null).reason(Reason.PASSWORD_CHANGED);
+        String token = jwt.getTokenValue();
+        Write others = Write.logoutOtherDevices(token, null).verified(token).reason(Reason.PASSWORD_CHANGED);
         return write(others)
                 .doOnNext(receipt -> Users.PASSWORDS.put(jwt.getSubject(), form.password()))
                 .then(write(others)) // for logins with the old password meanwhile

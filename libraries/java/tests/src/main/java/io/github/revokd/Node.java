@@ -48,6 +48,19 @@ final class Node extends Program {
         return new Node(directory, port, command, url.replace(":7950", ":" + port));
     }
 
+    /** Returns a node that is not started yet, and has no key unless these flags give it one. */
+    static Node with(Path directory, int port, String... flags) {
+        List<String> command = new ArrayList<>(List.of(
+                System.getenv("REVOKD_BIN"), "agent", "--data-dir", "data", "--api-addr", "127.0.0.1:" + port));
+        command.addAll(List.of(flags));
+        return new Node(directory, port, command, "http://127.0.0.1:" + port);
+    }
+
+    /** Returns the token with the signature of another. */
+    static String forge(String token) {
+        return token.replaceFirst("\\.[^.]*$", sign().replaceFirst(".*\\.", "."));
+    }
+
     /** Returns a token of a new user and session, unless the claims name them. */
     static String sign(Map<String, ?> more) {
         Instant now = Instant.now();

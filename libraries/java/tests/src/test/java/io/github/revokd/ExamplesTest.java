@@ -25,7 +25,7 @@ class ExamplesTest {
     @ParameterizedTest
     @ValueSource(strings = {"servlet", "webflux", "jjwt"})
     void story(String name, @TempDir Path directory) throws IOException {
-        try (Node node = Node.in(directory, false); Socket dead = new Socket()) {
+        try (Node node = Node.with(directory, Program.freePort(), "--no-issuer"); Socket dead = new Socket()) {
             dead.bind(new InetSocketAddress("127.0.0.1", 0)); // The first address refuses every connection.
             String url = "http://127.0.0.1:" + dead.getLocalPort() + ",127.0.0.1:" + node.port;
             try (Program app = example(name, directory, url)) {
@@ -37,9 +37,12 @@ class ExamplesTest {
                     }
                     withoutAnyNode(node);
                     renewal(!name.equals("jjwt"));
+                    forgedTokens();
                     Login loggedOut = logout(node);
                     if (name.equals("jjwt")) {
                         signInAndCors(loggedOut.access(), 401);
+                    } else {
+                        inferredLogout();
                     }
                     silentNode(node);
                     deadNode(node, loggedOut);
@@ -87,6 +90,20 @@ class ExamplesTest {
         }
     }
 
+    /** The node has no key, so only the example's verifier stands between a stranger and these routes. */
+    private void forgedTokens() {
+        Login here = browser.login("ann", "tulip");
+        Login there = browser.login("ann", "tulip");
+        Login forged = new Login(Node.forge(here.access()), Node.forge(here.refresh()));
+        assertEquals(401, browser.renew(forged).statusCode());
+        for (String route : List.of("POST /logout-here", "POST /logout-everywhere", "POST /password")) {
+            assertEquals(401, browser.send(route, forged.access(), Map.of("password", "x"), null).join().statusCode());
+        }
+        browser.call("POST /logout", forged.access());
+        assertEquals(List.of(200, 200), List.of(browser.me(here.access()), browser.me(there.access())));
+        assertEquals(200, browser.renew(here).statusCode());
+    }
+
     private Login logout(Node node) {
         Login here = browser.login("ann", "tulip");
         Login there = browser.login("ann", "tulip");
@@ -99,10 +116,16 @@ class ExamplesTest {
         assertEquals(200, browser.me(there.access(), after));
         assertEquals(503, browser.me(there.access(), "x".repeat(3000)), "the header reaches the library");
         try (Revokd other = node.client().build()) {
-            other.revoke(there.access());
+            other.write(Write.tokens(there.access()).verified(there.access()));
         }
         until("the logout of another process", () -> browser.me(there.access()) == 401);
         return here;
+    }
+
+    private void inferredLogout() {
+        Login login = browser.login("ann", "tulip");
+        assertEquals(302, browser.call("POST /logout", login.access()).statusCode());
+        assertEquals(List.of(401, 401), List.of(browser.me(login.access()), browser.renew(login).statusCode()));
     }
 
     /** WebFlux has one event loop here. A check that blocked it would keep the logins waiting. */

@@ -37,7 +37,7 @@ interface Checked {
                 if (token != null) {
                     token.allow(hooks.revokd(), attempt.request(), attempt::denial);
                 }
-                attempt.request().authenticated(attempt.token());
+                attempt.request().authenticated(attempt.token(), verifier);
                 return user;
             } finally {
                 Request.OF_THREAD.set(outer);

@@ -17,7 +17,8 @@ enum Doubt {
     VALID_LOGIN("a logout has left its login valid, because the handler does not name the cookie or header of that"
             + " token. Add it to the RevokdLogoutHandler or RevokdServerLogoutHandler"),
     KEPT_COOKIES("a logout has failed and keeps its cookies, because the node cannot verify a token. Check the node's"
-            + " keys. With a former key, no retry succeeds: use the handler's deleteUnverifiedCookies"),
+            + " keys, or use the handler's verifiedBy. With a former key, no retry succeeds: use the handler's"
+            + " deleteUnverifiedCookies"),
     LOGOUT("a logout has not revoked every JWT of its request. Name the user's cookies or headers in a"
             + " RevokdLogoutHandler or RevokdServerLogoutHandler");
 

@@ -137,7 +137,7 @@ final class Hooks implements BeanPostProcessor {
         return !ofSpring(filter) && (kinds.isEmpty() || kinds.stream().anyMatch(EXTENDED::contains));
     }
 
-    private static boolean ofSpring(Object part) {
+    static boolean ofSpring(Object part) {
         return part.getClass().getName().startsWith("org.springframework.");
     }
 

@@ -5,6 +5,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.util.List;
 import java.util.Objects;
+import org.springframework.security.authentication.AuthenticationManagerResolver;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.AuthenticationException;
 import org.springframework.security.oauth2.server.resource.web.BearerTokenResolver;
@@ -16,7 +17,7 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
 
 /**
  * Makes Spring Security's logout revoke the request's tokens, unless it has a {@link RevokdLogoutHandler}. Its filter
- * runs before those that authenticate, so the login is read as they would read it, and the node verifies it.
+ * runs before those that authenticate, so the login is read and verified as they would do it, or by the node.
  */
 record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> later) implements LogoutHandler {
     private static final String BEARER = "BearerTokenAuthenticationFilter";
@@ -36,20 +37,26 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         Request request = Request.current();
         List<Token> login = request.statedLogout ? List.of() : hooks.places.toLogOut(user, request);
         if (!login.isEmpty()) {
-            revoke(hooks, login, true);
-            revoke(hooks, InferredTokens.beside(login, request), false);
+            List<Token> others = InferredTokens.beside(login, request);
+            revoke(hooks, login, true, others);
+            revoke(hooks, others, false, login);
         }
     }
 
     /** The filter and its event may both lead here. */
-    private static void revoke(Hooks hooks, List<Token> found, boolean required) {
+    private static void revoke(Hooks hooks, List<Token> found, boolean required, List<Token> beside) {
         Request request = Request.current();
         List<Token> tokens = found.stream()
                 .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
         Revocations revocations = new Revocations(tokens, required);
+        boolean verified = required && !tokens.isEmpty() && Revocations.verified(found, beside, request).join();
         for (Token token : tokens) {
             try {
-                hooks.revokd().logout(token.value());
+                if (verified) {
+                    hooks.revokd().verified(token.value()).logout();
+                } else {
+                    hooks.revokd().logout(token.value());
+                }
             } catch (RevokdException.Refused refusal) {
                 revocations.refused(refusal);
             }
@@ -72,6 +79,9 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         }
 
         request.laterLogins = tokens.isEmpty() ? hooks.places.tokens(request) : tokens;
+        if (request.login == null) {
+            request.managers = filters.stream().map(filter -> manager(filter, http)).filter(Objects::nonNull).toList();
+        }
         if (stated) {
             handlers.logout(http, response, user);
             return;
@@ -94,12 +104,12 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         List<Token> others = InferredTokens.beside(tokens, request, own, response.getHeaders("Set-Cookie"));
         try {
-            revoke(hooks, tokens, required);
+            revoke(hooks, tokens, required, others);
         } catch (RevokdException.Refused refusal) { // An access token of a former key must not save the refresh token.
-            revoke(hooks, others, false);
+            revoke(hooks, others, false, tokens);
             throw refusal;
         }
-        revoke(hooks, others, false);
+        revoke(hooks, others, false, tokens);
     }
 
     /** Returns the login among the JWTs that were sent. Another may be a gateway's, which all users share. */
@@ -135,6 +145,20 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         // The fallback, for an application that names no token.
         return own > 0 ? Logins.preferHeader(sent, request) : Logins.inHeader(request);
+    }
+
+    /** Returns the authentication manager that a resource server's filter would ask, or null. */
+    @SuppressWarnings("unchecked") // That is the type of the field.
+    private static Object manager(Object filter, HttpServletRequest http) {
+        if (!Internals.kinds(filter).contains(BEARER)) {
+            return null;
+        }
+        try {
+            Object resolver = Internals.get(filter, "authenticationManagerResolver");
+            return ((AuthenticationManagerResolver<HttpServletRequest>) resolver).resolve(http);
+        } catch (RuntimeException ofResolver) { // The logout does without it.
+            return null;
+        }
     }
 
     /** Returns what a filter would authenticate, or null. */

@@ -1,7 +1,11 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
+import io.github.revokd.Write;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.web.server.WebFilterExchange;
 import org.springframework.security.web.server.authentication.logout.ServerLogoutHandler;
@@ -18,14 +22,24 @@ record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements S
             if (tokens.isEmpty() && request.rejected instanceof RevokdException.Unknown unknown) {
                 return Mono.error(unknown);
             }
-            return handlers.logout(exchange, user).then(Mono.defer(() -> request.statedLogout ? Mono.empty()
-                    : revoke(tokens, true).then(revoke(InferredTokens.beside(tokens, request), false))));
+            return handlers.logout(exchange, user)
+                    .then(Mono.defer(() -> request.statedLogout ? Mono.empty() : revoke(tokens, request)));
         });
     }
 
-    private Mono<Void> revoke(List<Token> tokens, boolean required) {
+    private Mono<Void> revoke(List<Token> login, Request request) {
+        List<Token> others = InferredTokens.beside(login, request);
+        Revokd revokd = hooks.revokd();
+        // Only a copy is cancelled if the client hangs up during the verification.
+        return revoke(login, true, token -> Revocations.verified(login, others, request).thenCompose(verified ->
+                verified ? revokd.writeAsync(Write.logout(token, null).verified(token)) : revokd.logoutAsync(token))
+                .copy()).then(revoke(others, false, revokd::logoutAsync));
+    }
+
+    private static Mono<Void> revoke(
+            List<Token> tokens, boolean required, Function<String, CompletableFuture<?>> logout) {
         Revocations revocations = new Revocations(tokens, required);
-        return Flux.fromIterable(tokens).concatMap(token -> Monos.of(hooks.revokd().logoutAsync(token.value()))
+        return Flux.fromIterable(tokens).concatMap(token -> Monos.of(logout.apply(token.value()))
                 .onErrorResume(RevokdException.Refused.class, why -> Mono.fromRunnable(() -> revocations.refused(why))))
                 .then();
     }

@@ -33,6 +33,16 @@ final class Internals {
         return ReflectionUtils.getField(field(owner, names), target(owner));
     }
 
+    /** Returns what one of the starter's own wrappers has in its field verifier, or null. */
+    static Object verifier(Object wrapper) {
+        Field field = ReflectionUtils.findField(target(wrapper).getClass(), "verifier");
+        if (field == null) {
+            return null;
+        }
+        field.setAccessible(true);
+        return ReflectionUtils.getField(field, target(wrapper));
+    }
+
     /** The function gets the name of the field's type, and its value. */
     static void replace(Object owner, String name, BiFunction<String, Object, Object> change) {
         Field field = field(owner, name);

@@ -63,7 +63,7 @@ final class Monos {
                 return attempt == null ? verifier.authenticate(sent) : verifier.authenticate(sent)
                         .delayUntil(user -> Mono.justOrEmpty(attempt.unchecked(user))
                                 .flatMap(token -> allow(hooks.revokd(), token, attempt::denial)))
-                        .doOnNext(user -> request.authenticated(attempt.token()))
+                        .doOnNext(user -> request.authenticated(attempt.token(), verifier))
                         .contextWrite(context -> context.put(Request.class, request));
             });
         }

@@ -14,11 +14,11 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
 /**
  * Logs out the JWTs in the cookies and headers that it names, with their sessions. The starter then revokes no other
  * token of that request, and warns if the login stays valid. A token may be missing, expired, spent or revoked, and the
- * user may be null. It throws a RevokdException in an outage, and if the node cannot verify a token.
+ * user may be null. It throws a RevokdException in an outage, and if nobody can verify a token.
  *
- * <p>If the node cannot verify a JWT, as with a former key, the logout revokes the others and fails with 400. Its
- * cookies then stay, unless you call {@link #deleteUnverifiedCookies}. The handler throws if it finds more than 16
- * tokens.
+ * <p>If neither {@link #verifiedBy the application} nor the node can verify a JWT, as with a former key, the logout
+ * revokes the others and fails with 400. Its cookies then stay, unless you call {@link #deleteUnverifiedCookies}. The
+ * handler throws if it finds more than 16 tokens.
  */
 public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler> implements LogoutHandler {
     private final Revokd revokd;
@@ -31,7 +31,7 @@ public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler>
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
         Request request = RevokdFilter.current(http);
         List<RevokdException.Refused> refusals = new ArrayList<>();
-        for (Write write : begin(request)) {
+        for (Write write : begin(request).join()) {
             try {
                 revokd.write(write);
             } catch (RevokdException.Refused refusal) { // A stale cookie must not save the others.

@@ -31,7 +31,9 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
         return Mono.deferContextual(context -> {
             Request request = context.getOrDefault(Request.class, RevokdWebFilter.read(exchange.getExchange()));
             List<RevokdException.Refused> refusals = new CopyOnWriteArrayList<>();
-            return Flux.fromIterable(begin(request).stream().map(revokd::writeAsync).toList()) // All start at once.
+            // All start at once. Only a copy is cancelled if the client hangs up during the verification.
+            var started = begin(request).thenApply(writes -> writes.stream().map(revokd::writeAsync).toList());
+            return Monos.of(started.copy()).flatMapMany(Flux::fromIterable)
                     .concatMap(write -> Monos.of(write).doOnError(RevokdException.Refused.class, refusals::add)
                             .onErrorComplete(RevokdException.Refused.class))
                     .then(Mono.fromRunnable(() -> {

@@ -9,8 +9,12 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 import org.springframework.util.Assert;
@@ -22,6 +26,7 @@ abstract class StatedLogout<H> {
 
     private final Set<String> accessPlaces = ConcurrentHashMap.newKeySet();
     private final Set<String> refreshPlaces = ConcurrentHashMap.newKeySet();
+    private final List<Predicate<String>> verifiers = new CopyOnWriteArrayList<>();
     private volatile boolean deletesUnverified;
 
     /** Names a cookie with the access token. */
@@ -45,6 +50,18 @@ abstract class StatedLogout<H> {
     }
 
     /**
+     * Adds a verifier for the named tokens. The node needs no key for a token that it accepts, or that Spring
+     * Security's own decoder of the login accepts. <b>It must return true only for a valid signature</b>, and should
+     * do so for an expired token too. It runs in another thread, and may block for up to 3 seconds.
+     *
+     * <p>An exception means false, unless a JwtDecoder throws it only because the token is expired or revoked.
+     */
+    public H verifiedBy(Predicate<String> verifier) {
+        verifiers.add(Objects.requireNonNull(verifier, "verifier"));
+        return self();
+    }
+
+    /**
      * Deletes the named cookies if the node cannot verify a token. With a former key no retry succeeds, and only the
      * server can delete them. But if the node merely lacks the key, the tokens stay valid and the browser cannot retry.
      */
@@ -54,7 +71,7 @@ abstract class StatedLogout<H> {
     }
 
     /** Turns the inference off for a request, and returns its logouts. A browser may send two cookies of one name. */
-    List<Write> begin(Request request) {
+    CompletableFuture<List<Write>> begin(Request request) {
         Assert.state(!accessPlaces.isEmpty() || !refreshPlaces.isEmpty(), "the logout names no cookie and no header");
         request.statedLogout = true;
         List<String> access = tokens(request, accessPlaces);
@@ -67,7 +84,8 @@ abstract class StatedLogout<H> {
             String refreshToken = i < refresh.size() ? refresh.get(i) : null;
             writes.add(Write.logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
         }
-        return writes;
+        return Verifiers.accepted(Stream.concat(access.stream(), refresh.stream()).toList(), request, verifiers)
+                .thenApply(verified -> writes.stream().map(write -> write.verified(verified)).toList());
     }
 
     /** Follows a success. It only warns, because a token that no handler names may be shared, and it does not wait. */

@@ -7,7 +7,7 @@ import jwt
 from fastapi import APIRouter, Body, Depends, FastAPI, HTTPException, Response
 from users import PASSWORDS, SECRET, sign
 
-from revokd import Revokd, RevokdError
+from revokd import Revokd, RevokdError, verified
 from revokd.fastapi import Bearer, bearer_token, handle_error
 
 
@@ -21,8 +21,14 @@ app = FastAPI(exception_handlers={RevokdError: handle_error})
 private = APIRouter(dependencies=[Depends(auth)])
 
 Claims = Annotated[dict, Depends(auth)]
-Token = Annotated[str, Depends(bearer_token)]
 Field = Annotated[str, Body(embed=True)]
+
+
+async def verified_token(claims: Claims, token: Annotated[str, Depends(bearer_token)]):
+    return verified(token)  # auth has accepted it
+
+
+Token = Annotated[str, Depends(verified_token)]
 
 
 def tokens(user: str, session: dict) -> dict:
@@ -42,7 +48,7 @@ async def renew(refresh: Field):
         claims = jwt.decode(refresh, SECRET, ["HS256"], audience="refresh")
     except jwt.InvalidTokenError:
         raise HTTPException(401) from None
-    return tokens(claims["sub"], await revokd.aio.rotate(refresh))
+    return tokens(claims["sub"], await revokd.aio.rotate(verified(refresh)))
 
 
 @private.get("/me")

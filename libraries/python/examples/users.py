@@ -6,7 +6,7 @@ import uuid
 
 import jwt
 
-SECRET = os.environ["JWT_SECRET"]  # as in the file that revokd reads
+SECRET = os.environ["JWT_SECRET"]
 PASSWORDS = {"ann": "tulip", "bob": "daisy"}
 
 

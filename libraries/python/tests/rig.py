@@ -124,10 +124,10 @@ class Program:
 
 
 class Node(Program):
-    def __init__(self, directory, output=None, tls=False, user_claim=None):
-        port, program = free_port(), Path(os.environ["REVOKD_BIN"]).absolute()
-        (directory / "secret.txt").write_text(SECRET)
-        flags = ["--jwt-secret-file", "secret.txt"]
+    def __init__(self, directory, output=None, tls=False, user_claim=None, secret=SECRET, port=None):
+        port, program = port or free_port(), Path(os.environ["REVOKD_BIN"]).absolute()
+        (directory / "secret.txt").write_text(secret or "")
+        flags = ["--jwt-secret-file", "secret.txt"] if secret else ["--no-issuer"]
         self.url = f"http://127.0.0.1:{port}"
         if tls:
             setup = [program, "setup", "--node", "n1=127.0.0.1", *flags]

@@ -5,6 +5,7 @@ The library verifies no signature. Call it behind the code that does::
     revokd = Revokd()  # reads REVOKD_URL
     claims = jwt.decode(token, key, algorithms=["HS256"])
     revokd.allow(token)  # raises Revoked, Expired or Unknown
+    revokd.logout(verified(token))  # the node needs no key
 
 The adapters are revokd.flask, revokd.django with revokd.simplejwt, revokd.fastapi and revokd.mcp. Tests use
 revokd.testing in place of a node.
@@ -27,6 +28,7 @@ from ._results import (
     Verdict,
 )
 from ._rows import AsyncRows, Rows
+from ._statement import verified
 from ._writes import Reason
 
 __all__ = [
@@ -48,4 +50,5 @@ __all__ = [
     "Unavailable",
     "Unknown",
     "Verdict",
+    "verified",
 ]

@@ -31,7 +31,8 @@ Token = str | bytes
 class Revokd:
     """A client for all threads of a process. It may be made before a fork, and connects with the first call.
 
-    No method verifies a signature. Times are in seconds.
+    No method verifies a signature. In writes, check_now, allow_now and rotate the node does, and needs the key for
+    that, unless you pass the token as verified(token). Times are in seconds.
 
     Args:
         url: the nodes and the credentials. The default is REVOKD_URL, or the file that REVOKD_URL_FILE names.
@@ -120,7 +121,7 @@ class Revokd:
         return run(_renewal.rotate(process, process.threads, token_or_claims, key_id, grace))
 
     def logout(self, token: Token, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
-        """Revokes the token's session, or else the token, and the refresh token. The node verifies both.
+        """Revokes the token's session, or else the token, and the refresh token.
 
         Every logout returns when a new login works, which can take a second. It raises Refused if it misses tokens.
         """
@@ -146,7 +147,7 @@ class Revokd:
         return self._write("Logout", _writes.for_logout_user(user, issuer, reason, self._user_claim()))
 
     def revoke(self, token: Token, *more: Token, reason: Reason | None = None) -> Receipt:
-        """Revokes tokens, also expired ones. The node verifies them. Every write raises Refused or Unavailable."""
+        """Revokes tokens, also expired ones. Every write raises Refused or Unavailable."""
         return self._write("Revoke", _writes.for_tokens((token, *more), reason))
 
     def revoke_session(

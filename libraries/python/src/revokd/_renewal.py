@@ -2,7 +2,6 @@
 
 import base64
 import hashlib
-import json
 import math
 import time
 from collections.abc import Mapping
@@ -16,7 +15,8 @@ from ._http import Response
 from ._process import Process
 from ._protocol import claims_key
 from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict
-from ._writes import SERVICE, TIMEOUTS, Attempts, Body, after_of, refusal_of, repeater, token_text, under_way
+from ._statement import statement
+from ._writes import TIMEOUTS, Attempts, Body, after_of, call, refusal_of, repeater, token_text, under_way
 
 Subject = str | bytes | Mapping[str, Any]
 
@@ -43,7 +43,7 @@ async def check(process: Process, driver: Driver, subject: Subject, key_id: str 
     body = _request(subject, key_id)
     if isinstance(body, Verdict):
         return tell(process, body)
-    verdict, _, _ = await _ask(process, driver, b"Check", {**body, "freshness": "FRESHNESS_NOW"}, math.inf)
+    verdict, _, _ = await _ask(process, driver, "Check", {**body, "freshness": "FRESHNESS_NOW"}, math.inf)
     return tell(process, verdict)
 
 
@@ -55,7 +55,7 @@ async def rotate(process: Process, driver: Driver, subject: Subject, key_id: str
         raise tell(process, body).error()
     # A silent node may have spent the token. A call to the next one after the grace period would look like theft.
     with under_way(driver):
-        verdict, node, response = await _ask(process, driver, b"Rotate", {**body, "grace": f"{grace:.3f}s"}, grace / 2)
+        verdict, node, response = await _ask(process, driver, "Rotate", {**body, "grace": f"{grace:.3f}s"}, grace / 2)
     answer = response.json()
     if answer.get("outcome") == "ROTATION_REUSED":
         again = {**body, "scope": "SCOPE_SESSION"}
@@ -82,16 +82,14 @@ def _request(subject: Subject, key_id: str | None) -> Body | Verdict:
     if not isinstance(subject, Mapping):
         token = token_text(subject)
         verdict = unfit(token.rpartition(".")[0])
-        return {"token": token} if verdict is None else verdict
+        return {"token": token, **statement(subject)} if verdict is None else verdict
     key = claims_key(subject, key_id)
     if isinstance(key, Verdict):
         return key
     return {"payload": base64.b64encode(key[0].encode()).decode(), **({} if key_id is None else {"keyId": key_id})}
 
 
-async def _ask(
-    process: Process, driver: Driver, method: bytes, body: Body, most: float
-) -> tuple[Verdict, int, Response]:
+async def _ask(process: Process, driver: Driver, method: str, body: Body, most: float) -> tuple[Verdict, int, Response]:
     """No node is asked after most seconds, stalls included."""
     latest = time.monotonic() + most
     deadline = driver.clock.now() + min(TIMEOUTS * process.settings.timeout, most)
@@ -104,22 +102,20 @@ async def _ask(
 
 
 async def _ask_each(
-    process: Process, driver: Driver, method: bytes, body: Body, retries: Attempts, latest: float
+    process: Process, driver: Driver, method: str, body: Body, retries: Attempts, latest: float
 ) -> tuple[Verdict, int, Response]:
     """Asks each node at most once, until one has a majority."""
     nodes = process.nodes
     errors: list[str] = []
-    permanent, rotates = True, method == b"Rotate"
+    permanent, rotates = True, method == "Rotate"
     tour = nodes.tour()
     for node in tour:
         if errors and (time.monotonic() > latest or driver.clock.now() >= retries.end):
             break
         left, last = retries.deadline - driver.clock.now(), node == tour[-1]
         timeout, first = retries.timeouts(left if last else left / 3, last)
-        request = nodes.request(node, SERVICE + method, json.dumps(body).encode())
         try:
-            call = driver.write(node, request, timeout, first) if rotates else driver.post(node, request, first)
-            response = await call
+            response = await call(driver, node, method, body, timeout, first)
             verdict = _verdict(response, "outcome" if rotates else "verdict")
         except OSError as error:
             errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")

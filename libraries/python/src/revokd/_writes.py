@@ -18,6 +18,7 @@ from ._http import Response, refusal
 from ._outage import Retries
 from ._process import Process
 from ._results import PERMANENT, Note, Receipt, Refused, Unavailable, log
+from ._statement import statement, without_statements
 from ._threads import run
 
 Id = str | int | uuid.UUID
@@ -38,7 +39,7 @@ Reason = Literal[
     "reinstated",
 ]
 
-SERVICE = b"/revokd.v1.RevocationService/"
+_SERVICE = b"/revokd.v1.RevocationService/"
 _ATTEMPTS = 5  # unless there are more nodes
 _START_ATTEMPTS = 20  # once a node has said that it is not ready, because that passes
 TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
@@ -85,11 +86,11 @@ def token_text(token: str | bytes) -> str:
     return token
 
 
-def _sent_token(token: str | bytes) -> str:
+def _sent_token(token: str | bytes, member: str = "token", stating: str = "verified") -> Body:
     """A token often comes straight from the body of a request, so anything else is the fault of its sender."""
     if not token or not isinstance(token, str | bytes):
         raise Refused("token: missing: want the text of a token", "invalid_argument", "missing")
-    return token_text(token)
+    return {member: token_text(token), **statement(token, stating)}
 
 
 def id_text(name: str, value: object) -> str:
@@ -130,7 +131,7 @@ def with_reason(body: Body, reason: Reason | None, until: datetime | None = None
 
 
 def for_tokens(tokens: Iterable[str | bytes], reason: Reason | None) -> list[Body]:
-    return [with_reason({"token": _sent_token(token)}, reason) for token in tokens]
+    return [with_reason(_sent_token(token), reason) for token in tokens]
 
 
 def for_session(token: str | bytes | None, session: Id | None, issuer: str | None, reason: Reason | None) -> list[Body]:
@@ -138,7 +139,7 @@ def for_session(token: str | bytes | None, session: Id | None, issuer: str | Non
         return for_who({"session": session, "issuer": issuer}, reason)
     if session is not None or issuer is not None:
         raise TypeError("name the session by a token, or by its id and its issuer")
-    return [with_reason({"token": _sent_token(token or ""), "scope": "SCOPE_SESSION"}, reason)]
+    return [with_reason({**_sent_token(token or ""), "scope": "SCOPE_SESSION"}, reason)]
 
 
 def for_user(
@@ -146,7 +147,7 @@ def for_user(
 ) -> list[Body]:
     """Names the user by the framework's claim, if there is one, and by the node's rule, which API keys follow."""
     who, body = _who({"user": user, "issuer": issuer})["who"], with_reason({}, reason)
-    if keeps := [{"token": _sent_token(token)} for token in ([keep] if isinstance(keep, str | bytes) else keep)]:
+    if keeps := [_sent_token(token) for token in ([keep] if isinstance(keep, str | bytes) else keep)]:
         body["keeps"] = keeps
     if not claim:
         return [{"who": who, **body}]
@@ -161,9 +162,9 @@ def for_who(who: Mapping[str, Any], reason: Reason | None, until: datetime | Non
 def for_logout(
     scope: str, token: str | bytes, refresh_token: str | bytes | None, reason: Reason | None, claim: str | None
 ) -> list[Body]:
-    body: Body = {"token": _sent_token(token)}
+    body = _sent_token(token)
     if refresh_token:
-        body["refreshToken"] = _sent_token(refresh_token)
+        body |= _sent_token(refresh_token, "refreshToken", "refreshTokenVerified")
     return _logout(body, scope, reason, claim)
 
 
@@ -238,7 +239,7 @@ async def _send(process: Process, driver: Driver, method: str, body: Body) -> Re
     """Sends a write, and notes it as pending at the last node that has stored it."""
     stored: list[tuple[int, str]] = []
     try:
-        return await _try_nodes(process, driver, method, json.dumps(body).encode(), stored)
+        return await _try_nodes(process, driver, method, body, stored)
     finally:
         # No other node may ever get what a partitioned one has stored, so an earlier attempt does not count.
         for node, after in stored[-1:]:
@@ -251,7 +252,7 @@ async def _send(process: Process, driver: Driver, method: str, body: Body) -> Re
 
 
 async def _try_nodes(
-    process: Process, driver: Driver, method: str, body: bytes, stored: list[tuple[int, str]]
+    process: Process, driver: Driver, method: str, body: Body, stored: list[tuple[int, str]]
 ) -> Receipt:
     """Retries a write unchanged, so that the later cutoff counts. Each node has its turn before any has a second.
 
@@ -260,7 +261,7 @@ async def _try_nodes(
     nodes = process.nodes
     tour = nodes.tour()
     deadline = driver.clock.now() + TIMEOUTS * process.settings.timeout
-    path, wait = SERVICE + method.encode(), _LOGOUT_WAIT if method == "Logout" else 0
+    wait = _LOGOUT_WAIT if method == "Logout" else 0
     errors: dict[int, str] = {}
     earlier: set[int] = set()  # nodes of a release without Logout
     retries, permanent = Attempts(process, driver, deadline), True
@@ -270,10 +271,8 @@ async def _try_nodes(
         attempt += 1
         last, busy = attempt >= len(tour), False
         timeout, first = retries.timeouts(wait + (left if last else left * 0.3), last)
-        # A node that would have to wait longer says so at once, and the logout is not repeated.
-        request = nodes.request(node, path, body, timeout if wait else 0)
         try:
-            response = await driver.write(node, request, timeout, first)
+            response = await call(driver, node, method, body, timeout, first)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             permanent &= is_permanent(error)
@@ -316,6 +315,34 @@ async def _try_nodes(
     if permanent:
         failed.public = PERMANENT
     raise failed
+
+
+async def call(driver: Driver, node: int, method: str, body: Body, timeout: float, first: float) -> Response:
+    """Is one attempt at one node, with the times of Driver.write. A check has only the time for the first answer.
+
+    A node before 0.8 refuses a statement before it does anything, and gets the request again without statements.
+    """
+    writes = method != "Check"
+    end = driver.clock.now() + (timeout if writes else first)
+    # A node that would have to wait longer says so at once, and the logout is not repeated.
+    patience = timeout if method == "Logout" else 0
+    request = driver.nodes.request(node, _SERVICE + method.encode(), json.dumps(body).encode(), patience)
+    response = await (driver.write(node, request, timeout, first) if writes else driver.post(node, request, first))
+    if not _cannot_parse(response) or (plain := without_statements(body)) == body:
+        return response
+
+    left = end - driver.clock.now()
+    if left <= 0:
+        raise TimeoutError
+    return await call(driver, node, method, plain, left, left)
+
+
+def _cannot_parse(response: Response) -> bool:
+    if response.status != 400:
+        return False
+    refused = refusal_of(response)
+    malformed = refused.code == "invalid_argument" and refused.kind == "malformed"
+    return malformed and refused.details[0].get("field") == "body"
 
 
 def after_of(response: Response) -> str:

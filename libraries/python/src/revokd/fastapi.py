@@ -13,6 +13,7 @@ from starlette.responses import Response
 from . import _asgi
 from ._client import Revokd
 from ._results import RevokdError
+from ._statement import verified
 from ._verified import Verified
 
 __all__ = ["Bearer", "bearer_token", "handle_error"]
@@ -38,8 +39,8 @@ class Bearer(HTTPBearer):
 
     Args:
         revokd: the client.
-        verify: gets the text and returns the claims. A plain function runs in FastAPI's threads. For a bad token it
-            returns None or False, or raises an HTTPException or one of invalid.
+        verify: gets the text, verifies its signature and returns the claims. A plain function runs in FastAPI's
+            threads. For a bad token it returns None or False, or raises an HTTPException or one of invalid.
         invalid: the exceptions of verify that mean 401.
         remember: seconds for which a verified token is not verified again. Each request gets a copy by pickle.
         renewal: for refresh tokens that do not rotate. Each check is then Revokd.allow_now.
@@ -71,7 +72,7 @@ class Bearer(HTTPBearer):
         after = _asgi.after(request.scope)
         try:
             if self._renewal:
-                await self._revokd.allow_now(token)
+                await self._revokd.allow_now(verified(token))
             if after or not self._renewal:
                 await self._revokd.allow(token, after=after)
         except RevokdError as error:

@@ -16,6 +16,7 @@ from flask_jwt_extended.view_decorators import _decode_jwt_from_request
 from . import _blocks, _unchecked
 from ._client import Revokd, Token
 from ._results import Denied, Expired, Receipt, RevokdError
+from ._statement import verified
 from ._verified import Verified
 from ._writes import Reason
 
@@ -87,21 +88,21 @@ class JWTManager(flask_jwt_extended.JWTManager):
         """
         if flask_jwt_extended.get_jwt().get("type") != "refresh":
             raise RuntimeError("the request has no refresh token: use jwt_required(refresh=True)")
-        following = self.revokd.rotate(self.token, grace=grace)
+        following = self.revokd.rotate(self._mark_verified(self.token), grace=grace)
         identity = flask_jwt_extended.get_jwt_identity() if identity is None else identity
         return self.create_tokens(identity, {**(additional_claims or {}), **following})
 
     def logout(self, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
         """Is Revokd.logout with the token of this request."""
-        return self.revokd.logout(self.token, refresh_token, reason=reason)
+        return self.revokd.logout(*self._logout_tokens(refresh_token), reason=reason)
 
     def logout_everywhere(self, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
         """Is Revokd.logout_everywhere with the token of this request."""
-        return self.revokd.logout_everywhere(self.token, refresh_token, reason=reason)
+        return self.revokd.logout_everywhere(*self._logout_tokens(refresh_token), reason=reason)
 
     def logout_other_devices(self, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
         """Is Revokd.logout_other_devices with the token of this request."""
-        return self.revokd.logout_other_devices(self.token, refresh_token, reason=reason)
+        return self.revokd.logout_other_devices(*self._logout_tokens(refresh_token), reason=reason)
 
     def logout_user(self, identity: Any, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
         """Is Revokd.logout_user for what create_access_token takes. It passes the user_identity_loader."""
@@ -118,6 +119,20 @@ class JWTManager(flask_jwt_extended.JWTManager):
     def _block(self, method: str, identity: Any, reason: Reason | None, until: datetime | None = None) -> Receipt:
         user, claim = self._user_identity_callback(identity), self.revokd._user_claim()
         return _blocks.write(self.revokd, method, user, claim or "sub", reason, until)
+
+    def _logout_tokens(self, refresh_token: Token | None) -> tuple[Token, Token | None]:
+        return self._mark_verified(self.token), refresh_token and self._mark_verified(refresh_token)
+
+    def _mark_verified(self, text: Any) -> Any:
+        """Returns a token as verified if the framework's own verifier accepts it, expired or not."""
+        # Another base class may have replaced that verifier by one that only decodes.
+        genuine = getattr(super()._decode_jwt_from_config, "__func__", None) is _OVERRIDDEN
+        decoded = [g.get(name, (None, None))[1] for name in ("_revokd_sent", "_revokd_decoded")]
+        with contextlib.suppress(Exception):  # A key loader may raise anything. The node then judges the token.
+            if not genuine or text not in decoded:
+                _OVERRIDDEN(self, text, allow_expired=True)
+            return verified(text)
+        return text
 
     def init_app(self, app: Flask, add_context_processor: bool = False) -> None:
         self._configure(app)
@@ -192,7 +207,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
         after = request.environ.get("HTTP_REVOKD_AFTER") if has_request_context() else None
         renewal = claims.get("type") == "refresh"
         if renewal:  # A token from a node that has missed a logout would be younger than the cutoff, and live on.
-            self.revokd.allow_now(text or claims, key_id=header.get("kid"))
+            self.revokd.allow_now(self._mark_verified(text) if text else claims, key_id=header.get("kid"))
         if after or not renewal:
             if text:
                 self.revokd.allow(text, after=after)

@@ -20,6 +20,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from . import _asgi, _unchecked
 from ._client import Revokd
 from ._results import Denied, RevokdError
+from ._statement import verified
 from ._verified import Verified
 
 __all__ = ["Provider", "Verifier"]
@@ -54,6 +55,7 @@ class Verifier:
             return None
         if exchange:
             exchange.token = token
+        _accepted.set((self, token))
         return access
 
     def protect(self, app: Starlette) -> Starlette:
@@ -82,13 +84,16 @@ class Provider(Verifier):
         if loaded is None:
             return None
         try:
-            await self._revokd.aio.allow_now(refresh_token)
+            await self._revokd.aio.allow_now(verified(refresh_token))
         except Denied:
             return None
+        _accepted.set((self, refresh_token))
         return loaded
 
     async def revoke_token(self, token: AccessToken | RefreshToken) -> None:
-        await self._revokd.aio.logout(token.token)  # first, because a retry needs a token that the provider still loads
+        # The application may call this with a token that the provider has not loaded.
+        text = verified(token.token) if _accepted.get(None) == (self, token.token) else token.token
+        await self._revokd.aio.logout(text)  # first, because a retry needs a token that the provider still loads
         await self._provider.revoke_token(token)
 
 
@@ -134,6 +139,7 @@ class _Exchange:
 
 
 _exchange: ContextVar[_Exchange] = ContextVar("revokd_exchange")
+_accepted: ContextVar[tuple[Verifier, str]] = ContextVar("revokd_accepted")  # the latest token of this request
 
 
 class _Middleware:

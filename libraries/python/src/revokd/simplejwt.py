@@ -75,13 +75,13 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
     """
     _request.current().stated = True
     found = _stated.access_token(request)
-    access = None if found is None else _text(found)
+    access = None if found is None else _stated.marked(_text(found))
     refresh = refresh_token if isinstance(refresh_token, str | bytes) else str(refresh_token or "")
 
     if refresh:
-        valid = _stated.parse(refresh)
+        valid, sent = _stated.parse(refresh), _stated.marked(refresh)
         try:
-            receipt = client().logout(access or refresh, refresh, reason=reason)
+            receipt = client().logout(access or sent, sent, reason=reason)
         except Refused as error:
             if valid or error.status != 400:  # The node may lack the key of a token that SimpleJWT accepts.
                 raise
@@ -94,17 +94,17 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
 
 def logout(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
     """Is Revokd.logout with the token that has authenticated a request of REST framework."""
-    return client().logout(_token_of(request), refresh_token, reason=reason)
+    return client().logout(*_tokens_of(request, refresh_token), reason=reason)
 
 
 def logout_everywhere(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
     """Is Revokd.logout_everywhere with the token that has authenticated a request of REST framework."""
-    return client().logout_everywhere(_token_of(request), refresh_token, reason=reason)
+    return client().logout_everywhere(*_tokens_of(request, refresh_token), reason=reason)
 
 
 def logout_other_devices(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
     """Is Revokd.logout_other_devices with the token that has authenticated a request of REST framework."""
-    return client().logout_other_devices(_token_of(request), refresh_token, reason=reason)
+    return client().logout_other_devices(*_tokens_of(request, refresh_token), reason=reason)
 
 
 def logout_user(user: Any, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
@@ -122,16 +122,25 @@ def unblock_user(user: Any, *, reason: Reason | None = None) -> Receipt:
     return _blocks.write(client(), "Unblock", _id_of(user), _token_setting("USER_ID_CLAIM"), reason, None)
 
 
-def _token_of(request: Any) -> Token:
+def _tokens_of(request: Any, refresh_token: Token | None) -> tuple[Token, Token | None]:
     token = getattr(request, "auth", None)
     if not isinstance(token, tokens.Token):
         raise TypeError("no JWT has authenticated the request: use JWTAuthentication, or logout_user")
-    return _text(token)
+    return _stated.marked(_text(token)), refresh_token and _stated.marked(refresh_token)
 
 
 def _text(token: tokens.Token) -> Token:
     # str signs anew, which suits only a token that was made in this request.
     return cast("Token | None", token.token) or str(token)
+
+
+def _marked(token: tokens.Token) -> Token:
+    """Is _text for a renewal or a revocation, in which the node would verify the token."""
+    return _marked_by(token.get_token_backend(), _text(token))
+
+
+def _marked_by(backend: Any, text: Token) -> Token:
+    return cast("Token", _stated.marked(text, _Backend(backend)._backend))
 
 
 def _id_of(user: Any) -> Id:
@@ -221,6 +230,10 @@ def _check(text: Token, *, renewal: bool = False) -> None:
         client().allow_now(text)
 
 
+def _check_token(token: tokens.Token, *, renewal: bool) -> None:
+    _check(_marked(token) if renewal else _text(token), renewal=renewal)
+
+
 def _renews(token: tokens.Token) -> bool:
     return getattr(token, "_renewal", isinstance(token, tokens.RefreshToken))
 
@@ -239,7 +252,7 @@ def _checking(verifier: Callable[..., Any], token: tokens.Token, *args: Any, **k
             token.payload.update(_rotate(token))
             _request.current().spent.add(_jti(token))
         else:
-            _check(_text(token), renewal=_renews(token))
+            _check_token(token, renewal=_renews(token))
     _request.current().verified.append(token)
 
 
@@ -248,7 +261,7 @@ def _grace() -> float:
 
 
 def _rotate(token: tokens.Token) -> Next:
-    return client().rotate(_text(token), grace=_grace())
+    return client().rotate(_marked(token), grace=_grace())
 
 
 def _jti(token: tokens.Token) -> Any:
@@ -271,7 +284,7 @@ def _end_session(token: tokens.Token) -> None:
         return
     _request.current().repeated.discard(_jti(token))
     if "sid" in token.payload:
-        client().revoke_session(_text(token))
+        client().revoke_session(_marked(token))
         _request.current().ended.add(token["sid"])
         vars(token)["_revokd_ended"] = True  # for set_jti outside a request
         return
@@ -279,7 +292,7 @@ def _end_session(token: tokens.Token) -> None:
         if _rotates():
             _end_successors(token)
     finally:
-        client().revoke(_text(token))
+        client().revoke(_marked(token))
 
 
 def _end_unless_revoked(token: tokens.Token) -> None:

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from rig import SECRET
+from rig import SECRET, Node
 
 PROJECT = Path(__file__).parent / "project"
 
@@ -32,6 +32,12 @@ def test_with_a_real_node(node):
 
 def test_with_a_real_node_and_token_blacklist(node):
     run_suite("verifiers", "blacklist", "logouts", REVOKD_URL=node.url, BLACKLIST="1")
+
+
+def test_with_a_node_without_a_key(tmp_path):
+    with Node(tmp_path, secret=None) as node:
+        done = run("-m", "django", "test", "keyless", REVOKD_URL=node.url, BLACKLIST="1")
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("flags", [[], ["--parallel", "2"]], ids=["serial", "parallel"])

@@ -24,6 +24,7 @@ class Fake(ThreadingHTTPServer):
         self.connections = 0
         self.alone = False
         self.write = (200, {"outcome": "OUTCOME_REVOKED"})  # the answer to writes
+        self.script = []  # the next answers to writes, which come first: status, headers and body
         self.open = threading.Event()
         self.open.set()
 
@@ -49,8 +50,10 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(b"HTTP/1.1 421 X\r\nContent-Length: 5\r\n\r\nalone")
             return
         if self.path != "/v1/sync":
-            status, body = self.server.write[0], json.dumps(self.server.write[1]).encode()
-            self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
+            usual = (self.server.write[0], b"", self.server.write[1])
+            status, head, answer = self.server.script.pop(0) if self.server.script else usual
+            body = json.dumps(answer).encode()
+            self.wfile.write(b"HTTP/1.1 %d X\r\n%bContent-Length: %d\r\n\r\n%b" % (status, head, len(body), body))
             return
         if not question["tokens"] and not self.server.syncs:
             self.close_connection = True

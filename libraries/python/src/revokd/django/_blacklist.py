@@ -70,7 +70,7 @@ def _revoke(row: Any, request: _request.State) -> None:
         if own := _replacement(token, request):
             request.afterwards[own["sid"]] = functools.partial(_end_unless_a_row_stays, own, row, request)
             if own.get("gen") == token.get("gen"):  # No rotation has spent it.
-                simplejwt.client().revoke(row.token)
+                simplejwt.client().revoke(simplejwt._marked(token))
             return
         if "sid" not in token and token.get("exp", math.inf) > time.time() and not simplejwt._is_blank(token):
             simplejwt._end_session(token)

@@ -13,7 +13,7 @@ from rest_framework_simplejwt.exceptions import InvalidToken, TokenError
 
 from .. import simplejwt
 from .._results import Revoked
-from . import _request
+from . import _request, _stated
 from ._wrap import wrap
 
 
@@ -40,7 +40,7 @@ def _revoke(request: Any) -> bool:
     try:
         with simplejwt._api_errors():
             for text in _access_tokens(request):
-                simplejwt.client().logout(text)
+                simplejwt.client().logout(_stated.marked(text))
                 revoked = True
     finally:
         in_body = request.data.get("refresh") if isinstance(request.data, Mapping) else None

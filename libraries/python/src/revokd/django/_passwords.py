@@ -134,7 +134,7 @@ def _log_out_on_commit(users: list[Id], database: str) -> None:
 def _log_out(users: list[Id], spared: Sequence[tokens.Token] = ()) -> None:
     claim = simplejwt._token_setting("USER_ID_CLAIM")
     for user in users:
-        keep = [str(token) for token in spared if str(token.get(claim)) == user]
+        keep = [simplejwt._marked(token) for token in spared if str(token.get(claim)) == user]
         last = user == users[-1]  # One wait until new logins work is enough for all.
         if last and not keep:
             simplejwt.client().logout_user(user, reason="password_changed")

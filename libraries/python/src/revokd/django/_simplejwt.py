@@ -76,16 +76,16 @@ def _check_blacklist(original: _Method, token: Any) -> None:
 
     # This method ignores expiry. Only an ordinary check tells whether an expired token is revoked.
     with simplejwt._api_errors(), contextlib.suppress(Expired):
-        simplejwt._check(simplejwt._text(token), renewal=simplejwt._renews(token) and token.get("exp", 0) > time.time())
+        simplejwt._check_token(token, renewal=simplejwt._renews(token) and token.get("exp", 0) > time.time())
 
 
 def _decode(original: _Method, backend: Any, token: Any, verify: bool = True) -> Any:
     if not verify or _request.deferred.get() is token:
         return original(backend, token, verify)
     claims = _request.deferring(token, original, backend, token, verify)
-    kind = claims.get(simplejwt._token_setting("TOKEN_TYPE_CLAIM"))
+    renewal = claims.get(simplejwt._token_setting("TOKEN_TYPE_CLAIM")) == tokens.RefreshToken.token_type
     with simplejwt._api_errors(TokenBackendError):
-        simplejwt._check(token, renewal=kind == tokens.RefreshToken.token_type)
+        simplejwt._check(simplejwt._marked_by(backend, token) if renewal else token, renewal=renewal)
     return claims
 
 

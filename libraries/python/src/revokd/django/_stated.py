@@ -1,16 +1,19 @@
-"""Finds the tokens of end_session, which may be expired, spent or revoked."""
+"""Finds and verifies the tokens of a logout, which may be expired, spent or revoked."""
 
 import contextlib
 import copy
 from datetime import timedelta
 from typing import Any
 
+from django.utils.module_loading import import_string
 from rest_framework.exceptions import AuthenticationFailed
 from rest_framework.request import Request
 from rest_framework.settings import api_settings
 from rest_framework_simplejwt import tokens
+from rest_framework_simplejwt.backends import TokenBackend
 from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
+from .._statement import verified
 from . import _request
 
 
@@ -38,6 +41,20 @@ def _is_own(token: Any) -> bool:
     except TokenBackendError:
         return False
     return True
+
+
+def marked(text: Any, backend: Any = None) -> Any:
+    """Returns a token as verified if SimpleJWT's own decode accepts it with the keys of a backend, expired or not.
+
+    That the token was parsed proves nothing, because of verify=False and subclasses. The default is the project's
+    backend: a class with a backend of its own may be for the token of a gateway, which all users share.
+    """
+    with contextlib.suppress(Exception):  # A backend may raise anything. The node then judges the token.
+        lenient = copy.copy(backend or import_string("rest_framework_simplejwt.state.token_backend"))  # as in Token
+        lenient.leeway = timedelta.max
+        _request.deferring(text, TokenBackend.decode, lenient, text)
+        return verified(text)
+    return text
 
 
 def parse(text: str | bytes) -> Any:

@@ -12,12 +12,13 @@ from ._table import DAY, SLACK, Cutoff, Table
 
 Body = dict[str, Any]
 
+_STATEMENTS = ("verified", "refreshTokenVerified")  # They change nothing, because no signature is verified here.
 _MEMBERS = {
     "sync": {"run", "position", "wait_ms", "after", "tokens"},
-    "Check": {"token", "payload", "keyId", "freshness"},
-    "Rotate": {"token", "payload", "keyId", "grace"},
-    "Logout": {"token", "who", "scope", "refreshToken", "userClaim", "reason", "comment"},
-    "Revoke": {"token", "who", "match", "scope", "keeps", "reason", "comment"},
+    "Check": {"token", "verified", "payload", "keyId", "freshness"},
+    "Rotate": {"token", "verified", "payload", "keyId", "grace"},
+    "Logout": {"token", "who", "scope", "refreshToken", "userClaim", "reason", "comment", *_STATEMENTS},
+    "Revoke": {"token", "verified", "who", "match", "scope", "keeps", "reason", "comment"},
     "Block": {"who", "match", "expiresAt", "reason", "comment"},
     "Unblock": {"who", "match", "reason", "comment"},
 }
@@ -211,7 +212,7 @@ class Node:
         """An exemption that names no valid token is ignored."""
         kept = []
         for keep in request.get("keeps", ()):
-            _only(keep, {"token"}, "keeps")
+            _only(keep, {"token", "verified"}, "keeps")
             try:
                 kept.append(self._read("keeps", keep.get("token")))
             except Refusal:

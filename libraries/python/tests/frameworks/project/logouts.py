@@ -56,14 +56,15 @@ class Stated(WithUser):
             self.assertIsNotNone(post(simplejwt.end_session, str(refresh), refresh.access_token))
         self.assertEqual(BlacklistedToken.objects.get().token.jti, refresh["jti"])
 
-    def test_it_fails_in_an_outage_and_if_the_node_lacks_the_key(self):
+    def test_it_fails_in_an_outage_and_if_the_node_lacks_a_key_that_it_needs(self):
         refresh = tokens.RefreshToken.for_user(self.user)
         with FakeNode() as node, node.outage():
             self.assertRaises(Unavailable, post, simplejwt.end_session, str(refresh))
 
-        backend = type(state.token_backend)("HS256", "a key that only the application has")
-        with mock.patch.object(state, "token_backend", backend):
-            self.assertRaises(Refused, post, simplejwt.end_session, backend.encode(refresh.payload))
+        # SimpleJWT's own decode does not accept the token, so it is not stated as verified.
+        other = type(state.token_backend)("HS256", "a key that only the application has")
+        with mock.patch.object(state.token_backend, "decode", other.decode):
+            self.assertRaises(Refused, post, simplejwt.end_session, other.encode(refresh.payload))
         self.assertFalse(BlacklistedToken.objects.exists())
 
     def test_it_turns_the_inference_off_for_its_request(self):

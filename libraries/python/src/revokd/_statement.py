@@ -1,0 +1,39 @@
+"""The caller's statement that it has verified a token."""
+
+from typing import Any
+
+_MEMBERS = ("verified", "refreshTokenVerified")
+
+
+# Only the type differs from the plain token. No parser makes it, and no text that is derived from the token has it.
+class _Text(str):
+    __slots__ = ()
+
+
+class _Bytes(bytes):
+    __slots__ = ()
+
+
+def verified(token: str | bytes) -> str | bytes:
+    """Marks a token whose signature you have verified, so that the node needs no key for a call that gets the result.
+
+    Never mark a token that your verifier has not accepted, such as a refresh token straight from a cookie: anybody
+    could then log anybody out. An expired token with a valid signature may be marked.
+    """
+    if not isinstance(token, str | bytes):
+        raise TypeError(f"want the text of a token, not {type(token).__name__}")
+    return _Bytes(token) if isinstance(token, bytes) else _Text(token)
+
+
+def statement(token: object, member: str = "verified") -> dict[str, Any]:
+    """Returns what a request has beside this token."""
+    return {member: True} if isinstance(token, _Text | _Bytes) else {}
+
+
+def without_statements(body: Any) -> Any:
+    if not isinstance(body, dict):  # Revokd.write takes any JSON.
+        return body
+    plain = {name: value for name, value in body.items() if name not in _MEMBERS}
+    if isinstance(plain.get("keeps"), list):
+        plain["keeps"] = [without_statements(keep) for keep in plain["keeps"]]
+    return plain

@@ -1,0 +1,141 @@
+"""What the marker verified sends, also to a node before 0.8."""
+
+import asyncio
+import json
+import time
+
+import pytest
+from rig import PATIENCE, sign
+
+from revokd import Refused, Revokd, Unknown, verified
+from revokd._process import Process
+from revokd.testing import FakeNode
+
+A, B = "a.b.c", "d.e.f"
+NEXT = {"sid": "s", "gen": 1, "auth_time": 1}
+CALLS = {
+    "logout": lambda calls, mark: calls.logout(mark(A), mark(B)),
+    "logout_everywhere": lambda calls, mark: calls.logout_everywhere(mark(A)),
+    "logout_other_devices": lambda calls, mark: calls.logout_other_devices(A, mark(B)),
+    "revoke": lambda calls, mark: calls.revoke(mark(A.encode())),
+    "revoke_session": lambda calls, mark: calls.revoke_session(mark(A)),
+    "revoke_user": lambda calls, mark: calls.revoke_user("ann", keep=[A, mark(B)]),
+    "allow_now": lambda calls, mark: calls.allow_now(mark(A)),
+    "rotate": lambda calls, mark: calls.rotate(mark(A)),
+}
+STATEMENTS = {
+    "logout": {"verified": True, "refreshTokenVerified": True},
+    "logout_other_devices": {"refreshTokenVerified": True},
+    "revoke_user": {"keeps": [{"token": A}, {"token": B, "verified": True}]},
+}
+
+
+def refusal(kind="malformed", field="body", code="invalid_argument"):
+    return 400, b"", {"code": code, "details": [{"debug": {"kind": kind, "field": field}}]}
+
+
+@pytest.fixture
+def revokd(fake, second):
+    fake.syncs = True
+    fake.write = (200, {"outcome": "ROTATION_ROTATED", "verdict": "VERDICT_ACTIVE", "next": NEXT})
+    with Revokd(f"{fake.url},127.0.0.1:{second.server_port}", timeout=PATIENCE, settle=0, follow=False) as client:
+        client.allow(A)
+        yield client
+    assert second.writes == []
+
+
+def bodies(fake):
+    return [body for _, body in fake.writes]
+
+
+@pytest.mark.parametrize("style", ["threads", "asyncio"])
+@pytest.mark.parametrize("name", CALLS)
+def test_each_token_has_its_statement_and_an_old_node_gets_the_plain_call(revokd, fake, caplog, name, style):
+    def call(mark):
+        if style == "threads":
+            CALLS[name](revokd, mark)
+        else:
+            asyncio.run(CALLS[name](revokd.aio, mark))
+
+    call(lambda token: token)
+    fake.script = [refusal()]
+    call(verified)
+    call(verified)  # The node may have been upgraded.
+    plain, *others = bodies(fake)
+    stated = {**plain, **STATEMENTS.get(name, {"verified": True})}
+    assert "erified" not in json.dumps(plain)
+    assert (others, caplog.text, revokd.status().last_error) == ([stated, plain, stated], "", None)
+
+
+def test_the_error_is_that_of_the_second_request(revokd, fake):
+    fake.script = [refusal(), refusal("signature", "token"), refusal(), refusal()]
+    with pytest.raises(Refused) as refused:
+        revokd.logout(verified(A))
+    with pytest.raises(Unknown) as unknown:
+        revokd.rotate(verified(A))
+    assert (refused.value.kind, unknown.value.cause, len(fake.writes)) == ("signature", "malformed", 4)
+
+
+@pytest.mark.parametrize(
+    ("token", "answer"),
+    [
+        (A, refusal()),
+        (verified(A), refusal(field="token")),
+        (verified(A), refusal(kind="too_large")),
+        (verified(A), refusal(code="failed_precondition")),
+    ],
+)
+def test_no_other_refusal_is_repeated(revokd, fake, token, answer):
+    fake.script = [answer]
+    with pytest.raises(Refused):
+        revokd.logout(token)
+    assert len(fake.writes) == 1
+
+
+def test_the_repeat_has_a_deadline_and_may_be_refused_as_late(revokd, fake):
+    now = int(time.time() * 1000)
+    late = (504, b"Revokd-Time: %d\r\n" % now, {})
+    fake.script = [late, refusal(), late]
+    revokd.logout(verified(A))
+    sent = [("verified" in body, int(headers["Revokd-Deadline"]) > now) for headers, body in fake.writes]
+    assert sent == [(True, False), (True, True), (False, True), (False, True)]
+
+
+def test_a_lost_write_is_repeated_with_its_statement(revokd, fake, monkeypatch):
+    repeats = []
+    monkeypatch.setattr(Process, "wrote", lambda _, node, after, repeat, *more: repeats.append(repeat))
+    fake.script = [refusal(), (200, b"", {"outcome": "OUTCOME_REVOKED"}), (200, b"", {"outcome": "ROTATION_REUSED"})]
+    revokd.logout(verified(A))
+    with pytest.raises(Exception, match="used before"):
+        revokd.rotate(verified(B))
+    fake.writes.clear()
+    for repeat in list(repeats):
+        repeat()
+    assert [(body["token"], body["verified"]) for body in bodies(fake)] == [(A, True), (B, True)]
+
+
+def test_only_the_marker_itself_is_a_statement(revokd, fake):
+    body = {"token": A, "verified": True}
+    with pytest.raises(Refused):
+        revokd.logout(body)
+    with pytest.raises(TypeError):
+        verified(body)
+    revokd.rotate(body)  # These are claims.
+    revokd.revoke(json.loads(json.dumps(verified(A))), verified(A) + "x", verified(A).replace("a", "x"))
+    assert ["verified" in body for body in bodies(fake)] == [False] * 4
+
+
+def test_a_subclass_or_a_mock_sees_the_same_token():
+    for token in A, A.encode():
+        assert isinstance(verified(token), type(token))
+        assert (verified(token), repr(verified(token))) == (token, repr(token))
+
+
+def test_the_double_and_the_checks_take_the_marker():
+    with FakeNode() as node:
+        access, refresh = verified(sign(sid="s")), verified(sign(sid="s").encode())
+        node.client.allow(access)
+        node.client.allow_now(refresh)
+        assert node.client.rotate(refresh)["gen"] == 1
+        node.client.logout(access, refresh)
+        assert [node.client.check(token).kind for token in (access, refresh)] == ["revoked"] * 2

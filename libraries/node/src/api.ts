@@ -2,6 +2,7 @@
 
 export type { CheckOptions, ClaimsOptions, Client, Status } from './client.js';
 export type { Next, NowOptions, RotateOptions } from './renewal.js';
+export { verified, type VerifiedToken } from './statement.js';
 export { verifyOnce } from './verified.js';
 export { ExpiredError, ReusedError, RevokdError, RevokedError, UnknownError, WriteError } from './verdict.js';
 export type { Verdict } from './verdict.js';

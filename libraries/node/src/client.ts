@@ -1,10 +1,11 @@
-import { acceptedToken } from './accepted.js';
+import { type Login, loginOf, verifyRefresh } from './accepted.js';
 import { now, since } from './clock.js';
 import { Core } from './core.js';
 import { aboutClaims, aboutToken, MAX_AFTER, type Question } from './protocol.js';
 import { checkNow, type Next, type NowOptions, type RotateOptions } from './renewal.js';
 import { DAY, inRange, type Settings } from './settings.js';
 import { seat, type StandIn } from './stand-in.js';
+import { statement, stating, unwrap, type VerifiedToken } from './statement.js';
 import type { Transport } from './transport.js';
 import { noteCheck, noteLogout, usage } from './usage.js';
 import { demand, messageOf, ReusedError, unknown, UnknownError, type Verdict } from './verdict.js';
@@ -45,6 +46,8 @@ export abstract class Client {
   protected readonly real: Core;
   private double: Core | undefined;
   private expiryIgnored = false;
+  /** The logouts that wait for a framework's verifier. */
+  private readonly verifying = new Set<Promise<unknown>>();
 
   protected constructor(
     transport: Transport,
@@ -75,17 +78,17 @@ export abstract class Client {
   }
 
   /** Resolves for an active token. Otherwise it rejects with RevokedError, ExpiredError or UnknownError. */
-  allow(token: string, options?: CheckOptions): Promise<void> {
+  allow(token: string | VerifiedToken, options?: CheckOptions): Promise<void> {
     noteCheck(token);
-    const verdict = this.judgeToken(token, options);
+    const verdict = this.judgeToken(unwrap(token), options);
     if (verdict instanceof Promise) return verdict.then(demand);
     return verdict.verdict === 'active' ? Promise.resolve() : Promise.resolve(verdict).then(demand);
   }
 
   /** Returns the verdict about a token that the caller has verified. */
-  check(token: string, options?: CheckOptions): Promise<Verdict> {
+  check(token: string | VerifiedToken, options?: CheckOptions): Promise<Verdict> {
     noteCheck(token);
-    return Promise.resolve(this.judgeToken(token, options));
+    return Promise.resolve(this.judgeToken(unwrap(token), options));
   }
 
   /** Like `allow`, where the token's text cannot be had. */
@@ -99,7 +102,10 @@ export abstract class Client {
     return this.judge(aboutClaims(claims, options?.keyId), afterOf(options), undefined, options?.wait);
   }
 
-  /** Like `allow`, for a renewal without rotation. The verdict has seen every write that a majority has confirmed. */
+  /**
+   * Like `allow`, for a renewal without rotation. The verdict has seen every write that a majority has confirmed. The
+   * node needs the token's key, unless you pass `verified(token)`.
+   */
   async allowNow(tokenOrClaims: string | object, options: NowOptions = {}): Promise<void> {
     demand(await this.checkNow(tokenOrClaims, options));
   }
@@ -112,10 +118,11 @@ export abstract class Client {
 
   /**
    * Spends a verified refresh token, and returns the claims for the new tokens. It rejects as `allow` does, and with
-   * ReusedError for a token that was spent before the grace period.
+   * ReusedError for a token that was spent before the grace period. The node needs the token's key, unless you pass
+   * `verified(token)`.
    */
   async rotate(tokenOrClaims: string | object, options: RotateOptions = {}): Promise<Next> {
-    usage.onAsk?.(tokenOrClaims);
+    usage.onAsk?.(unwrap(tokenOrClaims));
     const { verdict, next, reused } = await this.core.writer.rotate(tokenOrClaims, options);
     if (reused) throw new ReusedError();
     demand(this.tell(verdict));
@@ -126,16 +133,19 @@ export abstract class Client {
   /**
    * Revokes the token's session, or else the token, and the refresh token. In place of the token it takes a request
    * that an adapter has accepted. Every logout resolves when a new login works, which can take a second, and rejects
-   * with WriteError if it misses tokens.
+   * with WriteError if it misses tokens. The node needs no key for a request or for `verified(token)`.
    */
   async logout<R extends string>(tokenOrRequest: string | object, options?: LogoutOptions<R>): Promise<Receipt> {
-    let receipt = await this.logoutByToken('SESSION', tokenOrRequest, options);
+    const login = loginOf(tokenOrRequest, options?.refreshToken);
+    let receipt = await this.logoutByToken('SESSION', tokenOrRequest, options, login);
     if (!this.expiryIgnored) return receipt;
 
     // A node stores nothing for an expired token without a session, but an adapter of this client would accept it.
-    for (const token of [acceptedToken(tokenOrRequest), options?.refreshToken]) {
+    for (const token of [login.token, login.refreshToken]) {
       if (!token || expiryOf(token) > Date.now() || (await this.check(token)).verdict === 'revoked') continue;
-      const added = await this.revoke(token, { reason: 'logout', expiresAt: new Date(Date.now() + EXPIRED_TTL_MS) });
+      const stated = token === login.token ? login.verified : login.refreshTokenVerified;
+      const expiresAt = new Date(Date.now() + EXPIRED_TTL_MS);
+      const added = await stating(stated, token, () => this.revoke(token, { reason: 'logout', expiresAt }));
       receipt = { ...receipt, outcome: added.outcome, after: [receipt.after, added.after].filter(Boolean).join(',') };
     }
     return receipt;
@@ -163,9 +173,12 @@ export abstract class Client {
     return this.write('Logout', { ...common(options, 'issuer'), who, scope: 'LOGOUT_SCOPE_EVERYWHERE' });
   }
 
-  /** Revokes a token, or with `scope` its whole session or user. The node verifies it. It may have expired. */
+  /**
+   * Revokes a token, or with `scope` its whole session or user. It may have expired. The node verifies it, unless you
+   * pass `verified(token)`.
+   */
   async revoke<R extends string>(
-    token: string,
+    token: string | VerifiedToken,
     options: WriteOptions<R> & {
       scope?: 'token' | 'session' | 'subject' | undefined;
       expiresAt?: Date | undefined;
@@ -176,6 +189,7 @@ export abstract class Client {
     return this.write('Revoke', {
       ...common(options, 'scope', 'expiresAt'),
       token: tokenOf('token', token),
+      ...(statement(token) && { verified: true }),
       scope,
       expiresAt,
     });
@@ -223,6 +237,7 @@ export abstract class Client {
 
   /** Refuses new writes, waits for the running ones, and ends the connections. A process also exits without this. */
   async close(): Promise<void> {
+    if (this.verifying.size > 0) await Promise.all(this.verifying);
     await Promise.all([this.real.close(), seat.node && this.core.close()]);
   }
 
@@ -230,9 +245,9 @@ export abstract class Client {
    * Calls back once when the token is revoked, also if it is so already, or when the node calls it expired. The result
    * ends the watch. While no node answers nothing is called.
    */
-  onRevoked(token: string, callback: () => unknown): () => void {
+  onRevoked(token: string | VerifiedToken, callback: () => unknown): () => void {
     usage.checks = true;
-    const question = aboutToken(token);
+    const question = aboutToken(unwrap(token));
     if ('verdict' in question) throw new TypeError('revokd: onRevoked wants a signed JWT');
     const call = async (): Promise<void> => {
       try {
@@ -255,17 +270,22 @@ export abstract class Client {
   /** Called for each check. */
   protected abstract used(): void;
 
-  private logoutByToken<R extends string>(
+  private async logoutByToken<R extends string>(
     scope: string,
     tokenOrRequest: unknown,
     options: LogoutOptions<R> = {},
+    login: Login = loginOf(tokenOrRequest, options.refreshToken),
   ): Promise<Receipt> {
-    return this.write('Logout', {
-      ...common(options, 'refreshToken'),
-      token: acceptedToken(tokenOrRequest),
-      refreshToken: options.refreshToken ? tokenOf('refreshToken', options.refreshToken) : undefined,
-      scope: `LOGOUT_SCOPE_${scope}`,
-    });
+    const members = common(options, 'refreshToken');
+    const verifying = verifyRefresh(tokenOrRequest, login);
+    if (verifying) {
+      this.verifying.add(verifying);
+      await verifying;
+      this.verifying.delete(verifying);
+    }
+    const { verified, refreshTokenVerified, ...tokens } = login;
+    const statements = { ...(verified && { verified }), ...(refreshTokenVerified && { refreshTokenVerified }) };
+    return this.write('Logout', { ...members, ...tokens, ...statements, scope: `LOGOUT_SCOPE_${scope}` });
   }
 
   /** @internal For adapters. */

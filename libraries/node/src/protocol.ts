@@ -1,5 +1,6 @@
 // The messages of POST /v1/sync, and the refusals of all calls. See docs/contributing/sync.md.
 
+import { unwrap } from './statement.js';
 import type { Reply } from './transport.js';
 import { ACTIVE, EXPIRED, REVOKED, unknown, type Verdict } from './verdict.js';
 
@@ -50,7 +51,7 @@ export function aboutToken(token: unknown): Question | Verdict {
 }
 
 export function aboutClaims(claims: unknown, keyId: string | undefined): Question | Verdict {
-  if (!isObject(claims)) return unknown('malformed', 'want the claims as an object');
+  if (!isObject(unwrap(claims))) return unknown('malformed', 'want the claims as an object');
   const unsafe: string[] = [];
   const payload = JSON.stringify(claims, (name, value: unknown) => {
     if (typeof value !== 'bigint' && !(typeof value === 'number' && !(Math.abs(value) < 2 ** 53))) return value;
@@ -105,6 +106,7 @@ function readAnswer(answer: unknown): Answer {
 export interface Refusal {
   readonly code: string;
   readonly kind: string;
+  readonly field: string;
   readonly message: string;
   readonly confirmation: string | undefined;
 }
@@ -122,9 +124,25 @@ export function readRefusal({ status, body }: Reply): Refusal {
   return {
     code: text(error.code),
     kind: text(detail?.kind) || text(error.code) || 'refused',
+    field: text(detail?.field),
     message: `status ${status}: ${text(error.message) || 'is this a revokd node?'}`,
     confirmation: text(more?.code) || undefined,
   };
+}
+
+/**
+ * Returns the body without its statements that tokens are verified, if they may be why it was refused. Nodes and
+ * sidecars before 0.8 do not know these members, and have then done nothing.
+ */
+export function forEarlierNode(body: string, reply: Reply): string | undefined {
+  if (reply.status !== 400) return undefined;
+  const { code, kind, field } = readRefusal(reply);
+  if (code !== 'invalid_argument' || kind !== 'malformed' || field !== 'body') return undefined;
+  const request = readObject(body);
+  const keeps: unknown[] = Array.isArray(request.keeps) ? request.keeps : [];
+  for (const one of [request, ...keeps.filter(isObject)]) one.verified = one.refreshTokenVerified = undefined;
+  const plain = JSON.stringify(request);
+  return plain.length < body.length ? plain : undefined;
 }
 
 export function readObject(body: string): Record<string, unknown> {

@@ -5,6 +5,7 @@ import { isMisconfigured } from './nodes.js';
 import { aboutClaims, aboutToken, isObject, readObject, readRefusal, text } from './protocol.js';
 import { DAY, inRange, refuseOthers } from './settings.js';
 import { isNotImitated } from './stand-in.js';
+import { statement, unwrap } from './statement.js';
 import type { Reply } from './transport.js';
 import type { Address } from './url.js';
 import { ACTIVE, EXPIRED, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
@@ -27,7 +28,7 @@ export interface Next {
   readonly auth_time: number;
 }
 
-type Subject = { token: string } | { claims: object; keyId: string | undefined };
+type Subject = { token: string; verified: true | undefined } | { claims: object; keyId: string | undefined };
 
 export interface Judged {
   readonly verdict: Verdict;
@@ -53,10 +54,11 @@ export async function rotate(link: Link, token: unknown, options: RotateOptions,
 }
 
 /** The whole token travels, because claims alone miss a revocation by the hash of its text. */
-function subjectOf(token: unknown, keyId: string | undefined): Subject | Verdict {
+function subjectOf(given: unknown, keyId: string | undefined): Subject | Verdict {
+  const token = unwrap(given);
   const question = isObject(token) ? aboutClaims(token, keyId) : aboutToken(token);
   if ('verdict' in question) return question;
-  return isObject(token) ? { claims: token, keyId } : { token: text(token) };
+  return isObject(token) ? { claims: token, keyId } : { token: text(token), verified: statement(given) };
 }
 
 /** Asks until a node has a majority, and again after a short outage. Only the test double makes it reject. */

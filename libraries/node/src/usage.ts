@@ -1,5 +1,7 @@
 // What the application does with any of its clients.
 
+import { unwrap } from './statement.js';
+
 interface Usage {
   /** A client has been asked to check a token, or the process has been warned that none was. */
   checks: boolean;
@@ -15,7 +17,7 @@ export const usage = ((globalThis as Record<symbol, Usage | undefined>)[Symbol.f
 
 export function noteCheck(subject: unknown): void {
   usage.checks = true;
-  usage.onAsk?.(subject);
+  usage.onAsk?.(unwrap(subject));
 }
 
 export function noteLogout(log: (message: string) => void): void {

@@ -4,6 +4,7 @@ import type { PendingWrite } from './pending.js';
 import { isObject, readObject } from './protocol.js';
 import { type Judged, rotate, type RotateOptions } from './renewal.js';
 import type { Settings } from './settings.js';
+import { statement, unwrap } from './statement.js';
 import { sleep } from './timers.js';
 import { CLOSED, unknown, WriteError } from './verdict.js';
 import { type Link, type Receipt, withKnownReason, write } from './writes.js';
@@ -49,7 +50,8 @@ export class Writer {
       if (!judged.reused) return judged;
       const { after, address } = judged.reused;
       // Revoke takes no claims, so the end of their session cannot be repeated.
-      const body = typeof token === 'string' ? JSON.stringify({ token, scope: 'SCOPE_SESSION' }) : undefined;
+      const end = { token: unwrap(token), verified: statement(token), scope: 'SCOPE_SESSION' };
+      const body = typeof end.token === 'string' ? JSON.stringify(end) : undefined;
       this.checker.moveTo(address);
       if (after) await this.checker.wrote(after, 'Revoke', body);
       await this.settle();

@@ -4,6 +4,7 @@ import { LOGOUT_WAIT_MS, type Outage } from './outage.js';
 import { isObject, list, readObject, readRefusal, text } from './protocol.js';
 import { refuseOthers, type Settings } from './settings.js';
 import { isNotImitated } from './stand-in.js';
+import { statement, unwrap, type VerifiedToken } from './statement.js';
 import { sleep } from './timers.js';
 import type { Reply } from './transport.js';
 import type { Address } from './url.js';
@@ -13,7 +14,7 @@ import { messageOf, ownFault, WriteError } from './verdict.js';
 export type Id = string | number | bigint;
 
 /** What "log out everywhere" exempts. A token with a session exempts the whole session. */
-export type Keep = string | { session: Id } | { jti: string };
+export type Keep = string | VerifiedToken | { session: Id } | { jti: string };
 
 const REASONS = [
   'logout',
@@ -47,8 +48,11 @@ export interface WriteOptions<R extends string = string> {
 }
 
 export interface LogoutOptions<R extends string = Reason> extends WriteOptions<R> {
-  /** The refresh token of the same login. It can be left out if both tokens have the same `sid`. */
-  refreshToken?: string | null | undefined;
+  /**
+   * The refresh token of the same login. It can be left out if both tokens have the same `sid`. The node needs its key,
+   * unless it is `verified`, or the logout is by a request whose verifier accepts this token too.
+   */
+  refreshToken?: string | VerifiedToken | null | undefined;
 }
 
 export interface WhoOptions<R extends string = string> extends WriteOptions<R> {
@@ -120,13 +124,15 @@ export function idOf(name: string, id: unknown): string {
   throw new WriteError(400, 'missing', `${name}: want a string that is not empty, or a whole number`);
 }
 
-export function tokenOf(name: string, token: unknown): string {
+export function tokenOf(name: string, given: unknown): string {
+  const token = unwrap(given);
   if (typeof token === 'string' && token !== '') return token;
   throw new WriteError(400, 'missing', `${name}: want the text of a token`);
 }
 
 export function keepOf(keep: unknown): object {
-  if (!isObject(keep)) return { token: tokenOf('keep', keep) };
+  const verified = statement(keep);
+  if (verified || !isObject(keep)) return { token: tokenOf('keep', keep), ...(verified && { verified }) };
   return 'session' in keep ? { session: idOf('keep', keep.session) } : { jti: idOf('keep', keep.jti) };
 }
 

@@ -86,10 +86,11 @@ function directory() {
   return dir;
 }
 
-/** Starts one node without TLS. */
-export async function singleNode() {
+/** Starts one node without TLS. `flags` say which keys it has, and may name the `files`. */
+export async function singleNode(flags = ['--jwt-secret-file', 'secret.txt'], files = {}) {
   const [cwd, address] = [directory(), `127.0.0.1:${await freePort()}`];
-  const args = ['agent', '--jwt-secret-file', 'secret.txt', '--data-dir', 'data', '--api-addr', address];
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
+  const args = ['agent', ...flags, '--data-dir', 'data', '--api-addr', address];
   const child = start(process.env.REVOKD_BIN, args, { cwd, env: { HOME: cwd } });
   const url = `http://${address}`;
   await until('the node', async () => {

@@ -8,6 +8,7 @@ import { testAdapters } from './adapters.js';
 import { freePort, patient, REFRESH_SECRET, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
 import { testRefusals } from './refusals.js';
 import { testRenewals } from './renewals.js';
+import { testStrangers } from './strangers.js';
 import { BearerUser, CookieUser, McpUser, SocketUser } from './users.js';
 
 const kinds = {
@@ -227,6 +228,7 @@ test('the frameworks', async (t) => {
     assert.deepEqual(await child.ended, [0, null], child.log);
   });
 
+  await testStrangers(t);
   await testAdapters(t, other);
   await testRefusals(t, other);
   await testRenewals(t, cluster.urlFile, other);

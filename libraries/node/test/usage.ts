@@ -14,7 +14,7 @@ import { type AuthOptions, getServerSession } from 'next-auth';
 import { withAuth } from 'next-auth/middleware';
 import passport from 'passport';
 import { ExtractJwt, Strategy } from 'passport-jwt';
-import { Revokd } from 'revokd';
+import { Revokd, verified } from 'revokd';
 import * as forAuth from 'revokd/authjs';
 import { Revokd as Edge } from 'revokd/edge';
 import * as forExpress from 'revokd/express';
@@ -75,6 +75,11 @@ export async function reasons(request: Request, any: string) {
   await revokd.logoutOtherDevices(request, { refreshToken: 'a.b.c', reason: 'password_changed' });
   await revokd.revokeUser(1, { reason: any });
   await revokd.revoke('a.b.c', { reason: 'LOGOUT', scope: 'session' });
+  await revokd.logout(verified(any), { refreshToken: verified(any) });
+  await revokd.revokeUser(1, { keep: [verified(any)] });
+  await Promise.all([revokd.allow(verified(any)), revokd.rotate(verified(any)), revokd.revoke(verified(any))]);
+  // @ts-expect-error only `verified` makes a statement
+  await revokd.revoke({ token: any, verified: true });
   // @ts-expect-error a misspelled reason
   await revokd.logoutEverywhere(request, { reason: 'pasword_changed' });
   // @ts-expect-error a misspelled reason

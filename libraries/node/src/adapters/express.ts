@@ -1,4 +1,4 @@
-import { accept } from '../accepted.js';
+import { accept, type Accepts } from '../accepted.js';
 import { unknown, UnknownError, type Verdict } from '../verdict.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { answer, canAnswer, checkRequest, demandInPublic, warn } from './request.js';
@@ -12,6 +12,7 @@ interface Params {
   isRevoked?: (request: WithHeaders, token: { payload: unknown }) => boolean | Promise<boolean>;
   requestProperty?: string;
   maxAge?: unknown;
+  secret?: unknown;
 }
 
 /** One run of the middleware. `isRevoked` does not get the raw token, and the claims may have rounded numbers. */
@@ -27,11 +28,20 @@ export function protect<P extends object, M>(
   params: NoInfer<P> & OnceOptions & UnknownOptions,
 ): M {
   const { verifyOnceMs, throwUnknown, ...rest } = params;
-  const { getToken, isRevoked, requestProperty = 'auth', maxAge } = params as Params;
+  const { getToken, isRevoked, requestProperty = 'auth', maxAge, secret } = params as Params;
   const verified = Verified.for<unknown>(maxAge ? 0 : verifyOnceMs);
   if (verified && (isRevoked || /[.[]/.test(requestProperty))) {
     throw new TypeError('revokd: verifyOnceMs goes neither with isRevoked nor with a nested requestProperty');
   }
+
+  const accepts: Accepts = async (token) => {
+    const hooks = { getToken: () => token, isRevoked: undefined, onExpired: undefined, requestProperty: 'auth' };
+    const verify = expressjwt({ ...rest, ...hooks, ignoreExpiration: true, maxAge: undefined } as P) as Middleware;
+    const standIn = { headers: {} };
+    return !(await new Promise((next) => verify(standIn, {}, next))) && 'auth' in standIn;
+  };
+  // A function for the key is the application's, and may wait or have side effects.
+  const proof = { verified: true, accepts: typeof secret === 'function' ? undefined : accepts };
 
   const visits = new WeakMap<WithHeaders, Visit>();
   const tokenOf = (request: WithHeaders, visit = visits.get(request) ?? {}): Visit['token'] =>
@@ -41,7 +51,7 @@ export function protect<P extends object, M>(
     visit.verdict ??= await checkRequest(revokd, request, token);
     if (visit.verdict.verdict === 'unknown') demandInPublic(visit.verdict);
     if (visit.verdict.verdict !== 'active') return undefined; // express-jwt words the refusal
-    accept(request, token);
+    accept(request, token, proof);
     return token;
   };
 

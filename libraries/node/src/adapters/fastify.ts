@@ -1,7 +1,7 @@
 import { accept } from '../accepted.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { current, protectJwt } from './fastify/app-verify.js';
+import { current, protectJwt, verifierOf } from './fastify/app-verify.js';
 import { protectRequests, servers, verifySignature, visits } from './fastify/request-verify.js';
 import { enforce, type Jwt, jwtsOf, type Reply, type Request } from './fastify/visit.js';
 import { checkRequest, type Checks, type UnknownOptions } from './request.js';
@@ -59,7 +59,7 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
     const verdict = await checkRequest(revokd, request, token);
     if (verdict.verdict !== 'active') await enforce(visit, verdict);
     Reflect.set(request, jwt.options.decoratorName, user);
-    accept(request, token);
+    accept(request, token, { verified: true, accepts: verifierOf(jwt) });
   };
 }
 

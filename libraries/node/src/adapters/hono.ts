@@ -1,7 +1,8 @@
-import type { Context, MiddlewareHandler } from 'hono';
+import { type Context, Hono, type MiddlewareHandler } from 'hono';
 import { getCookie, getSignedCookie } from 'hono/cookie';
 import { HTTPException } from 'hono/http-exception';
-import { accept } from '../accepted.js';
+import { decode } from 'hono/jwt';
+import { accept, type Accepts } from '../accepted.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { checkRequest, type Checks, needFunction, publicMessage } from './request.js';
 
@@ -21,13 +22,27 @@ export function protect<O extends object>(
   const verify = jwt(place as O);
   const verified = Verified.for<unknown>(verifyOnceMs);
 
+  const { secret, verification } = options as { secret?: unknown; verification?: object };
+  const accepts: Accepts = async (token) => {
+    const lenient = jwt({ ...place, headerName: undefined, verification: { ...verification, exp: false } } as O);
+    const app = new Hono().use(lenient).get('/', (c) => c.body(null, c.get('jwtPayload') ? 204 : 401));
+    return (await app.request('/', { headers: { Authorization: `Bearer ${token}` } })).status === 204;
+  };
+  const admit = async (c: Context, token: string, claims: unknown): Promise<void> => {
+    await allow(revokd, token, c);
+    // Older versions of Hono ignore headerName, and have then verified another token.
+    const same = claims !== undefined && (!place.headerName || hasClaims(token, claims));
+    // `jwk` has no secret, and would fetch its keys again.
+    accept(c, token, { verified: same, accepts: secret && typeof secret !== 'function' ? accepts : undefined });
+  };
+
   return async (c, next) => {
     const token = await tokenOf(c, place);
     // The key has the whole header, so that a scheme which Hono refuses is never remembered.
     const key = c.req.header(place.headerName || 'Authorization') || token;
     const known = verified?.get(key);
     if (known !== undefined) {
-      accept(c, await allow(revokd, token, c));
+      await admit(c, token, known);
       c.set('jwtPayload', known);
       return next();
     }
@@ -36,7 +51,7 @@ export function protect<O extends object>(
       const claims: unknown = c.get('jwtPayload');
       c.set('jwtPayload', before); // a route with an optional login goes on after a refusal
       // `jwk` with allow_anon also goes on without a token.
-      if (token || claims !== before) accept(c, await allow(revokd, token, c));
+      if (token || claims !== before) await admit(c, token, claims === before ? undefined : claims);
       c.set('jwtPayload', claims);
       if (claims !== before) verified?.put(key, claims);
       await next();
@@ -57,10 +72,18 @@ export function protectVerify<A extends unknown[], T>(
   };
 }
 
-/** Returns the token if it is active. */
-async function allow(revokd: Checks, token: string, c?: Context): Promise<string> {
+function hasClaims(token: string, claims: unknown): boolean {
+  try {
+    return JSON.stringify(decode(token).payload) === JSON.stringify(claims);
+  } catch {
+    return false;
+  }
+}
+
+/** Rejects unless the token is active. */
+async function allow(revokd: Checks, token: string, c?: Context): Promise<void> {
   const verdict = await checkRequest(revokd, { headers: { 'revokd-after': c?.req.header('Revokd-After') } }, token);
-  if (verdict.verdict === 'active') return token;
+  if (verdict.verdict === 'active') return;
   const message = publicMessage(verdict);
   if (verdict.verdict === 'unknown') throw new HTTPException(503, { message });
   const headers = { 'WWW-Authenticate': `Bearer error="invalid_token",error_description="${message}"` };

@@ -1,7 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { accept } from '../accepted.js';
+import { accept, SIGNED } from '../accepted.js';
 import type { Client } from '../client.js';
 import { aboutToken } from '../protocol.js';
+import { stating } from '../statement.js';
 import { isTransient, type WriteError } from '../verdict.js';
 import { checkRequest, publicMessage, type Watches } from './request.js';
 import { watch } from './watch.js';
@@ -30,7 +31,8 @@ export function protect(
         // A response that has closed during the check would never end the watch.
         if (response.closed) return;
         response.once('close', watch(revokd, token, cut.bind(undefined, response)));
-        accept(request, token);
+        // The verifier may return another token than the one that it was given, such as one for an upstream server.
+        accept(request, token, { verified: request.headers.authorization?.split(' ')[1] === token });
         next();
         return;
       }
@@ -52,14 +54,19 @@ interface Provider {
 /**
  * Changes the provider of `mcpAuthRouter`, so that the SDK's revocation endpoint logs a JWT out.
  *
- * That route answers 500 if the node cannot revoke a token that your provider accepts.
+ * A token counts as verified if your `verifyAccessToken` accepts it. For any other, such as a refresh token, the node
+ * needs the key. That route answers 500 if the node cannot revoke a token that your provider accepts.
  */
 export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>, provider: P): P {
   const own = (provider as Provider).revokeToken?.bind(provider);
   (provider as Provider).revokeToken = async (client, request) => {
-    await own?.(client, request); // first, because it may refuse this client
+    const { token } = request;
+    const verify = async (): Promise<unknown> => (provider as Provider).verifyAccessToken?.(token);
+    // Before the provider's own revocation, after which it may refuse the token.
+    const stated = SIGNED.test(token) && !!(await verify().catch(() => undefined));
+    await own?.(client, request); // before the logout, because it may refuse this client
     if (!('text' in aboutToken(request.token))) return;
-    await revokd.logout(request.token).catch(async (error: unknown) => {
+    await stating(stated, token, () => revokd.logout(request.token)).catch(async (error: unknown) => {
       // RFC 7009 answers 200 for an invalid token. If only the node calls it so, it stays usable.
       if ((error as WriteError).status !== 400) throw error;
       const [verified] = await Promise.allSettled([(provider as Provider).verifyAccessToken?.(request.token)]);

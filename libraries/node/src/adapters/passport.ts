@@ -1,6 +1,7 @@
-import { accept } from '../accepted.js';
+import { accept, type Accepts, proofOf } from '../accepted.js';
 import type { Client } from '../client.js';
 import { refuseOthers } from '../settings.js';
+import { stating } from '../statement.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { answer, canAnswer, checkRequest, demandInPublic, needFunction, publicMessage, warn } from './request.js';
 import type { Checks, UnknownOptions, WithHeaders } from './request.js';
@@ -12,11 +13,13 @@ interface Options {
   jwtFromRequest(request: WithHeaders): string | null;
   passReqToCallback?: boolean | undefined;
   jsonWebTokenOptions?: { maxAge?: unknown } | undefined;
+  secretOrKey?: unknown;
   revokd?: Checks | undefined;
 }
 
 /** A strategy as Passport calls it: for each request it makes an heir of the strategy that has these actions. */
 interface Running {
+  readonly _verifOpts?: object;
   _secretOrKeyProvider: (this: Running, request: WithHeaders, token: string, next: unknown) => void;
   success(user: unknown, info: unknown): void;
   fail(info: unknown): void;
@@ -69,7 +72,9 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
         // Passport gives a strategy no response, but Express links it to the request.
         const { res } = request as { res?: unknown };
         if (verdict.verdict === 'active') {
-          accept(request, token);
+          // A subclass that has not asked for the key has verified no signature.
+          const accepts = verifierOf(Strategy, options.secretOrKey, strategy._verifOpts);
+          accept(request, token, { verified: tokens.get(request) === token, accepts });
           protectLogout(revokd, request, token);
           await verify.apply(strategy, options.passReqToCallback ? [request, claims, done] : [claims, done]);
         } else if (verdict.verdict !== 'unknown') strategy.fail({ message: publicMessage(verdict) });
@@ -95,6 +100,18 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
   };
 }
 
+/** Returns nothing beside a secretOrKeyProvider, which is the application's, and may wait or have side effects. */
+function verifierOf(Strategy: Class, key: unknown, options: object | undefined): Accepts | undefined {
+  const { JwtVerifier } = Strategy as { JwtVerifier?: (token: string, key: unknown, how: object, done: Done) => void };
+  if (!key || !JwtVerifier) return undefined;
+  return (token) =>
+    new Promise((resolve) => {
+      JwtVerifier(token, key, { ...options, ignoreExpiration: true, maxAge: undefined }, (error) => {
+        resolve(!error);
+      });
+    });
+}
+
 type Logout = (options?: unknown, done?: Done) => void;
 
 /** Passport's `req.logout` only forgets the user, so the token would log in again with the next request. */
@@ -105,7 +122,7 @@ function protectLogout(revokd: Partial<Client>, request: object, token: string):
   const logout: Logout = (first, second) => {
     const [options, done] = typeof first === 'function' ? [{}, first as Done] : [first, second];
     // The client logs a failure, so one without a callback is not lost.
-    const outcome = Promise.allSettled([revokd.logout?.(token)]);
+    const outcome = Promise.allSettled([stating(!!proofOf(request, token), token, () => revokd.logout?.(token))]);
     const finish: Done = (error) => void outcome.then(([one]) => done?.(error ?? Reflect.get(one, 'reason')));
     own.call(request, options, done && finish);
   };

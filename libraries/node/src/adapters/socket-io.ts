@@ -24,8 +24,8 @@ interface Namespace<S> {
 
 /**
  * Refuses connections without an active token, and disconnects a socket when its token is revoked or expires.
- * `verify` throws for a bad token. Its result becomes `socket.data.auth`. The error of a refused client has
- * `data.status`: 401 or 503.
+ * `verify` must check the signature, because a logout by the socket states that it has, and throws for a bad token. Its
+ * result becomes `socket.data.auth`. The error of a refused client has `data.status`: 401 or 503.
  *
  * If your verifier accepts a token after its `exp`, the adapter checks it once a second instead. With connection state
  * recovery, socket.io replays missed packets before any check. If it has recovered a connection without middleware,
@@ -52,7 +52,7 @@ export function protect<S extends Socket>(
     const verdict = await checkRequest(revokd, socket.handshake, token);
     if (verdict.verdict !== 'active') return refusal(verdict.verdict === 'unknown' ? 503 : 401, publicMessage(verdict));
     admitted.set(socket, token);
-    accept(socket, token);
+    accept(socket, token, { verified: true });
     return undefined;
   };
   io.use((socket, next) => {

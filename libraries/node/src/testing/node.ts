@@ -71,14 +71,14 @@ export class MemoryNode {
   }
 
   private check(body: unknown, now: number): object {
-    const request = only('Check', body, ['token', 'claims', 'keyId', 'freshness']);
+    const request = only('Check', body, ['token', 'verified', 'claims', 'keyId', 'freshness']);
     const { verdict, cause, hint } = this.table.judge(this.tokenOf(request, now), now);
     if (verdict === 'active' || verdict === 'revoked') return { verdict: `VERDICT_${verdict.toUpperCase()}` };
     return { verdict: 'VERDICT_UNKNOWN', unknownCause: cause ?? verdict, hint };
   }
 
   private rotate(body: unknown, now: number): object {
-    const request = only('Rotate', body, ['token', 'claims', 'keyId', 'grace']);
+    const request = only('Rotate', body, ['token', 'verified', 'claims', 'keyId', 'grace']);
     const graceMs = 1000 * parseFloat(text(request.grace) || '30s');
     return { ...this.rotation.rotate(this.tokenOf(request, now), graceMs, now), receipt: { after: AFTER } };
   }

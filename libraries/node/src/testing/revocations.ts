@@ -31,7 +31,8 @@ export class Revocations {
   }
 
   logout(body: unknown, now: number): Written {
-    const request = read('Logout', body, ['token', 'who', 'scope', 'refreshToken', 'userClaim']);
+    const members = ['token', 'verified', 'who', 'scope', 'refreshToken', 'refreshTokenVerified', 'userClaim'];
+    const request = read('Logout', body, members);
     const { scope = 'LOGOUT_SCOPE_SESSION', who } = request;
     const userClaim = text(request.userClaim);
     if (who !== undefined) {
@@ -58,9 +59,9 @@ export class Revocations {
 
   revoke(body: unknown, now: number): Written {
     const { table } = this;
-    const request = read('Revoke', body, ['token', 'scope', 'who', 'match', 'keeps', 'expiresAt']);
+    const request = read('Revoke', body, ['token', 'verified', 'scope', 'who', 'match', 'keeps', 'expiresAt']);
     if (request.expiresAt !== undefined) {
-      only('a Revoke with expiresAt', request, ['token', 'expiresAt', ...COMMON]);
+      only('a Revoke with expiresAt', request, ['token', 'verified', 'expiresAt', ...COMMON]);
       const covered = table.deny(table.one(Token.ofText(request.token)), Date.parse(text(request.expiresAt)));
       return { outcome: covered ? 'OUTCOME_COVERED' : 'OUTCOME_REVOKED' };
     }
@@ -79,7 +80,7 @@ export class Revocations {
       const match = this.matchOf(request);
       return ['jti', 'sid', table.sessionClaim].some((name) => name in match) ? deny(select(match)) : cutOff(match);
     }
-    only('a Revoke by token', request, ['token', 'scope', 'keeps', ...COMMON]);
+    only('a Revoke by token', request, ['token', 'verified', 'scope', 'keeps', ...COMMON]);
     const token = this.see(Token.ofText(request.token));
     switch (request.scope ?? 'SCOPE_TOKEN') {
       case 'SCOPE_TOKEN':
@@ -167,7 +168,7 @@ export class Revocations {
 
   /** An exemption that matches no valid token is ignored. */
   private keepOf(keep: unknown, now: number): Selector[] {
-    const { token, session, jti } = only('a keep', keep, ['token', 'session', 'jti']);
+    const { token, session, jti } = only('a keep', keep, ['token', 'verified', 'session', 'jti']);
     if (session !== undefined) return [select({ [this.table.sessionClaim]: writtenId('keep', session) })];
     if (jti !== undefined) return [select({ jti: writtenId('keep', jti) })];
     const kept = attempt(() => unexpired(Token.ofText(token), now));

@@ -44,9 +44,16 @@ const actions = {
   unblock: async ({ other: id }) => /* guide: let the user in again */ 0,
 };
 
-/** The routes behind the protection. */
+function verifyRefresh(refresh) {
+  let refreshToken;
+  /* guide: verify-refresh */
+  return refreshToken;
+}
+
+/** The routes behind the protection. With `verify` they verify the refresh token, instead of leaving it to the node. */
 export function act(name, { sub, sid }, request, body) {
-  return actions[name]({ ...body, id: sub, sid, request });
+  const refresh = body?.verify ? verifyRefresh(body.refresh) : body?.refresh;
+  return actions[name]({ ...body, refresh, id: sub, sid, request });
 }
 
 export function ready(server) {

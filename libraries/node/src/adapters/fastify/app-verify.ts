@@ -2,6 +2,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { OutgoingHttpHeaders } from 'node:http';
+import type { Accepts } from '../../accepted.js';
 import type { Client } from '../../client.js';
 import { usage } from '../../usage.js';
 import { messageOf, unknown, type Verdict } from '../../verdict.js';
@@ -21,12 +22,19 @@ interface Unchecked {
 export const current = new AsyncLocalStorage<Visit>();
 
 const held = new WeakMap<object, Set<Unchecked>>();
-const done = new WeakSet<Jwt>();
+const verifiers = new WeakMap<Jwt, Accepts>();
+
+/** Returns the verifier as it was before the check was put into it. */
+export function verifierOf(jwt: Jwt | undefined): Accepts | undefined {
+  return jwt && verifiers.get(jwt);
+}
 
 export function protectJwt(revokd: Checks, jwt: Jwt): void {
-  if (done.has(jwt)) return;
-  done.add(jwt);
+  if (verifiers.has(jwt)) return;
   const { verify } = jwt;
+  // In @fastify/jwt 8 the options of a call replace those of the plugin.
+  const lenient = { ...jwt.options.verify, ignoreExpiration: true };
+  verifiers.set(jwt, async (token) => hasStaticKey(verify) && !!(await verify(token, lenient)));
   jwt.verify = (raw, ...rest) => {
     const token = String(raw);
     const visit = current.getStore() ?? { revokd, request: { headers: {} } };
@@ -43,6 +51,19 @@ export function protectJwt(revokd: Checks, jwt: Jwt): void {
     else callback(null, result);
     return undefined;
   };
+}
+
+/**
+ * A function for the key is the application's, and may wait or have side effects. @fastify/jwt hides it, but with one
+ * its verifier rejects a text that is no token, instead of throwing, and does not call the function.
+ */
+function hasStaticKey(verify: Jwt['verify']): boolean {
+  try {
+    Promise.resolve(verify('no token')).catch(() => undefined);
+    return false;
+  } catch {
+    return true;
+  }
 }
 
 function admit({ revokd, request, reply }: Visit, token: string, claims: unknown): unknown {

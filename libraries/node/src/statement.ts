@@ -1,0 +1,45 @@
+// The caller's statement that it has verified a token, with which a node needs no key.
+
+/** No JSON has a symbol. From the global registry, because ESM and CommonJS side by side load this file twice. */
+const TEXT = Symbol.for('revokd.verified');
+
+const running = ((globalThis as Record<symbol, { token?: string | undefined } | undefined>)[TEXT] ??= {});
+
+/** The result of `verified`. */
+export interface VerifiedToken {
+  readonly [Symbol.toStringTag]: 'VerifiedToken';
+}
+
+/**
+ * States that you have verified the signature of this token, so that the node needs no key for it. Pass the result in
+ * place of the token. Never call it for a token that you have only decoded: a stranger could then log anybody out.
+ */
+export function verified(token: string): VerifiedToken {
+  if (typeof token !== 'string' || token === '') throw new TypeError('revokd: verified wants the text of a token');
+  const marker = { [Symbol.toStringTag]: 'VerifiedToken', [TEXT]: token } as const;
+  return Object.freeze(marker);
+}
+
+/** Returns the text of a VerifiedToken, and any other value as it is. */
+export function unwrap<T>(value: T | VerifiedToken): T | string {
+  return (typeof value === 'object' && (value as Record<symbol, string> | null)?.[TEXT]) || (value as T);
+}
+
+/** Returns the member `verified` of a request. It is never false, which nodes before 0.8 would refuse too. */
+export function statement(token: unknown): true | undefined {
+  return unwrap(token) !== token || (typeof token === 'string' && token === running.token) || undefined;
+}
+
+/**
+ * For calls of a public method with the token's text, which is what subclasses and mocks expect. If `stated`, that text
+ * counts as verified until the method first awaits, so no other call can share the statement.
+ */
+export function stating<T>(stated: boolean | undefined, token: string, call: () => T): T {
+  const before = running.token;
+  running.token = stated ? token : undefined;
+  try {
+    return call();
+  } finally {
+    running.token = before;
+  }
+}

@@ -1,0 +1,122 @@
+// What travels for a verified token, also to a node that does not know the statement.
+import assert from 'node:assert/strict';
+import { createRequire } from 'node:module';
+import { test } from 'node:test';
+import { Revokd, verified } from 'revokd/edge';
+import { protect } from 'revokd/express';
+
+const [token, refresh] = ['a.b.c', 'd.e.f'];
+const refusal = (kind, field) =>
+  Response.json({ code: 'invalid_argument', message: kind, details: [{ debug: { kind, field } }] }, { status: 400 });
+const asEarlierNode = ({ body }) => (/verified"/i.test(body) ? refusal('malformed', 'body') : undefined);
+
+/** Returns a client of scripted nodes. `calls` has all requests but those of /v1/sync. */
+function setUp(answer = () => undefined) {
+  const [calls, log] = [[], []];
+  const fetch = async (url, { body, headers }) => {
+    if (url.endsWith('/v1/sync')) {
+      const answers = JSON.parse(body).tokens?.map(() => ({ verdict: 'active' }));
+      return Response.json({ run: 'r', position: 1, changed: [], fresh_ms: 600_000, holds: true, answers });
+    }
+    calls.push({ url, body, deadline: headers['Revokd-Deadline'] });
+    const outcome = url.endsWith('Rotate') ? 'ROTATION_ROTATED' : 'OUTCOME_REVOKED';
+    const next = { sid: 's', gen: 1, auth_time: 1 };
+    return answer(calls.at(-1)) ?? Response.json({ outcome, verdict: 'VERDICT_ACTIVE', next });
+  };
+  const options = { url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, settleMs: 0, timeoutMs: 600_000 };
+  return { revokd: new Revokd({ ...options, log: (line) => log.push(line) }), calls, log };
+}
+
+// Each takes a client and the function that marks a token, and is followed by its statements.
+const uses = [
+  [(revokd, mark) => revokd.allowNow(mark(token)), ['verified']],
+  [(revokd, mark) => revokd.rotate(mark(token)), ['verified']],
+  [(revokd, mark) => revokd.logout(mark(token), { refreshToken: refresh }), ['verified']],
+  [(revokd, mark) => revokd.logoutEverywhere(token, { refreshToken: mark(refresh) }), ['refreshTokenVerified']],
+  [
+    (revokd, mark) => revokd.logoutOtherDevices(mark(token), { refreshToken: mark(refresh) }),
+    ['verified', 'refreshTokenVerified'],
+  ],
+  [(revokd, mark) => revokd.revoke(mark(token), { scope: 'session' }), ['verified']],
+  [(revokd, mark) => revokd.revokeUser('ann', { keep: [refresh, mark(token), { session: 's' }] }), ['verified']],
+];
+
+test('a statement is for one token, and an earlier node gets the plain call at once', async () => {
+  const { revokd, calls, log } = setUp(asEarlierNode);
+  for (const [use, want] of uses) {
+    await use(revokd, createRequire(import.meta.url)('revokd').verified);
+    await use(revokd, String);
+    const [stated, repeated, plain, ...more] = calls.splice(0);
+    assert.deepEqual(stated.body.match(/\w*verified(?=":true)/gi), want, String(use));
+    assert.equal(stated.body.replace(/,"\w*verified":true/gi, ''), plain.body);
+    assert.deepEqual([repeated, stated.url, more], [plain, plain.url, []]);
+  }
+  assert.deepEqual(log, []);
+});
+
+test('the repeat keeps the protocol for late writes, in either order', async () => {
+  const late = () => new Response('{}', { status: 400, headers: { 'Revokd-Time': '5000000' } });
+  const asLate = ({ deadline }) => (deadline === '0' ? late() : undefined);
+  for (const [answer, second] of [
+    [(call) => asLate(call) ?? asEarlierNode(call), [true, true]],
+    [(call) => asEarlierNode(call) ?? asLate(call), [false, false]],
+  ]) {
+    const { revokd, calls } = setUp(answer);
+    await revokd.logout(verified(token));
+    const got = calls.map(({ body, deadline }) => [body.includes('verified'), deadline > 5_000_000]);
+    assert.deepEqual(got, [[true, false], second, [false, true]]);
+  }
+});
+
+test('only that refusal of a statement is repeated, and the second error counts', async () => {
+  for (const [answer, subject, kind, count] of [
+    [(call) => asEarlierNode(call) ?? refusal('signature', 'token'), verified(token), 'signature', 2],
+    [() => refusal('malformed', 'body'), verified(token), 'malformed', 2],
+    [() => refusal('malformed', 'body'), token, 'malformed', 1],
+    [() => refusal('malformed', 'token'), verified(token), 'malformed', 1],
+    [() => refusal('too_large', 'body'), verified(token), 'too_large', 1],
+  ]) {
+    for (const method of ['logout', 'rotate', 'allowNow']) {
+      const { revokd, calls } = setUp(answer);
+      await assert.rejects(revokd[method](subject), { kind });
+      assert.equal(calls.length, count, `${method} with ${answer}`);
+    }
+  }
+});
+
+test('the write that is kept for a repeat after a loss has the statement', async (t) => {
+  const reused = Response.json({ outcome: 'ROTATION_REUSED', receipt: { after: 'x' } });
+  const done = Response.json({ outcome: 'OUTCOME_REVOKED', receipt: { after: 'y' } });
+  const { revokd } = setUp((call) => asEarlierNode(call) ?? (call.url.endsWith('Rotate') ? reused : done));
+  const wrote = t.mock.method(revokd.real.checker, 'wrote');
+  await assert.rejects(revokd.rotate(verified(token)), { name: 'ReusedError' });
+  await revokd.logout(verified(token));
+  const kept = wrote.mock.calls.map((call) => JSON.parse(call.arguments[2]));
+  assert.deepEqual(kept.map((body) => [body.token, body.verified]), [[token, true], [token, true]]);
+});
+
+test('no JSON is a statement, and a statement is no claims', async () => {
+  const { revokd, calls } = setUp();
+  const imitation = { token, verified: true, 'revokd.verified': token, 'Symbol(revokd.verified)': token };
+  for (const parsed of [imitation, JSON.parse(JSON.stringify(verified(token))), [token]]) {
+    for (const [use] of uses.slice(2)) await assert.rejects(use(revokd, () => parsed), { kind: 'missing' });
+    assert.throws(() => verified(parsed), TypeError);
+  }
+  assert.deepEqual(calls, []);
+  await assert.rejects(revokd.allowClaims(verified(token)), { kind: 'malformed' });
+  await revokd.allow(verified(token));
+  assert.equal((await revokd.check(verified(token))).verdict, 'active');
+  revokd.onRevoked(verified(token), assert.fail)();
+});
+
+test('close waits for a logout whose refresh token is being verified', async () => {
+  const { revokd, calls } = setUp();
+  const expressjwt = (params) => async (request, _, next) => {
+    await params.isRevoked?.(request, {});
+    setImmediate(() => ((request.auth = {}), next()));
+  };
+  const request = { headers: { authorization: `Bearer ${token}` } };
+  await new Promise((next) => protect(revokd, expressjwt, {})(request, {}, next));
+  await Promise.all([revokd.logout(request, { refreshToken: refresh }), revokd.close()]);
+  assert.match(calls[0].body, /"refreshTokenVerified":true/);
+});

@@ -1,0 +1,284 @@
+// What the adapters state as verified, in the real frameworks and against real nodes that lack the application's key.
+import assert from 'node:assert/strict';
+import { createHash, randomUUID } from 'node:crypto';
+import { createServer } from 'node:http';
+import { test } from 'node:test';
+import fastifyJwt from '@fastify/jwt';
+import { requireBearerAuth } from '@modelcontextprotocol/sdk/server/auth/middleware/bearerAuth.js';
+import express from 'express';
+import { expressjwt } from 'express-jwt';
+import fastify from 'fastify';
+import { Hono } from 'hono';
+import * as hono from 'hono/jwt';
+import jwt from 'jsonwebtoken';
+import { Passport } from 'passport';
+import { ExtractJwt, Strategy } from 'passport-jwt';
+import { Revokd, verified } from 'revokd';
+import { Revokd as Edge } from 'revokd/edge';
+import * as forExpress from 'revokd/express';
+import * as forFastify from 'revokd/fastify';
+import * as forHono from 'revokd/hono';
+import * as forMcp from 'revokd/mcp';
+import * as forPassport from 'revokd/passport';
+import * as forSockets from 'revokd/socket.io';
+import { Server } from 'socket.io';
+import { io as connect } from 'socket.io-client';
+import { REFRESH_SECRET, SECRET, sign, singleNode, stop } from './cluster.js';
+import { bearer, fromBody, listen, mcpVerifier } from './ways.js';
+
+const FORGER = 'the secret of a stranger, which is long enough';
+const fromHeader = ExtractJwt.fromAuthHeaderAsBearerToken();
+const tokensOf = (count, claims = { sub: randomUUID() }) => Array.from({ length: count }, () => sign(claims));
+
+/** Returns the request that has passed these middlewares. */
+async function through(t, headers, ...middlewares) {
+  let passed;
+  const app = express().use(...middlewares, (request, response) => ((passed = request), response.end()));
+  await fetch(await listen(t, createServer(app)), { headers });
+  return passed;
+}
+const expressOf = (revokd, more) =>
+  forExpress.protect(revokd, expressjwt, { secret: SECRET, algorithms: ['HS256'], ...more });
+function passportOf(revokd, more, Class = Strategy) {
+  const options = { jwtFromRequest: fromHeader, ...(more ?? { secretOrKey: SECRET }) };
+  const strategy = new (forPassport.protect(revokd, Class))(options, (claims, done) => done(null, claims));
+  return new Passport().use(strategy).authenticate('jwt', { session: false });
+}
+async function throughFastify(revokd, token, { secret = SECRET, options, route = () => {}, body } = {}) {
+  let passed;
+  const app = await fastify().register(fastifyJwt, { secret });
+  await app.register(fastifyJwt, { secret: REFRESH_SECRET, namespace: 'other', verify: fromBody });
+  app.addHook('onRequest', forFastify.protect(revokd, options));
+  app.post('/', async (request) => (await route(request), (passed = request), ''));
+  await app.inject({ method: 'POST', url: '/', headers: { ...bearer(token), 'content-type': 'text/plain' }, body });
+  return passed;
+}
+async function throughHono(revokd, headers, more, make = hono.jwt) {
+  let passed;
+  const app = new Hono().use(forHono.protect(revokd, make, { secret: SECRET, alg: 'HS256', ...more }));
+  await app.get('/', (c) => (passed = c).text('')).request('/', { headers });
+  return passed;
+}
+
+// Each returns what the application passes to a logout. These adapters can run their verifier on a refresh token.
+const withVerifier = {
+  express: (t, revokd, token) => through(t, bearer(token), expressOf(revokd)),
+  passport: (t, revokd, token) => through(t, bearer(token), passportOf(revokd)),
+  fastify: (t, revokd, token) => throughFastify(revokd, token),
+  'fastify with jwtVerify': (t, revokd, token) =>
+    throughFastify(revokd, token, { options: { required: false }, route: (request) => request.jwtVerify() }),
+  hono: (t, revokd, token) => throughHono(revokd, bearer(token)),
+  'hono with headerName': (t, revokd, token) => throughHono(revokd, bearer(token), { headerName: 'authorization' }),
+};
+// These verify with a function of the application, which a logout must not call. It reports to `ran`.
+const withFunction = {
+  'express with a key function': (t, revokd, token, ran) =>
+    through(t, bearer(token), expressOf(revokd, { secret: () => (ran(), SECRET) })),
+  'passport with a key function': (t, revokd, token, ran) => {
+    const secretOrKeyProvider = (request, raw, done) => (ran(), done(null, SECRET));
+    return through(t, bearer(token), passportOf(revokd, { secretOrKeyProvider }));
+  },
+  'fastify with a key function': (t, revokd, token, ran) =>
+    throughFastify(revokd, token, { secret: async () => (ran(), SECRET) }),
+  mcp: (t, revokd, token, ran) =>
+    through(t, bearer(token), requireBearerAuth({ verifier: mcpVerifier({ ran }) }), forMcp.protect(revokd)),
+  async 'socket.io'(t, revokd, token, ran) {
+    const server = createServer();
+    const io = new Server(server);
+    forSockets.protect(revokd, io, (token) => (ran(), jwt.verify(token, SECRET)));
+    const options = { transports: ['websocket'], forceNew: true, reconnection: false, auth: { token } };
+    const socket = connect(await listen(t, server), options);
+    t.after(() => socket.close());
+    return new Promise((resolve) => io.on('connection', resolve));
+  },
+};
+
+async function clientOf(t, Class, flags, files, credential) {
+  const node = await singleNode(flags, files);
+  const url = credential ? node.url.replace('//', `//${credential}@`) : node.url;
+  const revokd = new Class({ url, timeoutMs: 60_000, settleMs: 0, maxLagMs: 0, log() {} });
+  t.after(() => Promise.all([revokd.close(), stop(node.child)]));
+  const isActive = async (token) => ({ active: true, revoked: false })[(await revokd.check(token)).verdict];
+  const active = (...tokens) => Promise.all(tokens.map(isActive));
+  return { revokd, active, url };
+}
+
+/** Runs the cases at once, because each logout of a user takes a second. */
+const each = (t, title, cases, step) =>
+  t.test(title, { concurrency: true }, (t) =>
+    Promise.all(Object.entries(cases).map(([name, one]) => t.test(name, (t) => step(t, one)))),
+  );
+
+for (const [title, Class, ...node] of [
+  ['a node without a key', Revokd, ['--no-issuer']],
+  ['the edge variant, and a node with a former key', Edge, ['--jwt-secret-file', 'old'], { old: SECRET + ' before' }],
+]) {
+  test(title, async (t) => {
+    const { revokd, active, url } = await clientOf(t, Class, ...node);
+    const refused = { name: 'WriteError', status: 400 };
+
+    await each(t, 'logouts of each scope', { ...withVerifier, ...withFunction }, async (t, pass) => {
+      const left = {
+        logout: [false, false, true],
+        logoutEverywhere: [false, false, false],
+        logoutOtherDevices: [true, true, false],
+      };
+      const logouts = Object.entries(left).map(async ([method, want]) => {
+        const [token, refresh, other] = tokensOf(3);
+        await revokd[method](await pass(t, revokd, token, () => {}), { refreshToken: verified(refresh) });
+        assert.deepEqual(await active(token, refresh, other), want, method);
+      });
+      await Promise.all(logouts);
+    });
+
+    await each(t, 'the verifier decides about a plain refresh token', withVerifier, async (t, pass) => {
+      const [token, refresh] = tokensOf(2);
+      await revokd.logout(await pass(t, revokd, token), { refreshToken: refresh });
+      assert.deepEqual(await active(token, refresh), [false, false]);
+
+      const [sub, sid] = [randomUUID(), randomUUID()];
+      const [own, victim] = [sign({ sub }), sign({ sub, sid })];
+      const request = await pass(t, revokd, own);
+      const unsigned = jwt.sign({ sub, sid }, null, { algorithm: 'none' });
+      for (const refreshToken of [sign({ sub, sid }, FORGER), sign({ sub, sid, exp: 1e9 }, FORGER), unsigned]) {
+        await assert.rejects(revokd.logout(await pass(t, revokd, sign({ sub })), { refreshToken }), refused);
+      }
+      assert.deepEqual(await active(victim), [true], 'a forged token logs nobody out');
+      await assert.rejects(revokd.logoutOtherDevices(request, { refreshToken: sign({ sub, sid }, FORGER) }), refused);
+      assert.deepEqual(await active(own, victim), [true, false], 'a forged token exempts nothing');
+    });
+
+    // The oldest Hono cannot ignore exp.
+    const { express, passport, fastify } = withVerifier;
+    const lenient = { express, passport, fastify, ...(hono.verifyWithJwks && { hono: withVerifier.hono }) };
+    await each(t, 'an expired refresh token ends its session', lenient, async (t, pass) => {
+      const [sub, sid, exp] = [randomUUID(), randomUUID(), Math.floor(Date.now() / 1000) - 60];
+      const refreshToken = sign({ sub, sid, iat: exp - 60, exp });
+      await revokd.logout(await pass(t, revokd, sign({ sub })), { refreshToken });
+      assert.deepEqual(await active(sign({ sub, sid })), [false]);
+    });
+
+    await each(t, "a logout calls no function of the application's", withFunction, async (t, pass) => {
+      const [[token, refresh], ran] = [tokensOf(2), t.mock.fn()];
+      const request = await pass(t, revokd, token, ran);
+      ran.mock.resetCalls();
+      await assert.rejects(revokd.logout(request, { refreshToken: refresh }), refused);
+      assert.deepEqual([await active(token, refresh), ran.mock.callCount()], [[false, true], 0]);
+    });
+
+    await t.test('a refresh token that a second verifier of the request has accepted', async () => {
+      const [token, refresh] = [sign({ sub: 'both' }), sign({ sub: 'both' }, REFRESH_SECRET)];
+      const request = await throughFastify(revokd, token, { body: refresh, route: (r) => r.otherJwtVerify() });
+      await revokd.logout(request, { refreshToken: refresh });
+      assert.deepEqual(await active(token, refresh), [false, false]);
+    });
+
+    await t.test('fresh reads, rotations, revocations and kept tokens', async () => {
+      const first = sign({ sub: 'rita' });
+      for (const method of ['allowNow', 'rotate']) await assert.rejects(revokd[method](first), { status: 503 });
+      await revokd.allowNow(verified(first));
+      const second = sign({ sub: 'rita', ...(await revokd.rotate(verified(first))) });
+      await revokd.rotate(verified(second));
+      await assert.rejects(revokd.rotate(verified(first)), { name: 'ReusedError' });
+      await assert.rejects(revokd.allowNow(verified(second)), { name: 'RevokedError' });
+
+      const [kept, other] = tokensOf(2, { sub: 'kai' });
+      await revokd.revokeUser('kai', { keep: [verified(kept)] });
+      assert.deepEqual(await active(kept, other), [true, false]);
+      await revokd.revoke(verified(kept));
+      assert.deepEqual(await active(kept), [false]);
+    });
+
+    await t.test('a subclass sees the text in the calls that adapters and the client make', async (t) => {
+      const seen = [];
+      const own = new (class extends Class {
+        logout = (token) => (seen.push(token), super.logout(token));
+        revoke = (token, options) => (seen.push(token), super.revoke(token, options));
+      })({ url, timeoutMs: 60_000, settleMs: 0, log() {} });
+      t.after(() => own.close());
+      const exp = Math.floor(Date.now() / 1000) - 7200;
+      const [token, revoked] = tokensOf(2);
+      const expired = sign({ sub: 'pia', iat: exp - 60, exp });
+      for (const one of [token, expired]) {
+        await logOut(await through(t, bearer(one), passportOf(own, { secretOrKey: SECRET, ignoreExpiration: true })));
+      }
+
+      // This provider forgets a token that it has revoked.
+      const provider = { ...mcpVerifier({}), revokeToken: async () => (provider.verifyAccessToken = assert.fail) };
+      await forMcp.protectProvider(own, provider).revokeToken({}, { token: revoked });
+      assert.deepEqual(seen, [token, expired, expired, revoked]);
+      for (const one of seen) assert.equal((await revokd.check(one)).verdict, 'revoked');
+      await assert.rejects(own.logout(revoked), refused, 'the statement has ended with its call');
+    });
+
+    await t.test("MCP's revocation endpoint ignores a forged token", async () => {
+      const claims = { sub: 'mia', sid: randomUUID() };
+      await forMcp.protectProvider(revokd, mcpVerifier({})).revokeToken({}, { token: sign(claims, FORGER) });
+      assert.deepEqual(await active(sign(claims)), [true]);
+    });
+
+    // Each accepts a request for a token whose signature nobody has verified.
+    const unverified = {
+      'a strategy that only decodes'(t, claims) {
+        class Decoding extends Strategy {
+          authenticate(request) {
+            this._verify(request, jwt.decode(fromHeader(request)));
+          }
+        }
+        return through(t, bearer(sign(claims, FORGER)), passportOf(revokd, undefined, Decoding));
+      },
+      'a Hono that ignores headerName'(t, claims) {
+        const headers = { ...bearer(sign({ sub: 'stranger' })), 'x-token': `Bearer ${sign(claims, FORGER)}` };
+        const older = (options) => hono.jwt({ ...options, headerName: undefined });
+        return throughHono(revokd, headers, { headerName: 'x-token' }, older);
+      },
+      'an MCP verifier that returns another token'(t, claims) {
+        const verifyAccessToken = async () => ({ token: sign(claims, FORGER), scopes: [], expiresAt: 2 ** 32 });
+        const guard = requireBearerAuth({ verifier: { verifyAccessToken } });
+        return through(t, bearer('opaque'), guard, forMcp.protect(revokd));
+      },
+    };
+    await each(t, 'nothing unverified is stated', unverified, async (t, pass) => {
+      const claims = { sub: randomUUID(), sid: randomUUID() };
+      const request = await pass(t, claims);
+      assert.ok(request);
+      await assert.rejects(revokd.logout(request), (error) => error.status === 400 && error.kind !== 'missing');
+      assert.deepEqual(await active(sign(claims)), [true]);
+    });
+  });
+}
+
+/** Calls Passport's logout, which demands a session. */
+function logOut(request) {
+  request.session = { save: setImmediate, regenerate: setImmediate };
+  return new Promise((resolve) => request.logout(resolve));
+}
+
+test("a user's logout spares the token of a gateway, whose key the node lacks", async (t) => {
+  const { revokd, active } = await clientOf(t, Revokd);
+  const [token, gateway] = [sign({ sub: 'ann' }), sign({ sub: 'gateway' }, REFRESH_SECRET)];
+  const ofGateway = passportOf(revokd, { secretOrKey: REFRESH_SECRET, jwtFromRequest: () => gateway });
+  const request = await through(t, bearer(token), passportOf(revokd), ofGateway);
+  await assert.rejects(revokd.logoutEverywhere(request), { status: 400 });
+  await logOut(request);
+  assert.deepEqual(await active(token, gateway), [false, true]);
+});
+
+test('a credential that is limited to a tenant logs out within it, and needs the key to rotate', async (t) => {
+  const [iss, credential] = ['https://id.example', randomUUID()];
+  const entry = {
+    name: 'shop',
+    sha256: createHash('sha256').update(credential).digest('hex'),
+    role: 'subscriber,writer',
+    grants: [{ iss, tenant_id: 'acme' }],
+    expires: new Date(Date.now() + 86_400_000),
+  };
+  const files = { 'credentials.json': JSON.stringify({ tokens: [entry] }) };
+  const flags = ['--no-issuer', '--credentials', 'credentials.json'];
+  const { revokd, active } = await clientOf(t, Revokd, flags, files, credential);
+  const [own, foreign] = ['acme', 'other'].map((tenant_id) => sign({ iss, sub: 'ann', tenant_id }));
+  await assert.rejects(revokd.rotate(verified(own)), { kind: 'unknown_issuer' });
+  await assert.rejects(revokd.logout(await withVerifier.express(t, revokd, foreign)), { kind: 'grant' });
+  await revokd.logout(await withVerifier.express(t, revokd, own));
+  assert.deepEqual(await active(own, foreign), [false, true]);
+});

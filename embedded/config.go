@@ -37,7 +37,8 @@ type Config struct {
 	// Alone says that the service has exactly one instance. Two instances with Alone do not see each other's logouts.
 	Alone bool
 
-	// The next five fields provide the key with which the node verifies the token of a logout. Set exactly one.
+	// The next six fields say how the node verifies the token of a logout. Set exactly one.
+	NoIssuer      bool   // not at all, and it needs no key: each logout states that its token is verified
 	JWTSecretFile string // a file with the secret or public key, in the format of --jwt-secret-file
 	JWTSecret     []byte // the HMAC key, byte for byte
 	JWTPublicKey  any    // an RSA, ECDSA or Ed25519 public key, parsed or as PEM or DER
@@ -71,7 +72,9 @@ const defaultMaxBytes = 256 << 20
 // validate rejects settings that "revokd agent" would accept, but that are almost surely a mistake in a service.
 func (c *Config) validate() error {
 	voters := cmp.Or(len(c.FirstVoters), len(c.Join))
-	keys := []bool{c.JWTSecretFile != "", len(c.JWTSecret) > 0, c.JWTPublicKey != nil, c.JWKSURL != "", c.Issuer != ""}
+	keys := []bool{
+		c.JWTSecretFile != "", len(c.JWTSecret) > 0, c.JWTPublicKey != nil, c.JWKSURL != "", c.Issuer != "", c.NoIssuer,
+	}
 	switch {
 	case c.ClusterSecretFile == "":
 		return errors.New("Config.ClusterSecretFile: missing: make the file with revokd secret new")
@@ -79,7 +82,7 @@ func (c *Config) validate() error {
 		return errors.New("Config.DataDir: missing: without a disk, a restart of all instances loses the revocations")
 	case !clientapi.ExactlyOne(keys...):
 		return errors.New("exactly one of JWTSecretFile, JWTSecret, JWTPublicKey, JWKSURL and Issuer must be set " +
-			"and not empty")
+			"and not empty, or else NoIssuer for a node without a key")
 	case c.Alone && (voters > 0 || c.GossipAddr != ""):
 		return errors.New("Config.Alone: conflict: a single instance has no Join, FirstVoters or GossipAddr")
 	case c.Alone:
@@ -103,7 +106,7 @@ func (c *Config) agentConfig() app.AgentConfig {
 		ClusterSecretFile: c.ClusterSecretFile, DataDir: c.DataDir, NodeName: c.Name, APIAddr: c.APIAddr,
 		Impatient: true,
 		Domain: app.DomainConfig{
-			Secret: c.JWTSecret, PublicKey: c.JWTPublicKey, JWKSURL: c.JWKSURL, Issuer: c.Issuer,
+			Secret: c.JWTSecret, PublicKey: c.JWTPublicKey, JWKSURL: c.JWKSURL, Issuer: c.Issuer, NoIssuer: c.NoIssuer,
 			TokenLifetime: c.TokenLifetime, UserClaim: c.UserClaim, SessionClaim: c.SessionClaim,
 		},
 	}

@@ -114,6 +114,26 @@ func TestNodeVerifiesLogoutsWithJWTSecretFile(t *testing.T) {
 	}
 }
 
+// With NoIssuer a node starts without a key, logs out by id, and says what the logout of a bare token needs.
+func TestNodeWithoutKey(t *testing.T) {
+	t.Parallel()
+	cfg := singleNodeConfig(t)
+	cfg.NoIssuer = true
+	if _, err := Start(t.Context(), cfg); !errors.Is(err, client.ErrConfig) {
+		t.Errorf("Start with NoIssuer and a secret = %v, want ErrConfig", err)
+	}
+
+	cfg.JWTSecret = nil
+	n, verify := start(t, cfg)
+	alice := sign("alice")
+	if _, err := n.Logout(t.Context(), alice); err == nil || !strings.Contains(err.Error(), "no key") {
+		t.Errorf("Logout without a statement = %v, want an error about the missing key", err)
+	}
+	if _, err := n.RevokeWho(t.Context(), client.Who{User: "alice"}); err != nil || verify(alice) == nil {
+		t.Errorf("RevokeWho = %v, want nil and a revoked token", err)
+	}
+}
+
 // A node serves logouts and metrics until Close, reports ErrStopped afterwards, and keeps its revocations across a
 // restart.
 func TestNodeServesUntilCloseAndKeepsRevocations(t *testing.T) {

@@ -57,6 +57,7 @@ var fieldByFlag = map[string]string{
 	"--jwks-url":            "JWKSURL",
 	"--jwt-secret-file":     "JWTSecretFile, JWTSecret or JWTPublicKey",
 	"--max-memory":          "MaxBytes",
+	"--no-issuer":           "NoIssuer",
 	"--node-name":           "Name",
 	"--session-claim":       "SessionClaim",
 	"--token-lifetime":      "TokenLifetime",

@@ -92,7 +92,7 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 
 	// The key may be new, so refetch the key sets. ErrKeysUnavailable takes precedence over other errors, because a
 	// realm whose keys could not be fetched may have signed the token.
-	err = ErrUnknownIssuer
+	err = all.unknownIssuerError(false)
 	for _, i := range realms {
 		_, failed := v.verifySignature(ctx, i, p, true)
 		if failed == nil {

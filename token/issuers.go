@@ -3,12 +3,14 @@ package token
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -64,7 +66,7 @@ func (s *issuerSet) forToken(c *revocation.Claims) (*issuer, error) {
 	if i := s.lookup(name); i != nil && name != "" {
 		return i, nil
 	}
-	return nil, unknownIssuerError(noIss)
+	return nil, s.unknownIssuerError(noIss)
 }
 
 // withoutKeys returns the issuer of a token that forToken has refused only for want of keys, or nil. That is the issuer
@@ -120,14 +122,21 @@ func (s *issuerSet) fallbackIssuer(name string, noIss bool) (*issuer, error) {
 	if i := s.byName[""]; i != nil {
 		return i, nil
 	}
-	return nil, unknownIssuerError(noIss)
+	return nil, s.unknownIssuerError(noIss)
 }
 
-func unknownIssuerError(noIss bool) error {
+// keyless reports whether the only issuer has NoKeys.
+func (s *issuerSet) keyless() bool { return s.first != nil && s.first.NoKeys }
+
+func (s *issuerSet) unknownIssuerError(noIss bool) error {
+	err := ErrUnknownIssuer
 	if noIss {
-		return ErrNoIssuer
+		err = ErrNoIssuer
 	}
-	return ErrUnknownIssuer
+	if s.keyless() {
+		return fmt.Errorf("%w: %w", err, keyless.Err)
+	}
+	return err
 }
 
 // Replace makes v use the issuers of next, which must not be used afterwards. The switch is atomic. If an issuer's key

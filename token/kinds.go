@@ -13,6 +13,10 @@ import (
 // KeyKinds describes the keys in use for an operator, in one line for each issuer, such as
 // "https://id.example: 2 RSA-2048 public keys". The wording may change.
 func (v *Verifier) KeyKinds() []string {
+	if v.issuers.Load().keyless() {
+		return []string{"none: applications verify their tokens"}
+	}
+
 	var lines []string
 	for name, i := range v.issuers.Load().byName {
 		if name != "" {

@@ -108,7 +108,8 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	issuers := v.issuers.Load()
 	iss, err := issuers.forToken(p.claims)
 	if err != nil {
-		if iss = issuers.withoutKeys(p.claims); iss == nil {
+		iss = issuers.withoutKeys(p.claims)
+		if iss == nil {
 			return nil, err
 		}
 		return iss.acceptVouched(ctx, e, p, err)

@@ -23,7 +23,7 @@ type DomainConfig struct {
 	PublicKey any
 	JWKSURL   string
 	Issuer    string // accept only tokens of this issuer, whose keys are found by discovery
-	// NoIssuer means that the node verifies no tokens and only checks claims that callers have verified.
+	// NoIssuer means that the node has no key. It takes only claims and tokens that callers have verified.
 	NoIssuer bool
 	// TokenLifetime is the longest lifetime of a token. Zero means 90 days for tokens with an iat claim, and an unknown
 	// lifetime for tokens without it. Zero never shortens a longer lifetime that is already recorded in the node's
@@ -65,7 +65,7 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	switch {
 	case d.NoIssuer && (len(given) > 1 || issuersFile != "" || dev):
 		return errors.New("--no-issuer: conflict: another flag says who signs the tokens. " +
-			"Such a node also answers about claims, so remove --no-issuer")
+			"A node with a key can do all that one without can, so remove --no-issuer, or else the other flag")
 	case len(given) > 0 && issuersFile != "":
 		return fmt.Errorf("%s, --issuers: conflict: the file of --issuers says who signs the tokens. Add an entry to it (with secret_file, jwks_url or discovery), or remove --issuers", given[0])
 	case len(given) > 1:
@@ -73,11 +73,12 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	case len(given) == 0 && d.TokenLifetime != 0 && issuersFile != "":
 		return errors.New("--token-lifetime, --issuers: conflict: each entry in the file of --issuers has its own max_token_lifetime and lifetime_without_iat")
 	case len(given) == 0 && d.TokenLifetime != 0:
-		return errors.New("--token-lifetime: conflict: it needs --jwt-secret-file, --issuer or --jwks-url")
+		return errors.New("--token-lifetime: conflict: it needs --jwt-secret-file, --issuer, --jwks-url or --no-issuer")
 	case len(given) == 0 && issuersFile == "" && !dev:
-		return errors.New("--jwt-secret-file, --issuer, --jwks-url or --issuers: missing: a node needs to know who signs the tokens. " +
-			"Name a file with the secret or public key of your application, the URL of your identity provider or of its key set, or a file with several issuers. To try revokd without configuration, use --dev. " +
-			"A node for API keys only takes --no-issuer")
+		return errors.New("--jwt-secret-file, --issuer, --jwks-url or --issuers: missing: a node needs to know who " +
+			"signs the tokens. Name a file with the secret or public key of your application, the URL of your " +
+			"identity provider or of its key set, or a file with several issuers. If your applications verify the " +
+			"tokens themselves, the node needs no key: use --no-issuer. To try revokd without configuration, use --dev")
 	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.Unlimited):
 		return errors.New("--token-lifetime: out of range: 1s to 49y, or unlimited")
 	}
@@ -115,7 +116,7 @@ func validateClaimFlag(role, name string, domain bool, issuersFile string) error
 	case issuersFile != "":
 		return fmt.Errorf("%s, --issuers: conflict: each entry in the file of --issuers has its own %s_claim", flag, role)
 	case !domain:
-		return fmt.Errorf("%s: conflict: it needs --jwt-secret-file, --issuer or --jwks-url", flag)
+		return fmt.Errorf("%s: conflict: it needs --jwt-secret-file, --issuer, --jwks-url or --no-issuer", flag)
 	case err != nil:
 		return fmt.Errorf("%s: %w", flag, err)
 	case strings.ContainsAny(name, "=,\"' \t\r\n"):

@@ -27,6 +27,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/revocation"
@@ -127,6 +128,10 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	if err := cfg.validate(); err != nil {
 		return err
+	}
+	if cfg.Domain.NoIssuer && !cfg.Gateway.Verified {
+		return errors.New("--no-issuer: not allowed: a gateway without a key would reject every token. Replace it by " +
+			keyless.Flags + ". If your proxy verifies the tokens itself, add --gateway-verified")
 	}
 	f, err := newFollower(cfg)
 	if err != nil {

@@ -11,6 +11,8 @@ const (
 		redisKeyAdvice
 	SecondKey Hazard = "a token that the node cannot verify reads as revoked. If refresh tokens have a second secret " +
 		"or issuer, all of them do: add that to the file of --issuers, or use their jti in the key"
+	NoKey Hazard = "with --no-issuer, every key with a whole token reads as revoked: give the node a signing key, " +
+		"or use the token's jti in the key"
 	Deletion Hazard = "revokd ignores a deletion, and the key stays until it expires. If the application deletes the " +
 		"key of a user at the next login, compare the time in the key with iat instead"
 

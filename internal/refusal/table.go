@@ -8,6 +8,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/shared/admission"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -70,6 +71,9 @@ var table = []row{
 	is(token.ErrTooLarge, InvalidArgument, "too_large", "token", "the token is too long"),
 	is(token.ErrUnsigned, InvalidArgument, "unsigned", "token", "the token is not signed"),
 	is(token.ErrAlgorithm, InvalidArgument, "algorithm", "token", "the token's algorithm is not one of its issuer's"),
+	is(keyless.Err, InvalidArgument, "unknown_issuer", "token",
+		"there is no key to verify the token: state that you have verified it (verified, or --verified in a "+
+			"command), name its ids instead, or replace --no-issuer by "+keyless.Flags),
 	is(token.ErrNoIssuer, InvalidArgument, "unknown_issuer", "token",
 		"the token has no iss, and this node has no issuer for such tokens: start it with --jwt-secret-file, or "+
 			"add an entry with \"issuer\": \"\" to the file of --issuers"),

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
@@ -32,7 +33,7 @@ type Checker struct {
 	node         *node.Node // nil in a gateway or sidecar, where [Checker.Explain] is not available
 	verifier     *token.Verifier
 	log          hclog.Logger
-	hintLoggedAt atomic.Int64    // when logHint last logged, Unix milliseconds
+	hintLoggedAt atomic.Int64    // when a hint was last logged, Unix milliseconds
 	lateTokens   view.LateTokens // detects revoked tokens that were issued after their logout
 }
 
@@ -119,6 +120,10 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		}
 	default:
 		c.statusCounters[res.Status].Inc()
+		// Proxies and OAuth libraries show the reason to nobody.
+		if (req.Text.Value != "" || req.NeedsToken) && errors.Is(res.Err, keyless.Err) && c.hintIsDue() {
+			c.log.Warn("a gateway or an introspection has asked about a token", "error", keyless.Err)
+		}
 	}
 	return res
 }
@@ -196,6 +201,9 @@ func (c *Checker) Clocks() (wall, filtered int64) {
 	wall, _ = c.replica.Wall()
 	return wall, c.replica.Now()
 }
+
+// Keyless reports whether the Checker has no issuer with keys, and so can verify no token.
+func (c *Checker) Keyless() bool { return len(c.verifier.Issuers()) == 0 }
 
 // Policy returns the settings of the issuers, such as token lifetimes and claim names.
 func (c *Checker) Policy() *revocation.Policy { return c.replica.Policy() }

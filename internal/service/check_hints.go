@@ -17,8 +17,14 @@ func (c *Checker) Hint(res *CheckResult) string {
 	return c.replica.Policy().Hint(res.claims, res.Verdict.Cause)
 }
 
-// hintLogInterval is the shortest interval between two log lines of logHint.
+// hintLogInterval is the shortest interval between two hints in the log.
 const hintLogInterval = time.Minute
+
+// hintIsDue returns true at most once per interval, also among concurrent checks.
+func (c *Checker) hintIsDue() bool {
+	now, last := c.replica.Now(), c.hintLoggedAt.Load()
+	return (now < last || now-last >= hintLogInterval.Milliseconds()) && c.hintLoggedAt.CompareAndSwap(last, now)
+}
 
 // logHint logs which setting would let a token be checked whose result is Unknown. A proxy does not pass such advice
 // on, so without the log its users would be locked out and nobody would know why.
@@ -29,13 +35,7 @@ func (c *Checker) logHint(res *CheckResult) {
 		return // no setting helps
 	}
 
-	// Log at most once per interval, also among concurrent checks.
-	now, last := c.replica.Now(), c.hintLoggedAt.Load()
-	if res.claims == nil || now >= last && now-last < hintLogInterval.Milliseconds() {
-		return
-	}
-	first := c.hintLoggedAt.CompareAndSwap(last, now)
-	if !first {
+	if res.claims == nil || !c.hintIsDue() {
 		return
 	}
 

@@ -58,6 +58,14 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 			return refusal.Bad("tokens", "out_of_range", "array", "1 to 8 tokens")
 		}
 
+		if w.checker.Keyless() {
+			d.addNoteOnce(revocation.Note{
+				Kind: "no_key",
+				Message: "the node has no key, so no signature was checked. The logouts work as shown only if your " +
+					"application states that it has verified the token",
+			})
+		}
+
 		// Examine each token on its own. Without an active first token there is nothing to log out.
 		for i, raw := range append(slices.Clip(tokens), refresh) {
 			if i < len(tokens) || raw != "" {
@@ -86,8 +94,11 @@ func (w *Writer) examineToken(ctx context.Context, d *Diagnosis, raw string, ref
 	duplicate := slices.ContainsFunc(d.Tokens, func(other *DiagnosedToken) bool { return other.raw == raw })
 	d.Tokens = append(d.Tokens, t)
 
-	// Verify and check the token.
+	// Verify and check the token. Without a key, take it as an application would state it.
 	verified, err := w.checker.verify(ctx, "token", raw)
+	if w.checker.Keyless() {
+		verified, _, err = w.checker.verifyStated("token", raw)
+	}
 	policy := w.node.Policy()
 	refused := refusal.Of(err)
 	fix := strings.Trim(refused.Limit+"; "+tokenRefusalFixes[refused.Kind], "; ")

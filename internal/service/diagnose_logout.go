@@ -65,7 +65,7 @@ func (w *Writer) tryLogout(
 	}
 
 	// Plan and write the logout as [Writer.Logout] does.
-	logout := LogoutRequest{Token: first.raw, Scope: kind.scope}
+	logout := LogoutRequest{Token: first.raw, Verified: w.checker.Keyless(), Scope: kind.scope}
 	if kind.byUserID {
 		logout.Who, logout.Err = whoOf(w.node.Policy(), by, first)
 	}

@@ -30,14 +30,14 @@ func (w *Writer) Conditions(l *health.List) {
 	l.AddIf(w.cfg.AuditFailOpen && w.cfg.Audit != nil && w.cfg.Audit.Failed() != nil, health.AuditLosesLines.New())
 
 	count, kind := w.limitRefusals.Get(time.Now())
-	l.AddIf(count > 0, health.LogoutsLimit.New(kind).For(logoutRemedies[kind]))
+	l.AddIf(count > 0, health.LogoutsLimit.New(kind).For(w.logoutRemedy(kind)))
 	if kind, ok := keepsFailing(&w.rejectedSinceGood, time.Now()); ok {
-		l.Add(health.LogoutsRejected.New(kind).For(logoutRemedies[kind]))
+		l.Add(health.LogoutsRejected.New(kind).For(w.logoutRemedy(kind)))
 	}
 
 	count, kind = w.failedLogouts.Get(time.Now())
 	if count >= minFailedLogouts {
-		l.Add(health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
+		l.Add(health.LogoutsRefused.New(kind).For(w.logoutRemedy(kind)))
 		return
 	}
 
@@ -47,9 +47,9 @@ func (w *Writer) Conditions(l *health.List) {
 	switch {
 	case count < minFailedLogouts:
 	case slices.ContainsFunc(w.checker.verifier.Keys(), passed), w.worksWithoutKeys.Load():
-		l.Add(health.ForeignTokens.New(kind).For(logoutRemedies[kind]))
+		l.Add(health.ForeignTokens.New(kind).For(w.logoutRemedy(kind)))
 	default:
-		l.Add(health.LogoutsRefused.New(kind).For(logoutRemedies[kind]))
+		l.Add(health.LogoutsRefused.New(kind).For(w.logoutRemedy(kind)))
 	}
 }
 
@@ -101,6 +101,14 @@ func (w *Writer) trackLogout(plan *logoutPlan, err error) {
 
 // tokenRejections are the kinds of refusals that a foreign token and a wrong setting have in common.
 var tokenRejections = strings.Fields("signature algorithm unknown_key keys_unavailable unknown_issuer audience type")
+
+// logoutRemedy returns advice for a kind of refusal.
+func (w *Writer) logoutRemedy(kind string) string {
+	if kind == "unknown_issuer" && w.checker.Keyless() {
+		return "have the application state that it has verified the token, or replace --no-issuer by a key"
+	}
+	return logoutRemedies[kind]
+}
 
 // logoutRemedies maps a kind of refusal to advice on the settings that help. Other kinds cause no warning.
 var logoutRemedies = map[string]string{

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -39,6 +40,7 @@ func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheSho
 	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
 	switch {
 	case err == nil:
+	case errors.Is(err, keyless.Err): // no token of another issuer, which could be ignored: it may be a revoked one
 	case !text.IsBareToken && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
 		text.IgnoreOtherIssuers && errors.Is(err, token.ErrUnknownIssuer):
 		return nil, errNoToken

@@ -273,6 +273,8 @@ func (p *scriptRunner) node(name string) *apitest.Fixture {
 		case "together": // all tokens are one application's
 			apitest.SingleKey(c)
 			c.Issuer = func(i *token.Issuer) { *i = token.Issuer{SecretFiles: app.SecretFiles} }
+		case "keyless":
+			apitest.NoKey(c)
 		case "several":
 			c.API.Dev, c.Others = nil, []string{"https://b.example"}
 		case "silent": // the server with the keys is out of order

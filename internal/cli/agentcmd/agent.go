@@ -54,9 +54,10 @@ func agentCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Run a node",
-		Long: `One flag says who signs the tokens: --jwt-secret-file, --issuer or --jwks-url. For several issuers,
---issuers names a file. With --dev nothing needs to be configured: the node has its own issuer, and
-"revokd dev token" makes tokens. A node for API keys only takes --no-issuer.
+		Long: `One flag says who verifies the tokens. With --no-issuer only your applications do, and the node needs
+no key. Gateways, OAuth clients and identity providers need a node with a key: --jwt-secret-file,
+--issuer or --jwks-url. For several issuers, --issuers names a file. With --dev nothing needs to be
+configured: the node has its own issuer, and "revokd dev token" makes tokens.
 
 Each flag can also be set in the environment (for example REVOKD_API_ADDR for --api-addr) and in the
 file that --config names. Flags win over the environment, and the environment over the file. "revokd
@@ -74,6 +75,7 @@ With a cluster secret, a node that listens on all interfaces advertises its own 
 names to resolve. After 15 s it may guess, so set an IP address in --gossip-advertise if the network
 interface can come up later. Do the same with dnssrv+ on a machine with several addresses.` + jsonLogsHelp,
 		Example: `  revokd agent --dev
+  revokd agent --no-issuer
   revokd agent --jwt-secret-file secret.txt
   revokd agent --issuer https://id.example --data-dir /var/lib/revokd
   revokd agent --cluster-secret-file cluster.secret --join a,b,c --jwt-secret-file secret.txt
@@ -154,7 +156,6 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		"with \"disk\", acknowledged revocations survive a restart. With \"memory\", they are lost when the process "+
 			"exits")
 	DomainFlags(flags, &a.cfg.Domain, &a.cfg.IssuersFile)
-	NoIssuerFlag(flags, &a.cfg.Domain)
 
 	// The cluster.
 	cmdutil.FileVar(flags, &a.cfg.ClusterSecretFile, "cluster-secret-file", "",
@@ -309,12 +310,9 @@ func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
 	cmdutil.FileVar(flags, issuers, "issuers", "",
 		`JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}. `+
 			"It replaces --token-lifetime, --user-claim and --session-claim")
-}
-
-// NoIssuerFlag declares --no-issuer. It is separate from [DomainFlags] because gateways and sidecars always verify
-// tokens.
-func NoIssuerFlag(flags *pflag.FlagSet, d *app.DomainConfig) {
-	flags.BoolVar(&d.NoIssuer, "no-issuer", false, "verify no tokens, and answer about claims only; for API keys")
+	flags.BoolVar(&d.NoIssuer, "no-issuer", false,
+		"run without a key: applications verify their tokens or API keys, and state that they have. Tokens with any "+
+			"iss, or none, count as one issuer")
 }
 
 // resolveConfig returns the configuration of the agent from flags, environment, file and defaults.

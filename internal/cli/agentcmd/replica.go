@@ -112,9 +112,10 @@ func sidecarCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Answer an application as a single node does, without TLS and without a credential. The program holds
 a replica of all revocations and answers checks from it. It forwards writes to a healthy node, with
 the permissions of its own credential, which needs the roles subscriber and writer. Give it the same
-issuers and keys as the nodes. It reloads them when they change. It takes claim names and lifetimes
-from the nodes, and warns if its own flags say otherwise.` + replicaHelp,
+issuers and keys as the nodes, or --no-issuer. It reloads them when they change. It takes claim names
+and lifetimes from the nodes, and warns if its own flags say otherwise.` + replicaHelp,
 		Example: `  export REVOKD_URL_FILE=cluster/app/revokd.url
+  revokd sidecar --no-issuer
   revokd sidecar --jwt-secret-file secret.txt`,
 		Args: cmdutil.NoArguments,
 	}

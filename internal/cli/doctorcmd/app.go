@@ -271,6 +271,7 @@ func (a *appTest) logOutAndCheck(ctx context.Context) error {
 			// The node rejects a logout with a refresh token that it cannot verify.
 			RefreshToken: ifElse(a.report.hasOpaqueRefresh(), "", a.currentTokens.refresh),
 			Comment:      "revokd doctor", Options: &revokdv1.WriteOptions{IdempotencyKey: rand.Text()},
+			Verified: a.report.keyless(), RefreshTokenVerified: a.report.keyless(),
 		})
 		if err != nil {
 			return fmt.Errorf("logout: %w", err)

@@ -16,9 +16,17 @@ func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 			continue
 		}
 		name := ifElse(i == 0, a.logoutTokenName(), fmt.Sprint("token ", i))
-		res, err := cmdutil.Call(ctx, a.env, a.node.Check, &revokdv1.CheckRequest{
+		req := &revokdv1.CheckRequest{
 			Subject: &revokdv1.CheckRequest_Token{Token: t.raw}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
-		})
+		}
+		res, err := cmdutil.Call(ctx, a.env, a.node.Check, req)
+		// The report cannot say whether a key is here: a sidecar forwards the dry run, but answers checks itself.
+		if isUnknownIssuer(err) {
+			req.Verified = true
+			if stated, statedErr := cmdutil.Call(ctx, a.env, a.node.Check, req); statedErr == nil {
+				res, err = stated, nil
+			}
+		}
 
 		revoked := res.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED
 		const active = " is still active at the node after the logout"
@@ -47,4 +55,13 @@ func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 		a.addStep(&route{name: "revokd check"}, name, response{result: ifElse(revoked, "revoked", "active")}, 0)
 	}
 	return nil
+}
+
+// isUnknownIssuer reports whether err is the refusal that a node or sidecar without a key gives for a token.
+func isUnknownIssuer(err error) bool {
+	if err == nil {
+		return false
+	}
+	_, _, detail := cmdutil.Describe(err)
+	return detail.GetKind() == "unknown_issuer"
 }

@@ -41,6 +41,8 @@ the refresh token of the first login. One token is enough to start with. The nod
 logout of the first token in a dry run, which changes nothing, and says which tokens it would revoke.
 The output ends with what the run could not show, and which flag would show it.
 
+A node with --no-issuer checks no signature, and the note no_key says so.
+
 Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems were found.` + appHelp,
 		Example: `  revokd doctor "$T"
   revokd doctor "$LAPTOP" "$PHONE" --refresh-token "$REFRESH"

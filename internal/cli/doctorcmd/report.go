@@ -64,8 +64,14 @@ func (r *report) hasProblem(kind string) bool {
 }
 
 // hasOpaqueRefresh reports whether the node cannot verify the refresh token, and so can neither revoke nor check it.
+// A node without a key names no key for any token, but gives a login to each that it can check.
 func (r *report) hasOpaqueRefresh() bool {
-	return slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Refresh && t.Key == "" })
+	return slices.ContainsFunc(r.Tokens, func(t tokenReport) bool { return t.Refresh && t.Key == "" && t.Login == 0 })
+}
+
+// keyless reports whether the node has no key, so that calls must state that their tokens are verified.
+func (r *report) keyless() bool {
+	return slices.ContainsFunc(r.Notes, func(p problem) bool { return p.Kind == "no_key" })
 }
 
 // redact removes secrets from a text that quotes a URL: the tokens in r.Tokens, also percent-decoded, and anything else

@@ -184,7 +184,6 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringArrayVar(&n.nodes, "node", nil, "name and addresses of a node: NAME or NAME=HOST,HOST; may be repeated")
 	agentcmd.DomainFlags(cmd.Flags(), &n.domain, &n.issuersPath)
-	agentcmd.NoIssuerFlag(cmd.Flags(), &n.domain)
 	cmdutil.FileVar(cmd.Flags(), &n.keyFile, "key-file", "", "file with the fingerprint key of an existing single node (default: a new key)")
 	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
 	cmdutil.FileVar(cmd.Flags(), &out, "out", defaultOutDir, "directory for the files")

@@ -15,13 +15,21 @@ import (
 // checkFlags are the flags of check and explain.
 type checkFlags struct {
 	token, claims string
+	verified      bool
 	freshness     cmdutil.ChoiceFlag
 	maxStaleness  cmdutil.DurationFlag
 }
 
-// addTokenFlags adds --token and --claims. It is separate from add because "revokd rotate" needs only these two flags.
+// addVerifiedFlag adds --verified, which is about all tokens of the command.
+func addVerifiedFlag(cmd *cobra.Command, to *bool) {
+	cmd.Flags().BoolVar(to, "verified", false,
+		"state that you have verified the signature of each token, so that the node needs no key")
+}
+
+// addTokenFlags adds the flags that give the token. It is separate from add because "revokd rotate" needs only these.
 func (f *checkFlags) addTokenFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
+	addVerifiedFlag(cmd, &f.verified)
 	cmd.Flags().StringVar(&f.claims, "claims", "", "the claims of a token that you have verified, as JSON; @file reads them from a file, - from stdin")
 }
 
@@ -45,6 +53,7 @@ func (f *checkFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Chec
 	case flags.Changed("token"):
 		token, err := readToken(c, "token", f.token)
 		req.Subject = &revokdv1.CheckRequest_Token{Token: token}
+		req.Verified = f.verified
 		return req, err
 	case flags.Changed("claims"):
 		// Send the raw JSON, because a protobuf Struct would turn every integer into a float.

@@ -17,6 +17,7 @@ type logoutFlags struct {
 
 	token, refreshToken, reason string
 	everywhere, otherDevices    bool
+	verified                    bool
 }
 
 func logoutCommand(c *cmdutil.Env) *cobra.Command {
@@ -61,6 +62,7 @@ issuer whose clock is not behind the node's, and a user who is not blocked.`,
 	flags.StringVar(&f.refreshToken, "refresh-token", "",
 		"the signed refresh token of the same device: revoked too, or exempt too with --other-devices; "+
 			"@file or - as for --token")
+	addVerifiedFlag(cmd, &f.verified)
 	flags.BoolVar(&f.everywhere, "everywhere", false, "revoke all tokens of the token's user")
 	flags.BoolVar(&f.otherDevices, "other-devices", false,
 		"revoke all tokens of the token's user, except this session or these tokens")
@@ -101,6 +103,7 @@ func (f *logoutFlags) request(c *cmdutil.Env, cmd *cobra.Command) (req *revokdv1
 		req.Scope = revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
 	}
 	if f.refreshToken != "" { // not validated here: a bad refresh token must not stop the logout
+		req.RefreshTokenVerified = f.verified
 		if req.RefreshToken, err = c.ReadInput("refresh-token", f.refreshToken); err != nil {
 			return nil, err
 		}
@@ -119,5 +122,6 @@ func (f *logoutFlags) request(c *cmdutil.Env, cmd *cobra.Command) (req *revokdv1
 
 	token, err := readToken(c, "token", f.token)
 	req.Target = &revokdv1.LogoutRequest_Token{Token: token}
+	req.Verified = f.verified
 	return req, err
 }

@@ -20,6 +20,7 @@ type revokeFlags struct {
 
 	token, keepSession, keepJTI, below string
 	keepTokens                         []string
+	verified                           bool
 
 	scope        cmdutil.ChoiceFlag
 	issuedBefore cmdutil.TimeFlag
@@ -130,6 +131,7 @@ ignored.`,
 	}
 
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
+	addVerifiedFlag(cmd, &f.verified)
 	cmdutil.ChoiceVar(cmd, &f.scope, "scope", "with --token: deny the token, its session, or all tokens of its subject (default token)")
 	f.match.add(cmd)
 	cmd.Flags().StringVar(&f.below, "below", "", "deny matching tokens whose claim is less than a value, missing or not a whole number: token_version=7")
@@ -201,6 +203,7 @@ func (f *revokeFlags) setTarget(c *cmdutil.Env, cmd *cobra.Command, req *revokdv
 	}
 	token, err := readToken(c, "token", f.token)
 	req.Target = &revokdv1.RevokeRequest_Token{Token: token}
+	req.Verified = f.verified
 	req.Scope = revokdv1.Scope(revokdv1.Scope_value["SCOPE_"+strings.ToUpper(f.scope.Value)])
 	return err
 }
@@ -224,7 +227,7 @@ func (f *revokeFlags) exemptions(c *cmdutil.Env, cmd *cobra.Command) ([]*revokdv
 			if err != nil {
 				return nil, err
 			}
-			keeps = append(keeps, &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: token}})
+			keeps = append(keeps, &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: token}, Verified: f.verified})
 		}
 		return keeps, nil
 	case flags.Changed("keep-session"):

@@ -36,7 +36,9 @@ answer.`,
 				return err
 			}
 
-			req := &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Token{Token: asked.GetToken()}}
+			req := &revokdv1.RotateRequest{
+				Subject: &revokdv1.RotateRequest_Token{Token: asked.GetToken()}, Verified: asked.GetVerified(),
+			}
 			if cmd.Flags().Changed("claims") {
 				req.Subject = &revokdv1.RotateRequest_Payload{Payload: asked.GetPayload()}
 			}

@@ -286,6 +286,7 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 			return nil, err
 		}
 		m.Target = &revokdv1.RevokeRequest_Token{Token: s.Text}
+		m.Verified = v.cfg.Checker.Keyless() // see lookUpToken
 		m.Scope = map[string]revokdv1.Scope{
 			actToken: revokdv1.Scope_SCOPE_TOKEN, actSession: revokdv1.Scope_SCOPE_SESSION, actAll: revokdv1.Scope_SCOPE_SUBJECT, actOthers: revokdv1.Scope_SCOPE_SUBJECT,
 		}[p.Name]
@@ -317,7 +318,7 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 		if p.Stays, err = v.validateExemptToken(s); err != nil {
 			return nil, err
 		}
-		m.Keep = &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: s.Keep}}
+		m.Keep = &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: s.Keep}, Verified: v.cfg.Checker.Keyless()}
 	}
 	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: m}}, nil
 }

@@ -167,14 +167,21 @@ func (v *request) noMatchWarnings(s subject) (texts []string, void bool) {
 
 // lookUpToken asks the API why the token s.Text is active or revoked, and fills in f with the answer.
 func (v *request) lookUpToken(f *lookupResult, s subject) error {
-	res, err := v.revocationAPI().Explain(v.r.Context(),
-		connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: s.Text}}))
+	// Without a key, the token stands for its claims, which the person could type as well.
+	keyless := v.cfg.Checker.Keyless()
+	if keyless {
+		f.Doubts = []string{"This node has no key, so it has not checked the signature. Anybody can make a token " +
+			"that names this user: make sure where this one comes from."}
+	}
+	res, err := v.revocationAPI().Explain(v.r.Context(), connect.NewRequest(&revokdv1.CheckRequest{
+		Subject: &revokdv1.CheckRequest_Token{Token: s.Text}, Verified: keyless,
+	}))
 	expired := errorKind(err) == "expired"
 	if err != nil && !expired {
 		return err
 	}
 
-	claims, err := token.ParseUnverified(s.Text) // Explain has already verified the signature
+	claims, err := token.ParseUnverified(s.Text) // Explain has verified the signature, if the node has a key
 	if err != nil {
 		return err
 	}

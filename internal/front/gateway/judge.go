@@ -8,6 +8,7 @@ import (
 
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -17,6 +18,7 @@ type decision struct {
 	answer          service.Status // may also be one of the gateway's own values, such as statusTokenRequired
 	cause           string         // why the answer is Unknown
 	exceedsLifetime bool           // the token is older than the configured lifetime, although its exp has not passed
+	keyless         bool           // a token is rejected only because there is no key
 	user            string         // the verified user, if --gateway-user-header is set
 	cookieToDelete  string         // the name of a cookie that the browser should remove
 	origin          []string       // the request's Origin if --gateway-origins lists it; for the CORS headers
@@ -112,7 +114,8 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 		// may also hold the refresh token that the application needs for a new one.
 		shared := answer == service.Expired && (strings.Contains(c.value, ",") ||
 			slices.ContainsFunc(e.search.tokens, func(f foundToken) bool { return f.inBase64 }))
-		if severity[e.mergeAnswer(answer)] >= severity[service.Expired] && !shared && e.cookieToDelete == "" {
+		rejected := severity[e.mergeAnswer(answer)] >= severity[service.Expired]
+		if rejected && !shared && !e.keyless && e.cookieToDelete == "" { // without a key, the token may be good
 			e.cookieToDelete = name + c.suffix
 		}
 	}
@@ -185,6 +188,8 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	}
 
 	switch cause := a.Verdict.Cause; {
+	case errors.Is(a.Err, keyless.Err):
+		e.keyless = true
 	case e.request.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
 		return service.NoToken
 	case isRefresh && header && e.request.mode == modeRequire:

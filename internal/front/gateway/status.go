@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/setcookie"
 )
 
@@ -40,6 +41,9 @@ var responses = [statusUnchecked + 1]response{
 // not passed.
 var lifetimeExceededResponse = newResponse(http.StatusUnauthorized, "expired",
 	"The access token has expired: it is older than the server's --token-lifetime or max_token_lifetime")
+
+// keylessResponse is the response for any token under --no-issuer. It is no 503, which some proxies let pass.
+var keylessResponse = newResponse(http.StatusUnauthorized, "invalid", keyless.Err.Error())
 
 func newResponse(status int, word, why string) response {
 	challenge := "Bearer" // RFC 6750, section 3
@@ -87,6 +91,8 @@ func setRefusalHeaders(d decision, set func(name string, value []string)) {
 		set("X-Revokd-Cause", []string{d.cause})
 	case d.answer == service.Expired && d.exceedsLifetime:
 		set("Www-Authenticate", lifetimeExceededResponse.challenge)
+	case d.keyless:
+		set("Www-Authenticate", keylessResponse.challenge)
 	default:
 		set("Www-Authenticate", responses[d.answer].challenge)
 	}

@@ -2,12 +2,14 @@ package oauth
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/token"
 )
 
@@ -28,11 +30,13 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 
 	a := f.checker.Check(r.Context(), q)
 	req.Done(a.Err)
-	switch a.Status {
-	case service.Active:
+	switch {
+	case a.Status == service.Active:
 		server.JSON(w, http.StatusOK, activeResponse(a.Token))
-	case service.Unknown:
+	case a.Status == service.Unknown:
 		respondUnavailable(w)
+	case errors.Is(a.Err, keyless.Err):
+		server.JSON(w, http.StatusOK, map[string]any{"active": false, "error_description": keyless.Err.Error()})
 	default:
 		server.JSON(w, http.StatusOK, map[string]any{"active": false})
 	}

@@ -2,6 +2,7 @@ package oauth
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -155,6 +157,9 @@ func respondError(w http.ResponseWriter, r refusal.Refusal, code string) {
 	// OAuth has no error codes for exceeded limits, so add the message, which names the limit.
 	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" {
 		body["error_description"] = r.Message
+	}
+	if errors.Is(r.Cause, keyless.Err) {
+		body["error_description"] = keyless.Err.Error()
 	}
 	server.JSON(w, status, body)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/keyless"
 )
 
 // errorCodes maps the Kind of a [refusal.Refusal] to a Redis error code. The code is the first word of an error reply,
@@ -75,7 +76,9 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 		return a, a.Err
 	case a.Err != nil:
 		r := c.server.cfg.Server.Refusal(a.Err, methodLabels[0], "")
-		if slices.Contains(unknownKeyKinds, r.Kind) {
+		if errors.Is(a.Err, keyless.Err) {
+			c.server.hazards.add(denylist.NoKey)
+		} else if slices.Contains(unknownKeyKinds, r.Kind) {
 			c.server.hazards.add(denylist.SecondKey)
 		}
 		if a.Status == service.Invalid && c.server.warningLimiter.Allow() {

@@ -295,3 +295,9 @@ func SingleKey(c *Setup) {
 	c.Tokens.Together = true
 	c.Issuer = func(i *token.Issuer) { i.Name = "" }
 }
+
+// NoKey configures the issuer as on a node that was started with --no-issuer.
+func NoKey(c *Setup) {
+	SingleKey(c)
+	c.Issuer = func(i *token.Issuer) { *i = token.Issuer{NoKeys: true} }
+}

@@ -81,7 +81,8 @@ var imports = map[string]string{
 	// Meaning: the only packages that know what a token is
 	"revocation": "internal/shared/stepresult ttlstore",
 	"token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore " +
-		"internal/shared/health internal/shared/nowait internal/shared/transport/bearer internal/shared/vouch",
+		"internal/shared/health internal/shared/nowait internal/shared/transport/bearer internal/shared/vouch " +
+		"internal/shared/keyless",
 
 	// Movement
 	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform internal/shared/stall",
@@ -101,6 +102,7 @@ var imports = map[string]string{
 	"internal/shared/platform":         "",
 	"internal/shared/nowait":           "",
 	"internal/shared/vouch":            "",
+	"internal/shared/keyless":          "",
 	"internal/shared/jwtpart":          "",
 	"internal/shared/setcookie":        "",
 	"internal/shared/stepresult":       "",

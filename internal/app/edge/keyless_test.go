@@ -1,0 +1,148 @@
+package edge_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+)
+
+// keyRemedy is part of every answer that is due to a missing key.
+const keyRemedy = "replace --no-issuer by --jwt-secret-file"
+
+// Without a key, a gateway lets no token pass as one of another issuer. It says why, and leaves the cookie alone.
+func TestKeylessGatewayRejectsEveryToken(t *testing.T) {
+	for _, others := range []bool{false, true} {
+		f := apitest.Start(t, apitest.NoKey, func(c *apitest.Setup) {
+			c.API.Gateway.Cookie, c.API.Gateway.OtherIssuers = "session", others
+		})
+		raw := apitest.Sign(t, `{"sub":"ann"}`)
+
+		for _, path := range []string{"check", "require", "renew", "open"} {
+			for _, header := range [][]string{
+				{"Authorization", "Bearer " + raw},
+				{"Cookie", "session=" + raw},
+				{"Cookie", "session=s%3A" + raw + ".mac"},
+				{"X-Forwarded-Uri", "/feed?access_token=" + raw},
+				{"Sec-WebSocket-Protocol", "chat, " + raw},
+			} {
+				res, _ := f.Send("GET", "/gateway/"+path, "", "", header...)
+				if res.StatusCode != http.StatusUnauthorized || res.Header.Get("Set-Cookie") != "" ||
+					!strings.Contains(res.Header.Get("Www-Authenticate"), keyRemedy) {
+					t.Errorf("%s with a token in %s = %s, %v; want 401 with the remedy, and no Set-Cookie",
+						path, header[0], res.Status, res.Header)
+				}
+			}
+		}
+
+		if res, _ := f.Send("GET", "/gateway/check", "", "", "Cookie", "session=7"); res.StatusCode != http.StatusOK {
+			t.Errorf("check without a token = %s, want 200", res.Status)
+		}
+		if n := strings.Count(f.Logs.String(), keyRemedy); n != 1 {
+			t.Errorf("the log has the remedy %d times, want once", n)
+		}
+	}
+}
+
+// A proxy that verifies tokens itself gets verdicts from a node without a key.
+func TestKeylessGatewayTrustsVerifyingProxy(t *testing.T) {
+	f := apitest.Start(t, apitest.NoKey, func(c *apitest.Setup) { c.API.Gateway.Verified = true })
+	f.Post("Revoke", `{"who":{"user":"ann"}}`)
+	for user, want := range map[string]string{"ann": "revoked", "bob": "active"} {
+		raw := apitest.Sign(t, `{"sub":"`+user+`"}`)
+		res, _ := f.Send("GET", "/gateway/check", "", "", "Authorization", "Bearer "+raw)
+		if got := res.Header.Get("X-Revokd-Status"); got != want {
+			t.Errorf("the token of %s is %s, want %s", user, got, want)
+		}
+	}
+}
+
+// OAuth clients and identity providers learn that the key is missing, and never get a plain success.
+func TestKeylessSignedMessagesNameTheRemedy(t *testing.T) {
+	f := apitest.Start(t, apitest.NoKey)
+	raw := apitest.Sign(t, `{"sub":"ann"}`)
+	logout := f.LogoutToken(devissuer.Params{Sub: "ann"})
+	form := func(name, value string) string { return url.Values{name: {value}}.Encode() }
+
+	for _, c := range []struct {
+		path, kind, body string
+		header           []string
+		status           int
+		want             string
+	}{
+		{"/oauth2/revoke", apitest.FormType, form("token", raw), nil, 400, "unsupported_token_type"},
+		{"/oauth2/introspect", apitest.FormType, form("token", raw), nil, 200, `"active":false`},
+		{"/logout/backchannel", apitest.FormType, form("logout_token", logout), nil, 400, "invalid_request"},
+		{"/ssf/push", "application/secevent+jwt", logout, nil, 400, "invalid_issuer"},
+		{"/logout/keycloak/k_logout", "text/plain", logout, nil, 401, ""},
+		{"/global-token-revocation", "application/json", "{}", []string{"Authorization", "Bearer " + logout}, 401, ""},
+	} {
+		res, body := f.Send("POST", c.path, c.kind, c.body, c.header...)
+		if res.StatusCode != c.status || !strings.Contains(body, c.want) || !strings.Contains(body, keyRemedy) {
+			t.Errorf("POST %s = %s, %s; want %d with %q and the remedy", c.path, res.Status, body, c.status, c.want)
+		}
+	}
+}
+
+// Over Redis a whole token reads as revoked and cannot be written, and both the client and the operator learn why.
+func TestKeylessRedisNamesTheRemedy(t *testing.T) {
+	f := apitest.Start(t, apitest.NoKey)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	raw := apitest.Sign(t, `{"sub":"ann"}`)
+
+	for _, command := range [][]string{
+		{"SET", "blacklist:" + raw, "1", "EX", "60"}, {"REVOKD.CHECK", raw}, {"REVOKD.REVOKE", "TOKEN", raw},
+	} {
+		if got := c.Do(command...); !strings.Contains(got, keyRemedy) {
+			t.Errorf("%s = %s, want the remedy", command[0], got)
+		}
+	}
+	if got := c.Do("EXISTS", "blacklist:"+raw); got != "1" {
+		t.Errorf("EXISTS = %s, want 1", got)
+	}
+	got := fmt.Sprint(f.Post("Status", "{}").Message)
+	if !strings.Contains(got, "with --no-issuer") || strings.Contains(got, "second secret") {
+		t.Errorf("the conditions are %s, want one about --no-issuer, and none about a second secret", got)
+	}
+}
+
+// If no logout states that its token is verified, the condition says so.
+func TestKeylessRefusedLogoutsNameTheRemedy(t *testing.T) {
+	f := apitest.Start(t, apitest.NoKey)
+	raw := apitest.Sign(t, `{"sub":"ann"}`)
+	for range 5 {
+		r := f.Post("Logout", `{"token":"`+raw+`"}`)
+		if !strings.Contains(r.Text, keyRemedy) {
+			t.Fatalf("Logout = %s, %s; want the remedy", r.Code, r.Text)
+		}
+	}
+	_, got := f.Get("/conditions")
+	if !strings.Contains(got, "logouts_refused") || !strings.Contains(got, "state that it has verified") {
+		t.Errorf("the conditions are %s, want logouts_refused with the advice to state it", got)
+	}
+}
+
+// The console takes a pasted token for its claims, and warns of that. A node with a key still refuses a forged one.
+func TestKeylessConsole(t *testing.T) {
+	p := apitest.Start(t, apitest.NoKey).Person()
+	laptop := apitest.Sign(t, `{"sub":"ann","sid":"session-of-laptop","jti":"l"}`)
+	phone := apitest.Sign(t, `{"sub":"ann","sid":"session-of-phone","jti":"p"}`)
+	lookUp := func(raw, want string) string {
+		t.Helper()
+		_, page := p.Visit("/", "text", raw)
+		p.Reads(page, want, "has not checked the signature")
+		return page
+	}
+
+	p.Perform(lookUp(phone, "Active"), "Log out all other devices")
+	lookUp(laptop, "Revoked")
+	p.Perform(lookUp(phone, "Active"), "Log out this token")
+	lookUp(phone, "Revoked")
+
+	p = apitest.Start(t, apitest.SingleKey).Person()
+	p.Says(p.Visit("/", "text", laptop))(http.StatusBadRequest)
+}

@@ -12,9 +12,10 @@
 #   # Print the token that signs in at https://127.0.0.1:7950/console
 #   docker compose exec -T n1 revokd secret token admin
 #
-# For your own tokens, set one of the first four variables for "up", in the shell or in .env. The cluster remembers
+# For your own tokens, set one of the first five variables for "up", in the shell or in .env. The cluster remembers
 # these settings. "docker compose logs setup" says which key is in use, or why a setting was refused.
 x-tokens: &tokens
+  REVOKD_NO_ISSUER: ${REVOKD_NO_ISSUER:-} # true: the nodes get no key, because your applications verify the tokens
   JWT_KEY: ${JWT_KEY:-} # a secret or a public key: JWT_KEY="$(cat secret.txt)" docker compose up --build --wait
   JWT_ISSUER: ${JWT_ISSUER:-} # https://id.example
   JWT_JWKS_URL: ${JWT_JWKS_URL:-} # also for a provider on this machine: http://host.docker.internal:8080/...

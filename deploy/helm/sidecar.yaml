@@ -13,7 +13,7 @@ spec:
             - {name: REVOKD_API_ADDR, value: "127.0.0.1:7950"}
             - {name: REVOKD_METRICS_ADDR, value: ":7951"} # nobody can check or revoke there
             - {name: REVOKD_URL_FILE, value: /secrets/revokd.url}
-            # As for the nodes: this, REVOKD_ISSUER, REVOKD_JWKS_URL or REVOKD_ISSUERS.
+            # As for the nodes: this, REVOKD_ISSUER, REVOKD_JWKS_URL, REVOKD_ISSUERS or REVOKD_NO_ISSUER.
             - {name: REVOKD_JWT_SECRET_FILE, value: /secrets/jwt.key}
             - {name: REVOKD_LOG_FORMAT, value: json}
           ports:

@@ -109,6 +109,24 @@ func TestComposeGeneratesSecretsOnce(t *testing.T) {
 	}
 }
 
+// REVOKD_NO_ISSUER removes the key from the volume, is remembered, and gives way to a key.
+func TestComposeWithoutKey(t *testing.T) {
+	v := composeVolume{t, t.TempDir()}
+	v.wantSetup("generated for trials", "REVOKD_NO_ISSUER=false")
+	v.wantRefusal("JWT_ISSUER, REVOKD_NO_ISSUER: conflict", "REVOKD_NO_ISSUER=true", "JWT_ISSUER=https://id.example")
+	v.wantRefusal("want true or false", "REVOKD_NO_ISSUER=please")
+
+	v.wantSetup("keys     none", "REVOKD_NO_ISSUER=true", "REVOKD_TOKEN_LIFETIME=7d")
+	v.wantSetup("keys     none")
+	if _, ok := v.files()["jwt.key"]; ok {
+		t.Error("the volume has jwt.key after REVOKD_NO_ISSUER=true, want it removed")
+	}
+
+	v.wantSetup("1 Ed25519 public key", "JWT_KEY="+composePublicKey)
+	v.wantSetup("keys     none", "REVOKD_NO_ISSUER=true")
+	v.wantSetup("generated for trials", "REVOKD_NO_ISSUER=false")
+}
+
 // A setting whose variable is not set keeps its stored value, and so does a line that an operator has added.
 func TestComposeKeepsUnsetSettings(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}

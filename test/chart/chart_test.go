@@ -158,6 +158,7 @@ func TestChartValues(t *testing.T) {
 // Each way to name the signer of tokens becomes a setting that the program has.
 func TestChartSettings(t *testing.T) {
 	for value, want := range map[string]string{
+		"noIssuer=true":                     "REVOKD_NO_ISSUER=true",
 		"keyFiles={a,b}":                    "REVOKD_JWT_SECRET_FILE=/secrets/a,/secrets/b",
 		"issuer=https://id.example":         "REVOKD_ISSUER=https://id.example",
 		"jwksURL=https://id.example/keys":   "REVOKD_JWKS_URL=https://id.example/keys",
@@ -204,6 +205,8 @@ func TestChartRefusesBadValues(t *testing.T) {
 	for args, want := range map[string]string{
 		"revokd": "exactly one of",
 		"revokd " + key + "jwt.issuer=https://id.example":     "exactly one of",
+		"revokd " + key + "jwt.noIssuer=true":                 "exactly one of",
+		"revokd --set=jwt.noIssuer=false":                     "jwt.noIssuer=true",
 		"revokd --set=jwt.issuersFile=a,jwt.tokenLifetime=7d": "max_token_lifetime",
 		"revokd --set=jwt.issuer=id.example":                  "/jwt/issuer",
 		"revokd " + key + "replicas=2":                        "/replicas",

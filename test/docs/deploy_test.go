@@ -254,7 +254,7 @@ func TestSystemd(t *testing.T) {
 	}
 }
 
-// The packages' config.yaml offers three settings in comments. Each is valid and takes effect when it is uncommented.
+// The packages' config.yaml offers four settings in comments. Each is valid and takes effect when it is uncommented.
 func TestPackagedSettings(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(manifest.DeployDir, "package", "config.yaml"))
 	if err != nil {
@@ -262,8 +262,8 @@ func TestPackagedSettings(t *testing.T) {
 	}
 
 	choices := regexp.MustCompile(`(?m)^#([a-z-]+):`).FindAllSubmatchIndex(text, -1)
-	if len(choices) != 3 {
-		t.Errorf("config.yaml has %d commented settings, want 3", len(choices))
+	if len(choices) != 4 {
+		t.Errorf("config.yaml has %d commented settings, want 4", len(choices))
 	}
 	for _, at := range choices {
 		name := string(text[at[2]:at[3]])

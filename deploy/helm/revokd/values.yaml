@@ -18,7 +18,8 @@ existingSecret: ""
 clusterDomain: cluster.local
 
 jwt:
-  # Who signs your tokens. Set exactly one of these four.
+  # Who verifies your tokens. Set exactly one of these five.
+  noIssuer: false # true: only your applications do, and the nodes get no key
   keyFiles: [] # files in the Secret, each with an HMAC secret or public keys, such as [jwt.key]
   issuer: "" # the URL of an OpenID provider
   jwksURL: ""

@@ -39,9 +39,10 @@ func composeCommand(c *cmdutil.Env) *cobra.Command {
 service "setup" of docker-compose.yml runs this before the nodes start.
 
 One variable says who signs the tokens: JWT_KEY (the secret or public key itself), JWT_ISSUER,
-JWT_JWKS_URL or REVOKD_ISSUERS. REVOKD_USER_CLAIM, REVOKD_SESSION_CLAIM and REVOKD_TOKEN_LIFETIME
-are those of "revokd agent". A variable that is not set keeps its last value, and an invalid one
-changes nothing. A new directory without a key gets a random secret for trials.`,
+JWT_JWKS_URL or REVOKD_ISSUERS. With REVOKD_NO_ISSUER=true instead, the nodes have no key.
+REVOKD_USER_CLAIM, REVOKD_SESSION_CLAIM and REVOKD_TOKEN_LIFETIME are those of "revokd agent". A
+variable that is not set keeps its last value, and an invalid one changes nothing. A new directory
+with none of the first five gets a random secret for trials.`,
 		Example: `  revokd setup compose /secrets
   JWT_KEY="$(cat secret.txt)" revokd setup compose /secrets`,
 		Args: cmdutil.Arguments(1, 1, "a directory"),

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -41,10 +42,11 @@ type tokenSettings struct {
 
 // keySource says where the nodes get the keys that verify tokens. At most one field is set.
 type keySource struct {
-	KeyFile string `yaml:"jwt-secret-file,omitempty"`
-	Issuer  string `yaml:"issuer,omitempty"`
-	JWKSURL string `yaml:"jwks-url,omitempty"`
-	Issuers string `yaml:"issuers,omitempty"`
+	KeyFile  string `yaml:"jwt-secret-file,omitempty"`
+	Issuer   string `yaml:"issuer,omitempty"`
+	JWKSURL  string `yaml:"jwks-url,omitempty"`
+	Issuers  string `yaml:"issuers,omitempty"`
+	NoIssuer bool   `yaml:"no-issuer,omitempty"`
 }
 
 // writeTokenSettings updates agent.yaml from the environment variables, if the result is valid, and returns a summary
@@ -67,6 +69,8 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	if err != nil {
 		return "", err
 	}
+	// The nodes read this variable too. If it is false there, a stored choice would leave them with nothing.
+	s.Signer.NoIssuer = s.Signer.NoIssuer && c.Getenv("REVOKD_NO_ISSUER") == ""
 	switch {
 	case given.Issuers != "": // an issuers file has its own claim names and lifetimes
 		s = tokenSettings{Signer: given, Rest: s.Rest}
@@ -129,8 +133,8 @@ func (v volume) validateAndStore(s tokenSettings, key string) (keys string, err 
 	if err == nil {
 		err = atomicfile.Rewrite(v.path(composeConfigFile), text)
 	}
-	// Remove the key file if the keys now come from a URL. Keep it with an issuers file, which may refer to it.
-	if err == nil && cmp.Or(s.Signer.Issuer, s.Signer.JWKSURL) != "" {
+	// Remove the key file if the nodes no longer use it. Keep it with an issuers file, which may refer to it.
+	if err == nil && (cmp.Or(s.Signer.Issuer, s.Signer.JWKSURL) != "" || s.Signer.NoIssuer) {
 		err = os.RemoveAll(v.path(composeJWTKeyFile))
 	}
 	return keys, err
@@ -141,13 +145,14 @@ func (v volume) validateAndStore(s tokenSettings, key string) (keys string, err 
 var flagsToVariables = strings.NewReplacer(
 	"--jwt-secret-file", "JWT_KEY", "--issuers", "REVOKD_ISSUERS", "--issuer", "JWT_ISSUER",
 	"--jwks-url", "JWT_JWKS_URL", "--user-claim", "REVOKD_USER_CLAIM", "--session-claim", "REVOKD_SESSION_CLAIM",
-	"--token-lifetime", "REVOKD_TOKEN_LIFETIME",
+	"--token-lifetime", "REVOKD_TOKEN_LIFETIME", "--no-issuer", "REVOKD_NO_ISSUER",
 )
 
 // validate checks the settings as a node would, and describes the keys.
 func (s tokenSettings) validate() (keys string, err error) {
 	d := app.DomainConfig{
 		Issuer: s.Signer.Issuer, JWKSURL: s.Signer.JWKSURL, UserClaim: s.UserClaim, SessionClaim: s.SessionClaim,
+		NoIssuer: s.Signer.NoIssuer,
 	}
 	if s.Signer.KeyFile != "" {
 		d.SecretFiles = []string{s.Signer.KeyFile}
@@ -161,7 +166,7 @@ func (s tokenSettings) validate() (keys string, err error) {
 	if slices.Equal(issuers, []string{devissuer.Name}) {
 		return "only those of the example issuer: set JWT_KEY for your own tokens", err
 	}
-	if err != nil || d.SecretFiles == nil {
+	if err != nil || d.SecretFiles == nil && !d.NoIssuer {
 		return "those of " + cmp.Or(d.Issuer, d.JWKSURL, s.Signer.Issuers), err
 	}
 
@@ -170,6 +175,9 @@ func (s tokenSettings) validate() (keys string, err error) {
 		return "", err
 	}
 	keys = strings.Join(verifier.KeyKinds(), ", ")
+	if d.NoIssuer {
+		return keys, nil
+	}
 	key, err := readSharedFile(s.Signer.KeyFile)
 	if bytes.HasPrefix(key, []byte(generatedSecretPrefix)) {
 		keys += ", generated for trials: set JWT_KEY for your own tokens"
@@ -192,7 +200,14 @@ func keySourceFromEnv(c *cmdutil.Env) (s keySource, key string, err error) {
 	}
 	set := slices.DeleteFunc([]string{"JWT_KEY", "JWT_ISSUER", "JWT_JWKS_URL", "REVOKD_ISSUERS"},
 		func(name string) bool { return c.Getenv(name) == "" })
+	s.NoIssuer, err = strconv.ParseBool(cmp.Or(c.Getenv("REVOKD_NO_ISSUER"), "false"))
+	if s.NoIssuer {
+		set = append(set, "REVOKD_NO_ISSUER")
+	}
+
 	switch {
+	case err != nil:
+		err = errors.New("REVOKD_NO_ISSUER: malformed: want true or false")
 	case len(set) > 1:
 		err = fmt.Errorf("%s: conflict: set only one of them, in the shell or in .env", strings.Join(set, ", "))
 	case keyLocationPattern.MatchString(c.Getenv("JWT_KEY")):

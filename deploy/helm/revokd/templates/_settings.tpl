@@ -10,6 +10,9 @@
 - {name: REVOKD_JOIN, value: "dns+{{ $name }}.$(POD_NAMESPACE).svc:7956"}
 # A new cluster needs all of these, so pods with empty volumes cannot form one while another is down.
 - {name: REVOKD_FIRST_VOTERS, value: {{ include "revokd.nodes" . | quote }}}
+{{- if .Values.jwt.noIssuer }}
+- {name: REVOKD_NO_ISSUER, value: "true"}
+{{- end }}
 {{- with .Values.jwt.keyFiles }}
 - {name: REVOKD_JWT_SECRET_FILE, value: {{ print "/secrets/" (join ",/secrets/" .) | quote }}}
 {{- end }}

@@ -22,8 +22,9 @@
 {{- end }}
 
 {{- with .Values.jwt }}
-{{- if ne (list .keyFiles .issuer .jwksURL .issuersFile | compact | len) 1 }}
-{{- fail "say who signs your tokens: set exactly one of jwt.keyFiles, jwt.issuer, jwt.jwksURL and jwt.issuersFile" }}
+{{- if ne (list .keyFiles .issuer .jwksURL .issuersFile .noIssuer | compact | len) 1 }}
+{{- fail (print "say who signs your tokens: set exactly one of jwt.keyFiles, jwt.issuer, jwt.jwksURL and jwt.issuersFile"
+  ", or jwt.noIssuer=true for nodes without a key") }}
 {{- end }}
 {{- if and .issuersFile .tokenLifetime }}
 {{- fail "jwt.tokenLifetime does not apply to jwt.issuersFile: set max_token_lifetime in that file" }}

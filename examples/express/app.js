@@ -5,9 +5,9 @@
 const { randomUUID } = require('node:crypto');
 const express = require('express');
 const jwt = require('jsonwebtoken');
-const { Revokd } = require('revokd');
+const { Revokd, verified } = require('revokd');
 
-const ACCESS = 'super-secret', REFRESH = 'refresh-secret'; // as in the two files that revokd reads
+const ACCESS = 'super-secret', REFRESH = 'refresh-secret'; // revokd needs neither
 const users = new Map([[1, { name: 'ann', password: 'tulip' }], [2, { name: 'bob', password: 'daisy' }]]); // your table
 
 const app = express();
@@ -44,24 +44,25 @@ const tokens = (id, next) => ({
 
 app.post('/refresh', answer(async (req) => { // a refresh token that comes back later ends its session
   const { id } = /** @type {any} */ (jwt.verify(req.body.refresh, REFRESH));
-  return tokens(id, await revokd.rotate(req.body.refresh));
+  return tokens(id, await revokd.rotate(verified(req.body.refresh)));
 }));
 
 app.post('/logout', answer(async (req) => { // also with an access token that has expired
-  await revokd.logout(bearer(req));
+  jwt.verify(bearer(req), ACCESS, { ignoreExpiration: true });
+  await revokd.logout(verified(bearer(req)));
 }));
 
 app.post('/logout-everywhere', answer(async (req) => {
   await userOf(bearer(req));
-  await revokd.logoutEverywhere(bearer(req));
+  await revokd.logoutEverywhere(verified(bearer(req)));
 }));
 
 app.post('/password', answer(async (req) => {
   const id = await userOf(bearer(req));
   const password = req.body.password || refuse(400, 'there is no password');
-  await revokd.logoutOtherDevices(bearer(req)); // first: if this fails, the password has not changed
+  await revokd.logoutOtherDevices(verified(bearer(req))); // first: if this fails, the password has not changed
   users.set(id, { ...users.get(id), password });
-  await revokd.logoutOtherDevices(bearer(req)); // again: for logins with the old password meanwhile
+  await revokd.logoutOtherDevices(verified(bearer(req))); // again: for logins with the old password meanwhile
 }));
 
 app.delete('/me', answer(async (req) => {

@@ -62,7 +62,7 @@ var mistakes = []mistake{
 	},
 	{
 		name: "unchecked refresh", example: "express/app.js",
-		old: "await revokd.rotate(req.body.refresh)", new: "{ sid: jwt.decode(req.body.refresh).sid }",
+		old: "await revokd.rotate(verified(req.body.refresh))", new: "{ sid: jwt.decode(req.body.refresh).sid }",
 		kind: "refresh_accepted", says: "/refresh",
 	},
 	{

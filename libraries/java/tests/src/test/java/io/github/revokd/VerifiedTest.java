@@ -28,6 +28,8 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
@@ -38,8 +40,10 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.mock.http.server.reactive.MockServerHttpRequest;
 import org.springframework.mock.web.MockHttpServletRequest;
 import org.springframework.mock.web.MockHttpServletResponse;
+import org.springframework.mock.web.server.MockServerWebExchange;
 import org.springframework.security.authentication.AuthenticationManager;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
@@ -58,6 +62,7 @@ import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.security.web.authentication.AuthenticationFilter;
 import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
 import org.springframework.security.web.server.SecurityWebFilterChain;
+import org.springframework.security.web.server.WebFilterExchange;
 import org.springframework.security.web.server.util.matcher.ServerWebExchangeMatchers;
 import org.springframework.util.function.ThrowingSupplier;
 import org.springframework.web.bind.annotation.PostMapping;
@@ -227,6 +232,31 @@ class VerifiedTest {
             assertEquals(Verdict.REVOKED, fake.client().check(token));
         } finally {
             silence.complete(false);
+        }
+    }
+
+    /** A logout does not wait for a slow verifier, unless the node refuses it without the statement. */
+    @Test
+    void aSlowVerifierIsAwaitedOnlyAfterARefusal(@TempDir Path directory) throws IOException {
+        try (Node node = Node.with(directory, Program.freePort(), "--no-issuer");
+                Revokd client = node.client().build()) {
+            node.start();
+            revokd = client;
+            Executor later = CompletableFuture.delayedExecutor(400, TimeUnit.MILLISECONDS);
+            Predicate<String> slow = any -> CompletableFuture.supplyAsync(() -> true, later).join();
+
+            String blocking = sign();
+            var request = new MockHttpServletRequest();
+            request.addHeader("Authorization", blocking);
+            new RevokdLogoutHandler(client).header("Authorization").verifiedBy(slow)
+                    .logout(request, new MockHttpServletResponse(), null);
+
+            String reactive = sign();
+            var sent = MockServerHttpRequest.post("/").header("Authorization", reactive);
+            var exchange = MockServerWebExchange.from(sent);
+            new RevokdServerLogoutHandler(client).header("Authorization").verifiedBy(slow)
+                    .logout(new WebFilterExchange(exchange, any -> Mono.empty()), null).block();
+            assertEquals(List.of(Verdict.REVOKED, Verdict.REVOKED), verdicts(blocking, reactive));
         }
     }
 

@@ -49,14 +49,17 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         List<Token> tokens = found.stream()
                 .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
         Revocations revocations = new Revocations(tokens, required);
-        boolean verified = required && !tokens.isEmpty() && Revocations.verified(found, beside, request).join();
+        List<Token> login = required && !tokens.isEmpty() ? found : List.of();
+        Verification verification = Revocations.verification(login, beside, request);
         for (Token token : tokens) {
             try {
-                if (verified) {
-                    hooks.revokd().verified(token.value()).logout();
-                } else {
-                    hooks.revokd().logout(token.value());
-                }
+                verification.logOut(verified -> {
+                    if (verified.length > 0) {
+                        hooks.revokd().verified(token.value()).logout();
+                    } else {
+                        hooks.revokd().logout(token.value());
+                    }
+                });
             } catch (RevokdException.Refused refusal) {
                 revocations.refused(refusal);
             }

@@ -30,10 +30,10 @@ record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements S
     private Mono<Void> revoke(List<Token> login, Request request) {
         List<Token> others = InferredTokens.beside(login, request);
         Revokd revokd = hooks.revokd();
-        // Only a copy is cancelled if the client hangs up during the verification.
-        return revoke(login, true, token -> Revocations.verified(login, others, request).thenCompose(verified ->
-                verified ? revokd.writeAsync(Write.logout(token, null).verified(token)) : revokd.logoutAsync(token))
-                .copy()).then(revoke(others, false, revokd::logoutAsync));
+        Verification verification = Revocations.verification(login, others, request);
+        return revoke(login, true, token -> verification.logOutAsync(verified -> verified.length > 0
+                        ? revokd.writeAsync(Write.logout(token, null).verified(token)) : revokd.logoutAsync(token)))
+                .then(revoke(others, false, revokd::logoutAsync));
     }
 
     private static Mono<Void> revoke(

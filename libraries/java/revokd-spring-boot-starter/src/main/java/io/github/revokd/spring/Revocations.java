@@ -2,7 +2,6 @@ package io.github.revokd.spring;
 
 import io.github.revokd.RevokdException;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 
 /** The revocations of one logout. Its request may have JWTs of other issuers too, which a node refuses. */
 final class Revocations {
@@ -14,13 +13,12 @@ final class Revocations {
     }
 
     /**
-     * Reports whether a decoder accepts the login, if that is the logout's only token. One of several may be a
-     * gateway's, which all users share, and which only the node's refusal saves.
+     * Asks the decoders about the login, if that is the logout's only token. One of several may be a gateway's, which
+     * all users share, and which only the node's refusal saves.
      */
-    static CompletableFuture<Boolean> verified(List<Token> login, List<Token> others, Request request) {
+    static Verification verification(List<Token> login, List<Token> others, Request request) {
         boolean alone = login.size() == 1 && others.isEmpty();
-        return Verifiers.accepted(alone ? List.of(login.get(0).value()) : List.of(), request, List.of())
-                .thenApply(accepted -> accepted.length > 0);
+        return new Verification(alone ? List.of(login.get(0).value()) : List.of(), request, List.of());
     }
 
     /** Throws unless the logout can do without that token. */

@@ -31,9 +31,10 @@ public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler>
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
         Request request = RevokdFilter.current(http);
         List<RevokdException.Refused> refusals = new ArrayList<>();
-        for (Write write : begin(request).join()) {
+        Logouts logouts = begin(request);
+        for (Write write : logouts.writes()) {
             try {
-                revokd.write(write);
+                logouts.verification().logOut(verified -> revokd.write(write.verified(verified)));
             } catch (RevokdException.Refused refusal) { // A stale cookie must not save the others.
                 refusals.add(refusal);
             }

@@ -31,9 +31,10 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
         return Mono.deferContextual(context -> {
             Request request = context.getOrDefault(Request.class, RevokdWebFilter.read(exchange.getExchange()));
             List<RevokdException.Refused> refusals = new CopyOnWriteArrayList<>();
-            // All start at once. Only a copy is cancelled if the client hangs up during the verification.
-            var started = begin(request).thenApply(writes -> writes.stream().map(revokd::writeAsync).toList());
-            return Monos.of(started.copy()).flatMapMany(Flux::fromIterable)
+            Logouts logouts = begin(request);
+            var started = logouts.writes().stream().map(write -> logouts.verification() // All start at once.
+                    .logOutAsync(verified -> revokd.writeAsync(write.verified(verified)))).toList();
+            return Flux.fromIterable(started)
                     .concatMap(write -> Monos.of(write).doOnError(RevokdException.Refused.class, refusals::add)
                             .onErrorComplete(RevokdException.Refused.class))
                     .then(Mono.fromRunnable(() -> {

@@ -11,7 +11,6 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Predicate;
@@ -71,7 +70,7 @@ abstract class StatedLogout<H> {
     }
 
     /** Turns the inference off for a request, and returns its logouts. A browser may send two cookies of one name. */
-    CompletableFuture<List<Write>> begin(Request request) {
+    Logouts begin(Request request) {
         Assert.state(!accessPlaces.isEmpty() || !refreshPlaces.isEmpty(), "the logout names no cookie and no header");
         request.statedLogout = true;
         List<String> access = tokens(request, accessPlaces);
@@ -84,9 +83,11 @@ abstract class StatedLogout<H> {
             String refreshToken = i < refresh.size() ? refresh.get(i) : null;
             writes.add(Write.logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
         }
-        return Verifiers.accepted(Stream.concat(access.stream(), refresh.stream()).toList(), request, verifiers)
-                .thenApply(verified -> writes.stream().map(write -> write.verified(verified)).toList());
+        List<String> all = Stream.concat(access.stream(), refresh.stream()).toList();
+        return new Logouts(writes, new Verification(all, request, verifiers));
     }
+
+    record Logouts(List<Write> writes, Verification verification) { }
 
     /** Follows a success. It only warns, because a token that no handler names may be shared, and it does not wait. */
     void warnIfLoginSurvives(Revokd revokd, Authentication user, Request request) {

@@ -89,6 +89,11 @@ type sessionTokens struct {
 	scheme          *string // what precedes the token in Authorization; nil means "Bearer "
 }
 
+// forged returns the tokens with wrong signatures.
+func (l sessionTokens) forged() sessionTokens {
+	return sessionTokens{access: corruptSignature(l.access), refresh: corruptSignature(l.refresh)}
+}
+
 // appReport is the result of an [appTest].
 type appReport struct {
 	LogoutSent bool         `json:"logoutSent"`
@@ -159,7 +164,7 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 	}
 
 	for _, stage := range []func(context.Context) error{
-		a.checkExpiry, a.checkBeforeLogout, a.checkRenewalWorks, a.logOutAndCheck,
+		a.checkExpiry, a.checkBeforeLogout, a.checkRenewalWorks, a.checkForgedLogout, a.logOutAndCheck,
 	} {
 		if err == nil && !slices.ContainsFunc(r.Problems, stopsTest) {
 			err = stage(ctx)
@@ -208,9 +213,7 @@ func (a *appTest) checkBeforeLogout(ctx context.Context) error {
 // tryForged sends a token with a wrong signature to u, and adds a problem if it is accepted. It saves the response in
 // u.forgedResponse, by which later calls recognize how this route refuses a token.
 func (a *appTest) tryForged(ctx context.Context, u *route) {
-	u.forgedResponse = a.call(ctx, u, sessionTokens{
-		access: corruptSignature(a.currentTokens.access), refresh: corruptSignature(a.currentTokens.refresh),
-	})
+	u.forgedResponse = a.call(ctx, u, a.currentTokens.forged())
 	if u.forgedResponse.result == accepted {
 		a.report.addProblem("unprotected", fmt.Sprintf("%s gives a forged token %v", u.name, u.forgedResponse),
 			"verify the signature there, or name a route that needs a login and says so in its status")

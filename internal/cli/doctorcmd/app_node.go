@@ -57,6 +57,30 @@ func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 	return nil
 }
 
+// checkForgedLogout checks that forged tokens at the logout route revoke nothing. Without a key, the node cannot notice
+// that an application calls a token verified which is not.
+func (a *appTest) checkForgedLogout(ctx context.Context) error {
+	if a.logoutRoute == nil || !a.report.keyless() {
+		return nil
+	}
+
+	// The status proves nothing, because many logout routes give the same one to everybody.
+	a.call(ctx, a.logoutRoute, a.currentTokens.forged())
+	res, err := cmdutil.Call(ctx, a.env, a.node.Check, &revokdv1.CheckRequest{
+		Subject:  &revokdv1.CheckRequest_Token{Token: a.currentTokens.access},
+		Verified: true, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
+	})
+	if err != nil {
+		return fmt.Errorf("check after a forged logout: %w", err)
+	}
+	if res.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED {
+		a.report.addProblem("unprotected",
+			a.logoutRoute.name+" has revoked the login for a forged token, so anybody can log anybody out",
+			"verify the signature in that route before you state the token as verified")
+	}
+	return nil
+}
+
 // isUnknownIssuer reports whether err is the refusal that a node or sidecar without a key gives for a token.
 func isUnknownIssuer(err error) bool {
 	if err == nil {

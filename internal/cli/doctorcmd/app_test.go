@@ -37,6 +37,7 @@ type fakeApp struct {
 	renewed                 string    // an access token from renewals, which no logout reaches
 	sessionClaim            string
 	opaque                  bool   // the node cannot verify refresh tokens
+	keyless                 bool   // the node has no key
 	missed                  string // a token that stays active at the node
 	wronglyRevoked          string // a token that the node revokes with the laptop's
 	// lenient extracts the token from the Authorization header on the route /lenient. That route's revocation check
@@ -155,6 +156,8 @@ func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	case "/logout":
 		ok = ok && r.Method == http.MethodPut && r.Header.Get("X-Csrf") == "1" && refresh == s.refreshToken()
 		s.loggedOut = ok
+	case "/logout-verifying", "/logout-trusting": // both succeed for anybody
+		ok, s.loggedOut = true, s.loggedOut || signed || path == "/logout-trusting"
 	case "/refresh", "/refresh-unchecked", "/refresh-hidden":
 		ok, refusal = refresh == s.refreshToken() && (!s.loggedOut || path != "/refresh"), http.StatusBadRequest
 		if !ok {
@@ -223,6 +226,9 @@ func (s *fakeApp) runDoctor(t *testing.T, args string, found ...problem) (*repor
 	}
 	if s.opaque {
 		r.Tokens[2].Key, r.Tokens[2].Login = "", 0
+	}
+	if s.keyless {
+		r.Notes = []problem{{Kind: "no_key"}}
 	}
 
 	env := &cmdutil.Env{Stdout: io.Discard, Stderr: &out, Addr: server.URL, Timeout: 3 * time.Second}
@@ -553,5 +559,18 @@ func TestDoctorSendsNoRequestIfPreconditionFails(t *testing.T) {
 func TestRequestsUseNoProxy(t *testing.T) {
 	if directTransport.Proxy != nil {
 		t.Error("directTransport.Proxy is set, want nil")
+	}
+}
+
+// Beside a node without a key, the doctor finds a logout route that takes a forged token.
+func TestDoctorFindsUnverifiedLogout(t *testing.T) {
+	t.Parallel()
+	for route, want := range map[string]bool{"/logout-verifying": false, "/logout-trusting": true} {
+		s := newFakeApp()
+		s.keyless = true
+		r, err := s.runDoctor(t, "--url=@/me|--logout-url=@"+route)
+		if err != nil || r.hasProblem("unprotected") != want || !want && len(r.Problems) > 0 {
+			t.Errorf("doctor with %s: problems %v, error %v; want unprotected: %t", route, r.Problems, err, want)
+		}
 	}
 }

@@ -48,7 +48,11 @@ app.post('/refresh', answer(async (req) => { // a refresh token that comes back 
 }));
 
 app.post('/logout', answer(async (req) => { // also with an access token that has expired
-  jwt.verify(bearer(req), ACCESS, { ignoreExpiration: true });
+  try {
+    jwt.verify(bearer(req), ACCESS, { ignoreExpiration: true });
+  } catch {
+    refuse(400, 'the request has no valid token');
+  }
   await revokd.logout(verified(bearer(req)));
 }));
 

@@ -72,8 +72,8 @@ var table = []row{
 	is(token.ErrUnsigned, InvalidArgument, "unsigned", "token", "the token is not signed"),
 	is(token.ErrAlgorithm, InvalidArgument, "algorithm", "token", "the token's algorithm is not one of its issuer's"),
 	is(keyless.Err, InvalidArgument, "unknown_issuer", "token",
-		"there is no key to verify the token: state that you have verified it (verified, or --verified in a "+
-			"command), name its ids instead, or replace --no-issuer by "+keyless.Flags),
+		"there is no key to verify the token: only if your own verifier has accepted it, state that (verified, or "+
+			"--verified in a command). Or name its ids instead, or replace --no-issuer by "+keyless.Flags),
 	is(token.ErrNoIssuer, InvalidArgument, "unknown_issuer", "token",
 		"the token has no iss, and this node has no issuer for such tokens: start it with --jwt-secret-file, or "+
 			"add an entry with \"issuer\": \"\" to the file of --issuers"),

@@ -14,6 +14,7 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -117,6 +118,9 @@ func Of(err error) (r Refusal) {
 func (r *Refusal) addDetails(err error) {
 	if errors.Is(err, nowait.ErrRefetchPending) {
 		r.ValueKind = valueKindUnknownKey
+	}
+	if errors.Is(err, keyless.Err) {
+		r.ValueKind = keyless.ValueKind
 	}
 
 	// Errors that bring their own explanation or remedy.

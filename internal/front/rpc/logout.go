@@ -17,7 +17,13 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 	// server's memory budget first.
 	r.Body.Release(math.MaxInt64)
 
-	result, receipt, err := f.writer.Logout(ctx, r.Call, connectapi.LogoutOf(m), options)
+	logout := connectapi.LogoutOf(m)
+	if f.checker.Keyless() {
+		logout.Verified = logout.Verified || m.GetVerifiedIfKeyless()
+		logout.RefreshVerified = logout.RefreshVerified || m.GetRefreshTokenVerifiedIfKeyless()
+	}
+
+	result, receipt, err := f.writer.Logout(ctx, r.Call, logout, options)
 	if err != nil {
 		coded := f.server.Error(connectapi.WriteError(err, &receipt), r.Path(), r.ID)
 		if receipt.After != "" { // part of the logout was stored, and later checks must see it

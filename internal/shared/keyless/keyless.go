@@ -8,5 +8,8 @@ import "errors"
 // revoked. Its text is for callers that cannot state that they have verified a token, such as identity providers.
 var Err = errors.New("revokd has no key to verify the token: replace --no-issuer by " + Flags)
 
+// ValueKind is the value_kind in the refusal for Err. It tells clients that the fault is not the token's.
+const ValueKind = "unverified"
+
 // Flags are the flags that give a node a key.
 const Flags = "--jwt-secret-file, --issuer, --jwks-url or --issuers"

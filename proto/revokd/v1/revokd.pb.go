@@ -996,8 +996,12 @@ type LogoutRequest struct {
 	// checked as usual. Nodes and sidecars before 0.8 refuse the field as malformed: repeat the call without it.
 	Verified             bool `protobuf:"varint,9,opt,name=verified,proto3" json:"verified,omitempty"`
 	RefreshTokenVerified bool `protobuf:"varint,10,opt,name=refresh_token_verified,json=refreshTokenVerified,proto3" json:"refresh_token_verified,omitempty"` // the same for `refresh_token`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Like those two, but only a node without any key relies on them. They are for an adapter that cannot be sure of a
+	// token, which may be a gateway's that all users share. A node that has keys still refuses a foreign one.
+	VerifiedIfKeyless             bool `protobuf:"varint,11,opt,name=verified_if_keyless,json=verifiedIfKeyless,proto3" json:"verified_if_keyless,omitempty"`
+	RefreshTokenVerifiedIfKeyless bool `protobuf:"varint,12,opt,name=refresh_token_verified_if_keyless,json=refreshTokenVerifiedIfKeyless,proto3" json:"refresh_token_verified_if_keyless,omitempty"`
+	unknownFields                 protoimpl.UnknownFields
+	sizeCache                     protoimpl.SizeCache
 }
 
 func (x *LogoutRequest) Reset() {
@@ -1107,6 +1111,20 @@ func (x *LogoutRequest) GetVerified() bool {
 func (x *LogoutRequest) GetRefreshTokenVerified() bool {
 	if x != nil {
 		return x.RefreshTokenVerified
+	}
+	return false
+}
+
+func (x *LogoutRequest) GetVerifiedIfKeyless() bool {
+	if x != nil {
+		return x.VerifiedIfKeyless
+	}
+	return false
+}
+
+func (x *LogoutRequest) GetRefreshTokenVerifiedIfKeyless() bool {
+	if x != nil {
+		return x.RefreshTokenVerifiedIfKeyless
 	}
 	return false
 }
@@ -5136,7 +5154,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\asession\x18\x02 \x01(\tH\x00R\asession\x12\x12\n" +
 	"\x03jti\x18\x03 \x01(\tH\x00R\x03jti\x12\x1a\n" +
 	"\bverified\x18\x04 \x01(\bR\bverifiedB\x06\n" +
-	"\x04kept\"\x91\x03\n" +
+	"\x04kept\"\x8b\x04\n" +
 	"\rLogoutRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\"\n" +
 	"\x03who\x18\x02 \x01(\v2\x0e.revokd.v1.WhoH\x00R\x03who\x12,\n" +
@@ -5149,7 +5167,9 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"user_claim\x18\b \x01(\tR\tuserClaim\x12\x1a\n" +
 	"\bverified\x18\t \x01(\bR\bverified\x124\n" +
 	"\x16refresh_token_verified\x18\n" +
-	" \x01(\bR\x14refreshTokenVerifiedB\b\n" +
+	" \x01(\bR\x14refreshTokenVerified\x12.\n" +
+	"\x13verified_if_keyless\x18\v \x01(\bR\x11verifiedIfKeyless\x12H\n" +
+	"!refresh_token_verified_if_keyless\x18\f \x01(\bR\x1drefreshTokenVerifiedIfKeylessB\b\n" +
 	"\x06target\"\xe2\x04\n" +
 	"\rRevokeRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12(\n" +

@@ -29,8 +29,10 @@ interface Accepted {
 export interface Login {
   readonly token: string;
   readonly verified: true | undefined;
+  readonly verifiedIfKeyless: true | undefined;
   readonly refreshToken: string | undefined;
-  refreshTokenVerified: true | undefined;
+  readonly refreshTokenVerified: true | undefined;
+  refreshTokenVerifiedIfKeyless: true | undefined;
 }
 
 export function accept(request: object, token: string, proof: Proof, { replace = true } = {}): void {
@@ -41,7 +43,7 @@ export function accept(request: object, token: string, proof: Proof, { replace =
 
 /**
  * Returns the proof for a token of a request, unless the request has a further token. One of the two may be a
- * gateway's, which all users share, and which is safe from their logouts only because the node cannot verify it.
+ * gateway's, which all users share, and a node without a key cannot tell which.
  */
 export function proofOf(request: object, token: string, partner?: string): Proof | undefined {
   const all = (request as Accepted)[ALL] ?? [];
@@ -61,18 +63,21 @@ export function loginOf(tokenOrRequest: unknown, refresh: unknown): Login {
     request && one && proofOf(request, one, other) ? true : undefined;
   return {
     token,
-    verified: statement(tokenOrRequest) ?? proven(token, refreshToken),
+    verified: statement(tokenOrRequest),
+    verifiedIfKeyless: statement(tokenOrRequest, 'verifiedIfKeyless') ?? proven(token, refreshToken),
     refreshToken,
-    refreshTokenVerified: statement(refresh) ?? proven(refreshToken, token),
+    refreshTokenVerified: statement(refresh),
+    refreshTokenVerifiedIfKeyless: proven(refreshToken, token),
   };
 }
 
-/** Lets the request's verifier decide `refreshTokenVerified`. It returns nothing if there is nothing to wait for. */
+/** Lets the request's verifier judge the refresh token. It returns nothing if there is nothing to wait for. */
 export function verifyRefresh(tokenOrRequest: unknown, login: Login): Promise<unknown> | undefined {
-  const { token, refreshToken, refreshTokenVerified } = login;
+  const { token, refreshToken } = login;
+  const stated = login.refreshTokenVerified ?? login.refreshTokenVerifiedIfKeyless;
   const request = requestOf(tokenOrRequest);
-  if (!request || !refreshToken || refreshTokenVerified || !SIGNED.test(refreshToken)) return undefined;
-  const note = (good: boolean): unknown => (login.refreshTokenVerified = good || undefined);
+  if (!request || !refreshToken || stated || !SIGNED.test(refreshToken)) return undefined;
+  const note = (good: boolean): unknown => (login.refreshTokenVerifiedIfKeyless = good || undefined);
   return proofOf(request, token)?.accepts?.(refreshToken).then(note, () => undefined);
 }
 

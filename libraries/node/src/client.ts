@@ -143,9 +143,11 @@ export abstract class Client {
     // A node stores nothing for an expired token without a session, but an adapter of this client would accept it.
     for (const token of [login.token, login.refreshToken]) {
       if (!token || expiryOf(token) > Date.now() || (await this.check(token)).verdict === 'revoked') continue;
-      const stated = token === login.token ? login.verified : login.refreshTokenVerified;
-      const expiresAt = new Date(Date.now() + EXPIRED_TTL_MS);
-      const added = await stating(stated, token, () => this.revoke(token, { reason: 'logout', expiresAt }));
+      // Revoke has no statement for a node without a key alone, but the node has just accepted the token.
+      const [own, refresh] = [login.verifiedIfKeyless, login.refreshTokenVerifiedIfKeyless];
+      const stated = token === login.token ? (login.verified ?? own) : (login.refreshTokenVerified ?? refresh);
+      const [reason, expiresAt] = ['logout', new Date(Date.now() + EXPIRED_TTL_MS)] as const;
+      const added = await stating(stated && 'verified', token, () => this.revoke(token, { reason, expiresAt }));
       receipt = { ...receipt, outcome: added.outcome, after: [receipt.after, added.after].filter(Boolean).join(',') };
     }
     return receipt;
@@ -283,9 +285,9 @@ export abstract class Client {
       await verifying;
       this.verifying.delete(verifying);
     }
-    const { verified, refreshTokenVerified, ...tokens } = login;
-    const statements = { ...(verified && { verified }), ...(refreshTokenVerified && { refreshTokenVerified }) };
-    return this.write('Logout', { ...members, ...tokens, ...statements, scope: `LOGOUT_SCOPE_${scope}` });
+    const { token, refreshToken, ...all } = login;
+    const statements = Object.fromEntries(Object.entries(all).filter(([, stated]) => stated));
+    return this.write('Logout', { ...members, token, refreshToken, ...statements, scope: `LOGOUT_SCOPE_${scope}` });
   }
 
   /** @internal For adapters. */

@@ -107,6 +107,7 @@ export interface Refusal {
   readonly code: string;
   readonly kind: string;
   readonly field: string;
+  readonly valueKind: string;
   readonly message: string;
   readonly confirmation: string | undefined;
 }
@@ -125,6 +126,7 @@ export function readRefusal({ status, body }: Reply): Refusal {
     code: text(error.code),
     kind: text(detail?.kind) || text(error.code) || 'refused',
     field: text(detail?.field),
+    valueKind: text(detail?.valueKind),
     message: `status ${status}: ${text(error.message) || 'is this a revokd node?'}`,
     confirmation: text(more?.code) || undefined,
   };
@@ -141,6 +143,7 @@ export function forEarlierNode(body: string, reply: Reply): string | undefined {
   const request = readObject(body);
   const keeps: unknown[] = Array.isArray(request.keeps) ? request.keeps : [];
   for (const one of [request, ...keeps.filter(isObject)]) one.verified = one.refreshTokenVerified = undefined;
+  request.verifiedIfKeyless = request.refreshTokenVerifiedIfKeyless = undefined;
   const plain = JSON.stringify(request);
   return plain.length < body.length ? plain : undefined;
 }

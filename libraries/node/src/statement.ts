@@ -3,7 +3,17 @@
 /** No JSON has a symbol. From the global registry, because ESM and CommonJS side by side load this file twice. */
 const TEXT = Symbol.for('revokd.verified');
 
-const running = ((globalThis as Record<symbol, { token?: string | undefined } | undefined>)[TEXT] ??= {});
+/**
+ * Only a logout has `verifiedIfKeyless`, which a node with a key ignores. Adapters state no more, because a token that
+ * they have accepted may be another issuer's, or a gateway's that all users share.
+ */
+type Statement = 'verified' | 'verifiedIfKeyless';
+
+interface Running {
+  call?: { readonly kind: Statement | undefined; readonly token: string } | undefined;
+}
+
+const running = ((globalThis as Record<symbol, Running | undefined>)[TEXT] ??= {});
 
 /** The result of `verified`. */
 export interface VerifiedToken {
@@ -25,21 +35,22 @@ export function unwrap<T>(value: T | VerifiedToken): T | string {
   return (typeof value === 'object' && (value as Record<symbol, string> | null)?.[TEXT]) || (value as T);
 }
 
-/** Returns the member `verified` of a request. It is never false, which nodes before 0.8 would refuse too. */
-export function statement(token: unknown): true | undefined {
-  return unwrap(token) !== token || (typeof token === 'string' && token === running.token) || undefined;
+/** Returns that member of a request. It is never false, which nodes before 0.8 would refuse too. */
+export function statement(token: unknown, kind: Statement = 'verified'): true | undefined {
+  const marked = kind === 'verified' && unwrap(token) !== token;
+  return marked || (running.call?.kind === kind && running.call.token === token) || undefined;
 }
 
 /**
- * For calls of a public method with the token's text, which is what subclasses and mocks expect. If `stated`, that text
- * counts as verified until the method first awaits, so no other call can share the statement.
+ * For calls of a public method with the token's text, which is what subclasses and mocks expect. The statement holds
+ * for that text until the method first awaits, so no other call can share it.
  */
-export function stating<T>(stated: boolean | undefined, token: string, call: () => T): T {
-  const before = running.token;
-  running.token = stated ? token : undefined;
+export function stating<T>(kind: Statement | undefined, token: string, call: () => T): T {
+  const before = running.call;
+  running.call = { kind, token };
   try {
     return call();
   } finally {
-    running.token = before;
+    running.call = before;
   }
 }

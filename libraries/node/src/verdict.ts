@@ -91,6 +91,8 @@ export class UnknownError extends RevokdError {
 /** A write has failed. The status is 400 if the node refuses the token or the id, and otherwise 503. */
 export class WriteError extends RevokdError {
   override name = 'WriteError';
+  /** @internal The node has no key at all, so the refused token may be genuine. */
+  declare unverified?: true;
 
   constructor(
     status: number,

@@ -178,7 +178,10 @@ export async function write(
     if (kind === 'not_ready') rounds = START_ROUNDS;
     if (kind === 'ack') rounds = 1; // this node has the write, and only another node can do better
     if (reply.status >= 500 || reply.time || kind === 'busy' || kind === 'rate') throw new Error(refusal.message);
-    return new WriteError(refusal.code === 'invalid_argument' ? 400 : 503, kind, refusal.message, refusal.confirmation);
+    const status = refusal.code === 'invalid_argument' ? 400 : 503;
+    const error = new WriteError(status, kind, refusal.message, refusal.confirmation);
+    if (refusal.valueKind === 'unverified') error.unverified = true;
+    return error;
   };
 
   return outage.within(timeoutMs, async (patience) => {

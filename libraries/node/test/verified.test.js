@@ -109,12 +109,28 @@ const each = (t, title, cases, step) =>
     Promise.all(Object.entries(cases).map(([name, one]) => t.test(name, (t) => step(t, one)))),
   );
 
-for (const [title, Class, ...node] of [
-  ['a node without a key', Revokd, ['--no-issuer']],
-  ['the edge variant, and a node with a former key', Edge, ['--jwt-secret-file', 'old'], { old: SECRET + ' before' }],
+async function stateEach(revokd, active) {
+  const first = sign({ sub: 'rita' });
+  for (const method of ['allowNow', 'rotate']) await assert.rejects(revokd[method](first), { status: 503 });
+  await revokd.allowNow(verified(first));
+  const second = sign({ sub: 'rita', ...(await revokd.rotate(verified(first))) });
+  await revokd.rotate(verified(second));
+  await assert.rejects(revokd.rotate(verified(first)), { name: 'ReusedError' });
+  await assert.rejects(revokd.allowNow(verified(second)), { name: 'RevokedError' });
+
+  const [kept, other] = tokensOf(2, { sub: 'kai' });
+  await revokd.revokeUser('kai', { keep: [verified(kept)] });
+  assert.deepEqual(await active(kept, other), [true, false]);
+  await revokd.revoke(verified(kept));
+  assert.deepEqual(await active(kept), [false]);
+}
+
+for (const [title, Class] of [
+  ['a node without a key', Revokd],
+  ['the edge variant, and a node without a key', Edge],
 ]) {
   test(title, async (t) => {
-    const { revokd, active, url } = await clientOf(t, Class, ...node);
+    const { revokd, active, url } = await clientOf(t, Class, ['--no-issuer']);
     const refused = { name: 'WriteError', status: 400 };
 
     await each(t, 'logouts of each scope', { ...withVerifier, ...withFunction }, async (t, pass) => {
@@ -173,21 +189,7 @@ for (const [title, Class, ...node] of [
       assert.deepEqual(await active(token, refresh), [false, false]);
     });
 
-    await t.test('fresh reads, rotations, revocations and kept tokens', async () => {
-      const first = sign({ sub: 'rita' });
-      for (const method of ['allowNow', 'rotate']) await assert.rejects(revokd[method](first), { status: 503 });
-      await revokd.allowNow(verified(first));
-      const second = sign({ sub: 'rita', ...(await revokd.rotate(verified(first))) });
-      await revokd.rotate(verified(second));
-      await assert.rejects(revokd.rotate(verified(first)), { name: 'ReusedError' });
-      await assert.rejects(revokd.allowNow(verified(second)), { name: 'RevokedError' });
-
-      const [kept, other] = tokensOf(2, { sub: 'kai' });
-      await revokd.revokeUser('kai', { keep: [verified(kept)] });
-      assert.deepEqual(await active(kept, other), [true, false]);
-      await revokd.revoke(verified(kept));
-      assert.deepEqual(await active(kept), [false]);
-    });
+    await t.test('fresh reads, rotations, revocations and kept tokens', () => stateEach(revokd, active));
 
     await t.test('a subclass sees the text in the calls that adapters and the client make', async (t) => {
       const seen = [];
@@ -203,17 +205,32 @@ for (const [title, Class, ...node] of [
         await logOut(await through(t, bearer(one), passportOf(own, { secretOrKey: SECRET, ignoreExpiration: true })));
       }
 
-      // This provider forgets a token that it has revoked.
-      const provider = { ...mcpVerifier({}), revokeToken: async () => (provider.verifyAccessToken = assert.fail) };
-      await forMcp.protectProvider(own, provider).revokeToken({}, { token: revoked });
-      assert.deepEqual(seen, [token, expired, expired, revoked]);
+      await forMcp.protectProvider(own, mcpVerifier({})).revokeToken({}, { token: revoked });
+      assert.deepEqual(seen, [token, expired, expired, revoked, revoked]);
       for (const one of seen) assert.equal((await revokd.check(one)).verdict, 'revoked');
       await assert.rejects(own.logout(revoked), refused, 'the statement has ended with its call');
     });
 
-    await t.test("MCP's revocation endpoint ignores a forged token", async () => {
+    await t.test("MCP's revocation endpoint fails for a JWT that nobody can verify", async () => {
       const claims = { sub: 'mia', sid: randomUUID() };
-      await forMcp.protectProvider(revokd, mcpVerifier({})).revokeToken({}, { token: sign(claims, FORGER) });
+      const provider = forMcp.protectProvider(revokd, mcpVerifier({}));
+      await assert.rejects(provider.revokeToken({}, { token: sign(claims, REFRESH_SECRET) }), refused);
+      await provider.revokeToken({}, { token: 'opaque' });
+      assert.deepEqual(await active(sign(claims)), [true]);
+    });
+
+    await t.test("Passport's JwtVerifier vouches for no refresh token if it only decodes, or waits", async (t) => {
+      const claims = { sub: randomUUID(), sid: randomUUID() };
+      const refreshToken = sign(claims, FORGER);
+      for (const answer of [(done) => done(), () => {}]) {
+        const access = sign({ sub: 'eve' });
+        const { mock } = t.mock.method(Strategy, 'JwtVerifier', (token, key, options, done) => {
+          if (token === access) done(null, jwt.decode(token));
+          else answer(done);
+        });
+        await assert.rejects(revokd.logout(await withVerifier.passport(t, revokd, access), { refreshToken }), refused);
+        mock.restore();
+      }
       assert.deepEqual(await active(sign(claims)), [true]);
     });
 
@@ -253,6 +270,39 @@ function logOut(request) {
   request.session = { save: setImmediate, regenerate: setImmediate };
   return new Promise((resolve) => request.logout(resolve));
 }
+
+test('only the application overrides the key of a node', async (t) => {
+  const { revokd, active } = await clientOf(t, Revokd, ['--jwt-secret-file', 'old'], { old: SECRET + ' before' });
+  await stateEach(revokd, active);
+
+  await each(t, "the only token may be a gateway's", { ...withVerifier, ...withFunction }, async (t, pass) => {
+    const [token, refreshToken] = tokensOf(2);
+    const request = await pass(t, revokd, token, () => {});
+    await assert.rejects(revokd.logout(request, { refreshToken }), { status: 400 });
+    await assert.rejects(revokd.logoutEverywhere(request), { status: 400 });
+    assert.deepEqual(await active(token, refreshToken), [true, true]);
+    await revokd.logout(verified(token), { refreshToken: verified(refreshToken) });
+    assert.deepEqual(await active(token, refreshToken), [false, false]);
+  });
+
+  const [token] = tokensOf(1);
+  const exp = Math.floor(Date.now() / 1000) - 7200;
+  for (const one of [token, sign({ sub: 'gateway', iat: exp - 60, exp })]) {
+    const request = await through(t, bearer(one), passportOf(revokd, { secretOrKey: SECRET, ignoreExpiration: true }));
+    assert.equal((await logOut(request))?.status, 400);
+  }
+  await assert.rejects(forMcp.protectProvider(revokd, mcpVerifier({})).revokeToken({}, { token }), { status: 400 });
+  assert.deepEqual(await active(token), [true]);
+});
+
+test("MCP's revocation endpoint asks the verifier only after a refusal", async (t) => {
+  const { revokd, active } = await clientOf(t, Revokd);
+  const [[token], ran] = [tokensOf(1), t.mock.fn()];
+  const provider = forMcp.protectProvider(revokd, mcpVerifier({ ran }));
+  await provider.revokeToken({}, { token });
+  assert.deepEqual([await active(token), ran.mock.callCount()], [[false], 0]);
+  await provider.revokeToken({}, { token: sign({ sub: 'mia' }, FORGER) });
+});
 
 test("a user's logout spares the token of a gateway, whose key the node lacks", async (t) => {
   const { revokd, active } = await clientOf(t, Revokd);

@@ -54,23 +54,23 @@ interface Provider {
 /**
  * Changes the provider of `mcpAuthRouter`, so that the SDK's revocation endpoint logs a JWT out.
  *
- * A token counts as verified if your `verifyAccessToken` accepts it. For any other, such as a refresh token, the node
- * needs the key. That route answers 500 if the node cannot revoke a token that your provider accepts.
+ * That route answers 500 if the node cannot revoke a token that your provider accepts. Beside a node without a key it
+ * does so for every JWT that your `verifyAccessToken` rejects, because that may be a refresh token.
  */
 export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>, provider: P): P {
   const own = (provider as Provider).revokeToken?.bind(provider);
   (provider as Provider).revokeToken = async (client, request) => {
+    await own?.(client, request); // first, because it may refuse this client
     const { token } = request;
-    const verify = async (): Promise<unknown> => (provider as Provider).verifyAccessToken?.(token);
-    // Before the provider's own revocation, after which it may refuse the token.
-    const stated = SIGNED.test(token) && !!(await verify().catch(() => undefined));
-    await own?.(client, request); // before the logout, because it may refuse this client
-    if (!('text' in aboutToken(request.token))) return;
-    await stating(stated, token, () => revokd.logout(request.token)).catch(async (error: unknown) => {
+    if (!('text' in aboutToken(token))) return;
+    await revokd.logout(token).catch(async (error: unknown) => {
       // RFC 7009 answers 200 for an invalid token. If only the node calls it so, it stays usable.
-      if ((error as WriteError).status !== 400) throw error;
-      const [verified] = await Promise.allSettled([(provider as Provider).verifyAccessToken?.(request.token)]);
-      if (verified.status === 'fulfilled') throw error;
+      const { status, unverified } = error as WriteError;
+      if (status !== 400) throw error;
+      const [verified] = await Promise.allSettled([(provider as Provider).verifyAccessToken?.(token)]);
+      if (unverified && verified.status === 'fulfilled' && verified.value && SIGNED.test(token)) {
+        await stating('verifiedIfKeyless', token, () => revokd.logout(token));
+      } else if (unverified || verified.status === 'fulfilled') throw error;
     });
   };
   return provider;

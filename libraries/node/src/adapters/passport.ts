@@ -100,16 +100,17 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
   };
 }
 
-/** Returns nothing beside a secretOrKeyProvider, which is the application's, and may wait or have side effects. */
+/** Returns nothing beside a function for the key, which is the application's, and may wait or have side effects. */
 function verifierOf(Strategy: Class, key: unknown, options: object | undefined): Accepts | undefined {
   const { JwtVerifier } = Strategy as { JwtVerifier?: (token: string, key: unknown, how: object, done: Done) => void };
-  if (!key || !JwtVerifier) return undefined;
-  return (token) =>
-    new Promise((resolve) => {
-      JwtVerifier(token, key, { ...options, ignoreExpiration: true, maxAge: undefined }, (error) => {
-        resolve(!error);
-      });
-    });
+  if (!key || typeof key === 'function' || !JwtVerifier) return undefined;
+  const passes = (token: string): boolean => {
+    let good = false;
+    JwtVerifier(token, key, { ...options, ignoreExpiration: true, maxAge: undefined }, (error) => (good = !error));
+    return good;
+  };
+  // The application may have replaced JwtVerifier. It counts if it answers at once, and minds the signature.
+  return (token) => Promise.resolve().then(() => passes(token) && !passes(token.replace(/[^.]+$/, 'AAAA')));
 }
 
 type Logout = (options?: unknown, done?: Done) => void;
@@ -121,8 +122,9 @@ function protectLogout(revokd: Partial<Client>, request: object, token: string):
   if (!own) return;
   const logout: Logout = (first, second) => {
     const [options, done] = typeof first === 'function' ? [{}, first as Done] : [first, second];
+    const stated = proofOf(request, token) && 'verifiedIfKeyless';
     // The client logs a failure, so one without a callback is not lost.
-    const outcome = Promise.allSettled([stating(!!proofOf(request, token), token, () => revokd.logout?.(token))]);
+    const outcome = Promise.allSettled([stating(stated, token, () => revokd.logout?.(token))]);
     const finish: Done = (error) => void outcome.then(([one]) => done?.(error ?? Reflect.get(one, 'reason')));
     own.call(request, options, done && finish);
   };

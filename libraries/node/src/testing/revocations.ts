@@ -31,8 +31,8 @@ export class Revocations {
   }
 
   logout(body: unknown, now: number): Written {
-    const members = ['token', 'verified', 'who', 'scope', 'refreshToken', 'refreshTokenVerified', 'userClaim'];
-    const request = read('Logout', body, members);
+    const statements = ['verified', 'verifiedIfKeyless', 'refreshTokenVerified', 'refreshTokenVerifiedIfKeyless'];
+    const request = read('Logout', body, ['token', 'who', 'scope', 'refreshToken', 'userClaim', ...statements]);
     const { scope = 'LOGOUT_SCOPE_SESSION', who } = request;
     const userClaim = text(request.userClaim);
     if (who !== undefined) {

@@ -8,7 +8,7 @@ import { protect } from 'revokd/express';
 const [token, refresh] = ['a.b.c', 'd.e.f'];
 const refusal = (kind, field) =>
   Response.json({ code: 'invalid_argument', message: kind, details: [{ debug: { kind, field } }] }, { status: 400 });
-const asEarlierNode = ({ body }) => (/verified"/i.test(body) ? refusal('malformed', 'body') : undefined);
+const asEarlierNode = ({ body }) => (/verified\w*"/i.test(body) ? refusal('malformed', 'body') : undefined);
 
 /** Returns a client of scripted nodes. `calls` has all requests but those of /v1/sync. */
 function setUp(answer = () => undefined) {
@@ -109,8 +109,8 @@ test('no JSON is a statement, and a statement is no claims', async () => {
   revokd.onRevoked(verified(token), assert.fail)();
 });
 
-test('close waits for a logout whose refresh token is being verified', async () => {
-  const { revokd, calls } = setUp();
+test('close waits for a logout by a request, which an earlier node gets without statements', async () => {
+  const { revokd, calls } = setUp(asEarlierNode);
   const expressjwt = (params) => async (request, _, next) => {
     await params.isRevoked?.(request, {});
     setImmediate(() => ((request.auth = {}), next()));
@@ -118,5 +118,6 @@ test('close waits for a logout whose refresh token is being verified', async () 
   const request = { headers: { authorization: `Bearer ${token}` } };
   await new Promise((next) => protect(revokd, expressjwt, {})(request, {}, next));
   await Promise.all([revokd.logout(request, { refreshToken: refresh }), revokd.close()]);
-  assert.match(calls[0].body, /"refreshTokenVerified":true/);
+  const statements = calls.map(({ body }) => body.match(/\w*verified\w*(?=":true)/gi));
+  assert.deepEqual(statements, [['verifiedIfKeyless', 'refreshTokenVerifiedIfKeyless'], null]);
 });

@@ -71,6 +71,11 @@ class Refused(RevokdError):
             self.status = 400
             self.public = "The request names no valid token or user."
 
+    @property
+    def _unverified(self) -> bool:
+        """The node has no key at all, so the refused token may be genuine."""
+        return any(isinstance(detail, dict) and detail.get("valueKind") == "unverified" for detail in self.details)
+
 
 @dataclass(frozen=True, slots=True)
 class Verdict:

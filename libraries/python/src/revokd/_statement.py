@@ -2,7 +2,7 @@
 
 from typing import Any
 
-_MEMBERS = ("verified", "refreshTokenVerified")
+MEMBERS = ("verified", "verifiedIfKeyless", "refreshTokenVerified", "refreshTokenVerifiedIfKeyless")
 
 
 # Only the type differs from the plain token. No parser makes it, and no text that is derived from the token has it.
@@ -11,6 +11,14 @@ class _Text(str):
 
 
 class _Bytes(bytes):
+    __slots__ = ()
+
+
+class _KeylessText(str):
+    __slots__ = ()
+
+
+class _KeylessBytes(bytes):
     __slots__ = ()
 
 
@@ -25,15 +33,24 @@ def verified(token: str | bytes) -> str | bytes:
     return _Bytes(token) if isinstance(token, bytes) else _Text(token)
 
 
-def statement(token: object, member: str = "verified") -> dict[str, Any]:
+def verified_if_keyless(token: str | bytes) -> str | bytes:
+    """Is for a token that may be a gateway's or another issuer's. It counts only in a logout at a node without keys."""
+    if isinstance(token, _Text | _Bytes):  # The application has stated more.
+        return token
+    return _KeylessBytes(token) if isinstance(token, bytes) else _KeylessText(token)
+
+
+def statement(token: object, member: str = "verified", *, logout: bool = False) -> dict[str, Any]:
     """Returns what a request has beside this token."""
+    if logout and isinstance(token, _KeylessText | _KeylessBytes):
+        return {member + "IfKeyless": True}
     return {member: True} if isinstance(token, _Text | _Bytes) else {}
 
 
 def without_statements(body: Any) -> Any:
     if not isinstance(body, dict):  # Revokd.write takes any JSON.
         return body
-    plain = {name: value for name, value in body.items() if name not in _MEMBERS}
+    plain = {name: value for name, value in body.items() if name not in MEMBERS}
     if isinstance(plain.get("keeps"), list):
         plain["keeps"] = [without_statements(keep) for keep in plain["keeps"]]
     return plain

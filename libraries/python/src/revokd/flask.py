@@ -10,13 +10,14 @@ from typing import Any
 import flask_jwt_extended
 from flask import Flask, current_app, g, has_app_context, has_request_context, jsonify, request
 from flask.wrappers import Response
+from flask_jwt_extended.default_callbacks import default_decode_key_callback
 from flask_jwt_extended.exceptions import RevokedTokenError
 from flask_jwt_extended.view_decorators import _decode_jwt_from_request
 
 from . import _blocks, _unchecked
 from ._client import Revokd, Token
 from ._results import Denied, Expired, Receipt, RevokdError
-from ._statement import verified
+from ._statement import verified, verified_if_keyless
 from ._verified import Verified
 from ._writes import Reason
 
@@ -121,17 +122,23 @@ class JWTManager(flask_jwt_extended.JWTManager):
         return _blocks.write(self.revokd, method, user, claim or "sub", reason, until)
 
     def _logout_tokens(self, refresh_token: Token | None) -> tuple[Token, Token | None]:
-        return self._mark_verified(self.token), refresh_token and self._mark_verified(refresh_token)
+        # The application's key loader may also know a gateway or a partner.
+        mark = verified_if_keyless if self._has_key_loader() else verified
+        return self._mark_verified(self.token, mark), refresh_token and self._mark_verified(refresh_token, mark)
 
-    def _mark_verified(self, text: Any) -> Any:
-        """Returns a token as verified if the framework's own verifier accepts it, expired or not."""
+    def _has_key_loader(self) -> bool:
+        return self._decode_key_callback is not default_decode_key_callback
+
+    def _mark_verified(self, text: Any, mark: Callable[[Token], Token] = verified) -> Any:
+        """Marks a token if the framework's own verifier accepts it, expired or not. It never waits for a key loader."""
         # Another base class may have replaced that verifier by one that only decodes.
         genuine = getattr(super()._decode_jwt_from_config, "__func__", None) is _OVERRIDDEN
-        decoded = [g.get(name, (None, None))[1] for name in ("_revokd_sent", "_revokd_decoded")]
-        with contextlib.suppress(Exception):  # A key loader may raise anything. The node then judges the token.
-            if not genuine or text not in decoded:
+        if genuine and text in [g.get(name, (None, None))[1] for name in ("_revokd_sent", "_revokd_decoded")]:
+            return mark(text)
+        if not self._has_key_loader():
+            with contextlib.suppress(Exception):  # The text may be anything. The node then judges it.
                 _OVERRIDDEN(self, text, allow_expired=True)
-            return verified(text)
+                return mark(text)
         return text
 
     def init_app(self, app: Flask, add_context_processor: bool = False) -> None:

@@ -30,6 +30,7 @@ from . import _blocks
 from ._client import Revokd, Token
 from ._renewal import Next
 from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
+from ._statement import verified
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
 from .django import _outages, _request, _rotations, _stated
@@ -72,6 +73,8 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
 
     Either may be missing, invalid, expired, spent or revoked, so the view needs no login. It returns None if there is
     no token to log out. In the rest of the request, blacklisting revokes nothing.
+
+    Beside a node without a key, it raises Refused for a refresh token of another session that nobody can verify.
     """
     _request.current().stated = True
     found = _stated.access_token(request)
@@ -79,11 +82,13 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
     refresh = refresh_token if isinstance(refresh_token, str | bytes) else str(refresh_token or "")
 
     if refresh:
-        valid, sent = _stated.parse(refresh), _stated.marked(refresh)
+        valid, sent = _stated.parse(refresh), _stated.marked_refresh(refresh)
         try:
             receipt = client().logout(access or sent, sent, reason=reason)
         except Refused as error:
             if valid or error.status != 400:  # The node may lack the key of a token that SimpleJWT accepts.
+                raise
+            if error._unverified and not _stated.in_session_of(found, refresh):
                 raise
         else:
             if valid and _rotations.ENABLED:
@@ -126,7 +131,7 @@ def _tokens_of(request: Any, refresh_token: Token | None) -> tuple[Token, Token 
     token = getattr(request, "auth", None)
     if not isinstance(token, tokens.Token):
         raise TypeError("no JWT has authenticated the request: use JWTAuthentication, or logout_user")
-    return _stated.marked(_text(token)), refresh_token and _stated.marked(refresh_token)
+    return _stated.marked(_text(token)), refresh_token and _stated.marked_refresh(refresh_token)
 
 
 def _text(token: tokens.Token) -> Token:
@@ -136,11 +141,13 @@ def _text(token: tokens.Token) -> Token:
 
 def _marked(token: tokens.Token) -> Token:
     """Is _text for a renewal or a revocation, in which the node would verify the token."""
+    if token.token is None:  # The project has made it, and signs it now.
+        return verified(str(token))
     return _marked_by(token.get_token_backend(), _text(token))
 
 
 def _marked_by(backend: Any, text: Token) -> Token:
-    return cast("Token", _stated.marked(text, _Backend(backend)._backend))
+    return verified(text) if _stated.accepts(text, _Backend(backend)._backend) else text
 
 
 def _id_of(user: Any) -> Id:
@@ -219,6 +226,7 @@ class _Backend:
         if claims is None:
             claims = self._backend.decode(token, verify=True)
             _verified().put(text, claims, context)
+        _stated.note(text, self._backend)
         return claims
 
 
@@ -316,7 +324,9 @@ def _end_successors(token: tokens.Token) -> None:
     """Only a rotation tells the sid that the successors of a token without one have."""
     try:
         sid = _rotate(token)["sid"]
-    except RevokdError:  # A reuse has ended the session. Without a majority the token is still revoked.
+    except RevokdError as error:  # A reuse has ended the session. Without a majority the token is still revoked.
+        if isinstance(error, Unknown) and error.cause == "unknown_issuer":  # The node needs a key for this rotation.
+            raise
         return
     client().revoke_session(id=sid, issuer=token.payload.get("iss"))
 

@@ -1,6 +1,7 @@
 """Nodes without the application's key, and forged tokens. project/keyless.py has more for Django."""
 
 import asyncio
+import contextlib
 import hashlib
 import json
 import time
@@ -41,17 +42,19 @@ def forge(token):
     return jwt.encode(jwt.decode(token, options={"verify_signature": False}), STRANGER)
 
 
-def strangers_change_nothing(app, framework):
+def strangers_change_nothing(app, framework, key):
     victim, stranger = Login(app), Login(app, "bob", "daisy")
     forged = copy(victim)
     forged.access, forged.refresh = forge(victim.access), forge(victim.refresh)
     paths = ["/logout", "/logout-everywhere", "/password", *(["/blacklist"] if framework == "django" else [])]
+    undecided = (framework, key) == ("django", "no key")  # end_session cannot tell that the token is forged.
     for path in paths:
-        assert forged.post(path, password="rose").status in (401, 422), path
+        want = (400,) if undecided and path == "/logout" else (401, 422)
+        assert forged.post(path, password="rose").status in want, path
     assert forged.renew() in (401, 422)
 
     stranger.refresh = forged.refresh
-    assert (stranger.post("/logout").status, stranger.me()) == (200, 401)
+    assert (stranger.post("/logout").status, stranger.me()) == (400 if undecided else 200, 401)
     assert (victim.me(), victim.renew(), victim.me()) == (200, 200, 200)
     assert jwt.decode(victim.refresh, options={"verify_signature": False})["gen"] == 1
 
@@ -73,7 +76,7 @@ def test_the_examples_need_no_key_and_trust_no_stranger(tmp_path):
             for key, secret in SECRETS.items():
                 with Node(directory, secret=secret, port=port):
                     until(lambda: Login(app).me() == 200)
-                    strangers_change_nothing(app, framework)
+                    strangers_change_nothing(app, framework, key)
                     if key != "same key":  # test_logins.py has that.
                         logouts_and_renewals_work(app)
 
@@ -113,11 +116,19 @@ def test_flask_states_a_refresh_token_only_if_its_verifier_accepts_it(revokd):
     assert active(revokd, victim) == [False], "a forged token is no exemption"
 
 
-def test_flask_does_not_run_the_key_loader_again_for_the_token_of_the_request(revokd):
+def test_flask_neither_runs_a_key_loader_again_nor_lets_it_override_a_node_in_a_logout(revokd, request):
     manager, keys = flask_manager(revokd), []
     manager.decode_key_loader(lambda *_: keys.append(1) or SECRET)
-    in_flask(manager, sign(type="refresh"), lambda: (manager.rotate(), manager.logout()), refresh=True)
-    assert len(keys) == 1
+    in_flask(manager, sign(type="refresh"), manager.rotate, refresh=True)
+    access, refresh = sign(), sign(type="refresh")
+    with pytest.raises(Refused):
+        in_flask(manager, access, lambda: manager.logout(refresh))
+    has_key = request.node.callspec.params["revokd"] == "former key"
+    assert (len(keys), active(revokd, access, refresh)) == (2, [has_key, True])
+
+    with pytest.raises(Refused) if has_key else contextlib.nullcontext():
+        in_flask(manager, sign(), lambda: manager.logout(verified(refresh)))
+    assert has_key or active(revokd, refresh) == [False]
 
 
 def test_flask_states_nothing_for_a_base_class_that_only_decodes(revokd):

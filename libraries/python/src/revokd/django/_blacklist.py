@@ -74,18 +74,24 @@ def _revoke(row: Any, request: _request.State) -> None:
             return
         if "sid" not in token and token.get("exp", math.inf) > time.time() and not simplejwt._is_blank(token):
             simplejwt._end_session(token)
-    except (TokenError, Refused):  # Some projects do not store the token, and its signing key may be gone.
+    except (TokenError, Refused) as error:  # Some projects do not store the token, and its signing key may be gone.
         simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})
+        if isinstance(error, Refused) and error._unverified and not own and simplejwt._rotates():
+            simplejwt.client().revoke_session(id=_session_of(token), issuer=token.get("iss"))  # of its successors
         return
     if "sid" in token:
         _revoke_session(token, request)
+
+
+def _session_of(token: tokens.Token) -> Any:
+    return token.get("sid") or derived_session(str(token.get("iss", "")), f"jti:{simplejwt._jti(token)}".encode())
 
 
 def _replacement(token: tokens.Token, request: _request.State) -> Any:
     """Returns the caller's token that has replaced this one. A logout of the other devices blacklists such rows too."""
     if simplejwt._jti(token) in [*map(simplejwt._jti, request.verified), *request.sent]:
         return None
-    sid = token.get("sid") or derived_session(str(token.get("iss", "")), f"jti:{simplejwt._jti(token)}".encode())
+    sid = _session_of(token)
     for own in request.verified:
         ahead = own.get("gen", 0) - token.get("gen", 0) if own.get("sid") == sid else -1
         # Two tabs can get tokens of one generation. An access token does not tell which of them is the caller's.

@@ -30,6 +30,7 @@ class State:
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti
     parsed: list[Any] = field(default_factory=list)  # the tokens that were given to a verifier
+    decoded: list[Any] = field(default_factory=list)  # each text whose signature was verified, with its backend
     verified: list[Any] = field(default_factory=list)  # the tokens that were accepted
     afterwards: dict[str, Callable[[], None]] = field(default_factory=dict)  # what runs after the view, once a key
 

@@ -13,7 +13,7 @@ from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
 from .. import simplejwt
 from .._results import Expired
-from . import _outages, _request, _rotations, _spent
+from . import _outages, _request, _rotations, _spent, _stated
 from ._wrap import wrap
 
 _Method = Callable[..., Any]
@@ -83,6 +83,8 @@ def _decode(original: _Method, backend: Any, token: Any, verify: bool = True) ->
     if not verify or _request.deferred.get() is token:
         return original(backend, token, verify)
     claims = _request.deferring(token, original, backend, token, verify)
+    if isinstance(backend, TokenBackend):
+        _stated.note(token, backend)
     renewal = claims.get(simplejwt._token_setting("TOKEN_TYPE_CLAIM")) == tokens.RefreshToken.token_type
     with simplejwt._api_errors(TokenBackendError):
         simplejwt._check(simplejwt._marked_by(backend, token) if renewal else token, renewal=renewal)

@@ -5,6 +5,7 @@ import copy
 from datetime import timedelta
 from typing import Any
 
+import jwt
 from django.utils.module_loading import import_string
 from rest_framework.exceptions import AuthenticationFailed
 from rest_framework.request import Request
@@ -13,7 +14,8 @@ from rest_framework_simplejwt import tokens
 from rest_framework_simplejwt.backends import TokenBackend
 from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
-from .._statement import verified
+from .._statement import verified, verified_if_keyless
+from .._writes import token_text
 from . import _request
 
 
@@ -23,7 +25,9 @@ def access_token(request: Any) -> tokens.Token | None:
         return token
 
     request = request if isinstance(request, Request) else Request(request)
+    decoded = _request.current().decoded
     with _request.scope(request) as state:
+        state.decoded = decoded
         for authentication in api_settings.DEFAULT_AUTHENTICATION_CLASSES:
             with contextlib.suppress(AuthenticationFailed, TokenError):
                 _, token = authentication().authenticate(request) or (None, None)
@@ -40,21 +44,61 @@ def _is_own(token: Any) -> bool:
         _request.deferring(token.token, backend.decode, token.token)
     except TokenBackendError:
         return False
+    note(token.token, token.token_backend)
     return True
 
 
-def marked(text: Any, backend: Any = None) -> Any:
-    """Returns a token as verified if SimpleJWT's own decode accepts it with the keys of a backend, expired or not.
+def note(text: Any, backend: Any) -> None:
+    """Records that the decode of a backend has accepted a token. One that was overridden may verify nothing."""
+    if _finds_keys(backend) and getattr(backend.decode, "__func__", None) is TokenBackend.decode:
+        _request.current().decoded.append((token_text(text), backend))
 
-    That the token was parsed proves nothing, because of verify=False and subclasses. The default is the project's
-    backend: a class with a backend of its own may be for the token of a gateway, which all users share.
+
+def _finds_keys(backend: Any) -> bool:
+    """Such a backend may wait for a key, and may also know those of a gateway or a partner."""
+    finder = getattr(getattr(backend, "get_verifying_key", None), "__func__", None)
+    return bool(getattr(backend, "jwks_client", None)) or finder is not TokenBackend.get_verifying_key
+
+
+def accepts(text: Any, backend: Any) -> bool:
+    """Reports whether SimpleJWT's own decode accepts a token with the keys of a backend, expired or not.
+
+    That the token was parsed proves nothing, because of verify=False and subclasses. This never waits for a key.
     """
-    with contextlib.suppress(Exception):  # A backend may raise anything. The node then judges the token.
-        lenient = copy.copy(backend or import_string("rest_framework_simplejwt.state.token_backend"))  # as in Token
+    with contextlib.suppress(Exception):  # The text may be anything. The node then judges it.
+        if _finds_keys(backend):
+            return (token_text(text), backend) in _request.current().decoded
+        lenient = copy.copy(backend)
         lenient.leeway = timedelta.max
         _request.deferring(text, TokenBackend.decode, lenient, text)
-        return verified(text)
-    return text
+        return True
+    return False
+
+
+def marked(text: Any) -> Any:
+    """Marks a token for a logout. A class with another backend may be for a gateway's token, which all users share."""
+    backend = import_string("rest_framework_simplejwt.state.token_backend")  # as in Token
+    if not accepts(text, backend):
+        return text
+    return verified_if_keyless(text) if _finds_keys(backend) else verified(text)
+
+
+def marked_refresh(text: Any) -> Any:
+    """The class of the project's refresh tokens may have a key of its own."""
+    sent = marked(text)
+    with contextlib.suppress(ImportError, AttributeError):
+        serializer = import_string(tokens.api_settings.TOKEN_REFRESH_SERIALIZER)  # type: ignore[attr-defined]
+        if sent is text and accepts(text, serializer.token_class._token_backend):
+            return verified_if_keyless(text)
+    return sent
+
+
+def in_session_of(access: tokens.Token | None, text: str | bytes) -> bool:
+    """Reports whether the logout of an access token has ended the session that another token names."""
+    with contextlib.suppress(jwt.InvalidTokenError):
+        claims = jwt.decode(text, options={"verify_signature": False})
+        return access is not None and "sid" in claims and all(claims.get(n) == access.get(n) for n in ("iss", "sid"))
+    return False
 
 
 def parse(text: str | bytes) -> Any:

@@ -6,13 +6,13 @@ from datetime import datetime, timezone
 from typing import Any
 
 from .._renewal import derived_session
+from .._statement import MEMBERS as _STATEMENTS  # They change nothing, because no signature is verified here.
 from . import _claims
 from ._claims import Claims, Match, NotImitated, Refusal
 from ._table import DAY, SLACK, Cutoff, Table
 
 Body = dict[str, Any]
 
-_STATEMENTS = ("verified", "refreshTokenVerified")  # They change nothing, because no signature is verified here.
 _MEMBERS = {
     "sync": {"run", "position", "wait_ms", "after", "tokens"},
     "Check": {"token", "verified", "payload", "keyId", "freshness"},

@@ -9,13 +9,13 @@ import jwt
 from django.db import transaction
 from logouts import post
 from rest_framework.exceptions import APIException
-from rest_framework_simplejwt import state, tokens
+from rest_framework_simplejwt import serializers, state, tokens
 from rest_framework_simplejwt.backends import TokenBackend
 from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
 from suite import Browser, WithUser, active, in_request
 from verifiers import VERIFIERS
 
-from revokd import Refused, simplejwt
+from revokd import Refused, simplejwt, verified
 
 OTHER = TokenBackend("HS256", "a key that is not that of the settings, nor of the node")
 
@@ -26,6 +26,26 @@ def forge(token):
 
 class GatewayToken(tokens.AccessToken):
     _token_backend = OTHER
+
+
+class OwnRefresh(tokens.RefreshToken):
+    _token_backend = TokenBackend("HS256", "a key that only the refresh tokens of this class have")
+
+
+class OwnRenewal(serializers.TokenRefreshSerializer):
+    token_class = OwnRefresh
+
+
+class KeySet(TokenBackend):
+    """Has the project's key, as if it came from JWK_URL."""
+
+    def __init__(self):
+        super().__init__("HS256", state.token_backend.signing_key)
+        self.jwks_client = mock.Mock()
+
+    def get_verifying_key(self, token):
+        self.jwks_client(str(token))
+        return self.signing_key
 
 
 class Decoding(TokenBackend):
@@ -77,6 +97,38 @@ class WithoutKey(Logins):
             blacklist(refresh)
             self.assertEqual(active(refresh, successor), [False, False])
 
+    def test_a_refresh_token_with_its_own_key_is_logged_out_or_the_logout_fails(self):
+        alone, paired = (OwnRefresh.for_user(self.user) for _ in range(2))
+        self.assertRaises(Refused, post, simplejwt.end_session, str(alone))
+        post(simplejwt.end_session, str(paired), paired.access_token)
+        self.assertEqual(active(alone, paired), [True, False])
+
+        with mock.patch.object(tokens.api_settings, "TOKEN_REFRESH_SERIALIZER", "keyless.OwnRenewal"):
+            post(simplejwt.end_session, str(alone))
+        self.assertEqual(active(alone), [False])
+
+    def test_the_row_of_a_token_with_its_own_key_ends_its_successor(self):
+        refresh = OwnRefresh()
+        refresh["user_id"] = str(self.user.pk)
+        row = OutstandingToken.objects.create(jti=refresh["jti"], token=str(refresh), expires_at=refresh.current_time)
+        successor = tokens.AccessToken.for_user(self.user)
+        successor.payload.update(simplejwt.client().rotate(verified(row.token)))
+        BlacklistedToken.objects.create(token=row)
+        self.assertEqual(active(refresh, successor), [False, False])
+
+    def test_no_statement_fetches_a_key(self):
+        def logout(access, refresh):
+            return simplejwt.logout(SimpleNamespace(auth=tokens.AccessToken(access)), refresh)
+
+        first, second, third = (self.login() for _ in range(3))
+        with mock.patch.object(state, "token_backend", backend := KeySet()):
+            self.assertRaises(Refused, in_request, lambda: logout(*first))
+            backend.jwks_client.assert_called_once_with(first[0])
+            post(simplejwt.end_session, second[1], second[0])
+            in_request(lambda: simplejwt.RenewedToken(third[1]))
+            self.assertEqual(backend.jwks_client.call_count, 4)
+        self.assertEqual(active(*first, *second), [False, True, False, False])
+
     def test_dj_rest_auth_logs_out_with_either_cookie(self):
         for lost in "access", "refresh":
             browser = Browser(self.user)
@@ -106,7 +158,9 @@ class Strangers(Logins):
         browser.cookies["refresh"] = forge(victim)
         self.assertEqual(browser.renew(), 401)
         browser.post("/logout/")
-        self.assertIsNotNone(post(simplejwt.end_session, forge(victim), self.login()[0]))
+        access, _ = self.login()
+        self.assertRaises(Refused, post, simplejwt.end_session, forge(victim), access)
+        self.assertEqual(active(access), [False])
         request = SimpleNamespace(auth=tokens.AccessToken(self.login()[0]))
         self.assertRaises(Refused, simplejwt.logout, request, forge(victim))
         self.assertEqual(active(victim), [True])

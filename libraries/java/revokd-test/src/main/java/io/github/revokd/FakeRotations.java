@@ -74,7 +74,7 @@ final class FakeRotations {
     }
 
     /** Derives the session of a token that has none, as every node does. */
-    private static String newFamily(FakeToken token) {
+    static String newFamily(FakeToken token) {
         String iss = token.value("iss").toString();
         String id = FakeIds.isId(token.value("jti")) ? "jti:" + token.value("jti") : "payload:" + token.payload();
         byte[] sum = Rows.sha256("revokd family\0" + iss.getBytes(UTF_8).length + ":" + iss + id);

@@ -39,15 +39,20 @@ final class FakeWrite {
     }
 
     Map<String, Object> logout(Object json) {
-        FakeRequest request = FakeRequest.of(json, "token", "verified", "who", "scope", "refreshToken",
-                "refreshTokenVerified", "userClaim", "reason", "comment");
+        FakeRequest request = FakeRequest.of(json, "token", "verified", "verifiedIfKeyless", "who", "scope",
+                "refreshToken", "refreshTokenVerified", "refreshTokenVerifiedIfKeyless", "userClaim", "reason",
+                "comment");
         request.requireOneOf("token", "who");
         String scope = request.choice("scope", SESSION, EVERYWHERE, OTHER_DEVICES);
         if (request.has("who")) {
             logoutById(request, scope);
         } else if (scope.equals(SESSION)) {
             endSession(tokens.raw(request.text("token")));
-            endSession(refreshToken(request));
+            FakeToken refresh = refreshToken(request);
+            endSession(refresh);
+            if (refresh != null && refresh.session().isEmpty()) { // A rotation may have given it a session.
+                stored(rules.deny(Map.of("sid", FakeRotations.newFamily(refresh)), now + settings.maxSessionAge()));
+            }
         } else {
             logoutByToken(request, scope);
         }

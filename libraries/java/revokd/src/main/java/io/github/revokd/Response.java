@@ -32,7 +32,8 @@ record Response(int status, String after, String time, String body) {
     }
 
     RevokdException.Refused refused(Nodes.Node node) {
-        return new RevokdException.Refused(node + ": " + refusal(), Json.text(json().get("code")), detail("kind"));
+        return new RevokdException.Refused(
+                node + ": " + refusal(), Json.text(json().get("code")), detail("kind"), detail("valueKind"));
     }
 
     /** Reports whether the node could not read the request, as with a member that it does not know. */

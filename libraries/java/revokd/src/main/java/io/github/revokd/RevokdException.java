@@ -90,12 +90,18 @@ public abstract sealed class RevokdException extends RuntimeException {
 
         private final String code;
         private final String kind;
+        private final String valueKind;
 
         Refused(String message, String code, String kind) {
+            this(message, code, kind, "");
+        }
+
+        Refused(String message, String code, String kind, String valueKind) {
             super(message, code.equals(INVALID) ? 400 : 503,
                     code.equals(INVALID) ? "The request names no valid token or user." : PERMANENT);
             this.code = code;
             this.kind = kind;
+            this.valueKind = valueKind;
         }
 
         public String code() {
@@ -104,6 +110,11 @@ public abstract sealed class RevokdException extends RuntimeException {
 
         public String kind() {
             return kind;
+        }
+
+        /** Returns a detail of the kind, or an empty text. It is "unverified" if the node has no key. */
+        public String valueKind() {
+            return valueKind;
         }
     }
 }

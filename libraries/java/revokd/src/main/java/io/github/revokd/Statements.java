@@ -25,6 +25,7 @@ final class Statements {
         }
         Map<?, ?> request = Json.object(json);
         Map<String, ?> plain = only(request, Set.of());
+        MEMBERS.values().forEach(statement -> plain.remove(statement + "IfKeyless"));
         return plain.equals(request) ? null : Json.write(plain);
     }
 

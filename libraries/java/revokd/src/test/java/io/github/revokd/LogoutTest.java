@@ -78,6 +78,9 @@ class LogoutTest {
         Write logout = Write.logout("a.b.c", "d.e.f");
         Write revoke = Write.revoke(Who.user("ann")).keep("a.b.c");
         assertRepeats(() -> revokd.write(logout), () -> revokd.write(logout.verified("a.b.c", "d.e.f")));
+        assertRepeats(() -> revokd.write(logout), () -> revokd.write(Write.of("Logout", Map.of(
+                "token", "a.b.c", "verifiedIfKeyless", true, "refreshToken", "d.e.f",
+                "refreshTokenVerifiedIfKeyless", true, "scope", "LOGOUT_SCOPE_SESSION"))));
         assertRepeats(() -> revokd.write(revoke), () -> revokd.write(revoke.verified("a.b.c")));
         assertRepeats(() -> revokd.allowNow("a.b.c"), revokd.verified("a.b.c")::allowNow);
         assertRepeats(() -> revokd.rotate("a.b.c"), revokd.verified("a.b.c")::rotate);

@@ -4,6 +4,11 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.mockito.ArgumentMatchers.any;
+import static org.mockito.Mockito.mock;
+import static org.mockito.Mockito.spy;
+import static org.mockito.Mockito.times;
+import static org.mockito.Mockito.verify;
 
 import com.nimbusds.jose.proc.SecurityContext;
 import com.nimbusds.jwt.JWT;
@@ -30,6 +35,8 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
@@ -45,6 +52,7 @@ import org.springframework.mock.web.MockHttpServletRequest;
 import org.springframework.mock.web.MockHttpServletResponse;
 import org.springframework.mock.web.server.MockServerWebExchange;
 import org.springframework.security.authentication.AuthenticationManager;
+import org.springframework.security.authentication.ProviderManager;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
@@ -58,6 +66,7 @@ import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
 import org.springframework.security.oauth2.jwt.SupplierJwtDecoder;
 import org.springframework.security.oauth2.jwt.SupplierReactiveJwtDecoder;
 import org.springframework.security.oauth2.server.resource.authentication.BearerTokenAuthenticationToken;
+import org.springframework.security.oauth2.server.resource.authentication.JwtAuthenticationProvider;
 import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.security.web.authentication.AuthenticationFilter;
 import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
@@ -79,9 +88,13 @@ class VerifiedTest {
     /** The verifier of an application with its own filter. */
     private static final Predicate<String> VERIFIER = token -> decoder().decode(token) != null;
 
+    /** What the resolver of the route /resolves does with its request. */
+    private static volatile Consumer<HttpServletRequest> onResolve;
+
     private Revokd revokd;
     private Browser browser;
     private boolean hasKey;
+    private boolean keyless;
 
     @EnableAutoConfiguration
     @RestController
@@ -95,6 +108,8 @@ class VerifiedTest {
             app.registerBean(JwtDecoder.class, () -> new SupplierJwtDecoder(VerifiedTest::decoder));
             WAYS.forEach(way -> app.registerBean(way, SecurityFilterChain.class,
                     ThrowingSupplier.of(() -> chain(way, app.getBean(HttpSecurity.class), app.getBean(Revokd.class)))));
+            app.registerBean("resolves", SecurityFilterChain.class, ThrowingSupplier.of(
+                    () -> chain("resolves", app.getBean(HttpSecurity.class), app.getBean(Revokd.class))));
         }
 
         static SecurityFilterChain chain(String way, HttpSecurity http, Revokd revokd) throws Exception {
@@ -128,6 +143,10 @@ class VerifiedTest {
                 case "introspects" -> http.oauth2ResourceServer(
                         server -> server.opaqueToken(opaque -> opaque.introspector(any -> Ways.introspect("opaque"))));
                 case "supplied" -> http.oauth2ResourceServer(server -> server.jwt(jwt -> { }));
+                case "resolves" -> http.oauth2ResourceServer(server -> server.authenticationManagerResolver(request -> {
+                    onResolve.accept(request);
+                    return new ProviderManager(new JwtAuthenticationProvider(decoder()));
+                }));
                 default -> http.oauth2ResourceServer(
                         server -> server.jwt(jwt -> jwt.decoder(way.equals("parses") ? parses : decoder())));
             }
@@ -186,7 +205,8 @@ class VerifiedTest {
                     node.start();
                     revokd = client;
                     hasKey = flag.endsWith("secret.txt");
-                    assertAll(flag, this::theClient, () -> theStarter(servlet, true),
+                    keyless = flag.equals("--no-issuer");
+                    assertAll(flag, this::theClient, () -> theStarter(servlet, true), this::theResolver,
                             () -> theStarter(reactive, false));
                 }
             }
@@ -219,44 +239,64 @@ class VerifiedTest {
         }
     }
 
-    /** The issuer of the keys may be silent. The node then verifies the token, as without a verifier. */
+    /** The issuer of the keys may be silent. */
     @Test
-    void aSilentVerifierStopsNoLogout() {
-        CompletableFuture<Boolean> silence = new CompletableFuture<>();
+    void aLogoutThatTheNodeAcceptsRunsNoVerifier() {
+        AtomicInteger calls = new AtomicInteger();
         try (FakeRevokd fake = FakeRevokd.start()) {
             String token = sign();
             var request = new MockHttpServletRequest();
             request.addHeader("Authorization", token);
-            new RevokdLogoutHandler(fake.client()).header("Authorization").verifiedBy(any -> silence.join())
+            new RevokdLogoutHandler(fake.client()).header("Authorization")
+                    .verifiedBy(any -> calls.incrementAndGet() > 0)
                     .logout(request, new MockHttpServletResponse(), null);
             assertEquals(Verdict.REVOKED, fake.client().check(token));
-        } finally {
-            silence.complete(false);
+            assertEquals(0, calls.get());
         }
     }
 
-    /** A logout does not wait for a slow verifier, unless the node refuses it without the statement. */
     @Test
-    void aSlowVerifierIsAwaitedOnlyAfterARefusal(@TempDir Path directory) throws IOException {
+    void aMockSeesThePlainLogout() {
+        Revokd client = mock(Revokd.class);
+        ApplicationContextInitializer<GenericApplicationContext> beans = app -> {
+            app.registerBean(Revokd.class, () -> client);
+            Servlet.register(app);
+        };
+        try (var app = new SpringApplicationBuilder(Servlet.class).initializers(beans).web(WebApplicationType.SERVLET)
+                .run("--server.address=127.0.0.1", "--server.port=0")) {
+            browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
+            String token = sign();
+            assertEquals(302, logOut("inferred/logout", token, ""));
+            verify(client).logout(token);
+        }
+    }
+
+    /** The node audits each refusal, so only a handler's first logout causes one. */
+    @Test
+    void aHandlerLearnsThatTheNodeHasNoKey(@TempDir Path directory) throws IOException {
         try (Node node = Node.with(directory, Program.freePort(), "--no-issuer");
                 Revokd client = node.client().build()) {
             node.start();
             revokd = client;
-            Executor later = CompletableFuture.delayedExecutor(400, TimeUnit.MILLISECONDS);
+            Executor later = CompletableFuture.delayedExecutor(200, TimeUnit.MILLISECONDS);
             Predicate<String> slow = any -> CompletableFuture.supplyAsync(() -> true, later).join();
+            Revokd counted = spy(client);
+            var onServlets = new RevokdLogoutHandler(counted).header("Authorization").verifiedBy(slow);
+            var onWebFlux = new RevokdServerLogoutHandler(counted).header("Authorization").verifiedBy(slow);
 
-            String blocking = sign();
-            var request = new MockHttpServletRequest();
-            request.addHeader("Authorization", blocking);
-            new RevokdLogoutHandler(client).header("Authorization").verifiedBy(slow)
-                    .logout(request, new MockHttpServletResponse(), null);
+            for (int writes : List.of(4, 6)) {
+                String blocking = sign();
+                var request = new MockHttpServletRequest();
+                request.addHeader("Authorization", blocking);
+                onServlets.logout(request, new MockHttpServletResponse(), null);
 
-            String reactive = sign();
-            var sent = MockServerHttpRequest.post("/").header("Authorization", reactive);
-            var exchange = MockServerWebExchange.from(sent);
-            new RevokdServerLogoutHandler(client).header("Authorization").verifiedBy(slow)
-                    .logout(new WebFilterExchange(exchange, any -> Mono.empty()), null).block();
-            assertEquals(List.of(Verdict.REVOKED, Verdict.REVOKED), verdicts(blocking, reactive));
+                String reactive = sign();
+                var sent = MockServerHttpRequest.post("/").header("Authorization", reactive);
+                onWebFlux.logout(new WebFilterExchange(MockServerWebExchange.from(sent), any -> Mono.empty()), null)
+                        .block();
+                assertEquals(List.of(Verdict.REVOKED, Verdict.REVOKED), verdicts(blocking, reactive));
+                verify(counted, times(writes)).write(any());
+            }
         }
     }
 
@@ -294,8 +334,14 @@ class VerifiedTest {
         for (String route : servlet ? List.of("logout", "leave") : List.of("logout")) {
             for (String way : List.of("supplied", "inferred")) {
                 String token = sign();
-                assertEquals(route.equals("leave") ? 200 : 302, logOut(way + "/" + route, token, ""), way + route);
-                assertEquals(List.of(Verdict.REVOKED), verdicts(token), way + route);
+                boolean works = hasKey || keyless; // To a node with another key, it may be a gateway's token.
+                int success = route.equals("leave") ? 200 : 302;
+                assertEquals(works ? success : 400, logOut(way + "/" + route, token, ""), way + route);
+                assertEquals(List.of(works ? Verdict.REVOKED : Verdict.ACTIVE), verdicts(token), way + route);
+
+                token = sign();
+                assertEquals(hasKey ? success : 400, logOut(way + "/" + route, token, sign()), "beside another JWT");
+                assertEquals(List.of(hasKey ? Verdict.REVOKED : Verdict.ACTIVE), verdicts(token), way + route);
             }
             for (String way : WAYS.stream().filter(one -> !one.equals("gateway")).toList()) {
                 String victim = sign();
@@ -305,13 +351,35 @@ class VerifiedTest {
         }
         List.of("stated/logout", "own/logout").forEach(this::bothTokens);
         if (servlet) {
-            assertEquals(302, logOut("inferred/logout", expired(ISSUER), ""), "an expired login");
+            assertEquals(hasKey || keyless ? 302 : 400, logOut("inferred/logout", expired(ISSUER), ""), "expired");
         }
         if (servlet && !hasKey) {
             String shared = sign();
             browser.status("POST /gateway/logout", "Authorization", "Bearer " + shared, Ways.HEADER, sign());
             assertEquals(List.of(Verdict.ACTIVE), verdicts(shared), "a gateway's token beside the login");
         }
+    }
+
+    /** A resolver may ask a silent issuer. The container gives the request's object to another user meanwhile. */
+    private void theResolver() {
+        AtomicInteger calls = new AtomicInteger();
+        onResolve = request -> calls.addAndGet(request.getHeaders("Authorization").hasMoreElements() ? 1 : 0);
+        assertEquals(hasKey || keyless ? 302 : 400, logOut("resolves/logout", sign(), ""));
+        assertEquals(keyless ? 1 : 0, calls.get());
+        if (!keyless) {
+            return;
+        }
+
+        var answered = new CompletableFuture<Boolean>().completeOnTimeout(false, 30, TimeUnit.SECONDS);
+        var kept = new CompletableFuture<HttpServletRequest>();
+        onResolve = request -> {
+            kept.complete(request);
+            answered.join();
+        };
+        assertEquals(400, logOut("resolves/logout", sign(), ""));
+        answered.complete(true);
+        assertEquals("the logout has ended",
+                assertThrows(IllegalStateException.class, () -> kept.join().getHeader("Authorization")).getMessage());
     }
 
     private void bothTokens(String route) {

@@ -17,7 +17,7 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
 
 /**
  * Makes Spring Security's logout revoke the request's tokens, unless it has a {@link RevokdLogoutHandler}. Its filter
- * runs before those that authenticate, so the login is read and verified as they would do it, or by the node.
+ * runs before those that authenticate, so the login is read as they would read it. See {@link Verification}.
  */
 record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List<?> later) implements LogoutHandler {
     private static final String BEARER = "BearerTokenAuthenticationFilter";
@@ -37,25 +37,23 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         Request request = Request.current();
         List<Token> login = request.statedLogout ? List.of() : hooks.places.toLogOut(user, request);
         if (!login.isEmpty()) {
-            List<Token> others = InferredTokens.beside(login, request);
-            revoke(hooks, login, true, others);
-            revoke(hooks, others, false, login);
+            revoke(hooks, login, true);
+            revoke(hooks, InferredTokens.beside(login, request), false);
         }
     }
 
     /** The filter and its event may both lead here. */
-    private static void revoke(Hooks hooks, List<Token> found, boolean required, List<Token> beside) {
+    private static void revoke(Hooks hooks, List<Token> found, boolean required) {
         Request request = Request.current();
         List<Token> tokens = found.stream()
                 .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
         Revocations revocations = new Revocations(tokens, required);
-        List<Token> login = required && !tokens.isEmpty() ? found : List.of();
-        Verification verification = Revocations.verification(login, beside, request);
+        Verification verification = Verification.ofInferred(required ? found : List.of(), request);
         for (Token token : tokens) {
             try {
                 verification.logOut(verified -> {
                     if (verified.length > 0) {
-                        hooks.revokd().verified(token.value()).logout();
+                        hooks.revokd().write(Verification.ifKeyless(token.value()));
                     } else {
                         hooks.revokd().logout(token.value());
                     }
@@ -70,6 +68,16 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
     @Override
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
         Request request = Request.current();
+        try (LentRequest lent = new LentRequest(http)) {
+            if (request.login == null) {
+                request.managers = () -> filters.stream().map(filter -> manager(filter, lent.view()))
+                        .filter(Objects::nonNull).toList();
+            }
+            logOut(request, http, response, user);
+        }
+    }
+
+    private void logOut(Request request, HttpServletRequest http, HttpServletResponse response, Authentication user) {
         boolean stated = isStated(handlers);
         List<Token> tokens = List.of();
         try {
@@ -82,9 +90,6 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         }
 
         request.laterLogins = tokens.isEmpty() ? hooks.places.tokens(request) : tokens;
-        if (request.login == null) {
-            request.managers = filters.stream().map(filter -> manager(filter, http)).filter(Objects::nonNull).toList();
-        }
         if (stated) {
             handlers.logout(http, response, user);
             return;
@@ -107,12 +112,12 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         List<Token> others = InferredTokens.beside(tokens, request, own, response.getHeaders("Set-Cookie"));
         try {
-            revoke(hooks, tokens, required, others);
+            revoke(hooks, tokens, required);
         } catch (RevokdException.Refused refusal) { // An access token of a former key must not save the refresh token.
-            revoke(hooks, others, false, tokens);
+            revoke(hooks, others, false);
             throw refusal;
         }
-        revoke(hooks, others, false, tokens);
+        revoke(hooks, others, false);
     }
 
     /** Returns the login among the JWTs that were sent. Another may be a gateway's, which all users share. */

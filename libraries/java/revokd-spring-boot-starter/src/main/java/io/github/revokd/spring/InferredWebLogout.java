@@ -2,7 +2,6 @@ package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
-import io.github.revokd.Write;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
@@ -30,9 +29,9 @@ record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements S
     private Mono<Void> revoke(List<Token> login, Request request) {
         List<Token> others = InferredTokens.beside(login, request);
         Revokd revokd = hooks.revokd();
-        Verification verification = Revocations.verification(login, others, request);
+        Verification verification = Verification.ofInferred(login, request);
         return revoke(login, true, token -> verification.logOutAsync(verified -> verified.length > 0
-                        ? revokd.writeAsync(Write.logout(token, null).verified(token)) : revokd.logoutAsync(token)))
+                        ? revokd.writeAsync(Verification.ifKeyless(token)) : revokd.logoutAsync(token)))
                 .then(revoke(others, false, revokd::logoutAsync));
     }
 

@@ -46,8 +46,8 @@ final class Request {
     volatile Token accepted;
     /** The first token that has authenticated a user, or null. A controller may verify others later. */
     volatile Token login;
-    /** The authentication manager of the login. Before a login on servlets, /logout sets those that would be asked. */
-    volatile List<?> managers = List.of();
+    /** The login's authentication manager. Before a login on servlets, /logout sets a supplier that may block. */
+    volatile Supplier<List<?>> managers = List::of;
     /** Why a token was rejected in a check whose request went on, or null. */
     volatile RevokdException rejected;
     /** The tokens that Spring Security's logout has revoked. */
@@ -125,7 +125,7 @@ final class Request {
     }
 
     void authenticated(Token token, Object manager) {
-        managers = login == null ? List.of(manager) : managers;
+        managers = login == null ? () -> List.of(manager) : managers;
         authenticated(token);
     }
 

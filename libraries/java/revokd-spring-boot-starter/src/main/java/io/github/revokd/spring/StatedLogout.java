@@ -13,6 +13,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
@@ -26,6 +27,7 @@ abstract class StatedLogout<H> {
     private final Set<String> accessPlaces = ConcurrentHashMap.newKeySet();
     private final Set<String> refreshPlaces = ConcurrentHashMap.newKeySet();
     private final List<Predicate<String>> verifiers = new CopyOnWriteArrayList<>();
+    private final AtomicBoolean keyless = new AtomicBoolean();
     private volatile boolean deletesUnverified;
 
     /** Names a cookie with the access token. */
@@ -51,7 +53,8 @@ abstract class StatedLogout<H> {
     /**
      * Adds a verifier for the named tokens. The node needs no key for a token that it accepts, or that Spring
      * Security's own decoder of the login accepts. <b>It must return true only for a valid signature</b>, and should
-     * do so for an expired token too. It runs in another thread, and may block for up to 3 seconds.
+     * do so for an expired token too. It runs only if the node cannot verify tokens, in another thread, and may block
+     * for up to 3 seconds.
      *
      * <p>An exception means false, unless a JwtDecoder throws it only because the token is expired or revoked.
      */
@@ -84,7 +87,7 @@ abstract class StatedLogout<H> {
             writes.add(Write.logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
         }
         List<String> all = Stream.concat(access.stream(), refresh.stream()).toList();
-        return new Logouts(writes, new Verification(all, request, verifiers));
+        return new Logouts(writes, Verification.ofNamed(all, request, verifiers, keyless));
     }
 
     record Logouts(List<Write> writes, Verification verification) { }

@@ -209,10 +209,19 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *healthTarget, fatal []s
 	// Without authentication, /readyz cannot tell an operator from a stranger, and hides some conditions. It alone
 	// decides whether p is ready, because a proxy may pass no other page.
 	if p.header.Get(health.HeaderFull) != "" {
-		brief, cancel := context.WithTimeout(ctx, fullPageTimeout+min(2*time.Since(began), fullPageTimeout))
+		limit := fullPageTimeout + min(2*time.Since(began), fullPageTimeout)
+		if len(fatal) > 0 { // the exit code may depend on that page
+			limit = c.Timeout
+		}
+		brief, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		if full, err := p.readiness(brief, c, health.FullPath); err == nil && full.Ready == r.Ready {
+
+		switch full, err := p.readiness(brief, c, health.FullPath); {
+		case err == nil && full.Ready == r.Ready:
 			r = full
+		case err != nil && brief.Err() != nil:
+			r.Notes = append(r.Notes, health.FullPath+" did not answer in time, so conditions about keys may be "+
+				"missing: see revokd status")
 		}
 	}
 

@@ -71,8 +71,7 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	}
 
 	req.RefreshToken = validUTF8(w.refreshToken)
-	req.Verified = w.isVerified(req.GetToken())
-	req.RefreshTokenVerified = w.isVerified(req.RefreshToken) || clientapi.VerifiesRefresh(ctx, req.RefreshToken)
+	w.stateLogout(req, clientapi.LoginOf(ctx))
 	req.Comment = w.comment
 	req.Options = opts
 	req.Reason = revokdv1.Reason(wire.LogoutReason(w.reason))

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/shared/jwtpart"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -134,7 +135,7 @@ func rotationError(err error) error {
 	case errors.Is(err, ErrUnavailable):
 	case detail.GetKind() == "expired":
 		return fmt.Errorf("%w: %w", ErrExpired, cause)
-	case detail.GetField() == "grace":
+	case detail.GetField() == "grace", detail.GetValueKind() == keyless.ValueKind:
 		return fmt.Errorf("%w: %w", ErrConfig, cause)
 	case code == connect.CodeInvalidArgument, detail.GetKind() == "not_yet_valid":
 		return fmt.Errorf("%w: %w", ErrInvalid, cause)

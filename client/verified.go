@@ -7,6 +7,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -26,39 +27,26 @@ func (w *writeOptions) isVerified(token string) bool {
 	return token != "" && slices.Contains(w.verified, token)
 }
 
-// callStating sends req, which may state that its tokens are verified. A node before 0.8 refuses such a request before
-// it does anything, and then gets it again without the statements.
+// stateLogout adds the statements about its tokens to req. Those of the option come first.
+func (w *writeOptions) stateLogout(req *revokdv1.LogoutRequest, login clientapi.Login) {
+	state := func(token string) (always, ifKeyless bool) {
+		if w.isVerified(token) {
+			return true, false
+		}
+		verified := token != "" && login.Verifies != nil && login.Verifies(token)
+		return verified && login.Sure, verified && !login.Sure
+	}
+	req.Verified, req.VerifiedIfKeyless = state(req.GetToken())
+	req.RefreshTokenVerified, req.RefreshTokenVerifiedIfKeyless = state(req.RefreshToken)
+}
+
+// callStating sends req, which may state that its tokens are verified. A node before 0.8 gets it again without that.
 func callStating[Q, A any](
 	ctx context.Context, call func(context.Context, *connect.Request[Q]) (*connect.Response[A], error), req *Q,
 ) (*connect.Response[A], error) {
 	res, err := call(ctx, connect.NewRequest(req))
-	if d := wire.Detail[revokdv1.ErrorDetail](err); d.GetKind() != "malformed" || d.GetField() != "body" {
-		return res, err
+	if plain, ok := any(wire.WithoutStatements(any(req).(proto.Message), err)).(*Q); ok {
+		return call(ctx, connect.NewRequest(plain))
 	}
-
-	// Other attempts share req, and its fields may be readable only after encoding: see detach.
-	plain := new(Q)
-	m := any(plain).(proto.Message)
-	encoded, _ := proto.Marshal(any(req).(proto.Message)) // cannot fail: it has just been sent
-	if proto.Unmarshal(encoded, m) != nil || !dropStatements(m) {
-		return res, err
-	}
-	return call(ctx, connect.NewRequest(plain))
-}
-
-// dropStatements clears what [Verified] has set in a request, and reports whether there was any.
-func dropStatements(req proto.Message) bool {
-	size := proto.Size(req)
-	switch m := req.(type) {
-	case *revokdv1.LogoutRequest:
-		m.Verified, m.RefreshTokenVerified = false, false
-	case *revokdv1.RotateRequest:
-		m.Verified = false
-	case *revokdv1.RevokeRequest:
-		m.Verified = false
-		for _, k := range m.Keeps {
-			k.Verified = false
-		}
-	}
-	return proto.Size(req) < size
+	return res, err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -123,7 +124,7 @@ func (b beforeStatements) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err = errors.Join(err, proto.Unmarshal(body, m)); err != nil {
 		return nil, err
 	}
-	if dropStatements(m) {
+	if strings.Contains(strings.ToLower(fmt.Sprint(m)), "verified") {
 		b.refused.Add(1)
 		body = append(body, 0xf8, 0x07, 1) // field 127
 	}

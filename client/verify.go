@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"runtime"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -62,6 +63,11 @@ func (in internals) Limited(issuer string) bool {
 func (in internals) Logger() hclog.Logger { return in.c.log }
 
 func (in internals) AddProvider(issuer string) { in.c.reports.providers.Store(issuer, true) }
+
+func (in internals) AddVerifier() *atomic.Int32 {
+	in.c.verifiers.Add(1)
+	return &in.c.verifiers
+}
 
 func (in internals) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }
 

@@ -78,3 +78,10 @@ func startNode(t testing.TB, v *token.Verifier, c clock.Clock) (n *node.Node, op
 		return c
 	}
 }
+
+// ClientOfNode starts a node whose only issuer is i, and returns its client. It is for the package's external tests.
+func ClientOfNode(t *testing.T, i token.Issuer) *client.Client {
+	v := must(token.NewVerifier(token.Config{Issuers: []token.Issuer{i}, Together: true}))
+	_, open := startNode(t, v, clock.System())
+	return open(client.Config{})
+}

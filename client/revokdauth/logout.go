@@ -3,7 +3,6 @@ package revokdauth
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/shared/clientapi"
@@ -13,8 +12,9 @@ import (
 // Logout ends the session of the request: see [client.Client.Logout]. The error is [ErrNoToken] if ctx is not that of
 // an accepted request.
 //
-// The request's token counts as [client.Verified], so the nodes need no key for it. So does a [client.RefreshToken] if
-// the [Verifier] of the request accepts its signature. Behind [Check], verify that token yourself and say so.
+// Nodes without a key accept the request's token, and a [client.RefreshToken] whose signature the request's [Verifier]
+// accepts. So do nodes with a former key, if that is the client's only Verifier. In other cases, as behind [Check], use
+// [client.Verified] for that.
 func Logout(ctx context.Context, o ...client.Option) (client.Receipt, error) {
 	return logout(ctx, (*client.Client).Logout, o)
 }
@@ -38,11 +38,14 @@ func logout(ctx context.Context, method logoutMethod, o []client.Option) (client
 		return client.Receipt{}, ErrNoToken
 	}
 
-	if r.verifier != nil {
-		ctx = clientapi.WithRefreshVerifier(ctx, r.verifier.hasSigned)
-	}
-	raw := r.cachedToken.Raw
-	return method(r.client, ctx, raw, append(slices.Clip(o), client.Verified(raw))...)
+	// A node's key may be all that stops a logout which hurts others: a route may call Check without verifying, and one
+	// of several verifiers may be for another issuer, or for a gateway's token that all users share.
+	raw, v := r.cachedToken.Raw, r.verifier
+	ctx = clientapi.WithLogin(ctx, clientapi.Login{
+		Verifies: func(token string) bool { return token == raw || v != nil && v.hasSigned(token) },
+		Sure:     v != nil && v.verifiers.Load() == 1,
+	})
+	return method(r.client, ctx, raw, o...)
 }
 
 // hasSigned reports whether a key that v has at hand has signed raw, which may have expired. It applies none of the
@@ -54,5 +57,7 @@ func (v *Verifier) hasSigned(raw string) bool {
 	var e token.Entry
 	v.tokenVerifier.Find(raw, v.now().UnixMilli(), &e)
 	_, err := v.tokenVerifier.VerifyEntry(noWait, &e)
-	return err == nil || errors.Is(err, token.ErrExpired)
+	// These errors arise only after the signature. An audience or a type may be what marks a refresh token.
+	return err == nil || errors.Is(err, token.ErrExpired) || errors.Is(err, token.ErrAudience) ||
+		errors.Is(err, token.ErrType)
 }

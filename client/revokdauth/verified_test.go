@@ -2,9 +2,8 @@ package revokdauth_test
 
 import (
 	"context"
+	"fmt"
 	"maps"
-	"net/http"
-	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
 	"github.com/revokd/revokd/revokdtest"
+	"github.com/revokd/revokd/token"
 )
 
 // ownSecret is the application's secret, which the node does not have.
@@ -23,27 +23,68 @@ var ownSecret = []byte("a secret that the node has never seen")
 // ownToken returns a token of ann with its own session. more may override its claims.
 func ownToken(secret []byte, session string, more jwt.MapClaims) string {
 	now := time.Now().Unix()
-	claims := jwt.MapClaims{"sub": "ann", "sid": "3f2a9c41d7e8b605-" + session, "iat": now - 120, "exp": now + 3600}
+	claims := jwt.MapClaims{
+		"sub": "ann", "aud": "shop", "sid": "3f2a9c41d7e8b605-" + session, "iat": now - 120, "exp": now + 3600,
+	}
 	maps.Copy(claims, more)
 	return must(jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(secret))
 }
 
-// Behind each middleware, the logouts work although the node cannot verify the tokens.
+// keylessClient returns a client of a node without a key.
+func keylessClient(t *testing.T) *client.Client {
+	return revokdauth.ClientOfNode(t, token.Issuer{NoKeys: true})
+}
+
+// Behind each middleware, the logouts work although the node has no key.
 func TestLogoutsNeedNoKeyAtTheNode(t *testing.T) {
 	for name, protect := range protections {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := protect(revokdtest.New(t).Client, revokdauth.Config{Secret: ownSecret})
-				a, b, d := ownToken(ownSecret, "a", nil), ownToken(ownSecret, "b", nil), ownToken(ownSecret, "d", nil)
+			t.Parallel()
+			c := protect(keylessClient(t), revokdauth.Config{Secret: ownSecret})
+			a, b, d := ownToken(ownSecret, "a", nil), ownToken(ownSecret, "b", nil), ownToken(ownSecret, "d", nil)
 
-				c(a, "", func(ctx context.Context) { must(revokdauth.Logout(ctx)) })
-				c.expect(t, "after Logout", a, 401)
-				c(b, "", func(ctx context.Context) { must(revokdauth.LogoutOtherDevices(ctx)) })
-				c.expect(t, "another device", d, 401)
-				c.expect(t, "this device", b, 200)
-				c(b, "", func(ctx context.Context) { must(revokdauth.LogoutEverywhere(ctx)) })
-				c.expect(t, "after LogoutEverywhere", b, 401)
+			c(a, "", func(ctx context.Context) { must(revokdauth.Logout(ctx)) })
+			c.expect(t, "after Logout", a, 401)
+			c(b, "", func(ctx context.Context) { must(revokdauth.LogoutOtherDevices(ctx)) })
+			c.expect(t, "another device", d, 401)
+			c.expect(t, "this device", b, 200)
+			c(b, "", func(ctx context.Context) { must(revokdauth.LogoutEverywhere(ctx)) })
+			c.expect(t, "after LogoutEverywhere", b, 401)
+		})
+	}
+}
+
+// A node's key that rejects the token is overruled only by the client's one verifier, or by the option Verified.
+// Otherwise the token may be forged, or a gateway's.
+func TestLogoutBesideAnotherKey(t *testing.T) {
+	for _, tt := range []struct {
+		protection        string
+		second, option    bool // the client has a second verifier; the logout has client.Verified
+		statusAfterLogout int
+	}{
+		{"http", false, false, 401},
+		{"http", true, false, 200},
+		{"http", true, true, 401},
+		{"own middleware", false, false, 200},
+		{"own middleware", false, true, 401},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n, raw := revokdtest.New(t), ownToken(ownSecret, "a", nil)
+			c := protections[tt.protection](n.Client, revokdauth.Config{Secret: ownSecret})
+			if tt.second {
+				must(revokdauth.New(n.Client, revokdauth.Config{Secret: n.Secret}))
+			}
+			var options []client.Option
+			if tt.option {
+				options = append(options, client.Verified(raw))
+			}
+
+			c(raw, "", func(ctx context.Context) {
+				if _, err := revokdauth.Logout(ctx, options...); (err == nil) != (tt.statusAfterLogout == 401) {
+					t.Errorf("%+v: Logout = %v", tt, err)
+				}
 			})
+			c.expect(t, fmt.Sprintf("%+v", tt), raw, tt.statusAfterLogout)
 		})
 	}
 }
@@ -51,46 +92,46 @@ func TestLogoutsNeedNoKeyAtTheNode(t *testing.T) {
 // A refresh token from a cookie counts only if the service's verifier accepts its signature. It never becomes an access
 // token by that.
 func TestLogoutVerifiesTheRefreshToken(t *testing.T) {
+	refresh := jwt.MapClaims{"typ": "refresh"}
 	for name, tt := range map[string]struct {
-		secret  []byte
-		expiry  time.Duration
-		check   bool // the service's own middleware has verified the access token
-		status  int
-		session int // the status of an access token of the refresh token's session, afterwards
+		protection string
+		secret     []byte
+		claims     jwt.MapClaims
+		counts     bool
 	}{
-		"good":         {ownSecret, time.Hour, false, 204, 401},
-		"expired":      {ownSecret, -time.Minute, false, 204, 401},
-		"forged":       {[]byte("a guess"), time.Hour, false, 500, 200},
-		"behind Check": {ownSecret, time.Hour, true, 500, 200},
+		"good":           {"http", ownSecret, refresh, true},
+		"expired":        {"http", ownSecret, jwt.MapClaims{"exp": time.Now().Add(-time.Minute).Unix()}, true},
+		"other audience": {"http", ownSecret, jwt.MapClaims{"aud": "renewals"}, true},
+		"forged":         {"http", []byte("a guess"), refresh, false},
+		"behind Check":   {"own middleware", ownSecret, refresh, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				n := revokdtest.New(t)
-				protect := must(revokdhttp.Protect(n.Client, revokdauth.Config{Secret: ownSecret}))
-				access := ownToken(ownSecret, "a", nil)
-				exp := time.Now().Add(tt.expiry).Unix()
-				refresh := ownToken(tt.secret, "r", jwt.MapClaims{"typ": "refresh", "exp": exp})
-				withRefresh := func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
-					return revokdauth.Logout(ctx, client.RefreshToken(refresh))
+			revoked, cfg := keylessClient(t), revokdauth.Config{Secret: ownSecret, Audience: []string{"shop"}}
+			access, refresh := ownToken(ownSecret, "a", nil), ownToken(tt.secret, "r", tt.claims)
+			c := protections[tt.protection](revoked, cfg)
+			c(access, "", func(ctx context.Context) {
+				if _, err := revokdauth.Logout(ctx, client.RefreshToken(refresh)); (err == nil) != tt.counts {
+					t.Errorf("Logout = %v, want success: %t", err, tt.counts)
 				}
-				logout := revokdhttp.LogoutHandler(withRefresh)
-
-				w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/logout", nil)
-				r.Header.Set("Authorization", "Bearer "+access)
-				if !tt.check {
-					protect(logout).ServeHTTP(w, r)
-				} else if r, ok := revokdhttp.Check(w, r, n.Client, access); ok {
-					logout.ServeHTTP(w, r)
-				}
-				if w.Code != tt.status {
-					t.Errorf("the logout has the status %d, want %d", w.Code, tt.status)
-				}
-
-				c := overHTTP(protect)
-				c.expect(t, "the access token", access, 401)
-				c.expect(t, "the refresh token as an access token", refresh, 401)
-				c.expect(t, "its session", ownToken(ownSecret, "r", nil), tt.session)
 			})
+
+			c.expect(t, "the access token", access, 401)
+			if tt.protection == "http" {
+				c.expect(t, "the refresh token as an access token", refresh, 401)
+			}
+			want := 200
+			if tt.counts {
+				want = 401
+			}
+			c.expect(t, "the refresh token's session", ownToken(ownSecret, "r", nil), want)
 		})
+	}
+}
+
+// To forget the statement is a mistake in the service, and must not send its users back to the login.
+func TestRotateWithoutStatementGives500(t *testing.T) {
+	_, err := keylessClient(t).Rotate(t.Context(), ownToken(ownSecret, "a", nil))
+	if status := revokdhttp.RefusalOf(err).Status; status != 500 {
+		t.Errorf("Rotate at a node without a key = %v, with the status %d, want 500", err, status)
 	}
 }

@@ -273,7 +273,7 @@ var libraries = []library{
 		"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API",
 		"client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 " +
 			"proto/revokd/envoy/v1 internal/server/connectapi internal/shared/transport/exchange internal/server " +
-			"internal/front/ internal/shared/bulkstream",
+			"internal/front/ internal/shared/bulkstream internal/shared/wire",
 	},
 	{"pgregory.net/rapid", "MPL-2.0", "property tests", ""},
 }

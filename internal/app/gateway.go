@@ -69,6 +69,8 @@ func (c *GatewayConfig) validate() error {
 	if c.Stdout == nil {
 		c.Stdout = io.Discard
 	}
+	// The environment may be shared with a node that has no key, beside which this process can still have one.
+	c.Domain.NoIssuer = c.Domain.NoIssuer && len(c.Domain.issuerFlags()) == 1 && c.IssuersFile == ""
 
 	switch {
 	case len(c.Client.Addrs) == 0 && !nodeurl.IsSet():

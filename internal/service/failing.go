@@ -74,16 +74,18 @@ func (w *Writer) trackLimitRefusal(err error) {
 
 // trackLogout records the outcome of a logout.
 func (w *Writer) trackLogout(plan *logoutPlan, err error) {
+	keyless := w.checker.Keyless()
+	if keyless && plan.keyErr != nil {
+		w.worksWithoutKeys.Store(true) // even if the logout's other token has failed it
+	}
+
 	switch r := refusal.Of(err); {
-	case err == nil && plan.keyErr != nil && len(w.checker.verifier.Keys()) > 0:
+	case err == nil && plan.keyErr != nil && !keyless:
 		// The node's keys have failed here too, so this must not hide that they fail other callers.
 		w.failedLogouts.End()
 	case err == nil:
 		w.failedLogouts.End()
 		w.rejectedTokens.End()
-		if plan.keyErr != nil {
-			w.worksWithoutKeys.Store(true)
-		}
 		// A logout by id needs no key, so it outweighs only a few rejections.
 		if count, _ := w.rejectedSinceGood.Get(time.Now()); !plan.byUserID || count < rejectionBurst {
 			w.rejectedSinceGood.End()

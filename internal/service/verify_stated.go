@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -35,13 +36,19 @@ func (c *Checker) verifyFor(
 	ctx context.Context, by *access.Caller, in writeToken, mode refetchMode,
 ) (t *token.Token, keyErr, err error) {
 	// A statement may not suffice for a caller with grants, so it is worth waiting for a key that makes it needless.
+	var signedErr error
 	if !in.stated || by != nil && slices.ContainsFunc(by.Grants, isPartOfIssuer) {
-		t, err = c.verifyToWrite(ctx, in.field, in.raw, mode)
+		t, signedErr = c.verifyToWrite(ctx, in.field, in.raw, mode)
 		if !in.stated || t != nil {
-			return t, nil, err
+			return t, nil, signedErr
 		}
 	}
-	return c.verifyStated(in.field, in.raw)
+
+	t, keyErr, err = c.verifyStated(in.field, in.raw)
+	if keyErr != nil {
+		keyErr = cmp.Or(signedErr, keyErr) // only signedErr tells whether a retry may find the key
+	}
+	return t, keyErr, err
 }
 
 // isPartOfIssuer reports whether a grant names more than an issuer, such as a tenant.

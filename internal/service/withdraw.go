@@ -10,7 +10,8 @@ import (
 // without iat, it also takes back the cutoffs that reject it. The token may have expired.
 func (w *Writer) WithdrawalRequest(ctx context.Context, raw string) WriteRequest {
 	req := WriteRequest{Target: ByPrepared, Request: revocation.Request{Action: revocation.Withdraw}}
-	t, err := w.checker.verify(ctx, "token", raw)
+	// Without a key, the token stands for its ids, which the administrator could name as well.
+	t, _, err := w.checker.verifyFor(ctx, nil, writeToken{"token", raw, w.checker.Keyless()}, ignoreRefetch)
 	if t == nil {
 		req.Err = err
 		return req

@@ -134,6 +134,8 @@ func TestClusterWithoutKey(t *testing.T) {
 		t.Errorf("POST /v1/sync = %s, want the verdict revoked", body)
 	}
 
+	c.expect("confirm", c.at("n1", "withdraw", ann)...) // it needs no statement, and only asks here
+
 	// The doctor tests an application, which alone verifies the signature.
 	bob := loginOf("bob", "access")
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -174,4 +176,9 @@ func TestGatewayNeedsKey(t *testing.T) {
 	args := []string{"gateway", "--no-issuer", "--follow", c.APIAddr("n1"), "--api-addr", "127.0.0.1:0"}
 	c.expect("would reject every token", args...)
 	c.launch(nil, append(args, "--gateway-verified")...)
+
+	// A key of its own wins over the variable of a node that shares its environment.
+	c.write("jwt.key", harness.ShopSecret)
+	c.launch([]string{"REVOKD_NO_ISSUER=true"},
+		"gateway", "--jwt-secret-file", "jwt.key", "--follow", c.APIAddr("n1"), "--api-addr", "127.0.0.1:0")
 }

@@ -48,7 +48,7 @@ func signWith(t *testing.T, key byte, jti int) string {
 }
 
 // startWithOutdatedKey starts a node that has fetched oldKey, and then has the issuer replace that with newKey.
-func startWithOutdatedKey(t *testing.T) *apitest.Fixture {
+func startWithOutdatedKey(t *testing.T, change ...func(*apitest.Setup)) *apitest.Fixture {
 	var published atomic.Uint32
 	published.Store(oldKey)
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -57,9 +57,9 @@ func startWithOutdatedKey(t *testing.T) *apitest.Fixture {
 	}))
 	t.Cleanup(issuer.Close)
 
-	f := apitest.Start(t, func(c *apitest.Setup) {
+	f := apitest.Start(t, append(change, func(c *apitest.Setup) {
 		c.Tokens.Issuers = []token.Issuer{{Name: apitest.AppIssuer, JWKSURL: issuer.URL}}
-	})
+	})...)
 	go func() { _ = f.Config.Verifier.Run(t.Context()) }()
 	apitest.Eventually(t, "the keys are loaded", func() bool {
 		keys := f.Config.Verifier.Keys()

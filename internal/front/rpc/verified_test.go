@@ -11,6 +11,7 @@ import (
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/token"
 )
 
@@ -309,5 +310,31 @@ func TestStatementsAndConditions(t *testing.T) {
 		if !slices.Equal(got, []string{want}) {
 			t.Errorf("secret %q: the conditions are %v, want only %s", secret, got, want)
 		}
+	}
+}
+
+// If a statement does not suffice, a token of a key that the node has yet to fetch still gets a temporary refusal.
+func TestInsufficientStatementKeepsTheRetry(t *testing.T) {
+	t.Parallel()
+	f := startWithOutdatedKey(t, withGrant(t, "iss: '"+apitest.AppIssuer+"', sub: ann"))
+	f.UseToken(apitest.TokenOf("writer"))
+	item := `{"token":"` + signWith(t, newKey, 0) + `","verified":true}`
+	r := f.Post("RotateBatch", `{"items":[`+item+`,`+item+`]}`)
+	first := r.Message.(*revokdv1.RotateBatchResponse).GetResults()[0]
+	if first.GetError().GetCode() == "invalid_argument" {
+		t.Errorf("RotateBatch = %v, want a rotation or a refusal that the caller retries", first)
+	}
+}
+
+// After a restart, a refresh token of a former secret beside a stated access token pages nobody.
+func TestUnverifiedRefreshTokensPageNobody(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, withSecret(""))
+	raw := apitest.Sign(t, `{"sub":"ann","sid":"3f2a9c41d7e8b605"}`)
+	for range 5 {
+		f.Post("Logout", `{"token":"`+raw+`","verifiedIfKeyless":true,"refreshToken":"`+raw+`"}`)
+	}
+	if got := f.Server.Health.List(); len(got) != 1 || got[0].Kind.Name != "foreign_tokens" {
+		t.Errorf("the conditions are %v, want only foreign_tokens", got)
 	}
 }

@@ -23,8 +23,8 @@ export class MemoryNode {
 
   constructor(options: NodeOptions) {
     this.table = new Table(options);
-    this.revocations = new Revocations(this.table);
     this.rotation = new Rotation(this.table);
+    this.revocations = new Revocations(this.table, this.rotation);
   }
 
   /** `method` is `sync`, or one of RevocationService. */

@@ -3,6 +3,7 @@
 import { isObject, list, text } from '../protocol.js';
 import { DAY } from '../settings.js';
 import { NotImitatedError, only, Refused } from './refusals.js';
+import type { Rotation } from './rotation.js';
 import { longExpired, select, type Selector, type Table, usableAfter } from './table.js';
 import { isSessionFallback, type Match, Token, UUID, writtenId } from './tokens.js';
 
@@ -22,7 +23,10 @@ export class Revocations {
   private readonly users = new Set<string | undefined>();
   private readonly dated = new Set<boolean>();
 
-  constructor(private readonly table: Table) {}
+  constructor(
+    private readonly table: Table,
+    private readonly rotation: Rotation,
+  ) {}
 
   see(token: Token): Token {
     this.users.add(token.id(this.table.userClaim));
@@ -125,6 +129,11 @@ export class Revocations {
       else outcomes.push(this.deny(this.table.one(token), now, token).outcome);
       // A login in the same second would get the same token.
       if (!session && !token.by('jti')) distinct = Math.max(distinct ?? 0, Math.min(now, token.iat ?? now) + 1);
+    }
+    const [, refresh] = tokens;
+    if (refresh && !this.table.sessionOf(refresh)) {
+      // A rotation may have given its successors a session.
+      outcomes.push(this.deny(select({ [this.table.sessionClaim]: this.rotation.familyOf(refresh) }), now).outcome);
     }
     const outcome = outcomes.find((one) => one === 'OUTCOME_REVOKED') ?? outcomes[0] ?? '';
     return { outcome, usableAfter: distinct && usableAfter(distinct) };

@@ -41,7 +41,7 @@ export class Rotation {
   }
 
   /** A token without a session begins one. A real node derives its id from a hash. */
-  private familyOf(token: Token): string {
+  familyOf(token: Token): string {
     const name = token.id('jti') ?? token.signed;
     if (name === undefined) throw new Refused('missing', 'claims: want a session claim or a jti');
     const key = JSON.stringify([token.id('iss'), name]);

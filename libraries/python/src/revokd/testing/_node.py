@@ -148,6 +148,11 @@ class Node:
         except Refusal as refusal:  # The rest of the logout is stored.
             failure = refusal
         answer = self._end_sessions(tokens) if scope == "SESSION" else self._end_user(tokens, claim, scope)
+        if scope == "SESSION" and tokens[1:] and not self._table.session(tokens[1]):
+            # A rotation may have given the successors of the refresh token a session.
+            ended = self._deny({self._table.session_claim: self._family(tokens[1], {"token": request["refreshToken"]})})
+            if answer["outcome"] != "OUTCOME_REVOKED":
+                answer |= ended
         if failure:
             raise failure
         return answer

@@ -13,7 +13,7 @@ import (
 )
 
 // toCheckRequest converts a check from the API's form to the service's.
-func toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
+func (f *Front) toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
 		return q, err
 	}
@@ -21,7 +21,8 @@ func toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckReque
 
 	switch m.GetSubject().(type) {
 	case *pb.CheckRequest_Token:
-		q.Token, q.Verified = m.GetToken(), m.GetVerified()
+		q.Token = m.GetToken()
+		q.Verified = m.GetVerified() || m.GetVerifiedIfKeyless() && f.checker.Keyless()
 		return q, nil
 	case *pb.CheckRequest_Payload:
 		q.Claims, err = revocation.ParseClaims(m.GetPayload())

@@ -79,7 +79,7 @@ func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest
 func (f *Front) checkOne(
 	ctx context.Context, r *server.Request, m *pb.CheckRequest, noWait bool, read *service.FreshRead,
 ) (*pb.CheckResponse, error) {
-	q, err := toCheckRequest(r, m)
+	q, err := f.toCheckRequest(r, m)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (f *Front) checkBatch(
 }
 
 func (f *Front) explain(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.ExplainResponse, error) {
-	q, err := toCheckRequest(r, m)
+	q, err := f.toCheckRequest(r, m)
 	if err != nil {
 		return nil, err
 	}

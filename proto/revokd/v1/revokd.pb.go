@@ -3233,10 +3233,12 @@ type CheckRequest struct {
 	MaxStaleness *durationpb.Duration   `protobuf:"bytes,5,opt,name=max_staleness,json=maxStaleness,proto3" json:"max_staleness,omitempty"`
 	// The kid in the header of the token whose claims or payload these are. Without it the answer is unknown for tokens
 	// that were issued before a key of their issuer was revoked.
-	KeyId         *string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"`
-	Verified      bool    `protobuf:"varint,7,opt,name=verified,proto3" json:"verified,omitempty"` // with token: as in LogoutRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeyId *string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"`
+	// With token: as in LogoutRequest.
+	Verified          bool `protobuf:"varint,7,opt,name=verified,proto3" json:"verified,omitempty"`
+	VerifiedIfKeyless bool `protobuf:"varint,8,opt,name=verified_if_keyless,json=verifiedIfKeyless,proto3" json:"verified_if_keyless,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CheckRequest) Reset() {
@@ -3327,6 +3329,13 @@ func (x *CheckRequest) GetKeyId() string {
 func (x *CheckRequest) GetVerified() bool {
 	if x != nil {
 		return x.Verified
+	}
+	return false
+}
+
+func (x *CheckRequest) GetVerifiedIfKeyless() bool {
+	if x != nil {
+		return x.VerifiedIfKeyless
 	}
 	return false
 }
@@ -5332,7 +5341,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\areceipt\x18\x02 \x01(\v2\x12.revokd.v1.ReceiptR\areceipt\"q\n" +
 	"\fRotateResult\x125\n" +
 	"\bresponse\x18\x01 \x01(\v2\x19.revokd.v1.RotateResponseR\bresponse\x12*\n" +
-	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xb7\x02\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xe7\x02\n" +
 	"\fCheckRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x121\n" +
 	"\x06claims\x18\x02 \x01(\v2\x17.google.protobuf.StructH\x00R\x06claims\x12\x1a\n" +
@@ -5340,7 +5349,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\tfreshness\x18\x04 \x01(\x0e2\x14.revokd.v1.FreshnessR\tfreshness\x12>\n" +
 	"\rmax_staleness\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\fmaxStaleness\x12\x1a\n" +
 	"\x06key_id\x18\x06 \x01(\tH\x01R\x05keyId\x88\x01\x01\x12\x1a\n" +
-	"\bverified\x18\a \x01(\bR\bverifiedB\t\n" +
+	"\bverified\x18\a \x01(\bR\bverified\x12.\n" +
+	"\x13verified_if_keyless\x18\b \x01(\bR\x11verifiedIfKeylessB\t\n" +
 	"\asubjectB\t\n" +
 	"\a_key_id\"B\n" +
 	"\x11CheckBatchRequest\x12-\n" +

@@ -34,15 +34,15 @@ def verified(token: str | bytes) -> str | bytes:
 
 
 def verified_if_keyless(token: str | bytes) -> str | bytes:
-    """Is for a token that may be a gateway's or another issuer's. It counts only in a logout at a node without keys."""
+    """Is for a token that an adapter cannot be sure of, such as a gateway's. It counts only at a node without keys."""
     if isinstance(token, _Text | _Bytes):  # The application has stated more.
         return token
     return _KeylessBytes(token) if isinstance(token, bytes) else _KeylessText(token)
 
 
-def statement(token: object, member: str = "verified", *, logout: bool = False) -> dict[str, Any]:
-    """Returns what a request has beside this token."""
-    if logout and isinstance(token, _KeylessText | _KeylessBytes):
+def statement(token: object, member: str = "verified", *, weak: bool = False) -> dict[str, Any]:
+    """Returns what a request has beside this token. weak says that its method takes verified_if_keyless."""
+    if weak and isinstance(token, _KeylessText | _KeylessBytes):
         return {member + "IfKeyless": True}
     return {member: True} if isinstance(token, _Text | _Bytes) else {}
 

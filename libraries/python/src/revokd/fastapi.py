@@ -13,7 +13,7 @@ from starlette.responses import Response
 from . import _asgi
 from ._client import Revokd
 from ._results import RevokdError
-from ._statement import verified
+from ._statement import verified_if_keyless
 from ._verified import Verified
 
 __all__ = ["Bearer", "bearer_token", "handle_error"]
@@ -72,7 +72,7 @@ class Bearer(HTTPBearer):
         after = _asgi.after(request.scope)
         try:
             if self._renewal:
-                await self._revokd.allow_now(verified(token))
+                await self._revokd.allow_now(verified_if_keyless(token))  # verify may rely on the node's key
             if after or not self._renewal:
                 await self._revokd.allow(token, after=after)
         except RevokdError as error:

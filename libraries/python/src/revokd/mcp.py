@@ -20,7 +20,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from . import _asgi, _unchecked
 from ._client import Revokd
 from ._results import Denied, RevokdError
-from ._statement import verified
+from ._statement import verified_if_keyless
 from ._verified import Verified
 
 __all__ = ["Provider", "Verifier"]
@@ -84,7 +84,7 @@ class Provider(Verifier):
         if loaded is None:
             return None
         try:
-            await self._revokd.aio.allow_now(verified(refresh_token))
+            await self._revokd.aio.allow_now(verified_if_keyless(refresh_token))  # It may rely on the node's key.
         except Denied:
             return None
         _accepted.set((self, refresh_token))
@@ -92,7 +92,7 @@ class Provider(Verifier):
 
     async def revoke_token(self, token: AccessToken | RefreshToken) -> None:
         # The application may call this with a token that the provider has not loaded.
-        text = verified(token.token) if _accepted.get(None) == (self, token.token) else token.token
+        text = verified_if_keyless(token.token) if _accepted.get(None) == (self, token.token) else token.token
         await self._revokd.aio.logout(text)  # first, because a retry needs a token that the provider still loads
         await self._provider.revoke_token(token)
 

@@ -145,6 +145,15 @@ def test_flask_states_nothing_for_a_base_class_that_only_decodes(revokd):
     assert active(revokd, access, refresh) == [True, True]
 
 
+@pytest.mark.parametrize("revokd", ["former key"], indirect=True)
+def test_a_key_at_the_node_still_stops_a_verify_that_only_decodes(revokd):
+    bearer = Bearer(revokd, lambda text: jwt.decode(text, options={"verify_signature": False}), renewal=True)
+    request = HTTPConnection({"type": "http", "headers": [(b"authorization", b"bearer " + forge(sign()).encode())]})
+    with pytest.raises(HTTPException, match="503"):
+        asyncio.run(bearer(request))
+
+
+@pytest.mark.parametrize("revokd", ["no key"], indirect=True)
 def test_fastapi_reads_freshly(revokd):
     bearer = Bearer(revokd, lambda text: jwt.decode(text, SECRET, ["HS256"]), invalid=jwt.PyJWTError, renewal=True)
 
@@ -169,6 +178,7 @@ class StrictProvider(OwnProvider):
             return None
 
 
+@pytest.mark.parametrize("revokd", ["no key"], indirect=True)
 @pytest.mark.parametrize("kind", ["access", "refresh"])
 def test_mcp_states_what_its_provider_has_loaded(revokd, kind):
     provider, sid = mcp.Provider(revokd, StrictProvider()), uuid.uuid4().hex

@@ -15,7 +15,7 @@ Body = dict[str, Any]
 
 _MEMBERS = {
     "sync": {"run", "position", "wait_ms", "after", "tokens"},
-    "Check": {"token", "verified", "payload", "keyId", "freshness"},
+    "Check": {"token", "verified", "verifiedIfKeyless", "payload", "keyId", "freshness"},
     "Rotate": {"token", "verified", "payload", "keyId", "grace"},
     "Logout": {"token", "who", "scope", "refreshToken", "userClaim", "reason", "comment", *_STATEMENTS},
     "Revoke": {"token", "verified", "who", "match", "scope", "keeps", "reason", "comment"},

@@ -18,10 +18,8 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 	r.Body.Release(math.MaxInt64)
 
 	logout := connectapi.LogoutOf(m)
-	if f.checker.Keyless() {
-		logout.Verified = logout.Verified || m.GetVerifiedIfKeyless()
-		logout.RefreshVerified = logout.RefreshVerified || m.GetRefreshTokenVerifiedIfKeyless()
-	}
+	logout.Verified = f.isVerified(m)
+	logout.RefreshVerified = m.GetRefreshTokenVerified() || m.GetRefreshTokenVerifiedIfKeyless() && f.checker.Keyless()
 
 	result, receipt, err := f.writer.Logout(ctx, r.Call, logout, options)
 	if err != nil {

@@ -12,6 +12,17 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// statement is a message that can say that the caller has verified its token.
+type statement interface {
+	GetVerified() bool
+	GetVerifiedIfKeyless() bool
+}
+
+// isVerified reports whether this node is to rely on the caller for the signature of m's token.
+func (f *Front) isVerified(m statement) bool {
+	return m.GetVerified() || m.GetVerifiedIfKeyless() && f.checker.Keyless()
+}
+
 // toCheckRequest converts a check from the API's form to the service's.
 func (f *Front) toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service.CheckRequest, err error) {
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
@@ -21,8 +32,7 @@ func (f *Front) toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service
 
 	switch m.GetSubject().(type) {
 	case *pb.CheckRequest_Token:
-		q.Token = m.GetToken()
-		q.Verified = m.GetVerified() || m.GetVerifiedIfKeyless() && f.checker.Keyless()
+		q.Token, q.Verified = m.GetToken(), f.isVerified(m)
 		return q, nil
 	case *pb.CheckRequest_Payload:
 		q.Claims, err = revocation.ParseClaims(m.GetPayload())
@@ -39,21 +49,21 @@ func (f *Front) toCheckRequest(r *server.Request, m *pb.CheckRequest) (q service
 	return q, err
 }
 
-func revokeRequests(items []*pb.RevokeRequest) []service.WriteRequest {
+func (f *Front) revokeRequests(items []*pb.RevokeRequest) []service.WriteRequest {
 	requests := make([]service.WriteRequest, len(items))
 	for i, m := range items {
-		requests[i] = revokeRequest(m)
+		requests[i] = f.revokeRequest(m)
 	}
 	return requests
 }
 
 // revokeRequest converts a revocation from the API's form to the service's. If m is invalid, the error is put in the
 // field Err of the result instead of being returned, so that the request still reaches the service and its audit log.
-func revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
+func (f *Front) revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
 	switch m.GetTarget().(type) {
 	case *pb.RevokeRequest_Token:
 		o.Target = service.ByToken
-		o.Token, o.Verified = m.GetToken(), m.GetVerified()
+		o.Token, o.Verified = m.GetToken(), f.isVerified(m)
 	case *pb.RevokeRequest_Match, *pb.RevokeRequest_Who:
 		o = connectapi.Named(m.GetMatch(), m.GetWho())
 	}
@@ -69,10 +79,10 @@ func revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
 		o.Below = &revocation.Below{Claim: b.GetClaim(), Value: b.GetValue()}
 	}
 	if m.GetKeep() != nil {
-		o.Exemptions = append(o.Exemptions, exemptionOf(m.GetKeep()))
+		o.Exemptions = append(o.Exemptions, f.exemptionOf(m.GetKeep()))
 	}
 	for _, k := range m.GetKeeps() {
-		o.Exemptions = append(o.Exemptions, exemptionOf(k))
+		o.Exemptions = append(o.Exemptions, f.exemptionOf(k))
 	}
 	return o
 }
@@ -91,10 +101,10 @@ func scopeOf(s pb.Scope) (service.Scope, error) {
 	return 0, refusal.Bad("scope", "out_of_range", "integer", "SCOPE_TOKEN, SCOPE_SESSION or SCOPE_SUBJECT")
 }
 
-func exemptionOf(m *pb.Keep) service.Exemption {
+func (f *Front) exemptionOf(m *pb.Keep) service.Exemption {
 	switch k := m.GetKept().(type) {
 	case *pb.Keep_Token:
-		return service.Exemption{Kind: service.ExemptToken, Value: k.Token, Verified: m.GetVerified()}
+		return service.Exemption{Kind: service.ExemptToken, Value: k.Token, Verified: f.isVerified(m)}
 	case *pb.Keep_Session:
 		return service.Exemption{Kind: service.ExemptSession, Value: k.Session}
 	case *pb.Keep_Jti:
@@ -143,7 +153,7 @@ func (f *Front) withdrawRequest(ctx context.Context, m *pb.WithdrawRequest) serv
 func (f *Front) dryRunRequest(ctx context.Context, m *pb.RehearseRequest) service.WriteRequest {
 	switch r := m.GetRequest().(type) {
 	case *pb.RehearseRequest_Revoke:
-		return revokeRequest(r.Revoke)
+		return f.revokeRequest(r.Revoke)
 	case *pb.RehearseRequest_Block:
 		return blockRequest(r.Block)
 	case *pb.RehearseRequest_Unblock:

@@ -130,7 +130,7 @@ func (f *Front) explain(ctx context.Context, r *server.Request, m *pb.CheckReque
 }
 
 func (f *Front) revoke(ctx context.Context, r *server.Request, m *pb.RevokeRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, revokeRequest(m), m.GetOptions())
+	return f.writeOne(ctx, r.Call, f.revokeRequest(m), m.GetOptions())
 }
 
 func (f *Front) block(ctx context.Context, r *server.Request, m *pb.BlockRequest) (*pb.RevokeResponse, error) {
@@ -169,7 +169,7 @@ func (f *Front) revokeBatch(
 	var requests []service.WriteRequest
 	countErr := connectapi.Count(len(m.GetItems()), 1)
 	if countErr == nil {
-		requests = revokeRequests(m.GetItems())
+		requests = f.revokeRequests(m.GetItems())
 	}
 	options, err := connectapi.WriteOptions(m.GetOptions())
 	r.Err = cmp.Or(r.Err, err, countErr)

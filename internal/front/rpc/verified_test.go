@@ -338,3 +338,24 @@ func TestUnverifiedRefreshTokensPageNobody(t *testing.T) {
 		t.Errorf("the conditions are %v, want only foreign_tokens", got)
 	}
 }
+
+// In each call, only a node without a key relies on verifiedIfKeyless.
+func TestStatementIfKeyless(t *testing.T) {
+	t.Parallel()
+	raw := apitest.Sign(t, `{"sub":"ann","sid":"3f2a9c41d7e8b605"}`)
+	weak := strings.NewReplacer(
+		":A", `:"`+raw+`","verifiedIfKeyless":true`, ":B", `:"`+raw+`","refreshTokenVerifiedIfKeyless":true`)
+	for _, secret := range []string{"", formerSecret} {
+		for _, call := range tokenCalls {
+			f, plain := apitest.Start(t, withSecret(secret)), apitest.Start(t, withSecret(secret))
+			advanceToEndOfSecond(f)
+			advanceToEndOfSecond(plain)
+
+			method, body, _ := strings.Cut(call, " ")
+			got, want := gist(f.Post(method, weak.Replace(body))), gist(post(plain, call, raw, raw, secret == ""))
+			if got != want {
+				t.Errorf("secret %q: %s with verifiedIfKeyless = %s, want %s", secret, call, got, want)
+			}
+		}
+	}
+}

@@ -8,11 +8,12 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// LogoutOf converts a logout request from protobuf. If m is invalid, the result has Err set.
+// LogoutOf converts a logout request from protobuf, except for its statements that tokens are verified. If m is
+// invalid, the result has Err set.
 func LogoutOf(m *pb.LogoutRequest) service.LogoutRequest {
 	l := service.LogoutRequest{
 		Token: m.GetToken(), RefreshToken: m.GetRefreshToken(), Reason: wire.UnknownReason, Comment: m.GetComment(),
-		UserClaim: m.GetUserClaim(), Verified: m.GetVerified(), RefreshVerified: m.GetRefreshTokenVerified(),
+		UserClaim: m.GetUserClaim(),
 	}
 	if _, ok := pb.Reason_name[int32(m.GetReason())]; ok {
 		l.Reason = revocation.Reason(m.GetReason())

@@ -26,11 +26,11 @@ func WithoutStatements(req proto.Message, err error) proto.Message {
 		m.Verified, m.RefreshTokenVerified = false, false
 		m.VerifiedIfKeyless, m.RefreshTokenVerifiedIfKeyless = false, false
 	case *revokdv1.RotateRequest:
-		m.Verified = false
+		m.Verified, m.VerifiedIfKeyless = false, false
 	case *revokdv1.RevokeRequest:
-		m.Verified = false
+		m.Verified, m.VerifiedIfKeyless = false, false
 		for _, k := range m.Keeps {
-			k.Verified = false
+			k.Verified, k.VerifiedIfKeyless = false, false
 		}
 	}
 	if proto.Size(plain) == size {

@@ -877,10 +877,12 @@ type Keep struct {
 	//	*Keep_Token
 	//	*Keep_Session
 	//	*Keep_Jti
-	Kept          isKeep_Kept `protobuf_oneof:"kept"`
-	Verified      bool        `protobuf:"varint,4,opt,name=verified,proto3" json:"verified,omitempty"` // with token: as in LogoutRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Kept isKeep_Kept `protobuf_oneof:"kept"`
+	// With token: as in LogoutRequest.
+	Verified          bool `protobuf:"varint,4,opt,name=verified,proto3" json:"verified,omitempty"`
+	VerifiedIfKeyless bool `protobuf:"varint,5,opt,name=verified_if_keyless,json=verifiedIfKeyless,proto3" json:"verified_if_keyless,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Keep) Reset() {
@@ -950,6 +952,13 @@ func (x *Keep) GetJti() string {
 func (x *Keep) GetVerified() bool {
 	if x != nil {
 		return x.Verified
+	}
+	return false
+}
+
+func (x *Keep) GetVerifiedIfKeyless() bool {
+	if x != nil {
+		return x.VerifiedIfKeyless
 	}
 	return false
 }
@@ -1163,16 +1172,18 @@ type RevokeRequest struct {
 	IssuedBefore *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=issued_before,json=issuedBefore,proto3" json:"issued_before,omitempty"`
 	// When the revocation may be forgotten. Default: the token's exp; the issuer's session or token lifetime.
 	// Beyond the ceiling, or before a cutoff's natural end, it is refused, never clamped.
-	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	Keep          *Keep                  `protobuf:"bytes,7,opt,name=keep,proto3" json:"keep,omitempty"` // with a cutoff only
-	Reason        Reason                 `protobuf:"varint,8,opt,name=reason,proto3,enum=revokd.v1.Reason" json:"reason,omitempty"`
-	Comment       string                 `protobuf:"bytes,9,opt,name=comment,proto3" json:"comment,omitempty"` // at most 256 bytes; audit log only
-	Options       *WriteOptions          `protobuf:"bytes,10,opt,name=options,proto3" json:"options,omitempty"`
-	Keeps         []*Keep                `protobuf:"bytes,12,rep,name=keeps,proto3" json:"keeps,omitempty"`           // more of them, such as the refresh token of the same session; at most 8
-	Attachment    *Attachment            `protobuf:"bytes,13,opt,name=attachment,proto3" json:"attachment,omitempty"` // the value of a key of Redis; `revokd import` and sidecars send it
-	Verified      bool                   `protobuf:"varint,14,opt,name=verified,proto3" json:"verified,omitempty"`    // with token: as in LogoutRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ExpiresAt  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	Keep       *Keep                  `protobuf:"bytes,7,opt,name=keep,proto3" json:"keep,omitempty"` // with a cutoff only
+	Reason     Reason                 `protobuf:"varint,8,opt,name=reason,proto3,enum=revokd.v1.Reason" json:"reason,omitempty"`
+	Comment    string                 `protobuf:"bytes,9,opt,name=comment,proto3" json:"comment,omitempty"` // at most 256 bytes; audit log only
+	Options    *WriteOptions          `protobuf:"bytes,10,opt,name=options,proto3" json:"options,omitempty"`
+	Keeps      []*Keep                `protobuf:"bytes,12,rep,name=keeps,proto3" json:"keeps,omitempty"`           // more of them, such as the refresh token of the same session; at most 8
+	Attachment *Attachment            `protobuf:"bytes,13,opt,name=attachment,proto3" json:"attachment,omitempty"` // the value of a key of Redis; `revokd import` and sidecars send it
+	// With token: as in LogoutRequest.
+	Verified          bool `protobuf:"varint,14,opt,name=verified,proto3" json:"verified,omitempty"`
+	VerifiedIfKeyless bool `protobuf:"varint,15,opt,name=verified_if_keyless,json=verifiedIfKeyless,proto3" json:"verified_if_keyless,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RevokeRequest) Reset() {
@@ -1312,6 +1323,13 @@ func (x *RevokeRequest) GetAttachment() *Attachment {
 func (x *RevokeRequest) GetVerified() bool {
 	if x != nil {
 		return x.Verified
+	}
+	return false
+}
+
+func (x *RevokeRequest) GetVerifiedIfKeyless() bool {
+	if x != nil {
+		return x.VerifiedIfKeyless
 	}
 	return false
 }
@@ -2813,11 +2831,13 @@ type RotateRequest struct {
 	//	*RotateRequest_Payload
 	Subject isRotateRequest_Subject `protobuf_oneof:"subject"`
 	// How long a spent token gets the same answer again, unless its successor is spent: 1 s to 400 days. Default: 30 s.
-	Grace         *durationpb.Duration `protobuf:"bytes,4,opt,name=grace,proto3" json:"grace,omitempty"`
-	KeyId         *string              `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"` // as in CheckRequest
-	Verified      bool                 `protobuf:"varint,6,opt,name=verified,proto3" json:"verified,omitempty"`             // with token: as in LogoutRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Grace *durationpb.Duration `protobuf:"bytes,4,opt,name=grace,proto3" json:"grace,omitempty"`
+	KeyId *string              `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"` // as in CheckRequest
+	// With token: as in LogoutRequest.
+	Verified          bool `protobuf:"varint,6,opt,name=verified,proto3" json:"verified,omitempty"`
+	VerifiedIfKeyless bool `protobuf:"varint,7,opt,name=verified_if_keyless,json=verifiedIfKeyless,proto3" json:"verified_if_keyless,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RotateRequest) Reset() {
@@ -2901,6 +2921,13 @@ func (x *RotateRequest) GetKeyId() string {
 func (x *RotateRequest) GetVerified() bool {
 	if x != nil {
 		return x.Verified
+	}
+	return false
+}
+
+func (x *RotateRequest) GetVerifiedIfKeyless() bool {
+	if x != nil {
+		return x.VerifiedIfKeyless
 	}
 	return false
 }
@@ -5157,12 +5184,13 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"3\n" +
 	"\x05Below\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\tR\x05claim\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value\"r\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value\"\xa2\x01\n" +
 	"\x04Keep\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\x1a\n" +
 	"\asession\x18\x02 \x01(\tH\x00R\asession\x12\x12\n" +
 	"\x03jti\x18\x03 \x01(\tH\x00R\x03jti\x12\x1a\n" +
-	"\bverified\x18\x04 \x01(\bR\bverifiedB\x06\n" +
+	"\bverified\x18\x04 \x01(\bR\bverified\x12.\n" +
+	"\x13verified_if_keyless\x18\x05 \x01(\bR\x11verifiedIfKeylessB\x06\n" +
 	"\x04kept\"\x8b\x04\n" +
 	"\rLogoutRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\"\n" +
@@ -5179,7 +5207,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	" \x01(\bR\x14refreshTokenVerified\x12.\n" +
 	"\x13verified_if_keyless\x18\v \x01(\bR\x11verifiedIfKeyless\x12H\n" +
 	"!refresh_token_verified_if_keyless\x18\f \x01(\bR\x1drefreshTokenVerifiedIfKeylessB\b\n" +
-	"\x06target\"\xe2\x04\n" +
+	"\x06target\"\x92\x05\n" +
 	"\rRevokeRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12(\n" +
 	"\x05match\x18\x02 \x01(\v2\x10.revokd.v1.MatchH\x00R\x05match\x12\"\n" +
@@ -5198,7 +5226,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\n" +
 	"attachment\x18\r \x01(\v2\x15.revokd.v1.AttachmentR\n" +
 	"attachment\x12\x1a\n" +
-	"\bverified\x18\x0e \x01(\bR\bverifiedB\b\n" +
+	"\bverified\x18\x0e \x01(\bR\bverified\x12.\n" +
+	"\x13verified_if_keyless\x18\x0f \x01(\bR\x11verifiedIfKeylessB\b\n" +
 	"\x06target\"\xac\x01\n" +
 	"\n" +
 	"Attachment\x12\x12\n" +
@@ -5313,14 +5342,15 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05items\x18\x02 \x01(\x03R\x05items\"P\n" +
 	"\fIndexedError\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x03R\x05index\x12*\n" +
-	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xf5\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xa5\x02\n" +
 	"\rRotateRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x121\n" +
 	"\x06claims\x18\x02 \x01(\v2\x17.google.protobuf.StructH\x00R\x06claims\x12\x1a\n" +
 	"\apayload\x18\x03 \x01(\fH\x00R\apayload\x12/\n" +
 	"\x05grace\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05grace\x12\x1a\n" +
 	"\x06key_id\x18\x05 \x01(\tH\x01R\x05keyId\x88\x01\x01\x12\x1a\n" +
-	"\bverified\x18\x06 \x01(\bR\bverifiedB\t\n" +
+	"\bverified\x18\x06 \x01(\bR\bverified\x12.\n" +
+	"\x13verified_if_keyless\x18\a \x01(\bR\x11verifiedIfKeylessB\t\n" +
 	"\asubjectB\t\n" +
 	"\a_key_id\"H\n" +
 	"\x04Next\x12\x10\n" +

@@ -40,7 +40,7 @@ class Next(TypedDict):
 
 async def check(process: Process, driver: Driver, subject: Subject, key_id: str | None) -> Verdict:
     _unchecked.note_check()
-    body = _request(subject, key_id, weak=True)
+    body = _request(subject, key_id)
     if isinstance(body, Verdict):
         return tell(process, body)
     verdict, _, _ = await _ask(process, driver, "Check", {**body, "freshness": "FRESHNESS_NOW"}, math.inf)
@@ -77,12 +77,12 @@ def derived_session(issuer: str, identity: bytes) -> str:
     return base64.urlsafe_b64encode(digest[:16]).rstrip(b"=").decode()
 
 
-def _request(subject: Subject, key_id: str | None, *, weak: bool = False) -> Body | Verdict:
+def _request(subject: Subject, key_id: str | None) -> Body | Verdict:
     """The whole token travels, because claims alone miss a revocation by the hash of its text."""
     if not isinstance(subject, Mapping):
         token = token_text(subject)
         verdict = unfit(token.rpartition(".")[0])
-        return {"token": token, **statement(subject, weak=weak)} if verdict is None else verdict
+        return {"token": token, **statement(subject)} if verdict is None else verdict
     key = claims_key(subject, key_id)
     if isinstance(key, Verdict):
         return key

@@ -40,9 +40,9 @@ def verified_if_keyless(token: str | bytes) -> str | bytes:
     return _KeylessBytes(token) if isinstance(token, bytes) else _KeylessText(token)
 
 
-def statement(token: object, member: str = "verified", *, weak: bool = False) -> dict[str, Any]:
-    """Returns what a request has beside this token. weak says that its method takes verified_if_keyless."""
-    if weak and isinstance(token, _KeylessText | _KeylessBytes):
+def statement(token: object, member: str = "verified") -> dict[str, Any]:
+    """Returns what a request has beside this token."""
+    if isinstance(token, _KeylessText | _KeylessBytes):
         return {member + "IfKeyless": True}
     return {member: True} if isinstance(token, _Text | _Bytes) else {}
 

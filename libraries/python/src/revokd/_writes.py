@@ -86,11 +86,11 @@ def token_text(token: str | bytes) -> str:
     return token
 
 
-def _sent_token(token: str | bytes, member: str = "token", stating: str = "verified", *, weak: bool = False) -> Body:
+def _sent_token(token: str | bytes, member: str = "token", stating: str = "verified") -> Body:
     """A token often comes straight from the body of a request, so anything else is the fault of its sender."""
     if not token or not isinstance(token, str | bytes):
         raise Refused("token: missing: want the text of a token", "invalid_argument", "missing")
-    return {member: token_text(token), **statement(token, stating, weak=weak)}
+    return {member: token_text(token), **statement(token, stating)}
 
 
 def id_text(name: str, value: object) -> str:
@@ -162,9 +162,9 @@ def for_who(who: Mapping[str, Any], reason: Reason | None, until: datetime | Non
 def for_logout(
     scope: str, token: str | bytes, refresh_token: str | bytes | None, reason: Reason | None, claim: str | None
 ) -> list[Body]:
-    body = _sent_token(token, weak=True)
+    body = _sent_token(token)
     if refresh_token:
-        body |= _sent_token(refresh_token, "refreshToken", "refreshTokenVerified", weak=True)
+        body |= _sent_token(refresh_token, "refreshToken", "refreshTokenVerified")
     return _logout(body, scope, reason, claim)
 
 

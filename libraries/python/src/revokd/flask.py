@@ -122,15 +122,15 @@ class JWTManager(flask_jwt_extended.JWTManager):
         return _blocks.write(self.revokd, method, user, claim or "sub", reason, until)
 
     def _logout_tokens(self, refresh_token: Token | None) -> tuple[Token, Token | None]:
-        # The application's key loader may also know a gateway or a partner.
-        mark = verified_if_keyless if self._has_key_loader() else verified
-        return self._mark_verified(self.token, mark), refresh_token and self._mark_verified(refresh_token, mark)
+        return self._mark_verified(self.token), refresh_token and self._mark_verified(refresh_token)
 
     def _has_key_loader(self) -> bool:
         return self._decode_key_callback is not default_decode_key_callback
 
-    def _mark_verified(self, text: Any, mark: Callable[[Token], Token] = verified) -> Any:
+    def _mark_verified(self, text: Any) -> Any:
         """Marks a token if the framework's own verifier accepts it, expired or not. It never waits for a key loader."""
+        # The application's key loader may also know a gateway or a partner.
+        mark = verified_if_keyless if self._has_key_loader() else verified
         # Another base class may have replaced that verifier by one that only decodes.
         genuine = getattr(super()._decode_jwt_from_config, "__func__", None) is _OVERRIDDEN
         if genuine and text in [g.get(name, (None, None))[1] for name in ("_revokd_sent", "_revokd_decoded")]:

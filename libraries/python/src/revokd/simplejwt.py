@@ -147,7 +147,7 @@ def _marked(token: tokens.Token) -> Token:
 
 
 def _marked_by(backend: Any, text: Token) -> Token:
-    return verified(text) if _stated.accepts(text, _Backend(backend)._backend) else text
+    return cast("Token", _stated.marked_by(_Backend(backend)._backend, text))
 
 
 def _id_of(user: Any) -> Id:

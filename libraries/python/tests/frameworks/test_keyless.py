@@ -116,14 +116,15 @@ def test_flask_states_a_refresh_token_only_if_its_verifier_accepts_it(revokd):
     assert active(revokd, victim) == [False], "a forged token is no exemption"
 
 
-def test_flask_neither_runs_a_key_loader_again_nor_lets_it_override_a_node_in_a_logout(revokd, request):
+def test_flask_neither_runs_a_key_loader_again_nor_lets_it_override_a_node(revokd, request):
     manager, keys = flask_manager(revokd), []
     manager.decode_key_loader(lambda *_: keys.append(1) or SECRET)
-    in_flask(manager, sign(type="refresh"), manager.rotate, refresh=True)
+    has_key = request.node.callspec.params["revokd"] == "former key"
+    with pytest.raises(Unknown) if has_key else contextlib.nullcontext():
+        in_flask(manager, sign(type="refresh"), manager.rotate, refresh=True)
     access, refresh = sign(), sign(type="refresh")
     with pytest.raises(Refused):
         in_flask(manager, access, lambda: manager.logout(refresh))
-    has_key = request.node.callspec.params["revokd"] == "former key"
     assert (len(keys), active(revokd, access, refresh)) == (2, [has_key, True])
 
     with pytest.raises(Refused) if has_key else contextlib.nullcontext():

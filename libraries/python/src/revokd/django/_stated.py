@@ -77,7 +77,10 @@ def accepts(text: Any, backend: Any) -> bool:
 
 def marked(text: Any) -> Any:
     """Marks a token for a logout. A class with another backend may be for a gateway's token, which all users share."""
-    backend = import_string("rest_framework_simplejwt.state.token_backend")  # as in Token
+    return marked_by(import_string("rest_framework_simplejwt.state.token_backend"), text)  # as in Token
+
+
+def marked_by(backend: Any, text: Any) -> Any:
     if not accepts(text, backend):
         return text
     return verified_if_keyless(text) if _finds_keys(backend) else verified(text)

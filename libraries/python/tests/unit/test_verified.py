@@ -68,13 +68,14 @@ def test_each_token_has_its_statement_and_an_old_node_gets_the_plain_call(revokd
     assert (others, caplog.text, revokd.status().last_error) == ([stated, plain, stated], "", None)
 
 
-def test_only_a_logout_has_the_statement_for_a_node_without_a_key(revokd, fake):
+def test_each_call_has_the_statement_for_a_node_without_a_key(revokd, fake):
     fake.script = [refusal()]
     revokd.logout(verified_if_keyless(A), verified_if_keyless(B.encode()))
     revokd.logout(A, verified_if_keyless(verified(B)))
     revokd.revoke(verified_if_keyless(A))
     got = [[name for name in body if "erified" in name] for body in bodies(fake)]
-    assert got == [["verifiedIfKeyless", "refreshTokenVerifiedIfKeyless"], [], ["refreshTokenVerified"], []]
+    weak = "verifiedIfKeyless"
+    assert got == [[weak, "refreshTokenVerifiedIfKeyless"], [], ["refreshTokenVerified"], [weak]]
 
 
 def test_the_error_is_that_of_the_second_request(revokd, fake):

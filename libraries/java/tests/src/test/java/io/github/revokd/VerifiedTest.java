@@ -84,9 +84,10 @@ class VerifiedTest {
     private static final String ISSUER = "https://issuer.example";
     /** The first has a decoder as Spring Boot makes it for an issuer's URL. The last three verify no signature. */
     private static final List<String> WAYS =
-            List.of("supplied", "inferred", "stated", "own", "gateway", "parses", "introspects", "accepts");
-    /** The verifier of an application with its own filter. */
-    private static final Predicate<String> VERIFIER = token -> decoder().decode(token) != null;
+            List.of("supplied", "inferred", "stated", "picky", "own", "gateway", "parses", "introspects", "accepts");
+    /** The verifier of an application with its own filter, and one that leaves all tokens to the decoder. */
+    private static final Map<String, Predicate<String>> VERIFIERS =
+            Map.of("own", token -> decoder().decode(token) != null, "picky", token -> false);
 
     /** What the resolver of the route /resolves does with its request. */
     private static volatile Consumer<HttpServletRequest> onResolve;
@@ -116,8 +117,9 @@ class VerifiedTest {
             var handler = new RevokdLogoutHandler(revokd).header("Authorization").refreshCookie("refresh");
             http.securityMatcher("/" + way + "/*").csrf(csrf -> csrf.disable())
                     .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
-            if (way.equals("stated") || way.equals("own")) {
-                http.logout(all -> all.addLogoutHandler(way.equals("own") ? handler.verifiedBy(VERIFIER) : handler));
+            if (List.of("stated", "picky", "own").contains(way)) {
+                Stream.ofNullable(VERIFIERS.get(way)).forEach(handler::verifiedBy);
+                http.logout(all -> all.addLogoutHandler(handler));
             }
             if (way.equals("gateway")) { // The resource server takes the gateway's token, and this filter the user's.
                 AuthenticationManager users = sent -> Ways.user(null);
@@ -166,8 +168,9 @@ class VerifiedTest {
             var handler = new RevokdServerLogoutHandler(revokd).header("Authorization").refreshCookie("refresh");
             http.securityMatcher(ServerWebExchangeMatchers.pathMatchers("/" + way + "/*")).csrf(csrf -> csrf.disable())
                     .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
-            if (way.equals("stated") || way.equals("own")) {
-                http.logout(all -> all.logoutHandler(way.equals("own") ? handler.verifiedBy(VERIFIER) : handler));
+            if (List.of("stated", "picky", "own").contains(way)) {
+                Stream.ofNullable(VERIFIERS.get(way)).forEach(handler::verifiedBy);
+                http.logout(all -> all.logoutHandler(handler));
             }
             WebFilter own = (exchange, chain) -> {
                 String token = bearer(exchange.getRequest().getHeaders().getFirst("Authorization"));
@@ -349,7 +352,8 @@ class VerifiedTest {
                 assertEquals(List.of(Verdict.ACTIVE), verdicts(victim), "a forged token at " + way + "/" + route);
             }
         }
-        List.of("stated/logout", "own/logout").forEach(this::bothTokens);
+        bothTokens("own/logout");
+        List.of("stated/logout", "picky/logout").forEach(hasKey || keyless ? this::bothTokens : this::foreignTokens);
         if (servlet) {
             assertEquals(hasKey || keyless ? 302 : 400, logOut("inferred/logout", expired(ISSUER), ""), "expired");
         }
@@ -395,6 +399,14 @@ class VerifiedTest {
         refresh = sign();
         assertEquals(400, logOut(route, access, Node.forge(refresh)), route + " with a forged refresh token");
         assertEquals(List.of(Verdict.REVOKED, Verdict.ACTIVE), verdicts(access, refresh), route);
+    }
+
+    /** The node cannot tell a former key from a partner's. Only verifiedBy overrules it. */
+    private void foreignTokens(String route) {
+        String access = sign();
+        String refresh = sign();
+        assertEquals(400, logOut(route, access, refresh), route);
+        assertEquals(List.of(Verdict.ACTIVE, Verdict.ACTIVE), verdicts(access, refresh), route);
     }
 
     private int logOut(String route, String access, String refresh) {

@@ -52,8 +52,8 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         for (Token token : tokens) {
             try {
                 verification.logOut(verified -> {
-                    if (verified.length > 0) {
-                        hooks.revokd().write(Verification.ifKeyless(token.value()));
+                    if (!verified.isEmpty()) {
+                        hooks.revokd().write(Verification.logout(token.value(), null, verified));
                     } else {
                         hooks.revokd().logout(token.value());
                     }

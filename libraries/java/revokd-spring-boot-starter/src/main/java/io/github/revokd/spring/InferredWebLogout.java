@@ -30,8 +30,8 @@ record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements S
         List<Token> others = InferredTokens.beside(login, request);
         Revokd revokd = hooks.revokd();
         Verification verification = Verification.ofInferred(login, request);
-        return revoke(login, true, token -> verification.logOutAsync(verified -> verified.length > 0
-                        ? revokd.writeAsync(Verification.ifKeyless(token)) : revokd.logoutAsync(token)))
+        return revoke(login, true, token -> verification.logOutAsync(verified -> verified.isEmpty()
+                        ? revokd.logoutAsync(token) : revokd.writeAsync(Verification.logout(token, null, verified))))
                 .then(revoke(others, false, revokd::logoutAsync));
     }
 

@@ -2,7 +2,6 @@ package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
-import io.github.revokd.Write;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.util.ArrayList;
@@ -32,9 +31,9 @@ public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler>
         Request request = RevokdFilter.current(http);
         List<RevokdException.Refused> refusals = new ArrayList<>();
         Logouts logouts = begin(request);
-        for (Write write : logouts.writes()) {
+        for (var write : logouts.writes()) {
             try {
-                logouts.verification().logOut(verified -> revokd.write(write.verified(verified)));
+                logouts.verification().logOut(verified -> revokd.write(write.apply(verified)));
             } catch (RevokdException.Refused refusal) { // A stale cookie must not save the others.
                 refusals.add(refusal);
             }

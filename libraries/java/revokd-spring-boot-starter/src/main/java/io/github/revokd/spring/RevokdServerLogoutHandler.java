@@ -33,7 +33,7 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
             List<RevokdException.Refused> refusals = new CopyOnWriteArrayList<>();
             Logouts logouts = begin(request);
             var started = logouts.writes().stream().map(write -> logouts.verification() // All start at once.
-                    .logOutAsync(verified -> revokd.writeAsync(write.verified(verified)))).toList();
+                    .logOutAsync(verified -> revokd.writeAsync(write.apply(verified)))).toList();
             return Flux.fromIterable(started)
                     .concatMap(write -> Monos.of(write).doOnError(RevokdException.Refused.class, refusals::add)
                             .onErrorComplete(RevokdException.Refused.class))

@@ -14,6 +14,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
@@ -51,10 +52,10 @@ abstract class StatedLogout<H> {
     }
 
     /**
-     * Adds a verifier for the named tokens. The node needs no key for a token that it accepts, or that Spring
-     * Security's own decoder of the login accepts. <b>It must return true only for a valid signature</b>, and should
-     * do so for an expired token too. It runs only if the node cannot verify tokens, in another thread, and may block
-     * for up to 3 seconds.
+     * Adds a verifier for the named tokens. A token that it accepts is logged out even if the node has another key,
+     * such as a former one. For one that only Spring Security's own decoder accepts, the node's key decides if it has
+     * one. <b>It must return true only for a valid signature</b>, and should do so for an expired token too. It runs
+     * only if the node cannot verify tokens, in another thread, and may block for up to 3 seconds.
      *
      * <p>An exception means false, unless a JwtDecoder throws it only because the token is expired or revoked.
      */
@@ -81,16 +82,18 @@ abstract class StatedLogout<H> {
         Assert.isTrue(access.size() + refresh.size() <= MAX_TOKENS, "a logout has at most " + MAX_TOKENS + " tokens");
         Doubt.EMPTY_LOGOUT.warnIf(access.isEmpty() && refresh.isEmpty());
 
-        List<Write> writes = new ArrayList<>();
+        List<Function<Map<String, Boolean>, Write>> writes = new ArrayList<>();
         for (int i = 0; i < Math.max(access.size(), refresh.size()); i++) {
             String refreshToken = i < refresh.size() ? refresh.get(i) : null;
-            writes.add(Write.logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
+            String token = i < access.size() ? access.get(i) : refreshToken;
+            writes.add(verified -> Verification.logout(token, refreshToken, verified));
         }
         List<String> all = Stream.concat(access.stream(), refresh.stream()).toList();
-        return new Logouts(writes, Verification.ofNamed(all, request, verifiers, keyless));
+        return new Logouts(writes, new Verification(all, request, verifiers, keyless));
     }
 
-    record Logouts(List<Write> writes, Verification verification) { }
+    /** Each write is made from the tokens that the verification has accepted. */
+    record Logouts(List<Function<Map<String, Boolean>, Write>> writes, Verification verification) { }
 
     /** Follows a success. It only warns, because a token that no handler names may be shared, and it does not wait. */
     void warnIfLoginSurvives(Revokd revokd, Authentication user, Request request) {

@@ -19,12 +19,8 @@ final class Log {
                 warned.clear();
             }
             warned.put(topic, now);
-            warn(message);
+            LOGGER.log(Level.WARNING, message);
         }
-    }
-
-    void warn(String message) {
-        LOGGER.log(Level.WARNING, message);
     }
 
     /** The cause may be null. */

@@ -10,13 +10,18 @@ import sys
 import threading
 import warnings
 
-# Each known bug replaces texts in a module of the installed package.
+# Each known bug replaces texts in modules of the installed package.
 BUGS = {
     "slots": ("_memory", {"if changed[slot] > position:": "if False:"}),
-    "slot_zero": ("_memory", {"if changed[0] > position:": "if False:"}),
+    "slot_zero": (
+        "_memory",
+        {" and changed[0] <= position:": ":"},
+        "_filter",
+        {"self._changed[0] > stencil.position or ": ""},
+    ),
     "max_lag": ("_memory", {"if now - heard > max_lag:": "if False:"}),
-    "fresh": ("_memory", {"if now >= fresh:": "if False:"}),
-    "end": ("_memory", {"if now >= end:": "if False:"}),
+    "fresh": ("_memory", {"if then >= fresh:": "if False:"}),
+    "end": ("_memory", {"if then < end and": "if"}, "_filter", {" or now >= stencil.until": ""}),
     "only_grow": ("_memory", {"max(changed[slot], position)": "position"}),
     "from_sending": (
         "_process",
@@ -32,6 +37,17 @@ BUGS = {
     "after_header": ("_client", {"if after or process.writes": "if process.writes"}),
     "short_attempt": ("_writes", {"process.outage.is_old()": "False"}),
     "fork": ("_client", {"from os import getpid": "getpid = lambda: 1"}),
+    "filter_added": ("_filter", {"if tag in added and added[tag] > issued:": "if False:"}),
+    "filter_bloom": ("_tags", {"if not data[bit >> 3] >> (bit & 7) & 1:": "if True:"}),
+    "filter_cutoffs": ("_tags", {"count = len(cutoffs) // 2": "count = 0"}),
+    "filter_floor": ("_tags", {"] > issued:": "] > issued + 1:"}, "_filter", {"] > issued:": "] > issued + 1:"}),
+    "filter_tags": ("_stencil", {" + self._tags)": ")"}),
+    "filter_context": ("_filter", {"stencil.context == context and ": ""}),
+    "filter_life": ("_filter", {"not 0 <= end - issued <= stencil.life or ": ""}),
+    "filter_earliest": ("_filter", {" or end < stencil.earliest + age": ""}),
+    "filter_latest": ("_filter", {" or end > stencil.latest": ""}),
+    "filter_position": ("_filter", {"if tags.position < position:": "if False:"}),
+    "filter_example": ("_stencil", {" or list(reading[2][: len(tags)]) != tags": ""}),
 }
 SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "grace", "settle_ms": "settle"}
 
@@ -42,15 +58,15 @@ def load(bug):
         del sys.modules[name]
     if not bug:
         return importlib.import_module("revokd")
-    module, changes = BUGS[bug]
+    changes = {"revokd." + module: texts for module, texts in zip(BUGS[bug][::2], BUGS[bug][1::2], strict=True)}
     loader = importlib.machinery.SourceFileLoader
     get_code = loader.get_code
 
     def get_changed_code(self, name):
-        if name != "revokd." + module:
+        if name not in changes:
             return get_code(self, name)
         source = self.get_source(name)
-        for old, new in changes.items():
+        for old, new in changes[name].items():
             if source.count(old) != 1:
                 raise LookupError(f"{name} does not have {old!r} once")
             source = source.replace(old, new)
@@ -108,12 +124,11 @@ class Service:
             clock.monotonic, clock.time = (lambda: clocks[0] / 1000), (lambda: clocks[1] / 1000)
             clock._offsets, clock._latest = (0.0, 0.0), 0.0
         settings = {name: command[member] / 1000 for member, name in SETTINGS.items() if member in command}
-        if "memory" in command:
-            settings["memory"] = command["memory"]
+        settings |= {name: command[name] for name in ("memory", "filter") if name in command}
         self.client = self.package.Revokd(command["url"], follow=bool(command.get("follower")), **settings)
         if not command.get("wait"):
             self.client._follower().process.outage.window = 0
-        return {"can": ["follower", "fork"]}
+        return {"can": ["follower", "fork", "filter"]}
 
     def check(self, command):
         try:
@@ -177,7 +192,8 @@ class Service:
 
     def status(self, _):
         status = self.client.status()
-        return {"hits": status.hits, "following": status.following}
+        more = {"filter": status.filter.state, "cleared": status.filter.cleared} if status.filter else {}
+        return {"hits": status.hits, "following": status.following, **more}
 
     def close(self, _):
         if self.client:

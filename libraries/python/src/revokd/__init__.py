@@ -16,6 +16,7 @@ from ._renewal import Next
 from ._results import (
     Denied,
     Expired,
+    FilterStatus,
     Note,
     Receipt,
     Refused,
@@ -36,6 +37,7 @@ __all__ = [
     "AsyncRows",
     "Denied",
     "Expired",
+    "FilterStatus",
     "Next",
     "Note",
     "Reason",

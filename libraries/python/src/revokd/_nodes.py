@@ -33,6 +33,7 @@ class Settings:
     given_timeout: float | None
     settle: float
     follow: bool
+    filter: bool = False
 
     def __post_init__(self) -> None:
         for name, most in (("max_lag", 300), ("grace", 86400), ("timeout", 300), ("settle", 60)):
@@ -42,6 +43,8 @@ class Settings:
             raise ValueError("timeout: out of range: a node needs some time to answer")
         if self.memory < 0:
             raise ValueError("memory: out of range: want a number of bytes")
+        if self.filter not in (True, False):  # The text "false" from an environment must not turn it on.
+            raise ValueError("filter: malformed: want True or False")
         if not self.url.tls and (self.ca_file or self.cert_file):
             raise ValueError("conflict: http has no TLS, so it takes no ca_file and no cert_file")
         if self.key_file and not self.cert_file:
@@ -51,6 +54,10 @@ class Settings:
     def timeout(self) -> float:
         """The time for one attempt of a check."""
         return _TIMEOUT if self.given_timeout is None else self.given_timeout
+
+    @property
+    def follows(self) -> bool:
+        return self.follow and self.max_lag > 0
 
     @property
     def outage_window(self) -> float:

@@ -131,6 +131,24 @@ class Receipt:
     """The node's whole answer."""
 
 
+FilterState = Literal["loading", "on", "role", "too_large", "unsupported"]
+
+
+@dataclass(frozen=True, slots=True)
+class FilterStatus:
+    """What the filter does in this process."""
+
+    state: FilterState
+    reason: str | None
+    """Why the state is not "on", or else why some tokens have no stencil."""
+    cleared: int
+    """Checks that the filter has answered."""
+    unmatched: int
+    """Checks of tokens that fitted no stencil."""
+    stencils: int
+    bytes: int
+
+
 @dataclass(frozen=True, slots=True)
 class Status:
     """What the library has done in this process."""
@@ -141,8 +159,10 @@ class Status:
     """Calls of /v1/sync, with those of the follower."""
     remembered: int
     memory: int
-    """Bytes that the remembered verdicts take."""
+    """Bytes that the remembered verdicts take, and the remembered hashes of the filter."""
     age: float | None
     """Seconds since the latest answered call was sent."""
     last_error: str | None
     following: bool
+    filter: FilterStatus | None = None
+    """None without the setting filter."""

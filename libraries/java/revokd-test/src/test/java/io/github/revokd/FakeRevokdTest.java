@@ -47,6 +47,15 @@ class FakeRevokdTest {
     }
 
     @Test
+    void theFilterChangesNoVerdict() {
+        Revokd filtered = Revokd.builder().filter(true).build();
+        filtered.allow(token(Instant.now(), Map.of()));
+        revokd.blockUser("ann");
+        assertEquals(Verdict.REVOKED, filtered.check(token(Instant.now(), Map.of())));
+        assertEquals(FilterStatus.State.UNSUPPORTED, filtered.status().filter().orElseThrow().state());
+    }
+
+    @Test
     void anOutageFailsEverythingUntilItEnds(FakeRevokd fake) {
         String token = token(Instant.now(), Map.of());
         revokd.allow(token);

@@ -18,7 +18,6 @@ final class Core {
     final Renewals renewals;
     final Follower follower;
     final Running running = new Running();
-    final LongAdder hits = new LongAdder();
     final Map<Verdict.Kind, LongAdder> verdicts = new EnumMap<>(Verdict.Kind.class);
 
     Core(Settings settings) {

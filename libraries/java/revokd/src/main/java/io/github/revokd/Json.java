@@ -53,6 +53,12 @@ final class Json {
         return value instanceof String text ? text : "";
     }
 
+    /** Returns an integer within these limits. Anything else is an illegal argument. */
+    static long number(Object value, long least, long most) {
+        require(value instanceof Long number && number >= least && number <= most, "want an integer in its range");
+        return (Long) value;
+    }
+
     /** Times become Unix seconds, as claims have them. A value that JSON cannot hold exactly is an illegal argument. */
     static String write(Object value) {
         StringBuilder out = new StringBuilder();

@@ -1,5 +1,8 @@
 package io.github.revokd;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.util.Base64;
 import java.util.Map;
 import java.util.Objects;
 
@@ -38,10 +41,38 @@ record Key(String text, boolean claims, String keyId, int hash) implements Compa
                 : Verdict.unknown("malformed", "want a JWT with three parts; for an encrypted one, check its claims");
     }
 
+    /** Returns a whole token without its signature. */
+    String signed() {
+        return text.substring(0, text.lastIndexOf('.'));
+    }
+
+    /** Returns the bytes that a stencil reads, or null if the token is too long, unfit or not encoded canonically. */
+    byte[] payload() {
+        if (length() > Memory.MAX_KEY || unfit() != null) {
+            return null;
+        }
+        if (claims) {
+            return text.getBytes(ISO_8859_1);
+        }
+
+        // The JDK's decoder accepts padding, and a last character with spare bits that are not 0.
+        String encoded = text.substring(text.indexOf('.') + 1, text.lastIndexOf('.'));
+        int rest = encoded.length() % 4;
+        char last = encoded.isEmpty() ? '=' : encoded.charAt(encoded.length() - 1);
+        if (last == '=' || rest > 0 && (rest == 2 ? "AQgw" : "AEIMQUYcgkosw048").indexOf(last) < 0) {
+            return null;
+        }
+        try {
+            return Base64.getUrlDecoder().decode(encoded);
+        } catch (IllegalArgumentException malformed) {
+            return null;
+        }
+    }
+
     /** Writes an item of tokens for /v1/sync. The signature stays here. */
     void write(StringBuilder out) {
         out.append(claims ? "{\"payload\":" : "{\"signed\":");
-        Json.quote(out, claims ? text : text.substring(0, text.lastIndexOf('.')));
+        Json.quote(out, claims ? text : signed());
         if (keyId != null) {
             Json.quote(out.append(",\"key_id\":"), keyId);
         }

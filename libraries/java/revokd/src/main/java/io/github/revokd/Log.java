@@ -19,8 +19,12 @@ final class Log {
                 warned.clear();
             }
             warned.put(topic, now);
-            LOGGER.log(Level.WARNING, message);
+            warn(message);
         }
+    }
+
+    void warn(String message) {
+        LOGGER.log(Level.WARNING, message);
     }
 
     /** The cause may be null. */

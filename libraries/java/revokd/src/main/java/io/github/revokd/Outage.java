@@ -72,6 +72,10 @@ final class Outage {
         }
     }
 
+    boolean lasts() {
+        return began != Clock.NEVER;
+    }
+
     boolean silentWithin(long millis) {
         return began != Clock.NEVER && clock.now() < silentAt + millis;
     }

@@ -28,6 +28,7 @@ public final class Revokd implements AutoCloseable {
     private static final long MAX_GRACE = 400 * 86_400; // in seconds
 
     private final Core own;
+    private final boolean wantsFilter;
     private Core inTest; // for the latest stand-in of all clients
 
     /** Stops watching when it is closed. */
@@ -36,8 +37,9 @@ public final class Revokd implements AutoCloseable {
         void close();
     }
 
-    private Revokd(Settings settings) {
+    private Revokd(Settings settings, boolean wantsFilter) {
         own = new Core(settings);
+        this.wantsFilter = wantsFilter;
     }
 
     public static Builder builder() {
@@ -275,9 +277,10 @@ public final class Revokd implements AutoCloseable {
         Memory memory = state.memory;
         Optional<Duration> age = Optional.of(memory.heard).filter(heard -> heard != Clock.NEVER)
                 .map(heard -> Duration.ofMillis(core.settings.clock().now() - heard));
-        return new Status(core.hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
+        return new Status(state.hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
                 Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts),
-                state.pending.count, core.writes.lost.sum());
+                state.pending.count, core.writes.lost.sum(),
+                wantsFilter ? Optional.of(filterStatus(core.settings, memory)) : Optional.empty());
     }
 
     /** Waits for running writes and rotations. Then it ends the follower, the watchers and the connections. */
@@ -293,6 +296,14 @@ public final class Revokd implements AutoCloseable {
     Core core() {
         StandIn standIn = StandIn.all;
         return standIn == null ? own : coreFor(standIn);
+    }
+
+    private static FilterStatus filterStatus(Settings settings, Memory memory) {
+        if (settings.standIn() != null) {
+            return FilterStatus.idle(FilterStatus.State.UNSUPPORTED, "the test double has no filter");
+        }
+        return memory.filter != null ? memory.filter.status(settings.clock().now()) : FilterStatus.idle(
+                FilterStatus.State.LOADING, "the filter needs the follower: follow is false, or maxLag is 0");
     }
 
     private synchronized Core coreFor(StandIn standIn) {
@@ -337,9 +348,9 @@ public final class Revokd implements AutoCloseable {
         if (core.settings.follow() && core.settings.maxLag() > 0) {
             core.follower.use(now);
         }
-        Verdict verdict = after == null || after.isEmpty() ? core.state.recall(key, now) : null;
+        Verdict verdict = after == null || after.isEmpty() ? core.state.recall(key, now, Memory.Use.CHECK) : null;
         if (verdict != null) {
-            core.hits.increment();
+            core.state.hits.increment();
             core.counted(verdict);
         }
         return verdict;
@@ -363,6 +374,7 @@ public final class Revokd implements AutoCloseable {
         private long patience = Outage.YOUNG;
         private long settle = 20;
         private boolean follow = true;
+        private boolean filter;
 
         private Builder() { }
 
@@ -431,6 +443,15 @@ public final class Revokd implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Sets whether the follower loads a filter of all revocations, so that most new tokens need no call, and pass
+         * in an outage. A revocation then reaches a new token as late as a remembered one. The default is false.
+         */
+        public Builder filter(boolean load) {
+            filter = load;
+            return this;
+        }
+
         /** Reads the files that the settings name. A wrong setting is an IllegalArgumentException. */
         public Revokd build() {
             // The library's own tests of whole applications set this property, so that they sit out no outage.
@@ -439,7 +460,7 @@ public final class Revokd implements AutoCloseable {
 
         /** Returns a client that asks only the stand-in, unless there is one for all clients. */
         Revokd build(StandIn standIn) {
-            return new Revokd(Settings.of(standIn));
+            return new Revokd(Settings.of(standIn), filter);
         }
 
         /** Returns a client that waits for no outage, since none grows old while a test's clock stands still. */
@@ -449,12 +470,13 @@ public final class Revokd implements AutoCloseable {
 
         Revokd build(Clock clock, boolean waits) {
             try {
-                return new Revokd(settings(clock, waits));
+                return new Revokd(settings(clock, waits), filter);
             } catch (IllegalArgumentException unusable) {
                 if (StandIn.all == null) {
                     throw unusable;
                 }
-                return new Revokd(Settings.withoutUrl()); // A test lacks the variables and the files of production.
+                // A test lacks the variables and the files of production.
+                return new Revokd(Settings.withoutUrl(), filter);
             }
         }
 
@@ -465,7 +487,7 @@ public final class Revokd implements AutoCloseable {
             String file = given ? urlFile : System.getenv(name + "_FILE");
             Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
             return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout,
-                    waits ? patience : 0, settle, follow, clock, null);
+                    waits ? patience : 0, settle, follow, filter && follow && maxLag > 0, clock, null);
         }
 
         static long millis(String name, Duration time, long leastMillis, long mostSeconds) {

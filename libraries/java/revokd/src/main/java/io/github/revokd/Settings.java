@@ -9,14 +9,15 @@ import javax.net.ssl.SSLSocketFactory;
  *
  * @param timeout for one attempt of a check
  * @param patience after which a check starts no attempt. With 0, no call waits for the end of an outage
+ * @param filter whether the filter is wanted, and has a follower to load it
  */
 record Settings(
         Url url, SSLSocketFactory tls, long maxLag, long grace, long memory, long timeout, long patience, long settle,
-        boolean follow, Clock clock, StandIn standIn) {
+        boolean follow, boolean filter, Clock clock, StandIn standIn) {
     static Settings of(StandIn standIn) {
         Url url = new Url(false, List.of(new Url.Address("test-double", 0)), "", List.of(), null);
         Clock clock = new Clock(standIn::millis, standIn::millis);
-        return new Settings(url, null, 0, 0, 0, 300_000, 0, 0, false, clock, standIn);
+        return new Settings(url, null, 0, 0, 0, 300_000, 0, 0, false, false, clock, standIn);
     }
 
     /** Returns the settings of a client that a test built without a usable URL, for the time after the test. */

@@ -74,7 +74,7 @@ final class Writes {
     /** Fetches what a write has changed, and gives other processes the time to hear of it. */
     void settle() {
         // Otherwise no cached verdict would count in an outage that follows.
-        if (state.pending.count > 0 && state.memory.count() > 0) {
+        if (state.pending.count > 0 && state.memory.knowsTokens()) {
             state.sync(List.of());
         }
         if (state.settings.standIn() == null) {

@@ -16,10 +16,10 @@ final class Bugs {
             "Math.abs(byWall - bySteady) < STEP ? Math.max(bySteady, byWall) : align()";
     private static final Map<String, List<String>> CHANGES = Map.ofEntries(
             bug("slots", "Memory", "changed.get(slot) > entry.position", "false"),
-            bug("slot_zero", "Memory", "changed.get(0) > entry.position", "false"),
+            bug("slot_zero", "Memory", "changed.get(0) <= since", "true"),
             bug("max_lag", "Memory", "lag > maxLag", "false"),
             bug("fresh", "Memory", "time >= freshUntil", "false"),
-            bug("end", "Memory", "time >= entry.end", "false"),
+            bug("end", "Memory", "time < end", "true"),
             bug("only_grow", "Memory", "Math.max(changed.get(slot), answer.position())", "answer.position()"),
             bug("from_sending", "State", "apply(answer, sent)", "apply(answer, now)", "sent + item", "now + item"),
             bug("late_active", "State", "now >= sent + answer.fresh()", "false"),
@@ -30,7 +30,18 @@ final class Bugs {
             bug("wall_clock", "Clock", BOTH_CLOCKS, "bySteady"),
             bug("monotonic_clock", "Clock", BOTH_CLOCKS, "byWall"),
             bug("short_attempt", "Attempts", "outage.isOld()", "false"),
-            bug("after_header", "Revokd", "after == null || after.isEmpty() ?", "true ?"));
+            bug("after_header", "Revokd", "after == null || after.isEmpty() ?", "true ?"),
+            bug("filter_added", "Tags", "added.getOrDefault(tag, 0L)", "0"),
+            bug("filter_bloom", "Tags", "|| inBloom(tag)", ""),
+            bug("filter_cutoffs", "Tags", "max(floor(tag),", "max(0,"),
+            bug("filter_floor", "Tags", "floor > issued", "floor > issued + 1"),
+            bug("filter_tags", "Stencil", "tags.stream().mapToInt(Tags::tag).toArray()", "new int[0]"),
+            bug("filter_context", "Stencils", "&& stencil.hasContext(key)", ""),
+            bug("filter_life", "Stencil", "&& fit.end >= fit.issued && fit.end - fit.issued <= life", ""),
+            bug("filter_earliest", "Stencil", "fit.end >= earliest + age", "true"),
+            bug("filter_latest", "Stencil", "fit.end <= latest", "true"),
+            bug("filter_position", "Filter", "listed.position < position", "false"),
+            bug("filter_example", "Stencil", "require(Arrays.equals(", "require(true || Arrays.equals("));
 
     private Bugs() { }
 

@@ -1,7 +1,9 @@
 package io.github.revokd;
 
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
@@ -22,7 +24,7 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
         switch (Json.text(command.get("do"))) {
             case "create" -> {
                 create(command);
-                return Map.of("can", List.of("follower"));
+                return Map.of("can", List.of("follower", "filter"));
             }
             case "check" -> {
                 return check(command);
@@ -37,7 +39,7 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
                 return Map.of("after", receipt.after(), "notes", notes);
             }
             case "status" -> {
-                return Map.of("hits", revokd.status().hits(), "following", revokd.status().following());
+                return status(revokd.status());
             }
             case "watch" -> {
                 CompletableFuture<Void> revoked = new CompletableFuture<>();
@@ -55,6 +57,7 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
     private void create(Map<?, ?> command) {
         Revokd.Builder builder = Revokd.builder().url((String) command.get("url"));
         builder.follow(Boolean.TRUE.equals(command.get("follower")));
+        builder.filter(Boolean.TRUE.equals(command.get("filter")));
         time(command, "timeout_ms", builder::timeout);
         time(command, "max_lag_ms", builder::maxLag);
         time(command, "grace_ms", builder::grace);
@@ -81,6 +84,15 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
                     : revokd.checkClaims(claims, keyId, after);
         }
         return verdict(verdict::allow);
+    }
+
+    private static Map<?, ?> status(Status status) {
+        Map<String, Object> answer = new HashMap<>(Map.of("hits", status.hits(), "following", status.following()));
+        status.filter().ifPresent(filter -> {
+            answer.put("filter", filter.state().name().toLowerCase(Locale.ROOT));
+            answer.put("cleared", filter.cleared());
+        });
+        return answer;
     }
 
     private static Map<?, ?> verdict(Runnable call) {

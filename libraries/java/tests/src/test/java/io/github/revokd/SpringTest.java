@@ -115,6 +115,30 @@ class SpringTest {
         }
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void theFilterClearsNewTokensButNoRevokedOne(boolean reactive) {
+        String earlier = Node.sign();
+        revokd.revoke(earlier);
+        try (ConfigurableApplicationContext app = new SpringApplicationBuilder()
+                .sources(Me.class, reactive ? Reactive.class : Servlet.class)
+                .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
+                .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url=" + node.url,
+                        "--revokd.timeout=60", "--revokd.filter=true")) {
+            Browser browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
+            Revokd filtered = app.getBean(Revokd.class);
+            until("a cleared token", () -> {
+                assertEquals(200, browser.me(Node.sign()));
+                return filtered.status().filter().orElseThrow().cleared() > 0;
+            });
+            assertEquals(401, browser.me(earlier));
+
+            String later = Node.sign();
+            filtered.revoke(later);
+            assertEquals(401, browser.me(later));
+        }
+    }
+
     @Test
     void theStartFailsWithoutAUrl() {
         SpringApplicationBuilder app =

@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Optional;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.convert.DurationUnit;
 import org.springframework.util.StringUtils;
@@ -19,7 +20,19 @@ public record RevokdProperties(
         @DurationUnit(ChronoUnit.SECONDS) Duration grace,
         @DurationUnit(ChronoUnit.SECONDS) Duration timeout,
         @DurationUnit(ChronoUnit.SECONDS) Duration settle,
-        @DurationUnit(ChronoUnit.SECONDS) @DefaultValue("0") Duration remember) {
+        @DurationUnit(ChronoUnit.SECONDS) @DefaultValue("0") Duration remember,
+        Boolean filter) {
+
+    /** Spring binds the properties to this constructor. */
+    @ConstructorBinding
+    public RevokdProperties { }
+
+    /** Returns properties without filter. */
+    public RevokdProperties(
+            String url, String urlFile, String caFile, DataSize memory, Boolean follow, Duration maxLag, Duration grace,
+            Duration timeout, Duration settle, Duration remember) {
+        this(url, urlFile, caFile, memory, follow, maxLag, grace, timeout, settle, remember, null);
+    }
 
     /** Returns a builder with these properties, for a bean of your own that adds a client certificate. */
     public Revokd.Builder builder() {
@@ -29,6 +42,7 @@ public record RevokdProperties(
         Optional.ofNullable(caFile).filter(StringUtils::hasText).map(Path::of).ifPresent(builder::caFile);
         Optional.ofNullable(memory).map(DataSize::toBytes).ifPresent(builder::memory);
         Optional.ofNullable(follow).ifPresent(builder::follow);
+        Optional.ofNullable(filter).ifPresent(builder::filter);
         Optional.ofNullable(maxLag).ifPresent(builder::maxLag);
         Optional.ofNullable(grace).ifPresent(builder::grace);
         Optional.ofNullable(timeout).ifPresent(builder::timeout);

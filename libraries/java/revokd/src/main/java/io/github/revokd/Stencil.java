@@ -1,0 +1,116 @@
+package io.github.revokd;
+
+import static io.github.revokd.Settings.require;
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** Describes the tokens that differ from one example only in their values, and computes their tags. */
+final class Stencil {
+    private static final int MAX_PATTERN = 256 << 10; // characters
+    private static final int MAX_TAGS = 64;
+    private static final long MAX_NUMBER = 1L << 53; // Sums of such numbers do not overflow.
+
+    final Object id = new Object();
+    final long position;
+    final long sent;
+    final long end;
+    volatile long used = Clock.NEVER; // when it has last cleared a token
+
+    private final boolean claims;
+    private final String context;
+    private final Pattern pattern;
+    private final int issuedGroup;
+    private final int endGroup;
+    private final long life;
+    private final long earliest;
+    private final long latest;
+    private final int[] common;
+    private final Hash[] hashes;
+
+    /**
+     * What a stencil has read from a token. Times are in seconds. It has only the stencil's id, so that the cache keeps
+     * no former pattern in the heap.
+     */
+    record Fit(Object stencil, long issued, long end, int[] tags) { }
+
+    /** Reads a stencil. One that is malformed, or does not give the tags of its example, is an illegal argument. */
+    Stencil(Map<?, ?> said, Key example, long position, long sent) {
+        this.position = position;
+        this.sent = sent;
+        end = sent + Json.number(said.get("keep_ms"), 0, MAX_NUMBER);
+        claims = example.claims();
+        context = claims ? example.keyId() : example.text().substring(0, example.text().indexOf('.') + 1);
+
+        String text = Json.text(said.get("pattern"));
+        require(text.length() <= MAX_PATTERN, "too long a pattern");
+        pattern = Pattern.compile(text);
+        int groups = pattern.matcher("").groupCount();
+        issuedGroup = (int) Json.number(said.get("issued"), 0, groups);
+        endGroup = (int) Json.number(said.get("end"), 1, groups);
+        life = Json.number(said.get("life"), -MAX_NUMBER, MAX_NUMBER);
+        earliest = Json.number(said.get("earliest"), -MAX_NUMBER, MAX_NUMBER);
+        latest = Json.number(said.get("latest"), -MAX_NUMBER, MAX_NUMBER);
+
+        List<?> tags = list(said.get("tags"));
+        List<?> begun = list(said.get("hashes"));
+        common = tags.stream().mapToInt(Tags::tag).toArray();
+        hashes = begun.stream().map(hash -> new Hash(Json.map(hash), groups)).toArray(Hash[]::new);
+
+        byte[] payload = example.payload();
+        Fit fit = payload == null ? null : fit(example, payload);
+        int[] wanted = begun.stream().mapToInt(hash -> Tags.tag(Json.map(hash).get("tag"))).toArray();
+        require(fit != null, "it does not match its example");
+        require(Arrays.equals(wanted, Arrays.copyOf(fit.tags, wanted.length)), "it gives other tags than the node");
+    }
+
+    boolean hasContext(Key key) {
+        return key.claims() == claims
+                && (claims ? Objects.equals(context, key.keyId()) : key.text().startsWith(context));
+    }
+
+    boolean sameAs(Stencil other) {
+        return claims == other.claims && Objects.equals(context, other.context)
+                && pattern.pattern().equals(other.pattern.pattern());
+    }
+
+    /** Returns null unless the pattern matches. */
+    Fit fit(Key key, byte[] payload) {
+        try {
+            Matcher groups = pattern.matcher(new String(payload, ISO_8859_1));
+            if (!groups.matches()) {
+                return null;
+            }
+
+            int[] tags = new int[hashes.length + common.length];
+            for (int i = 0; i < hashes.length; i++) {
+                tags[i] = hashes[i].tag(key, payload, groups);
+            }
+            System.arraycopy(common, 0, tags, hashes.length, common.length);
+            long issued = issuedGroup == 0 ? 0 : Long.parseLong(groups.group(issuedGroup));
+            return new Fit(id, issued, Long.parseLong(groups.group(endGroup)), tags);
+        } catch (StackOverflowError tooDeep) { // The JDK recurses for each repetition of a group. The node does not.
+            return null;
+        } catch (IllegalArgumentException | IndexOutOfBoundsException unusable) { // A group is unset, or no number.
+            return null;
+        }
+    }
+
+    /** Reports whether the times of a token are within the limits. */
+    boolean admits(Fit fit, long now) {
+        long age = (now - sent + 999) / 1000;
+        return fit.issued >= 0 && fit.end >= fit.issued && fit.end - fit.issued <= life
+                && fit.end >= earliest + age && fit.end <= latest;
+    }
+
+    /** A list that is missing could hide a revocation, so it does not count as empty. */
+    private static List<?> list(Object value) {
+        require(value instanceof List<?> list && list.size() <= MAX_TAGS, "a bad list");
+        return Json.list(value);
+    }
+}

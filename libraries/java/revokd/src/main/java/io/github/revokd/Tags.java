@@ -1,0 +1,136 @@
+package io.github.revokd;
+
+import static io.github.revokd.Settings.require;
+import static java.nio.ByteOrder.LITTLE_ENDIAN;
+
+import java.nio.ByteBuffer;
+import java.util.Base64;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/**
+ * The tags of a node's records up to a position: a Bloom filter and cutoffs, which come in pages, and the tags added
+ * since. It only grows, so answers may come in any order. What is malformed is an illegal argument.
+ */
+final class Tags {
+    static final int MAX_BYTES = 64 << 20;
+    static final int MAX_ADDED = 1 << 16; // With so many a new filter is loaded, and with twice as many this one goes.
+
+    private static final long MAX_UNSIGNED = 0xffff_ffffL;
+    private static final int ADDED_BYTES = 80; // in the heap, for each
+
+    final String id;
+    volatile long position;
+
+    private final ByteBuffer data;
+    private final int bloom; // bytes
+    private final int cutoffs;
+    private final long reloadAt;
+    private final Map<Integer, Long> added = new ConcurrentHashMap<>();
+
+    /** Begins a download. */
+    Tags(Map<?, ?> page, long now) {
+        id = page.get("id") instanceof Long number ? number.toString() : Json.text(page.get("id"));
+        position = Json.number(page.get("position"), 0, Long.MAX_VALUE);
+        reloadAt = now + Json.number(page.get("reload_ms"), 0, Long.MAX_VALUE / 4);
+        int size = (int) Json.number(page.get("size"), 1, MAX_BYTES);
+        bloom = (int) Json.number(page.get("bloom"), 1, size);
+        cutoffs = (size - bloom) / 8;
+        require(id.matches("[\\w.~-]{1,128}") && (size - bloom) % 8 == 0, "a bad page");
+        data = ByteBuffer.allocate(size).order(LITTLE_ENDIAN);
+    }
+
+    static int tag(Object value) {
+        return (int) Json.number(value, 0, MAX_UNSIGNED);
+    }
+
+    /** Returns the bytes that the pages have brought. */
+    int offset() {
+        return data.position();
+    }
+
+    /** Takes a page, unless it does not continue this download. */
+    boolean append(Map<?, ?> page) {
+        if (!id.equals(String.valueOf(page.get("id"))) || !Long.valueOf(offset()).equals(page.get("offset"))) {
+            return false;
+        }
+        byte[] bytes = Base64.getDecoder().decode(Json.text(page.get("data")));
+        require(bytes.length > 0 && bytes.length <= data.remaining(), "a page of a bad size");
+        data.put(bytes);
+
+        for (int i = 1; complete() && i < cutoffs; i++) { // A search would miss a tag that is out of order.
+            require(cutoff(i - 1) <= cutoff(i), "cutoffs out of order");
+        }
+        return true;
+    }
+
+    boolean complete() {
+        return !data.hasRemaining();
+    }
+
+    /** Takes the pairs of tags and floors up to a position. Readers take no lock, so the position comes last. */
+    void add(List<?> pairs, long to) {
+        require(pairs.size() % 2 == 0, "a tag without a floor");
+        for (int i = 0; i < pairs.size(); i += 2) {
+            added.merge(tag(pairs.get(i)), Json.number(pairs.get(i + 1), 0, MAX_UNSIGNED), Math::max);
+        }
+        position = Math.max(position, to);
+    }
+
+    /** Reports whether a new filter is due, which lacks the records that have been evicted. */
+    boolean isDue(long now) {
+        return now >= reloadAt || added.size() >= MAX_ADDED;
+    }
+
+    boolean overflows() {
+        return added.size() >= 2 * MAX_ADDED;
+    }
+
+    long bytes() {
+        return data.capacity() + (long) ADDED_BYTES * added.size();
+    }
+
+    /** Reports whether no record can concern a token with these tags and this time of issue. */
+    boolean pass(int[] tags, long issued) {
+        for (int tag : tags) {
+            long floor = Math.max(floor(tag), added.getOrDefault(tag, 0L));
+            // The highest floor stands for a record that is no cutoff, whatever the time of issue.
+            if (floor > issued || floor == MAX_UNSIGNED || inBloom(tag)) {
+                return false;
+            }
+        }
+        return true;
+    }
+
+    private boolean inBloom(int tag) {
+        int step = Integer.rotateLeft(tag * 0x9e3779b1, 16) | 1;
+        for (int i = 0; i < 8; i++) {
+            int bit = Integer.remainderUnsigned(tag + i * step, 8 * bloom);
+            if ((data.get(bit >>> 3) >> (bit & 7) & 1) == 0) {
+                return false;
+            }
+        }
+        return true;
+    }
+
+    /** Returns the floor that the cutoffs give a tag, or 0. */
+    private long floor(int tag) {
+        long wanted = Integer.toUnsignedLong(tag);
+        int low = 0;
+        for (int high = cutoffs; low < high;) {
+            int middle = (low + high) >>> 1;
+            if (cutoff(middle) < wanted) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        return low < cutoffs && cutoff(low) == wanted ? cutoff(cutoffs + low) : 0;
+    }
+
+    /** Returns a number behind the Bloom filter: first come the tags of the cutoffs, and then their floors. */
+    private long cutoff(int index) {
+        return Integer.toUnsignedLong(data.getInt(bloom + 4 * index));
+    }
+}

@@ -77,7 +77,7 @@ final class Filter {
             return null;
         }
 
-        if (!stencil.admits(fit, now) || !listed.pass(fit.tags(), fit.issued())) {
+        if (!stencil.admits(fit, now) || !listed.pass(fit)) {
             return null;
         }
         if (Stencils.isOld(stencil, now) && !unanswered && !shared.state.outage.lasts()
@@ -92,7 +92,7 @@ final class Filter {
         if (unanswered) { // The usual way of a hit counts it itself.
             shared.state.hits.increment();
         }
-        return fit;
+        return fit.passed(listed.mark);
     }
 
     /** Returns what a call asks for, or null. Only the follower's long poll loads pages. */

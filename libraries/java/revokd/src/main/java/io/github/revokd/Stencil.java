@@ -9,14 +9,20 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 
 /** Describes the tokens that differ from one example only in their values, and computes their tags. */
 final class Stencil {
     private static final int MAX_PATTERN = 256 << 10; // characters
     private static final int MAX_TAGS = 64;
     private static final long MAX_NUMBER = 1L << 53; // Sums of such numbers do not overflow.
+    // The JDK looks listed characters up in a table, but tests ranges one by one, which takes several times as long.
+    private static final String PLAIN = "[ !#-\\[\\]-~]";
+    private static final String PLAIN_LISTED = IntStream.rangeClosed(' ', '~').filter(c -> c != '"' && c != '\\')
+            .mapToObj(c -> "\\x" + Integer.toHexString(c)).collect(Collectors.joining("", "[", "]"));
 
-    final Object id = new Object();
+    final Object mark = new Object();
     final long position;
     final long sent;
     final long end;
@@ -34,10 +40,14 @@ final class Stencil {
     private final Hash[] hashes;
 
     /**
-     * What a stencil has read from a token. Times are in seconds. It has only the stencil's id, so that the cache keeps
-     * no former pattern in the heap.
+     * What a stencil has read from a token, and the mark of the pages that it has passed, or null. Times are in
+     * seconds. With marks in place of their owners, the cache keeps no former pattern or filter in the heap.
      */
-    record Fit(Object stencil, long issued, long end, int[] tags) { }
+    record Fit(Object stencil, long issued, long end, int[] tags, Object pages) {
+        Fit passed(Object mark) {
+            return mark == pages ? this : new Fit(stencil, issued, end, tags, mark);
+        }
+    }
 
     /** Reads a stencil. One that is malformed, or does not give the tags of its example, is an illegal argument. */
     Stencil(Map<?, ?> said, Key example, long position, long sent) {
@@ -49,7 +59,7 @@ final class Stencil {
 
         String text = Json.text(said.get("pattern"));
         require(text.length() <= MAX_PATTERN, "too long a pattern");
-        pattern = Pattern.compile(text);
+        pattern = Pattern.compile(text.replace(PLAIN, PLAIN_LISTED));
         int groups = pattern.matcher("").groupCount();
         issuedGroup = (int) Json.number(said.get("issued"), 0, groups);
         endGroup = (int) Json.number(said.get("end"), 1, groups);
@@ -93,7 +103,7 @@ final class Stencil {
             }
             System.arraycopy(common, 0, tags, hashes.length, common.length);
             long issued = issuedGroup == 0 ? 0 : Long.parseLong(groups.group(issuedGroup));
-            return new Fit(id, issued, Long.parseLong(groups.group(endGroup)), tags);
+            return new Fit(mark, issued, Long.parseLong(groups.group(endGroup)), tags, null);
         } catch (StackOverflowError tooDeep) { // The JDK recurses for each repetition of a group. The node does not.
             return null;
         } catch (IllegalArgumentException | IndexOutOfBoundsException unusable) { // A group is unset, or no number.

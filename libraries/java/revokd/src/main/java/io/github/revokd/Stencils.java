@@ -40,7 +40,7 @@ final class Stencils {
     /** Returns the stencil of a fit if it counts at this time, and otherwise null. The fit may be null. */
     Stencil of(Stencil.Fit fit, long time) {
         for (Stencil stencil : all) {
-            if (fit != null && stencil.id == fit.stencil()) {
+            if (fit != null && stencil.mark == fit.stencil()) {
                 return counts(stencil, time) ? stencil : null;
             }
         }

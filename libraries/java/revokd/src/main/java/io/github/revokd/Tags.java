@@ -21,11 +21,14 @@ final class Tags {
     private static final int ADDED_BYTES = 80; // in the heap, for each
 
     final String id;
+    final Object mark = new Object();
     volatile long position;
 
     private final ByteBuffer data;
     private final int bloom; // bytes
     private final int cutoffs;
+    private final int shift; // leaves the top bits of a tag, which about 16 cutoffs share
+    private final int[] starts; // for each value of these bits, the first cutoff that has at least that
     private final long reloadAt;
     private final Map<Integer, Long> added = new ConcurrentHashMap<>();
 
@@ -39,6 +42,8 @@ final class Tags {
         cutoffs = (size - bloom) / 8;
         require(id.matches("[\\w.~-]{1,128}") && (size - bloom) % 8 == 0, "a bad page");
         data = ByteBuffer.allocate(size).order(LITTLE_ENDIAN);
+        shift = Integer.numberOfLeadingZeros(cutoffs / 16 | 2) + 1;
+        starts = new int[(1 << 32 - shift) + 1];
     }
 
     static int tag(Object value) {
@@ -58,9 +63,8 @@ final class Tags {
         byte[] bytes = Base64.getDecoder().decode(Json.text(page.get("data")));
         require(bytes.length > 0 && bytes.length <= data.remaining(), "a page of a bad size");
         data.put(bytes);
-
-        for (int i = 1; complete() && i < cutoffs; i++) { // A search would miss a tag that is out of order.
-            require(cutoff(i - 1) <= cutoff(i), "cutoffs out of order");
+        if (complete()) {
+            index();
         }
         return true;
     }
@@ -91,16 +95,28 @@ final class Tags {
         return data.capacity() + (long) ADDED_BYTES * added.size();
     }
 
-    /** Reports whether no record can concern a token with these tags and this time of issue. */
-    boolean pass(int[] tags, long issued) {
-        for (int tag : tags) {
-            long floor = Math.max(floor(tag), added.getOrDefault(tag, 0L));
+    /** Reports whether no record can concern a token. The pages do not change, so it has to pass them only once. */
+    boolean pass(Stencil.Fit fit) {
+        boolean first = fit.pages() != mark;
+        for (int tag : fit.tags()) {
+            long floor = Math.max(first ? floor(tag) : 0, added.getOrDefault(tag, 0L));
             // The highest floor stands for a record that is no cutoff, whatever the time of issue.
-            if (floor > issued || floor == MAX_UNSIGNED || inBloom(tag)) {
+            if (floor > fit.issued() || floor == MAX_UNSIGNED || first && inBloom(tag)) {
                 return false;
             }
         }
         return true;
+    }
+
+    /** Fills starts. A search of all cutoffs would miss the processor's cache at most of its steps. */
+    private void index() {
+        for (int i = 0; i < cutoffs; i++) {
+            require(i == 0 || cutoff(i - 1) <= cutoff(i), "cutoffs out of order");
+            starts[(int) (cutoff(i) >>> shift) + 1]++;
+        }
+        for (int i = 1; i < starts.length; i++) {
+            starts[i] += starts[i - 1];
+        }
     }
 
     private boolean inBloom(int tag) {
@@ -117,8 +133,8 @@ final class Tags {
     /** Returns the floor that the cutoffs give a tag, or 0. */
     private long floor(int tag) {
         long wanted = Integer.toUnsignedLong(tag);
-        int low = 0;
-        for (int high = cutoffs; low < high;) {
+        int low = starts[tag >>> shift];
+        for (int high = starts[(tag >>> shift) + 1]; low < high;) {
             int middle = (low + high) >>> 1;
             if (cutoff(middle) < wanted) {
                 low = middle + 1;

@@ -96,8 +96,8 @@ class FilterTest {
         assertTrue(listed.append(page));
 
         for (int tag : tags) {
-            assertFalse(listed.pass(new int[] {tag}, 6), "tag " + tag);
-            assertTrue(listed.pass(new int[] {tag}, 7) && listed.pass(new int[] {tag + 1}, 6), "tag " + tag);
+            assertFalse(listed.pass(fit(tag, 6)), "tag " + tag);
+            assertTrue(listed.pass(fit(tag, 7)) && listed.pass(fit(tag + 1, 6)), "tag " + tag);
         }
     }
 
@@ -345,6 +345,10 @@ class FilterTest {
         ByteBuffer data = ByteBuffer.allocate(8 + 4 * words.length).order(LITTLE_ENDIAN);
         data.position(8).asIntBuffer().put(words);
         return data.array();
+    }
+
+    private static Stencil.Fit fit(int tag, long issued) {
+        return new Stencil.Fit(null, issued, issued, new int[] {tag}, null);
     }
 
     private static Map<String, ?> stencil(String pattern) {

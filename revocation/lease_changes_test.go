@@ -15,13 +15,13 @@ func TestChangesInvalidateEverythingForUnknownPosition(t *testing.T) {
 	// A full ring buffer still has all changes.
 	c := NewChanges()
 	for s := range Slot(MaxChanges) {
-		c.add(s + 1)
+		c.add(s + 1, 0)
 	}
 	if at, changed := c.Since(c.Run(), 0); at != MaxChanges || len(changed) != MaxChanges {
 		t.Fatalf("Since(0) of a full ring = position %d, %d slots, want %d of each", at, len(changed), MaxChanges)
 	}
 
-	c.add(7) // overwrites the first change
+	c.add(7, 0) // overwrites the first change
 	for name, from := range map[string]struct {
 		run      string
 		position uint64
@@ -66,7 +66,7 @@ func TestChangeWakesWaitingReader(t *testing.T) {
 	default:
 	}
 
-	c.add(9)
+	c.add(9, 0)
 	<-next
 }
 
@@ -76,7 +76,7 @@ func TestChangesSkipRepeatedSlots(t *testing.T) {
 
 	// These five changes are logged as three: 9, 4, 9.
 	for _, s := range []Slot{9, 9, 9, 4, 9} {
-		c.add(s)
+		c.add(s, 0)
 	}
 	if at, changed := c.Since(c.Run(), 0); at != 3 || !slices.Equal(changed, []Slot{4, 9}) {
 		t.Errorf("Since(0) = %d, %v, want 3, [4 9]", at, changed)

@@ -79,7 +79,7 @@ var imports = map[string]string{
 	"internal/shared/lineage":   "cluster/voters journal revocation",
 
 	// Meaning: the only packages that know what a token is
-	"revocation": "internal/shared/stepresult ttlstore",
+	"revocation": "internal/shared/stepresult internal/shared/tagfilter ttlstore",
 	"token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore " +
 		"internal/shared/health internal/shared/nowait internal/shared/transport/bearer internal/shared/vouch " +
 		"internal/shared/keyless",
@@ -106,6 +106,7 @@ var imports = map[string]string{
 	"internal/shared/jwtpart":          "",
 	"internal/shared/setcookie":        "",
 	"internal/shared/stepresult":       "",
+	"internal/shared/tagfilter":        "",
 	"internal/shared/textfile":         "",
 	"internal/shared/stall":            "",
 	"internal/shared/keyformat":        "internal/shared/textfile",
@@ -140,14 +141,15 @@ var imports = map[string]string{
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
 	"internal/testkit/reference":      "",
 	"internal/testkit/sweep":          "",
+	"internal/testkit/tokenmix":       "revocation token",
 	"internal/testkit/wait":           "",
 
 	// Tests of the libraries in other languages
 	"libraries/conformance": "internal/app/edge/edgetest internal/shared/clock/clocktest " +
-		"internal/testkit/agentproc internal/testkit/oracle node revocation",
+		"internal/testkit/agentproc internal/testkit/oracle internal/testkit/tokenmix node revocation token",
 	"libraries/logouts": "internal/testkit/agentproc",
 	"internal/app/edge/edgetest": "internal/access internal/shared/clock internal/front/library internal/server " +
-		"internal/service node revocation ttlstore",
+		"internal/shared/clock/clocktest internal/service node revocation ttlstore",
 }
 
 // wordless packages are mechanism: they could be used elsewhere, and the word token does not occur in them.

@@ -8,7 +8,9 @@ package edgetest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http/httptest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -17,6 +19,7 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
@@ -37,7 +40,7 @@ func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
 	log := hclog.NewNullLogger()
 	n, err := node.New(node.Config{
 		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: c, Logger: log, Policy: policy,
-		Store: ttlstore.Config{Heap: true, MaxItems: 1000},
+		Store: ttlstore.Config{Heap: true, MaxItems: 200_000},
 	})
 	if err != nil {
 		return nil, err
@@ -56,6 +59,17 @@ func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
 	go func() { ended <- n.Run(ctx) }()
 	web := httptest.NewServer(api)
 	return &Node{Node: n, URL: web.URL, web: web, cancel: cancel, ended: ended}, nil
+}
+
+// Advance moves the node's clock c, and waits until the node is ready and has read it.
+func (n *Node) Advance(c *clocktest.Fake, d time.Duration) error {
+	c.Advance(d)
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+		if wall, _ := n.Wall(); wall == c.Now().UnixMilli() && len(n.Ready()) == 0 {
+			return nil
+		}
+	}
+	return fmt.Errorf("the node does not follow its clock: %v", n.Ready())
 }
 
 // Close stops the server and the node.

@@ -1,0 +1,128 @@
+package library
+
+import (
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/tagfilter"
+)
+
+// headerFilter has the requests of a library with a filter. Unlike a member of the body, it is ignored by older nodes.
+const headerFilter = "Revokd-Filter"
+
+// maxAddedPerAnswer is the most changes whose listings one answer has.
+const maxAddedPerAnswer = 8192
+
+var errMalformedFilter = refusal.Bad(headerFilter, "malformed", "", "a URL query whose values are natural numbers")
+
+// filterRequest is the decoded header. A field is nil if its parameter is missing.
+type filterRequest struct {
+	allowed  bool    // the caller may have the filter
+	position *uint64 // that of the caller's filter
+	offset   *uint64 // where the wanted page begins
+	id       *uint64 // the filter that is being loaded
+	stencil  *uint64 // the index of the token whose stencil is wanted
+	hasTurn  bool    // the call holds the turn of [pages]
+}
+
+// filterAnswer is the member "filter" of an answer.
+type filterAnswer struct {
+	Unavailable string `json:"unavailable,omitzero"`
+	Message     string `json:"message,omitzero"`
+	RetryMS     int64  `json:"retry_ms,omitzero"`
+
+	From  *uint64  `json:"from,omitzero"`
+	To    *uint64  `json:"to,omitzero"`
+	Added []uint32 `json:"added,omitzero"`
+	Page  *page    `json:"page,omitzero"`
+	More  bool     `json:"more,omitzero"`
+}
+
+var forbiddenFilter = filterAnswer{
+	Unavailable: "role", RetryMS: time.Minute.Milliseconds(),
+	Message: "the filter needs a credential with the role app, subscriber or admin, or a sidecar on loopback",
+}
+
+// readFilterRequest decodes the header. It returns nil if there is none.
+func (f *Front) readFilterRequest(req *server.Request) (*filterRequest, error) {
+	header := req.Header[headerFilter]
+	if header == nil {
+		return nil, nil
+	}
+	query, err := url.ParseQuery(header[0])
+	if err != nil {
+		return nil, errMalformedFilter
+	}
+
+	q := new(filterRequest)
+	fields := map[string]**uint64{"position": &q.position, "offset": &q.offset, "id": &q.id, "stencil": &q.stencil}
+	for name, field := range fields {
+		if !query.Has(name) {
+			continue
+		}
+		n, err := strconv.ParseUint(query.Get(name), 10, 64)
+		if err != nil {
+			return nil, errMalformedFilter
+		}
+		*field = &n
+	}
+
+	// A stencil gives the fingerprint key away, as a replica does.
+	_, err = f.server.Guard.Authorize(req.Sender, access.Followers)
+	q.allowed = err == nil
+	return q, nil
+}
+
+// wantsPage reports whether the call should compete for the turn of [pages].
+func (q *filterRequest) wantsPage() bool { return q != nil && q.allowed && q.offset != nil }
+
+// hasNews reports whether the answer is of use even if nothing has changed since the caller's position.
+func (q *filterRequest) hasNews(position uint64) bool {
+	return q != nil && (!q.allowed || q.hasTurn || q.position != nil && *q.position < position)
+}
+
+// answerFilter returns the member "filter" for the result s, and adds the wanted stencil to s.
+func (f *Front) answerFilter(q *syncRequest, s *service.SyncResult) (a filterAnswer) {
+	want := q.filter
+	if !want.allowed {
+		return forbiddenFilter
+	}
+	if want.stencil != nil && *want.stencil < uint64(len(q.tokens)) {
+		f.checker.AddStencil(s, int(*want.stencil), &q.tokens[*want.stencil])
+	}
+	if q.from.FeedID != s.FeedID { // the caller's positions mean nothing here
+		return a
+	}
+
+	s.WithTable(func(table tagfilter.Source) {
+		// A node that is not ready may still be loading more records than a library could catch up with.
+		if want.hasTurn && s.FreshFor > 0 {
+			a = f.pages.serve(table, s.Cursor, want, time.Now())
+		}
+		if want.position != nil && a.Unavailable == "" {
+			a.addListings(table, *want.position, s.Position)
+			a.More = a.More || a.To != nil && (*a.To < s.Position || *a.From < q.from.Position)
+		}
+	})
+	return a
+}
+
+// addListings adds the records between the position of the caller's filter and that of the answer, or the first ones.
+func (a *filterAnswer) addListings(table tagfilter.Source, from, position uint64) {
+	a.From = &from
+	to := min(position, from+maxAddedPerAnswer)
+	list, ok := table.Added(from, to)
+	if !ok {
+		return
+	}
+
+	a.To, a.Added = &to, make([]uint32, 0, 2*len(list))
+	for _, l := range list {
+		a.Added = append(a.Added, l.Tag(), l.Floor())
+	}
+}

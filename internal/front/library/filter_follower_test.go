@@ -1,0 +1,279 @@
+package library_test
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/bits"
+	"net/http"
+	"regexp"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/front/library"
+)
+
+// This file has the filter of a library, written from docs/contributing/sync.md. It shares no code with the node.
+
+type filterResponse struct {
+	Run      string
+	Position uint64
+	Changed  []int
+	Filter   *struct {
+		Unavailable, Message string
+		From, To             *uint64
+		Added                []uint32
+		More                 bool
+		Page                 *filterPage
+	}
+	Answers []struct {
+		Verdict   string
+		Stencil   *stencil
+		NoStencil string `json:"no_stencil"`
+	}
+}
+
+type filterPage struct {
+	ID, Position        uint64
+	Size, Bloom, Offset int
+	Data                []byte
+}
+
+type stencil struct {
+	Pattern string
+	Tags    []uint32
+	Hashes  []struct {
+		State string
+		Size  int
+		Parts []any
+		Tag   uint32
+	}
+	Issued, End            int
+	Life, Earliest, Latest int64
+
+	context string
+	pattern *regexp.Regexp
+	learnt  time.Time
+}
+
+// question is a token as a library sends it.
+type question struct {
+	Signed  string  `json:"signed,omitzero"`
+	Payload string  `json:"payload,omitzero"`
+	KeyID   *string `json:"key_id,omitzero"`
+}
+
+// split returns what a stencil's example must share with q, and q's payload as Latin-1.
+func (q question) split() (context, payload string) {
+	context, encoded, signed := strings.Cut(q.Signed, ".")
+	raw, _ := base64.RawURLEncoding.DecodeString(encoded)
+	if !signed {
+		raw = []byte(q.Payload)
+	}
+	if q.KeyID != nil {
+		context = "." + *q.KeyID
+	}
+
+	var b strings.Builder
+	for _, c := range raw {
+		b.WriteRune(rune(c))
+	}
+	return context, b.String()
+}
+
+type follower struct {
+	t        testing.TB
+	url      string
+	run      string
+	position uint64
+
+	filter   *filterPage // with all the data; Position advances
+	added    map[uint32]uint32
+	stencils []*stencil
+}
+
+// call sends a request, and takes the changes and the added tags from its answer.
+func (f *follower) call(header string, tokens ...question) (a filterResponse) {
+	f.t.Helper()
+	if f.filter != nil {
+		header += fmt.Sprint("&position=", f.filter.Position)
+	}
+	body, _ := json.Marshal(map[string]any{"run": f.run, "position": f.position, "tokens": tokens})
+	req, _ := http.NewRequest(http.MethodPost, f.url+library.Path, strings.NewReader(string(body)))
+	req.Header = http.Header{"Content-Type": {"application/json"}, "Revokd-Filter": {header}}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer res.Body.Close()
+	text, _ := io.ReadAll(res.Body)
+	if err := json.Unmarshal(text, &a); err != nil || a.Filter == nil || len(text) > 512<<10 {
+		f.t.Fatalf("sync with %q = %s %.200s (%v), want an answer with a filter", header, res.Status, text, err)
+	}
+
+	f.run, f.position = a.Run, a.Position
+	if slices.Contains(a.Changed, 0) {
+		f.stencils = nil
+	}
+	for pair := range slices.Chunk(a.Filter.Added, 2) {
+		f.added[pair[0]] = max(f.added[pair[0]], pair[1])
+	}
+	if a.Filter.To != nil {
+		f.filter.Position = *a.Filter.To
+	} else {
+		f.filter = nil
+	}
+	return a
+}
+
+// load downloads a filter, and catches up with the node.
+func (f *follower) load() {
+	f.t.Helper()
+	f.filter = nil
+	var next *filterPage
+	for deadline := time.Now().Add(time.Minute); next == nil || len(next.Data) < next.Size; {
+		header := "offset=0"
+		if next != nil {
+			header = fmt.Sprintf("id=%d&offset=%d", next.ID, len(next.Data))
+		}
+		switch p := f.call(header).Filter.Page; {
+		case time.Now().After(deadline):
+			f.t.Fatal("the node sends no filter")
+		case p == nil:
+			time.Sleep(time.Millisecond)
+		case p.Offset == 0:
+			next = p
+		default:
+			next.Data = append(next.Data, p.Data...)
+		}
+	}
+
+	f.filter, f.added = next, map[uint32]uint32{}
+	for f.call("").Filter.More {
+	}
+}
+
+// ask returns the node's verdict, and learns the token's stencil.
+func (f *follower) ask(q question, now time.Time) string {
+	f.t.Helper()
+	a := f.call("stencil=0", q).Answers[0]
+	s := a.Stencil
+	if s == nil {
+		return a.Verdict
+	}
+
+	// Go's engine refuses so many nested repetitions, and needs no limit to be fast.
+	s.pattern = regexp.MustCompile(`^(?:` + strings.ReplaceAll(s.Pattern, "{0,99}", "*") + `)$`)
+	context, payload := q.split()
+	s.context, s.learnt = context, now
+	groups := s.pattern.FindStringSubmatch(payload)
+	if groups == nil {
+		f.t.Fatalf("the pattern %s does not match its example %s", s.Pattern, payload)
+	}
+	for i, h := range s.Hashes {
+		if got := s.tag(i, groups, q); got != h.Tag {
+			f.t.Fatalf("hash %+v of %s = %d, want its tag", h, payload, got)
+		}
+	}
+	f.stencils = append(f.stencils, s)
+	return a.Verdict
+}
+
+// clears reports whether the token is active without a call, and whether it fits a stencil.
+func (f *follower) clears(q question, now time.Time) (active, fits bool) {
+	context, payload := q.split()
+	for _, s := range f.stencils {
+		if s.context != context {
+			continue
+		}
+		groups := s.pattern.FindStringSubmatch(payload)
+		if groups == nil {
+			continue
+		}
+
+		var issued int64
+		if s.Issued > 0 {
+			issued, _ = strconv.ParseInt(groups[s.Issued], 10, 64)
+		}
+		end, _ := strconv.ParseInt(groups[s.End], 10, 64)
+		tags := slices.Clone(s.Tags)
+		for i := range s.Hashes {
+			tags = append(tags, s.tag(i, groups, q))
+		}
+		return f.filter != nil && f.filter.Position >= f.position && issued <= end && end-issued <= s.Life &&
+			float64(end) >= float64(s.Earliest)+now.Sub(s.learnt).Seconds() && end <= s.Latest &&
+			!slices.ContainsFunc(tags, func(tag uint32) bool { return !f.passes(tag, issued) }), true
+	}
+	return false, false
+}
+
+func (f *follower) passes(tag uint32, issued int64) bool {
+	data, inBloom := f.filter.Data, true
+	for i := range uint32(8) {
+		n := (tag + i*(bits.RotateLeft32(tag*0x9e3779b1, 16)|1)) % uint32(8*f.filter.Bloom)
+		inBloom = inBloom && data[n/8]>>(n%8)&1 == 1
+	}
+
+	count := (f.filter.Size - f.filter.Bloom) / 8
+	word := func(i int) uint32 { return binary.LittleEndian.Uint32(data[f.filter.Bloom+4*i:]) }
+	floor := f.added[tag]
+	if i := sort.Search(count, func(i int) bool { return word(i) >= tag }); i < count && word(i) == tag {
+		floor = max(floor, word(count+i))
+	}
+	return !inBloom && int64(floor) <= issued
+}
+
+// tag finishes hash i.
+func (s *stencil) tag(i int, groups []string, q question) uint32 {
+	h := s.Hashes[i]
+	var message []byte
+	addText := func(text string) {
+		message = append(binary.BigEndian.AppendUint16(append(message, 1), uint16(len(text))), text...)
+	}
+	for _, part := range h.Parts {
+		switch n, isGroup := part.(float64); {
+		case !isGroup:
+			message, _ = hex.AppendDecode(message, []byte(part.(string)))
+		case n == 0:
+			addText(fmt.Sprintf("%x", sha256.Sum256([]byte(q.Signed))))
+		case n > 0:
+			addText(groups[int(n)])
+		default:
+			number, _ := strconv.ParseUint(groups[int(-n)], 10, 64)
+			message = binary.BigEndian.AppendUint64(append(message, 2, 0, 8), number)
+		}
+	}
+	size := byte(h.Size + len(message))
+	message = append(append(message, make([]byte, 7-len(message)%8)...), size)
+
+	var v [4]uint64
+	state, _ := hex.DecodeString(h.State)
+	_, _ = binary.Decode(state, binary.LittleEndian, &v)
+	rounds := func(n int) {
+		for range n {
+			v[0], v[2] = v[0]+v[1], v[2]+v[3]
+			v[1], v[3] = bits.RotateLeft64(v[1], 13)^v[0], bits.RotateLeft64(v[3], 16)^v[2]
+			v[0], v[2] = bits.RotateLeft64(v[0], 32)+v[3], v[2]+v[1]
+			v[1], v[3] = bits.RotateLeft64(v[1], 17)^v[2], bits.RotateLeft64(v[3], 21)^v[0]
+			v[2] = bits.RotateLeft64(v[2], 32)
+		}
+	}
+	for word := range slices.Chunk(message, 8) {
+		v[3] ^= binary.LittleEndian.Uint64(word)
+		rounds(2)
+		v[0] ^= binary.LittleEndian.Uint64(word)
+	}
+	v[2] ^= 0xee
+	rounds(4)
+	v[1] ^= 0xdd
+	rounds(4)
+	return uint32(v[0] ^ v[1] ^ v[2] ^ v[3])
+}

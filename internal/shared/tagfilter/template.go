@@ -1,0 +1,229 @@
+package tagfilter
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// Limits of a [Template]. A library compiles a pattern while a request waits, so it must be short.
+const (
+	maxPayloadBytes = 8 << 10
+	maxPatternBytes = 8 << 10
+)
+
+var errTooLong = errors.New("the token is too long, or has too many claims")
+
+// The characters of strings. No two alternatives begin alike and none is a quote, so a match takes linear time.
+// richChar has no surrogate and at most three bytes of UTF-8.
+const (
+	plainChar = `[ !#-\[\]-~]`
+	richChar  = `(?:` + plainChar + `|\\["\\/bfnrt]|\\u[0-9a-cefA-CEF][0-9a-fA-F]{3}|[\xc2-\xdf][\x80-\xbf]|` +
+		`[\xe1-\xec\xee\xef][\x80-\xbf]{2})`
+)
+
+// class is a set of JSON values that the parser of claims treats alike. For example, no class has the empty string,
+// which names nobody, and none has both strings that can be compared and longer ones.
+type class struct {
+	before, body, after string // the pattern; a group captures body
+	marker              string // makes the value that stands in for hole number %d; empty if it needs none
+	hashable            bool   // body is exactly what a hash of the value takes
+}
+
+var (
+	plainString = &class{`"`, plainChar + `{1,512}`, `"`, `"m%d"`, true}
+	fraction    = &class{``, `[1-9][0-9]{0,10}`, `\.[0-9]+`, `1000%06d.5`, false}
+	boolean     = &class{``, `true|false`, ``, ``, false}
+
+	// A value belongs to the first class that has it.
+	classes = []*class{
+		plainString,
+		{`"`, richChar + `{1,170}`, `"`, `"m%d"`, false},
+		{`"`, plainChar + `{513,}`, `"`, ``, false},
+		{``, `0|[1-9][0-9]{0,10}`, ``, `1000%06d`, true}, // the integers that are valid times
+		{``, `[1-9][0-9]{11,17}|[1-8][0-9]{18}`, ``, `1000000000%06d`, true},
+		fraction,
+		boolean,
+	}
+)
+
+func (c *class) pattern(capture bool) string {
+	if capture {
+		return c.before + `(` + c.body + `)` + c.after
+	}
+	return c.before + `(?:` + c.body + `)` + c.after
+}
+
+// These are compiled on first use, because every Go client links this package.
+var (
+	// jsonValue finds the values in valid JSON, and the names with their colons.
+	jsonValue = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`"(?:[^"\\]|\\.)*"(?:\s*:)?|-?[0-9][0-9.eE+-]*|true|false`)
+	})
+	classPatterns = sync.OnceValue(func() (list []*regexp.Regexp) {
+		for _, c := range classes {
+			list = append(list, regexp.MustCompile(`^`+c.pattern(false)+`$`))
+		}
+		return list
+	})
+)
+
+// classOf returns the class of a JSON value, or nil if it has none.
+func classOf(text string) *class {
+	latin1 := make([]rune, len(text))
+	for i := range latin1 {
+		latin1[i] = rune(text[i])
+	}
+
+	text = string(latin1)
+	for i, pattern := range classPatterns() {
+		if pattern.MatchString(text) {
+			return classes[i]
+		}
+	}
+	return nil
+}
+
+// Template is a payload with a hole in place of each value that has a class.
+//
+// It has no rule about claims. Instead [Template.Marked] puts a marker into each hole, and the real parser of claims
+// shows where the markers end up.
+type Template struct {
+	// Marked is the payload with markers, and with each boolean flipped.
+	Marked string
+
+	holes    []*Hole
+	rest     string           // the text after the last hole
+	byMarker map[string]*Hole // by the marker's JSON, without a fraction
+}
+
+// Hole is a value of the example.
+type Hole struct {
+	before, text string // the JSON since the previous hole, and the value
+	class        *class // nil once the value is fixed
+	captured     bool
+	group        int // set by [Template.Pattern]
+}
+
+// NewTemplate returns the template of a payload, which must be valid JSON.
+func NewTemplate(payload string) (*Template, error) {
+	if len(payload) > maxPayloadBytes {
+		return nil, errTooLong
+	}
+
+	t := &Template{byMarker: map[string]*Hole{}}
+	var marked strings.Builder
+	end := 0
+	for i, at := range jsonValue().FindAllStringIndex(payload, -1) {
+		h := &Hole{before: payload[end:at[0]], text: payload[at[0]:at[1]]}
+		h.class = classOf(h.text)
+
+		marker := h.text
+		switch {
+		case h.class == nil:
+			continue
+		case h.class == boolean:
+			marker = strconv.FormatBool(h.text == "false")
+		case h.class.marker != "":
+			marker = fmt.Sprintf(h.class.marker, i)
+			t.byMarker[strings.TrimSuffix(marker, ".5")] = h
+		}
+		marked.WriteString(h.before + marker)
+		t.holes, end = append(t.holes, h), at[1]
+	}
+
+	t.rest = payload[end:]
+	t.Marked = marked.String() + t.rest
+	return t, nil
+}
+
+// StringHole returns the hole whose marker is the string s, or nil.
+func (t *Template) StringHole(s string) *Hole { return t.byMarker[`"`+s+`"`] }
+
+// NumberHole returns the hole whose marker is n, or n with a fraction, or else nil.
+func (t *Template) NumberHole(n int64) *Hole { return t.byMarker[strconv.FormatInt(n, 10)] }
+
+// Fix makes the pattern match only the example's value.
+func (h *Hole) Fix() { h.class = nil }
+
+// Fixed reports whether Fix was called.
+func (h *Hole) Fixed() bool { return h.class == nil }
+
+// Capture gives the hole a group in the pattern. The group has no quotes and no fraction.
+func (h *Hole) Capture() { h.captured = true }
+
+// Hashable reports whether a library can hash the value from its group.
+func (h *Hole) Hashable() bool { return h.class.hashable }
+
+// HasFraction reports whether the value is a number with a fraction.
+func (h *Hole) HasFraction() bool { return h.class == fraction }
+
+// Group returns the number of the hole's group, once the pattern has been made. It is 0 for a nil hole.
+func (h *Hole) Group() int {
+	if h == nil {
+		return 0
+	}
+	return h.group
+}
+
+// MarshalJSON encodes the hole as a part of a [Hash]: its group, negated if it is an integer.
+func (h *Hole) MarshalJSON() ([]byte, error) {
+	if h.class == plainString {
+		return []byte(strconv.Itoa(h.group)), nil
+	}
+	return []byte(strconv.Itoa(-h.group)), nil
+}
+
+// isFree reports whether h is a plain string that no check reads.
+func (h *Hole) isFree() bool { return h.class == plainString && !h.captured }
+
+// Pattern returns the regular expression for all payloads that fit the template, and numbers the groups.
+func (t *Template) Pattern() (string, error) {
+	var b strings.Builder
+	groups, inList := 0, false
+	for _, h := range t.holes {
+		inList = inList && h.isFree() && strings.TrimSpace(h.before) == ","
+		if inList {
+			continue
+		}
+
+		b.WriteString(quote(h.before))
+		if h.Fixed() {
+			b.WriteString(quote(h.text))
+			continue
+		}
+		b.WriteString(h.class.pattern(h.captured))
+		if h.captured {
+			groups++
+			h.group = groups
+		}
+
+		// A list that no check reads, such as of roles, may have any length. Otherwise each would need a stencil.
+		inList = h.isFree() && strings.HasSuffix(h.before, "[")
+		if inList {
+			b.WriteString(`(?:, ?` + h.class.pattern(false) + `){0,99}`)
+		}
+	}
+
+	b.WriteString(quote(t.rest))
+	if b.Len() > maxPatternBytes {
+		return "", errTooLong
+	}
+	return b.String(), nil
+}
+
+// quote returns a pattern for exactly these bytes, in a syntax that all engines share.
+func quote(text string) string {
+	var b strings.Builder
+	for _, c := range []byte(text) {
+		if c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.IndexByte(`":,_`, c) >= 0 {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, `\x%02x`, c)
+		}
+	}
+	return b.String()
+}

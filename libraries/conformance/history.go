@@ -34,7 +34,7 @@ type history struct {
 }
 
 // counts tallies the writes, verdicts and cache hits of a run, to show that it has tested enough of each.
-type counts struct{ writes, active, revoked, hits int }
+type counts struct{ writes, active, revoked, hits, cleared int }
 
 // histories plays the histories that -seed and -seeds choose.
 func (s *suite) histories() (string, error) {
@@ -49,7 +49,10 @@ func (s *suite) histories() (string, error) {
 	all := count.active + count.revoked
 	result := fmt.Sprintf("%d writes; %d active and %d revoked verdicts, %d from memory",
 		count.writes, count.active, count.revoked, count.hits)
-	if min(count.active, count.revoked, count.hits) < all/10 {
+	if *withFilter {
+		result += fmt.Sprintf(", %d of them from the filter", count.cleared)
+	}
+	if min(count.active, count.revoked, count.hits) < all/10 || *withFilter && s.filters() && count.cleared == 0 {
 		return "", fmt.Errorf("too few verdicts could have been wrong: %s", result)
 	}
 	return result, nil
@@ -90,6 +93,7 @@ func (s *suite) history(seed uint64, count *counts) error {
 		err := h.half(model, half)
 		status, _ := s.library.do("status", nil) // close reports a service that has exited
 		count.hits += status.Hits
+		count.cleared += status.Cleared
 		if _, closing := s.library.do("close", nil); err != nil || closing != nil {
 			return fmt.Errorf("follower %v: %w", follower, cmp.Or(err, closing))
 		}

@@ -17,13 +17,16 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
+const defaultParts = "scripts,bugs,vectors,nodes,filter,stray,conditions"
+
 var (
-	parts        = flag.String("parts", "scripts,bugs,vectors,nodes,stray,conditions", "README.md lists them all")
+	parts        = flag.String("parts", defaultParts, "README.md lists them all")
 	vectorsFile  = flag.String("vectors", "revocation/testdata/vectors.txt", "the test vectors")
 	program      = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
 	firstSeed    = flag.Uint64("seed", 1, "the first history on real nodes")
 	seeds        = flag.Uint64("seeds", 1, "the number of histories")
 	ruleOff      = flag.String("off", "", "a rule to switch off with real nodes, to see whether they find that")
+	withFilter   = flag.Bool("filter", false, "turn the filter on in each client that has a follower")
 	chosenRounds = flag.Int("rounds", 0, "the samples of a measurement (default 300 for delay, 30 for failover)")
 	samplesFile  = flag.String("samples", "", "a file for the samples of a measurement: nanoseconds, as JSON")
 	only         = flag.String("script", "", "play only the scripts whose name has this text")
@@ -81,7 +84,7 @@ func run(command []string) (err error) {
 	known := map[string]func() (string, error){
 		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
 		"stray": s.stray, "balancer": s.balancer, "delay": s.delay, "failover": s.failover, "restart": s.onlyNode,
-		"late": s.late, "conditions": s.conditions,
+		"late": s.late, "conditions": s.conditions, "filter": s.filter,
 	}
 	for name := range strings.SplitSeq(*parts, ",") {
 		if known[name] == nil {
@@ -120,6 +123,9 @@ func (s *suite) leaveOpen() error {
 
 // follows reports whether the library has a follower, which polls a node for changes in the background.
 func (s *suite) follows() bool { return slices.Contains(s.can, "follower") }
+
+// filters reports whether the library can have a filter.
+func (s *suite) filters() bool { return slices.Contains(s.can, "filter") }
 
 // create replaces the library's client by one with real clocks.
 func (s *suite) create(url string) error {

@@ -23,7 +23,8 @@ type reply struct {
 	ID                             int
 	Error, Verdict, Message, After string
 	Can, Notes                     []string
-	Hits                           int
+	Filter                         string
+	Hits, Cleared                  int
 	Following                      bool
 
 	at time.Time // when it was read
@@ -88,6 +89,9 @@ func (s *service) send(do string, members object) <-chan reply {
 	s.waiting[s.last] = answer
 	s.mu.Unlock()
 
+	if do == "create" && *withFilter && members["follower"] == true {
+		command["filter"] = true
+	}
 	for name, value := range members {
 		command[name] = value
 	}

@@ -116,13 +116,7 @@ func (r *replay) advance(text string) error {
 		return err
 	}
 	step := time.UnixMilli(now).Sub(r.clock.Now())
-	r.clock.Advance(step)
-	return cmp.Or(r.library.pass(int(step.Milliseconds())), until(func() error {
-		if wall, _ := r.node.Wall(); wall != now || len(r.node.Ready()) > 0 {
-			return fmt.Errorf("the node is at %d: %v", wall, r.node.Ready())
-		}
-		return nil
-	}))
+	return cmp.Or(r.node.Advance(r.clock, step), r.library.pass(int(step.Milliseconds())))
 }
 
 // write performs a write of the vectors. First it has the library cache all tokens of the case, so that the write has

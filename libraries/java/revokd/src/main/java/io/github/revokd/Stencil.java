@@ -65,7 +65,7 @@ final class Stencil {
         endGroup = (int) Json.number(said.get("end"), 1, groups);
         life = Json.number(said.get("life"), -MAX_NUMBER, MAX_NUMBER);
         earliest = Json.number(said.get("earliest"), -MAX_NUMBER, MAX_NUMBER);
-        latest = Json.number(said.get("latest"), -MAX_NUMBER, MAX_NUMBER);
+        latest = Json.number(said.get("latest"), -MAX_NUMBER, Tags.MAX_UNSIGNED - 1); // Later, no floor would hold.
 
         List<?> tags = list(said.get("tags"));
         List<?> begun = list(said.get("hashes"));

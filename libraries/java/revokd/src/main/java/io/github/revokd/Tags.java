@@ -14,10 +14,10 @@ import java.util.concurrent.ConcurrentHashMap;
  * since. It only grows, so answers may come in any order. What is malformed is an illegal argument.
  */
 final class Tags {
+    static final long MAX_UNSIGNED = 0xffff_ffffL; // also the floor of a record that is no cutoff
     static final int MAX_BYTES = 64 << 20;
     static final int MAX_ADDED = 1 << 16; // With so many a new filter is loaded, and with twice as many this one goes.
 
-    private static final long MAX_UNSIGNED = 0xffff_ffffL;
     private static final int ADDED_BYTES = 80; // in the heap, for each
 
     final String id;
@@ -100,8 +100,7 @@ final class Tags {
         boolean first = fit.pages() != mark;
         for (int tag : fit.tags()) {
             long floor = Math.max(first ? floor(tag) : 0, added.getOrDefault(tag, 0L));
-            // The highest floor stands for a record that is no cutoff, whatever the time of issue.
-            if (floor > fit.issued() || floor == MAX_UNSIGNED || first && inBloom(tag)) {
+            if (floor > fit.issued() || first && inBloom(tag)) {
                 return false;
             }
         }

@@ -209,7 +209,8 @@ class FilterTest {
         Map<String, ?> good = stencil(PATTERN + " x");
         List<Map<String, ?>> stencils = new ArrayList<>(List.of(stencil("("), stencil(PATTERN + " y"),
                 stencil("(z)?" + PATTERN + " x"), with(good, "end", 4), with(good, "end", 1), with(good, "issued", -1),
-                with(good, "life", "1"), with(good, "tags", null), with(good, "hashes", null)));
+                with(good, "life", "1"), with(good, "latest", NO_CUTOFF), with(good, "tags", null),
+                with(good, "hashes", null)));
         List.of(with(hash(), "tag", 1), with(hash(), "state", "00"), with(hash(), "size", 3),
                 with(hash(), "parts", List.of(4)), with(hash(), "parts", List.of(-1)),
                 with(hash(), "parts", List.of("x"))).forEach(bad -> stencils.add(with(good, "hashes", List.of(bad))));
@@ -220,6 +221,17 @@ class FilterTest {
         }
         learn(token("ann 1000 2000 x"), good);
         assertEquals(2, status().stencils());
+    }
+
+    @Test
+    void aNodeThatMayLackAnOwnWriteGivesNoStencil() {
+        now += 250;
+        Filter.Request request = state.memory.filter.request(new State.Question(List.of(token("odd")), "x", 0), now);
+        assertEquals(-1, request.example());
+
+        answer.put("holds", false);
+        learn(token("ann 1000 2000 x"), stencil(PATTERN + " x"));
+        assertEquals(1, status().stencils());
     }
 
     @Test

@@ -34,7 +34,7 @@ def verified(token: str | bytes) -> str | bytes:
 
 
 def verified_if_keyless(token: str | bytes) -> str | bytes:
-    """Is for a token that an adapter cannot be sure of, such as a gateway's. It counts only at a node without keys."""
+    """Is all that an adapter states, because its token may be a gateway's. It counts only at a node without keys."""
     if isinstance(token, _Text | _Bytes):  # The application has stated more.
         return token
     return _KeylessBytes(token) if isinstance(token, bytes) else _KeylessText(token)

@@ -17,7 +17,7 @@ from flask_jwt_extended.view_decorators import _decode_jwt_from_request
 from . import _blocks, _unchecked
 from ._client import Revokd, Token
 from ._results import Denied, Expired, Receipt, RevokdError
-from ._statement import verified, verified_if_keyless
+from ._statement import verified_if_keyless
 from ._verified import Verified
 from ._writes import Reason
 
@@ -124,21 +124,16 @@ class JWTManager(flask_jwt_extended.JWTManager):
     def _logout_tokens(self, refresh_token: Token | None) -> tuple[Token, Token | None]:
         return self._mark_verified(self.token), refresh_token and self._mark_verified(refresh_token)
 
-    def _has_key_loader(self) -> bool:
-        return self._decode_key_callback is not default_decode_key_callback
-
     def _mark_verified(self, text: Any) -> Any:
         """Marks a token if the framework's own verifier accepts it, expired or not. It never waits for a key loader."""
-        # The application's key loader may also know a gateway or a partner.
-        mark = verified_if_keyless if self._has_key_loader() else verified
         # Another base class may have replaced that verifier by one that only decodes.
         genuine = getattr(super()._decode_jwt_from_config, "__func__", None) is _OVERRIDDEN
         if genuine and text in [g.get(name, (None, None))[1] for name in ("_revokd_sent", "_revokd_decoded")]:
-            return mark(text)
-        if not self._has_key_loader():
+            return verified_if_keyless(text)
+        if self._decode_key_callback is default_decode_key_callback:
             with contextlib.suppress(Exception):  # The text may be anything. The node then judges it.
                 _OVERRIDDEN(self, text, allow_expired=True)
-                return mark(text)
+                return verified_if_keyless(text)
         return text
 
     def init_app(self, app: Flask, add_context_processor: bool = False) -> None:

@@ -30,7 +30,7 @@ from . import _blocks
 from ._client import Revokd, Token
 from ._renewal import Next
 from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
-from ._statement import verified
+from ._statement import verified_if_keyless
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
 from .django import _outages, _request, _rotations, _stated
@@ -142,7 +142,7 @@ def _text(token: tokens.Token) -> Token:
 def _marked(token: tokens.Token) -> Token:
     """Is _text for a renewal or a revocation, in which the node would verify the token."""
     if token.token is None:  # The project has made it, and signs it now.
-        return verified(str(token))
+        return verified_if_keyless(str(token))
     return _marked_by(token.get_token_backend(), _text(token))
 
 

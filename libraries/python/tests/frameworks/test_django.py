@@ -34,9 +34,10 @@ def test_with_a_real_node_and_token_blacklist(node):
     run_suite("verifiers", "blacklist", "logouts", REVOKD_URL=node.url, BLACKLIST="1")
 
 
-def test_with_a_node_without_a_key(tmp_path):
-    with Node(tmp_path, secret=None) as node:
-        done = run("-m", "django", "test", "keyless", REVOKD_URL=node.url, BLACKLIST="1")
+@pytest.mark.parametrize(("tests", "secret"), [("keyless", None), ("other_key", SECRET[::-1])], ids=["none", "other"])
+def test_with_a_node_without_the_key(tests, secret, tmp_path):
+    with Node(tmp_path, secret=secret) as node:
+        done = run("-m", "django", "test", tests, REVOKD_URL=node.url, BLACKLIST="1")
     assert done.returncode == 0, done.stdout + done.stderr
 
 

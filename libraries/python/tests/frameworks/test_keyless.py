@@ -42,6 +42,11 @@ def forge(token):
     return jwt.encode(jwt.decode(token, options={"verify_signature": False}), STRANGER)
 
 
+def key_decides(framework, key):
+    """A node cannot tell a former key from a partner's. Only the example for FastAPI calls verified itself."""
+    return key == "former key" and framework != "fastapi"
+
+
 def strangers_change_nothing(app, framework, key):
     victim, stranger = Login(app), Login(app, "bob", "daisy")
     forged = copy(victim)
@@ -54,9 +59,18 @@ def strangers_change_nothing(app, framework, key):
     assert forged.renew() in (401, 422)
 
     stranger.refresh = forged.refresh
+    if key_decides(framework, key):
+        assert (stranger.post("/logout").status, stranger.me(), victim.me()) == (400, 200, 200)
+        return
     assert (stranger.post("/logout").status, stranger.me()) == (400 if undecided else 200, 401)
     assert (victim.me(), victim.renew(), victim.me()) == (200, 200, 200)
     assert jwt.decode(victim.refresh, options={"verify_signature": False})["gen"] == 1
+
+
+def logouts_and_renewals_are_refused(app):
+    login = Login(app)
+    assert (login.post("/logout").status, login.post("/logout-everywhere").status) == (400, 400)
+    assert (login.renew(), login.me()) == (503, 200)
 
 
 def logouts_and_renewals_work(app):
@@ -77,7 +91,9 @@ def test_the_examples_need_no_key_and_trust_no_stranger(tmp_path):
                 with Node(directory, secret=secret, port=port):
                     until(lambda: Login(app).me() == 200)
                     strangers_change_nothing(app, framework, key)
-                    if key != "same key":  # test_logins.py has that.
+                    if key_decides(framework, key):
+                        logouts_and_renewals_are_refused(app)
+                    elif key != "same key":  # test_logins.py has that.
                         logouts_and_renewals_work(app)
 
     with ThreadPoolExecutor() as pool:  # Most of the time is spent waiting for the next second.
@@ -98,6 +114,20 @@ def flask_manager(revokd, kind=JWTManager):
     return manager
 
 
+@pytest.mark.parametrize("revokd", ["former key"], indirect=True)
+def test_flask_overrules_a_key_only_with_the_marker(revokd):
+    manager, user = flask_manager(revokd), uuid.uuid4().hex
+    access, refresh = sign(sub=user), sign(sub=user, type="refresh")
+    for logout in manager.logout, manager.logout_everywhere, manager.logout_other_devices:
+        with pytest.raises(Refused):
+            in_flask(manager, access, lambda logout=logout: logout(refresh))
+    assert active(revokd, access, refresh, sign(sub=user)) == [True] * 3
+
+    in_flask(manager, access, lambda: manager.revokd.logout(verified(manager.token), verified(refresh)))
+    assert active(revokd, access, refresh) == [False, False]
+
+
+@pytest.mark.parametrize("revokd", ["no key"], indirect=True)
 def test_flask_states_a_refresh_token_only_if_its_verifier_accepts_it(revokd):
     manager, user = flask_manager(revokd), uuid.uuid4().hex
     access, refresh, victim = sign(), sign(type="refresh"), sign(type="refresh", sub=user)
@@ -211,9 +241,10 @@ def test_a_credential_for_a_tenant_logs_out_within_it_and_needs_the_key_to_rotat
     with node, Revokd(url, ca_file=ca_file, timeout=60) as revokd:
         manager = flask_manager(revokd)
         own, foreign = sign(tenant_id="acme"), sign(tenant_id="other")
-        in_flask(manager, own, manager.logout)
+        logout = manager.logout if key == "same key" else lambda: revokd.logout(verified(manager.token))
+        in_flask(manager, own, logout)
         with pytest.raises(Refused):
-            in_flask(manager, foreign, manager.logout)
+            in_flask(manager, foreign, logout)
         assert active(revokd, own, foreign) == [False, True]
 
         refresh = sign(tenant_id="acme", type="refresh")
@@ -221,4 +252,4 @@ def test_a_credential_for_a_tenant_logs_out_within_it_and_needs_the_key_to_rotat
             in_flask(manager, refresh, manager.rotate, refresh=True)
         else:
             with pytest.raises(Unknown, match="limited to a part of an issuer"):
-                in_flask(manager, refresh, manager.rotate, refresh=True)
+                revokd.rotate(verified(refresh))

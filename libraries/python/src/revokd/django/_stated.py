@@ -14,7 +14,7 @@ from rest_framework_simplejwt import tokens
 from rest_framework_simplejwt.backends import TokenBackend
 from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
-from .._statement import verified, verified_if_keyless
+from .._statement import verified_if_keyless
 from .._writes import token_text
 from . import _request
 
@@ -55,7 +55,7 @@ def note(text: Any, backend: Any) -> None:
 
 
 def _finds_keys(backend: Any) -> bool:
-    """Such a backend may wait for a key, and may also know those of a gateway or a partner."""
+    """Such a backend may wait for a key."""
     finder = getattr(getattr(backend, "get_verifying_key", None), "__func__", None)
     return bool(getattr(backend, "jwks_client", None)) or finder is not TokenBackend.get_verifying_key
 
@@ -81,9 +81,7 @@ def marked(text: Any) -> Any:
 
 
 def marked_by(backend: Any, text: Any) -> Any:
-    if not accepts(text, backend):
-        return text
-    return verified_if_keyless(text) if _finds_keys(backend) else verified(text)
+    return verified_if_keyless(text) if accepts(text, backend) else text
 
 
 def marked_refresh(text: Any) -> Any:
@@ -91,8 +89,8 @@ def marked_refresh(text: Any) -> Any:
     sent = marked(text)
     with contextlib.suppress(ImportError, AttributeError):
         serializer = import_string(tokens.api_settings.TOKEN_REFRESH_SERIALIZER)  # type: ignore[attr-defined]
-        if sent is text and accepts(text, serializer.token_class._token_backend):
-            return verified_if_keyless(text)
+        if sent is text:
+            return marked_by(serializer.token_class._token_backend, text)
     return sent
 
 

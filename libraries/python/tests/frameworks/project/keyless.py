@@ -1,4 +1,4 @@
-"""These tests run beside a node that has no key. test_keyless.py also has one with a former key."""
+"""These tests run beside a node that has no key. other_key.py has those for a node with another key."""
 
 import contextlib
 from datetime import timedelta

@@ -4,8 +4,8 @@
 const TEXT = Symbol.for('revokd.verified');
 
 /**
- * Only a logout has `verifiedIfKeyless`, which a node with a key ignores. Adapters state no more, because a token that
- * they have accepted may be another issuer's, or a gateway's that all users share.
+ * A node with a key ignores `verifiedIfKeyless`. Adapters state no more, because a token that they have accepted
+ * may be another issuer's, or a gateway's that all users share.
  */
 type Statement = 'verified' | 'verifiedIfKeyless';
 
@@ -22,7 +22,7 @@ export interface VerifiedToken {
 
 /**
  * States that you have verified the signature of this token, so that the node needs no key for it. Pass the result in
- * place of the token. Never call it for a token that you have only decoded: a stranger could then log anybody out.
+ * place of the token. Never call it for a token that you have only decoded: anybody could then log anybody out.
  */
 export function verified(token: string): VerifiedToken {
   if (typeof token !== 'string' || token === '') throw new TypeError('revokd: verified wants the text of a token');

@@ -63,9 +63,10 @@ export class Revocations {
 
   revoke(body: unknown, now: number): Written {
     const { table } = this;
-    const request = read('Revoke', body, ['token', 'verified', 'scope', 'who', 'match', 'keeps', 'expiresAt']);
+    const signed = ['token', 'verified', 'verifiedIfKeyless'];
+    const request = read('Revoke', body, [...signed, 'scope', 'who', 'match', 'keeps', 'expiresAt']);
     if (request.expiresAt !== undefined) {
-      only('a Revoke with expiresAt', request, ['token', 'verified', 'expiresAt', ...COMMON]);
+      only('a Revoke with expiresAt', request, [...signed, 'expiresAt', ...COMMON]);
       const covered = table.deny(table.one(Token.ofText(request.token)), Date.parse(text(request.expiresAt)));
       return { outcome: covered ? 'OUTCOME_COVERED' : 'OUTCOME_REVOKED' };
     }
@@ -84,7 +85,7 @@ export class Revocations {
       const match = this.matchOf(request);
       return ['jti', 'sid', table.sessionClaim].some((name) => name in match) ? deny(select(match)) : cutOff(match);
     }
-    only('a Revoke by token', request, ['token', 'verified', 'scope', 'keeps', ...COMMON]);
+    only('a Revoke by token', request, [...signed, 'scope', 'keeps', ...COMMON]);
     const token = this.see(Token.ofText(request.token));
     switch (request.scope ?? 'SCOPE_TOKEN') {
       case 'SCOPE_TOKEN':

@@ -121,3 +121,19 @@ test('close waits for a logout by a request, which an earlier node gets without 
   const statements = calls.map(({ body }) => body.match(/\w*verified\w*(?=":true)/gi));
   assert.deepEqual(statements, [['verifiedIfKeyless', 'refreshTokenVerifiedIfKeyless'], null]);
 });
+
+test('the revocation of an expired token states no more than its logout', async () => {
+  const { revokd, calls } = setUp();
+  const expressjwt = (params) => async (request, _, next) => {
+    await params.isRevoked?.(request, {});
+    setImmediate(() => ((request.auth = {}), next()));
+  };
+  const expired = ['{"alg":"HS256"}', '{"exp":1}', 'c'].map((one) => Buffer.from(one).toString('base64url')).join('.');
+  const request = { headers: { authorization: `Bearer ${expired}` } };
+  await new Promise((next) => protect(revokd, expressjwt, {})(request, {}, next));
+  revokd.noteExpiryIgnored();
+  await revokd.logout(request);
+  await revokd.logout(verified(expired));
+  const statements = calls.flatMap(({ body }) => body.match(/\w*verified\w*(?=":true)/gi));
+  assert.deepEqual(statements, ['verifiedIfKeyless', 'verifiedIfKeyless', 'verified', 'verified']);
+});

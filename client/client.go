@@ -107,7 +107,6 @@ type Client struct {
 	revocations coalescer[Ack, *revokdv1.RevokeRequest, *Receipt]
 	rotations   coalescer[string, pendingRotation, rotationResult] // by the address of the node
 	detached    detachedWrites
-	verifiers   atomic.Int32                // how many verifiers of package revokdauth use this client
 	missLogged  sync.Map                    // the minute in which logMiss last logged each kind of note
 	lastService atomic.Pointer[nodeService] // the cache of service
 

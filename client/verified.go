@@ -33,8 +33,7 @@ func (w *writeOptions) stateLogout(req *revokdv1.LogoutRequest, login clientapi.
 		if w.isVerified(token) {
 			return true, false
 		}
-		verified := token != "" && login.Verifies != nil && login.Verifies(token)
-		return verified && login.Sure, verified && !login.Sure
+		return false, token != "" && login != nil && login(token)
 	}
 	req.Verified, req.VerifiedIfKeyless = state(req.GetToken())
 	req.RefreshTokenVerified, req.RefreshTokenVerifiedIfKeyless = state(req.RefreshToken)

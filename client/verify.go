@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"runtime"
-	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -63,11 +62,6 @@ func (in internals) Limited(issuer string) bool {
 func (in internals) Logger() hclog.Logger { return in.c.log }
 
 func (in internals) AddProvider(issuer string) { in.c.reports.providers.Store(issuer, true) }
-
-func (in internals) AddVerifier() *atomic.Int32 {
-	in.c.verifiers.Add(1)
-	return &in.c.verifiers
-}
 
 func (in internals) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }
 

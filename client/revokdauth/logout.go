@@ -13,8 +13,8 @@ import (
 // an accepted request.
 //
 // Nodes without a key accept the request's token, and a [client.RefreshToken] whose signature the request's [Verifier]
-// accepts. So do nodes with a former key, if that is the client's only Verifier. In other cases, as behind [Check], use
-// [client.Verified] for that.
+// accepts. Nodes with keys verify both tokens themselves, and so refuse those of a former key. To overrule them, pass
+// the tokens to [client.Verified].
 func Logout(ctx context.Context, o ...client.Option) (client.Receipt, error) {
 	return logout(ctx, (*client.Client).Logout, o)
 }
@@ -38,13 +38,10 @@ func logout(ctx context.Context, method logoutMethod, o []client.Option) (client
 		return client.Receipt{}, ErrNoToken
 	}
 
-	// A node's key may be all that stops a logout which hurts others: a route may call Check without verifying, and one
-	// of several verifiers may be for another issuer, or for a gateway's token that all users share.
+	// A node's key may be all that stops a logout which hurts others: a route may call Check without verifying, and a
+	// verifier may be for another issuer, or for a gateway's token that all users share.
 	raw, v := r.cachedToken.Raw, r.verifier
-	ctx = clientapi.WithLogin(ctx, clientapi.Login{
-		Verifies: func(token string) bool { return token == raw || v != nil && v.hasSigned(token) },
-		Sure:     v != nil && v.verifiers.Load() == 1,
-	})
+	ctx = clientapi.WithLogin(ctx, func(token string) bool { return token == raw || v != nil && v.hasSigned(token) })
 	return method(r.client, ctx, raw, o...)
 }
 

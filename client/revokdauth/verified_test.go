@@ -2,7 +2,6 @@ package revokdauth_test
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"testing"
 	"testing/synctest"
@@ -54,37 +53,31 @@ func TestLogoutsNeedNoKeyAtTheNode(t *testing.T) {
 	}
 }
 
-// A node's key that rejects the token is overruled only by the client's one verifier, or by the option Verified.
-// Otherwise the token may be forged, or a gateway's.
+// A node's key that rejects the tokens is overruled only by the option Verified. Without it they may be forged, a
+// partner's or a gateway's.
 func TestLogoutBesideAnotherKey(t *testing.T) {
-	for _, tt := range []struct {
-		protection        string
-		second, option    bool // the client has a second verifier; the logout has client.Verified
-		statusAfterLogout int
-	}{
-		{"http", false, false, 401},
-		{"http", true, false, 200},
-		{"http", true, true, 401},
-		{"own middleware", false, false, 200},
-		{"own middleware", false, true, 401},
-	} {
+	for name, protect := range protections {
 		synctest.Test(t, func(t *testing.T) {
-			n, raw := revokdtest.New(t), ownToken(ownSecret, "a", nil)
-			c := protections[tt.protection](n.Client, revokdauth.Config{Secret: ownSecret})
-			if tt.second {
-				must(revokdauth.New(n.Client, revokdauth.Config{Secret: n.Secret}))
+			n := revokdtest.New(t)
+			c := protect(n.Client, revokdauth.Config{Secret: ownSecret})
+			raw, refresh := ownToken(ownSecret, "a", nil), ownToken(ownSecret, "r", nil)
+			for _, logout := range []func(context.Context, ...client.Option) (client.Receipt, error){
+				revokdauth.Logout, revokdauth.LogoutOtherDevices, revokdauth.LogoutEverywhere,
+			} {
+				c(raw, "", func(ctx context.Context) {
+					if _, err := logout(ctx, client.RefreshToken(refresh)); err == nil {
+						t.Errorf("%s: a logout without Verified succeeded, want a refusal", name)
+					}
+				})
 			}
-			var options []client.Option
-			if tt.option {
-				options = append(options, client.Verified(raw))
-			}
+			c.expect(t, name+": the refused token", raw, 200)
+			c.expect(t, name+": the refused refresh token", refresh, 200)
 
 			c(raw, "", func(ctx context.Context) {
-				if _, err := revokdauth.Logout(ctx, options...); (err == nil) != (tt.statusAfterLogout == 401) {
-					t.Errorf("%+v: Logout = %v", tt, err)
-				}
+				must(revokdauth.Logout(ctx, client.RefreshToken(refresh), client.Verified(raw, refresh)))
 			})
-			c.expect(t, fmt.Sprintf("%+v", tt), raw, tt.statusAfterLogout)
+			c.expect(t, name+": the verified token", raw, 401)
+			c.expect(t, name+": the verified refresh token", refresh, 401)
 		})
 	}
 }

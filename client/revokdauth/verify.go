@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/client"
@@ -31,7 +30,6 @@ type Verifier struct {
 	freshness     clientapi.Freshness // how up to date the replica must be to accept a token
 	tokenVerifier *token.Verifier     // verifies signatures, and holds the cache of verified tokens
 	rules         *claimRules
-	verifiers     *atomic.Int32    // of client, including this one
 	now           func() time.Time // replaced in tests
 }
 
@@ -79,7 +77,6 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 	now := func() time.Time { return time.Now() }
 	return &Verifier{
 		client: c, host: host, freshness: host.Freshness(), tokenVerifier: tokens, rules: rules, now: now,
-		verifiers: host.AddVerifier(),
 	}, nil
 }
 

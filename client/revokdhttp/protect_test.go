@@ -196,13 +196,9 @@ func TestFailedLogoutGets5xxAndIsLogged(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		n, login := revokdtest.New(t), revokdtest.New(t)
-		// The service accepts the tokens of login. The node n lacks that secret, so it refuses to log one out that the
-		// service does not call verified.
-		unstated := func(ctx context.Context, _ ...client.Option) (client.Receipt, error) {
-			return n.Logout(ctx, login.Token("ann"))
-		}
+		// The service accepts the tokens of login. The node n lacks that secret, so it refuses to log them out.
 		cfg := revokdauth.Config{Secret: login.Secret}
-		logout := must(revokdhttp.Protect(n.Client, cfg))(revokdhttp.LogoutHandler(unstated))
+		logout := must(revokdhttp.Protect(n.Client, cfg))(revokdhttp.LogoutHandler(revokdauth.Logout))
 		if w := send(logout, http.MethodPost, bearer+login.Token("ann")); w.Code != 500 {
 			t.Errorf("a logout with a wrong key at the node: %d %s, want 500", w.Code, w.Body)
 		}

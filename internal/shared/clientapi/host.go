@@ -2,7 +2,6 @@ package clientapi
 
 import (
 	"context"
-	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -29,8 +28,6 @@ type Host interface {
 	// AddProvider records that an issuer, which may be a pattern, is an identity provider. That changes only the advice
 	// in messages, and never a verdict.
 	AddProvider(issuer string)
-	// AddVerifier counts a verifier of the client, and returns the counter.
-	AddVerifier() *atomic.Int32
 	// Go calls run in a goroutine. Closing the client cancels run's context and waits for run to return. If the client
 	// is already closed, Go returns client.ErrClosed.
 	Go(run func(context.Context)) error

@@ -2,11 +2,8 @@ package clientapi
 
 import "context"
 
-// Login is what package revokdauth knows of the tokens of a logout, beyond what the logout's options can say.
-type Login struct {
-	Verifies func(token string) bool // reports whether a token has a valid signature; may be nil
-	Sure     bool                    // that counts even at a node whose keys reject the token
-}
+// Login reports whether package revokdauth has verified a token of a logout. Only a node without a key relies on it.
+type Login func(token string) bool
 
 type loginKey struct{}
 
@@ -15,7 +12,7 @@ func WithLogin(ctx context.Context, l Login) context.Context {
 	return context.WithValue(ctx, loginKey{}, l)
 }
 
-// LoginOf returns the Login of [WithLogin], or the zero Login.
+// LoginOf returns the Login of [WithLogin], or nil.
 func LoginOf(ctx context.Context) Login {
 	l, _ := ctx.Value(loginKey{}).(Login)
 	return l

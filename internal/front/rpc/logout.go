@@ -19,7 +19,7 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 
 	logout := connectapi.LogoutOf(m)
 	logout.Verified = f.isVerified(m)
-	logout.RefreshVerified = m.GetRefreshTokenVerified() || m.GetRefreshTokenVerifiedIfKeyless() && f.checker.Keyless()
+	logout.RefreshVerified = f.checker.ReliesOnCaller(m.GetRefreshTokenVerified(), m.GetRefreshTokenVerifiedIfKeyless())
 
 	result, receipt, err := f.writer.Logout(ctx, r.Call, logout, options)
 	if err != nil {

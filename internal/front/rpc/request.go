@@ -20,7 +20,7 @@ type statement interface {
 
 // isVerified reports whether this node is to rely on the caller for the signature of m's token.
 func (f *Front) isVerified(m statement) bool {
-	return m.GetVerified() || m.GetVerifiedIfKeyless() && f.checker.Keyless()
+	return f.checker.ReliesOnCaller(m.GetVerified(), m.GetVerifiedIfKeyless())
 }
 
 // toCheckRequest converts a check from the API's form to the service's.

@@ -63,7 +63,7 @@ class FilteredMemory(Memory):
         self._stencils: dict[int, Stencil] = {}
         self._refusal: tuple[FilterState, str] | None = None
         self._remark: str | None = None  # about the latest token without a stencil
-        self._learn_at = self._retry_at = NEVER
+        self._learn_at = self._renew_at = self._retry_at = NEVER
 
     def clears(self, key: Key, now: float, grace: float) -> bool:
         position, loaded = self.position, self._loaded
@@ -88,7 +88,7 @@ class FilteredMemory(Memory):
         for tag in own:
             if tag in added and added[tag] > issued:
                 return False
-        if age >= _SAMPLE and now >= self._learn_at and self._outage.began is None and not self.behind:
+        if age >= _SAMPLE and now >= self._renew_at and self._outage.began is None and not self.behind:
             return False
 
         stencil.used = now
@@ -144,17 +144,22 @@ class FilteredMemory(Memory):
         if page:
             parameters.append(f"offset={download.filled}&id={quote(str(download.id))}" if download else "offset=0")
 
-        example = None
-        if now >= self._learn_at:
-            example = next((index for index, key in enumerate(keys) if self._wants_stencil(key, now)), None)
+        example = self._choose_example(keys, now)
         if example is not None:
-            self._learn_at = now + _LEARN
             parameters.append(f"stencil={example}")
         return Wish(b"Revokd-Filter: " + "&".join(parameters).encode(), page, example) if parameters else None
 
-    def _wants_stencil(self, key: Key, now: float) -> bool:
-        fit = self._fit(key, now)
-        return now - fit[1].sent >= _SAMPLE if fit else bool(split(key)[1])
+    def _choose_example(self, keys: list[Key], now: float) -> int | None:
+        """Renewals have turns of their own, so that a flood of odd tokens cannot make a useful stencil end."""
+        for index, key in enumerate(keys):
+            fit = self._fit(key, now)
+            if fit and now - fit[1].sent >= _SAMPLE and now >= self._renew_at:
+                self._renew_at = now + _LEARN
+                return index
+            if not fit and now >= self._learn_at and split(key)[1]:
+                self._learn_at = now + _LEARN
+                return index
+        return None
 
     def take(self, answer: Answer, sent: float) -> None:
         """Takes the member filter of an answer of this run, before its changes. The caller holds the lock."""

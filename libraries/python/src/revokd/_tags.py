@@ -83,8 +83,6 @@ class Tags:
                 return False
 
             at = bisect_left(cutoffs, tag, 0, count)
-            while at < count and cutoffs[at] == tag:
-                if cutoffs[count + at] > issued:
-                    return False
-                at += 1
+            if at < count and cutoffs[at] == tag and cutoffs[count + at] > issued:
+                return False
         return True

@@ -191,6 +191,13 @@ def test_the_node_sees_a_token_of_each_stencil_once_a_minute_but_not_in_an_outag
     assert (state.clears(token("ann")), state.status().stencils) == (True, 1)
 
 
+def test_a_flood_of_odd_tokens_leaves_a_turn_for_a_renewal(state):
+    state.now += 60
+    state.learn("odd")
+    assert not state.clears(token("ann"))
+    assert state.memory.wish([token("ann")], False, state.now).example == 0
+
+
 def test_remembered_hashes_keep_to_the_limit():
     state = State(64 << 10)
     state.call(page())
@@ -269,6 +276,12 @@ def test_without_the_setting_or_the_follower_nothing_is_asked_for(fake, settings
         status = client.status().filter
         assert (status.state == "loading" and "follower" in status.reason) if settings else status is None
     assert [head for head, _ in fake.requests if head["Revokd-Filter"]] == []
+
+
+def test_a_check_with_after_asks_for_no_stencil(fake):
+    with Revokd(fake.url, filter=True, timeout=60) as client:
+        client.allow("a.e30.s", after="x")
+    assert [head["Revokd-Filter"] for head, question in fake.requests if question["tokens"]] == [None]
 
 
 def test_the_setting_is_no_text():

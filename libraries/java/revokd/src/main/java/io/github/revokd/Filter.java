@@ -53,10 +53,10 @@ final class Filter {
     }
 
     /**
-     * Returns the fit of a token that is active, and otherwise null. known is its earlier fit, or null. With
-     * unanswered, the check has already tried the nodes.
+     * Returns the fit of a token that is active, and otherwise null. known is its earlier fit, or null. time is now
+     * less any grace. With unanswered, the check has already tried the nodes.
      */
-    Stencil.Fit clear(Key key, Stencil.Fit known, long now, boolean unanswered) {
+    Stencil.Fit clear(Key key, Stencil.Fit known, long now, long time, boolean unanswered) {
         long position = memory.position; // A writer raises that of the tags first.
         Tags listed = tags;
         if (listed == null || listed.position < position) {
@@ -64,10 +64,10 @@ final class Filter {
         }
 
         Stencil.Fit fit = known;
-        Stencil stencil = stencils.of(fit, now);
+        Stencil stencil = stencils.of(fit, time);
         if (stencil == null || Stencils.isOld(stencil, now)) { // A newer one may fit too.
-            fit = stencils.fit(key, now);
-            stencil = stencils.of(fit, now);
+            fit = stencils.fit(key, time);
+            stencil = stencils.of(fit, time);
         }
         if (stencil == null) {
             shared.unmatched.add(unanswered ? 0 : 1);
@@ -137,7 +137,8 @@ final class Filter {
         }
 
         // Behind a balancer, a node that lacks a write of this process could otherwise clear what that has revoked.
-        if (request.example >= 0 && answer.holds() && !isPaused(now)) {
+        boolean usable = answer.holds() && now < sent + answer.fresh() && !isPaused(now);
+        if (usable && request.example >= 0 && answer.verdict(request.example) == Verdict.ACTIVE) {
             Map<?, ?> item = Json.map(Json.list(answer.body().get("answers")).get(request.example));
             takeStencil(item, keys.get(request.example), answer.position(), sent);
         }

@@ -22,11 +22,11 @@ final class Stencils {
         this.memory = memory;
     }
 
-    /** Returns what the newest stencil that still counts reads from a token, or null. */
-    Stencil.Fit fit(Key key, long now) {
+    /** Returns what the newest stencil that counts at this time reads from a token, or null. */
+    Stencil.Fit fit(Key key, long time) {
         byte[] payload = null;
         for (Stencil stencil : all) {
-            if (counts(stencil, now) && stencil.hasContext(key)) {
+            if (counts(stencil, time) && stencil.hasContext(key)) {
                 payload = payload == null ? key.payload() : payload;
                 Stencil.Fit fit = payload == null ? null : stencil.fit(key, payload);
                 if (fit != null || payload == null) {
@@ -37,11 +37,11 @@ final class Stencils {
         return null;
     }
 
-    /** Returns the stencil of a fit if it still counts, and otherwise null. The fit may be null. */
-    Stencil of(Stencil.Fit fit, long now) {
+    /** Returns the stencil of a fit if it counts at this time, and otherwise null. The fit may be null. */
+    Stencil of(Stencil.Fit fit, long time) {
         for (Stencil stencil : all) {
             if (fit != null && stencil.mark == fit.stencil()) {
-                return counts(stencil, now) ? stencil : null;
+                return counts(stencil, time) ? stencil : null;
             }
         }
         return null;
@@ -105,7 +105,7 @@ final class Stencils {
         return (int) List.of(all).stream().filter(stencil -> counts(stencil, now)).count();
     }
 
-    private boolean counts(Stencil stencil, long now) {
-        return memory.stands(stencil.position, stencil.end, now);
+    private boolean counts(Stencil stencil, long time) {
+        return memory.stands(stencil.position, stencil.end, time);
     }
 }

@@ -1,6 +1,7 @@
 // What both variants export beside their class Revokd.
 
 export type { CheckOptions, ClaimsOptions, Client, Status } from './client.js';
+export type { FilterStatus } from './filter/status.js';
 export type { Next, NowOptions, RotateOptions } from './renewal.js';
 export { verified, type VerifiedToken } from './statement.js';
 export { verifyOnce } from './verified.js';

@@ -1,6 +1,7 @@
 // The variant for edge runtimes. It imports nothing from Node.js, and shares no I/O and no promise between requests.
 
-import { Client } from './client.js';
+import { Client, type Status } from './client.js';
+import { warningOf, withoutFilter } from './filter/status.js';
 import { isObject, type Question } from './protocol.js';
 import { type Options, settingsOf } from './settings.js';
 import { type Cancel, sleep, timer } from './timers.js';
@@ -18,6 +19,11 @@ const REPEAT_MS = 2000;
 
 /** The codes with which `fetch` of Node.js and Bun reports a connection that the other side has closed. */
 const CLOSED_CODES: readonly unknown[] = ['UND_ERR_SOCKET', 'ECONNRESET', 'EPIPE'];
+
+const NO_FILTER = withoutFilter('unsupported', 'revokd/edge has no filter');
+
+/** The clients that have said so. */
+const warned = new WeakSet<Client>();
 
 type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -38,6 +44,10 @@ export class Revokd extends Client {
   constructor(options: RevokdOptions = {}) {
     const settings = settingsOf(options, ['fetch']);
     super(new Fetcher(options), settings);
+  }
+
+  override status(): Status {
+    return { ...super.status(), ...(this.settings.filter && { filter: { ...NO_FILTER } }) };
   }
 
   protected override async ask(question: Question, after: string): Promise<Verdict> {
@@ -64,7 +74,10 @@ export class Revokd extends Client {
   }
 
   protected used(): void {
-    // There is no follower to start.
+    // There is no follower to start, and so no filter.
+    if (!this.settings.filter || warned.has(this)) return;
+    warned.add(this);
+    this.settings.log(warningOf(NO_FILTER));
   }
 }
 

@@ -1,6 +1,8 @@
 import type { SecureContextOptions } from 'node:tls';
 import { Client, type Status } from './client.js';
 import { findUrl } from './environment.js';
+import { withoutFilter } from './filter/status.js';
+import { Filter } from './filter.js';
 import { Follower } from './follower.js';
 import type { Question } from './protocol.js';
 import { Queue } from './queue.js';
@@ -33,13 +35,16 @@ export class Revokd extends Client {
     super(new Sockets(findUrl(options.url, options.urlFile), options.tls), settings);
     this.follows = options.follower ?? true;
     const { checker } = this.real;
+    if (settings.filter && this.follows) checker.filter = new Filter(settings.log);
     const survey = new Survey(this.real, settings.timeoutMs);
     this.queue = new Queue(checker);
     this.follower = new Follower(checker, settings, survey, (question) => this.queue.ask(question));
   }
 
   override status(): Status {
-    return { ...super.status(), following: this.follower.running };
+    const status = { ...super.status(), following: this.follower.running };
+    if (!status.filter || this.follows) return status;
+    return { ...status, filter: withoutFilter('loading', 'the filter needs the follower, which is turned off') };
   }
 
   override close(): Promise<void> {

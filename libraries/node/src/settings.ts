@@ -11,6 +11,11 @@ export interface Options {
   settleMs?: number | undefined;
   /** The most bytes for remembered verdicts. Default: 16 MiB. */
   memory?: number | undefined;
+  /**
+   * Loads a Bloom filter of the revocations, so that most new tokens need no call, also in an outage. A new token then
+   * lags like a remembered one. It needs the follower, which edge runtimes lack. Default: false.
+   */
+  filter?: boolean | undefined;
   /** Gets the notes of the node, and why tokens cannot be judged: each kind once a minute. Default: console.warn. */
   log?: ((message: string) => void) | undefined;
 }
@@ -23,6 +28,7 @@ export interface Settings {
   readonly deadlineMs: number | undefined;
   readonly settleMs: number;
   readonly memory: number;
+  readonly filter: boolean;
   readonly log: (message: string) => void;
   /** Logs each kind once a minute. */
   readonly warn: (kind: string, message: string) => void;
@@ -31,7 +37,11 @@ export interface Settings {
 export const DAY = 86_400_000;
 
 export function settingsOf(options: Options, more: readonly string[]): Settings {
-  refuseOthers(options, ['url', 'maxLagMs', 'graceMs', 'timeoutMs', 'settleMs', 'memory', 'log', ...more]);
+  refuseOthers(options, ['url', 'maxLagMs', 'graceMs', 'timeoutMs', 'settleMs', 'memory', 'filter', 'log', ...more]);
+  // The text "false" of an environment variable must not turn it on.
+  const filter: unknown = options.filter ?? false;
+  if (typeof filter !== 'boolean') throw new TypeError('revokd: filter must be true or false');
+
   const write = options.log ?? console.warn;
   const log = (message: string): void => {
     try {
@@ -48,6 +58,7 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
     deadlineMs: options.timeoutMs ?? undefined,
     settleMs: inRange('settleMs', options.settleMs ?? 20, 0, DAY),
     memory: inRange('memory', options.memory ?? 16 << 20, 0, 2 ** 32),
+    filter,
     log,
     warn(kind, message) {
       const at = performance.now();

@@ -69,7 +69,7 @@ export class Sockets implements Transport {
   }
 
   post(address: Address, post: Post, done: (reply: Reply | Error) => void): () => void {
-    const { path, body, limitMs, cluster, deadline } = post;
+    const { path, body, limitMs, cluster, deadline, filter } = post;
     const token = this.current?.token;
     const request =
       `POST ${path} HTTP/1.1\r\nHost: ${address.text}\r\nContent-Type: application/json\r\n` +
@@ -77,6 +77,7 @@ export class Sockets implements Transport {
       (limitMs ? `Connect-Timeout-Ms: ${limitMs}\r\n` : '') +
       (deadline === undefined ? '' : `Revokd-Deadline: ${deadline}\r\n`) +
       (cluster ? 'Revokd-Cluster: 1\r\n' : '') +
+      (filter ? `Revokd-Filter: ${filter}\r\n` : '') +
       `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
     let active: Connection | undefined;
 

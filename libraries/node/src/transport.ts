@@ -29,6 +29,8 @@ export interface Post {
   readonly deadline?: number | undefined;
   /** Sends the header Revokd-Cluster, which a single node refuses. */
   readonly cluster?: boolean;
+  /** The header Revokd-Filter. */
+  readonly filter?: string | undefined;
   /** The call does not keep the process alive. */
   readonly background?: boolean;
 }

@@ -14,10 +14,13 @@ const edge = process.argv[2] === 'edge';
 // Each known bug is a list of replacements in the built code: file, old text, new text.
 const bugs = {
   slots: [['state.js', 'of entry.slots)', 'of [])']],
-  slot_zero: [['state.js', 'this.changedAt(0) > entry.position', 'false']],
-  max_lag: [['checker.js', '(this.state.heard, at) > maxLagMs', '(at, at) > maxLagMs']],
-  fresh: [['state.js', '(this.fresh, at) >= graceMs', '(at, at) > 0']],
-  end: [['state.js', '(entry.end, at) >= graceMs', '(at, at) > 0']],
+  slot_zero: [['state.js', 'return this.changedAt(0)', 'return 0']],
+  max_lag: [['checker.js', '(this.state.heard, at) <= maxLagMs', '(at, at) <= maxLagMs']],
+  fresh: [['state.js', '(this.fresh, at) < graceMs', '(at, at) === 0']],
+  end: [
+    ['state.js', '(entry.end, at) >= graceMs', '(at, at) > 0'],
+    ['stencil.js', '(this.sent, at) < this.keepMs + graceMs', '(at, at) === 0'],
+  ],
   from_sending: [
     ['checker.js', 'state.apply(sync, sent, at)', 'state.apply(sync, at, at)'],
     ['checker.js', 'answer, sync, sent)', 'answer, sync, at)'],
@@ -31,7 +34,25 @@ const bugs = {
   other_run: [['state.js', 'this.run === sync.run', 'true']],
   after_write: [['checker.js', 'this.pending.size === 0 &&', '']],
   short_attempt: [['outage.js', 'this.old &&', 'false &&']],
-  after_header: [['client.js', 'after ? undefined : checker.recall', 'checker.recall']],
+  after_header: [
+    ['client.js', 'after ? undefined : checker.recall(', 'checker.recall('],
+    ['client.js', 'checker.filter && !after ?', 'checker.filter ?'],
+    ['client.js', 'checker.filter && !after)', 'checker.filter)'],
+  ],
+  filter_added: [['table.js', 'this.added.get(tag) ?? 0, this.cutoff(', 'this.cutoff(']],
+  filter_bloom: [['table.js', '!this.inBloom(tag)', 'true']],
+  filter_cutoffs: [['table.js', 'this.cutoff(tag >>> 0)', '0']],
+  filter_floor: [['table.js', 'floor <= issued', 'floor <= issued + 1']],
+  filter_tags: [['stencil.js', 'of this.tags)', 'of [])']],
+  filter_context: [['stencil.js', 'context !== this.context', 'false']],
+  filter_life: [['stencil.js', 'end < issued || end - issued > this.life', 'false']],
+  filter_earliest: [['stencil.js', 'end >= this.earliest', 'Infinity >= this.earliest']],
+  filter_latest: [
+    ['stencil.js', 'end <= this.latest', 'true'],
+    ['table.js', 'floor < ALWAYS', 'true'],
+  ],
+  filter_position: [['filter.js', 'table.position < state.position', 'false']],
+  filter_example: [['stencil.js', 'hash.example !== tags[i]', 'false']],
 };
 
 /** Loads the package, or a copy of it with a bug. */
@@ -87,11 +108,12 @@ const commands = {
       graceMs: c.grace_ms,
       settleMs: c.settle_ms,
       memory: c.memory,
+      filter: c.filter,
       log() {},
       ...(edge ? { fetch: fetchFor(c.url) } : { follower: c.follower }),
     });
     client.real.outage.waits = c.wait === true;
-    return { can: edge ? [] : ['follower'] };
+    return { can: edge ? [] : ['follower', 'filter'] };
   },
   check: ({ token, claims, key_id: keyId, after }) =>
     claims ? client.checkClaims(claims, { keyId, after }) : client.check(token, { after }),
@@ -120,8 +142,8 @@ const commands = {
     frozen.wall += c.wall_ms ?? 0;
   },
   status() {
-    const { hits, following } = client.status();
-    return { hits, following };
+    const { hits, following, filter } = client.status();
+    return { hits, following, filter: filter?.state, cleared: filter?.cleared };
   },
   close: () => client?.close(),
 };

@@ -1,0 +1,151 @@
+// The filter clears tokens that the process has never seen. Its rules are in docs/contributing/sync.md#the-filter.
+
+import { now, type Time } from './clock.js';
+import { Loader } from './filter/loader.js';
+import { type FilterStatus, warningOf } from './filter/status.js';
+import { type Fit, specimenOf, Stencil } from './filter/stencil.js';
+import { isOld, Stencils } from './filter/stencils.js';
+import type { Table } from './filter/table.js';
+import { isObject, list, type Question, type Subject, type Sync, text } from './protocol.js';
+import type { Entry, State } from './state.js';
+
+/** What a call asks of the filter. */
+export interface Request {
+  /** The header Revokd-Filter. */
+  readonly header: string;
+  /** The index of the question for which it wants a stencil, or -1. */
+  readonly stencil: number;
+}
+
+/** The circumstances of a check. */
+export interface Terms {
+  readonly graceMs: number;
+  readonly outage: boolean;
+  /** The check has not yet tried a node. */
+  readonly first: boolean;
+}
+
+/** Filter has the table and the stencils of the checker's current state. The checker decides when they count. */
+export class Filter {
+  cleared = 0;
+  private unmatched = 0;
+  private loader = new Loader();
+  private stencils = new Stencils();
+  /** Why the latest token that had no stencil got none. */
+  private noStencil: string | undefined;
+  private missing = false;
+  private warned = false;
+  /** A mark for each token that was cleared lately. */
+  private readonly marks = new Int32Array(1 << 15);
+
+  constructor(private readonly log: (message: string) => void) {}
+
+  get loaded(): boolean {
+    return this.loader.table !== undefined;
+  }
+
+  get more(): boolean {
+    return this.loader.more;
+  }
+
+  /** Forgets what the former state's node has said. */
+  begin(): void {
+    this.loader = new Loader();
+    this.stencils = new Stencils();
+  }
+
+  /** Reports whether a token is active. `entry` is what the state has about it. */
+  clears(state: State, subject: Subject, entry: Entry | undefined, at: Time, terms: Terms): boolean {
+    const { table } = this.loader;
+    if (!table || table.position < state.position) return false;
+    const { stencils } = this;
+    const { voided } = state;
+
+    let fit = entry?.fit;
+    let stencil = fit && stencils.get(fit.stencil);
+    if (!stencil?.isValid(voided, at, terms.graceMs) || isOld(stencil, at)) {
+      fit = stencils.fit(subject, voided, at, terms.graceMs);
+      stencil = fit && stencils.get(fit.stencil);
+    }
+    if (!fit || !stencil) {
+      if (terms.first) this.unmatched++;
+      this.missing = true;
+      return false;
+    }
+
+    if (!stencil.allows(fit, at) || !passes(table, fit)) return false;
+    if (terms.first && !terms.outage && stencils.samples(stencil, at)) return false;
+    stencil.used = at.mono;
+    if (fit.stencil !== entry?.fit?.stencil && this.repeats(fit)) state.rememberFit(subject.text, fit);
+    return true;
+  }
+
+  /** Returns nothing if the call needs no header. With `loads` it may bring a page. */
+  request(state: State, questions: readonly Question[], loads: boolean): Request | undefined {
+    const at = now();
+    if (this.loader.rests(at)) return undefined;
+    const parameters = this.loader.parameters(loads, at);
+    const stencil = this.stencils.want(questions, state.voided, at);
+    if (stencil >= 0) parameters.push(`stencil=${stencil}`);
+    return parameters.length > 0 ? { header: parameters.join('&'), stencil } : undefined;
+  }
+
+  /** Takes an answer of the state's run. `example` is the question that wanted a stencil, if it was found active. */
+  take(state: State, sync: Sync, sent: Time, { stencil }: Request, example: Question | undefined): void {
+    const { loader } = this;
+    if (loader.rests(now())) return;
+    loader.take(sync.body.filter, sent);
+    if (loader.table) this.warned = false;
+    if (loader.refusal) {
+      this.stencils = new Stencils();
+      if (!this.warned) this.log(warningOf(loader.refusal));
+      this.warned = true;
+      return;
+    }
+
+    const specimen = example && specimenOf(example);
+    const answer = specimen && list(sync.body.answers)[stencil];
+    if (!specimen || !isObject(answer)) return;
+    if (answer.stencil === undefined) {
+      this.noStencil = text(answer.no_stencil) || this.noStencil;
+      return;
+    }
+    try {
+      this.stencils.add(new Stencil(answer.stencil, specimen, sync.position, sent), state.voided, now());
+      this.missing = false;
+    } catch {
+      // The error may quote the pattern.
+      this.noStencil = 'the node has sent a stencil that is malformed or too large';
+    }
+  }
+
+  status(): FilterStatus {
+    const { table, refusal } = this.loader;
+    const unfit = this.noStencil ?? (this.missing ? 'some tokens fit no stencil' : undefined);
+    return {
+      state: refusal?.state ?? (table ? 'on' : 'loading'),
+      reason: refusal?.reason ?? (table ? unfit : 'the follower loads the filter after the first check'),
+      cleared: this.cleared,
+      unmatched: this.unmatched,
+      stencils: this.stencils.size,
+      bytes: table?.bytes ?? 0,
+    };
+  }
+
+  /** Guesses whether a token has been here before. To remember one costs more than to clear it. */
+  private repeats({ tags, end }: Fit): boolean {
+    let mark = end | 0;
+    for (const tag of tags) mark ^= tag;
+    const place = mark & (this.marks.length - 1);
+    const seen = this.marks[place] === mark;
+    this.marks[place] = mark;
+    return seen;
+  }
+}
+
+function passes(table: Table, fit: Fit): boolean {
+  if (fit.passed === table.version) return true;
+  for (const tag of fit.tags) if (!table.passes(tag, fit.issued)) return false;
+  fit.passed = table.version;
+  return true;
+}

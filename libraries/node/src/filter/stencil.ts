@@ -1,0 +1,122 @@
+import { since, type Time } from '../clock.js';
+import { count, isObject, list, malformed, type Subject } from '../protocol.js';
+import { Hash } from './hash.js';
+
+const MAX_TEXT = 8 << 10;
+
+/** A longer pattern would hold up the event loop while it compiles. */
+const MAX_PATTERN = 32 << 10;
+
+const MAX_TAGS = 64;
+
+const decoded = Buffer.alloc(MAX_TEXT);
+let ids = 0;
+
+/** A token as stencils read it. */
+export interface Specimen {
+  /** The header's text, or for claims their key id in brackets. */
+  readonly context: string;
+  /** Its bytes as Latin-1. */
+  readonly payload: string;
+  readonly signed: string | undefined;
+}
+
+/** What a stencil has read from a token. */
+export interface Fit {
+  /** The stencil's id. A reference would keep an evicted pattern in memory. */
+  readonly stencil: number;
+  readonly issued: number;
+  readonly end: number;
+  readonly tags: readonly number[];
+  /** The version of the table that the tags have passed last. */
+  passed: number;
+}
+
+/** Returns nothing for a token that can fit no stencil. */
+export function specimenOf({ text, claims }: Subject): Specimen | undefined {
+  if (text.length > MAX_TEXT) return undefined;
+  if (claims) {
+    const context = JSON.stringify(claims.keyId === undefined ? [] : [claims.keyId]);
+    return { context, payload: Buffer.from(claims.payload).toString('latin1'), signed: undefined };
+  }
+
+  const dot = text.indexOf('.');
+  const encoded = text.slice(dot + 1);
+  const length = decoded.write(encoded, 'base64url');
+  if (decoded.toString('base64url', 0, length) !== encoded) return undefined;
+  return { context: text.slice(0, dot), payload: decoded.toString('latin1', 0, length), signed: text };
+}
+
+/** Stencil describes the tokens that differ from an example only in their values. */
+export class Stencil {
+  readonly id = ++ids;
+  readonly context: string;
+  readonly pattern: RegExp;
+  /** When it has cleared a token last, on the monotonic clock. */
+  used = -Infinity;
+  private readonly issued: number;
+  private readonly end: number;
+  private readonly life: number;
+  private readonly earliest: number;
+  private readonly latest: number;
+  private readonly keepMs: number;
+  private readonly tags: readonly number[];
+  private readonly hashes: readonly Hash[];
+
+  /** It throws if the JSON is malformed, or does not give the node's own tags for the example. */
+  constructor(
+    json: unknown,
+    example: Specimen,
+    private readonly position: number,
+    readonly sent: Time,
+  ) {
+    if (!isObject(json) || typeof json.pattern !== 'string' || json.pattern.length > MAX_PATTERN) malformed();
+    this.context = Buffer.from(example.context).toString(); // A part of a token would keep all of it in memory.
+    this.pattern = new RegExp(`^(?:${new RegExp(json.pattern).source})$`);
+    this.issued = count(json.issued);
+    this.end = count(json.end);
+    this.life = seconds(json.life);
+    this.earliest = seconds(json.earliest);
+    this.latest = seconds(json.latest);
+    this.keepMs = count(json.keep_ms);
+    this.tags = list(json.tags).map((tag) => count(tag, 2 ** 32 - 1) | 0);
+    this.hashes = list(json.hashes).map((hash) => new Hash(hash));
+    if (this.end === 0 || this.tags.length + this.hashes.length > MAX_TAGS) malformed();
+
+    const { tags } = this.fit(example) ?? malformed();
+    if (this.hashes.some((hash, i) => hash.example !== tags[i])) malformed();
+  }
+
+  /** `voided` is the position at which slot 0 has changed last. */
+  isValid(voided: number, at: Time, graceMs: number): boolean {
+    return voided <= this.position && since(this.sent, at) < this.keepMs + graceMs;
+  }
+
+  fit({ context, payload, signed }: Specimen): Fit | undefined {
+    if (context !== this.context) return undefined;
+    const groups = this.pattern.exec(payload);
+    if (!groups) return undefined;
+    const issued = this.issued === 0 ? 0 : Number(groups[this.issued]);
+    const end = Number(groups[this.end]);
+    if (Number.isNaN(issued + end)) return undefined;
+
+    const tags: number[] = [];
+    for (const hash of this.hashes) {
+      const tag = hash.tag(groups, signed);
+      if (tag === undefined) return undefined;
+      tags.push(tag);
+    }
+    for (const tag of this.tags) tags.push(tag);
+    return { stencil: this.id, issued, end, tags, passed: -1 };
+  }
+
+  /** Reports whether the node would have no objection to the times of a token. */
+  allows({ issued, end }: Fit, at: Time): boolean {
+    if (end < issued || end - issued > this.life) return false;
+    return end >= this.earliest + since(this.sent, at) / 1000 && end <= this.latest;
+  }
+}
+
+function seconds(value: unknown): number {
+  return Number.isSafeInteger(value) ? Number(value) : malformed();
+}

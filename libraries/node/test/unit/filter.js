@@ -1,0 +1,328 @@
+// The hash and the bounds of the filter, and what it makes of bad answers. The conformance suite has its rules.
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { json } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { Revokd, verified } from 'revokd';
+import { Revokd as Edge } from 'revokd/edge';
+import { fakeRevokd } from 'revokd/testing';
+import { sign, until, withoutWaiting } from '../cluster.js';
+
+const part = (name) => import(new URL(name, import.meta.resolve('revokd')));
+const { Hash } = await part('filter/hash.js');
+const { Loader } = await part('filter/loader.js');
+const { specimenOf } = await part('filter/stencil.js');
+
+// The clocks move only when a test says so.
+let clock = 0;
+const began = Date.now();
+performance.now = () => clock;
+Date.now = () => began + clock;
+
+/** The state of SipHash-2-4-128 with the key 00 to 0f. */
+const STATE = '75647173616869748b666e656d7f616b6173676d61627f6b7b6c7e726e696b7b';
+const ALWAYS = 2 ** 32 - 1;
+const AT = { mono: 0, wall: 0 };
+
+const tagOf = (parts, groups = [], signed = undefined) =>
+  new Hash({ state: STATE, size: 0, parts, tag: 0 }).tag(groups, signed);
+const encode = (text) => Buffer.from(text).toString('base64url');
+const claimsOf = (jti) => ({ jti, iat: 1000, exp: 2000 });
+const tokenOf = (jti, header = 'h') => `${header}.${encode(JSON.stringify(claimsOf(jti)))}.signature-${jti}`;
+const userTag = (jti) => tagOf([1], ['', jti]) >>> 0;
+
+function pageOf(data, more = {}) {
+  const description = { id: 1, position: 0, size: data.length, bloom: data.length, reload_ms: 300_000 };
+  return { ...description, offset: 0, data: data.toString('base64'), ...more };
+}
+
+function loaded(data = Buffer.alloc(8), more = {}) {
+  const loader = new Loader();
+  loader.take({ page: pageOf(data, more) }, AT);
+  return loader;
+}
+
+/** Starts a node whose records are `revoked` ids, and a client. `edit` may change each answer. */
+async function setUp(t, { edit = () => {}, ...options } = {}) {
+  const node = { revoked: [], asked: [], headers: [], log: [], down: false, edit };
+  const answerOf = ({ signed, payload }, wantsStencil) => {
+    const { jti } = JSON.parse(payload ?? Buffer.from(signed.split('.')[1], 'base64url'));
+    node.asked.push(jti);
+    const stencil = {
+      pattern: '\\x7b"jti":"([a-z0-9]+)","iat":([0-9]+),"exp":([0-9]+)\\x7d',
+      ...{ issued: 2, end: 3, life: 1000, earliest: 0, latest: 2000, keep_ms: 300_000, tags: [] },
+      hashes: [{ state: STATE, size: 0, parts: [1], tag: userTag(jti) }],
+    };
+    if (node.revoked.includes(jti)) return { verdict: 'revoked', keep_ms: 300_000, slots: [1] };
+    return { verdict: 'active', keep_ms: 300_000, slots: [1], ...(wantsStencil && { stencil }) };
+  };
+  const server = createServer(async (request, response) => {
+    const [body, header] = [await json(request), request.headers['revokd-filter']];
+    if (node.down) return response.writeHead(502).end();
+    node.headers.push(header);
+    const [query, to] = [new URLSearchParams(header), node.revoked.length];
+    const from = Number(query.get('position'));
+    const added = node.revoked.slice(from).flatMap((jti) => [userTag(jti), ALWAYS]);
+    const filter = header && {
+      ...(query.has('position') && { from, to, added }),
+      ...(query.has('offset') && { page: pageOf(Buffer.alloc(8)), more: true }),
+    };
+    const answers = body.tokens?.map((token, i) => answerOf(token, query.get('stencil') === String(i)));
+    const changed = body.position < to ? [1] : [];
+    const answer = { run: 'r', position: to, changed, fresh_ms: 30_000, holds: true, filter, answers };
+    node.edit(answer);
+    response.writeHead(200, { 'Revokd-After': 'a' }).end(JSON.stringify(answer));
+  }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+
+  const url = `http://127.0.0.1:${server.address().port}`;
+  const log = (line) => node.log.push(line);
+  const revokd = withoutWaiting(new Revokd({ url, filter: true, timeoutMs: 600_000, settleMs: 0, log, ...options }));
+  t.after(() => (server.close().closeAllConnections(), revokd.close()));
+  node.pass = (ms) => ((clock += ms), revokd.ready(0));
+  return { revokd, node, url };
+}
+
+/** Is `setUp` with a filter that is on, and the stencil of the usual tokens unless `edit` spoils it. */
+async function warm(t, options) {
+  const { revokd, node } = await setUp(t, options);
+  await revokd.allow(tokenOf('first'));
+  await until('the filter', () => revokd.status().filter.state === 'on');
+  node.asked.length = 0;
+  return { revokd, node };
+}
+
+test('a tag is the start of the second half of SipHash-2-4-128', () => {
+  assert.equal(tagOf([]) >>> 0, 0x1472f66d);
+  assert.equal(tagOf(['00']) >>> 0, 0x11597634);
+});
+
+test('the parts of a hash add strings, integers and the hash of the token', () => {
+  const hex = (text) => Buffer.from(text).toString('hex');
+  const digest = createHash('sha256').update('a.b').digest('hex');
+  const groups = ['', 'x'.repeat(300), '8999999999999999999'];
+  assert.equal(tagOf(['ff', 1], groups), tagOf([`ff01012c${hex(groups[1])}`]));
+  assert.equal(tagOf([-2], groups), tagOf(['0200087ce66c50e283ffff']));
+  assert.equal(tagOf([0], groups, 'a.b'), tagOf([`010040${hex(digest)}`]));
+  for (const parts of [[3], [-3], [-1], [0], Array(60).fill(1)]) assert.equal(tagOf(parts, groups), undefined);
+});
+
+test('only a short token in canonical base64url can fit a stencil', () => {
+  assert.equal(specimenOf({ text: 'h.-_8' }).payload, '\xfb\xff');
+  for (const payload of ['+_8', '-/8', '-_8=', '-_9', 'QQ==', 'QR', 'QUFBQ', 'QQ=Q', 'Q=QQQQ', 'Q'.repeat(8192)]) {
+    assert.equal(specimenOf({ text: `h.${payload}` }), undefined, payload.slice(0, 8));
+  }
+});
+
+test('new tokens and claims need no call, unless they are revoked or name a write', async (t) => {
+  const { revokd, node } = await warm(t);
+  for (const token of [tokenOf('a'), ` Bearer ${tokenOf('b')}\n`, verified(tokenOf('c'))]) await revokd.allow(token);
+  assert.equal((await revokd.check(`${tokenOf('d')}!`)).cause, 'malformed');
+  await node.pass(250);
+  for (const jti of ['e', 'f']) await revokd.allowClaims(claimsOf(jti), { keyId: 'k' });
+  await revokd.allowClaims(claimsOf('g'));
+  await revokd.allow(tokenOf('h'), { after: 'a' });
+  node.revoked.push('i');
+  await node.pass(0);
+  assert.equal((await revokd.check(tokenOf('i'))).verdict, 'revoked');
+
+  assert.deepEqual(node.asked, ['e', 'g', 'h', 'i']);
+  const { hits, filter } = revokd.status();
+  const reason = 'some tokens fit no stencil';
+  assert.deepEqual([hits, filter], [4, { state: 'on', reason, cleared: 4, unmatched: 2, stencils: 2, bytes: 48 }]);
+});
+
+test('a token that repeats is remembered within the memory, and still meets each new record', async (t) => {
+  const { revokd, node } = await warm(t, { memory: 10_000 });
+  for (let i = 0; i < 400; i++) await revokd.allow(tokenOf(`t${i >> 2}`));
+  assert.deepEqual(node.asked, []);
+  assert.ok(revokd.status().tokens > 5 && revokd.status().bytes <= 10_000);
+  node.revoked.push('t99');
+  await node.pass(0);
+  assert.equal((await revokd.check(tokenOf('t99'))).verdict, 'revoked');
+});
+
+test('a revoked verdict wins over a filter that lacks its record, and a watch asks', async (t) => {
+  const { revokd, node } = await warm(t);
+  for (let i = 0; i < 3; i++) await revokd.allow(tokenOf('a'));
+  node.edit = ({ answers }) => answers?.forEach((answer) => Object.assign(answer, { verdict: 'revoked', keep_ms: 1 }));
+  await new Promise((resolve) => revokd.onRevoked(tokenOf('a'), resolve));
+  await node.pass(1);
+  assert.equal((await revokd.check(tokenOf('a'))).verdict, 'revoked');
+});
+
+test('in an outage new tokens pass as long as remembered ones', async (t) => {
+  const { revokd, node } = await warm(t, { graceMs: 600_000, timeoutMs: 60_000 });
+  node.down = true;
+  for (const [ms, verdict] of [
+    [3000, 'active'],
+    [30_000, 'active'],
+    [30_001, 'active'],
+    [566_998, 'active'],
+    [1, 'unknown'],
+  ]) {
+    clock += ms;
+    for (const jti of ['first', `t${ms}`]) assert.equal((await revokd.check(tokenOf(jti))).verdict, verdict, jti);
+    if (ms === 30_001) assert.equal(revokd.judgeInOutage(tokenOf('b')).verdict, 'active');
+  }
+});
+
+test('the node sees one token of a stencil each minute, also beside odd tokens', async (t) => {
+  const { revokd, node } = await warm(t);
+  await node.pass(60_000);
+  await revokd.allow(tokenOf('odd', 'other'));
+  await Promise.all(['a', 'b'].map((jti) => revokd.allow(tokenOf(jti))));
+  await node.pass(59_999);
+  await revokd.allow(tokenOf('c'));
+  assert.deepEqual([node.asked, revokd.status().filter.stencils], [['odd', 'a'], 2]);
+});
+
+test('a flood of odd tokens gets four stencils a second, and pushes out no useful one', async (t) => {
+  const { revokd, node } = await warm(t);
+  await revokd.allow(tokenOf('a'));
+  for (let i = 0; i < 100; i++) {
+    clock += 125;
+    await revokd.allow(tokenOf('odd', `h${i}`));
+  }
+  assert.equal(node.headers.filter((header) => /stencil/.test(header)).length, 1 + 50);
+  assert.equal(revokd.status().filter.stencils, 32);
+  for (const [jti, header] of [['b'], ['c', 'h99'], ['d', 'h1']]) await revokd.allow(tokenOf(jti, header));
+  assert.deepEqual(node.asked.slice(100), ['d']);
+});
+
+test('a bad stencil is dropped, and its verdict counts', async (t) => {
+  const { revokd, node } = await warm(t);
+  const hash = { state: STATE, size: 0, parts: [1], tag: userTag('odd') };
+  const hashes = [{ tag: 7 }, { state: '00' }, { size: 3 }, { parts: [4] }, { parts: ['0'] }, { parts: [1.5] }];
+  for (const wrong of [
+    ...[{ pattern: '(' }, { pattern: 'x)|(.*' }, { pattern: 'x' }, { pattern: 7 }, { end: 0 }, { end: 4 }],
+    ...[{ issued: 1 }, { issued: -1 }, { life: '1' }, { keep_ms: null }, { tags: [2 ** 32] }, { hashes: null }],
+    ...hashes.map((other) => ({ hashes: [{ ...hash, ...other }] })),
+  ]) {
+    clock += 250;
+    node.edit = ({ answers }) => answers && Object.assign(answers[0].stencil, wrong);
+    await revokd.allow(tokenOf('odd', `h${clock}`));
+    const { state, stencils, reason } = revokd.status().filter;
+    assert.deepEqual([state, stencils, /malformed/.test(reason)], ['on', 1, true], JSON.stringify(wrong));
+  }
+
+  clock += 250;
+  node.edit = ({ answers }) => answers && Object.assign(answers[0], { stencil: undefined, no_stencil: 'it has act' });
+  await revokd.allow(tokenOf('odd', 'last'));
+  assert.equal(revokd.status().filter.reason, 'it has act');
+});
+
+for (const [state, filter, reason] of [
+  ['unsupported', undefined, /update/],
+  ['unsupported', { page: {} }, /malformed/],
+  ['role', { unavailable: 'role', message: 'be an app', retry_ms: 60_000 }, /be an app/],
+  ['too_large', { page: pageOf(Buffer.alloc(8), { size: (64 << 20) + 8 }) }, /64 MiB/],
+]) {
+  test(`with the state ${state} (${reason.source}) the client asks, warns once and tries again later`, async (t) => {
+    const { revokd, node } = await setUp(t, { edit: (answer) => (answer.filter = filter) });
+    for (const jti of ['a', 'b', 'c']) await revokd.allow(tokenOf(jti));
+    assert.deepEqual([node.asked, node.headers.filter(Boolean)], [['a', 'b', 'c'], ['stencil=0']]);
+    assert.equal(revokd.status().filter.state, state);
+    assert.match(revokd.status().filter.reason, reason);
+
+    clock += 60_000;
+    await revokd.allow(tokenOf('d'));
+    assert.equal(node.log.length, 1);
+    assert.match(node.log[0], reason);
+
+    node.edit = () => {};
+    clock += 60_000;
+    await revokd.allow(tokenOf('e'));
+    await until('the filter', () => revokd.status().filter.state === 'on');
+  });
+}
+
+test('a malformed filter drops the table', () => {
+  const unsorted = Buffer.from(Uint32Array.of(0, 2, 1, 5, 5).buffer);
+  const pages = [{ bloom: 0 }, { bloom: 9 }, { bloom: 4 }, { size: 4, bloom: 4 }, { data: '' }, { data: 'AA*A' }];
+  for (const filter of [
+    ...[null, [], { page: 7 }, { from: -1 }, { from: 0, to: 1 }, { from: 0, to: 'x', added: [] }],
+    ...[[1], [-1, 1], [1, 2 ** 32]].map((added) => ({ from: 0, to: 1, added })),
+    ...[...pages, { id: null }, { reload_ms: -1 }].map((wrong) => ({ page: pageOf(Buffer.alloc(8), wrong) })),
+    { page: pageOf(unsorted, { bloom: 4 }) },
+  ]) {
+    const loader = loaded();
+    loader.take(filter, AT);
+    assert.deepEqual([loader.table, loader.refusal?.state], [undefined, 'unsupported'], JSON.stringify(filter));
+  }
+});
+
+test('a reload shrinks the table, and the old one serves until the last page', () => {
+  const loader = loaded(Buffer.alloc(64, 0xff));
+  const later = { mono: 300_000, wall: 0 };
+  const half = (more) => loader.take({ page: pageOf(Buffer.alloc(4), { id: 2, size: 8, bloom: 8, ...more }) }, later);
+  assert.deepEqual(loader.parameters(true, AT), ['position=0']);
+  assert.deepEqual(loader.parameters(false, later), ['position=0']);
+  for (const other of [{ id: 3, offset: 4 }, { offset: 2 }, { position: 1, offset: 4 }]) {
+    half();
+    half(other);
+    assert.deepEqual(loader.parameters(true, later), ['position=0', 'offset=0']);
+  }
+
+  half();
+  assert.deepEqual(loader.parameters(true, later), ['position=0', 'offset=4', 'id=2']);
+  assert.deepEqual([loader.table.bytes, loader.table.passes(7, 0)], [64, false]);
+  half({ offset: 4 });
+  assert.deepEqual([loader.table.bytes, loader.table.passes(7, 0)], [8, true]);
+});
+
+test('added tags keep their highest floor, count only without a gap, and are bounded', () => {
+  const loader = loaded();
+  const { table } = loader;
+  loader.take({ from: 0, to: 2, added: [7, 100, 8, ALWAYS] }, AT);
+  loader.take({ from: 0, to: 1, added: [7, 50] }, AT);
+  loader.take({ from: 3, to: 4, added: [] }, AT);
+  loader.take({ from: 1 }, AT);
+  assert.deepEqual([table.passes(7, 99), table.passes(7, 100), table.passes(8, 2 ** 33)], [false, true, false]);
+  assert.deepEqual(loader.parameters(true, AT), ['position=2']);
+
+  const many = (first) => Array.from({ length: 1 << 17 }, (_, i) => first + (i >> 1));
+  loader.take({ from: 2, to: 3, added: many(0) }, AT);
+  assert.deepEqual(loader.parameters(true, AT), ['position=3', 'offset=0']);
+  loader.take({ from: 3, to: 4, added: many(1 << 16) }, AT);
+  assert.deepEqual(loader.parameters(true, AT), ['offset=0']);
+});
+
+test('cutoffs are found however their tags are spread, also twice', () => {
+  const dense = Array.from({ length: 100 }, (_, i) => 3 * i);
+  for (const tags of [[], [0], [ALWAYS], [1, 2, 2, 9], dense, dense.map((n) => ALWAYS - n).reverse()]) {
+    const { table } = loaded(Buffer.from(Uint32Array.of(0, ...tags, ...tags.map(() => 50)).buffer), { bloom: 4 });
+    for (const tag of [...tags, 0, 4, 2 ** 31, ALWAYS - 1, ALWAYS]) {
+      assert.deepEqual([table.passes(tag | 0, 49), table.passes(tag | 0, 50)], [!tags.includes(tag), true], `${tag}`);
+    }
+  }
+});
+
+test('without the setting, a follower or Node.js, no call has the header', async (t) => {
+  const { node, url } = await setUp(t);
+  const options = { url, timeoutMs: 600_000, log: (line) => node.log.push(line) };
+  for (const [revokd, state, reason] of [
+    [new Revokd(options), undefined, /^$/],
+    [new Revokd({ ...options, filter: true, follower: false }), 'loading', /follower/],
+    [new Edge({ ...options, filter: true }), 'unsupported', /edge/],
+  ]) {
+    for (const jti of ['a', 'b']) await revokd.allow(tokenOf(jti));
+    assert.equal(revokd.status().filter?.state, state);
+    assert.match(revokd.status().filter?.reason ?? '', reason);
+    await revokd.close();
+  }
+  assert.deepEqual([node.headers.filter(Boolean), node.log.length], [[], 1]);
+  assert.throws(() => new Revokd({ url, filter: 'false' }), TypeError);
+});
+
+test('the test double takes the setting in silence', async (t) => {
+  const { revokd, node } = await warm(t);
+  t.after(fakeRevokd(() => {}).restore);
+  const token = sign({ sub: 'ann' });
+  await revokd.allow(token);
+  await revokd.revoke(token);
+  assert.equal((await revokd.check(token)).verdict, 'revoked');
+  assert.deepEqual([node.log, node.asked, revokd.status().filter.state], [[], [], 'unsupported']);
+});

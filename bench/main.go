@@ -20,7 +20,7 @@ type scenario struct {
 	name    string
 	measure func(context.Context, *rig) error
 	seconds int  // of one run on two idle cores
-	once    bool // it has no row and no goal, and is not repeated
+	once    bool // it is not repeated, and so has no row in the manual
 }
 
 var scenarios = []scenario{
@@ -30,6 +30,10 @@ var scenarios = []scenario{
 	{"python", pythonLibrary.measure, 60, false},
 	{"node", nodeLibrary.measure, 105, false},
 	{"java", javaLibrary.measure, 140, false},
+	{"python-filter", pythonLibrary.measureFilter, 90, false},
+	{"node-filter", nodeLibrary.measureFilter, 90, false},
+	{"java-filter", javaLibrary.measureFilter, 120, false},
+	{"herd", measureHerds, 120, true},
 	{"gateway", measureGateway, 5, false},
 	{"remote", measureRemote, 12, false},
 	{"staleness", measureStaleness, 13, false},
@@ -53,7 +57,7 @@ type options struct {
 	out     string // directory of the results
 	root    string // of the repository
 	program string // revokd
-	command string // what was built for the scenario: an application in another language, or the previous release
+	command string // what was built for the scenario: programs in other languages, or the previous release
 }
 
 func main() {

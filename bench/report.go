@@ -17,8 +17,11 @@ func reportFiles(all results) map[string]string {
 	files := map[string]string{}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Benchmark report\n\n%s\n", provenance(all))
-	fmt.Fprintf(&b, "## Summary\n\n%s\n", rowsTable(pageRows(all), all).markdown())
-	fmt.Fprintf(&b, "## Goals\n\n%s\n", goalsTable(all).markdown())
+	fmt.Fprintf(&b, "## Summary\n\n%s\n", rowsMarkdown(pageRows(all), all))
+	fmt.Fprintf(&b, "## Goals\n\n%s\n", goalsTable(goals, all).markdown())
+	if list := filterGoals(all); len(list) > 0 {
+		fmt.Fprintf(&b, "## Goals of the libraries' filter\n\n%s\n", goalsTable(list, all).markdown())
+	}
 	b.WriteString("The sections below have all figures of each scenario. A cell lists the runs in their order.\n")
 	for _, s := range scenarios {
 		if len(all[s.name]) == 0 {
@@ -58,7 +61,7 @@ func summary(all results) string {
 		}
 	}
 	measured := slices.DeleteFunc(pageRows(all), func(w row) bool { return len(w.pairs(all)) == 0 })
-	for _, t := range []table{rowsTable(measured, all), goalsTable(all)} {
+	for _, t := range []table{rowsTable(measured, all), goalsTable(goals, all), goalsTable(filterGoals(all), all)} {
 		if len(t.lines) > 1 {
 			parts = append(parts, t.text())
 		}
@@ -87,7 +90,7 @@ func pageFigures(rows []row, all results) string {
 			shown[name] = runs
 		}
 	}
-	return provenanceOf(shown, gaps(shown, false)) + "\n" + rowsTable(rows, shown).markdown()
+	return provenanceOf(shown, gaps(shown, false)) + "\n" + rowsMarkdown(rows, shown)
 }
 
 func provenanceOf(all results, gaps []string) string {

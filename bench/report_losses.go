@@ -11,10 +11,11 @@ type lossKind struct {
 	scenarios []string
 }
 
+// lossKinds leave out the scenarios that run only once.
 var lossKinds = []lossKind{
-	{p50, []string{"lookup", "growth"}},
-	{p50, []string{"go", "python", "node", "java", "gateway"}},
-	{cpu, []string{"python", "node", "java"}},
+	{p50, []string{"lookup"}},
+	{p50, []string{"go", "python", "node", "java", "gateway", "python-filter", "node-filter", "java-filter"}},
+	{cpu, []string{"python", "node", "java", "python-filter", "node-filter", "java-filter"}},
 	{p50, []string{"remote"}},
 	{p50, []string{"propagation", "stress", "loss", "slowdisk"}},
 	{throughput, []string{"writes", "slowdisk", "rotate"}},
@@ -37,7 +38,7 @@ func (k lossKind) worstLoss(all results) (worst row, ok bool) {
 	for _, w := range k.rows(all) {
 		p, _ := w.shown(all)
 		factor := p.ratio()
-		if k.metric == throughput {
+		if k.metric.moreIsBetter() {
 			factor = 1 / factor
 		}
 		if factor >= most {

@@ -22,7 +22,7 @@ const (
 	slowest    metric = "max"
 	mean       metric = "mean"
 	lost       metric = "dropped"    // a share of the packets
-	throughput metric = "throughput" // per second; the only one of which more is better
+	throughput metric = "throughput" // per second
 	cpu        metric = "CPU time"   // per call, of client and server; in propagation, of the servers
 	ack        metric = "ack p50"
 	memory     metric = "memory" // resident bytes per revocation
@@ -36,9 +36,12 @@ const (
 	firstAnswer metric = "first answer" // from the call of Open to the first right verdicts
 	complete    metric = "ready"        // from that call until checks need no node
 
+	// With a filter, these may be 0 too.
 	serverCPU metric = "server's part" // of the CPU time of a check
 	uncached  metric = "uncached"      // the share of the checks that call a server
 )
+
+func (m metric) moreIsBetter() bool { return m == throughput || m == serves }
 
 // never is the latency of what did not arrive. It is finite, because JSON has no infinity.
 const never = 1e9 * time.Second
@@ -110,7 +113,7 @@ type result struct {
 }
 
 func (r *result) add(table, subject string, m metric, value float64) {
-	mayBeZero := m == accepted || m == passes || m == serves
+	mayBeZero := m == accepted || m == passes || m == serves || m == serverCPU || m == uncached
 	if value < 0 || value == 0 && !mayBeZero || math.IsNaN(value) || math.IsInf(value, 0) { // a broken measurement
 		r.Error = fmt.Sprintf("%s: %s: %s is %g", table, subject, m, value)
 		return

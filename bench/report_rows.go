@@ -15,7 +15,14 @@ type row struct {
 
 // what names the figure, and which of revokd's contenders has it.
 func (w row) what() string {
-	return w.table + strings.TrimPrefix(w.own, revokdName) + ": " + string(w.metric)
+	return w.table + strings.TrimPrefix(w.own, revokdName) + ": " + string(w.metric) + caveats[w.table]
+}
+
+// caveats end the names of rows that would mislead without them, by table.
+var caveats = map[string]string{
+	goApplication.table(false): " (a part of the gain comes from remembered signatures)",
+	goApplication.table(true):  " (the gain comes from remembered signatures, not from the lookup)",
+	stressPropagation:          " (this measures saturated cores, which all servers and clients share)",
 }
 
 // pair has both numbers of a row, from one run.
@@ -58,7 +65,7 @@ func (w row) median(all results) (pair, bool) {
 	if len(list) == 0 {
 		return pair{}, false
 	}
-	if w.metric == throughput {
+	if w.metric.moreIsBetter() {
 		slices.Reverse(list)
 	}
 	return list[len(list)/2], true
@@ -103,7 +110,7 @@ func besideRedis(table string, m metric) row { return row{table, m, revokdName, 
 
 func requestRow(a application, far bool) row { return besideRedis(a.table(far), p50) }
 
-func fleetRow(l library) row { return besideRedis(l.fleetTable(32), cpu) }
+func fleetRow(l library) row { return besideRedis(l.fleetTable(largeFleet), cpu) }
 
 // writesRow is of three nodes and many callers. The suffix is that of the disk.
 func writesRow(suffix string) row {
@@ -123,31 +130,32 @@ var (
 // readmeRows are the table of the README.
 func readmeRows(all results) []row {
 	cached := cachedRow(all)
-	return []row{
+	return slices.Concat([]row{
 		cached,
 		activeRow(pubSubName),
 		{goApplication.table(true), p50, revokdName, cached.other},
+	}, leastFilterGain(all), []row{
 		packetLossRow,
 		{outageTable(refused), passes, revokdName, cached.other},
-	}
+	})
 }
 
-// pageRows are the table of docs/performance.md.
+// pageRows are the tables of docs/performance.md.
 func pageRows(all results) []row {
 	cached := cachedRow(all)
-	return withLosses([]row{
+	return withLosses(slices.Concat([]row{
 		cached,
 		{goApplication.table(true), p50, revokdName, cached.other},
-		fleetRow(pythonLibrary), fleetRow(nodeLibrary), fleetRow(javaLibrary),
+	}, libraryRows(all), []row{
 		remoteRow,
 		rotationRow,
 		packetLossRow,
 		{outageTable(refused), passes, revokdName, cached.other},
 		{outageTable(refused), passes, shortName, cached.other},
-	}, all)
+	}), all)
 }
 
-// bound limits the ratio of revokd's number to the other one: from below for throughput, else from above.
+// bound limits the ratio of revokd's number to the other one: from below where more is better, else from above.
 type bound struct {
 	row
 	required, aim float64 // either may be none
@@ -160,7 +168,7 @@ func (b bound) within(ratio, limit float64) bool {
 	switch {
 	case limit == none:
 		return false
-	case b.metric == throughput:
+	case b.metric.moreIsBetter():
 		return ratio >= limit
 	}
 	return ratio <= limit

@@ -81,14 +81,14 @@ func verdict(m metric, p pair) string {
 		return "better"
 	case isNever(p.own), p.other == 0:
 		return "**worse**"
-	case (p.own > p.other) == (m == throughput):
+	case (p.own > p.other) == m.moreIsBetter():
 		return digits(factor, 2) + "x better"
 	}
 	return "**" + digits(factor, 2) + "x worse**"
 }
 
 // goalsTable leaves out the goals without figures.
-func goalsTable(all results) table {
+func goalsTable(goals []goal, all results) table {
 	t := table{firstNumber: 2}
 	t.add("Goal: revokd divided by the peer", "Compared with", "Required", "Aim", "Median", "All runs", "Result")
 	var runs []result
@@ -138,7 +138,7 @@ func (b bound) formatLimit(limit float64) string {
 	switch {
 	case limit == none:
 		return ""
-	case b.metric == throughput:
+	case b.metric.moreIsBetter():
 		return "≥ " + digits(limit, 3)
 	}
 	return "≤ " + digits(limit, 3)

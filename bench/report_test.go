@@ -56,12 +56,43 @@ func TestPublishedFiguresAgree(t *testing.T) {
 func TestEveryRowHasFigures(t *testing.T) {
 	all := publishedResults(t)
 	rows := append(pageRows(all), readmeRows(all)...)
-	for _, b := range slices.Concat(goals...) {
+	for _, b := range slices.Concat(slices.Concat(goals, filterGoals(all))...) {
 		rows = append(rows, b.row)
 	}
 	for _, w := range rows {
 		if len(w.pairs(all)) == 0 {
 			t.Errorf("pairs of %q beside %s is empty, want figures", w.what(), w.other)
+		}
+	}
+}
+
+// The pages show only comparisons that ran three times, and no later loss can come from a scenario with one run.
+func TestPublishedRowsHaveThreeRuns(t *testing.T) {
+	all := publishedResults(t)
+	for name, rows := range pages {
+		for _, w := range rows(all) {
+			if got := len(w.pairs(all)); got < wholeRuns {
+				t.Errorf("%s has %q from %d runs, want %d", name, w.what(), got, wholeRuns)
+			}
+		}
+	}
+
+	for _, k := range lossKinds {
+		chosen, err := choose(strings.Join(k.scenarios, ","))
+		if err != nil || slices.ContainsFunc(chosen, func(s scenario) bool { return s.once }) {
+			t.Errorf("choose(%q) fails (%v) or has a scenario with one run, want neither", k.scenarios, err)
+		}
+	}
+}
+
+// A row that would mislead says in itself what it measures.
+func TestRowsHaveCaveats(t *testing.T) {
+	for w, want := range map[row]string{
+		requestRow(goApplication, true):     "remembered signatures",
+		besideRedis(stressPropagation, p50): "saturated cores",
+	} {
+		if got := rowsTable([]row{w}, runsOf(w, 1, 2)).lines[1][0]; !strings.Contains(got, want) {
+			t.Errorf("rowsTable names the row %q, want %q in it", got, want)
 		}
 	}
 }
@@ -214,7 +245,7 @@ func TestGoals(t *testing.T) {
 		{onlyRequired, 1.01, "**missed**"},
 		{onlyRequired, 1, "reached"},
 	} {
-		lines := goalsTable(runsOf(c.row, c.ratio, 1)).lines
+		lines := goalsTable(goals, runsOf(c.row, c.ratio, 1)).lines
 		if len(lines) != 2 || lines[1][len(lines[1])-1] != c.want {
 			t.Errorf("goalsTable(%s at ratio %g) = %q, want %s", c.row.what(), c.ratio, lines[1:], c.want)
 		}
@@ -225,7 +256,7 @@ func TestGoals(t *testing.T) {
 func TestGoalBesideTwoPeers(t *testing.T) {
 	all := runsOf(lookupBesideMaps, 1, 2)
 	all["writes"][0].add(lookupBesideOtter.table, otterName, p50, 1)
-	got, want := goalsTable(all).lines[1][4:], []string{"0.5; 1", "0.5; 1", "reached; **missed**"}
+	got, want := goalsTable(goals, all).lines[1][4:], []string{"0.5; 1", "0.5; 1", "reached; **missed**"}
 	if !slices.Equal(got, want) {
 		t.Errorf("goalsTable's line ends with %q, want %q", got, want)
 	}

@@ -20,18 +20,33 @@ type rig struct {
 
 // scope calls f with a new directory, and then stops all that f has started.
 func (r *rig) scope(f func(*rig) error) error {
-	dir, err := os.MkdirTemp("", "revokd-bench")
+	inner, err := r.newInner()
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	inner := &rig{options: r.options, result: r.result, dir: dir}
-	defer func() {
-		for _, stop := range slices.Backward(inner.closers) {
-			stop()
-		}
-	}()
+	defer inner.close()
 	return f(inner)
+}
+
+// branch returns a rig for another goroutine. It ends with the scope of r.
+func (r *rig) branch() (*rig, error) {
+	inner, err := r.newInner()
+	if err == nil {
+		r.onExit(inner.close)
+	}
+	return inner, err
+}
+
+func (r *rig) newInner() (*rig, error) {
+	dir, err := os.MkdirTemp("", "revokd-bench")
+	return &rig{options: r.options, result: r.result, dir: dir}, err
+}
+
+func (r *rig) close() {
+	defer os.RemoveAll(r.dir)
+	for _, stop := range slices.Backward(r.closers) {
+		stop()
+	}
 }
 
 // onExit registers a function for the end of the scope.

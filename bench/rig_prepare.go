@@ -11,17 +11,19 @@ import (
 	"sync"
 )
 
-// libraryTools has what the application of a library needs, by the name of its scenario and of its directories.
-var libraryTools = map[string][]string{"python": {"python3"}, "node": {"node", "npm"}, "java": {"java", "mvn"}}
-
 // prepareAll returns, by scenario, the command that was built for it, or why it cannot run.
 func prepareAll(ctx context.Context, chosen []scenario, o options, tmp string) (map[string]string, map[string]error) {
+	builds := map[string]func() (string, error){} // several scenarios need each
+	for _, l := range libraries {
+		builds[l.name] = sync.OnceValues(func() (string, error) { return l.build(ctx, o.root) })
+	}
+
 	commands, broken := map[string]string{}, map[string]error{}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for _, s := range chosen {
 		wg.Go(func() {
-			command, err := prepare(ctx, o.root, tmp, s.name)
+			command, err := prepare(ctx, o.root, tmp, s.name, builds)
 			mu.Lock()
 			defer mu.Unlock()
 			commands[s.name], broken[s.name] = command, err
@@ -31,33 +33,44 @@ func prepareAll(ctx context.Context, chosen []scenario, o options, tmp string) (
 	return commands, broken
 }
 
-func prepare(ctx context.Context, root, tmp, name string) (command string, err error) {
-	switch {
-	case name == "loss":
+func prepare(ctx context.Context, root, tmp, name string, builds map[string]func() (string, error)) (string, error) {
+	switch name {
+	case "loss":
 		return "", cmp.Or(installed("redis-server"), canDropPackets(ctx))
-	case name == "slowdisk":
+	case "slowdisk":
 		return "", cmp.Or(installed("redis-server"), canDelayFsync(ctx, tmp))
-	case name == "release":
+	case "release":
 		return buildPrevious(ctx, root, tmp)
-	case libraryTools[name] != nil:
-		fmt.Println("== building the library and the application for", name)
-		return buildApplication(ctx, root, name)
+	case "herd":
+		var workers []string
+		for _, l := range libraries {
+			command, err := builds[l.name]()
+			if err != nil {
+				return "", err
+			}
+			workers = append(workers, workerOf(command))
+		}
+		return strings.Join(workers, "\n"), nil
+	}
+	if build, ok := builds[strings.TrimSuffix(name, filterSuffix)]; ok {
+		return build()
 	}
 	return "", nil
 }
 
-// buildApplication runs "check bench" of a library, which builds bench/libraries/NAME and prints its command.
-func buildApplication(ctx context.Context, root, name string) (string, error) {
-	if err := installed(libraryTools[name]...); err != nil {
+// build runs "check bench" of the library, which builds bench/libraries/NAME and prints its commands.
+func (l library) build(ctx context.Context, root string) (string, error) {
+	if err := installed(l.tools...); err != nil {
 		return "", err
 	}
+	fmt.Println("== building the library and the application for", l.name)
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, filepath.Join(root, "libraries", name, "check"), "bench")
+	cmd := exec.CommandContext(ctx, filepath.Join(root, "libraries", l.name, "check"), "bench")
 	cmd.Dir, cmd.Stderr = root, &stderr
 	out, err := cmd.Output()
 	command := strings.TrimSpace(string(out))
 	if err != nil || command == "" {
-		return "", fmt.Errorf("libraries/%s/check bench: %v: %s", name, err, lastLines(stderr.String()))
+		return "", fmt.Errorf("libraries/%s/check bench: %v: %s", l.name, err, lastLines(stderr.String()))
 	}
 	return command, nil
 }

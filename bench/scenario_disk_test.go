@@ -54,7 +54,7 @@ func TestSlowDiskMustBeInForce(t *testing.T) {
 // A SET with WAIT returns only after the fsync of both the primary and the replica. Redis does not promise this, but
 // the comparison of writes rests on it. A busy machine cannot fail a lower bound.
 func TestWaitIncludesFsync(t *testing.T) {
-	if _, err := prepare(t.Context(), "", t.TempDir(), "slowdisk"); err != nil {
+	if _, err := prepare(t.Context(), "", t.TempDir(), "slowdisk", nil); err != nil {
 		t.Skip(err)
 	}
 	for _, slow := range []string{"primary", "replica"} {

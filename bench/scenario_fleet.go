@@ -1,10 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +13,8 @@ import (
 
 // library is measured in an application, and in a fleet of workers. Its command has a line for each of the two.
 type library struct {
+	name        string   // of its scenario and of its directories
+	tools       []string // that its build needs
 	application application
 	language    string
 	inFlight    []int // of the tables about new tokens
@@ -24,10 +27,23 @@ type library struct {
 }
 
 var (
-	pythonLibrary = library{pythonApplication, "Python", []int{1}, 32, shortWarmUp, nil}
-	nodeLibrary   = library{nodeApplication, "Node.js", []int{16, 1}, 3, 8000, []string{"--no-opt"}}
-	javaLibrary   = library{javaApplication, "Java", []int{1}, 3, 15_000, []string{"-XX:TieredStopAtLevel=1"}}
+	pythonLibrary = library{
+		name: "python", tools: []string{"python3"}, application: pythonApplication, language: "Python",
+		inFlight: []int{1}, timed: largeFleet, warmUp: shortWarmUp,
+	}
+	nodeLibrary = library{
+		name: "node", tools: []string{"node", "npm"}, application: nodeApplication, language: "Node.js",
+		inFlight: []int{16, 1}, timed: 3, warmUp: 8000, noJIT: []string{"--no-opt"},
+	}
+	javaLibrary = library{
+		name: "java", tools: []string{"java", "mvn"}, application: javaApplication, language: "Java",
+		inFlight: []int{1}, timed: 3, warmUp: 15_000, noJIT: []string{"-XX:TieredStopAtLevel=1"},
+	}
+	libraries = []library{pythonLibrary, nodeLibrary, javaLibrary}
 )
+
+// largeFleet is a number of processes.
+const largeFleet = 32
 
 // shortWarmUp is enough calls to load all code and open all connections.
 const shortWarmUp = 30
@@ -47,8 +63,14 @@ func (l library) newTokenTable(inFlight int) string {
 	return fmt.Sprintf("A new token in %s: %d in flight", l.language, inFlight)
 }
 
+// workerOf returns the worker's line of a library's command.
+func workerOf(command string) string {
+	_, worker, _ := strings.Cut(command, "\n")
+	return worker
+}
+
 func (l library) measure(ctx context.Context, r *rig) error {
-	application, worker, _ := strings.Cut(r.command, "\n")
+	application, _, _ := strings.Cut(r.command, "\n")
 	if err := r.scope(func(r *rig) error {
 		r.command = application
 		return l.application.measure(ctx, r)
@@ -56,36 +78,45 @@ func (l library) measure(ctx context.Context, r *rig) error {
 		return err
 	}
 
-	r.command = worker
+	r.command = workerOf(r.command)
 	return l.measureFleets(ctx, r)
 }
 
-func (l library) measureFleets(ctx context.Context, r *rig) error {
-	sizes := []int{32, 8, 1} // falling, so that each worker warms up only once
+// fleetSize returns a number of processes, which is smaller in a quick run.
+func (r *rig) fleetSize() int {
 	if r.quick {
-		sizes = []int{2, 1}
+		return 2
 	}
-	own, peer, err := l.startFleets(ctx, r, sizes[0])
+	return largeFleet
+}
+
+func (l library) measureFleets(ctx context.Context, r *rig) error {
+	sizes := []int{largeFleet, 8, 1} // falling, so that each worker warms up only once
+	if r.quick {
+		sizes = []int{r.fleetSize(), 1}
+	}
+	n, redis, err := r.startDenylists(ctx)
 	if err != nil {
+		return err
+	}
+	own, peer := nodeFleet(revokdName, n), redisFleet(ctx, redisName, redis)
+	if err := l.startFleets(ctx, r, peer, own); err != nil {
 		return err
 	}
 
 	for _, size := range sizes {
 		own.shrink(size)
 		peer.shrink(size)
-		if err := l.measureFleet(ctx, r, own, peer); err != nil {
+		if err := l.measureFleet(ctx, r, l.fleetTable(size), peer, own); err != nil {
 			return err
 		}
 	}
 
-	// A service's cache is full and its heap has grown. Until then the kernel's work for new pages would count.
-	for _, f := range []*fleet{peer, own} {
-		if _, err := newTokens(l.inFlight[0])(f, time.Duration(r.scaled(1500))*time.Millisecond, false); err != nil {
-			return err
-		}
+	if err := l.growHeaps(r, peer, own); err != nil {
+		return err
 	}
 	for _, callers := range l.inFlight {
-		err := r.compareFleets(ctx, l.newTokenTable(callers), 300*time.Millisecond, newTokens(callers), own, peer)
+		err := r.compareFleets(ctx, l.newTokenTable(callers), newTokenSpan, newTokens(callers), peer, own)
 		if err != nil {
 			return err
 		}
@@ -93,84 +124,145 @@ func (l library) measureFleets(ctx context.Context, r *rig) error {
 	return nil
 }
 
-func (l library) measureFleet(ctx context.Context, r *rig, own, peer *fleet) error {
-	if err := errors.Join(peer.fillCaches(ctx), own.fillCaches(ctx)); err != nil {
-		return err
-	}
-	table, span := l.fleetTable(len(own.workers)), checksPerLogout*time.Second/fleetRate
-	if len(own.workers) > 4*l.timed {
-		span *= 2 // for enough checks in the timed workers
-	}
+const newTokenSpan = 300 * time.Millisecond
 
-	// The metrics are not read between turns, where the node would collect their garbage on the clock.
-	checks := own.checks
-	before, err := syncVerdicts(own.url)
-	if err != nil {
-		return err
+// growHeaps fills the cache of each fleet's first worker, as in a service that has run for a while. Until then the
+// kernel's work for new pages would count.
+func (l library) growHeaps(r *rig, fleets ...*fleet) error {
+	for _, f := range fleets {
+		if _, err := newTokens(l.inFlight[0])(f, time.Duration(r.scaled(1500))*time.Millisecond, false); err != nil {
+			return err
+		}
 	}
-	if err := r.compareFleets(ctx, table, span, spreadChecks, own, peer); err != nil {
-		return err
-	}
-	after, err := syncVerdicts(own.url)
-	if err != nil {
-		return err
-	}
-
-	r.add(table, revokdName, uncached, (after-before)/float64(own.checks-checks))
-	r.add(table, redisName, uncached, 1)
 	return nil
 }
 
-func (r *rig) compareFleets(ctx context.Context, table string, span time.Duration, run load, own, peer *fleet) error {
+// measureFleet compares fleets that cache with the peer, which calls Redis in each check.
+func (l library) measureFleet(ctx context.Context, r *rig, table string, peer *fleet, caching ...*fleet) error {
+	for _, f := range append([]*fleet{peer}, caching...) {
+		if err := f.fillCaches(ctx); err != nil {
+			return fmt.Errorf("%s: %w", f.name, err)
+		}
+	}
+	span := checksPerLogout * time.Second / fleetRate
+	if len(peer.workers) > 4*l.timed {
+		span *= 2 // for enough checks in the timed workers
+	}
+
+	return r.countCalls(table, peer, caching, func() error {
+		if err := r.compareFleets(ctx, table, span, spreadChecks, peer, caching...); err != nil {
+			return err
+		}
+
+		// A filter errs for so few tokens that the timed turns often have none of them.
+		for _, f := range caching {
+			for i := 0; i < 8 && f.name == filterName; i++ {
+				if err := f.fillCaches(ctx); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// countCalls adds the share of the checks that call a server during the traffic.
+func (r *rig) countCalls(table string, peer *fleet, caching []*fleet, traffic func() error) error {
+	// The metrics are not read between turns, where the node would collect their garbage on the clock.
+	checks, before := map[*fleet]int{}, map[*fleet]float64{}
+	for _, f := range caching {
+		asked, err := f.asked()
+		if err != nil {
+			return err
+		}
+		checks[f], before[f] = f.checks, asked
+	}
+	if err := traffic(); err != nil {
+		return err
+	}
+
+	for _, f := range caching {
+		asked, err := f.asked()
+		if err != nil {
+			return err
+		}
+		r.add(table, f.name, uncached, (asked-before[f])/float64(f.checks-checks[f]))
+	}
+	r.add(table, peer.name, uncached, 1)
+	return nil
+}
+
+func (r *rig) compareFleets(
+	ctx context.Context, table string, span time.Duration, run load, peer *fleet, others ...*fleet,
+) error {
 	// A library works in the background, so only the peer can show what the lines alone cost.
 	overhead, err := peer.overhead(run, span/5)
 	if err != nil {
 		return err
 	}
-	return r.takeTurns(ctx, table, 5, span,
-		contender{revokdName, own.turn(run, overhead)}, contender{redisName, peer.turn(run, overhead)})
+	var list []contender
+	for _, f := range slices.Concat(others, []*fleet{peer}) {
+		list = append(list, contender{f.name, f.turn(run, overhead)})
+	}
+	return r.takeTurns(ctx, table, 5, span, list...)
 }
 
 // fleet is a server with its workers, and the users who are logged in.
 type fleet struct {
-	url     string
-	pid     int // of the server
+	name    string // of the contender
+	addr    string // of the server
+	pid     int    // of the server
 	revoke  func(login) error
+	asked   func() (float64, error) // how many tokens the server has checked
 	workers []*worker
 	timed   int
 	logins  []string
 	checks  int
 }
 
-func (l library) startFleets(ctx context.Context, r *rig, size int) (own, peer *fleet, err error) {
-	n, redis, err := r.startDenylists(ctx)
-	if err != nil {
-		return nil, nil, err
+func nodeFleet(name string, n *node) *fleet {
+	return &fleet{
+		name: name, addr: n.addr, pid: n.proc.Pid(),
+		revoke: func(l login) error {
+			return n.call("RevocationService/Revoke", map[string]string{"token": l.token()}, new(struct{}))
+		},
+		asked: func() (float64, error) { return syncVerdicts("http://" + n.addr) },
 	}
-	own = &fleet{url: "http://" + n.addr, pid: n.proc.Pid(), revoke: func(l login) error {
-		return n.call("RevocationService/Revoke", map[string]string{"token": l.token()}, new(struct{}))
-	}}
-	peer = &fleet{url: "redis://" + redis.addr, pid: redis.pid(), revoke: func(l login) error {
-		return redis.Set(ctx, l[tokenShape], 1, lifetime).Err()
-	}}
+}
 
-	for _, f := range []*fleet{peer, own} {
-		f.workers, f.timed, f.logins = make([]*worker, size), l.timed, newLogins(fleetLogins)
+func redisFleet(ctx context.Context, name string, redis *redisServer) *fleet {
+	return &fleet{
+		name: name, addr: redis.addr, pid: redis.pid(),
+		revoke: func(l login) error { return redis.Set(ctx, l[tokenShape], 1, lifetime).Err() },
+		asked: func() (calls float64, err error) {
+			stats := redis.InfoMap(ctx, "commandstats")
+			_, err = fmt.Sscanf(stats.Item("Commandstats", "cmdstat_exists"), "calls=%g", &calls)
+			return calls, cmp.Or(stats.Err(), err)
+		},
+	}
+}
+
+func (l library) startFleets(ctx context.Context, r *rig, fleets ...*fleet) error {
+	for _, f := range fleets {
+		f.workers, f.timed, f.logins = make([]*worker, r.fleetSize()), l.timed, newLogins(fleetLogins)
 		r.onExit(func() { f.shrink(0) })
-		if err := inParallel(ctx, size, func(i int) (err error) {
+		if err := inParallel(ctx, len(f.workers), func(i int) (err error) {
 			calls, flags := shortWarmUp, l.noJIT
 			if i < l.timed && !r.quick {
 				calls, flags = l.warmUp, nil
 			}
-			if f.workers[i], err = r.startWorker(f.url, flags); err != nil {
+			if f.workers[i], err = r.startWorker(flags); err != nil {
 				return err
 			}
-			return f.workers[i].warmUp(calls, f == own)
+			if err := f.workers[i].connect(ctx, f.name, f.addr); err != nil {
+				return err
+			}
+			return f.workers[i].warmUp(calls, f.name)
 		}); err != nil {
-			return nil, nil, fmt.Errorf("with %s: %w", f.url, err)
+			return fmt.Errorf("%s: %w", f.name, err)
 		}
 	}
-	return own, peer, nil
+	return nil
 }
 
 func (f *fleet) shrink(size int) {

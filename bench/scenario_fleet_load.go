@@ -66,6 +66,7 @@ func newTokens(callers int) load {
 				err = f.workers[0].check(callers, perLine, newLogins(perLine)...)
 			}
 		}
+		f.checks += tokens
 		return tokens, err
 	}
 }

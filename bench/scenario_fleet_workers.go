@@ -16,10 +16,13 @@ import (
 	"time"
 )
 
-// worker is a process that checks tokens and does nothing else. Its argument is the URL of a node or of Redis.
+// worker is a process that checks tokens and does nothing else. It reads lines, and answers each with one:
 //
-// It reads lines "CALLERS ID TOKEN ID TOKEN ...", and answers each with the number of tokens that it has accepted. With
-// 0 callers it checks nothing. Only the worker for Node.js can have more than one.
+//	open URL                   closes its client, makes one for a URL with one of workerSchemes, and answers "open"
+//	CALLERS ID TOKEN ID ...    the number of tokens that it has accepted. With 0 callers it checks nothing. Only the
+//	                           worker for Node.js can have more than one
+//	time ID TOKEN ID ...       the nanoseconds of each check that has accepted its token
+//	filter                     the state of the filter, and how many tokens it has cleared
 type worker struct {
 	cmd *exec.Cmd
 
@@ -28,11 +31,16 @@ type worker struct {
 	out *bufio.Reader
 }
 
+// workerSchemes tell a worker which contender to be.
+var workerSchemes = map[string]string{
+	revokdName: "http", filterName: "filter+http", redisName: "redis", nodeRedisName: "cache+redis",
+}
+
 // words returns a login as a worker reads it.
 func (l login) words() string { return l[tokenShape] + " " + l.token() }
 
-func (r *rig) startWorker(url string, flags []string) (*worker, error) {
-	args := append(slices.Insert(strings.Fields(r.command), 1, flags...), url)
+func (r *rig) startWorker(flags []string) (*worker, error) {
+	args := slices.Insert(strings.Fields(r.command), 1, flags...)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = r.dir, os.Stderr, dieWithParent()
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "NODE_ENV=production"}
@@ -56,49 +64,134 @@ func (w *worker) stop() {
 	_ = w.cmd.Wait()
 }
 
-// check sends one line, and fails unless the worker accepts so many of its logins.
-func (w *worker) check(callers, want int, logins ...string) error {
+// ask sends one line, and returns the answer.
+func (w *worker) ask(words ...any) (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, err := fmt.Fprintln(w.in, callers, strings.Join(logins, " ")); err != nil {
-		return err
+	if _, err := fmt.Fprintln(w.in, words...); err != nil {
+		return "", err
 	}
 
 	answer, err := w.out.ReadString('\n')
 	if err != nil {
-		return fmt.Errorf("a worker has ended: %w", err)
+		return "", fmt.Errorf("a worker has ended: %w", err)
 	}
-	if got := strings.TrimSpace(answer); got != strconv.Itoa(want) {
-		return fmt.Errorf("a worker has accepted %s of %d tokens instead of %d", got, len(logins), want)
-	}
-	return nil
+	return strings.TrimSpace(answer), nil
 }
 
-// warmUp makes sure that the worker tells a revoked token from good ones, and lets it make so many calls to its server,
-// some of them at once. A library also meets cached tokens.
-func (w *worker) warmUp(calls int, caches bool) error {
-	if err := w.check(1, 0, revokedLogin(0, 1).words()); err != nil {
+// check fails unless the worker accepts so many of the logins.
+func (w *worker) check(callers, want int, logins ...string) error {
+	got, err := w.ask(callers, strings.Join(logins, " "))
+	if err == nil && got != strconv.Itoa(want) {
+		err = fmt.Errorf("a worker has accepted %s of %d tokens instead of %d", got, len(logins), want)
+	}
+	return err
+}
+
+// open makes the worker a new client of a server. A library starts to work with its first check.
+func (w *worker) open(name, addr string) error {
+	_, err := w.ask("open", workerSchemes[name]+"://"+addr)
+	return err
+}
+
+// connect is open, and returns when the worker can be timed: it rejects revoked tokens, and a filter is at work.
+func (w *worker) connect(ctx context.Context, name, addr string) error {
+	if err := w.open(name, addr); err != nil {
 		return err
 	}
+	if name != filterName {
+		return w.check(1, 0, revokedLogin(0, 1).words())
+	}
 
+	// Until the filter has cleared a token, it is the node that would reject the revoked ones.
+	if err := w.awaitFilter(ctx, 1); err != nil {
+		return err
+	}
+	var revoked []string
+	for i := range shapes {
+		revoked = append(revoked, revokedLogin(i, len(shapes)).words())
+	}
+	return w.check(1, 0, revoked...)
+}
+
+// awaitFilter returns when the filter is on and has cleared so many tokens. The first check starts its download.
+func (w *worker) awaitFilter(ctx context.Context, tokens int) error {
+	var state string
+	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+		if state != "loading" {
+			if err := w.check(1, 1, newLogin().words()); err != nil {
+				return err
+			}
+		}
+		answer, err := w.ask("filter")
+		if err != nil {
+			return err
+		}
+
+		var cleared int
+		if _, err := fmt.Sscan(answer, &state, &cleared); err != nil {
+			return fmt.Errorf("a worker says %q of its filter: %w", answer, err)
+		}
+		if state == "on" && cleared >= tokens {
+			return nil
+		}
+		if state != "on" && state != "loading" || ctx.Err() != nil || time.Now().After(deadline) {
+			return fmt.Errorf("a worker's filter has the state %s, and has cleared %d tokens", state, cleared)
+		}
+	}
+}
+
+// warmUp lets the worker make so many calls to its server, some of them at once. A cache also meets tokens again.
+func (w *worker) warmUp(calls int, name string) error {
 	const perLine = 10
 	for line := range calls / perLine {
 		logins := newLogins(perLine)
 		if err := w.check(0, 0, logins[0]); err != nil {
 			return err
 		}
-		if caches {
+		if name != redisName {
 			logins = append(logins, logins...)
 		}
+		good := len(logins)
+		if name == filterName { // only revoked tokens make calls, whose code the long polls need too
+			for range perLine {
+				logins = append(logins, revokedLogin(0, 1).words())
+			}
+		}
+
 		callers := 1
 		if line%8 == 0 {
 			callers = perLine
 		}
-		if err := w.check(callers, len(logins), logins...); err != nil {
+		if err := w.check(callers, good, logins...); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// timeNewTokens is a turn in which the worker times its own checks, so that the pipes do not count.
+func (w *worker) timeNewTokens(span time.Duration) (s sample, err error) {
+	const perLine = 32
+	for began := time.Now(); time.Since(began) < span; {
+		answer, err := w.ask("time", strings.Join(newLogins(perLine), " "))
+		if err != nil {
+			return s, err
+		}
+		times := strings.Fields(answer)
+		if len(times) != perLine {
+			return s, fmt.Errorf("a worker has accepted %d of %d good tokens", len(times), perLine)
+		}
+
+		for _, text := range times {
+			took, err := time.ParseDuration(text + "ns")
+			if err != nil {
+				return s, err
+			}
+			s.latencies = append(s.latencies, took)
+		}
+	}
+	return s, nil
 }
 
 // workTime is cpuTime without the compiler threads of a JVM, which fall idle in a service that has run for a while.

@@ -21,6 +21,14 @@ const (
 	shortName      = "revokd, `MaxStaleness` of 3 s"
 )
 
+// scaledOutage returns outageSpan, or less in a quick run.
+func (r *rig) scaledOutage() time.Duration {
+	if r.quick {
+		return 2 * shortStaleness
+	}
+	return outageSpan
+}
+
 func outageTable(f fault) string { return "A Go service whose connections are " + string(f) }
 
 // measureOutage cuts services off from their servers, and revokes a token that each has accepted. All contenders run at
@@ -97,11 +105,7 @@ func (r *rig) storesBehind(ctx context.Context, l link, n *node, redis *redisSer
 
 // watchOutage adds for how long each store accepts the revoked token, and for how long good tokens that are new to it.
 func (r *rig) watchOutage(ctx context.Context, stores map[fault][]store, revoked *probe) {
-	span := outageSpan
-	if r.quick {
-		span = 2 * shortStaleness
-	}
-	ctx, cancel := context.WithTimeout(ctx, span)
+	ctx, cancel := context.WithTimeout(ctx, r.scaledOutage())
 	defer cancel()
 
 	var reports []func()

@@ -1,21 +1,24 @@
 // One process of a fleet, with revokd or with a denylist in Redis. bench/scenario_fleet_workers.go has the protocol.
 import { createInterface } from 'node:readline';
 
-async function checkerFor(url) {
-  if (url.startsWith('redis:')) {
+// open returns a client, and its check.
+async function open(url) {
+  const [address, setting] = url.split('+').reverse();
+  if (address.startsWith('redis:')) {
     const { createClient } = await import('redis');
-    const denylist = await createClient({ url }).connect();
-    return async (id) => (await denylist.exists(id)) === 0;
+    const cache = setting === 'cache' ? { RESP: 3, clientSideCache: {} } : {};
+    const denylist = await createClient({ url: address, ...cache }).connect();
+    return [denylist, async (id) => (await denylist.exists(id)) === 0];
   }
   const { Revokd } = await import('revokd');
-  const revokd = new Revokd({ url });
-  return async (_, token) => (await revokd.check(token)).verdict === 'active';
+  const revokd = new Revokd({ url: address, filter: setting === 'filter' });
+  return [revokd, async (_, token) => (await revokd.check(token)).verdict === 'active'];
 }
 
-const accepts = await checkerFor(process.argv[2]);
+let client;
+let accepts;
 
-createInterface({ input: process.stdin }).on('line', async (line) => {
-  const words = line.split(' ');
+async function countAccepted(words) {
   let next = 1;
   let accepted = 0;
   const caller = async () => {
@@ -25,5 +28,39 @@ createInterface({ input: process.stdin }).on('line', async (line) => {
   const callers = [];
   while (callers.length < Number(words[0])) callers.push(caller());
   for (const running of callers) await running;
-  process.stdout.write(`${accepted}\n`);
+  return accepted;
+}
+
+async function timeAccepted(words) {
+  const times = [];
+  for (let i = 1; i < words.length; i += 2) {
+    const began = process.hrtime.bigint();
+    if (await accepts(words[i], words[i + 1])) times.push(process.hrtime.bigint() - began);
+  }
+  return times.join(' ');
+}
+
+async function reopen(url) {
+  await client?.close();
+  [client, accepts] = await open(url);
+  return 'open';
+}
+
+function answer(words) {
+  switch (words[0]) {
+    case 'open':
+      return reopen(words[1]);
+    case 'time':
+      return timeAccepted(words);
+    case 'filter': {
+      const { state, cleared } = client.status().filter;
+      return `${state} ${cleared}`;
+    }
+    default:
+      return countAccepted(words);
+  }
+}
+
+createInterface({ input: process.stdin }).on('line', async (line) => {
+  process.stdout.write(`${await answer(line.split(' '))}\n`);
 });

@@ -5,28 +5,55 @@ bench/scenario_fleet_workers.go has the protocol.
 
 import os
 import sys
+import time
 from collections.abc import Callable
+from typing import Any
+
+Check = Callable[[str, str], bool]
 
 
-def checker_for(url: str) -> Callable[[str, str], bool]:
-    if url.startswith("redis:"):
+def open_client(url: str) -> tuple[Any, Check]:
+    setting, _, address = url.rpartition("+")
+    if address.startswith("redis:"):
         from redis import Redis
 
-        denylist = Redis.from_url(url)
-        return lambda jti, _: not denylist.exists(jti)
+        denylist = Redis.from_url(address)
+        return denylist, lambda jti, _: not denylist.exists(jti)
 
     from revokd import Revokd
 
-    revokd = Revokd(url)
-    return lambda _, token: revokd.check(token).kind == "active"
+    revokd = Revokd(address, filter=setting == "filter")
+    return revokd, lambda _, token: revokd.check(token).kind == "active"
+
+
+def time_accepted(accepts: Check, words: list[str]) -> str:
+    times = []
+    for i in range(0, len(words), 2):
+        began = time.perf_counter_ns()
+        if accepts(words[i], words[i + 1]):
+            times.append(time.perf_counter_ns() - began)
+    return " ".join(map(str, times))
 
 
 def main() -> None:
-    accepts = checker_for(sys.argv[1])
+    client: Any = None
+    answer: object
     for line in sys.stdin:
-        callers, *words = line.split()
-        verdicts = map(accepts, words[::2], words[1::2])
-        os.write(1, b"%d\n" % (0 if callers == "0" else sum(verdicts)))
+        command, *words = line.split()
+        if command == "open":
+            if client is not None:
+                client.close()
+            client, accepts = open_client(words[0])
+            answer = "open"
+        elif command == "time":
+            answer = time_accepted(accepts, words)
+        elif command == "filter":
+            status = client.status().filter
+            answer = f"{status.state} {status.cleared}"
+        else:
+            verdicts = map(accepts, words[::2], words[1::2])
+            answer = 0 if command == "0" else sum(verdicts)
+        os.write(1, f"{answer}\n".encode())
 
 
 if __name__ == "__main__":

@@ -3,41 +3,77 @@ package io.github.revokd;
 import static java.nio.charset.StandardCharsets.US_ASCII;
 
 import java.io.BufferedReader;
-import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.URI;
+import java.util.Locale;
+import java.util.StringJoiner;
 import java.util.function.BiPredicate;
 import redis.clients.jedis.RedisClient;
 
 /** A process of a fleet, with revokd or with a denylist in Redis. bench/scenario_fleet_workers.go has the protocol. */
 public final class Worker {
+    private AutoCloseable client = () -> {};
+    private BiPredicate<String, String> accepts;
+
     private Worker() {}
 
-    public static void main(String[] args) throws IOException {
-        BiPredicate<String, String> accepts = checkerFor(args[0]);
+    public static void main(String[] args) throws Exception {
+        Worker worker = new Worker();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, US_ASCII));
         for (String line = in.readLine(); line != null; line = in.readLine()) {
-            answer(line.split(" "), accepts);
+            worker.answer(line.split(" "));
         }
     }
 
-    private static void answer(String[] words, BiPredicate<String, String> accepts) throws IOException {
+    private void answer(String[] words) throws Exception {
+        String answer = switch (words[0]) {
+            case "open" -> open(words[1]);
+            case "time" -> timeAccepted(words);
+            case "filter" -> filterStatus();
+            default -> countAccepted(words);
+        };
+        System.out.write((answer + "\n").getBytes(US_ASCII));
+        System.out.flush();
+    }
+
+    private String open(String url) throws Exception {
+        client.close();
+        if (url.startsWith("redis:")) {
+            RedisClient denylist = RedisClient.builder().hostAndPort("127.0.0.1", URI.create(url).getPort()).build();
+            client = denylist;
+            accepts = (id, token) -> !denylist.exists(id);
+            return "open";
+        }
+
+        Revokd revokd = Revokd.builder().url(url.replace("filter+", "")).filter(url.startsWith("filter+")).build();
+        client = revokd;
+        accepts = (id, token) -> revokd.check(token).kind() == Verdict.Kind.ACTIVE;
+        return "open";
+    }
+
+    private String countAccepted(String[] words) {
         int accepted = 0;
         for (int i = 1; i < words.length && !words[0].equals("0"); i += 2) {
             if (accepts.test(words[i], words[i + 1])) {
                 accepted++;
             }
         }
-        System.out.write((accepted + "\n").getBytes(US_ASCII));
-        System.out.flush();
+        return Integer.toString(accepted);
     }
 
-    private static BiPredicate<String, String> checkerFor(String url) {
-        if (url.startsWith("redis:")) {
-            RedisClient denylist = RedisClient.builder().hostAndPort("127.0.0.1", URI.create(url).getPort()).build();
-            return (id, token) -> !denylist.exists(id);
+    private String timeAccepted(String[] words) {
+        StringJoiner times = new StringJoiner(" ");
+        for (int i = 1; i < words.length; i += 2) {
+            long began = System.nanoTime();
+            if (accepts.test(words[i], words[i + 1])) {
+                times.add(Long.toString(System.nanoTime() - began));
+            }
         }
-        Revokd revokd = Revokd.builder().url(url).build();
-        return (id, token) -> revokd.check(token).kind() == Verdict.Kind.ACTIVE;
+        return times.toString();
+    }
+
+    private String filterStatus() {
+        FilterStatus filter = ((Revokd) client).status().filter().orElseThrow();
+        return filter.state().toString().toLowerCase(Locale.ROOT) + " " + filter.cleared();
     }
 }

@@ -15,7 +15,7 @@ func TestChangesInvalidateEverythingForUnknownPosition(t *testing.T) {
 	// A full ring buffer still has all changes.
 	c := NewChanges()
 	for s := range Slot(MaxChanges) {
-		c.add(s + 1, 0)
+		c.add(s+1, 0)
 	}
 	if at, changed := c.Since(c.Run(), 0); at != MaxChanges || len(changed) != MaxChanges {
 		t.Fatalf("Since(0) of a full ring = position %d, %d slots, want %d of each", at, len(changed), MaxChanges)

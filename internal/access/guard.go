@@ -44,6 +44,8 @@ type Config struct {
 	Apps func(local, remote netip.Addr) bool
 	// AppActions is the set of writes that applications without a credential may make. If it is 0, all are allowed.
 	AppActions admission.Actions
+	AppFilter  bool             // applications in the zone [Apps], and the callers of a sidecar, may have a filter
+	Sidecar    bool             // callers on loopback may not subscribe either
 	Now        func() time.Time // the wall clock, for the expiry of credentials; required
 	// Trusted tracks running calls, so that they can be canceled when their credential is removed. If it is nil, the
 	// Guard creates its own set.
@@ -156,6 +158,15 @@ func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
 		err = refusal.InField("authorization", err)
 	}
 	return caller, err
+}
+
+// AllowsFilter reports whether an authorized caller may have a library's filter. Like a replica, that has the
+// fingerprint key, so it needs the right to subscribe, or the operator's consent.
+func (g *Guard) AllowsFilter(s Sender, c *Caller) bool {
+	if s.Zone == Apps || g.cfg.Sidecar {
+		return g.cfg.AppFilter && (g.Open() || c.Has(Followers))
+	}
+	return c.Has(Followers)
 }
 
 func rolesText(roles []pki.Role) string {

@@ -18,6 +18,8 @@ type SidecarConfig struct {
 	GatewayConfig
 	Redis redis.Settings
 	Apps  AppNetworks
+
+	AppFilter bool // libraries may have a filter
 }
 
 func (c *SidecarConfig) validate() error {
@@ -61,7 +63,7 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
 		Replica: f, Nodes: f.nodes, Health: &f.health, Status: f.status, Verifier: f.verifier,
-		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.matcher(),
+		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.matcher(), AppFilter: cfg.AppFilter,
 		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger, Process: cfg.Process,
 		UserClaim: f.userClaim,
 	})

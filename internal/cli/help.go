@@ -30,7 +30,10 @@ var agentFlagGroups = []helpGroup{
 	{"Token issuers", "jwt-secret-file issuer jwks-url issuers no-issuer token-lifetime user-claim session-claim"},
 	{"Cluster", `join cluster-secret-file first-voters bootstrap-expect key-file gossip-addr gossip-key-file
 		gossip-advertise api-advertise max-staleness ack-timeout start-alone shutdown-delay`},
-	{"TLS and access control", "tls-cert tls-key tls-ca tls-host credentials app-network app-actions insecure"},
+	{
+		"TLS and access control",
+		"tls-cert tls-key tls-ca tls-host credentials app-network app-actions app-filter insecure",
+	},
 	{"Logs, traces and profiles", "log-level log-format trace-endpoint trace-sample pprof-addr"},
 	{"API gateways", `gateway-cookie gateway-query gateway-origins gateway-user-header gateway-other-issuers
 		gateway-verified`},

@@ -142,6 +142,8 @@ func (c *cluster) configure(writers []oracle.Writer) error {
 			entry["grants"] = []oracle.Claims{w.Grant}
 		} else if w.Name == oracle.Admin.Name {
 			entry["role"] = "admin"
+		} else if *withFilter {
+			entry["role"] = "subscriber,writer"
 		}
 		credentials = append(credentials, entry)
 	}

@@ -132,13 +132,15 @@ func (l *filterLab) judge(t tokenmix.Token, claims bool, command object) (verdic
 	if command == nil {
 		command = object{}
 	}
-	c, err := token.ParseUnverified(t.Text())
-	if !claims {
-		command["token"] = t.Text()
-	} else if c, err = revocation.ParseClaims([]byte(t.Payload)); err == nil {
+	var c *revocation.Claims
+	if claims {
+		if c, err = revocation.ParseClaims([]byte(t.Payload)); err != nil {
+			return "", nil // a library's encoder might mend it
+		}
 		command["claims"] = json.RawMessage(t.Payload)
 	} else {
-		return "", nil
+		c, err = token.ParseUnverified(t.Text())
+		command["token"] = t.Text()
 	}
 	if claims && t.KeyID != "" {
 		command["key_id"] = t.KeyID

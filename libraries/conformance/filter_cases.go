@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
@@ -89,13 +90,21 @@ var filterCases = []struct {
 		err := l.start(nil)
 		l.set(proxyFaults{refuse: true})
 		return cmp.Or(err, l.pass(20*time.Second), l.clears(l.token(claims{})),
-			l.says(l.token(claims{jti: "old"}), "unknown"), l.pass(11*time.Second), l.says(l.token(claims{}), "unknown"))
+			l.says(l.token(claims{jti: "old"}), "unknown"),
+			l.pass(11*time.Second), l.says(l.token(claims{}), "unknown"))
 	}},
-	{"a stencil ends despite a long grace", []string{"end"}, func(l *filterLab) error {
-		err := l.start(object{"grace_ms": 3600_000})
+	{"grace lets new tokens pass for longer", nil, func(l *filterLab) error {
+		err := l.start(object{"grace_ms": 600_000})
 		l.set(proxyFaults{refuse: true})
-		return cmp.Or(err, l.pass(4*time.Minute), l.clears(l.token(claims{})),
-			l.pass(2*time.Minute), l.says(l.token(claims{}), "unknown"))
+		return cmp.Or(err, l.pass(10*time.Minute), l.clears(l.token(claims{})),
+			l.pass(time.Minute), l.says(l.token(claims{}), "unknown"))
+	}},
+	{"a stencil ends if it is not renewed", []string{"end"}, func(l *filterLab) error {
+		err := l.start(nil)
+		l.set(proxyFaults{header: func(h string) string { return strings.Replace(h, "stencil=", "other=", 1) }})
+		err = cmp.Or(err, l.pass(301*time.Second), l.catchUp())
+		l.set(proxyFaults{refuse: true})
+		return cmp.Or(err, l.says(l.token(claims{}), "unknown"))
 	}},
 	{"an older node", nil, func(l *filterLab) error {
 		l.set(proxyFaults{header: func(string) string { return "" }})
@@ -166,7 +175,8 @@ func (l *filterLab) expectCleared(check func() error) error {
 	before, err := l.library.do("status", nil)
 	err = cmp.Or(err, check())
 	after, failure := l.library.do("status", nil)
-	if err = cmp.Or(err, failure); err == nil && after.Cleared != before.Cleared+1 {
+	err = cmp.Or(err, failure)
+	if err == nil && after.Cleared != before.Cleared+1 {
 		return errors.New("the filter does not clear a good token")
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -44,6 +45,8 @@ type proxyFaults struct {
 	header    func(string) string // changes Revokd-Filter; the result "" removes it
 	answer    func([]byte) []byte // changes the answer
 }
+
+var asksForVerdict = regexp.MustCompile(`"signed"|"payload"`)
 
 // inFilterLab runs play in a new lab.
 func (s *suite) inFilterLab(off string, play func(*filterLab) error) (err error) {
@@ -97,7 +100,7 @@ func (l *filterLab) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	answer, status := l.forward(r, body)
 	faults := l.current()
-	if faults.holdPolls && !bytes.Contains(body, []byte(`"tokens"`)) {
+	if faults.holdPolls && !asksForVerdict.Match(body) {
 		<-l.ended
 	}
 	if status == 0 || faults.refuse {

@@ -52,6 +52,8 @@ type Settings struct {
 	// AppActions limits the kinds of write that callers without a credential may make from an --app-network. Zero
 	// allows all.
 	AppActions admission.Actions
+	// AppFilter lets the libraries on an --app-network have a filter.
+	AppFilter bool
 }
 
 // Flags declares the flags of all protocols.
@@ -60,6 +62,8 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 	s.Redis.Flags(f)
 	f.Var(&s.AppActions, "app-actions",
 		"what callers without a credential on an --app-network may write, such as logout,block,unblock (default: all)")
+	f.BoolVar(&s.AppFilter, "app-filter", false,
+		"let libraries on an --app-network use their setting filter, which gives them the fingerprint key")
 }
 
 // Validate checks the settings. The error names the offending flag.
@@ -136,7 +140,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	cfg.Rates.Apply(cfg.Node)
 	e := &Edge{Replayed: cfg.Node.Replayed, lagging: cfg.Node.Lagging}
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
-	rules.AppActions = cfg.AppActions
+	rules.AppActions, rules.AppFilter = cfg.AppActions, cfg.AppFilter
 	rules.Trusted = cfg.Trusted
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,

@@ -44,6 +44,8 @@ type SidecarConfig struct {
 	Process meter.Collector // the metrics of the process; nil: none
 	Logger  hclog.Logger
 
+	// AppFilter lets libraries have a filter.
+	AppFilter bool
 	// UserClaim returns the name of the claim that identifies the users of an issuer. known is false if the name is
 	// only a guess.
 	UserClaim func(issuer string) (claim string, known bool)
@@ -66,7 +68,7 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	e := new(Sidecar)
 	c := service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
 	s, err := server.New(server.Config{
-		Guard:  access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
+		Guard:  access.NewGuard(access.Config{Apps: cfg.Apps, AppFilter: cfg.AppFilter, Sidecar: true, Now: now}),
 		Health: cfg.Health, Linger: cfg.Linger, Logger: log.Named("api"),
 	})
 	if err != nil {

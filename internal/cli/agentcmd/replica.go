@@ -126,6 +126,8 @@ and lifetimes from the nodes, and warns if its own flags say otherwise.` + repli
 		flags.StringArrayVar((*[]string)(&cfg.Apps), "app-network", nil, "network whose applications may check and "+
 			"revoke, such as 10.0.0.0/8, or attached for the networks of this container; may be repeated. The API then "+
 			"listens on all interfaces")
+		flags.BoolVar(&cfg.AppFilter, "app-filter", false,
+			"let libraries use their setting filter, which gives them the fingerprint key")
 		cfg.Redis.Flags(flags)
 	}
 	setUpReplicaCommand(c, cmd, &cfg.GatewayConfig, addFlags, func(ctx context.Context) error {

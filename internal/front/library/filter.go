@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
@@ -45,7 +44,8 @@ type filterAnswer struct {
 
 var forbiddenFilter = filterAnswer{
 	Unavailable: "role", RetryMS: time.Minute.Milliseconds(),
-	Message: "the filter needs a credential with the role app, subscriber or admin, or a sidecar on loopback",
+	Message: "the filter needs a credential that may subscribe, such as one with the role subscriber,writer. " +
+		"A sidecar, or a node that is called from an --app-network, needs the flag --app-filter",
 }
 
 // readFilterRequest decodes the header. It returns nil if there is none.
@@ -59,7 +59,7 @@ func (f *Front) readFilterRequest(req *server.Request) (*filterRequest, error) {
 		return nil, errMalformedFilter
 	}
 
-	q := new(filterRequest)
+	q := &filterRequest{allowed: f.server.Guard.AllowsFilter(req.Sender, req.Caller)}
 	fields := map[string]**uint64{"position": &q.position, "offset": &q.offset, "id": &q.id, "stencil": &q.stencil}
 	for name, field := range fields {
 		if !query.Has(name) {
@@ -71,10 +71,6 @@ func (f *Front) readFilterRequest(req *server.Request) (*filterRequest, error) {
 		}
 		*field = &n
 	}
-
-	// A stencil gives the fingerprint key away, as a replica does.
-	_, err = f.server.Guard.Authorize(req.Sender, access.Followers)
-	q.allowed = err == nil
 	return q, nil
 }
 
@@ -102,7 +98,7 @@ func (f *Front) answerFilter(q *syncRequest, s *service.SyncResult) (a filterAns
 	s.WithTable(func(table tagfilter.Source) {
 		// A node that is not ready may still be loading more records than a library could catch up with.
 		if want.hasTurn && s.FreshFor > 0 {
-			a = f.pages.serve(table, s.Cursor, want, time.Now())
+			a = f.pages.serve(table, s.Cursor, want)
 		}
 		if want.position != nil && a.Unavailable == "" {
 			a.addListings(table, *want.position, s.Position)

@@ -63,7 +63,7 @@ func (p *pages) endTurn() { time.AfterFunc(turnGap, func() { <-p.turn }) }
 
 // serve returns the page that q asks for, or else the first of the latest filter. If there is none yet, it does a step
 // of the build. at is the position of table.
-func (p *pages) serve(table tagfilter.Source, at service.Cursor, q *filterRequest, now time.Time) filterAnswer {
+func (p *pages) serve(table tagfilter.Source, at service.Cursor, q *filterRequest) filterAnswer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.run != at.FeedID {
@@ -78,7 +78,7 @@ func (p *pages) serve(table tagfilter.Source, at service.Cursor, q *filterReques
 		return pageOf(p.former, *q.id, *q.offset)
 	}
 
-	age := now.Sub(p.builtAt)
+	age := time.Since(p.builtAt)
 	switch {
 	case p.err != nil && age < tooLargeRetry:
 		return filterAnswer{Unavailable: "too_large", Message: p.err.Error(), RetryMS: tooLargeRetry.Milliseconds()}
@@ -92,7 +92,7 @@ func (p *pages) serve(table tagfilter.Source, at service.Cursor, q *filterReques
 		p.builder = tagfilter.NewBuilder(table)
 	}
 	if filter, err := p.builder.Step(table); filter != nil || err != nil {
-		p.builder, p.former, p.latest, p.err, p.builtAt = nil, p.latest, filter, err, now
+		p.builder, p.former, p.latest, p.err, p.builtAt = nil, p.latest, filter, err, time.Now()
 		p.builds++
 	}
 	return filterAnswer{More: true}

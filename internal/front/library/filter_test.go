@@ -2,7 +2,9 @@ package library_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -48,6 +50,17 @@ func (l *filterLab) advance(d time.Duration) {
 	}
 }
 
+// rotateKey makes the node write under a new fingerprint key. The records under the former stay.
+func (l *filterLab) rotateKey() {
+	l.t.Helper()
+	key := revocation.Key{2}
+	for _, change := range []node.KeyChange{{Add: key}, {Use: key.ID()}} {
+		if err := l.node.ChangeKeys(l.t.Context(), change, 0); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
 // verdict returns what Check says.
 func (l *filterLab) verdict(q question) revocation.Status {
 	c, err := token.ParseUnverified(q.Signed + ".AA")
@@ -66,11 +79,15 @@ func (l *filterLab) verdict(q question) revocation.Status {
 // revoke revokes the tokens of the issuer "a" with each of these values in a claim.
 func (l *filterLab) revoke(claim string, values ...string) {
 	l.t.Helper()
-	for _, value := range values {
-		match, _ := revocation.ParseMatch("iss=a," + claim + "=" + value)
-		results, _, err := l.node.Write(l.t.Context(), []revocation.Request{{Match: match}}, node.WriteOptions{})
+	for batch := range slices.Chunk(values, 500) {
+		var list []revocation.Request
+		for _, value := range batch {
+			match, _ := revocation.ParseMatch("iss=a," + claim + "=" + value)
+			list = append(list, revocation.Request{Match: match})
+		}
+		results, _, err := l.node.Write(l.t.Context(), list, node.WriteOptions{})
 		if err != nil || results[0].Err != nil {
-			l.t.Fatalf("Write(%v) = %v, %v", match, results, err)
+			l.t.Fatalf("Write(%v) = %v, %v", list[0], results, err)
 		}
 	}
 }
@@ -82,7 +99,8 @@ func (l *filterLab) token(claims string) question {
 	return question{Signed: tokenmix.Token{Payload: payload}.Signed()}
 }
 
-// The filter clears no token that Check does not find active, whatever the layout, the form and the revocations.
+// The filter clears no token that Check does not find active, whatever the layout, the form and the revocations, and
+// also during a rotation of the fingerprint key.
 func TestFilterClearsOnlyActiveTokens(t *testing.T) {
 	t.Parallel()
 	var cleared, stopped, all int
@@ -100,6 +118,9 @@ func TestFilterClearsOnlyActiveTokens(t *testing.T) {
 			}
 			if round == 3 {
 				l.load() // so that some records come in pages, and some are added
+			}
+			if round == int(2+seed%7) && seed%2 == 0 {
+				l.rotateKey()
 			}
 			l.advance(1300 * time.Millisecond)
 			if round < 3 {
@@ -141,9 +162,13 @@ func TestFilterClearsOnlyActiveTokens(t *testing.T) {
 // FuzzStencil looks for a token that fits the stencil of another, and is cleared although it is not active.
 func FuzzStencil(f *testing.F) {
 	for _, seed := range [][2]string{
-		{`"sub":"x",`, `"sub":"u1",`}, {`"sub":1,`, `"sub":5,`}, {`"sub":"x","uid":"u1",`, `"sub":"","uid":"u1",`},
-		{`"sub":"é",`, `"sub":"\u00751",`}, {`"aud":["x"],`, `"aud":["x","c1"],`},
-		{`"l":["x"],"jti":"x",`, `"l":["x","y"],"jti":"j1",`}, {`"user":{"id":"x"},`, `"user":{"id":"u1"},`},
+		{`"sub":"x",`, `"sub":"u1",`},
+		{`"sub":1,`, `"sub":5,`},
+		{`"sub":"x","uid":"u1",`, `"sub":"","uid":"u1",`},
+		{`"sub":"é",`, `"sub":"\u00751",`},
+		{`"aud":["x"],`, `"aud":["x","c1"],`},
+		{`"l":["x"],"jti":"x",`, `"l":["x","y"],"jti":"j1",`},
+		{`"user":{"id":"x"},`, `"user":{"id":"u1"},`},
 	} {
 		f.Add(seed[0], seed[1])
 	}
@@ -203,9 +228,11 @@ func TestFilterAfterBursts(t *testing.T) {
 		lost bool
 	}{{10_000, false}, {100_000, true}} {
 		id := func(i int) string { return fmt.Sprint("id-", burst.size, "-", i) }
+		var ids []string
 		for i := range burst.size {
-			l.revoke("jti", id(i))
+			ids = append(ids, id(i))
 		}
+		l.revoke("jti", ids...)
 		if a := l.call("").Filter; (a.To == nil) != burst.lost || a.More == burst.lost {
 			t.Fatalf("after %d changes the answer has to %v and more %v", burst.size, a.To, a.More)
 		}
@@ -225,6 +252,38 @@ func TestFilterAfterBursts(t *testing.T) {
 		}
 		if falseHits > 12 {
 			t.Errorf("after %d changes the filter stops %d of 2000 good tokens, want about 1", burst.size, falseHits)
+		}
+	}
+}
+
+// A record that is written while the filter is built and loaded is in its pages, or is added later.
+func TestFilterMissesNoConcurrentWrite(t *testing.T) {
+	t.Parallel()
+	l := startFilterLab(t)
+	l.revoke("jti", "first")
+
+	const writers, each = 4, 2000
+	var group sync.WaitGroup
+	for w := range writers {
+		group.Go(func() {
+			for i := range each {
+				match, _ := revocation.ParseMatch(fmt.Sprint("iss=a,jti=id-", w*each+i))
+				_, _, _ = l.node.Write(t.Context(), []revocation.Request{{Match: match}}, node.WriteOptions{})
+			}
+		})
+	}
+	l.load()
+	group.Wait()
+
+	for l.call("").Filter.More {
+	}
+	l.ask(l.token(`"jti":"good",`), l.clock.Now())
+	if active, _ := l.clears(l.token(`"jti":"also-good",`), l.clock.Now()); !active {
+		t.Fatal("the filter does not clear a good token")
+	}
+	for i := range writers * each {
+		if active, _ := l.clears(l.token(fmt.Sprintf(`"jti":"id-%d",`, i)), l.clock.Now()); active {
+			t.Fatalf("the filter clears the revoked token %d", i)
 		}
 	}
 }

@@ -149,7 +149,7 @@ var imports = map[string]string{
 		"internal/testkit/agentproc internal/testkit/oracle internal/testkit/tokenmix node revocation token",
 	"libraries/logouts": "internal/testkit/agentproc",
 	"internal/app/edge/edgetest": "internal/access internal/shared/clock internal/front/library internal/server " +
-		"internal/shared/clock/clocktest internal/service node revocation ttlstore",
+		"internal/shared/clock/clocktest internal/testkit/wait internal/service node revocation ttlstore",
 }
 
 // wordless packages are mechanism: they could be used elsewhere, and the word token does not occur in them.

@@ -15,10 +15,25 @@ type kind struct {
 }
 
 var kinds = []kind{
-	{"iss jti", ""}, {"iss sid", ""}, {"iss sub", ""}, {"token.sha256", ""}, {"iss client_id", ""},
-	{"iss sub", "block"}, {"iss sub tenant_id", ""}, {"iss", "old"}, {"iss sub", "below"}, {"iss header.kid", "block"},
-	{"iss sub", "keep"}, {"iss aud", ""}, {"", "old"}, {"sub", ""}, {"", "logout"}, {"iss header.kid", ""},
-	{"iss tenant_id", "block"}, {"iss sub admin", ""}, {"iss scope sub", ""},
+	{"iss jti", ""},
+	{"iss sid", ""},
+	{"iss sub", ""},
+	{"token.sha256", ""},
+	{"iss client_id", ""},
+	{"iss sub", "block"},
+	{"iss sub tenant_id", ""},
+	{"iss", "old"},
+	{"iss sub", "below"},
+	{"iss header.kid", "block"},
+	{"iss sub", "keep"},
+	{"iss aud", ""},
+	{"", "old"},
+	{"sub", ""},
+	{"", "logout"},
+	{"iss header.kid", ""},
+	{"iss tenant_id", "block"},
+	{"iss sub admin", ""},
+	{"iss scope sub", ""},
 }
 
 // Requests returns a random write that concerns t, or one that lifts an earlier rule. It may be empty, and a node may

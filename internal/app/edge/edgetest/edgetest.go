@@ -20,6 +20,7 @@ import (
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
@@ -64,12 +65,12 @@ func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
 // Advance moves the node's clock c, and waits until the node is ready and has read it.
 func (n *Node) Advance(c *clocktest.Fake, d time.Duration) error {
 	c.Advance(d)
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
-		if wall, _ := n.Wall(); wall == c.Now().UnixMilli() && len(n.Ready()) == 0 {
-			return nil
+	return wait.Poll(time.Minute, time.Millisecond, func() error {
+		if wall, _ := n.Wall(); wall != c.Now().UnixMilli() || len(n.Ready()) > 0 {
+			return fmt.Errorf("the node is at %d: %v", wall, n.Ready())
 		}
-	}
-	return fmt.Errorf("the node does not follow its clock: %v", n.Ready())
+		return nil
+	})
 }
 
 // Close stops the server and the node.

@@ -1,0 +1,164 @@
+package library
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/tagfilter"
+	"github.com/revokd/revokd/revocation"
+)
+
+// fakeTable has a number of cutoffs, which take 8 bytes each.
+type fakeTable struct {
+	tagfilter.Source
+	cutoffs, position uint64
+	builds            int
+}
+
+func (f *fakeTable) Begin() uint64 {
+	f.builds++
+	return f.position
+}
+
+func (f *fakeTable) Scan(from uint64, budget int, fn func(tagfilter.Listing)) (uint64, bool) {
+	to := min(from+uint64(budget), f.cutoffs)
+	for i := from; i < to; i++ {
+		fn(tagfilter.List(uint32(i*0x9e3779b1), 1))
+	}
+	return to, to < f.cutoffs
+}
+
+// firstPage asks for the first page until the node has no more work to do for it.
+func (f *fakeTable) firstPage(p *pages, run string) filterAnswer {
+	for {
+		a := p.serve(f, service.Cursor{FeedID: run, Position: f.position}, &filterRequest{offset: new(uint64)})
+		if a.Page != nil || !a.More {
+			return a
+		}
+	}
+}
+
+// Downloads share one filter. A later one is built anew, and is smaller after evictions, while a download of the
+// former goes on.
+func TestPagesShareAndRenewTheFilter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pages
+		table := &fakeTable{cutoffs: 100_000}
+		want := func(when, run string, builds, cutoffs int) *page {
+			t.Helper()
+			got := table.firstPage(&p, run).Page
+			if got == nil || table.builds != builds || got.Size != got.Bloom+8*cutoffs {
+				t.Fatalf("%s: build %d gives a page: %v; want build %d with %d cutoffs", when, table.builds, got != nil,
+					builds, cutoffs)
+			}
+			return got
+		}
+
+		first := want("at first", "a", 1, 100_000)
+		table.cutoffs = 10
+		time.Sleep(maxFilterAge / 2)
+		want("soon after", "a", 1, 100_000)
+		time.Sleep(maxFilterAge / 2)
+		want("after a minute", "a", 2, 10)
+
+		second := &filterRequest{id: &first.ID, offset: new(uint64(pageBytes))}
+		next := p.serve(table, service.Cursor{FeedID: "a"}, second)
+		if got := next.Page; got.ID != first.ID || got.Offset != pageBytes || len(got.Data) != pageBytes {
+			t.Errorf("the former download gets page %d at %d, want %d at %d", got.ID, got.Offset, first.ID, pageBytes)
+		}
+
+		table.position = tagfilter.MaxAdded
+		if a := table.firstPage(&p, "a"); a.Page != nil || table.builds != 2 {
+			t.Errorf("right after a build, a burst gives a page or build %d, want neither", table.builds)
+		}
+		time.Sleep(minFilterAge)
+		want("after a burst", "a", 3, 10)
+		want("with another table", "b", 4, 10)
+
+		time.Sleep(maxFilterAge)
+		synctest.Wait()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.latest != nil || p.former != nil {
+			t.Error("a filter that nobody loads stays in memory")
+		}
+	})
+}
+
+// Above its limit there is no filter, and the node does not scan its table for each caller to find that out.
+func TestPagesRefuseLargeFilter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pages
+		table := &fakeTable{cutoffs: tagfilter.MaxBytes / 8}
+		for range 2 {
+			a := table.firstPage(&p, "a")
+			if a.Unavailable != "too_large" || !strings.Contains(a.Message, "64 MiB") || table.builds != 1 {
+				t.Fatalf("build %d gives %+v, want too_large from the first", table.builds, a)
+			}
+			time.Sleep(tooLargeRetry / 2)
+		}
+
+		table.cutoffs = 10
+		if a := table.firstPage(&p, "a"); a.Page == nil {
+			t.Errorf("after evictions the answer is %+v, want a page", a)
+		}
+		time.Sleep(maxFilterAge)
+	})
+}
+
+// bubbleReplica has a log of its own, because a channel of a synctest bubble must not reach other tests.
+type bubbleReplica struct {
+	idleReplica
+	changes *revocation.Changes
+}
+
+type bubbleFeed struct {
+	service.NoFeed
+	changes *revocation.Changes
+}
+
+func (r bubbleReplica) Feed() service.Feed        { return bubbleFeed{changes: r.changes} }
+func (f bubbleFeed) Changes() *revocation.Changes { return f.changes }
+
+// The long polls of a fleet that loads its filters take turns, and need not wait until they time out.
+func TestPagesArePaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := hclog.NewNullLogger()
+		s, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now}), Logger: log})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := New(s, service.NewChecker(bubbleReplica{changes: revocation.NewChanges()}, nil, log))
+		if err := s.Mount(f); err != nil {
+			t.Fatal(err)
+		}
+
+		const fleet = 32
+		body := fmt.Sprintf(`{"run":%q,"wait_ms":1000}`, f.checker.Sync(t.Context(), service.Cursor{}, nil, nil).FeedID)
+		began, ended := time.Now(), make(chan time.Duration, fleet)
+		for range fleet {
+			go func() {
+				r := httptest.NewRequest(http.MethodPost, "http://localhost"+Path, strings.NewReader(body))
+				r.Header.Set(headerFilter, "offset=0")
+				s.ServeHTTP(httptest.NewRecorder(), r)
+				ended <- time.Since(began)
+			}()
+		}
+		for i := range time.Duration(fleet) {
+			if got := <-ended; got != i*turnGap {
+				t.Errorf("poll %d ends after %v, want %v", i, got, i*turnGap)
+			}
+		}
+		time.Sleep(turnGap)
+	})
+}

@@ -73,7 +73,7 @@ public final class Worker {
     }
 
     private String filterStatus() {
-        FilterStatus filter = ((Revokd) client).status().filter().orElseThrow();
+        FilterStatus filter = ((Revokd) client).filterStatus().orElseThrow();
         return filter.state().toString().toLowerCase(Locale.ROOT) + " " + filter.cleared();
     }
 }

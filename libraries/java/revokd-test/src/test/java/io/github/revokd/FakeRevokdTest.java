@@ -52,7 +52,7 @@ class FakeRevokdTest {
         filtered.allow(token(Instant.now(), Map.of()));
         revokd.blockUser("ann");
         assertEquals(Verdict.REVOKED, filtered.check(token(Instant.now(), Map.of())));
-        assertEquals(FilterStatus.State.UNSUPPORTED, filtered.status().filter().orElseThrow().state());
+        assertEquals(FilterStatus.State.UNSUPPORTED, filtered.filterStatus().orElseThrow().state());
     }
 
     @Test

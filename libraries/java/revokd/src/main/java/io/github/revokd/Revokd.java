@@ -279,8 +279,13 @@ public final class Revokd implements AutoCloseable {
                 .map(heard -> Duration.ofMillis(core.settings.clock().now() - heard));
         return new Status(state.hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
                 Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts),
-                state.pending.count, core.writes.lost.sum(),
-                wantsFilter ? Optional.of(filterStatus(core.settings, memory)) : Optional.empty());
+                state.pending.count, core.writes.lost.sum());
+    }
+
+    /** Returns the state of the filter. It is empty without the setting {@link Builder#filter}. */
+    public Optional<FilterStatus> filterStatus() {
+        Core core = core();
+        return wantsFilter ? Optional.of(filterStatus(core.settings, core.state.memory)) : Optional.empty();
     }
 
     /** Waits for running writes and rotations. Then it ends the follower, the watchers and the connections. */

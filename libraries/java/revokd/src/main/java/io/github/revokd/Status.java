@@ -17,20 +17,10 @@ import java.util.Optional;
  * @param verdicts how many checks of tokens and claims have ended with each kind of verdict
  * @param pendingWrites writes of this process that its node has not shown yet. Until then every check asks
  * @param lostWrites confirmed writes that the cluster has lost, and that the library could not repeat
- * @param filter empty without the setting {@link Revokd.Builder#filter}
  */
 public record Status(
         long hits, long calls, int remembered, long memory, Optional<Duration> age, Optional<String> lastError,
-        boolean following, Map<Verdict.Kind, Long> verdicts, int pendingWrites, long lostWrites,
-        Optional<FilterStatus> filter) {
-    /** Returns a status without a filter. */
-    public Status(
-            long hits, long calls, int remembered, long memory, Optional<Duration> age, Optional<String> lastError,
-            boolean following, Map<Verdict.Kind, Long> verdicts, int pendingWrites, long lostWrites) {
-        this(hits, calls, remembered, memory, age, lastError, following, verdicts, pendingWrites, lostWrites,
-                Optional.empty());
-    }
-
+        boolean following, Map<Verdict.Kind, Long> verdicts, int pendingWrites, long lostWrites) {
     /** Returns a status without verdicts and writes. */
     public Status(
             long hits, long calls, int remembered, long memory, Optional<Duration> age, Optional<String> lastError,

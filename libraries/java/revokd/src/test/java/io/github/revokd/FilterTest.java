@@ -289,9 +289,9 @@ class FilterTest {
             try (Revokd without = builder.build(); Revokd filtered = builder.filter(true).build();
                     Revokd alone = builder.follow(false).build()) {
                 List.of(without, filtered, alone).forEach(revokd -> revokd.allow(BOB.text()));
-                assertEquals(Optional.empty(), without.status().filter());
-                assertEquals(FilterStatus.State.UNSUPPORTED, filtered.status().filter().orElseThrow().state());
-                assertTrue(alone.status().filter().orElseThrow().reason().orElseThrow().contains("follower"));
+                assertEquals(Optional.empty(), without.filterStatus());
+                assertEquals(FilterStatus.State.UNSUPPORTED, filtered.filterStatus().orElseThrow().state());
+                assertTrue(alone.filterStatus().orElseThrow().reason().orElseThrow().contains("follower"));
             }
         }
     }

@@ -39,7 +39,7 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
                 return Map.of("after", receipt.after(), "notes", notes);
             }
             case "status" -> {
-                return status(revokd.status());
+                return status();
             }
             case "watch" -> {
                 CompletableFuture<Void> revoked = new CompletableFuture<>();
@@ -86,9 +86,10 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
         return verdict(verdict::allow);
     }
 
-    private static Map<?, ?> status(Status status) {
+    private Map<?, ?> status() {
+        Status status = revokd.status();
         Map<String, Object> answer = new HashMap<>(Map.of("hits", status.hits(), "following", status.following()));
-        status.filter().ifPresent(filter -> {
+        revokd.filterStatus().ifPresent(filter -> {
             answer.put("filter", filter.state().name().toLowerCase(Locale.ROOT));
             answer.put("cleared", filter.cleared());
         });

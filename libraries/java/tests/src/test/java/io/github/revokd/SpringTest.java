@@ -129,7 +129,7 @@ class SpringTest {
             Revokd filtered = app.getBean(Revokd.class);
             until("a cleared token", () -> {
                 assertEquals(200, browser.me(Node.sign()));
-                return filtered.status().filter().orElseThrow().cleared() > 0;
+                return filtered.filterStatus().orElseThrow().cleared() > 0;
             });
             assertEquals(401, browser.me(earlier));
 

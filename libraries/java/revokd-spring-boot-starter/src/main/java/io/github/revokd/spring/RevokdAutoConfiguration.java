@@ -8,10 +8,12 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication.Type;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.core.env.Environment;
 import org.springframework.security.authentication.event.LogoutSuccessEvent;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.web.authentication.logout.LogoutHandler;
@@ -23,8 +25,8 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
 public class RevokdAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
-    Revokd revokd(RevokdProperties properties) {
-        return properties.build();
+    Revokd revokd(RevokdProperties properties, Environment environment) {
+        return properties.build(Binder.get(environment).bind("revokd.filter", Boolean.class).orElse(false));
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -6,7 +6,6 @@ import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Optional;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.convert.DurationUnit;
 import org.springframework.util.StringUtils;
@@ -20,19 +19,7 @@ public record RevokdProperties(
         @DurationUnit(ChronoUnit.SECONDS) Duration grace,
         @DurationUnit(ChronoUnit.SECONDS) Duration timeout,
         @DurationUnit(ChronoUnit.SECONDS) Duration settle,
-        @DurationUnit(ChronoUnit.SECONDS) @DefaultValue("0") Duration remember,
-        Boolean filter) {
-
-    /** Spring binds the properties to this constructor. */
-    @ConstructorBinding
-    public RevokdProperties { }
-
-    /** Returns properties without filter. */
-    public RevokdProperties(
-            String url, String urlFile, String caFile, DataSize memory, Boolean follow, Duration maxLag, Duration grace,
-            Duration timeout, Duration settle, Duration remember) {
-        this(url, urlFile, caFile, memory, follow, maxLag, grace, timeout, settle, remember, null);
-    }
+        @DurationUnit(ChronoUnit.SECONDS) @DefaultValue("0") Duration remember) {
 
     /** Returns a builder with these properties, for a bean of your own that adds a client certificate. */
     public Revokd.Builder builder() {
@@ -42,7 +29,6 @@ public record RevokdProperties(
         Optional.ofNullable(caFile).filter(StringUtils::hasText).map(Path::of).ifPresent(builder::caFile);
         Optional.ofNullable(memory).map(DataSize::toBytes).ifPresent(builder::memory);
         Optional.ofNullable(follow).ifPresent(builder::follow);
-        Optional.ofNullable(filter).ifPresent(builder::filter);
         Optional.ofNullable(maxLag).ifPresent(builder::maxLag);
         Optional.ofNullable(grace).ifPresent(builder::grace);
         Optional.ofNullable(timeout).ifPresent(builder::timeout);
@@ -50,9 +36,12 @@ public record RevokdProperties(
         return builder;
     }
 
-    /** Returns the client. Only its builder knows whether a URL is needed: the test double needs none. */
-    Revokd build() {
-        Revokd.Builder builder = builder();
+    /**
+     * Returns the client. Only its builder knows whether a URL is needed: the test double needs none. The property
+     * revokd.filter is no component, because a further one would break the record patterns of applications.
+     */
+    Revokd build(boolean filter) {
+        Revokd.Builder builder = builder().filter(filter);
         try {
             return builder.build();
         } catch (IllegalArgumentException error) {

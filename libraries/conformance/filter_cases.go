@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,8 +13,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// filterCases has a case for each rule of the filter. Each begins after [filterLab.prepare], and checks only tokens
-// that the library has never seen.
+// filterCases has a case for each rule of the filter. Each begins after [filterLab.prepare], and uses tokens that
+// have no cached verdict.
 var filterCases = []struct {
 	name  string
 	finds []string // the rules without which the case fails
@@ -66,6 +67,15 @@ var filterCases = []struct {
 		l.set(proxyFaults{answer: func(b []byte) []byte { return hashState.ReplaceAll(b, []byte("${1}0123456789")) }})
 		_, judged := l.judge(l.token(claims{}), false, nil)
 		return cmp.Or(err, judged, l.refuses(l.token(claims{sid: "new"})))
+	}},
+	{"another run finds a token revoked", []string{"filter_revoked"}, func(l *filterLab) error {
+		err := l.start(nil)
+		restarted := func(b []byte) []byte { return bytes.Replace(b, []byte(`"run":"`), []byte(`"run":"other-`), 1) }
+		l.set(proxyFaults{holdPolls: true, answer: restarted})
+		err = cmp.Or(err, l.revoke("jti=new"))
+		t := l.token(claims{jti: "new"})
+		_, judged := l.judge(t, false, object{"after": l.after})
+		return cmp.Or(err, judged, l.refuses(t))
 	}},
 	{"the follower hangs", []string{"max_lag"}, func(l *filterLab) error {
 		err := l.start(nil)

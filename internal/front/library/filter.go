@@ -14,8 +14,12 @@ import (
 // headerFilter has the requests of a library with a filter. Unlike a member of the body, it is ignored by older nodes.
 const headerFilter = "Revokd-Filter"
 
-// maxAddedPerAnswer is the most changes whose listings one answer has.
-const maxAddedPerAnswer = 8192
+// The most changes whose listings one answer has, at about 22 bytes each. An answer that times out on a slow link would
+// be asked for again and again. A check waits for its answer, so it leaves a burst to the follower.
+const (
+	maxAddedPerPoll  = 1024
+	maxAddedPerCheck = 128
+)
 
 var errMalformedFilter = refusal.Bad(headerFilter, "malformed", "", "a URL query whose values are natural numbers")
 
@@ -95,23 +99,26 @@ func (f *Front) answerFilter(q *syncRequest, s *service.SyncResult) (a filterAns
 		return a
 	}
 
+	limit := uint64(maxAddedPerPoll)
+	if len(q.tokens) > 0 {
+		limit = maxAddedPerCheck
+	}
 	s.WithTable(func(table tagfilter.Source) {
 		// A node that is not ready may still be loading more records than a library could catch up with.
 		if want.hasTurn && s.FreshFor > 0 {
 			a = f.pages.serve(table, s.Cursor, want)
 		}
 		if want.position != nil && a.Unavailable == "" {
-			a.addListings(table, *want.position, s.Position)
+			a.addListings(table, *want.position, min(s.Position, *want.position+limit))
 			a.More = a.More || a.To != nil && (*a.To < s.Position || *a.From < q.from.Position)
 		}
 	})
 	return a
 }
 
-// addListings adds the records between the position of the caller's filter and that of the answer, or the first ones.
-func (a *filterAnswer) addListings(table tagfilter.Source, from, position uint64) {
+// addListings adds the records between two positions, if the table still knows them.
+func (a *filterAnswer) addListings(table tagfilter.Source, from, to uint64) {
 	a.From = &from
-	to := min(position, from+maxAddedPerAnswer)
 	list, ok := table.Added(from, to)
 	if !ok {
 		return

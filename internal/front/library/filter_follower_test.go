@@ -115,7 +115,7 @@ func (f *follower) call(header string, tokens ...question) (a filterResponse) {
 	}
 	defer res.Body.Close()
 	text, _ := io.ReadAll(res.Body)
-	if err := json.Unmarshal(text, &a); err != nil || a.Filter == nil || len(text) > 512<<10 {
+	if err := json.Unmarshal(text, &a); err != nil || a.Filter == nil || len(text) > 128<<10 {
 		f.t.Fatalf("sync with %q = %s %.200s (%v), want an answer with a filter", header, res.Status, text, err)
 	}
 

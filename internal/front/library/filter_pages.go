@@ -9,10 +9,11 @@ import (
 )
 
 const (
-	pageBytes = 192 << 10
+	// pageBytes is small enough for a library's timeout on a link of 1 Mbit/s.
+	pageBytes = 48 << 10
 	// turnGap is the pause after each page or step of a build, so that a fleet that starts at once leaves the node
 	// time for logouts.
-	turnGap = 5 * time.Millisecond
+	turnGap = 2 * time.Millisecond
 
 	// A new download gets a new filter if the last is older than maxFilterAge, so that evicted records leave it, or if
 	// it has fallen far behind. But builds are at least minFilterAge apart.

@@ -238,6 +238,10 @@ func TestFilterAfterBursts(t *testing.T) {
 		}
 		if burst.lost {
 			l.load()
+		} else if a := l.call("", l.token("")).Filter; *a.To-*a.From > 128 {
+			t.Errorf("a check waits for %d changes, want the follower to fetch them", *a.To-*a.From)
+		}
+		for l.call("").Filter.More {
 		}
 		l.ask(l.token(`"jti":"good",`), l.clock.Now())
 

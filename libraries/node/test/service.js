@@ -52,6 +52,7 @@ const bugs = {
     ['table.js', 'floor < ALWAYS', 'true'],
   ],
   filter_position: [['filter.js', 'table.position < state.position', 'false']],
+  filter_revoked: [['checker.js', 'this.state.suspect(text)', 'void 0']],
   filter_example: [['stencil.js', 'hash.example !== tags[i]', 'false']],
 };
 

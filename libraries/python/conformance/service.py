@@ -47,6 +47,7 @@ BUGS = {
     "filter_earliest": ("_filter", {" or end < stencil.earliest + age": ""}),
     "filter_latest": ("_filter", {" or end > stencil.latest": ""}),
     "filter_position": ("_filter", {"if tags.position < position:": "if False:"}),
+    "filter_revoked": ("_filter", {"if key not in self.entries:": "if False:"}),
     "filter_example": ("_stencil", {" or list(reading[2][: len(tags)]) != tags": ""}),
 }
 SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "grace", "settle_ms": "settle"}

@@ -9,7 +9,7 @@ from urllib.parse import quote
 from ._failures import Outage
 from ._memory import NEVER, Memory, length
 from ._protocol import Answer, Key, number
-from ._results import ACTIVE, FilterState, FilterStatus, log
+from ._results import ACTIVE, REVOKED, FilterState, FilterStatus, log
 from ._stencil import Reading, Stencil, split
 from ._tags import MANY_ADDED, MAX_BYTES, Tags
 
@@ -42,7 +42,6 @@ class Wish:
     """What a call asks of the filter."""
 
     header: bytes
-    page: bool
     example: int | None  # the index of the token for which a stencil is wanted
 
 
@@ -133,6 +132,11 @@ class FilteredMemory(Memory):
     def _is_void(self, stencil: Stencil, now: float) -> bool:
         return self._changed[0] > stencil.position or now >= stencil.until
 
+    def suspect(self, key: Key) -> None:
+        """Makes the next check of a revoked token ask. The verdict may be another run's, which the filter lacks."""
+        if key not in self.entries:
+            self.remember(key, (REVOKED, -1, NEVER, ()))
+
     def wish(self, keys: list[Key], following: bool, now: float) -> Wish | None:
         """Returns what the next call asks for. Only the follower's long poll loads pages."""
         if now < self._retry_at:
@@ -140,14 +144,15 @@ class FilteredMemory(Memory):
         loaded, download = self._loaded, self._download
         parameters = [f"position={loaded[0].position}"] if loaded else []
 
-        page = following and (download is not None or loaded is None or loaded[0].is_due(now))
-        if page:
+        # On a slow link, a page that times out would prolong the outage.
+        due = download is not None or loaded is None or loaded[0].is_due(now)
+        if following and due and self._outage.began is None:
             parameters.append(f"offset={download.filled}&id={quote(str(download.id))}" if download else "offset=0")
 
         example = self._choose_example(keys, now)
         if example is not None:
             parameters.append(f"stencil={example}")
-        return Wish(b"Revokd-Filter: " + "&".join(parameters).encode(), page, example) if parameters else None
+        return Wish(b"Revokd-Filter: " + "&".join(parameters).encode(), example) if parameters else None
 
     def _choose_example(self, keys: list[Key], now: float) -> int | None:
         """Renewals have turns of their own, so that a flood of odd tokens cannot make a useful stencil end."""

@@ -106,7 +106,8 @@ final class Filter {
         if (listed != null) {
             query.add("position=" + listed.position);
         }
-        if (question.waitFor() > 0 && (listed == null || listed.isDue(now))) {
+        // On a slow link, a page that times out would prolong the outage.
+        if (question.waitFor() > 0 && !shared.state.outage.lasts() && (listed == null || listed.isDue(now))) {
             query.add(nextPage());
         }
         // A call with a request's Revokd-After does not show that the node has the latest write of this process.

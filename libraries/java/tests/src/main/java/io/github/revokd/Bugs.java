@@ -41,6 +41,7 @@ final class Bugs {
             bug("filter_earliest", "Stencil", "fit.end >= earliest + age", "true"),
             bug("filter_latest", "Stencil", "fit.end <= latest", "true"),
             bug("filter_position", "Filter", "listed.position < position", "false"),
+            bug("filter_revoked", "Memory", "filter != null && !entries.containsKey(key)", "false"),
             bug("filter_example", "Stencil", "require(Arrays.equals(", "require(true || Arrays.equals("));
 
     private Bugs() { }

@@ -3,6 +3,7 @@
 import base64
 import random
 import struct
+import threading
 import tracemalloc
 
 import pytest
@@ -41,6 +42,11 @@ def stencil(**changes):
 def page(data=bytes(8), **changes):
     members = {"id": 1, "position": 1, "size": len(data), "bloom": 8, "reload_ms": 100_000, "offset": 0}
     return {"page": {**members, "data": base64.b64encode(data).decode(), **changes}}
+
+
+def logged(caplog):
+    """Returns this thread's messages. The follower of an earlier test may still be ending its last call."""
+    return [record.message for record in caplog.records if record.thread == threading.get_ident()]
 
 
 class State:
@@ -256,10 +262,7 @@ def test_a_malformed_stencil_is_not_kept(state, changes):
 def test_one_warning_comes_until_the_filter_has_been_on(state, caplog):
     for said in 2 * [{"unavailable": "role", "message": "use app", "retry_ms": 0}] + [page(), None]:
         state.call(said)
-    assert [record.message.rpartition("unavailable: ")[2][:12] for record in caplog.records] == [
-        "use app",
-        "the node has",
-    ]
+    assert [line.rpartition("unavailable: ")[2][:12] for line in logged(caplog)] == ["use app", "the node has"]
 
 
 def test_beside_an_older_node_checks_ask_and_the_status_says_why(fake, clock):
@@ -294,4 +297,4 @@ def test_the_double_takes_the_setting_in_silence(caplog):
     with FakeNode():
         client.allow(text)
         client.revoke(text)
-        assert (client.check(text).kind, caplog.text) == ("revoked", "")
+        assert (client.check(text).kind, logged(caplog)) == ("revoked", [])

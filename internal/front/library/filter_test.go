@@ -160,6 +160,8 @@ func TestFilterClearsOnlyActiveTokens(t *testing.T) {
 }
 
 // FuzzStencil looks for a token that fits the stencil of another, and is cleared although it is not active.
+//
+//fuzz:executions 5000
 func FuzzStencil(f *testing.F) {
 	for _, seed := range [][2]string{
 		{`"sub":"x",`, `"sub":"u1",`},

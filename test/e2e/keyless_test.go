@@ -108,6 +108,7 @@ func TestClusterWithoutKey(t *testing.T) {
 
 	good := loginOf("good", "access")
 	c.await("active", "check", good, "--verified", "--freshness=now", local)
+	c.await("active", "check", good, "--verified", local) // a fresh read passes while a new sidecar is still stale
 	c.expect("signing keys   none", c.at("n1", "status")...)
 	for _, name := range keylessNodes {
 		if out := c.Must(c.at(name, "health")...); strings.Contains(out, "key") || strings.Contains(out, "settings") {

@@ -148,7 +148,7 @@ func (f *follower) load() {
 		case time.Now().After(deadline):
 			f.t.Fatal("the node sends no filter")
 		case p == nil:
-			time.Sleep(time.Millisecond)
+			time.Sleep(time.Millisecond) // the node is building the filter, or pauses between pages
 		case p.Offset == 0:
 			next = p
 		default:

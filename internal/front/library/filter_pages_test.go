@@ -112,7 +112,7 @@ func TestPagesRefuseLargeFilter(t *testing.T) {
 		if a := table.firstPage(&p, "a"); a.Page == nil {
 			t.Errorf("after evictions the answer is %+v, want a page", a)
 		}
-		time.Sleep(maxFilterAge)
+		time.Sleep(maxFilterAge) // lets the idle timer fire within the bubble
 	})
 }
 
@@ -159,6 +159,6 @@ func TestPagesArePaced(t *testing.T) {
 				t.Errorf("poll %d ends after %v, want %v", i, got, i*turnGap)
 			}
 		}
-		time.Sleep(turnGap)
+		time.Sleep(turnGap) // lets the last turn end within the bubble
 	})
 }

@@ -190,6 +190,10 @@ nemesis: ## faults against a cluster of hosts, judged: REVOKD_NEMESIS_ROUNDS rou
 mutants: ## the tests against known bugs, one after the other
 	go run ./test/mutants
 
+.PHONY: mutation
+mutation: ## mutation testing by Gremlins, on Linux; PARTS="voters journal membership client" or fewer
+	.ci/mutation $(PARTS)
+
 .PHONY: nightly
 nightly: ## the fault programme of docs/contributing/reliability.md, 2 to 4 hours; FRACTION divides its counts
 	.ci/reliability nightly $${FRACTION:-1}

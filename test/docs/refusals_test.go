@@ -1,7 +1,6 @@
 package docs
 
 import (
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -13,38 +12,12 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// answerInHTTP1 sends an HTTP/1.1 response to an HTTP/2 client, once that has begun its request. If the response came
-// earlier, net/http would report only a closed connection, and the command would suspect TLS.
-func answerInHTTP1(w http.ResponseWriter, _ *http.Request) {
-	conn, in, err := http.NewResponseController(w).Hijack()
-	if err != nil {
-		return
-	}
-	defer conn.Close()
-
-	// Skip the rest of the preface, and the frames up to the request's HEADERS (RFC 9113, sections 3.4 and 4.1).
-	const typeHeaders = 1
-	var frame [9]byte
-	skip := len("SM\r\n\r\n")
-	for frame[3] != typeHeaders {
-		_, _ = in.Discard(skip) // if it fails, so does the next read
-		if _, err := io.ReadFull(in, frame[:]); err != nil {
-			return
-		}
-		skip = int(frame[0])<<16 | int(frame[1])<<8 | int(frame[2])
-	}
-
-	// Let the client close first, because closing with unread data would reset the connection.
-	_, _ = io.WriteString(conn, "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
-	_, _ = io.Copy(io.Discard, in)
-}
-
 // Commands say what is wrong with an address where no node is, and with a file that they cannot use. The scripts of
 // internal/cli hold the other messages.
 func TestRefusalsWithoutNode(t *testing.T) {
 	t.Parallel() // it waits for timeouts and retries
 
-	other := httptest.NewServer(http.HandlerFunc(answerInHTTP1))
+	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
 	web := httptest.NewUnstartedServer(http.NotFoundHandler())
 	web.Config.Protocols = new(http.Protocols)

@@ -76,6 +76,9 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 	}
 
 	conn := transport.New(cfg, nil)
+	if cfg == nil {
+		n.http1.watch(conn)
+	}
 	members := &transport.Members{Base: certDiagnoser{conn}, Addrs: n.addrs, Mono: clock.System().Mono}
 	n.pickInitialNode(members, c.Timeout)
 	base, err = c.BaseURL()
@@ -257,12 +260,13 @@ func (c *Env) ExplainFailure(err error) error {
 			base, rootCauseText(err))
 	case isHandshakeError(err):
 		return fmt.Errorf("%s is not accepted as a node of the cluster of --tls-ca: %s", base, rootCauseText(err))
+	case isConnClosed(err) && c.nodes.http1.has(c.nodes.current().Host),
+		strings.Contains(err.Error(), "http2: frame too large"): // net/http has no error value for another protocol
+		return fmt.Errorf("%s does not speak HTTP/2: is this a revokd node?", base)
 	case isConnClosed(err) && strings.HasPrefix(base, "http:"):
 		return fmt.Errorf("%s closes the connection: does it want TLS? "+
 			"(--cluster-secret-file, or --tls-ca, --tls-cert, --tls-key) Or is this the gossip port? "+
 			"The API has another port, by default "+nodeurl.DefaultPort, base)
-	case strings.Contains(err.Error(), "http2: frame too large"): // net/http has no error value for an answer in HTTP/1.1
-		return fmt.Errorf("%s does not speak HTTP/2: is this a revokd node?", base)
 	case connect.CodeOf(err) == connect.CodeDeadlineExceeded:
 		return fmt.Errorf("no answer from %s within %s (--timeout)", base, c.Timeout)
 	case connect.CodeOf(err) == connect.CodeCanceled:

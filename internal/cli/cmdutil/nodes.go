@@ -32,6 +32,7 @@ type nodeList struct {
 	urls        []*url.URL
 	tls         pki.Config // the CA and client certificate to use with https URLs
 	bearerToken string     // the bearer token in REVOKD_URL, if it applies to these nodes
+	http1       http1Servers
 
 	mu sync.Mutex
 	// currentIndex is the index in urls of the current node. Guarded by mu.

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -167,11 +168,14 @@ func (f *Front) greeting(peer node.SessionPeer) *pb.ExchangeMessage {
 
 // session adapts the server's side of an Exchange stream for [node.Node.Session].
 type session struct {
-	call             *server.Request
-	stream           exchange.Stream
+	call   *server.Request
+	stream exchange.Stream
+
+	mu               sync.Mutex // guards the next three fields
 	deadlines        deadlineSetter
-	closeOnce        sync.Once // makes Close idempotent
-	extendDeadlineAt time.Time // when to extend the write deadline next; owned by Send
+	closed           bool
+	extendDeadlineAt time.Time // when to extend the write deadline next
+
 	// lastCopyAt is when the last message of at least minCopyBytes was sent, in Unix milliseconds. Such large messages
 	// indicate that the peer is copying the table.
 	lastCopyAt atomic.Int64
@@ -214,11 +218,26 @@ func (e *session) Send(message []byte) error {
 	if len(message) >= minCopyBytes {
 		e.lastCopyAt.Store(now.UnixMilli())
 	}
+	if err := e.beginWrite(now); err != nil {
+		return err
+	}
+	return e.stream.Send(&pb.ExchangeMessage{Frames: message})
+}
+
+// beginWrite extends the write deadline if that is due. It fails after Close: an extension would undo that, and a
+// failed write would keep the reason from being sent.
+func (e *session) beginWrite(now time.Time) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	if e.closed {
+		return net.ErrClosed
+	}
 	if now.After(e.extendDeadlineAt) {
 		_ = e.deadlines.SetWriteDeadline(now.Add(sendTimeout))
 		e.extendDeadlineAt = now.Add(extendDeadlineEvery)
 	}
-	return e.stream.Send(&pb.ExchangeMessage{Frames: message})
+	return nil
 }
 
 func (e *session) Receive() ([]byte, error) {
@@ -238,8 +257,12 @@ func (e *session) Receive() ([]byte, error) {
 
 // Close interrupts Send and Receive by setting their deadlines to the past.
 func (e *session) Close() {
-	e.closeOnce.Do(func() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	if !e.closed {
+		e.closed = true
 		_ = e.deadlines.SetReadDeadline(time.Unix(1, 0))
 		_ = e.deadlines.SetWriteDeadline(time.Unix(1, 0))
-	})
+	}
 }

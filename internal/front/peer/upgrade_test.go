@@ -31,7 +31,8 @@ func dial(t *testing.T, conn *transport.Transport, base, header, name string) (e
 	return stream, err
 }
 
-// awaitHello reads the first frames of a session. A node that ends a stream while it is writing them sends no reason.
+// awaitHello reads the first frames of a session. A node that ends a stream while it is writing them sends no reason,
+// as TestCloseDuringWriteSendsNoReason shows.
 func awaitHello(t *testing.T, s exchange.Stream) {
 	t.Helper()
 	if hello, err := s.Receive(); len(hello.GetFrames()) == 0 {

@@ -24,7 +24,7 @@ jobs:
           - readme
           - test sweeps testcache
           - race-core race
-          - tidy columns lint lint-modules workflows go-api
+          - tidy columns lint lint-modules ci workflows go-api
           - cross-vet arm64 examples embedded
           - known-bugs
           - simulation fuzz

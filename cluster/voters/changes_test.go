@@ -129,6 +129,7 @@ func TestAcceptLossOnASilentVoter(t *testing.T) {
 // On a restored node AcceptLoss continues the list of the backup, with the new directory in place of the old one.
 func TestAcceptLossAfterARestore(t *testing.T) {
 	n := restoredNode(t)
+	stepAndCheckResult(t, n.Machine, AcceptLoss{Names: []string{"A"}}, ErrNotVoter)
 	stepAndCheckResult(t, n.Machine, AcceptLoss{Names: []string{"C"}}, nil)
 	checkList(t, "Config()", n.Config(), Config{Losses: 1, Number: 2, Voters: []Voter{n.self, voterNamed("B")}})
 }

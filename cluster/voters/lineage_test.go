@@ -196,3 +196,41 @@ func TestOpenRefusesDamagedStateOrHistory(t *testing.T) {
 		}
 	}
 }
+
+// A former voter is added back only once, and only by a voter. Otherwise it would return after its removal.
+func TestRestoredNodeDoesNotUndoARemoval(t *testing.T) {
+	for _, stays := range []bool{true, false} {
+		n := restoredNode(t)
+		n.step(Bootstrap{Expect: 1}, Tick{})
+		c := n.Config().with(voterNamed("B"))
+		n.hear("B", c)
+
+		if stays {
+			c = c.with(voterNamed("C"))
+			n.hear("B", c)
+			n.hear("B", c.without("C"))
+		} else {
+			n.hear("B", c.without("A"))
+		}
+		if s := n.Status(); len(s.Waits) > 0 || !s.Before.IsZero() {
+			t.Errorf("%v: Waits = %q, Before = %q; want neither", s.Config, s.Waits, s.Before)
+		}
+	}
+}
+
+// A voter that has heard of another cluster's list can still change its own.
+func TestUnadoptedListDoesNotBlockChanges(t *testing.T) {
+	n := newScriptedNode(t, configOf("ABC"))
+	n.hear("X", numbered(9, "XYZ"))
+	if sent := n.step(Propose{Op: Remove, Name: "C", Until: 9000}, Tick{}); !sent.has(kindPrepare) {
+		t.Errorf("Step(Tick) with a proposal sent %v, want a prepare request", sent)
+	}
+}
+
+// A node that hears of a list asks its voters at once. Their regular hellos may be too far apart to show a majority.
+func TestVotersOfAnUnadoptedListArePolled(t *testing.T) {
+	n := newScriptedNode(t, Config{})
+	if got, want := recipients(n.Step(helloFromX(configOf("XYZ")))), "XYZ"; got != want {
+		t.Errorf("Step(hello) sent to %q, want %q", got, want)
+	}
+}

@@ -177,11 +177,14 @@ func TestProposerReusesNoBallotAfterARestart(t *testing.T) {
 	}
 }
 
-// A refused proposer gives up its ballot, and begins one that the acceptor can promise.
+// A refused proposer leaves its rival time to finish, and then begins a ballot that the acceptor can promise.
 func TestRefusedProposerOutbidsThePromise(t *testing.T) {
 	n := newScriptedNode(t, configOf("ABC"))
 	promised := ballotOf(100, "C")
 	n.receive("B", message{kind: kindNack, ballot: n.beginRemoval("C"), priorBallot: promised})
+	if sent := n.step(Tick{Now: n.now + 1}); sent.has(kindPrepare) {
+		t.Errorf("Step(Tick) right after a nack sent %v, want no prepare request", sent)
+	}
 	if got := n.nextPrepare().ballot; !promised.less(got) {
 		t.Errorf("ballot after a nack = %v, want one above %v", got, promised)
 	}
@@ -353,4 +356,17 @@ func TestRequestUnderAnotherListGetsNoAnswer(t *testing.T) {
 	if len(sent) > 0 {
 		t.Errorf("answer to a prepare request = %v, want none", sent)
 	}
+}
+
+// A competing first list cannot be completed if one of its nodes is gone, so the proposer tries its own again.
+func TestUnansweredBallotIsAbandoned(t *testing.T) {
+	n, b := beginFirstList(t)
+	rival := configOf("BCD")
+	n.receive("BC", message{kind: kindPromise, ballot: b, priorBallot: ballotOf(1, "B"), value: rival})
+	for range maxBallotTries {
+		checkList(t, "list of the repeated request", n.nextPrepare().value, rival)
+	}
+
+	n.step(Tick{Now: n.now + maxRetryDelay})
+	checkList(t, "list of the next ballot", n.nextPrepare().value, configOf("ABC"))
 }

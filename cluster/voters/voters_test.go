@@ -160,6 +160,12 @@ func TestSuccessorDiffersByExactlyOneChange(t *testing.T) {
 		"another name": {
 			next: next(func(l []Voter) []Voter { l[0].Name = "a"; return l }), err: ErrChange,
 		},
+		"one removed, one added silent": {
+			next: next(func(l []Voter) []Voter { l[0] = Voter{Name: "D", Silent: true}; return l }), err: ErrChange,
+		},
+		"one removed, one replaced": {
+			next: next(func(l []Voter) []Voter { l[1].Incarnation = inc(9); return l[1:] }), err: ErrChange,
+		},
 		"two added":   {next: next(addTwo), err: ErrChange},
 		"two removed": {next: next(func(l []Voter) []Voter { return l[2:] }), err: ErrChange},
 		"number skipped": {
@@ -644,6 +650,46 @@ func TestSimulationIsDeterministic(t *testing.T) {
 	for seed := range uint64(5) {
 		if a, b := chaos(seed, noRuleDisabled).trace, chaos(seed, noRuleDisabled).trace; a != b || a == 0 {
 			t.Errorf("seed %d: the traces of two runs are %x and %x, want them equal and not 0", seed, a, b)
+		}
+	}
+}
+
+// recipients returns the concatenated names of the nodes to which outs sends a message.
+func recipients(outs []Output) (names string) {
+	for _, o := range outs {
+		if s, ok := o.(Send); ok {
+			names += s.To
+		}
+	}
+	return names
+}
+
+// Hellos go to each known node in turn, so that one that has missed a change learns of it.
+func TestHellosReachEveryNode(t *testing.T) {
+	m := machineWith(t, configOf("ABC"))
+	m.Step(PeerSeen{"X", inc('X')})
+
+	got := ""
+	for i := range int64(4) {
+		got += recipients(m.Step(Tick{Now: i * helloInterval}))
+	}
+	if want := "BCXB"; got != want {
+		t.Errorf("four ticks sent to %q, want %q", got, want)
+	}
+}
+
+// A malformed message is refused, even if the list in it is newer. A voter that is listed twice would count twice.
+func TestMalformedMessageChangesNothing(t *testing.T) {
+	valid := helloFromX(numbered(2, "AX")).Data
+	for name, data := range map[string][]byte{
+		"truncated":       valid[:len(valid)-8],
+		"longer":          slices.Concat(valid, []byte{0}),
+		"newer format":    slices.Concat([]byte{formatVersion + 1}, valid[1:]),
+		"duplicate voter": helloFromX(numbered(2, "AAX")).Data,
+	} {
+		m := singleVoter(t)
+		if outs := m.Step(Received{"X", data}); len(outs) > 0 || m.Status().Refused != 1 {
+			t.Errorf("%s: Step() = %v, Refused = %d; want nothing, 1", name, outs, m.Status().Refused)
 		}
 	}
 }

@@ -2,9 +2,13 @@ package view
 
 import (
 	"errors"
+	"math"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -94,6 +98,87 @@ func TestMergeReportsRecordsCoveredOnlyByAJoin(t *testing.T) {
 	} {
 		if got := merge(test.cutoff, test.expires, test.dot); got != test.want {
 			t.Errorf("Merge(record %d) = %+v, want %+v", i, got, test.want)
+		}
+	}
+}
+
+// Judge turns Active into Unknown exactly if the staleness that the caller asks about exceeds the limit. Other verdicts
+// keep their status and cause.
+func TestJudgeRefusesOnlyBeyondLimit(t *testing.T) {
+	const limit, never, always = time.Minute, math.MinInt64, math.MaxInt64
+	elapsed := clock.NewElapsed(clocktest.New(clock.Earliest))
+	now := elapsed.Mono()
+	for _, tt := range []struct {
+		name     string
+		f        *Freshness
+		all, any bool
+		age      time.Duration
+		stale    bool
+	}{
+		{name: "at the limit", f: NewFreshness(now-limit, never), age: limit},
+		{name: "beyond the limit", f: NewFreshness(now-limit-1, never), age: limit + 1, stale: true},
+		{name: "any staleness", f: NewFreshness(now-time.Hour, never), any: true, age: time.Hour},
+		{name: "all voters", f: NewFreshness(now, now-time.Hour), all: true, age: time.Hour, stale: true},
+		{name: "the zero value", f: new(Freshness), age: Oldest, stale: true},
+		{name: "never in sync", f: NewFreshness(never, never), age: Oldest, stale: true},
+		{name: "the only voter", f: NewFreshness(always, always), all: true},
+		{name: "a majority by itself", f: NewFreshness(always, never)},
+		{name: "a majority, but not all", f: NewFreshness(always, never), all: true, age: Oldest, stale: true},
+	} {
+		for _, given := range everyStatus {
+			got, want := given, given
+			if tt.stale && given.Status == revocation.Active {
+				want = revocation.Verdict{Cause: revocation.CauseStale}
+			}
+			want.Age = tt.age
+
+			tt.f.Judge(&got, elapsed, tt.all, tt.any, limit)
+			if got != want {
+				t.Errorf("%s: Judge(%s) = %+v, want %+v", tt.name, given.Status, got, want)
+			}
+		}
+	}
+}
+
+// everyStatus has a verdict of each status. The Unknown one has a cause that no policy accepts, and must keep it.
+var everyStatus = []revocation.Verdict{
+	{Status: revocation.Active}, {Status: revocation.Revoked}, {Cause: revocation.CauseUnanswered},
+}
+
+// Left counts down by the staleness relative to a majority, and stops at zero.
+func TestLeftEndsAtLimit(t *testing.T) {
+	const now, limit = time.Hour, time.Minute
+	for synced, want := range map[time.Duration]time.Duration{
+		math.MaxInt64: limit, now - time.Second: limit - time.Second, now - 2*limit: 0, math.MinInt64: 0,
+	} {
+		if got := NewFreshness(synced, math.MinInt64).Left(now, limit); got != want {
+			t.Errorf("Left(%s, %s) after a sync at %s = %s, want %s", now, limit, synced, got, want)
+		}
+	}
+}
+
+// A replica that is still loading, or whose quorum read has failed, takes back Active and no other verdict.
+func TestIncompleteReplicaTakesBackOnlyActive(t *testing.T) {
+	for _, given := range everyStatus {
+		loading, unread := given, given
+		if given.Status == revocation.Active {
+			loading = revocation.Verdict{Cause: revocation.CauseNotReady}
+			unread = revocation.Verdict{Cause: revocation.CauseStale}
+		}
+
+		got := given
+		NotReady(&got)
+		if got != loading {
+			t.Errorf("NotReady(%s) = %+v, want %+v", given.Status, got, loading)
+		}
+		if got := AfterRead(given, false); got != unread {
+			t.Errorf("AfterRead(%s, false) = %+v, want %+v", given.Status, got, unread)
+		}
+
+		aged := given
+		aged.Age = time.Hour
+		if got := AfterRead(aged, true); got != given {
+			t.Errorf("AfterRead(%s, true) = %+v, want %+v", given.Status, got, given)
 		}
 	}
 }

@@ -1,7 +1,14 @@
 package client
 
 import (
+	"bytes"
+	"context"
 	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -136,6 +143,69 @@ func TestRotateRejectsGraceOutOfRange(t *testing.T) {
 		}
 		if r, err := c.Rotate(ctx, valid, Grace(longest)); err != nil || r.Outcome != "rotated" {
 			t.Errorf("Rotate with Grace(%s) = %+v, %v, want rotated: a refusal spends nothing", longest, r, err)
+		}
+	})
+}
+
+// stalledRotation is a transport that leaves the first call of Rotate unanswered, and keeps a copy of its request.
+type stalledRotation struct {
+	http.RoundTripper
+	request atomic.Pointer[http.Request]
+}
+
+func (s *stalledRotation) RoundTrip(r *http.Request) (*http.Response, error) {
+	if !strings.HasSuffix(r.URL.Path, "/Rotate") || s.request.Load() != nil {
+		return s.RoundTripper.RoundTrip(r)
+	}
+
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	late := r.Clone(context.Background()) // without the deadline of a write, as if the node had admitted it in time
+	late.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+	late.Body, _ = late.GetBody()
+	s.request.Store(late)
+
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+// This pins a limit that docs/reference/api-details.md states. The client hedges a slow rotation, and a starved node
+// may still evaluate the canceled attempt. That is harmless until the session's next renewal. After it, the node takes
+// the attempt for a reuse, and logs the user out.
+func TestHedgedRotationEndsSessionIfEvaluatedAfterNextRenewal(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for renewed, want := range map[bool]revocation.Status{false: revocation.Active, true: revocation.Revoked} {
+			s, stalled := newServer(t, anyPort), new(stalledRotation)
+			c := openWrapped(t, Config{Addrs: []string{s.addr}}, func(next http.RoundTripper) http.RoundTripper {
+				stalled.RoundTripper = next
+				return stalled
+			})
+
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			first, err := c.Rotate(ctx, signToken(t, issuerSecret, nil), Grace(time.Hour))
+			if err != nil {
+				t.Fatalf("Rotate(r0) = %v, want the answer to its hedge", err)
+			}
+			if renewed {
+				if _, err := c.Rotate(ctx, secondToken(t, first.Next), Grace(time.Hour)); err != nil {
+					t.Fatalf("Rotate(r1): %v", err)
+				}
+			}
+
+			res, err := stalled.RoundTrip(stalled.request.Load())
+			if err != nil || res.StatusCode != http.StatusOK {
+				t.Fatalf("RoundTrip(the canceled attempt) = %v, %v, want status 200", res, err)
+			}
+			_ = res.Body.Close()
+
+			access := claimsWith(t, fmt.Sprintf(`"iss":"i","sub":"alice","iat":$NOW,"sid":%q`, first.Next.SID))
+			if v := s.node.Check(access); v.Status != want {
+				t.Errorf("renewed meanwhile %t: Check(access token) = %s, want %s", renewed, v.Status, want)
+			}
 		}
 	})
 }

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/revocation"
 )
@@ -236,6 +239,220 @@ func TestStaleVerdictDoesNotMatchErrRefused(t *testing.T) {
 		stale := c.Decide(revocation.Verdict{Status: revocation.Unknown, Cause: revocation.CauseStale})
 		if !errors.Is(stale, ErrUnknown) || errors.Is(stale, ErrRefused) {
 			t.Errorf("Decide of a stale verdict = %v, want only ErrUnknown", stale)
+		}
+	})
+}
+
+// replicaChecks returns, by name, each way to get a verdict with the staleness limits of the Config of c. after is a
+// consistency token of a write that c has.
+func replicaChecks(t *testing.T, c *Client, after string) map[string]func(*revocation.Claims) revocation.Verdict {
+	type claimSet = *revocation.Claims
+	ctx, in, o := t.Context(), Inside(c), CheckOptions{Freshness: c.cfg.Freshness}
+	checks := everyCheck(ctx, WithAfter(ctx, after), c)
+	delete(checks, "CheckNow")
+	checks["CheckFresh"] = func(k claimSet) revocation.Verdict { return c.CheckFresh(k, o) }
+	checks["the end of a long CheckBatch"] = func(k claimSet) revocation.Verdict {
+		return c.CheckBatch(nil, slices.Repeat([]claimSet{k}, prefetchBatch+2))[prefetchBatch+1]
+	}
+	checks["Clears, or else Check"] = func(k claimSet) revocation.Verdict { // as a verifier with a cache does
+		if v := clears(c, k, in.Freshness()); v.Status == revocation.Active {
+			return v
+		}
+		return c.Check(k)
+	}
+
+	if c.cfg.Mode == Full { // as in every sidecar
+		checks["CheckAfter"] = func(k claimSet) revocation.Verdict { return in.CheckAfter(ctx, k, in.Freshness(), nil) }
+		checks["CheckAfter with a consistency token"] = func(k claimSet) revocation.Verdict {
+			return in.CheckAfter(ctx, k, in.Freshness(), []string{after})
+		}
+		checks["Explain"] = func(k claimSet) revocation.Verdict {
+			v, _ := in.Explain(k)
+			return v
+		}
+	}
+	return checks
+}
+
+// A partitioned replica misses revocations. Beyond MaxStaleness no kind of check accepts a token, and the revocations
+// that the replica has still count.
+func TestEveryCheckRefusesOnPartitionedReplica(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		s, clk := newServer(t, anyPort), &shiftedWallClock{Clock: testClock()}
+		n := &network{to: s.addr}
+		c := openReady(t, Config{Addrs: oneAddress, Dial: n.dial, Mode: mode, clock: clk})
+		checks := replicaChecks(t, c, s.revoke(t, denyOldTokens(t, 0, 1)...))
+		waitCaughtUp(t, c, s)
+		known, missed := aliceClaims(t, "old0"), aliceClaims(t, "old1")
+
+		n.frozen.Store(oneAddress[0], true)
+		s.revoke(t, denyOldTokens(t, 1, 1)...)
+		clk.offset.Store(int64(time.Minute))
+		waitFor(t, c, "a stale replica", func() bool { return c.Status().QuorumAge > c.cfg.MaxStaleness })
+
+		ended, end := context.WithCancel(t.Context()) // spares the wait for a fresh read
+		end()
+		checks["CheckNow"] = func(k *revocation.Claims) revocation.Verdict { return c.CheckNow(ended, k) }
+		for call, check := range checks {
+			if v := check(missed); v.Status != revocation.Unknown || v.Cause != revocation.CauseStale {
+				t.Errorf("%s(revoked in the partition) = %s (%s), want Unknown (stale)", call, v.Status, v.Cause)
+			}
+			if v := check(known); v.Status != revocation.Revoked {
+				t.Errorf("%s(revoked before it) = %s (%s), want Revoked", call, v.Status, v.Cause)
+			}
+		}
+		for call, err := range map[string]error{
+			"Allow":        c.Allow(missed),
+			"AllowContext": c.AllowContext(t.Context(), missed),
+			"AllowNow":     c.AllowNow(ended, missed),
+		} {
+			if !errors.Is(err, ErrUnknown) {
+				t.Errorf("%s(revoked in the partition) = %v, want ErrUnknown", call, err)
+			}
+		}
+	})
+}
+
+// stalenessCases has the verdict for a valid token, by the freshness level, the limit and the replica's staleness.
+var stalenessCases = []struct {
+	name               string
+	level              Freshness
+	limit, quorum, all time.Duration
+	want               revocation.Status
+}{
+	{"Quorum with a voter down", Quorum, time.Hour, 30 * time.Minute, 2 * time.Hour, revocation.Active},
+	{"Quorum beyond the limit", Quorum, 10 * time.Second, 11 * time.Second, 11 * time.Second, revocation.Unknown},
+	{"All within the limit", All, time.Hour, 0, 30 * time.Minute, revocation.Active},
+	{"All with a voter down", All, time.Hour, 0, 2 * time.Hour, revocation.Unknown},
+	{"Any beyond the limit", Any, time.Hour, 2 * time.Hour, 2 * time.Hour, revocation.Active},
+}
+
+// logOutBob revokes the tokens that bob got more than a minute ago. His later ones are valid, but hit a filter.
+func logOutBob(t *testing.T, s *server) (after string) {
+	t.Helper()
+	cutoff := time.Now().Add(-time.Minute).UnixMilli()
+	return s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})
+}
+
+// Every kind of check obeys Config.Freshness and Config.MaxStaleness, even if a fresh node has answered its lookup.
+func TestEveryCheckObeysConfiguredStaleness(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		s := newServer(t, anyPort)
+		after := logOutBob(t, s)
+
+		for _, tt := range stalenessCases {
+			c := openReady(t, Config{
+				Addrs: []string{s.addr}, Mode: mode, AskTimeout: time.Minute,
+				Freshness: tt.level, MaxStaleness: tt.limit,
+			})
+			setStaleness(c, tt.quorum, tt.all)
+
+			for call, check := range replicaChecks(t, c, after) {
+				for _, user := range []string{"ann", "bob"} {
+					if v := check(userClaims(t, user, "good")); v.Status != tt.want {
+						t.Errorf("%s: %s(%s) = %s (%s), want %s", tt.name, call, user, v.Status, v.Cause, tt.want)
+					}
+				}
+			}
+		}
+	})
+}
+
+// The staleness limits of a single check replace those of Config, whether they are stricter or not.
+func TestCheckObeysItsOwnStaleness(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		s := newServer(t, anyPort)
+		logOutBob(t, s)
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: time.Minute})
+		ann, bob := userClaims(t, "ann", "good"), userClaims(t, "bob", "good")
+
+		for _, tt := range stalenessCases {
+			setStaleness(c, tt.quorum, tt.all)
+			o := CheckOptions{Freshness: tt.level, MaxStaleness: tt.limit}
+			got := map[string]revocation.Verdict{
+				"CheckFresh(ann)": c.CheckFresh(ann, o), "CheckFresh(bob)": c.CheckFresh(bob, o),
+			}
+			if mode == Full {
+				f := clientapi.Freshness{All: tt.level == All, Any: tt.level == Any, MaxStaleness: tt.limit}
+				got["CheckAfter"], got["Clears"] = Inside(c).CheckAfter(t.Context(), ann, f, nil), clears(c, ann, f)
+			}
+
+			for call, v := range got {
+				if v.Status != tt.want {
+					t.Errorf("%s: %s = %s (%s), want %s", tt.name, call, v.Status, v.Cause, tt.want)
+				}
+			}
+		}
+	})
+}
+
+// A replica that lacks a part of its first copy accepts no token by any kind of check, even if any staleness will do.
+func TestEveryCheckRefusesOnIncompleteReplica(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		s := newServer(t, anyPort)
+		after := logOutBob(t, s)
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, Freshness: Any})
+		stopReplication(c)
+		c.ready.Store(false)
+
+		for call, check := range replicaChecks(t, c, after) {
+			if v := check(aliceClaims(t, "good")); v.Cause != revocation.CauseNotReady {
+				t.Errorf("%s = %s (%s), want Unknown (not_ready)", call, v.Status, v.Cause)
+			}
+		}
+	})
+}
+
+// A policy that fails open accepts only verdicts of a stale or incomplete replica, and DenyAfter only for its time.
+func TestDecideFailsOpenOnlyWithinPolicy(t *testing.T) {
+	const limit, extra = time.Minute, time.Hour
+	for _, tt := range []struct {
+		policy Policy
+		cause  revocation.Cause
+		age    time.Duration
+		want   error
+	}{
+		{Deny(), revocation.CauseStale, limit + 1, ErrUnknown},
+		{Deny(), revocation.CauseStale, limit / 2, ErrUnknown}, // from a check with a stricter limit
+		{Deny(), revocation.CauseNotReady, 0, ErrUnknown},
+		{Allow(), revocation.CauseStale, view.Oldest, nil},
+		{Allow(), revocation.CauseNotReady, 0, nil},
+		{Allow(), revocation.CauseUnanswered, limit + 1, ErrUnknown},
+		{Allow(), revocation.CauseAfter, limit + 1, ErrUnknown},
+		{Allow(), revocation.CauseLifetime, 0, ErrUnknown},
+		{DenyAfter(extra), revocation.CauseStale, limit + extra, nil},
+		{DenyAfter(extra), revocation.CauseStale, limit + extra + 1, ErrUnknown},
+		{DenyAfter(extra), revocation.CauseNotReady, 0, ErrUnknown},
+		{DenyAfter(extra), revocation.CauseUnanswered, limit + 1, ErrUnknown},
+	} {
+		c := unopenedClient(t, Config{MaxStaleness: limit, OnUnknown: tt.policy})
+		if err := c.Decide(revocation.Verdict{Cause: tt.cause, Age: tt.age}); !errors.Is(err, tt.want) {
+			t.Errorf("policy %+v: Decide(%s at the age %s) = %v, want %v", tt.policy, tt.cause, tt.age, err, tt.want)
+		}
+	}
+}
+
+// Nil claims stand for a request without a token. Every check refuses them, and a batch goes on after them.
+func TestEveryCheckTreatsNilClaimsAsRevoked(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		s := newServer(t, anyPort)
+		after := WithAfter(t.Context(), logOutBob(t, s))
+		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode})
+
+		for call, check := range everyCheck(t.Context(), after, c) {
+			if v := check(nil); v.Status != revocation.Revoked {
+				t.Errorf("%s(nil) = %s (%s), want Revoked", call, v.Status, v.Cause)
+			}
+		}
+
+		good := aliceClaims(t, "good")
+		var got []revocation.Status
+		for _, v := range c.CheckBatch(nil, []*revocation.Claims{good, nil, good}) {
+			got = append(got, v.Status)
+		}
+		want := []revocation.Status{revocation.Active, revocation.Revoked, revocation.Active}
+		if !slices.Equal(got, want) {
+			t.Errorf("CheckBatch(good, nil, good) = %v, want %v", got, want)
 		}
 	})
 }

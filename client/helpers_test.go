@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
@@ -399,3 +400,17 @@ func (l faultyConn) Write(b []byte) (int, error) {
 
 // loggerTo returns a logger that writes to log.
 func loggerTo(log *logtest.Buffer) hclog.Logger { return hclog.New(&hclog.LoggerOptions{Output: log}) }
+
+// stopReplication ends the goroutines of c, so that its records, time and staleness change only as the test says.
+// Checks and their lookups still work.
+func stopReplication(c *Client) {
+	c.stop()
+	c.goroutines.Wait()
+}
+
+// setStaleness stops the replication of c, and sets how long ago it was in sync with a quorum and with all voters.
+func setStaleness(c *Client, quorum, all time.Duration) {
+	stopReplication(c)
+	now := c.elapsed.Mono()
+	c.fresh.Store(view.NewFreshness(now-quorum, now-all))
+}

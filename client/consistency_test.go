@@ -307,3 +307,31 @@ func TestCheckNowSeesEveryAcknowledgedWrite(t *testing.T) {
 		})
 	}
 }
+
+// In Filter mode CheckNow does not believe a node that had last caught up before the call, although Check would.
+func TestCheckNowAsksAgainAfterLaggingLookup(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openWithForgedLookups(t, 10*time.Second)
+		if v := c.CheckNow(t.Context(), aliceClaims(t, "old0")); v.Status != revocation.Revoked {
+			t.Errorf("CheckNow(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
+		}
+	})
+}
+
+// A replica with the wrong fingerprint key misses records, however well its node answers. It grows stale, and its fresh
+// reads fail.
+func TestReplicaWithWrongKeyIsNeverFresh(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, MaxStaleness: time.Second})
+		c.mu.Lock()
+		c.offerRing(revocation.NewRing(revocation.Key{9}))
+		c.mu.Unlock()
+
+		if err := c.AllowNow(t.Context(), aliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
+			t.Errorf("AllowNow = %v, want ErrUnknown", err)
+		}
+		wantStatus(t, c, "good", revocation.Unknown) // AllowNow has waited for longer than MaxStaleness
+	})
+}

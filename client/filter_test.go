@@ -1,18 +1,25 @@
 package client
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/testkit/wait"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -537,4 +544,82 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 			})
 		}
 	}
+}
+
+// lookupForger is a transport that answers the next lookups itself, one with each of the responses in its queue.
+type lookupForger struct {
+	http.RoundTripper
+	queue chan *revokdv1.LookupResponse
+}
+
+// openWithForgedLookups returns a client in Filter mode whose filter holds the token id old0. Its first lookups find no
+// record, as at nodes of the given staleness. Later ones reach the real node.
+func openWithForgedLookups(t *testing.T, ages ...time.Duration) *Client {
+	t.Helper()
+	queue := make(chan *revokdv1.LookupResponse, len(ages))
+	for _, age := range ages {
+		queue <- &revokdv1.LookupResponse{QuorumAge: durationpb.New(age)}
+	}
+
+	s := newServer(t, anyPort)
+	s.revoke(t, denyOldTokens(t, 0, 1)...)
+	return openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: time.Minute},
+		func(next http.RoundTripper) http.RoundTripper { return lookupForger{next, queue} })
+}
+
+func (f lookupForger) RoundTrip(r *http.Request) (*http.Response, error) {
+	if !strings.HasSuffix(r.URL.Path, "/Lookup") || len(f.queue) == 0 || isProbe(r) {
+		return f.RoundTripper.RoundTrip(r)
+	}
+
+	time.Sleep(time.Millisecond) // in virtual time, the answer would otherwise stay as new as the present
+	body, err := proto.Marshal(<-f.queue)
+	if err != nil {
+		return nil, err
+	}
+	return &http.Response{
+		StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/proto"}},
+		Body: io.NopCloser(bytes.NewReader(body)),
+	}, nil
+}
+
+// The staleness that a node states in its answer to a lookup counts for the verdict. A node that states none for all
+// voters has never caught up with them.
+func TestLookupHasStalenessThatNodeStates(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for _, tt := range []struct {
+			options CheckOptions
+			want    revocation.Status
+		}{
+			{CheckOptions{}, revocation.Unknown},
+			{CheckOptions{Freshness: Any}, revocation.Active},
+			{CheckOptions{MaxStaleness: time.Hour}, revocation.Active},
+			{CheckOptions{MaxStaleness: time.Hour, Freshness: All}, revocation.Unknown},
+		} {
+			c := openWithForgedLookups(t, time.Minute)
+			if v := c.CheckFresh(aliceClaims(t, "old0"), tt.options); v.Status != tt.want || v.Age < time.Minute {
+				t.Errorf("CheckFresh(%+v) = %s at the age %s, want %s and at least a minute",
+					tt.options, v.Status, v.Age, tt.want)
+			}
+		}
+	})
+}
+
+// Replication never brings a record that the filter covers. So a lagging node's answer that there is none must leave
+// the cache by itself: after answerTTL, or half of the staleness limit.
+func TestCachedLookupExpires(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for limit, ttl := range map[time.Duration]time.Duration{time.Hour: answerTTL, 2 * time.Second: time.Second} {
+			c := openWithForgedLookups(t, 0)
+			wantStatus(t, c, "old0", revocation.Active)
+
+			time.Sleep(ttl + time.Millisecond)
+			v := c.CheckFresh(aliceClaims(t, "old0"), CheckOptions{MaxStaleness: limit})
+			if v.Status != revocation.Revoked {
+				t.Errorf("CheckFresh(limit %s) after %s = %s (%s), want Revoked", limit, ttl, v.Status, v.Cause)
+			}
+		}
+	})
 }

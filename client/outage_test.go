@@ -260,3 +260,38 @@ func TestLateLookupGetsAskTimeout(t *testing.T) {
 		}
 	})
 }
+
+// A starting client fails open in an outage, so nothing less counts as one.
+func TestOutageNeedsEvidence(t *testing.T) {
+	refuse := func(c *Client, addrs []string) {
+		for _, addr := range addrs {
+			c.noteRefusal(addr)
+		}
+	}
+	for _, tt := range []struct {
+		name string
+		see  func(*Client)
+		want bool
+	}{
+		{"two of three nodes refuse", func(c *Client) { refuse(c, threeNodes[:2]) }, false},
+		{"all refuse", func(c *Client) { refuse(c, threeNodes) }, true},
+		{"a message after refusals", func(c *Client) { refuse(c, threeNodes); c.noteHeard() }, false},
+		{"a short silence", func(c *Client) { c.outage.silence = 10*time.Second - 1 }, false},
+		{"a long silence", func(c *Client) { c.outage.silence = 10 * time.Second }, true},
+		{"a message after silence", func(c *Client) { c.outage.silence = time.Hour; c.noteHeard() }, false},
+		{"no contact yet", func(c *Client) { c.initialized.Store(false); c.outage.silence = 3*time.Second - 1 }, false},
+		{"no contact at all", func(c *Client) { c.initialized.Store(false); c.outage.silence = 3 * time.Second }, true},
+		{"the best node is slow", func(c *Client) { c.failover.noBetterNode = true }, false},
+		{"one node has no quorum", func(c *Client) { c.failover.nodeCannotAnswer = true }, false},
+		{"none has one", func(c *Client) { c.failover.noBetterNode, c.failover.nodeCannotAnswer = true, true }, true},
+	} {
+		c := unopenedClient(t, Config{})
+		c.nodes.count = len(threeNodes)
+		c.initialized.Store(true)
+
+		tt.see(c)
+		if got := c.isCutOff(); got != tt.want {
+			t.Errorf("%s: isCutOff = %t, want %t", tt.name, got, tt.want)
+		}
+	}
+}

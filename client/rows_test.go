@@ -341,3 +341,19 @@ func TestNewRowsRejectsInvalidConfig(t *testing.T) {
 		}
 	})
 }
+
+// A cached row is not used while the replica lacks a write that the caller's consistency token names.
+func TestRowsReadDatabaseWhileNamedWriteIsMissing(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
+		r.wantCached("key")
+
+		stopReplication(r.client)
+		r.db.version.Store(2)
+		after := r.server.revoke(t, revocation.Request{Match: parseMatch(t, "sub=ann")})
+		if got, err := r.rows.Get(WithAfter(t.Context(), after), "key"); got != 2 || err != nil {
+			t.Errorf("Get = version %d, %v, want version 2", got, err)
+		}
+	})
+}

@@ -445,3 +445,78 @@ func TestFailOpenClientWaitsForBusyNode(t *testing.T) {
 		wantStatus(t, h.Client, "old7999", revocation.Revoked)
 	})
 }
+
+// Until the replica takes over, it may lack a revocation that the stand-in has. No kind of check asks it meanwhile,
+// even if its copy is complete.
+func TestChecksUseStandInUntilTakeover(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		after := logOutBob(t, s)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		stopReplication(c)
+		s.revoke(t, denyOldTokens(t, 0, 1)...)
+		c.standIn.Store(openReady(t, Config{Addrs: []string{s.addr}}))
+
+		revoked := aliceClaims(t, "old0")
+		for call, check := range everyCheck(t.Context(), WithAfter(t.Context(), after), c) {
+			if v := check(revoked); v.Status != revocation.Revoked {
+				t.Errorf("%s(revoked token) = %s (%s), want Revoked", call, v.Status, v.Cause)
+			}
+		}
+		if v := clears(c, revoked, clientapi.Freshness{}); v.Status == revocation.Active {
+			t.Error("Clears(revoked token) = Active, want another verdict")
+		}
+	})
+}
+
+// A stand-in that has reached another cluster knows none of the revocations, and gets no checks.
+func TestStandInOfAnotherClusterIsNotUsed(t *testing.T) {
+	c, standIn := unopenedClient(t, Config{}), unopenedClient(t, Config{})
+	c.ringID, standIn.ringID = 1, 2
+	if c.handOver(standIn) || c.standIn.Load() != nil {
+		t.Error("handOver has sent the checks to the stand-in, want it to refuse")
+	}
+}
+
+// A record may reach the replica while its stand-in, which lacks it, still answers. OnRevoked calls back at the
+// takeover.
+func TestTakeoverRechecksRegistrations(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, k := newServer(t, anyPort), newCallbackCounter()
+		s.revoke(t, denyOldTokens(t, 0, 1)...)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		standIn := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+		c.standIn.Store(standIn)
+		c.OnRevoked(aliceClaims(t, "old0"), k.callback("old0"))
+
+		c.takeOver(t.Context(), standIn)
+		k.waitFor(t, 1)
+	})
+}
+
+// The replica takes over only with the writes that were made during its copy, whether the stand-in is fresh or both are
+// stale.
+func TestTakeoverWaitsForLatestWrites(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		for _, staleness := range []time.Duration{0, 10 * time.Second} {
+			s, clk := newServer(t, anyPort), &shiftedWallClock{Clock: testClock()}
+			n := &network{to: s.addr}
+			c := openReady(t, Config{Addrs: oneAddress, Dial: n.dial, clock: clk})
+			standIn := openReady(t, Config{Addrs: []string{s.addr}})
+			setStaleness(standIn, staleness, staleness)
+
+			n.pause(200 * time.Millisecond)
+			s.revoke(t, denyOldTokens(t, 0, 1)...)
+			clk.offset.Store(int64(staleness))
+			time.Sleep(2 * time.Millisecond) // the wall clock is read once a millisecond
+
+			c.takeOver(t.Context(), standIn)
+			if v := c.Check(aliceClaims(t, "old0")); v.Status != revocation.Revoked {
+				t.Errorf("staleness %s: Check after takeOver = %s (%s), want Revoked", staleness, v.Status, v.Cause)
+			}
+		}
+	})
+}

@@ -83,3 +83,25 @@ func TestCheckEndsIdleTime(t *testing.T) {
 		awaitIdle(t, c)
 	})
 }
+
+// The time by which records expire follows that of the node, and is never ahead of it, which would end revocations
+// early.
+func TestExpiryTimeFollowsNode(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		clk := &shiftedMonoClock{Clock: testClock()}
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, clock: clk})
+		if ahead := c.now.Load() - time.Now().UnixMilli(); ahead > 0 {
+			t.Errorf("the replica's time is %d ms ahead of the node's, want at most 0", ahead)
+		}
+
+		// The node's next answers correct a monotonic clock that has run fast.
+		clk.offset.Store(int64(time.Hour))
+		c.leaveIdle()
+		since := time.Now().UnixMilli()
+		waitFor(t, c, "the node's time", func() bool {
+			now := c.now.Load()
+			return since <= now && now <= time.Now().UnixMilli()
+		})
+	})
+}

@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -285,5 +286,49 @@ func TestOnRevokedSurvivesPanicAndGoexit(t *testing.T) {
 		if got := log.Count("canary"); got != 0 {
 			t.Errorf("the log has the value of a panic %d times, want 0", got)
 		}
+	})
+}
+
+// No record arrives for a token that the filter covers. So OnRevoked repeats its check until a fresh node has answered.
+func TestOnRevokedRepeatsUnansweredCheck(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c, k := openWithForgedLookups(t, time.Minute, time.Minute), newCallbackCounter()
+		c.OnRevoked(aliceClaims(t, "old0"), k.callback("old0"))
+		k.waitFor(t, 1)
+	})
+}
+
+// A registration from before the first contact with a node gets its callback, even if the record comes in a filter.
+func TestOnRevokedWorksBeforeFirstContact(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		s, k := newServer(t, anyPort), newCallbackCounter()
+		s.revoke(t, denyOldTokens(t, 0, 1)...)
+		n := &network{to: s.addr}
+		n.down.Store(oneAddress[0], true)
+		c := openWithoutWaiting(t, Config{Addrs: oneAddress, Dial: n.dial, Mode: mode, OnUnknown: Allow()}, nil)
+
+		c.OnRevoked(aliceClaims(t, "old0"), k.callback("old0"))
+		n.down.Clear()
+		k.waitFor(t, 1)
+	})
+}
+
+// A revocation reaches its registrations even if the index has no room for its claim names.
+func TestOnRevokedWorksWithFullIndex(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s, k := newServer(t, anyPort), newCallbackCounter()
+		s.revoke(t, denyOldTokens(t, 0, 1)...)
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		for i := range watchBatch + 1 {
+			c.OnRevoked(aliceClaims(t, fmt.Sprint(i)), k.callback(fmt.Sprint(i)))
+		}
+
+		c.watch.mu.Lock()
+		c.watch.lists = slices.Repeat(c.watch.lists, maxLists)
+		c.watch.mu.Unlock()
+		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+		k.waitFor(t, watchBatch+1)
 	})
 }

@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Libraries use cached verdicts for as long as FreshFor says. That ends when the replica becomes too stale, and at once
+// if it is incomplete or has another table.
+func TestFeedIsFreshNoLongerThanReplica(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, MaxStaleness: time.Hour})
+		feed := InsideFeed(c)
+
+		setStaleness(c, 2*time.Hour, 2*time.Hour)
+		if got := feed.FreshFor(); got != 0 {
+			t.Errorf("FreshFor of a stale replica = %s, want 0", got)
+		}
+		setStaleness(c, 40*time.Minute, 2*time.Hour)
+		if got := feed.FreshFor(); got <= 0 || got > 20*time.Minute {
+			t.Errorf("FreshFor after 40 of 60 minutes = %s, want the rest", got)
+		}
+
+		c.ready.Store(false)
+		if got := feed.FreshFor(); got != 0 {
+			t.Errorf("FreshFor of an incomplete replica = %s, want 0", got)
+		}
+
+		c.ready.Store(true)
+		c.data.Store(&replicaData{table: c.data.Load().table})
+		if got, holds := feed.FreshFor(), feed.Holds(t.Context(), nil); got != 0 || holds {
+			t.Errorf("FreshFor and Holds of replaced data = %s and %t, want 0 and false", got, holds)
+		}
+	})
+}
+
+// No call of a sidecar vouches for a write that its replica lacks.
+func TestSidecarNoticesMissingWrite(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		held := []string{s.revoke(t, denyOldTokens(t, 0, 1)...)}
+		c := openReady(t, Config{Addrs: []string{s.addr}})
+		stopReplication(c)
+		missing := []string{s.revoke(t, denyOldTokens(t, 1, 1)...)}
+
+		ctx, cancel := context.WithCancel(t.Context()) // spares the waits
+		cancel()
+		in, feed := Inside(c), InsideFeed(c)
+		if !in.Holds(ctx, held) || !feed.Holds(ctx, held) {
+			t.Error("Holds(a write that has arrived) = false, want true")
+		}
+		if in.Holds(ctx, missing) || feed.Holds(ctx, missing) {
+			t.Error("Holds(a missing write) = true, want false")
+		}
+		if v := in.CheckAfter(ctx, aliceClaims(t, "old1"), in.Freshness(), missing); v.Cause != revocation.CauseAfter {
+			t.Errorf("CheckAfter(a missing write) = %s (%s), want CauseAfter", v.Status, v.Cause)
+		}
+		if err := in.Await(ctx, clientapi.Node{Addr: s.addr}, nil, missing); !errors.Is(err, ErrUnavailable) {
+			t.Errorf("Await(a missing write) = %v, want ErrUnavailable", err)
+		}
+		if err := in.ReadNow(ctx); !errors.Is(err, ErrUnavailable) {
+			t.Errorf("ReadNow without a session = %v, want ErrUnavailable", err)
+		}
+	})
+}

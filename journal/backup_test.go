@@ -221,6 +221,89 @@ func TestBackupDuringWritesIsComplete(t *testing.T) {
 	j.shutDown(t)
 }
 
+// hookWriter calls before ahead of each write, and fails with its error.
+type hookWriter struct {
+	bytes.Buffer
+	before func() error
+}
+
+func (w *hookWriter) Write(b []byte) (int, error) {
+	if err := w.before(); err != nil {
+		return 0, err
+	}
+	return w.Buffer.Write(b)
+}
+
+// Records that fill several frames of a backup and several segments are all restored.
+func TestLargeBackupRestores(t *testing.T) {
+	const perBatch, all = 5000, 25_000
+	j := startForTest(t, config("/j", newCrashFS()))
+	for n := uint64(0); n < all; n += perBatch {
+		j.append(t, batch(recordRange(n, n+perBatch, anyDeadline)))
+	}
+
+	// A frame that grew with the journal would at some point exceed the limit of the format.
+	frames := 0
+	archive := &hookWriter{before: func() error { frames++; return nil }}
+	if _, err := j.Backup(t.Context(), archive); err != nil || frames != 5 {
+		t.Fatalf("Backup() = %v with %d frames, want nil with a head, three of records and a trailer", err, frames)
+	}
+
+	fs := newCrashFS()
+	cfg := restoreConfig("/j").WithSegments(100_000)
+	cfg.FS = fs
+	if _, err := journal.RestoreBackup(t.Context(), cfg, archive); err != nil {
+		t.Fatalf("RestoreBackup() = %v, want nil", err)
+	}
+	expectDurable(t, fs, numbersBelow(all)...)
+}
+
+// A damaged journal yields no backup that would pass as complete.
+func TestBackupReportsDamage(t *testing.T) {
+	for _, damage := range []string{"flipped bit", "truncation"} {
+		for i, place := range []string{"expiry file", "closed segment", "active segment"} {
+			t.Run(damage+" in "+place, func(t *testing.T) {
+				fs, j := startWithSupersededRecords(t)
+				active := "wal/" + slices.Max(sortedNames(t, fs, "/j/wal"))
+				file := []string{oldestFile(t, fs, "exp"), oldestFile(t, fs, "wal"), active}[i]
+				if damage == "flipped bit" {
+					flipBit(t, fs, "/j/"+file, 1)
+				} else if f, err := fs.Open("/j/"+file, true); err != nil {
+					t.Fatal(err)
+				} else if err := f.Truncate(0); err != nil {
+					t.Fatal(err)
+				}
+
+				var archive bytes.Buffer
+				_, err := j.Backup(t.Context(), &archive)
+				expectDamage(t, "Backup()", err, file)
+				if _, err := journal.ReadBackup(&archive, journal.BackupReader{}); !errors.Is(err, journal.ErrBackup) {
+					t.Errorf("ReadBackup(partial output) = %v, want ErrBackup", err)
+				}
+			})
+		}
+	}
+}
+
+// An expired file that Expire empties on a full disk is no damage for a backup that has already opened it.
+func TestBackupToleratesEmptiedFile(t *testing.T) {
+	fs := newCrashFS()
+	j := startForTest(t, eagerConfig(fs))
+	j.appendSegment(t, record(1, startTime), record(2, startTime+hour))
+	j.moveToExpiryFiles(t)
+	fs.setHook(fullDisk)
+
+	archive := &hookWriter{before: sync.OnceValue(func() error {
+		if err := j.Expire(t.Context(), startTime+hour); !errors.Is(err, journal.ErrFull) {
+			t.Errorf("Expire() = %v, want ErrFull", err)
+		}
+		return nil
+	})}
+	if info, err := j.Backup(t.Context(), archive); err != nil || info.Records != 1 {
+		t.Errorf("Backup() = %+v, %v, want the one live record", info, err)
+	}
+}
+
 // If the destination of a backup fails, Backup returns its error.
 func TestBackupReturnsWriteError(t *testing.T) {
 	cfg, _ := createJournal(t, t.TempDir(), 300)
@@ -232,6 +315,26 @@ func TestBackupReturnsWriteError(t *testing.T) {
 		t.Errorf("Backup(failing writer) = %v, want %v", err, errWrite)
 	}
 	backup(t, j.Journal) // the failure does not affect the next backup
+}
+
+// Backup fails if any one of its writes fails, even the last.
+func TestBackupNoticesEachFailedWrite(t *testing.T) {
+	j := startForTest(t, config("/j", newCrashFS()))
+	j.append(t, batch(recordRange(0, 12_000, anyDeadline)))
+
+	for i, frame := range []string{"head", "full frame", "partial frame", "trailer"} {
+		writes := 0
+		w := &hookWriter{before: func() error {
+			writes++
+			if writes == i+1 {
+				return io.ErrClosedPipe
+			}
+			return nil
+		}}
+		if _, err := j.Backup(t.Context(), w); !errors.Is(err, io.ErrClosedPipe) {
+			t.Errorf("Backup(writer that fails at the %s) = %v, want %v", frame, err, io.ErrClosedPipe)
+		}
+	}
 }
 
 // The output of a canceled backup is not accepted as a backup.
@@ -378,6 +481,27 @@ func TestRestoreRefusesWrongTarget(t *testing.T) {
 			}
 		})
 	}
+}
+
+// RestoreConfig.Check sees the metadata of a backup, and decides whether it is restored.
+func TestRestoreObeysCheck(t *testing.T) {
+	archive := smallBackup(t)
+	fs := newCrashFS()
+	cfg := restoreConfig("/j")
+	cfg.FS = fs
+
+	for _, verdict := range []error{errors.New("refused"), nil} {
+		cfg.Check = func(meta []journal.Meta) error {
+			if len(meta) != 2 {
+				t.Errorf("Check got %v, want two entries", meta)
+			}
+			return verdict
+		}
+		if _, err := journal.RestoreBackup(t.Context(), cfg, bytes.NewReader(archive)); !errors.Is(err, verdict) {
+			t.Fatalf("RestoreBackup() = %v, want %v", err, verdict)
+		}
+	}
+	expectDurable(t, fs, 1, 2)
 }
 
 // If the source of a backup fails, RestoreBackup returns its error.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/revokd/revokd/journal"
@@ -201,6 +202,31 @@ func TestLostLockFileStopsWrites(t *testing.T) {
 			t.Errorf("%s: Replay found records %v, want 1, 2 and 4", name, recordNumbers(set))
 		}
 	}
+}
+
+// A journal that loses its lock file while the disk is full begins no segment later. That would end the log, and hide
+// what the directory's next owner has written.
+func TestLostLockFilePreventsNewSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newCrashFS()
+		j := startForTest(t, config("/j", fs))
+		fs.setHook(fullDisk)
+		if err := j.Append(t.Context(), batch(record(1, anyDeadline))); !errors.Is(err, journal.ErrFull) {
+			t.Fatalf("Append() = %v, want ErrFull", err)
+		}
+		if err := fs.Remove("/j/LOCK"); err != nil {
+			t.Fatal(err)
+		}
+
+		fs.setHook(func(op, name string) error {
+			t.Errorf("got a %s of %s without the lock, want no further step", op, name)
+			return nil
+		})
+		time.Sleep(time.Minute)
+		if err := j.Err(); !errors.Is(err, journal.ErrDisk) {
+			t.Errorf("Err() = %v, want ErrDisk", err)
+		}
+	})
 }
 
 // A FORMAT file that cannot be opened is reported as an I/O error, not as damage that calls for a repair.

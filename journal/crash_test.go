@@ -566,6 +566,16 @@ func TestCrashLosesNoAcknowledgedBatch(t *testing.T) {
 	}
 }
 
+// Wherever the creation of a journal is interrupted, the next start completes it durably.
+func TestInterruptedCreationIsCompleted(t *testing.T) {
+	fs := newCrashFS()
+	checkEveryCrash(t, fs, func() error { return checkReplays(fs) }, func(crashed *crashFS, _ string) error {
+		j := startForTest(t, config("/j", crashed))
+		j.append(t, batch(record(1, anyDeadline)))
+		return checkReplays(crashed.afterPowerLoss(), 1)
+	})
+}
+
 // The simulation of TestCrashLosesNoAcknowledgedBatch is sensitive enough: it reports a violation if any one kind of
 // fsync does nothing.
 func TestCrashSimulationDetectsMissingFsync(t *testing.T) {

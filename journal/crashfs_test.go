@@ -545,6 +545,13 @@ func (f *crashFS) afterCrash(c crash, rng *rand.Rand) *crashFS {
 	return &crashFS{root: f.root.afterCrash(c, rng), locks: map[string]bool{}}
 }
 
+// afterPowerLoss returns a copy of what is durable. It may be called while a journal runs.
+func (f *crashFS) afterPowerLoss() *crashFS {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.afterCrash(crash{data: loseAll, names: loseAll}, nil)
+}
+
 func (d *dir) afterCrash(c crash, rng *rand.Rand) *dir {
 	entries := map[string]any{}
 	for name, n := range d.durable {

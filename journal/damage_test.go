@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/revokd/revokd/internal/testkit/alloctest"
@@ -193,6 +194,14 @@ func recordsBefore(batches [][]uint64, i int) (n int) {
 	return n
 }
 
+// expectDamage checks that err, the result of call, reports damage in one place of file.
+func expectDamage(t testing.TB, call string, err error, file string) {
+	t.Helper()
+	if d, ok := errors.AsType[*journal.DamageError](err); !ok || len(d.Damage) != 1 || d.Damage[0].File != file {
+		t.Errorf("%s = %v, want damage in one place of %s", call, err, file)
+	}
+}
+
 // Truncating a file at any length is reported as damage. The exception is the last segment, where a truncation may look
 // like a write that a crash has interrupted (a torn tail). All records before the cut are then replayed.
 func TestTruncationIsDetected(t *testing.T) {
@@ -305,6 +314,113 @@ func TestBitFlipAfterCleanShutdownIsDamage(t *testing.T) {
 	if want := 8 * (len(original) - endFrameSize); refusals < want {
 		t.Errorf("%d flips were reported as damage, want at least %d", refusals, want)
 	}
+}
+
+const blockSize = 4096
+
+// badBlockFS fails every read that touches the disk block at offset, in any file.
+type badBlockFS struct {
+	journal.FS
+	offset int64
+}
+
+func (f badBlockFS) Open(name string, write bool) (journal.File, error) {
+	file, err := f.FS.Open(name, write)
+	return badBlockFile{file, f.offset}, err
+}
+
+type badBlockFile struct {
+	journal.File
+	offset int64
+}
+
+func (f badBlockFile) ReadAt(b []byte, off int64) (int, error) {
+	if off < f.offset+blockSize && off+int64(len(b)) > f.offset {
+		return 0, syscall.EIO
+	}
+	return f.File.ReadAt(b, off)
+}
+
+// An unreadable disk block is damage, even at the end of the log, where wrong bytes would pass as a torn tail. Repair
+// keeps every commit outside of that block.
+func TestUnreadableBlockIsDamage(t *testing.T) {
+	for name, bad := range map[string]int64{"middle": blockSize, "end": 2 * blockSize} {
+		t.Run(name, func(t *testing.T) {
+			fs := newCrashFS()
+			j := startForTest(t, config("/j", fs))
+			var readable []uint64
+			for n := range uint64(200) { // the last commit is in the third block
+				j.append(t, batch(record(n, anyDeadline)))
+				if end := j.Stats().Bytes; end <= bad || end-commitSize >= bad+blockSize {
+					readable = append(readable, n)
+				}
+			}
+			crashed := fs.afterPowerLoss()
+			rc := repairConfig("/j")
+			rc.FS = badBlockFS{crashed, bad}
+
+			_, err := replayedNumbers(rc.FS)
+			expectDamage(t, "start", err, oldestFile(t, fs, "wal"))
+			if _, err := journal.Repair(t.Context(), rc); err != nil {
+				t.Fatalf("Repair() = %v, want nil", err)
+			}
+			expectDurable(t, crashed, readable...)
+		})
+	}
+}
+
+// A journal that has lost its FORMAT file is not mistaken for a new directory and started empty.
+func TestDataWithoutFormatFileIsDamage(t *testing.T) {
+	for name, prepare := range map[string]func(*testing.T, *crashFS){
+		"one segment": func(t *testing.T, fs *crashFS) {
+			j, _ := start(t, config("/j", fs))
+			j.append(t, batch(record(1, anyDeadline)))
+			j.shutDown(t)
+		},
+		"a restored segment, numbered like that of a new journal": func(t *testing.T, fs *crashFS) {
+			cfg := restoreConfig("/j")
+			cfg.FS = fs
+			if _, err := journal.RestoreBackup(t.Context(), cfg, bytes.NewReader(smallBackup(t))); err != nil {
+				t.Fatal(err)
+			}
+		},
+		"only an expiry file": func(t *testing.T, fs *crashFS) {
+			j, _ := start(t, config("/j", fs))
+			j.append(t, batch(record(1, startTime)))
+			j.moveToExpiryFiles(t)
+			j.shutDown(t)
+			if err := fs.Remove("/j/" + oldestFile(t, fs, "wal")); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fs := newCrashFS()
+			prepare(t, fs)
+			if err := fs.Remove("/j/FORMAT"); err != nil {
+				t.Fatal(err)
+			}
+
+			_, err := replayedNumbers(fs)
+			expectDamage(t, "start", err, "FORMAT")
+		})
+	}
+}
+
+// A segment with another key id is refused, because its records would never match.
+func TestSegmentOfAnotherKeyIsDamage(t *testing.T) {
+	ours, theirs := &fixture{fs: newCrashFS()}, &fixture{fs: newCrashFS()}
+	for i, s := range []*fixture{ours, theirs} {
+		cfg := config("/j", s.fs)
+		cfg.KeyID += uint64(i)
+		j, _ := start(t, cfg)
+		j.append(t, batch(record(1, anyDeadline)))
+		j.shutDown(t)
+	}
+
+	file := oldestFile(t, ours.fs, "wal")
+	_, err := replayedNumbers(ours.withFile("/j/"+file, theirs.content("/j/"+file)))
+	expectDamage(t, "start", err, file)
 }
 
 // A journal with one truncated or overwritten file never passes as intact, and never yields wrong records. If the

@@ -603,6 +603,14 @@ func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 			return diskError("free space", err)
 		}
 		j.tombstones = append(j.tombstones, name+tombstoneSuffix)
+
+		// Forget a segment at once. If a later step fails, the next Expire would otherwise report it as missing, and
+		// the next manifest would still need it after its tombstone is gone.
+		if seq, ok := parseSegmentFileName(path.Base(name)); ok {
+			j.mu.Lock()
+			j.forgetSegments(seq)
+			j.mu.Unlock()
+		}
 	}
 	for _, sub := range []string{walDir, expDir} {
 		if err := j.committer.syncDir(j.dir.path(sub)); err != nil {

@@ -32,3 +32,11 @@ func (c Config) WithReserve(bytes int64) Config {
 	c.preallocBytes = bytes
 	return c
 }
+
+// CloseSegment closes the active segment, and returns when the next one has been begun.
+func (j *Journal) CloseSegment() error {
+	if err := j.commitControl(&controlRequest{rotate: true}); err != nil {
+		return err
+	}
+	return j.commitControl(&controlRequest{})
+}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/revokd/revokd/journal"
 )
@@ -132,6 +134,102 @@ func TestRepeatedSyncFailureStopsWritesUntilReopen(t *testing.T) {
 	j.shutDown(t)
 }
 
+// A journal finds out by itself that a full disk has space again, since its users may not write while Err reports a
+// failure. An I/O error stays.
+func TestIdleJournalRecoversOnlyFromFullDisk(t *testing.T) {
+	for errno, want := range map[error]error{syscall.ENOSPC: nil, syscall.EIO: journal.ErrDisk} {
+		synctest.Test(t, func(t *testing.T) {
+			fs := newCrashFS()
+			j := startForTest(t, config("/j", fs))
+			j.append(t, batch(record(1, anyDeadline)))
+			time.Sleep(time.Minute) // a healthy journal must keep its segment meanwhile
+			fs.failEvery("write", errno)
+			if err := j.Append(t.Context(), batch(record(2, anyDeadline))); !errors.Is(err, errno) {
+				t.Fatalf("Append() = %v, want %v", err, errno)
+			}
+
+			fs.setHook(nil)
+			time.Sleep(time.Minute)
+			if err := j.Err(); !errors.Is(err, want) {
+				t.Errorf("Err() a minute after %v = %v, want %v", errno, err, want)
+			}
+			if err := j.Append(t.Context(), batch()); !errors.Is(err, want) {
+				t.Errorf("Append a minute after %v = %v, want %v", errno, err, want)
+			}
+			expectDurable(t, fs, 1)
+		})
+	}
+}
+
+// What a start has replayed is durable, even if the killed process had not synced it and the disk is too full for a
+// copy.
+func TestReplayOnFullDiskMakesRecordsDurable(t *testing.T) {
+	fs := newCrashFS()
+	j := startForTest(t, config("/j", fs))
+	var killed *crashFS
+	fs.setHook(func(op, _ string) error {
+		if op == "sync" && killed == nil {
+			killed = fs.afterKill()
+		}
+		return nil
+	})
+	j.append(t, batch(record(1, anyDeadline)))
+
+	killed.setHook(fullDisk)
+	if err := checkReplays(killed, 1); err != nil {
+		t.Fatalf("start on a full disk = %v, want nil", err)
+	}
+	expectDurable(t, killed, 1)
+}
+
+// A start replaces a last segment that has no commit. On a full disk it cannot, and must leave that segment in place.
+func TestStartOnFullDiskKeepsLastSegment(t *testing.T) {
+	fs := newCrashFS()
+	j, _ := start(t, config("/j", fs))
+	j.append(t, batch(record(1, anyDeadline)))
+
+	// After one failed write, the only copy of record 1 is in the head of a new segment.
+	fs.setHook(func(string, string) error {
+		fs.before = nil
+		return syscall.ENOSPC
+	})
+	if err := j.Append(t.Context(), batch(record(2, anyDeadline))); !errors.Is(err, journal.ErrFull) {
+		t.Fatalf("Append() = %v, want ErrFull", err)
+	}
+	j.shutDown(t)
+
+	fs.setHook(fullDisk)
+	for i := range 2 {
+		if err := checkReplays(fs, 1); err != nil {
+			t.Errorf("start %d on a full disk = %v, want nil", i+1, err)
+		}
+	}
+}
+
+// While a commit hangs, the journal reports a failure and takes no batch. It continues when the disk answers.
+func TestHangingCommitStopsWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newCrashFS()
+		j := startForTest(t, config("/j", fs))
+		answer := make(chan struct{})
+		fs.setHook(func(string, string) error { <-answer; return nil })
+		done := make(chan error, 1)
+		go func() { done <- j.Append(t.Context(), batch(record(1, anyDeadline))) }()
+
+		<-j.Overdue()
+		err := j.Append(t.Context(), batch(record(2, anyDeadline)))
+		if !errors.Is(err, journal.ErrDisk) || !errors.Is(j.Err(), journal.ErrDisk) {
+			t.Errorf("during the hang, Append() = %v and Err() = %v, want ErrDisk from both", err, j.Err())
+		}
+
+		close(answer)
+		if err := <-done; err != nil || j.Err() != nil {
+			t.Errorf("after the hang, the first Append() = %v and Err() = %v, want nil from both", err, j.Err())
+		}
+		expectDurable(t, fs, 1)
+	})
+}
+
 // A second Open of a directory fails, and does not disturb the journal that has it open.
 func TestSecondOpenIsRefused(t *testing.T) {
 	for name, cfg := range map[string]journal.Config{
@@ -150,6 +248,24 @@ func TestSecondOpenIsRefused(t *testing.T) {
 		}
 		j.shutDown(t)
 	}
+}
+
+// InUse tells an empty directory, an open journal and a closed one apart.
+func TestInUseFollowsJournal(t *testing.T) {
+	dir := t.TempDir()
+	expect := func(what string, wantExists, wantUsed bool) {
+		t.Helper()
+		if exists, used, err := journal.InUse(dir); exists != wantExists || used != wantUsed || err != nil {
+			t.Errorf("InUse(%s) = %t, %t, %v, want %t, %t, nil", what, exists, used, err, wantExists, wantUsed)
+		}
+	}
+
+	expect("empty directory", false, false)
+	j, _ := start(t, config(dir, unsyncedFS{journal.OS()}))
+	expect("open journal", true, true)
+	j.shutDown(t)
+	expect("closed journal", true, false)
+	expect("closed journal, again", true, false) // the first call has released the lock
 }
 
 // Open refuses a directory with another key id, another record size or a newer format, and leaves it usable.
@@ -231,6 +347,22 @@ func TestRemovedFilesStopWrites(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(dir, "wal")); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("without %s: Stat(wal) = %v, want ErrNotExist", name, err)
 		}
+	}
+}
+
+// The removal of the active segment is also noticed if the next commit would go to a new one.
+func TestRemovedFullSegmentStopsWrites(t *testing.T) {
+	fs := newCrashFS()
+	cfg := config("/j", fs)
+	cfg.SegmentBytes = commitSize
+	j := startForTest(t, cfg)
+	j.append(t, batch(record(1, anyDeadline)))
+	if err := fs.Remove("/j/" + oldestFile(t, fs, "wal")); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := j.Append(t.Context(), batch(record(2, anyDeadline))); !errors.Is(err, journal.ErrDisk) {
+		t.Errorf("Append() = %v, want ErrDisk", err)
 	}
 }
 

@@ -28,6 +28,21 @@ func record(n uint64, deadline int64) []byte {
 	return binary.LittleEndian.AppendUint64(b, ^n)
 }
 
+// recordRange returns the records with the numbers from first up to, but not including, end.
+func recordRange(first, end uint64, deadline int64) (records []byte) {
+	for n := first; n < end; n++ {
+		records = append(records, record(n, deadline)...)
+	}
+	return records
+}
+
+func numbersBelow(end uint64) (numbers []uint64) {
+	for n := range end {
+		numbers = append(numbers, n)
+	}
+	return numbers
+}
+
 func deadlineOf(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b[8:])) }
 
 // numberOf returns the number of a record, and whether it matches its complement.
@@ -93,6 +108,14 @@ func start(t testing.TB, cfg journal.Config) (runningJournal, map[uint64]int64) 
 	return run(j), set
 }
 
+// startForTest starts a journal that runs until the test ends.
+func startForTest(t testing.TB, cfg journal.Config) runningJournal {
+	t.Helper()
+	j, _ := start(t, cfg)
+	t.Cleanup(func() { j.shutDown(t) })
+	return j
+}
+
 func batch(records ...[]byte) *journal.Batch {
 	return &journal.Batch{Records: slices.Concat(records...)}
 }
@@ -114,10 +137,44 @@ func (r runningJournal) expire(t testing.TB, times ...int64) {
 	}
 }
 
+func (r runningJournal) squeeze(t testing.TB, now int64) {
+	t.Helper()
+	if err := r.Squeeze(t.Context(), now); err != nil {
+		t.Fatalf("Squeeze(%d) = %v, want nil", now, err)
+	}
+}
+
 // hasRecord reports whether record n is among the replayed records that start has returned.
 func hasRecord(deadlines map[uint64]int64, n uint64) bool { return deadlines[n] != 0 }
 
 func recordNumbers(m map[uint64]int64) []uint64 { return slices.Sorted(maps.Keys(m)) }
+
+// replayedNumbers opens, replays and closes the journal in /j, and returns the sorted numbers of its records.
+func replayedNumbers(f journal.FS) ([]uint64, error) {
+	j, err := journal.Open(config("/j", f))
+	if err != nil {
+		return nil, err
+	}
+	set, _, err := replayAll(j)
+	return recordNumbers(set), errors.Join(err, j.Close())
+}
+
+// checkReplays returns an error unless the journal in /j starts with at least these records.
+func checkReplays(f journal.FS, want ...uint64) error {
+	got, err := replayedNumbers(f)
+	if err == nil && slices.ContainsFunc(want, func(n uint64) bool { return !slices.Contains(got, n) }) {
+		return fmt.Errorf("the records %v lack one of %v", got, want)
+	}
+	return err
+}
+
+// expectDurable checks that the journal in /j would start with exactly these records after a power loss.
+func expectDurable(t testing.TB, f *crashFS, want ...uint64) {
+	t.Helper()
+	if got, err := replayedNumbers(f.afterPowerLoss()); err != nil || !slices.Equal(got, want) {
+		t.Errorf("Replay after a power loss = %v, %v, want the records %v", got, err, want)
+	}
+}
 
 // Each start replays the records and the latest metadata of all earlier runs.
 func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
@@ -142,6 +199,30 @@ func TestRestartKeepsRecordsAndMetadata(t *testing.T) {
 			want = append(want, n)
 		}
 		j.shutDown(t)
+	}
+}
+
+// If the caller cannot take a record, Replay fails, and the journal does not run with a part of its records.
+func TestFailedReplayPreventsRun(t *testing.T) {
+	_, cfg, _ := createJournalInMemory(t, withExpiryFiles)
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	errRefused := errors.New("refused")
+
+	for want, ctx := range map[error]context.Context{errRefused: t.Context(), context.Canceled: canceled} {
+		j, err := journal.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := j.Replay(ctx, func([]byte) error { return errRefused }, nil); !errors.Is(err, want) {
+			t.Errorf("Replay() = %v, want %v", err, want)
+		}
+		if err := j.Run(canceled); !errors.Is(err, journal.ErrNotReplayed) {
+			t.Errorf("Run after a failed Replay = %v, want ErrNotReplayed", err)
+		}
+		if err := j.Close(); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/revokd/revokd/journal"
 )
@@ -60,4 +61,25 @@ func TestAppendLaterWaitsForNextCommit(t *testing.T) {
 			}
 		})
 	}
+}
+
+// AppendLater does not postpone a commit that an earlier batch waits for.
+func TestAppendLaterDoesNotDelayEarlierBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newCrashFS()
+		j, err := journal.Open(config("/j", fs))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _, err = replayAll(j)
+		ignore := func(error) {}
+		err = errors.Join(err, j.AppendAsync(batch(record(1, anyDeadline)), ignore), j.AppendLater(batch(), ignore))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		defer run(j).shutDown(t)
+		synctest.Wait()
+		expectDurable(t, fs, 1)
+	})
 }

@@ -361,6 +361,21 @@ func TestRepairDropsRejectedRecords(t *testing.T) {
 	j.shutDown(t)
 }
 
+// Repair leaves a mark, from which the next start can tell that acknowledged records may be missing.
+func TestRepairLeavesMark(t *testing.T) {
+	fs, cfg, _ := createJournalInMemory(t, withExpiryFiles)
+	rc := repairConfig(cfg.Dir)
+	rc.FS, rc.Mark, rc.Anyway = fs, "repaired", true
+	report, err := journal.Repair(t.Context(), rc)
+	if err != nil {
+		t.Fatalf("Repair() = %v, want nil", err)
+	}
+
+	if got, _ := startForTest(t, cfg).Get(rc.Mark); !slices.Equal(got, report.Incarnation[:]) {
+		t.Errorf("Get(%s) = %x, want the new incarnation %v", rc.Mark, got, report.Incarnation)
+	}
+}
+
 // A Repair that is canceled halfway changes no file, and can be repeated.
 func TestCanceledRepairChangesNothing(t *testing.T) {
 	dir := t.TempDir()

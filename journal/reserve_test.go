@@ -2,6 +2,7 @@ package journal_test
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -49,6 +50,21 @@ func TestSegmentIsPreallocatedUntilShutdown(t *testing.T) {
 	if got, want := len(s.content(name)), used+commits*commitSize+endFrameSize; got != want {
 		t.Errorf("the segment has %d bytes after the shutdown, want %d, up to its end frame", got, want)
 	}
+}
+
+// A power loss during a shutdown never leaves preallocated space after the end frame, where it would count as damage.
+func TestPowerLossDuringShutdownIsNotDamage(t *testing.T) {
+	s, j, _, _ := startWithPreallocation(t)
+	rng := rand.New(rand.NewPCG(1, 2))
+	s.fs.setHook(func(op, _ string) error {
+		for range 16 { // each chooses anew between the old and the new size and sectors
+			if got, _, err := s.tryStart(s.fs.afterCrash(crash{data: loseRandom}, rng)); got != allReplayed {
+				t.Errorf("start after a power loss before a %s: %s (%v), want %s", op, got, err, allReplayed)
+			}
+		}
+		return nil
+	})
+	j.shutDown(t)
 }
 
 // After a crash, a segment ends in preallocated filler bytes. Recovery does not mistake them for an interrupted write

@@ -53,6 +53,12 @@ func sortedNames(t testing.TB, f *crashFS, dir string) []string {
 	return list
 }
 
+// oldestFile returns the first file in wal or exp of the journal in /j, relative to that directory.
+func oldestFile(t testing.TB, f *crashFS, dir string) string {
+	t.Helper()
+	return dir + "/" + sortedNames(t, f, "/j/"+dir)[0]
+}
+
 // flipBit durably flips one bit of a file, fromEnd bytes before its end.
 func flipBit(t testing.TB, f *crashFS, name string, fromEnd int64) {
 	t.Helper()
@@ -74,7 +80,7 @@ func flipBit(t testing.TB, f *crashFS, name string, fromEnd int64) {
 }
 
 // checkEveryCrash runs do. Before each of its file system steps, and "at the end", it calls check with every state that
-// a crash could leave. The test fails if check returns an error.
+// a crash could leave. The test fails if check returns an error. A hook that f already has stays in effect.
 func checkEveryCrash(t *testing.T, f *crashFS, do func() error, check func(f *crashFS, where string) error) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -93,12 +99,16 @@ func checkEveryCrash(t *testing.T, f *crashFS, do func() error, check func(f *cr
 		}
 	}
 
-	f.before = func(op, name string) error {
+	fault := f.before
+	f.setHook(func(op, name string) error {
 		try(fmt.Sprintf("before %s %s", op, name))
+		if fault != nil {
+			return fault(op, name)
+		}
 		return nil
-	}
+	})
 	err := do()
-	f.before = nil
+	f.setHook(fault)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -172,7 +172,7 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 			byID[saved.SessionID] = &session{
 				id: saved.SessionID, beganAfterEvent: saved.Type == "LOGIN" && !saved.succeededBefore(e),
 				online: clientSet{}, offline: clientSet{}, exchangeClients: clientSet{},
-				exchangesUnsaved: r.ExchangesUnsavedAt > r.oldest,
+				exchangesUnsaved: r.ExchangesUnsavedAt > r.oldest || r.typesChangedAt > max(r.oldest, saved.Time),
 			}
 			sessions = append(sessions, byID[saved.SessionID])
 		}

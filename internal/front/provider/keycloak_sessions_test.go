@@ -279,6 +279,26 @@ func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 	}
 }
 
+// If the saved types have changed while no poll saw them, a session from before that may have unsaved exchanges.
+func TestWholeSessionEndsIfItPrecedesUnseenChangeOfTypes(t *testing.T) {
+	t.Parallel()
+	for change, want := range map[string]bool{`{"enabledEventTypes":[]}`: true, `{"displayName":"Shop"}`: false} {
+		w := newWatcher(t, validSecret)
+		w.addUserEvent(w.now-3, "LOGIN before web")
+		w.addAdminEvent(w.now-2, "UPDATE REALM ", change)
+		w.addUserEvent(w.now-1, "LOGIN after web")
+		w.addUserEvent(w.now+1, "REVOKE_GRANT before web Refresh")
+		w.addUserEvent(w.now+2, "REVOKE_GRANT after web Refresh")
+
+		list, err := w.pollAfter(t, pollInterval)
+		got := describeTargets(list)
+		if err != nil || strings.Contains(got, "session:before; ") != want || strings.Contains(got, "session:after; ") {
+			t.Errorf("after %s the poll revokes %q, %v; want the earlier session: %t, and not the later one",
+				change, got, err, want)
+		}
+	}
+}
+
 // A search returns only the latest events. It may miss an exchange, but also a client that keeps the session alive.
 func TestRevokedGrantReportsTruncatedSearch(t *testing.T) {
 	t.Parallel()

@@ -29,6 +29,7 @@ type realm struct {
 	pending         []*realmEvent    // the events that were read and not yet applied, except those in searcher
 	userCreatedAt   map[string]int64 // maps the id of each new user to the time of its creation
 	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
+	typesChangedAt  int64            // the last change of the saved types before which no poll has seen them
 	typesProbedAt   int64            // when [realm.probeTypes] last queried Keycloak
 	// lastUnresolvedAt is the time of the last event for which Keycloak's login events may not have revealed all
 	// affected sessions.
@@ -110,6 +111,9 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 			(!e.Representation.present || e.Representation.checkNeededEventsSaved() != nil)
 		if wrong && before.Read != 0 && e.Time > before.Newest {
 			r.Gap.add(min(e.Time, now), now, reasonEventsNotSaved)
+		}
+		if resumed && changesSettings(route) && e.Representation.EnabledEventTypes != nil {
+			r.typesChangedAt = max(r.typesChangedAt, e.Time)
 		}
 	}
 	maps.DeleteFunc(r.userCreatedAt, func(_ string, at int64) bool { return now-at > signUpWindow.Milliseconds() })

@@ -72,6 +72,19 @@ func TestChartCertificateNames(t *testing.T) {
 	}
 }
 
+// In extraEnv, a reference to REVOKD_TLS_HOST gives the user's value, without the names that the chart adds.
+func TestChartExpandsUsersTLSHost(t *testing.T) {
+	for _, host := range []string{
+		`"value":"a.example"`, `"valueFrom":{"configMapKeyRef":{"name":"names","key":"a.example"}}`,
+	} {
+		env := environment(t, `--set-json=extraEnv=[{"name":"REVOKD_TLS_HOST",`+host+
+			`},{"name":"REVOKD_API_ADVERTISE","value":"$(REVOKD_TLS_HOST):7950"}]`)
+		if got, want := env["REVOKD_API_ADVERTISE"], "a.example:7950"; got != want {
+			t.Errorf("with %s the reference gives %q, want %q", host, got, want)
+		}
+	}
+}
+
 // Records get maxMemory, by default 1GiB, whatever the limit is. The notes warn if it does not fit. Only "auto" leaves
 // the size to the node.
 func TestChartMaxMemory(t *testing.T) {

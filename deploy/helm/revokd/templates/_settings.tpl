@@ -52,7 +52,6 @@ The node adds the short names of its pod and of the headless Service by itself.
 {{- else if .extra.value }}
 - {name: REVOKD_TLS_HOST, value: {{ print $hosts "," (toString .extra.value | trimAll "\"' \n") | quote }}}
 {{- else if and .extra.valueFrom (not $optional) }}
-- {name: EXTRA_TLS_HOST, valueFrom: {{ toJson .extra.valueFrom }}}
 - {name: REVOKD_TLS_HOST, value: {{ print $hosts ",$(EXTRA_TLS_HOST)" | quote }}}
 {{- else }}
 {{- /*

@@ -49,9 +49,14 @@ spec:
             - {{ toJson . }}
             {{- end }}
             {{- end }}
+            {{- /* The user's REVOKD_TLS_HOST keeps its place under another name, for those that refer to it. */}}
             {{- $hosts := dict }}
             {{- range .Values.extraEnv }}
-            {{- if eq .name "REVOKD_TLS_HOST" }}{{ $hosts = . }}{{ else }}
+            {{- if eq .name "REVOKD_TLS_HOST" }}{{ $hosts = . }}
+            - {{ set (deepCopy .) "name" "EXTRA_TLS_HOST" | toJson }}
+            {{- else if $hosts }}
+            - {{ toJson . | replace "$(REVOKD_TLS_HOST)" "$(EXTRA_TLS_HOST)" }}
+            {{- else }}
             - {{ toJson . }}
             {{- end }}
             {{- end }}

@@ -92,6 +92,9 @@ Callers trust the old secret's CA until you repeat step 2. Do that at once if th
 				if err != nil {
 					return err
 				}
+				if step.name == "begin" {
+					warnIfOpenToOthers(c)
+				}
 				return printEditResult(c, changed, step.state)
 			},
 		}))
@@ -123,6 +126,14 @@ func editSecret(c *cmdutil.Env, edit clustersecret.Edit) (changed bool, err erro
 			describeAccess(old), describeAccess(now))
 	}
 	return true, err
+}
+
+// warnIfOpenToOthers is for a new secret, which the file's mode may leak as it has the old one.
+func warnIfOpenToOthers(c *cmdutil.Env) {
+	if info, err := os.Stat(c.SecretFile()); err == nil && platform.OpenToOthers(info.Mode()) {
+		fmt.Fprintf(c.Stderr, "warning: the file keeps its mode %04o, so only its directory can hide the new secret "+
+			"from other users\n", info.Mode().Perm())
+	}
 }
 
 func describeAccess(info fs.FileInfo) string {

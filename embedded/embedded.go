@@ -59,9 +59,9 @@ type Node struct {
 }
 
 // Start starts a node and its client. It returns before the instances have formed a cluster; [Node.Ready] waits for
-// that. While the node reads its journal, and for 5 s after that, a check waits up to 5 s for the cluster and is then
-// refused, whatever Config.OnUnknown says. Later checks answer Unknown until the cluster has formed. ctx limits only
-// the start, not the life of the node.
+// that. While the node reads its journal, and for 5 s after that, a check waits up to 5 s for the cluster. If the
+// client then lacks even its own node's records, the check is refused, whatever Config.OnUnknown says. Otherwise, and
+// later, it answers Unknown until the cluster has formed. ctx limits only the start, not the life of the node.
 //
 // Errors match [client.ErrConfig], [client.ErrUnavailable] if another process has the port or the data, or the error of
 // ctx. They name the field of cfg that is at fault, and so do those of the Node's methods.

@@ -38,7 +38,11 @@ export interface Login {
 export function accept(request: object, token: string, proof: Proof, { replace = true } = {}): void {
   const accepted: Accepted = request;
   if (replace || !(TOKEN in request)) accepted[TOKEN] = token;
-  accepted[ALL] = [...(accepted[ALL] ?? []), { token, proof }];
+
+  // A WebSocket's request may be checked for each message.
+  const all = accepted[ALL] ?? [];
+  if (all.some((one) => one.token === token && one.proof.verified === proof.verified)) return;
+  accepted[ALL] = [...all, { token, proof }];
 }
 
 /**

@@ -136,3 +136,17 @@ test('the revocation of an expired token states no more than its logout', async 
   const statements = calls.flatMap(({ body, ifKeyless }) => body.match(/\w*verified\w*(?=":true)/gi) ?? ifKeyless);
   assert.deepEqual(statements, ['token', 'token', 'verified', 'verified']);
 });
+
+test('a request that is checked again and again does not grow, and its logout still states the token', async () => {
+  const { revokd, calls } = setUp();
+  const expressjwt = (params) => async (request, _, next) => {
+    await params.isRevoked?.(request, {});
+    next();
+  };
+  const request = { headers: { authorization: `Bearer ${token}` } };
+  const middleware = protect(revokd, expressjwt, {});
+  for (let i = 0; i < 3; i++) await new Promise((next) => middleware(request, {}, next));
+  assert.equal(request[Symbol.for('revokd.accepted')].length, 1);
+  await revokd.logout(request);
+  assert.deepEqual(calls.map(({ ifKeyless }) => ifKeyless), ['token']);
+});

@@ -370,3 +370,13 @@ func TestUnansweredBallotIsAbandoned(t *testing.T) {
 	n.step(Tick{Now: n.now + maxRetryDelay})
 	checkList(t, "list of the next ballot", n.nextPrepare().value, configOf("ABC"))
 }
+
+// The first list needs every named voter, whatever its place in the list and the order in which it has seen the others.
+func TestNamedBootstrapIgnoresTheOrderOfNames(t *testing.T) {
+	n := newScriptedNode(t, Config{})
+	n.step(Bootstrap{Expect: 3, Seen: configOf("CAB").Voters, Named: true})
+	sent := n.receive("B", message{kind: kindPrepare, ballot: ballotOf(1, "B"), value: configOf("ABC")})
+	if !sent.has(kindPromise) {
+		t.Errorf("answer to a prepare request = %v, want a promise", sent)
+	}
+}

@@ -182,7 +182,7 @@ func checkArgs(jti string, flags ...string) []string {
 // revokeOnAll writes to all three nodes, and finds that in members and status.
 func (o *operator) revokeOnAll() {
 	o.until("n1", 0, ` ack all confirmed n1, n2, n3$`, revokeArgs("all", "--ack", "all")...)
-	o.until("n1", 0, `^n2 .*[a-zµ]s +[0-9.]+(ms|µs|s)$`, "members")                   // its lag has been measured
+	o.until("n1", 0, `^n2 .*( +[0-9.]+(ms|µs|s)){2}$`, "members")                     // its lag has been measured
 	o.until("n1", 0, `^n2 +alive +ready +yes +yes +\S+ +[0-9a-f]{16} +1 `, "members") // its record has been counted
 	o.says("n1", 0, `^voters +n1, n2, n3 \(list \d+, this node votes\)$`, "status")
 	o.says("n1", 0, `^connected +2 nodes, 0 client replicas$`, "status")

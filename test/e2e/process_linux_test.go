@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/internal/harness"
 )
@@ -32,9 +33,10 @@ func startWithLogPipe(t *testing.T, args ...string) (cmd *exec.Cmd, url string, 
 		t.Fatal(err)
 	}
 
-	addr := freeAddr(t)
-	cmd = exec.Command(n.Program, append([]string{"agent", "--dev", "--api-addr", addr}, args...)...)
-	cmd.Env, cmd.Dir, cmd.Stderr = n.Env, n.Home, w
+	// A dev node moves to another port if the given one is taken, so only its banner tells the address.
+	var banner logtest.Buffer
+	cmd = exec.Command(n.Program, append([]string{"agent", "--dev", "--api-addr", "127.0.0.1:0"}, args...)...)
+	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = n.Env, n.Home, &banner, w
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -46,8 +48,12 @@ func startWithLogPipe(t *testing.T, args ...string) (cmd *exec.Cmd, url string, 
 		t.Fatal(err)
 	}
 
-	url = "http://" + addr
 	wait.ForSuccess(t, harness.Patience, "the node is ready", func() error {
+		m := regexp.MustCompile(`  API +(http://\S+)\n`).FindStringSubmatch(banner.String())
+		if m == nil {
+			return fmt.Errorf("the node printed %q, want its address", banner.String())
+		}
+		url = m[1]
 		if status := pageStatus(t, url+"/readyz"); status != http.StatusOK {
 			return fmt.Errorf("GET /readyz = %d, want 200", status)
 		}
@@ -142,7 +148,13 @@ func TestStopBesideHalfRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cmd, url, log := startWithLogPipe(t)
-			go func() { _, _ = log.WriteTo(new(strings.Builder)) }()
+			var logged logtest.Buffer
+			go func() { _, _ = log.WriteTo(&logged) }()
+			defer func() {
+				if t.Failed() {
+					t.Logf("the node's log:\n%s", logged.String())
+				}
+			}()
 
 			c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 			if err != nil {

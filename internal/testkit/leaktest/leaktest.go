@@ -2,6 +2,7 @@
 package leaktest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -31,8 +32,21 @@ func Run(m *testing.M, options ...goleak.Option) int {
 // detector. So Find exempts that goroutine, and instead requires the backlog to drain.
 func Find(options ...goleak.Option) error {
 	options = append(options, goleak.IgnoreAnyFunction("runtime.runCleanups"))
+	awaitGossipProbes()
 	runtime.GC() // also waits for a collection that a store has started in the background
 	return errors.Join(goleak.Find(options...), drainCleanups(6000))
+}
+
+// awaitGossipProbes waits for memberlist's probes. Its Shutdown does not, and the probe of a stopped node ends only by
+// its own timeout, later than goleak gives up. One that outlasts this wait is reported as a leak.
+func awaitGossipProbes() {
+	stacks := make([]byte, 1<<20)
+	for range 600 {
+		if !bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("memberlist.(*Memberlist).probeNode")) {
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 // drainCleanups waits until all queued cleanups have run, for at most this many polls of 10 ms.

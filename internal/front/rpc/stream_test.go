@@ -8,12 +8,14 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/memnet"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -232,20 +234,32 @@ func TestStreamEndsAtInvalidMessage(t *testing.T) {
 	}
 }
 
-// A stream that stays idle after one message gets that message's response, and then ends with a timeout error. The
-// limits of unary calls, Read and Deadline, are shorter than Idle here, and must not break it off without that error.
+// A stream that stays idle after one message gets that message's response, and ends with a timeout error after
+// Limits.Idle. The limits of unary calls, Read and Deadline, are shorter here, and must not break it off.
 func TestIdleStreamTimesOut(t *testing.T) {
-	f := apitest.Start(t, func(c *apitest.Setup) {
-		c.API.Limits.Read, c.API.Limits.Deadline, c.API.Limits.Idle = 30*time.Millisecond, 30*time.Millisecond, 200*time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		const unary, idle = 30 * time.Millisecond, 200 * time.Millisecond
+		network := memnet.New()
+		f := apitest.Start(t, func(c *apitest.Setup) {
+			c.Listener = network
+			c.API.Limits.Read, c.API.Limits.Deadline, c.API.Limits.Idle = unary, unary, idle
+		})
+		client := f.H2C()
+		client.Transport.(*http.Transport).DialContext = network.Dial
+
+		began := time.Now()
+		s := revokdv1connect.NewRevocationServiceClient(client, "http://localhost").RevokeStream(t.Context())
+		if err := s.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(0, 1)}); err != nil {
+			t.Fatal(err)
+		}
+		all, err := receiveAll(s)
+		if r := f.ConnectError(err); r.Code != "deadline_exceeded" || r.Detail.GetKind() != "timeout" || len(all) != 1 {
+			t.Errorf("RevokeStream = %v, %+v, want one response, then deadline_exceeded of the kind timeout", all, r)
+		}
+		if took := time.Since(began); took != idle {
+			t.Errorf("RevokeStream ended after %s of virtual time, want %s", took, idle)
+		}
 	})
-	s := f.Stream()
-	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: jtiRevocations(0, 1)}); err != nil {
-		t.Fatal(err)
-	}
-	all, err := receiveAll(s)
-	if r := f.ConnectError(err); r.Code != "deadline_exceeded" || r.Detail.GetKind() != "timeout" || len(all) != 1 {
-		t.Errorf("RevokeStream = %v, %+v, want one response, then deadline_exceeded of the kind timeout", all, r)
-	}
 }
 
 // A stream beyond Limits.Streams is refused, and a stream that ends frees its slot.

@@ -75,6 +75,9 @@ type Setup struct {
 	Tokens  token.Config
 	Gateway *gateway.Settings                   // nil: the defaults
 	Routes  func(*server.Server) []server.Route // extra routes to serve; may be nil
+
+	// Listener replaces the loopback port, for a test in virtual time. Such a test needs an HTTP client of its own.
+	Listener net.Listener
 }
 
 // devIssuer is shared by all tests, because generating its RSA key takes longer than most of them.
@@ -200,9 +203,11 @@ func Start(t testing.TB, change ...func(*Setup)) *Fixture {
 	}
 
 	// Serve the API under a context of its own, so that Stop leaves the node running.
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	ln := c.Listener
+	if ln == nil {
+		if ln, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+			t.Fatal(err)
+		}
 	}
 	f.URL = "http://" + ln.Addr().String()
 	serving, end := context.WithCancel(ctx)

@@ -312,7 +312,7 @@ func TestKeepAfterKeyRemovalCachesNothing(t *testing.T) {
 	expectVerify(t, v, "a token of the removed key", raw, ErrUnknownKey)
 }
 
-// After Replace has installed new issuers, a cached token is still refused once its key leaves their key set.
+// After Replace has installed new issuers, tokens are still cached, and a change of their keys still empties the cache.
 func TestKeyChangeAfterReplaceEmptiesCache(t *testing.T) {
 	served := staticTransport{"/keys": keySet(ed)}
 	cfg := Config{
@@ -329,6 +329,9 @@ func TestKeyChangeAfterReplaceEmptiesCache(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectVerify(t, v, "a token of the first key", raw, want)
+		if cached := v.Find(raw, now.UnixMilli(), new(Entry)); cached != (want == nil) {
+			t.Errorf("Find() after Verify has returned %v = %t, want %t", want, cached, want == nil)
+		}
 		served["/keys"] = keySet(rs)
 	}
 }

@@ -65,8 +65,8 @@ func TestScanSendsEarlyRecordsFirst(t *testing.T) {
 	}
 }
 
-// A scan of a key range sends each record of the range in a frameScanned. Those that Store.Early selects are also sent
-// in a frameEarly. No record outside the range is sent.
+// A scan of a key range first sends the records that Store.Early selects in a frameEarly, and then each record of the
+// range in a frameScanned. No record outside the range is sent.
 func TestRangeScanSendsExactlyTheRecordsOfItsRange(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.ScanPiece = 10 })
 	p.store[nodeA].early = func(r *Record) bool { return r[earlyFlag] == 1 }
@@ -98,6 +98,7 @@ func TestRangeScanSendsExactlyTheRecordsOfItsRange(t *testing.T) {
 
 	// Collect the records of the reply.
 	got := map[sentRecord]bool{}
+	previous := frameEarly
 	for ended := false; !ended; {
 		b := p.replicas[nodeA].Fill(p.now, pairSession, nil)
 		if len(b) == 0 {
@@ -113,6 +114,11 @@ func TestRangeScanSendsExactlyTheRecordsOfItsRange(t *testing.T) {
 			if ft != frameScanned && ft != frameEarly {
 				continue
 			}
+			if ft == frameEarly && previous == frameScanned {
+				t.Fatal("the scan sent a frameEarly after a frameScanned, want all early records first")
+			}
+			previous = ft
+
 			f.uint() // skip the scan id
 			for list := f.scannedRecords(nil); len(list) > 0; list = list[entrySize:] {
 				got[sentRecord{ft, (*Record)(list).Key()}] = true

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,6 +27,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -185,9 +187,42 @@ func TestRemovedSecretClosesOnlyItsConnections(t *testing.T) {
 	}
 }
 
-// A former single node that is given --join and a cluster secret adopts the name of its existing data. ValidateConfig
-// refuses another name, under which it would start empty, and a secret with another fingerprint key, with which its
-// stored revocations would no longer match.
+// withAgent runs an agent that keeps its revocations on disk, calls use once it is ready, and stops it. use gets a
+// client of its API, which has TLS only with a cluster secret.
+func withAgent(t *testing.T, cfg AgentConfig, use func(revokdv1connect.RevocationServiceClient)) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	scheme, transport := "http://", new(http.Transport)
+	if cfg.ClusterSecretFile != "" {
+		scheme, cfg.ClientTLS = "https://", func(c *tls.Config) { transport.TLSClientConfig = c }
+	}
+	listening, done := make(chan string, 1), make(chan error, 1)
+	cfg.Listening = func(addr string) { listening <- addr }
+	go func() {
+		defer close(listening)
+		done <- Agent(ctx, cfg)
+	}()
+	defer func() {
+		transport.CloseIdleConnections()
+		cancel()
+		if err := <-done; err != nil {
+			t.Fatalf("Agent() = %v, want nil", err)
+		}
+	}()
+
+	if addr, ok := <-listening; ok {
+		client := &http.Client{Transport: transport}
+		eventually(t, "the node is ready", func() bool {
+			res, err := client.Get(scheme + addr + "/readyz")
+			return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK
+		})
+		use(revokdv1connect.NewRevocationServiceClient(client, scheme+addr))
+	}
+}
+
+// A former single node that enters a cluster with a secret keeps its name and its revocations. ValidateConfig refuses
+// another name, under which it would start empty, and a secret with another fingerprint key, with which its stored
+// revocations would no longer match.
 func TestFormerSingleNodeMustJoinWithItsNameAndKey(t *testing.T) {
 	t.Parallel()
 
@@ -196,11 +231,11 @@ func TestFormerSingleNodeMustJoinWithItsNameAndKey(t *testing.T) {
 	alone := AgentConfig{
 		NodeName: "former-host", APIAddr: "127.0.0.1:0", DataDir: dir, Domain: DomainConfig{NoIssuer: true},
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	alone.Listening = func(string) { cancel() }
-	if err := Agent(ctx, alone); err != nil {
-		t.Fatal(err)
-	}
+	issued := time.Now().Unix() - 60
+	withAgent(t, alone, func(api revokdv1connect.RevocationServiceClient) {
+		req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: "ann"}}}
+		must(api.Revoke(t.Context(), connect.NewRequest(req)))
+	})
 	keyFile := filepath.Join(dir, "former-host", generatedKeyFile)
 	key := must(ReadKey(keyFile))
 
@@ -222,6 +257,20 @@ func TestFormerSingleNodeMustJoinWithItsNameAndKey(t *testing.T) {
 			t.Errorf("validate() chooses the name %s, want former-host", cfg.NodeName)
 		}
 	}
+
+	// As the first voter of a cluster, it still has its revocation.
+	member := alone
+	member.NodeName, member.Cluster = "", joinConfig()
+	member.Cluster.BootstrapExpect = 1
+	member.ClusterSecretFile = writeFile(t, filepath.Join(t.TempDir(), "secret"), clustersecret.New(key))
+	withAgent(t, member, func(api revokdv1connect.RevocationServiceClient) {
+		payload := fmt.Appendf(nil, `{"sub":"ann","iat":%d,"exp":%d}`, issued, issued+3600)
+		req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: payload}}
+		got := must(api.Check(t.Context(), connect.NewRequest(req))).Msg
+		if got.GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
+			t.Errorf("Check() of a token that the single node has revoked = %v, want VERDICT_REVOKED", got)
+		}
+	})
 }
 
 // A node that is restarted with a different cluster secret fails, and says that its directory may be removed if it was
@@ -303,18 +352,28 @@ func TestSingleNodeWarnsOfLostJournal(t *testing.T) {
 	}
 }
 
-// Earlier releases kept the values of Redis keys in a file, which a node deletes once it has migrated them. The file
-// disappears even without --redis-addr, because other nodes may serve Redis.
+// Earlier releases kept the values of Redis keys in a file. A node migrates them and deletes the file even without
+// --redis-addr, because other nodes may serve Redis.
 func TestOldRedisValuesFileIsRemovedWithoutRedisAddr(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	// In base64, the file says that keys with the prefix "bl:" have the value "true".
 	file := writeFile(t, filepath.Join(dir, "n1", redisValuesFile), `[{"Prefix":"Ymw6","Value":"dHJ1ZQ=="}]`)
-	startAgent(t, AgentConfig{
-		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir,
-		Domain: DomainConfig{NoIssuer: true},
+	cfg := AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir, Domain: DomainConfig{NoIssuer: true}}
+	withAgent(t, cfg, func(revokdv1connect.RevocationServiceClient) {
+		eventually(t, "the file is gone", func() bool { _, err := os.Stat(file); return err != nil })
 	})
-	eventually(t, "the file is gone", func() bool { _, err := os.Stat(file); return err != nil })
+
+	// Without the migrated value, the key would read as "1".
+	banner := new(logtest.Buffer)
+	cfg.Stdout, cfg.Edge.Redis.Addr = banner, "127.0.0.1:0"
+	withAgent(t, cfg, func(revokdv1connect.RevocationServiceClient) {
+		redis := apitest.DialRedis(t, regexp.MustCompile(`Redis +(\S+)`).FindStringSubmatch(banner.String())[1])
+		redis.Do("REVOKD.REVOKE", "ID", "later")
+		if got := redis.Do("GET", "bl:later"); got != `"true"` {
+			t.Errorf(`GET bl:later = %s, want "true"`, got)
+		}
+	})
 }
 
 // The node rereads its credentials file. The status has a note if the file was refused, or if a token or the node's

@@ -2,7 +2,9 @@ package admin
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -10,19 +12,18 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Paging through the audit logs of several nodes returns as many lines as they have, newest first, even if the nodes
-// end their searches early at random.
+// Paging through the audit logs of several nodes returns each line once, newest first, even if the nodes end their
+// searches early at random.
 func TestMergeResultsPagesThroughAllLinesNewestFirst(t *testing.T) {
 	for seed := range uint64(300) {
 		// Give up to four nodes a random log. A line is just its time in seconds, and the newest comes first.
 		r := rand.New(rand.NewPCG(seed, 0))
-		nodes, total := map[string][]int{}, 0
+		nodes := map[string][]int{}
 		for i := range 1 + r.IntN(4) {
 			at := 1000
 			for range r.IntN(30) {
 				at -= 1 + r.IntN(20)
 				nodes[fmt.Sprint("n", i)] = append(nodes[fmt.Sprint("n", i)], at)
-				total++
 			}
 		}
 
@@ -49,7 +50,7 @@ func TestMergeResultsPagesThroughAllLinesNewestFirst(t *testing.T) {
 		}
 
 		// Read all pages, with 7 lines each.
-		seen, before := 0, ""
+		seen, before := map[string][]int{}, ""
 		last := 1001 // the time of the previous line; at first later than all lines
 		for pages := 0; ; pages++ {
 			from, err := parseCursor(before)
@@ -74,7 +75,7 @@ func TestMergeResultsPagesThroughAllLinesNewestFirst(t *testing.T) {
 				} else {
 					last = at
 				}
-				seen++
+				seen[l.GetNode()] = append(seen[l.GetNode()], last)
 			}
 			before = found.GetNext()
 			if before == "" {
@@ -82,8 +83,8 @@ func TestMergeResultsPagesThroughAllLinesNewestFirst(t *testing.T) {
 			}
 		}
 
-		if seen != total {
-			t.Errorf("seed %d: mergeResults returned %d lines, want %d", seed, seen, total)
+		if !maps.EqualFunc(seen, nodes, slices.Equal) {
+			t.Errorf("seed %d: mergeResults returned the lines %v, want %v", seed, seen, nodes)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func TestAgentSeesOnlyPermittedButtons(t *testing.T) {
 }
 
 // The lookup form labels the tenant or the issuer as required if the support agent's grants do not determine a single
-// one, and otherwise as optional.
+// one. A lookup and a logout work without the fields that it labels as optional.
 func TestConsoleNamesRequiredFields(t *testing.T) {
 	t.Parallel()
 	for grants, want := range map[string][]string{
@@ -68,6 +68,14 @@ func TestConsoleNamesRequiredFields(t *testing.T) {
 		d := startHelpDesk(t, grants)
 		_, page := d.agent.Visit("/")
 		d.agent.Reads(page, "Look up", want...)
+
+		var required []string
+		if strings.Contains(strings.Join(want, ""), "Tenant (required") {
+			required = []string{"tenant", "acme"}
+		} else if strings.Contains(strings.Join(want, ""), "Issuer (required") {
+			required = []string{"issuer", issuerA}
+		}
+		d.agent.Reads(d.agent.Perform(d.agent.LookUpUser(required...), "Log out all devices"), "Logged out")
 	}
 }
 

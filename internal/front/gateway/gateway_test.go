@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -404,8 +405,8 @@ func BenchmarkServe(b *testing.B) {
 	}
 }
 
-// For each verdict, the response to Envoy has the right gRPC code and HTTP status, and sets or removes the right
-// header. A real Envoy is tested in examples/gateway/envoy.
+// For each verdict, the response to Envoy has the right gRPC code and HTTP status, and the same headers as one to other
+// proxies. A real Envoy is tested in examples/gateway/envoy.
 func TestEnvoyAnswerHasStatusAndHeaders(t *testing.T) {
 	f := start(t, Settings{UserHeader: "X-User"})
 	const grpcUnavailable, grpcUnauthenticated = 14, 16
@@ -419,22 +420,34 @@ func TestEnvoyAnswerHasStatusAndHeaders(t *testing.T) {
 		service.Invalid: {code: grpcUnauthenticated, status: 401, header: "www-authenticate"},
 		service.Unknown: {code: grpcUnavailable, status: 503, header: "retry-after"},
 	} {
-		m := f.envoyAnswer(decision{answer: a, user: map[service.Status]string{service.Active: "ann"}[a]})
+		d := decision{answer: a, user: map[service.Status]string{service.Active: "ann"}[a], cause: "stale"}
+		m := f.envoyAnswer(d)
 
-		// Collect the names of the headers, except for CORS and the cause, which this test is not about.
-		got := ""
+		// The table leaves out the headers of CORS and the cause.
+		got, toEnvoy := "", http.Header{}
 		for _, h := range append(m.GetOkResponse().GetHeaders(), m.GetDeniedResponse().GetHeaders()...) {
+			toEnvoy.Add(h.GetHeader().GetKey(), h.GetHeader().GetValue())
 			if name := h.GetHeader().GetKey(); !strings.HasPrefix(name, "access-control-") && name != "x-revokd-cause" {
 				got += name
 			}
 		}
 		for _, name := range m.GetOkResponse().GetHeadersToRemove() {
 			got += "-" + name
+			toEnvoy.Add(name, "")
 		}
 
 		if m.GetStatus().GetCode() != want.code || m.GetDeniedResponse().GetStatus().GetCode() != want.status ||
 			got != want.header {
 			t.Errorf("envoyAnswer(%s) = %v, want %+v", responses[a].statusHeader[0], m, want)
+		}
+
+		// Two headers are meant for an HTTP proxy itself.
+		toOthers := http.Header{}
+		f.setHeaders(d, func(name string, value []string) { toOthers[name] = value })
+		toOthers.Del("Cache-Control")
+		toOthers.Del("X-Revokd-Status")
+		if !maps.EqualFunc(toEnvoy, toOthers, slices.Equal) {
+			t.Errorf("envoyAnswer(%s) has the headers %v, want %v", responses[a].statusHeader[0], toEnvoy, toOthers)
 		}
 	}
 }

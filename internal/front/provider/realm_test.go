@@ -441,8 +441,8 @@ func describeTargets(list []target) (text string) {
 }
 
 // Admin events name a client by an internal id, which the node looks up in Keycloak's list of clients. If that list
-// cannot be read, the poll returns errLookupFailed, which marks a temporary failure. After 403 or 404, it returns the
-// event's final error instead.
+// cannot be read, the poll returns errLookupFailed, and the next poll retries the event. After 403 or 404, it returns
+// the event's final error instead, and the event is dropped.
 func TestClientListFailureIsTemporaryExceptFor403And404(t *testing.T) {
 	t.Parallel()
 	for event, final := range map[string]error{
@@ -456,8 +456,25 @@ func TestClientListFailureIsTemporaryExceptFor403And404(t *testing.T) {
 			w := newWatcher(t, validSecret)
 			w.listStatus = status
 			w.addAdminEvent(w.now, event, "")
-			if _, err := w.pollAfter(t, time.Second); !errors.Is(err, want) {
+			// Unlike pollAfter, poll keeps a failed event if a node would.
+			poll := func() (applied bool, err error) {
+				w.now += time.Second.Milliseconds()
+				err = w.r.poll(t.Context(), w.now, w.lifetime)
+				w.apply(t, func(_ []target, resolveErr error) bool {
+					applied, err = true, errors.Join(err, resolveErr)
+					return resolveErr == nil || !needsRetry(resolveErr, resolveErr)
+				})
+				return applied, err
+			}
+			if _, err := poll(); !errors.Is(err, want) {
 				t.Errorf("poll of %s while the client list gets %d = %v, want %v", event, status, err, want)
+			}
+
+			w.listStatus, w.clients = 0, `[{"id":"c","clientId":"app"}]`
+			wantRetry := want != final
+			if retried, err := poll(); retried != wantRetry || errors.Is(err, errLookupFailed) {
+				t.Errorf("poll of %s after %d has ended = %v, retried: %t; want no failed lookup, retried: %t",
+					event, status, err, retried, wantRetry)
 			}
 		}
 	}

@@ -221,8 +221,7 @@ func (f stallingFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// While the audit log is stalled, the revocations of several clients still take effect. Each client gets its +OK once
-// the log works again.
+// A stalled audit log delays the replies, but not the revocations of other clients.
 func TestStalledAuditDoesNotDelayRevocations(t *testing.T) {
 	t.Parallel()
 	audits, dir := &stallingFS{FS: journal.OS()}, t.TempDir()
@@ -250,8 +249,16 @@ func TestStalledAuditDoesNotDelayRevocations(t *testing.T) {
 		})
 	}
 
+	for _, c := range clients {
+		_ = c.SetReadDeadline(time.Now().Add(20 * time.Millisecond))
+		if got := c.Answer(); got != "timeout" {
+			t.Fatalf("SETEX while the audit log is stalled = %s, want no reply yet", got)
+		}
+	}
+
 	resume()
 	for _, c := range clients {
+		_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if got := c.Answer(); got != "+OK" {
 			t.Errorf("SETEX = %s, want +OK", got)
 		}

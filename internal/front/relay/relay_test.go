@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -52,6 +53,8 @@ type upstream struct {
 
 	mu       sync.Mutex
 	requests []*http.Request
+
+	samples logtest.Buffer // the bodies of the sampled checks
 }
 
 func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -60,6 +63,14 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 	u.mu.Unlock()
 	if u.down.Load() {
 		return nil, errors.Join(errors.New("connection refused"), r.Body.Close())
+	}
+
+	if r.URL.Path == rpc.RevocationServiceCheckBatchProcedure {
+		r = r.Clone(r.Context())
+		r.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.TeeReader(r.Body, &u.samples), r.Body}
 	}
 	return u.base.RoundTrip(r)
 }
@@ -431,7 +442,7 @@ func TestForwardsWebhook(t *testing.T) {
 	}
 }
 
-// A sidecar answers a check itself, and repeats it at the node in the background, where the metrics count it. From such
+// A sidecar answers a check itself, and repeats it at the node in the background, without the signature. From such
 // samples the node learns which claims tokens have.
 func TestSidecarSendsSampleOfChecksToNode(t *testing.T) {
 	t.Parallel()
@@ -447,6 +458,11 @@ func TestSidecarSendsSampleOfChecksToNode(t *testing.T) {
 		}
 		return nil
 	})
+
+	signature := raw[strings.LastIndex(raw, ".")+1:]
+	if sent := s.up.samples.String(); !strings.Contains(sent, "canary-ann") || strings.Contains(sent, signature) {
+		t.Errorf("the sidecar sent the sample %q, want the token's claims without its signature", sent)
+	}
 }
 
 // The sidecar answers 404 for each administrative route of a node and forwards nothing, even if it has the credential

@@ -49,9 +49,17 @@ func signWith(t *testing.T, key byte, jti int) string {
 
 // startWithOutdatedKey starts a node that has fetched oldKey, and then has the issuer replace that with newKey.
 func startWithOutdatedKey(t *testing.T, change ...func(*apitest.Setup)) *apitest.Fixture {
+	return startWithIssuer(t, func(*http.Request) {}, change...)
+}
+
+// startWithIssuer is startWithOutdatedKey with an issuer that calls onRefetch before it serves newKey.
+func startWithIssuer(t *testing.T, onRefetch func(*http.Request), change ...func(*apitest.Setup)) *apitest.Fixture {
 	var published atomic.Uint32
 	published.Store(oldKey)
-	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if published.Load() == newKey {
+			onRefetch(r)
+		}
 		x := base64.RawURLEncoding.EncodeToString(keyOf(byte(published.Load())).Public().(ed25519.PublicKey))
 		_, _ = io.WriteString(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k","x":"`+x+`"}]}`)
 	}))
@@ -121,9 +129,8 @@ func TestWriteRefetchesKeysForTokenOfNewKey(t *testing.T) {
 	}
 }
 
-// A bad signature makes the node refetch the issuer's keys, in case they have changed. Waiting for that at each item
-// would exceed a call's deadline. A batch or stream with 20 forged tokens must still answer and refuse them, and a
-// batch must not take a token of the new key for forged.
+// A bad signature makes the node refetch the issuer's keys, in case they have changed. Batches and streams do not wait
+// for that, because they would exceed their deadline. A batch must not take a token of the new key for forged.
 func TestBatchesAndStreamsRefuseManyForgedTokensInTime(t *testing.T) {
 	t.Parallel()
 	stream := new(revokdv1.RevokeStreamRequest)
@@ -132,28 +139,41 @@ func TestBatchesAndStreamsRefuseManyForgedTokensInTime(t *testing.T) {
 		stream.Items = append(stream.Items, item.(*revokdv1.RevokeRequest))
 	}
 
+	// The issuer answers no refetch, so a call that waited for one would return only after the node has given it up.
+	hang := func(r *http.Request) { <-r.Context().Done() }
+	wantNoWait := func(f *apitest.Fixture, method string) {
+		t.Helper()
+		for _, k := range f.Config.Verifier.Keys() {
+			if k.Err != "" {
+				t.Errorf("%s returned after the refetch had failed with %q, want it not to wait", method, k.Err)
+			}
+		}
+	}
+
 	// In each batch, item 0 is signed with the new key, and items 1 to 20 are forged.
 	for _, method := range []string{"RevokeBatch", "RotateBatch"} {
-		f, items := startWithOutdatedKey(t), `{"token":"`+signWith(t, newKey, 0)+`"}`
+		f, items := startWithIssuer(t, hang), `{"token":"`+signWith(t, newKey, 0)+`"}`
 		for _, item := range stream.Items {
 			items += `,{"token":"` + item.GetToken() + `"}`
 		}
 		r := f.Post(method, `{"items":[`+items+`]}`)
-		if r.Code != "ok" || r.Field("results.0.error.detail.kind") == "signature" {
-			t.Errorf("%s = %+v, want the token of the new key accepted, or refused for a retry", method, r)
-		}
-		if kind := r.Field("results.20.error.detail.kind"); kind != "signature" && kind != "keys_unavailable" {
-			t.Errorf("%s refuses a forged token with %q, want signature or keys_unavailable", method, kind)
+		wantNoWait(f, method)
+		for i := range 21 {
+			if kind := r.Field(fmt.Sprintf("results.%d.error.detail.kind", i)); kind != "keys_unavailable" {
+				t.Fatalf("%s = %+v, want item %d refused for a retry, with keys_unavailable", method, r, i)
+			}
 		}
 	}
 
 	// A stream refuses the forged tokens for good, and not with the retryable error keys_unavailable.
-	s := startWithOutdatedKey(t).Stream()
+	f := startWithIssuer(t, hang)
+	s := f.Stream()
 	defer func() { _, _ = s.CloseRequest(), s.CloseResponse() }()
 	if err := s.Send(stream); err != nil {
 		t.Fatal(err)
 	}
 	res, err := s.Receive()
+	wantNoWait(f, "RevokeStream")
 	if err != nil || res.GetRefused() != 20 || strings.Contains(res.String(), "keys_unavailable") {
 		t.Errorf("RevokeStream = %v, %v, want 20 items refused for good", res, err)
 	}

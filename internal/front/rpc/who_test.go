@@ -176,8 +176,8 @@ func TestIssuerIsOptionalIfThereIsOnlyOne(t *testing.T) {
 	}
 }
 
-// Revoke accepts a token that expires in ten years, or never, and so does a retry with the same idempotency key. It
-// refuses an expiresAt that would end the revocation while such a token is still accepted.
+// A token that expires in ten years, or never, is revoked for its whole life, and a retry with the same idempotency key
+// succeeds. Revoke refuses an expiresAt that would end the revocation while such a token is still accepted.
 func TestRevokeAcceptsLongLivedTokenButNoEarlyExpiry(t *testing.T) {
 	t.Parallel()
 	secret := filepath.Join(t.TempDir(), "secret")
@@ -188,8 +188,10 @@ func TestRevokeAcceptsLongLivedTokenButNoEarlyExpiry(t *testing.T) {
 		c.Issuer = func(i *token.Issuer) { *i = token.Issuer{SecretFiles: []string{secret}} }
 	})
 
+	tokens := map[string]string{}
 	for _, exp := range []string{fmt.Sprint(apitest.Noon.AddDate(10, 0, 0).Unix()), "null"} {
 		token := apitest.Sign(t, fmt.Sprintf(`{"exp":%s,"jti":"canary%[1]s"}`, exp))
+		tokens[exp] = token
 		body := fmt.Sprintf(`{"token":%q,"options":{"idempotencyKey":"canary%s"}}`, token, exp)
 
 		// Revoke the token, and repeat the request a second later.
@@ -204,6 +206,18 @@ func TestRevokeAcceptsLongLivedTokenButNoEarlyExpiry(t *testing.T) {
 		body = fmt.Sprintf(`{"token":%q,"expiresAt":%q}`, token, apitest.Noon.Add(time.Hour).Format(time.RFC3339))
 		if r := f.Post("Revoke", body); r.Code != "invalid_argument" || r.Detail.GetField() != "expires_at" {
 			t.Errorf("Revoke(token with exp %s) for one hour = %+v, want a refusal of expires_at", exp, r)
+		}
+	}
+
+	// The token lifetime is a day. After that the record may expire, but the token must not become active again.
+	for _, age := range []time.Duration{23 * time.Hour, 25 * time.Hour, 9 * 365 * 24 * time.Hour} {
+		f.Advance(apitest.Noon.Add(age).Sub(f.Clock.Now()))
+		for exp, token := range tokens {
+			r := f.Post("Check", `{"token":"`+token+`"}`)
+			ended := age > 24*time.Hour && r.Field("unknownCause") == "expired"
+			if r.Field("verdict") != "VERDICT_REVOKED" && !ended {
+				t.Errorf("Check(token with exp %s) after %s = %+v, want revoked, or expired after a day", exp, age, r)
+			}
 		}
 	}
 }

@@ -128,9 +128,13 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 // role subscriber and writer.
 func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	t.Parallel()
+	inVirtualTime(t, testOneCredentialChecksAndRevokes)
+}
+
+func testOneCredentialChecksAndRevokes(t *testing.T) {
 	issue := newAuthority(t, "prod")
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
-	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: clock.System()})
+	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: testClock()})
 	if err != nil {
 		t.Fatalf("pki.Load: %v", err)
 	}
@@ -176,7 +180,7 @@ func TestOneCredentialChecksAndRevokes(t *testing.T) {
 		}
 	}
 	put(t, tokens[0])
-	mono := &shiftedMonoClock{Clock: clock.System()}
+	mono := &shiftedMonoClock{Clock: testClock()}
 	both := issue(pki.Request{Role: pki.RoleSubscriberWriter, Name: "shop"})
 	withCert, err := LoadTLS(both.Cert, both.Key, both.Root)
 	if err != nil {
@@ -187,40 +191,36 @@ func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	})
 	byCert := openReady(t, Config{Addrs: []string{s.addr}, TLS: withCert})
 
-	t.Run("the token file must exist", func(t *testing.T) {
-		missing := filepath.Join(t.TempDir(), "token")
-		_, err := Open(t.Context(), Config{Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: missing})
-		if !errors.Is(err, ErrConfig) {
-			t.Errorf("Open without the token file = %v, want ErrConfig", err)
-		}
-	})
+	// The token file must exist.
+	missing := filepath.Join(t.TempDir(), "token")
+	_, err = openClient(t.Context(), Config{Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: missing})
+	if !errors.Is(err, ErrConfig) {
+		t.Errorf("Open without the token file = %v, want ErrConfig", err)
+	}
 
-	t.Run("both kinds of credential check and revoke", func(t *testing.T) {
-		for id, c := range map[string]*Client{"t2": byToken, "t3": byCert} {
-			wantStatus(t, c, id, revocation.Active)
-			if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": id}); err != nil {
-				t.Fatalf("Revoke(%s): %v", id, err)
-			}
-			wantStatus(t, c, id, revocation.Revoked)
+	// Both kinds of credential check and revoke.
+	for id, c := range map[string]*Client{"t2": byToken, "t3": byCert} {
+		wantStatus(t, c, id, revocation.Active)
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": id}); err != nil {
+			t.Fatalf("Revoke(%s): %v", id, err)
 		}
-	})
+		wantStatus(t, c, id, revocation.Revoked)
+	}
 
-	t.Run("a running client uses a replaced token file", func(t *testing.T) {
-		// Rotate the token. At first the node accepts both the old and the new one.
-		s.api.Guard.SetCredentials(known(t, tokens...))
-		put(t, tokens[1])
-		if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
-			t.Fatalf("Revoke: %v", err)
-		}
+	// A running client uses a replaced token file. At first the node accepts both the old and the new one.
+	s.api.Guard.SetCredentials(known(t, tokens...))
+	put(t, tokens[1])
+	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
+		t.Fatalf("Revoke: %v", err)
+	}
 
-		// Once the client has had the time to read the file again, the node accepts only the new token.
-		mono.offset.Store(int64(6 * time.Second)) // the file is read every 5 s
-		s.api.Guard.SetCredentials(known(t, tokens[1]))
-		if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
-			t.Fatalf("Revoke after the rotation = %v, want success", err)
-		}
-		wantStatus(t, byToken, "t5", revocation.Revoked)
-	})
+	// Once the client has had the time to read the file again, the node accepts only the new token.
+	mono.offset.Store(int64(6 * time.Second)) // the file is read every 5 s
+	s.api.Guard.SetCredentials(known(t, tokens[1]))
+	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
+		t.Fatalf("Revoke after the rotation = %v, want success", err)
+	}
+	wantStatus(t, byToken, "t5", revocation.Revoked)
 }
 
 // LoadTLS returns ErrConfig if a file is not named, does not exist or has the wrong content.

@@ -39,6 +39,9 @@ func (m *Machine) recordReport(from string, msg message, hash uint64) {
 
 	other := slices.ContainsFunc(msg.cur.Voters, func(v Voter) bool { return v.Name != m.self.Name })
 	m.reports[from] = peerReport{msg.inc, hash, msg.cur.Losses, msg.cur.Number, other, m.now}
+	if m.pollUnanswered && m.adoptedByMajority(m.cur) {
+		m.pollUnanswered = false
+	}
 }
 
 // countAdopters returns how many voters of c have recently reported that they have adopted the list with this hash.
@@ -113,7 +116,20 @@ func (m *Machine) shouldAdopt(d Config) bool {
 
 	// Adopt d only if polling has shown that no majority uses this node's list any more. While a majority does, this
 	// cluster can be at most one change ahead. One change cannot replace all voters, so d would be another cluster's.
-	return newer > 0 && m.now >= m.pollingSince+pollTimeout && !m.adoptedByMajority(m.cur)
+	// Expired reports alone show nothing: among many nodes, a voter's hellos are further apart than reportTTL.
+	return newer > 0 && m.now >= m.pollingSince+pollTimeout && !m.adoptedByMajority(m.cur) &&
+		(m.pollUnanswered || !m.majorityCanAnswer())
+}
+
+// majorityCanAnswer reports whether a majority of the voters may still have their listed directories.
+func (m *Machine) majorityCanAnswer() bool {
+	n := 0
+	for _, v := range m.cur.Voters {
+		if r, told := m.reports[v.Name]; !told || r.inc == v.Incarnation {
+			n++
+		}
+	}
+	return n >= m.cur.Majority()
 }
 
 // pollVoters handles a newer list d that this node cannot adopt yet. It polls the voters of d and of the current list
@@ -126,9 +142,10 @@ func (m *Machine) pollVoters(d Config) {
 	if m.now < m.nextPollAt {
 		return
 	}
-	if m.now > m.nextPollAt+reportTTL {
+	if !m.pollUnanswered || m.now > m.nextPollAt+reportTTL {
 		m.pollingSince = m.now
 	}
+	m.pollUnanswered = true
 	m.nextPollAt = m.now + pollInterval
 
 	// Every reply carries its sender's list, so send each voter a message that it will answer. A hello is answered only

@@ -234,3 +234,29 @@ func TestVotersOfAnUnadoptedListArePolled(t *testing.T) {
 		t.Errorf("Step(hello) sent to %q, want %q", got, want)
 	}
 }
+
+// B, restored from a backup, has started a list alone. Among many nodes C's hellos are rare, so A must ask C before it
+// concludes that their list is abandoned. Otherwise B, which lacks the latest records, would become the only voter.
+func TestQuietVotersArePolledBeforeTheirListIsGivenUp(t *testing.T) {
+	own, stray := configOf("ABC"), Config{Losses: 1, Number: 2, Voters: []Voter{{Name: "B", Incarnation: inc(9)}}}
+	hello := message{kind: kindHello, inc: inc(9), cur: stray}
+	n := newScriptedNode(t, own)
+	for _, pause := range []int64{60_000, reportTTL + 1, 60_000} {
+		n.step(Tick{Now: n.now + pause})
+		n.receive("BB", hello) // B answers the poll before C does
+		checkList(t, "Config() while C answers", n.Config(), own)
+		n.receive("C", message{kind: kindCatchUpReport})
+	}
+
+	for range 2 {
+		n.step(Tick{Now: n.now + 60_000})
+		n.receive("B", hello)
+	}
+	checkList(t, "Config() after an unanswered poll", n.Config(), stray)
+
+	// If B was the only voter, nobody is left to ask.
+	n = newScriptedNode(t, configOf("B"))
+	n.step(Tick{Now: 60_000})
+	n.receive("B", hello)
+	checkList(t, "Config() of a follower of B", n.Config(), stray)
+}

@@ -218,6 +218,8 @@ type Machine struct {
 	nextPollAt   int64                 // pollVoters sends nothing before this time
 	pollingSince int64                 // when pollVoters began to poll; pollTimeout counts from here
 
+	pollUnanswered bool // pollVoters has polled, and no majority of cur has been heard since
+
 	disabledRules rule   // rules that a test has disabled
 	hash          uint64 // always cur.Hash()
 	votingMask    uint64 // voters of cur that are not silent, as bits by index
@@ -546,6 +548,7 @@ func (m *Machine) adopt(c Config, settled bool) {
 	m.catchUpRetry = retrySchedule{}
 	m.restoredList = Config{}
 	m.reportedList = Config{}
+	m.pollUnanswered = false
 	m.formerVoters = slices.DeleteFunc(m.formerVoters, func(name string) bool {
 		_, there := c.find(name)
 		return there || !c.Contains(m.self.Name, m.self.Incarnation)

@@ -406,7 +406,7 @@ func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 	}
 }
 
-// Connections that send nothing, or an invalid header, get no answer and cannot keep a node from joining.
+// Connections that send nothing, or an invalid header, get no answer, are closed, and keep no node from joining.
 func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil, func(c *Config) { c.Keys, c.maxStreams = [][]byte{newKey(t)}, 4 })
@@ -441,8 +441,8 @@ func TestIdleConnectionsDoNotBlockJoins(t *testing.T) {
 		if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
-		if n, _ := conn.Read(make([]byte, 1)); n > 0 {
-			t.Errorf("Read on a connection without a key = %d bytes, want 0", n)
+		if n, err := conn.Read(make([]byte, 1)); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("Read on a connection without a key = %d bytes, %v; want it closed without data", n, err)
 		}
 	}
 }

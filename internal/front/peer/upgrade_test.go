@@ -49,7 +49,7 @@ func finalError(s exchange.Stream) (err error) {
 }
 
 // A caller may open the replication stream by an HTTP/1.1 upgrade as a node under the name in its certificate, or as a
-// subscriber under any name. The other callers get a gRPC error code.
+// subscriber under any name. The other callers get the same error code as over gRPC.
 func TestUpgradeChecksRoleAndNameOfCaller(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
@@ -83,6 +83,12 @@ func TestUpgradeChecksRoleAndNameOfCaller(t *testing.T) {
 		if upgraded != wantUpgrade || wrongCode {
 			t.Errorf("Dial(%+v): upgraded = %t, error = %v, want the code %d (0: an upgrade)",
 				test, upgraded, err, test.want)
+		}
+
+		header := http.Header{test.header: {test.name}}
+		_, _, err = exchange.DialGRPC(t.Context(), &http.Client{Transport: conn}, f.URL, header)
+		if (err == nil) != wantUpgrade || err != nil && connect.CodeOf(err) != test.want {
+			t.Errorf("DialGRPC(%+v) = %v, want the same result as an upgrade", test, err)
 		}
 	}
 }

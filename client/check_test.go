@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -454,5 +455,15 @@ func TestEveryCheckTreatsNilClaimsAsRevoked(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("CheckBatch(good, nil, good) = %v, want %v", got, want)
 		}
+	})
+}
+
+// If the only node has no quorum, Ready does not hold up the service's start. Checks still accept no token.
+func TestReadyReturnsWithoutBetterNode(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		alone := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
+		c := openReady(t, Config{Addrs: []string{alone.addr}})
+		wantStatus(t, c, "good", revocation.Unknown)
 	})
 }

@@ -178,3 +178,40 @@ func TestChecksDoNotWaitWithoutASession(t *testing.T) {
 		})
 	})
 }
+
+// During the start a stand-in's verdict is final, because the incomplete replica might fail open in its place. The
+// replica answers only in an outage, or for an Unknown token once it has taken over.
+func TestStandInsVerdictIsFinalExceptInOutage(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context()) // spares the wait for a slow node
+	cancel()
+	for _, tt := range []struct {
+		verdict        revocation.Verdict
+		retires, final bool // the replica takes over during the lookup; the replica is not asked
+	}{
+		{revocation.Verdict{Status: revocation.Revoked}, false, true},
+		{revocation.Verdict{Status: revocation.Revoked}, true, true},
+		{revocation.Verdict{Cause: revocation.CauseUnanswered}, false, true},
+		{revocation.Verdict{Cause: revocation.CauseUnanswered}, true, false},
+		{revocation.Verdict{Cause: revocation.CauseAfter}, false, true},
+		{revocation.Verdict{Cause: revocation.CauseAfter}, true, false},
+		{revocation.Verdict{Cause: revocation.CauseNotReady}, false, false},
+		{revocation.Verdict{Cause: revocation.CauseStale}, false, false},
+	} {
+		c := unopenedClient(t, Config{})
+		if err := c.initPlaceholder(); err != nil {
+			t.Fatalf("initPlaceholder: %v", err)
+		}
+		c.standIn.Store(unopenedClient(t, Config{}))
+
+		v, final := c.checkDuringStart(ctx, validClaims, func(*Client, time.Duration) revocation.Verdict {
+			if tt.retires {
+				c.standIn.Store(nil)
+			}
+			return tt.verdict
+		})
+		if v != tt.verdict || final != tt.final {
+			t.Errorf("takeover %t: checkDuringStart = %s (%s), %t, want %s (%s), %t",
+				tt.retires, v.Status, v.Cause, final, tt.verdict.Status, tt.verdict.Cause, tt.final)
+		}
+	}
+}

@@ -1,8 +1,12 @@
 package client
 
 import (
+	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"io"
+	"net/http"
 	"testing"
 	"time"
 
@@ -52,4 +56,49 @@ func TestOnlyNewerPolicyOfOwnClusterApplies(t *testing.T) {
 			}
 		}
 	}
+}
+
+// emptyGreeting is a transport that empties the first message of each session over gRPC, as an older node sends it.
+type emptyGreeting struct{ http.RoundTripper }
+
+func (g emptyGreeting) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := g.RoundTripper.RoundTrip(r)
+	if err != nil || r.Header.Get(headerClient) == "" {
+		return res, err
+	}
+
+	prefix := make([]byte, 5) // a byte of flags, and the length of the message
+	if _, err := io.ReadFull(res.Body, prefix); err != nil {
+		return nil, errors.Join(err, res.Body.Close())
+	}
+	_, _ = io.CopyN(io.Discard, res.Body, int64(binary.BigEndian.Uint32(prefix[1:]))) // a failure shows in the client
+	clear(prefix)
+	res.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(prefix), res.Body), res.Body}
+	return res, nil
+}
+
+// If a session's first message has no policy, the client fetches it before the session can make the replica fresh.
+func TestReconnectFetchesPolicyThatGreetingLacks(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter},
+			func(next http.RoundTripper) http.RoundTripper { return emptyGreeting{next} })
+		if err := s.node.SetPolicy(t.Context(), oneIssuerConfig(48*time.Hour).Policy); err != nil {
+			t.Fatalf("SetPolicy: %v", err)
+		}
+
+		c.mu.Lock()
+		sessions := c.sessions
+		c.switchTo(s.addr)
+		c.mu.Unlock()
+		waitFor(t, c, "a new session", func() bool { return c.Status().Sessions > sessions })
+
+		if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != 48*time.Hour {
+			t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, 48*time.Hour)
+		}
+	})
 }

@@ -2,9 +2,11 @@ package client
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -165,4 +167,52 @@ func TestMalformedMessageEndsTheSession(t *testing.T) {
 			t.Error("receive(a truncated frame) = nil, want an error")
 		}
 	})
+}
+
+// A replica that has all records is not ready until it knows the node's time. It would accept tokens that are older
+// than any revocation that the node has kept.
+func TestReplicaIsNotReadyWithoutNodesTime(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+		c.mu.Lock()
+		defer c.mu.Unlock()
+
+		c.nodeTimeSeenAt = math.MaxInt64 // ignores the times that the node has sent
+		c.nodeTimeOffset.Store(0)
+		for now, want := range map[int64]bool{0: false, time.Now().UnixMilli(): true} {
+			c.ready.Store(false)
+			c.now.Store(now)
+			c.publishFreshness()
+			if got := c.ready.Load(); got != want {
+				t.Errorf("publishFreshness at the time %d sets ready to %t, want %t", now, got, want)
+			}
+		}
+	})
+}
+
+// A fingerprint key that arrives while the filter is being replaced reaches the next table too, and all later ones.
+func TestNewKeyReachesNextTable(t *testing.T) {
+	c := unopenedClient(t, Config{})
+	if err := c.initPlaceholder(); err != nil {
+		t.Fatalf("initPlaceholder: %v", err)
+	}
+	next, err := c.emptyTable()
+	if err != nil {
+		t.Fatalf("emptyTable: %v", err)
+	}
+	c.store.next = &view.Store{Table: next}
+	ring, err := c.tableConfig.Ring.Add(revocation.Key{7})
+	if err != nil {
+		t.Fatalf("Add: %v", err)
+	}
+
+	c.offerRing(ring)
+	for name, got := range map[string]revocation.Ring{
+		"the current table": c.data.Load().table.Ring(), "the next one": next.Ring(), "later ones": c.tableConfig.Ring,
+	} {
+		if got != ring {
+			t.Errorf("offerRing leaves %s with %d keys, want the new ring of 2", name, len(got.Keys()))
+		}
+	}
 }

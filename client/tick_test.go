@@ -1,10 +1,12 @@
 package client
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -104,4 +106,57 @@ func TestExpiryTimeFollowsNode(t *testing.T) {
 			return since <= now && now <= time.Now().UnixMilli()
 		})
 	})
+}
+
+// A session ends once its node has been silent for idleTimeout. During the first copy, only the time in which this
+// process has run counts.
+func TestOnlySilentSessionIsEnded(t *testing.T) {
+	const now, long = time.Hour, idleTimeout + 1
+	for _, tt := range []struct {
+		ready          bool
+		silent, waited time.Duration
+		want           bool
+	}{
+		{true, idleTimeout, idleTimeout, false},
+		{true, long, 0, true},
+		{false, long, idleTimeout, false},
+		{false, long, long, true},
+	} {
+		c, ended := unopenedClient(t, Config{}), false
+		if err := c.initPlaceholder(); err != nil {
+			t.Fatalf("initPlaceholder: %v", err)
+		}
+		c.ready.Store(tt.ready)
+		c.attempt, c.outage.silence = new(connAttempt), tt.waited
+		c.stream = &stream{lastHeard: now - tt.silent, cancel: func() { ended = true }}
+
+		c.endSilentSession(now)
+		if ended != tt.want {
+			t.Errorf("ready %t, silent for %s, waited for %s: endSilentSession ends it = %t, want %t",
+				tt.ready, tt.silent, tt.waited, ended, tt.want)
+		}
+	}
+}
+
+// Ticks that come early add no more silence than has passed. A starting client would otherwise fail open too soon.
+func TestEarlyTicksMakeNoOutage(t *testing.T) {
+	t.Parallel()
+	clk := clocktest.New(time.Now())
+	clk.Advance(time.Hour)
+	c := unopenedClient(t, Config{clock: clk})
+	if err := c.initPlaceholder(); err != nil {
+		t.Fatalf("initPlaceholder: %v", err)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	c.goroutines.Go(func() { c.tick(ctx) })
+	for range 5 {
+		c.tickNow <- struct{}{}
+	}
+	cancel()
+	c.goroutines.Wait()
+
+	if c.outage.silence != 0 {
+		t.Errorf("tick has counted %s of silence while the clock stood still, want 0", c.outage.silence)
+	}
 }

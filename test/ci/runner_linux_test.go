@@ -16,7 +16,7 @@ import (
 const fullRun = `
 set -uo pipefail
 source .ci/runner
-lane=first;   stage a '' 'echo a >>../ran'
+lane=first;   stage a '' 'echo a >>../ran; ${AFTER_A-}'
 lane=waiting; stage b '' "echo b >>../ran; $1"
 lane=alone;   stage c '' 'echo c >>../ran'
 lane=judging; stage no-skips '' 'no_skips "$out"/*/*.log'
@@ -31,10 +31,11 @@ const commit = "git add -A && git -c user.name=test -c user.email=test@example.c
 type checkout struct {
 	*testing.T
 	dir string
+	env []string
 }
 
 func newCheckout(t *testing.T) checkout {
-	c := checkout{t, filepath.Join(t.TempDir(), "a checkout")}
+	c := checkout{T: t, dir: filepath.Join(t.TempDir(), "a checkout")}
 	if err := os.CopyFS(filepath.Join(c.dir, ".ci"), os.DirFS("../../.ci")); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +46,7 @@ func newCheckout(t *testing.T) checkout {
 func (c checkout) bash(script, arg string) (string, error) {
 	cmd := exec.Command("bash", "-c", script, "bash", arg)
 	cmd.Dir = c.dir
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // without the user's settings for git
+	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH")}, c.env...) // without the user's settings for git
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -102,7 +103,7 @@ func TestResumedRunKeepsEarlierFailure(t *testing.T) {
 	if out := c.run("true", "b", true); !strings.Contains(out, "has failed before: b.failed") {
 		t.Errorf("output = %s, want it to name the earlier failure", out)
 	}
-	c.do("grep 'by chance' .git/ci/*/b.failed")
+	c.do("grep 'by chance' .git/ci/*/*/b.failed")
 }
 
 func TestResultsHoldOnlyForTheirCommit(t *testing.T) {
@@ -119,6 +120,28 @@ func TestResultsHoldOnlyForTheirCommit(t *testing.T) {
 	c.run("touch newer", "a b c", false)
 	c.do("rm newer")
 	c.run("true", "b c", true)
+}
+
+func TestStageThatBeginsOnChangedCheckoutHasNotPassed(t *testing.T) {
+	c := newCheckout(t)
+	c.env = []string{"AFTER_A=touch edit"}
+	c.run("rm edit", "a b c", false)
+
+	c.env = nil
+	c.run("true", "a b", true)
+}
+
+func TestResultsHoldOnlyForTheirSettings(t *testing.T) {
+	c := newCheckout(t)
+	for _, c.env = range [][]string{{"GOFLAGS=-short"}, {"REVOKD_NEMESIS_ONLY=kill"}, nil} {
+		c.run("true", "a b c", true)
+	}
+}
+
+func TestFailedStageHasNoExcuse(t *testing.T) {
+	c := newCheckout(t)
+	c.run("false", "a b c", false)
+	c.run("excused", "b", false)
 }
 
 func TestSecondRunOfCommitIsRefused(t *testing.T) {

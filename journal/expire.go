@@ -625,13 +625,13 @@ func (j *Journal) replaceWithTombstones(c *fileSetChange) error {
 	j.forgetSegments(upTo)
 	j.mu.Unlock()
 
-	// Truncating the files frees the space.
-	for _, name := range names {
-		file, err := j.dir.fs.Open(j.dir.path(name+tombstoneSuffix), true)
+	// Truncating the files frees the space. That includes those which a failed attempt has only renamed.
+	for _, name := range j.tombstones {
+		file, err := j.dir.fs.Open(j.dir.path(name), true)
 		if err == nil {
 			err = errors.Join(file.Truncate(0), file.Close())
 		}
-		if err != nil {
+		if err != nil && !notExist(err) {
 			return diskError("free space", err)
 		}
 	}

@@ -299,6 +299,25 @@ func TestWholeSessionEndsIfItPrecedesUnseenChangeOfTypes(t *testing.T) {
 	}
 }
 
+// Only an admin event shows that exchanges were not saved for a while between two polls.
+func TestWholeSessionEndsIfExchangesWereUnsavedBetweenPolls(t *testing.T) {
+	t.Parallel()
+	for types, want := range map[string]bool{`["LOGIN"]`: true, `["LOGIN","TOKEN_EXCHANGE"]`: false, `[]`: false} {
+		w := newWatcher(t, validSecret)
+		if _, err := w.pollAfter(t, pollInterval); err != nil {
+			t.Fatal(err)
+		}
+		w.addUserEvent(w.now+1, "LOGIN s web")
+		w.addAdminEvent(w.now+2, "UPDATE REALM events/config", `{"enabledEventTypes":`+types+`}`)
+		w.addUserEvent(w.now+3, "REVOKE_GRANT s web Refresh")
+
+		list, err := w.pollAfter(t, pollInterval)
+		if got := describeTargets(list); strings.Contains(got, "session:s; ") != want {
+			t.Errorf("after the types %s the poll revokes %q, %v; want the session: %t", types, got, err, want)
+		}
+	}
+}
+
 // A search returns only the latest events. It may miss an exchange, but also a client that keeps the session alive.
 func TestRevokedGrantReportsTruncatedSearch(t *testing.T) {
 	t.Parallel()

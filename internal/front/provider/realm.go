@@ -115,6 +115,9 @@ func (r *realm) poll(ctx context.Context, now int64, lifetime time.Duration) err
 		if resumed && changesSettings(route) && e.Representation.EnabledEventTypes != nil {
 			r.typesChangedAt = max(r.typesChangedAt, e.Time)
 		}
+		if changesSettings(route) && !e.Representation.saves("TOKEN_EXCHANGE") {
+			r.ExchangesUnsavedAt = max(r.ExchangesUnsavedAt, min(e.Time, now))
+		}
 	}
 	maps.DeleteFunc(r.userCreatedAt, func(_ string, at int64) bool { return now-at > signUpWindow.Milliseconds() })
 	if firstPoll {

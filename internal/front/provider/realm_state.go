@@ -21,7 +21,7 @@ type realmState struct {
 	Gap     gap               `json:"gap"`
 	Clients map[string]string `json:"clients"` // maps a client's id in admin events to its name in tokens
 
-	ExchangesUnsavedAt int64 `json:"exchangesUnsavedAt,omitempty"` // the last poll at which that type was not saved
+	ExchangesUnsavedAt int64 `json:"exchangesUnsavedAt,omitempty"` // the last time at which that type was not saved
 }
 
 const realmStateVersion = 1

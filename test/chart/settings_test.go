@@ -83,6 +83,12 @@ func TestChartExpandsUsersTLSHost(t *testing.T) {
 			t.Errorf("with %s the reference gives %q, want %q", host, got, want)
 		}
 	}
+
+	// Without such a value it gives the name of the Service.
+	env := environment(t, `--set-json=extraEnv=[{"name":"HOST","value":"$(REVOKD_TLS_HOST)"}]`)
+	if got, want := env["HOST"], "revokd-api.auth.svc"; got != want {
+		t.Errorf("the reference gives %q, want %q", got, want)
+	}
 }
 
 // Records get maxMemory, by default 1GiB, whatever the limit is. The notes warn if it does not fit. Only "auto" leaves

@@ -52,7 +52,7 @@ The node adds the short names of its pod and of the headless Service by itself.
 {{- else if .extra.value }}
 - {name: REVOKD_TLS_HOST, value: {{ print $hosts "," (toString .extra.value | trimAll "\"' \n") | quote }}}
 {{- else if and .extra.valueFrom (not $optional) }}
-- {name: REVOKD_TLS_HOST, value: {{ print $hosts ",$(EXTRA_TLS_HOST)" | quote }}}
+- {name: REVOKD_TLS_HOST, value: {{ print $hosts ",$(CHART_USER_TLS_HOST)" | quote }}}
 {{- else }}
 {{- /*
 A node would not start with more: an empty value is for nodes without a cluster secret, and the kubelet does not expand

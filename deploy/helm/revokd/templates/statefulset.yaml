@@ -49,15 +49,14 @@ spec:
             - {{ toJson . }}
             {{- end }}
             {{- end }}
-            {{- /* The user's REVOKD_TLS_HOST keeps its place under another name, for those that refer to it. */}}
+            {{- /* In extraEnv, $(REVOKD_TLS_HOST) is the user's value, or else the name of the Service. */}}
             {{- $hosts := dict }}
+            {{- $host := print (include "revokd.name" .) "-api.$(POD_NAMESPACE).svc" }}
             {{- range .Values.extraEnv }}
-            {{- if eq .name "REVOKD_TLS_HOST" }}{{ $hosts = . }}
-            - {{ set (deepCopy .) "name" "EXTRA_TLS_HOST" | toJson }}
-            {{- else if $hosts }}
-            - {{ toJson . | replace "$(REVOKD_TLS_HOST)" "$(EXTRA_TLS_HOST)" }}
+            {{- if eq .name "REVOKD_TLS_HOST" }}{{ $hosts = . }}{{ $host = "$(CHART_USER_TLS_HOST)" }}
+            - {{ set (deepCopy .) "name" "CHART_USER_TLS_HOST" | toJson }}
             {{- else }}
-            - {{ toJson . }}
+            - {{ toJson . | replace "$(REVOKD_TLS_HOST)" $host }}
             {{- end }}
             {{- end }}
             {{- /* It comes last, because a variable can refer only to earlier ones. */}}

@@ -256,6 +256,9 @@ func TestLargeBackupRestores(t *testing.T) {
 		t.Fatalf("RestoreBackup() = %v, want nil", err)
 	}
 	expectDurable(t, fs, numbersBelow(all)...)
+	if got := sortedNames(t, fs, "/j/wal"); len(got) < 6 {
+		t.Errorf("RestoreBackup wrote the segments %v, want at least 6 for 600 kB", got)
+	}
 }
 
 // A damaged journal yields no backup that would pass as complete.

@@ -94,6 +94,36 @@ func TestExpireRewritesMostlyExpiredFile(t *testing.T) {
 	expectDurable(t, fs, numbersBelow(live)...)
 }
 
+// Expire reports a rewrite that it cannot commit, and keeps the old file.
+func TestExpireReportsFailedRewrite(t *testing.T) {
+	const all = 3000 // enough to make the file worth a rewrite
+	fs := newCrashFS()
+	j := startForTest(t, config("/j", fs))
+	j.appendSegment(t, record(0, startTime+hour/2), recordRange(1, all, startTime))
+	j.moveToExpiryFiles(t)
+
+	fs.failEvery("syncdir", syscall.EIO)
+	if err := j.Expire(t.Context(), startTime+hour/2); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Expire() = %v, want EIO", err)
+	}
+	expectDurable(t, fs, numbersBelow(all)...)
+}
+
+// However many records are moved at once, a flipped bit in their expiry file costs at most 64 KiB of them.
+func TestDamageInExpiryFileIsContained(t *testing.T) {
+	const all = 6000
+	fs := newCrashFS()
+	j := startForTest(t, eagerConfig(fs))
+	j.appendSegment(t, recordRange(0, all, startTime))
+	j.moveToExpiryFiles(t)
+	flipBit(t, fs, "/j/"+oldestFile(t, fs, "exp"), all*recordSize/2)
+
+	stats, damage := readStatsAndDamage(t, fs)
+	if want := int64(all - 64<<10/recordSize); stats.Records < want || len(damage) != 1 {
+		t.Errorf("Records read %d records with damage %v, want at least %d and one place", stats.Records, damage, want)
+	}
+}
+
 // A single damaged frame stops the copying of a file. Removing the file afterwards would hide the loss.
 func TestExpiryReportsDamagedFrame(t *testing.T) {
 	for name, test := range map[string]struct {

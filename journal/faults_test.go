@@ -206,6 +206,18 @@ func TestStartOnFullDiskKeepsLastSegment(t *testing.T) {
 	}
 }
 
+// A start fails if an I/O error prevents its new segment, because the journal would never accept a write.
+func TestStartFailsWithoutNewSegment(t *testing.T) {
+	fs := newCrashFS()
+	j, _ := start(t, config("/j", fs))
+	j.shutDown(t)
+
+	fs.failEvery("write", syscall.EIO)
+	if _, err := replayedNumbers(fs); !errors.Is(err, syscall.EIO) {
+		t.Errorf("start = %v, want EIO", err)
+	}
+}
+
 // While a commit hangs, the journal reports a failure and takes no batch. It continues when the disk answers.
 func TestHangingCommitStopsWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

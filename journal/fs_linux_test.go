@@ -1,8 +1,10 @@
 package journal
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -30,5 +32,21 @@ func TestOSNoticesRemovalWithoutStatx(t *testing.T) {
 	}
 	if ok, err := linked(f); ok || err != nil {
 		t.Errorf("linked(removed file) = %v, %v, want false, nil", ok, err)
+	}
+}
+
+// Sync and SyncDir reach the kernel. Short of a power loss, only its errors can show that.
+func TestOSSyncsReachKernel(t *testing.T) {
+	f, err := OS().Open(os.DevNull, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+
+	if err := f.Sync(); !errors.Is(err, syscall.EINVAL) {
+		t.Errorf("Sync(%s) = %v, want EINVAL", os.DevNull, err)
+	}
+	if err := OS().SyncDir(filepath.Join(t.TempDir(), "missing")); !notExist(err) {
+		t.Errorf("SyncDir(missing directory) = %v, want ErrNotExist", err)
 	}
 }

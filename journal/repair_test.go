@@ -361,6 +361,24 @@ func TestRepairDropsRejectedRecords(t *testing.T) {
 	j.shutDown(t)
 }
 
+// Repair reports each damaged place once, also behind a break in the chain of segments, and keeps exactly those files.
+func TestRepairQuarantinesEveryDamagedFile(t *testing.T) {
+	dir := t.TempDir()
+	createJournal(t, dir, 300)
+	segments := globFiles(t, dir, "wal/*")
+	editFile(t, segments[0], damageOneCommit)
+	editFile(t, segments[2], damageHeadFrame)
+	editFile(t, segments[2], damageOneCommit)
+	rc := repairConfig(dir)
+	rc.FS = unsyncedFS{journal.OS()}
+
+	report, err := journal.Repair(t.Context(), rc)
+	want := []string{"quarantine/" + filepath.Base(segments[0]), "quarantine/" + filepath.Base(segments[2])}
+	if err != nil || len(report.Damage) != 3 || !slices.Equal(report.Quarantined, want) {
+		t.Errorf("Repair() = %+v, %v, want three damaged places and the files %v", report, err, want)
+	}
+}
+
 // Repair leaves a mark, from which the next start can tell that acknowledged records may be missing.
 func TestRepairLeavesMark(t *testing.T) {
 	fs, cfg, _ := createJournalInMemory(t, withExpiryFiles)

@@ -467,3 +467,21 @@ func TestReadyReturnsWithoutBetterNode(t *testing.T) {
 		wantStatus(t, c, "good", revocation.Unknown)
 	})
 }
+
+// A node that lags, but by less than MaxStaleness, does not hold up Ready once the replica has caught up with it.
+func TestReadyAcceptsLaggingNode(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, MaxStaleness: time.Hour})
+		synced := c.elapsed.Mono() - time.Minute
+		c.mu.Lock()
+		c.fresh.Store(view.NewFreshness(synced, synced))
+		c.mu.Unlock()
+
+		ended, end := context.WithCancel(t.Context())
+		end()
+		if err := c.Ready(ended); err != nil {
+			t.Errorf("Ready = %v, want nil without a wait", err)
+		}
+	})
+}

@@ -295,3 +295,16 @@ func TestOutageNeedsEvidence(t *testing.T) {
 		}
 	}
 }
+
+// A message from the node ends an outage, so that earlier silence cannot make a client fail open later.
+func TestMessageFromNodeEndsOutage(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+		c.mu.Lock()
+		c.outage.silence = outageSilence
+		c.mu.Unlock()
+
+		waitFor(t, c, "the end of the outage", func() bool { return !c.isCutOff() })
+	})
+}

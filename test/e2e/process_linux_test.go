@@ -15,7 +15,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/test/internal/harness"
@@ -60,15 +59,6 @@ func startWithLogPipe(t *testing.T, args ...string) (cmd *exec.Cmd, url string, 
 		return nil
 	})
 	return cmd, url, r
-}
-
-func freeAddr(t *testing.T) string {
-	t.Helper()
-	addr, err := agentproc.FreeAddr()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addr
 }
 
 // pageStatus returns the status of a GET, or 0 if there is no response.

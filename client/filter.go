@@ -322,7 +322,10 @@ func (c *Client) lookup(
 		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
 	}
 
-	o := callNodes(ctx, c, readRetries, func(
+	// A lookup during the start may outlast AskTimeout, but must not wait longer for a silent node.
+	retries := readRetries
+	retries.hedgeWithin = c.cfg.AskTimeout
+	o := callNodes(ctx, c, retries, func(
 		ctx context.Context, addr string, _ func(),
 	) (map[revocation.Fingerprint]answer, error) {
 		sent := c.elapsed.Mono()

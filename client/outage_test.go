@@ -157,6 +157,23 @@ func TestStartSurvivesLossOfOneNode(t *testing.T) {
 	})
 }
 
+// A starting check may wait long, but tries the next node as soon as any other check would.
+func TestStartHedgesLookupsWithinAskTimeout(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		h := newHeldStart(t)
+		h.open(t, Config{Addrs: threeNodes, Mode: mode, firstSyncWait: firstSyncWait})
+		wantStatus(t, h.Client, "good", revocation.Active)
+
+		asker := h.asker()
+		h.network.frozen.Store(asker.Status().Node, true)
+		began := time.Now() // virtual time
+		wantStatus(t, h.Client, "old7999", revocation.Revoked)
+		if took, want := time.Since(began), asker.cfg.AskTimeout/4; took != want {
+			t.Errorf("Check beside a silent node took %v, want %v", took, want)
+		}
+	})
+}
+
 // slowConn passes 10 kB a second, so that one message of the copy takes longer than idleTimeout.
 type slowConn struct {
 	net.Conn

@@ -40,6 +40,8 @@ const (
 type retryPolicy struct {
 	// hedgeDelay is how long a node may be silent before the next one is called too. A deadline can shorten it.
 	hedgeDelay time.Duration
+	// hedgeWithin, if set, shortens hedgeDelay as a deadline would, but does not end the call.
+	hedgeWithin time.Duration
 	// oneRound gives each node exactly one attempt, whatever errors the others have returned.
 	oneRound bool
 	// isStream marks a stream, which is too costly to repeat at the same address. If its connection is dead, the pings
@@ -206,6 +208,11 @@ func (c *Client) newRetryState(ctx context.Context, m retryPolicy) *retryState {
 		t.limit = len(list)
 	}
 
+	if m.hedgeWithin > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, m.hedgeWithin)
+		defer cancel()
+	}
 	t.hedgeDelay = c.timeShare(ctx, m.hedgeDelay, 2*(len(list)-1)) // leaves half of the time for the last node
 	if len(list) == 1 && !m.isStream {
 		t.hedgesLeft = singleAddressHedges

@@ -100,7 +100,7 @@ class LogoutHandlerTest {
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void theHandler(boolean reactive, @TempDir Path directory) throws IOException {
+    void theHandler(boolean reactive, @TempDir Path directory) throws IOException, ClassNotFoundException {
         try (Node node = Node.in(directory, false)) {
             node.start();
             try (var app = new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class)
@@ -113,6 +113,7 @@ class LogoutHandlerTest {
                 if (reactive) {
                     app.getBean(RevokdServerLogoutHandler.class).deleteUnverifiedCookies();
                 } else {
+                    checksNoUnverifiedLogin();
                     app.getBean(RevokdLogoutHandler.class).deleteUnverifiedCookies();
                 }
                 deletesCookiesOfAFormerKey();
@@ -138,7 +139,7 @@ class LogoutHandlerTest {
         forget("VALID_LOGIN");
         List<String> log = new CopyOnWriteArrayList<>();
         Logger logger = Logger.getLogger("revokd");
-        logger.setFilter(line -> !line.getMessage().contains("has left its login valid") || log.add("warned"));
+        logger.setFilter(line -> !line.getMessage().contains("left its login valid") || log.add("warned"));
         try {
             String login = Node.sign();
             browser.status("GET /any", Ways.HEADER, login);
@@ -153,6 +154,15 @@ class LogoutHandlerTest {
         } finally {
             logger.setFilter(null);
         }
+    }
+
+    /** On servlets the logout precedes the filter. A node would learn from the claims of whatever it is asked about. */
+    private void checksNoUnverifiedLogin() throws ClassNotFoundException {
+        Set<?> warned = forget("VALID_LOGIN");
+        Map<Verdict.Kind, Long> before = revokd.status().verdicts();
+        assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, Node.forge(Node.sign())).statusCode());
+        until("the warning", () -> !warned.isEmpty());
+        assertEquals(before, revokd.status().verdicts(), "checks");
     }
 
     private void keepsCookiesForARetry() throws ClassNotFoundException {

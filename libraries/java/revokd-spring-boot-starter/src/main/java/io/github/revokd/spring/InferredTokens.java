@@ -51,11 +51,16 @@ final class InferredTokens {
                         : users.contains(subject(token))).toList();
     }
 
-    /** Returns the claim sub, or null. The node verifies the token. */
+    /** The node verifies the token. */
     private static String subject(Token token) {
+        return unverifiedClaim(token, "sub");
+    }
+
+    /** Returns a claim as text, or null. */
+    static String unverifiedClaim(Token token, String name) {
         try {
             String payload = new String(Base64.getUrlDecoder().decode(token.value().split("\\.", -1)[1]), UTF_8);
-            return Objects.toString(JSON.parseMap(payload).get("sub"), null);
+            return Objects.toString(JSON.parseMap(payload).get(name), null);
         } catch (IllegalArgumentException | IndexOutOfBoundsException unreadable) {
             return null;
         }

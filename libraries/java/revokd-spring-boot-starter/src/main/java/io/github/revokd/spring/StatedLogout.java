@@ -16,6 +16,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.function.Predicate;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 import org.springframework.util.Assert;
@@ -99,10 +100,17 @@ abstract class StatedLogout<H> {
     void warnIfLoginSurvives(Revokd revokd, Authentication user, Request request) {
         List<String> named = Stream.of(accessPlaces, refreshPlaces).flatMap(one -> tokens(request, one).stream())
                 .toList();
-        Stream.concat(login(user, request), request.laterLogins.stream()).limit(MAX_TOKENS)
-                .filter(token -> !named.contains(token.value())) // Another may have ended with its session.
+        List<Token> verified = login(user, request).toList();
+        verified.stream().filter(token -> !named.contains(token.value())) // Another may have ended with its session.
                 .forEach(token -> token.checkAsync(revokd, request)
                         .thenAccept(verdict -> Doubt.VALID_LOGIN.warnIf(verdict.kind() == Verdict.Kind.ACTIVE)));
+
+        // A node learns from the claims of each check, so it must not see a token that nobody has verified.
+        List<String> sessions = named.stream().map(token -> InferredTokens.unverifiedClaim(new Token(token), "sid"))
+                .filter(Objects::nonNull).collect(Collectors.toList());
+        Doubt.VALID_LOGIN.warnIf(request.laterLogins.stream().limit(MAX_TOKENS)
+                .filter(token -> !verified.contains(token) && !named.contains(token.value()))
+                .anyMatch(token -> !sessions.contains(InferredTokens.unverifiedClaim(token, "sid"))));
     }
 
     /** Returns the cookies to delete after these refusals. */

@@ -30,7 +30,7 @@ const (
 )
 
 // errTooEarly postpones an event until the second in which it happened is over. A login later in that second must be
-// exempt from the cutoff, and an exemption cannot be added afterwards.
+// exempt from the cutoff, and an exemption cannot be added afterwards. A revoked grant waits for racing exchanges.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
 
 // errNotWritten postpones the retry of a slow search until the tokens that it names directly could be revoked.
@@ -38,7 +38,7 @@ var errNotWritten = errors.New("the first revocations of the event have failed")
 
 // resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
 // that it finds in Keycloak's login events. If only some are known, it returns those and an error. If a search must run
-// first, it revokes what is certain without it, and returns errSearching.
+// first, it revokes what is certain without it, and returns errSearching or errTooEarly.
 func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
 	e.wantedQuery = ""
 	named, err := r.targets(ctx, e)
@@ -55,7 +55,9 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 		list = append(list, more...)
 		err = cmp.Or(failed, err)
 	}
-	if e.wantedQuery == "" {
+	if e.wantedQuery != "" {
+		err = errSearching
+	} else if !errors.Is(err, errTooEarly) {
 		return list, err
 	}
 
@@ -69,7 +71,7 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 			return nil, errNotWritten
 		}
 	}
-	return nil, errSearching
+	return nil, err
 }
 
 // partKnownWithoutLookup returns the part of t that can be revoked without reading the saved logins. If the user can
@@ -87,8 +89,7 @@ func (e *realmEvent) partKnownWithoutLookup(t target) target {
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
 	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
 	lastLogin := e.Time/1000*1000 + 1000 + loginSaveDelayMillis
-	inTime := cmp.Or(e.searchedAt, r.now) >= lastLogin
-	if e.allowsLogin() && !inTime && e.postponements < maxPostponements && !r.lastPollFailed && !e.timedOut {
+	if e.allowsLogin() && r.isTooEarly(e, lastLogin) {
 		if e.postponements == 0 { // the earlier sessions can be revoked at once
 			sessions, _, err := r.userSessions(e, user.user, e.Time)
 			if errors.Is(err, errSearching) {
@@ -118,6 +119,11 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 	return append([]target{earlier, user}, ended...), nil
 }
 
+// isTooEarly reports whether e should be postponed, because a search would miss what is saved up to the time until.
+func (r *realm) isTooEarly(e *realmEvent, until int64) bool {
+	return cmp.Or(e.searchedAt, r.now) < until && e.postponements < maxPostponements && !r.lastPollFailed && !e.timedOut
+}
+
 // splitSessions splits sessions into targets for those that the event ends, and the ids of those that stay valid. If
 // client is not empty, the event concerns only that client.
 func (e *realmEvent) splitSessions(sessions []*session, client string) (ended []target, spared []string) {
@@ -143,6 +149,11 @@ func (e *realmEvent) allowsLogin() bool {
 // resolveGrant expands grant, the target for a client whose refresh token was revoked. If that was the last client in
 // its session, Keycloak removes the session, so the result also has the session's exchanged tokens.
 func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
+	if r.isTooEarly(e, e.lastRacingExchange()) {
+		e.postponements++
+		return nil, errTooEarly
+	}
+
 	sessions, _, err := r.userSessions(e, e.UserID, e.Time)
 	if at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session }); at >= 0 {
 		return append([]target{grant}, sessions[at].removeClient(e, grant.client)...), nil
@@ -152,6 +163,9 @@ func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
 	}
 	return []target{grant}, err
 }
+
+// lastRacingExchange returns the time up to which a token exchange may be saved although its token precedes e.
+func (e *realmEvent) lastRacingExchange() int64 { return e.Time + loginSaveDelayMillis }
 
 // userSessions rebuilds a user's sessions from Keycloak's events, oldest first. It includes those begun by the time
 // until, each in the state that it had just before e. complete is false if Keycloak may not have saved them all.
@@ -165,6 +179,10 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
 	for _, saved := range slices.Backward(events) {
+		racing := saved.Type == "TOKEN_EXCHANGE" && saved.Time > e.Time && saved.Time <= e.lastRacingExchange()
+		if s := byID[saved.SessionID]; s != nil && racing {
+			s.exchangeClients[saved.ClientID] = true
+		}
 		if saved.Time > until || saved.key() == e.key() {
 			continue
 		}

@@ -318,6 +318,34 @@ func TestWholeSessionEndsIfExchangesWereUnsavedBetweenPolls(t *testing.T) {
 	}
 }
 
+// An exchange that races with the revocation of the session's last refresh token may be saved just after it. The one
+// search waits for that, but the client's own tokens do not.
+func TestRevokedGrantEndsRacingExchange(t *testing.T) {
+	t.Parallel()
+	for delay, want := range map[int64]bool{1: true, loginSaveDelayMillis: true, loginSaveDelayMillis + 1: false} {
+		w := newWatcher(t, validSecret)
+		w.addUserEvent(w.now-1, "LOGIN s web")
+		w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
+
+		var revoked []target
+		w.r.revokeEarly = func(list []target) bool { revoked = append(revoked, list...); return true }
+		for range 2 {
+			_ = w.r.poll(t.Context(), w.now, w.lifetime)
+			w.apply(t, func(list []target, _ error) bool { return w.r.revokeEarly(list) })
+		}
+		if got, want := describeTargets(revoked), "session:s client:web; "; got != want {
+			t.Errorf("the first polls revoke %q, want %q", got, want)
+		}
+
+		w.addUserEvent(w.now+delay, "TOKEN_EXCHANGE s reports")
+		list, err := w.pollAfter(t, pollInterval)
+		if got := describeTargets(list); strings.Contains(got, "client:reports; ") != want || w.lookups != 1 {
+			t.Errorf("after an exchange %d ms later the poll revokes %q, %v, after %d lookups; want it: %t, after 1",
+				delay, got, err, w.lookups, want)
+		}
+	}
+}
+
 // A search returns only the latest events. It may miss an exchange, but also a client that keeps the session alive.
 func TestRevokedGrantReportsTruncatedSearch(t *testing.T) {
 	t.Parallel()

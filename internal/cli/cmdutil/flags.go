@@ -126,6 +126,9 @@ func (f *ListFlag) Set(s string) error {
 
 	for value := range strings.FieldsFuncSeq(s, separator) {
 		value = strings.TrimSpace(value)
+		if !f.Files { // the chart appends a user's value to its own, with any quotes around it
+			value = strings.Trim(value, `"'`)
+		}
 		if value == "" {
 			continue
 		}

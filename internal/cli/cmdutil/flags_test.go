@@ -1,6 +1,7 @@
 package cmdutil
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,6 +55,16 @@ func TestSizeFlagAcceptsBinaryUnits(t *testing.T) {
 		wantErr := want == 0
 		if err := f.Set(s); (err != nil) != wantErr || int64(f) != want {
 			t.Errorf("Set(%q) = %v with the value %d; want %d, and an error: %t", s, err, f, want, wantErr)
+		}
+	}
+}
+
+// A quoted list of addresses may be appended to another, as the chart does with REVOKD_TLS_HOST.
+func TestListFlagAcceptsAppendedQuotedList(t *testing.T) {
+	for _, s := range []string{`a,"b,c"`, `a,'b c'`, `a,"b","c"`, `a," b, c "`, `a,b,c,""`} {
+		var got []string
+		if err := (&ListFlag{To: &got}).Set(s); err != nil || !slices.Equal(got, []string{"a", "b", "c"}) {
+			t.Errorf("Set(%s) = %v and gives %q, want a, b and c", s, err, got)
 		}
 	}
 }

@@ -441,7 +441,7 @@ var (
 	// LogoutsRejected is no Page, because visitors can cause it while no user logs out.
 	LogoutsRejected = define(Kind{
 		Name: "logouts_rejected", Severity: Ticket,
-		Message: "the tokens of logouts keep being rejected with %s, and no logout by token has succeeded since",
+		Message: "the tokens of logouts keep being rejected with %s, and none has succeeded at this node since",
 		Remedy: "unless only visitors send these, users may stay logged in. Find out whether your issuer has " +
 			"changed, NAMES, and replay the missed logouts",
 	})

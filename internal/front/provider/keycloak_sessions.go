@@ -30,15 +30,19 @@ const (
 )
 
 // errTooEarly postpones an event until the second in which it happened is over. A login later in that second must be
-// exempt from the cutoff, and an exemption cannot be added afterwards. A revoked grant waits for racing exchanges.
+// exempt from the cutoff, and an exemption cannot be added afterwards.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
+
+// errExchangesMayFollow postpones the search for a revoked grant until the next regular poll. An exchange that has
+// raced with the revocation is saved after it.
+var errExchangesMayFollow = errors.New("token exchanges may be saved just after the event")
 
 // errNotWritten postpones the retry of a slow search until the tokens that it names directly could be revoked.
 var errNotWritten = errors.New("the first revocations of the event have failed")
 
 // resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
 // that it finds in Keycloak's login events. If only some are known, it returns those and an error. If a search must run
-// first, it revokes what is certain without it, and returns errSearching or errTooEarly.
+// first, it revokes what is certain without it, and returns errSearching or errExchangesMayFollow.
 func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
 	e.wantedQuery = ""
 	named, err := r.targets(ctx, e)
@@ -57,7 +61,7 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 	}
 	if e.wantedQuery != "" {
 		err = errSearching
-	} else if !errors.Is(err, errTooEarly) {
+	} else if !errors.Is(err, errExchangesMayFollow) {
 		return list, err
 	}
 
@@ -149,9 +153,9 @@ func (e *realmEvent) allowsLogin() bool {
 // resolveGrant expands grant, the target for a client whose refresh token was revoked. If that was the last client in
 // its session, Keycloak removes the session, so the result also has the session's exchanged tokens.
 func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
-	if r.isTooEarly(e, e.lastRacingExchange()) {
+	if e.postponements == 0 && r.isTooEarly(e, e.Time+loginSaveDelayMillis) {
 		e.postponements++
-		return nil, errTooEarly
+		return nil, errExchangesMayFollow
 	}
 
 	sessions, _, err := r.userSessions(e, e.UserID, e.Time)
@@ -163,9 +167,6 @@ func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
 	}
 	return []target{grant}, err
 }
-
-// lastRacingExchange returns the time up to which a token exchange may be saved although its token precedes e.
-func (e *realmEvent) lastRacingExchange() int64 { return e.Time + loginSaveDelayMillis }
 
 // userSessions rebuilds a user's sessions from Keycloak's events, oldest first. It includes those begun by the time
 // until, each in the state that it had just before e. complete is false if Keycloak may not have saved them all.
@@ -179,9 +180,8 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
 	for _, saved := range slices.Backward(events) {
-		racing := saved.Type == "TOKEN_EXCHANGE" && saved.Time > e.Time && saved.Time <= e.lastRacingExchange()
-		if s := byID[saved.SessionID]; s != nil && racing {
-			s.exchangeClients[saved.ClientID] = true
+		if s := byID[saved.SessionID]; s != nil && saved.Type == "TOKEN_EXCHANGE" && saved.Time > e.Time {
+			s.exchangeClients[saved.ClientID] = true // it may have raced with e, so that its token is older
 		}
 		if saved.Time > until || saved.key() == e.key() {
 			continue

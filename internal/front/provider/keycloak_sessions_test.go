@@ -319,29 +319,27 @@ func TestWholeSessionEndsIfExchangesWereUnsavedBetweenPolls(t *testing.T) {
 }
 
 // An exchange that races with the revocation of the session's last refresh token may be saved just after it. The one
-// search waits for that, but the client's own tokens do not.
+// search waits for the next regular poll, also if Keycloak's clock is ahead. The client's own tokens do not wait.
 func TestRevokedGrantEndsRacingExchange(t *testing.T) {
 	t.Parallel()
-	for delay, want := range map[int64]bool{1: true, loginSaveDelayMillis: true, loginSaveDelayMillis + 1: false} {
+	for _, ahead := range []int64{0, 30_000} {
 		w := newWatcher(t, validSecret)
-		w.addUserEvent(w.now-1, "LOGIN s web")
-		w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
+		revokedAt := w.now + ahead
+		w.addUserEvent(revokedAt-1, "LOGIN s web")
+		w.addUserEvent(revokedAt, "REVOKE_GRANT s web Refresh")
 
-		var revoked []target
-		w.r.revokeEarly = func(list []target) bool { revoked = append(revoked, list...); return true }
-		for range 2 {
-			_ = w.r.poll(t.Context(), w.now, w.lifetime)
-			w.apply(t, func(list []target, _ error) bool { return w.r.revokeEarly(list) })
-		}
-		if got, want := describeTargets(revoked), "session:s client:web; "; got != want {
-			t.Errorf("the first polls revoke %q, want %q", got, want)
+		var early []target
+		w.r.revokeEarly = func(list []target) bool { early = append(early, list...); return true }
+		_, _ = w.pollAfter(t, 0)
+		if got, want := describeTargets(early), "session:s client:web; "; got != want || w.r.hasPostponed {
+			t.Errorf("the first poll revokes %q, and hastens the next: %t; want %q, false", got, w.r.hasPostponed, want)
 		}
 
-		w.addUserEvent(w.now+delay, "TOKEN_EXCHANGE s reports")
+		w.addUserEvent(revokedAt+700, "TOKEN_EXCHANGE s api")
 		list, err := w.pollAfter(t, pollInterval)
-		if got := describeTargets(list); strings.Contains(got, "client:reports; ") != want || w.lookups != 1 {
-			t.Errorf("after an exchange %d ms later the poll revokes %q, %v, after %d lookups; want it: %t, after 1",
-				delay, got, err, w.lookups, want)
+		want := target{until: revokedAt, session: "s", client: "api", inferred: true}
+		if !slices.Contains(list, want) || w.lookups != 1 {
+			t.Errorf("the next poll revokes %+v, %v, after %d lookups; want %+v after one", list, err, w.lookups, want)
 		}
 	}
 }

@@ -216,7 +216,7 @@ func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc
 
 	e.searchState = searchState{} // a retry needs fresh results
 	early := errors.Is(err, errTooEarly)
-	retry := early || errors.Is(err, errNotWritten) || ctx.Err() != nil
+	retry := early || errors.Is(err, errExchangesMayFollow) || errors.Is(err, errNotWritten) || ctx.Err() != nil
 	if retry || (len(list) > 0 || err != nil) && !revoke(list, err) {
 		r.pending = append(r.pending, e)
 		r.hasPostponed = r.hasPostponed || early

@@ -163,6 +163,9 @@ class LogoutHandlerTest {
         assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, Node.forge(Node.sign())).statusCode());
         until("the warning", () -> !warned.isEmpty());
         assertEquals(before, revokd.status().verdicts(), "checks");
+
+        String ofNull = Node.sign().replaceFirst("\\..*\\.", ".bnVsbA."); // the payload is null
+        assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, ofNull).statusCode());
     }
 
     private void keepsCookiesForARetry() throws ClassNotFoundException {

@@ -6,6 +6,7 @@ import java.util.Base64;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.stream.Stream;
 import org.springframework.boot.json.JsonParser;
@@ -60,7 +61,8 @@ final class InferredTokens {
     static String unverifiedClaim(Token token, String name) {
         try {
             String payload = new String(Base64.getUrlDecoder().decode(token.value().split("\\.", -1)[1]), UTF_8);
-            return Objects.toString(JSON.parseMap(payload).get(name), null);
+            Map<String, Object> claims = JSON.parseMap(payload);
+            return claims == null ? null : Objects.toString(claims.get(name), null);
         } catch (IllegalArgumentException | IndexOutOfBoundsException unreadable) {
             return null;
         }

@@ -260,3 +260,18 @@ func TestQuietVotersArePolledBeforeTheirListIsGivenUp(t *testing.T) {
 	n.receive("B", hello)
 	checkList(t, "Config() of a follower of B", n.Config(), stray)
 }
+
+// If the other voters have lost their disks, only this node may have the records. It follows no older cluster.
+func TestListOfWipedVotersYieldsOnlyToANewerOne(t *testing.T) {
+	for number, want := range map[uint64]bool{4: false, 5: false, 6: true} {
+		n, other := newScriptedNode(t, numbered(5, "ABC")), numbered(number, "XYZ")
+		n.receive("BC", message{kind: kindHello, inc: inc(9), cur: numbered(1, "W")})
+		for elapsed := int64(0); elapsed <= pollTimeout; elapsed += pollInterval {
+			n.step(Tick{Now: 60_000 + elapsed})
+			n.hear("XY", other)
+		}
+		if got := n.Hash() == other.Hash(); got != want {
+			t.Errorf("adopted %q in place of list 5 = %t, want %t", other, got, want)
+		}
+	}
+}

@@ -393,6 +393,14 @@ func TestDataWithoutFormatFileIsDamage(t *testing.T) {
 				t.Fatal(err)
 			}
 		},
+		"only a tombstone": func(t *testing.T, fs *crashFS) {
+			j, _ := start(t, config("/j", fs))
+			j.shutDown(t)
+			segment := "/j/" + oldestFile(t, fs, "wal")
+			if err := fs.Rename(segment, segment+".expired"); err != nil {
+				t.Fatal(err)
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := newCrashFS()

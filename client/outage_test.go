@@ -166,9 +166,9 @@ func TestStartHedgesLookupsWithinAskTimeout(t *testing.T) {
 
 		asker := h.asker()
 		h.network.frozen.Store(asker.Status().Node, true)
-		began := time.Now() // virtual time
+		began := time.Now()
 		wantStatus(t, h.Client, "old7999", revocation.Revoked)
-		if took, want := time.Since(began), asker.cfg.AskTimeout/4; took != want {
+		if took, want := time.Since(began), asker.cfg.AskTimeout/4; inBubble() && took != want {
 			t.Errorf("Check beside a silent node took %v, want %v", took, want)
 		}
 	})

@@ -2,6 +2,7 @@ package journal_test
 
 import (
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -20,25 +21,27 @@ func TestExpireEmptiesTombstonesOfFailedAttempt(t *testing.T) {
 		}
 		j.append(t, batch(record(8, startTime+9*hour)))
 
-		var renamed, failed, freed bool
+		var renamed, failed, freed atomic.Bool // the committer calls the hook too
 		fs.setHook(func(op, name string) error {
-			renamed = renamed || op == "rename"
-			freed = freed || op == "truncate" && strings.HasSuffix(name, ".expired")
 			switch {
-			case renamed && op == "syncdir" && !failed:
-				failed = true
+			case op == "rename":
+				renamed.Store(true)
+			case op == "truncate" && strings.HasSuffix(name, ".expired"):
+				freed.Store(true)
+			case op == "syncdir" && renamed.Load() && !failed.Swap(true):
 				return syscall.ENOSPC
-			case freed:
+			}
+			if freed.Load() {
 				return nil
 			}
 			return fullDisk(op, name)
 		})
 
-		if err := j.Expire(t.Context(), startTime+4*hour); err == nil || !failed {
-			t.Fatalf("first Expire = %v, fsync has failed: %t; want that error", err, failed)
+		if err := j.Expire(t.Context(), startTime+4*hour); err == nil || !failed.Load() {
+			t.Fatalf("first Expire = %v, fsync has failed: %t; want that error", err, failed.Load())
 		}
-		if err := j.Expire(t.Context(), startTime+4*hour+1); err != nil || !freed {
-			t.Errorf("second Expire = %v, space is freed: %t; want nil, true", err, freed)
+		if err := j.Expire(t.Context(), startTime+4*hour+1); err != nil || !freed.Load() {
+			t.Errorf("second Expire = %v, space is freed: %t; want nil, true", err, freed.Load())
 		}
 	})
 }

@@ -54,7 +54,10 @@ func forEachStart(t *testing.T, fail func(*heldStart), test func(*testing.T, *he
 
 // A node that pauses is no outage. A starting service that fails open waits for it, and gets the right verdicts.
 func TestStartWaitsForPausedNode(t *testing.T) {
-	const pause = 3500 * time.Millisecond
+	pause := 3500 * time.Millisecond
+	if raceEnabled {
+		pause = 1500 * time.Millisecond // in real time, the work after the pause must fit into the checks' wait too
+	}
 	forEachStart(t, func(h *heldStart) { h.network.pause(pause) }, func(t *testing.T, h *heldStart) {
 		var checks sync.WaitGroup
 		for i := range 20 {

@@ -79,7 +79,7 @@ func FuzzCalls(f *testing.F) {
 
 		// In a Struct, two bytes can decode to a hundred. The constant covers a batch with 1000 errors and audit lines,
 		// and what the node allocates in the background.
-		const fixedAllowance = 5<<20 + 64<<10 // 5 MiB and 64 KiB
+		const fixedAllowance = 5<<20 + 64<<10 + alloctest.Refills
 		if spent > fixedAllowance+uint64(len(body))*100 {
 			t.Errorf("%s allocates %d bytes for a body of %d, want at most 5 MiB plus 100 times the body",
 				name, spent, len(body))

@@ -44,6 +44,7 @@ func (w *liveWatcher) runFor(d time.Duration) {
 		w.r.apply(w.ctx, w.revoke)
 		w.r.pause(w.ctx, pollInterval, w.revoke)
 	}
+	synctest.Wait() // the searches stand still now, so the test may read and change the fake realm
 }
 
 // deleteUser saves a login of the user, whose session has the same name, and the user's deletion.

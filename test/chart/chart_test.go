@@ -1,4 +1,4 @@
-//go:build long
+//go:build long && unix
 
 // Package chart_test renders the Helm chart and compares it with the Kustomize files. It needs helm, promtool
 // and the git history.

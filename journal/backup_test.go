@@ -439,6 +439,17 @@ func TestRestoreRefusesDamagedBackup(t *testing.T) {
 	}
 }
 
+// A backup of a later format is not called damaged, lest its owner discard it.
+func TestRestoreRecognizesNewerFormat(t *testing.T) {
+	archive := smallBackup(t)
+	archive[4]++ // the version of the first frame
+
+	_, err := journal.RestoreBackup(t.Context(), restoreConfig(t.TempDir()), bytes.NewReader(archive))
+	if !errors.Is(err, journal.ErrNewerFormat) || errors.Is(err, journal.ErrBackup) {
+		t.Errorf("RestoreBackup() = %v, want only ErrNewerFormat", err)
+	}
+}
+
 // RestoreBackup changes nothing if the key id or the record size differs, or if the directory is not empty.
 func TestRestoreRefusesWrongTarget(t *testing.T) {
 	archive := smallBackup(t)

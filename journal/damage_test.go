@@ -369,6 +369,34 @@ func TestUnreadableBlockIsDamage(t *testing.T) {
 	}
 }
 
+// After its first megabyte, a file is read from offsets within a block. An unreadable block there still costs only the
+// commits that touch it.
+func TestRepairKeepsNeighborsOfUnreadableBlock(t *testing.T) {
+	const large = 1 << 20 / recordSize
+	fs := newCrashFS()
+	j := startForTest(t, config("/j", fs).WithReserve(1)) // crashFS copies the file for a write to preallocated space
+	j.append(t, batch(recordRange(0, large, anyDeadline)))
+
+	bad := (j.Stats().Bytes/blockSize + 2) * blockSize
+	readable := numbersBelow(large)
+	for n := uint64(large); j.Stats().Bytes < bad+2*blockSize; n++ {
+		j.append(t, batch(record(n, anyDeadline)))
+		if end := j.Stats().Bytes; end <= bad || end-commitSize >= bad+blockSize {
+			readable = append(readable, n)
+		}
+	}
+
+	crashed := fs.afterPowerLoss()
+	rc := repairConfig("/j")
+	rc.FS = badBlockFS{crashed, bad}
+	if _, err := journal.Repair(t.Context(), rc); err != nil {
+		t.Fatalf("Repair() = %v, want nil", err)
+	}
+	if got, err := replayedNumbers(crashed); err != nil || !slices.Equal(got, readable) {
+		t.Errorf("Replay after the repair = %d records, %v, want the %d readable ones", len(got), err, len(readable))
+	}
+}
+
 // A journal that has lost its FORMAT file is not mistaken for a new directory and started empty.
 func TestDataWithoutFormatFileIsDamage(t *testing.T) {
 	for name, prepare := range map[string]func(*testing.T, *crashFS){

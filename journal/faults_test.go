@@ -399,3 +399,38 @@ func TestOpenFailsOnReadOnlyFileSystem(t *testing.T) {
 	}
 	j.shutDown(t)
 }
+
+// A power loss could take a new directory with all its records, unless the directory above has been fsynced. Only for a
+// directory that existed before may that fsync be forbidden.
+func TestOpenFailsUnlessNewDirectoryIsDurable(t *testing.T) {
+	for _, tc := range []struct {
+		name        string
+		existed     bool
+		fsync, want error
+	}{
+		{"new, I/O error", false, syscall.EIO, syscall.EIO},
+		{"new, forbidden", false, os.ErrPermission, os.ErrPermission},
+		{"existing, I/O error", true, syscall.EIO, syscall.EIO},
+		{"existing, forbidden", true, os.ErrPermission, nil},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			fs := newCrashFS()
+			if tc.existed {
+				if err := fs.Mkdir("/j"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			fs.setHook(func(op, name string) error {
+				// Before /j is created, Open also fsyncs / as its own parent.
+				if op == "syncdir" && name == "/" && fs.root.entries["j"] != nil {
+					return tc.fsync
+				}
+				return nil
+			})
+
+			if _, err := replayedNumbers(fs); !errors.Is(err, tc.want) {
+				t.Errorf("start = %v, want %v", err, tc.want)
+			}
+		})
+	}
+}

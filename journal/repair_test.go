@@ -379,6 +379,34 @@ func TestRepairQuarantinesEveryDamagedFile(t *testing.T) {
 	}
 }
 
+// Damage at the same offset of two files, or in two places of one, is not taken for one place. A file that the report
+// lacked would be deleted instead of quarantined.
+func TestReadingReportsEachDamagedPlace(t *testing.T) {
+	dir := t.TempDir()
+	createJournal(t, dir, 300)
+	segments := globFiles(t, dir, "wal/*")[:2]
+	offsets := []int64{1000, 1500}
+	for _, name := range segments {
+		for _, off := range offsets {
+			editFile(t, name, func(b []byte) []byte { b[off] ^= 1; return b })
+		}
+	}
+
+	_, _, damage := readJournal(t, dir)
+	if len(damage) != len(segments)*len(offsets) {
+		t.Errorf("Damage() = %v, want two places in each of two files", damage)
+	}
+	for _, name := range segments {
+		for _, off := range offsets {
+			if !slices.ContainsFunc(damage, func(d journal.Damage) bool {
+				return d.File == "wal/"+filepath.Base(name) && d.Offset <= off && off < d.Offset+d.Bytes
+			}) {
+				t.Errorf("Damage() = %v, want it to cover offset %d of %s", damage, off, filepath.Base(name))
+			}
+		}
+	}
+}
+
 // Repair leaves a mark, from which the next start can tell that acknowledged records may be missing.
 func TestRepairLeavesMark(t *testing.T) {
 	fs, cfg, _ := createJournalInMemory(t, withExpiryFiles)

@@ -191,6 +191,24 @@ func TestReplicaIsNotReadyWithoutNodesTime(t *testing.T) {
 	})
 }
 
+// Operators find a stale replica by what it reports to its node.
+func TestReplicaReportsItsStaleness(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		if got := *unopenedClient(t, Config{}).stalenessMillis(); got != -1 {
+			t.Errorf("stalenessMillis() before the first sync = %d, want -1", got)
+		}
+
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+		c.Close()
+		before := *c.stalenessMillis()
+		time.Sleep(time.Minute)
+		if got := *c.stalenessMillis(); before < 0 || got-before != time.Minute.Milliseconds() {
+			t.Errorf("stalenessMillis() = %d, then %d after a minute alone; want it to grow by that", before, got)
+		}
+	})
+}
+
 // A fingerprint key that arrives while the filter is being replaced reaches the next table too, and all later ones.
 func TestNewKeyReachesNextTable(t *testing.T) {
 	c := unopenedClient(t, Config{})

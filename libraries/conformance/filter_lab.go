@@ -161,9 +161,11 @@ func (l *filterLab) create(members object, want string) error {
 	})
 }
 
-// catchUp makes the library call the node, about a token without times, which is neither cached nor cleared.
+// catchUp makes the library call the node, about a token without times, which the filter never clears. The token is a
+// new one, because a cutoff may revoke it, and that verdict is cached.
 func (l *filterLab) catchUp() error {
-	_, err := l.library.do("check", object{"token": tokenWith("{}")})
+	l.serial++
+	_, err := l.library.do("check", object{"token": tokenWith(fmt.Sprintf(`{"n":%d}`, l.serial))})
 	return err
 }
 

@@ -20,6 +20,7 @@ type wiring struct {
 	listeners []io.Closer
 	wires     map[net.Conn]*node // accepted connections, and the node that each leads to
 	alone     *node              // the partitioned node, or nil
+	alonePid  int                // its process id; the partition may outlast the process
 }
 
 // listen starts a proxy for a node. It returns the address for the node to advertise, and a function to call with the
@@ -116,6 +117,9 @@ func (w *wiring) isolate(n *node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.alone = n
+	if n != nil {
+		w.alonePid = n.process.Pid()
+	}
 	for from, to := range w.wires {
 		if w.crossesPartition(from, to) {
 			_ = from.Close() // it may be closed already
@@ -126,7 +130,7 @@ func (w *wiring) isolate(n *node) {
 
 // crossesPartition reports whether a connection crosses the partition. The caller holds w.mu.
 func (w *wiring) crossesPartition(from net.Conn, to *node) bool {
-	return w.alone != nil && (to == w.alone || hasDialled(w.alone.process.Pid(), from))
+	return w.alone != nil && (to == w.alone || hasDialled(w.alonePid, from))
 }
 
 func (w *wiring) close() {

@@ -16,7 +16,7 @@ import (
 // wiring proxies the streams and the gossip between the nodes, so that the suite can partition one node from the
 // others. The library still reaches each node directly.
 type wiring struct {
-	mu        sync.Mutex // guards wires and alone
+	mu        sync.Mutex // guards wires, alone and alonePid
 	listeners []io.Closer
 	wires     map[net.Conn]*node // accepted connections, and the node that each leads to
 	alone     *node              // the partitioned node, or nil

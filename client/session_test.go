@@ -202,7 +202,7 @@ func TestReplicaReportsItsStaleness(t *testing.T) {
 		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
 		c.Close()
 		before := *c.stalenessMillis()
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // in virtual time, so the growth is exact
 		if got := *c.stalenessMillis(); before < 0 || got-before != time.Minute.Milliseconds() {
 			t.Errorf("stalenessMillis() = %d, then %d after a minute alone; want it to grow by that", before, got)
 		}

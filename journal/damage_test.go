@@ -344,12 +344,25 @@ func (f badBlockFile) ReadAt(b []byte, off int64) (int, error) {
 // An unreadable disk block is damage, even at the end of the log, where wrong bytes would pass as a torn tail. Repair
 // keeps every commit outside of that block.
 func TestUnreadableBlockIsDamage(t *testing.T) {
-	for name, bad := range map[string]int64{"middle": blockSize, "end": 2 * blockSize} {
+	tests := map[string]struct {
+		first   uint64 // records in the first commit
+		block   int64  // the bad block, counted from the one in which the first commit ends
+		reserve int64  // 0 is the default
+	}{
+		"middle": {first: 1, block: 1},
+		"end":    {first: 1, block: 2},
+		// From there on, a file is read from offsets within a block. The reserve is small because crashFS copies the
+		// file for each write to preallocated space.
+		"after the first megabyte": {first: 1 << 20 / recordSize, block: 1, reserve: 1},
+	}
+	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			fs := newCrashFS()
-			j := startForTest(t, config("/j", fs))
-			var readable []uint64
-			for n := range uint64(200) { // the last commit is in the third block
+			j := startForTest(t, config("/j", fs).WithReserve(tt.reserve))
+			j.append(t, batch(recordRange(0, tt.first, anyDeadline)))
+			bad := (j.Stats().Bytes/blockSize + tt.block) * blockSize
+			readable := numbersBelow(tt.first)
+			for n := tt.first; n < tt.first+200; n++ { // the last commit is two or three blocks further
 				j.append(t, batch(record(n, anyDeadline)))
 				if end := j.Stats().Bytes; end <= bad || end-commitSize >= bad+blockSize {
 					readable = append(readable, n)
@@ -366,34 +379,6 @@ func TestUnreadableBlockIsDamage(t *testing.T) {
 			}
 			expectDurable(t, crashed, readable...)
 		})
-	}
-}
-
-// After its first megabyte, a file is read from offsets within a block. An unreadable block there still costs only the
-// commits that touch it.
-func TestRepairKeepsNeighborsOfUnreadableBlock(t *testing.T) {
-	const large = 1 << 20 / recordSize
-	fs := newCrashFS()
-	j := startForTest(t, config("/j", fs).WithReserve(1)) // crashFS copies the file for a write to preallocated space
-	j.append(t, batch(recordRange(0, large, anyDeadline)))
-
-	bad := (j.Stats().Bytes/blockSize + 2) * blockSize
-	readable := numbersBelow(large)
-	for n := uint64(large); j.Stats().Bytes < bad+2*blockSize; n++ {
-		j.append(t, batch(record(n, anyDeadline)))
-		if end := j.Stats().Bytes; end <= bad || end-commitSize >= bad+blockSize {
-			readable = append(readable, n)
-		}
-	}
-
-	crashed := fs.afterPowerLoss()
-	rc := repairConfig("/j")
-	rc.FS = badBlockFS{crashed, bad}
-	if _, err := journal.Repair(t.Context(), rc); err != nil {
-		t.Fatalf("Repair() = %v, want nil", err)
-	}
-	if got, err := replayedNumbers(crashed); err != nil || !slices.Equal(got, readable) {
-		t.Errorf("Replay after the repair = %d records, %v, want the %d readable ones", len(got), err, len(readable))
 	}
 }
 

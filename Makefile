@@ -195,7 +195,7 @@ mutation: ## mutation testing by Gremlins, on Linux; PARTS="voters journal membe
 	.ci/mutation $(PARTS)
 
 .PHONY: nightly
-nightly: ## the fault programme of docs/contributing/reliability.md, 2 to 4 hours; FRACTION divides its counts
+nightly: ## the fault programme of docs/contributing/reliability.md, which takes hours; FRACTION divides its counts
 	.ci/reliability nightly $${FRACTION:-1}
 
 .PHONY: release-check

@@ -113,15 +113,20 @@ func (f *ListFlag) Replace(values []string) error {
 // spacedColon matches a colon with the white space around it.
 var spacedColon = regexp.MustCompile(`\s*:\s*`)
 
+var errEmptyList = errors.New("the value is empty")
+
 func (f *ListFlag) Set(s string) error {
 	if strings.Trim(s, ", ") == "" {
-		return errors.New("the value is empty")
+		return errEmptyList
 	}
 
 	separator := func(r rune) bool { return r == ',' }
 	if !f.Files { // white space separates addresses, except around the colon of host:port
 		s = spacedColon.ReplaceAllString(textfile.Value(s), ":")
 		separator = func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
+		if rest := strings.Join(strings.FieldsFunc(s, separator), ""); rest != "" && strings.Trim(rest, `"'`) == "" {
+			return errEmptyList // a template of quoted variables, none of which is set
+		}
 	}
 
 	for value := range strings.FieldsFuncSeq(s, separator) {

@@ -33,7 +33,7 @@ const (
 // exempt from the cutoff, and an exemption cannot be added afterwards.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
 
-// errExchangesMayFollow postpones the search for a revoked grant until the next regular poll. An exchange that has
+// errExchangesMayFollow postpones the search for a revoked grant until a later poll. An exchange that has
 // raced with the revocation is saved after it.
 var errExchangesMayFollow = errors.New("token exchanges may be saved just after the event")
 
@@ -180,8 +180,11 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 	// Replay the user's events, oldest first, to rebuild the state of each session.
 	byID := map[string]*session{}
 	for _, saved := range slices.Backward(events) {
-		if s := byID[saved.SessionID]; s != nil && saved.Type == "TOKEN_EXCHANGE" && saved.Time > e.Time {
-			s.exchangeClients[saved.ClientID] = true // it may have raced with e, so that its token is older
+		// A later exchange may have raced with e, so that its token is older. But a client that is logged in itself
+		// also has older tokens that stay valid.
+		later := saved.Type == "TOKEN_EXCHANGE" && saved.Time > e.Time
+		if s := byID[saved.SessionID]; s != nil && later && !s.online[saved.ClientID] && !s.offline[saved.ClientID] {
+			s.exchangeClients[saved.ClientID] = true
 		}
 		if saved.Time > until || saved.key() == e.key() {
 			continue

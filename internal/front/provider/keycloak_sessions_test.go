@@ -344,6 +344,38 @@ func TestRevokedGrantEndsRacingExchange(t *testing.T) {
 	}
 }
 
+// A client whose offline session survives a revoked grant keeps its tokens, also if it exchanges one afterwards.
+func TestRevokedGrantSparesOfflineClientThatExchangesLater(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, validSecret)
+	w.addUserEvent(w.now-2, "LOGIN s web")
+	w.addUserEvent(w.now-1, "CODE_TO_TOKEN s sync Offline")
+	w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
+	_, _ = w.pollAfter(t, 0)
+
+	w.addUserEvent(w.now+1200, "TOKEN_EXCHANGE s sync")
+	list, err := w.pollAfter(t, pollInterval)
+	if got, want := describeTargets(list), "session:s client:web; "; got != want {
+		t.Errorf("the next poll revokes %q, %v; want %q", got, err, want)
+	}
+}
+
+// A revoked grant that waits for racing exchanges does not make a backlog of logouts wait with it.
+func TestRevokedGrantDoesNotPauseBacklog(t *testing.T) {
+	t.Parallel()
+	const logouts = 2 * maxEventsPerRound
+	w := newWatcher(t, validSecret)
+	for i := range logouts {
+		w.addUserEvent(w.now-logouts+int64(i), fmt.Sprintf("LOGOUT s%d web", i))
+	}
+	w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
+
+	list, err := w.pollAfter(t, 0)
+	if got := len(slices.DeleteFunc(list, func(t target) bool { return t.client != "" })); got != logouts {
+		t.Errorf("%d logouts are applied before the first pause, %v; want %d", got, err, logouts)
+	}
+}
+
 // A search returns only the latest events. It may miss an exchange, but also a client that keeps the session alive.
 func TestRevokedGrantReportsTruncatedSearch(t *testing.T) {
 	t.Parallel()

@@ -197,21 +197,23 @@ func (r *realm) apply(ctx context.Context, revoke revokeFunc) (more bool) {
 	round := slices.Clone(r.pending[:min(len(r.pending), maxEventsPerRound)])
 	clear(r.pending[:len(round)]) // otherwise the queue's array would keep these events from being collected
 	r.pending = r.pending[len(round):]
-	later := len(r.pending)
+	more = len(r.pending) > 0
 
 	for _, e := range round {
-		r.applyEvent(ctx, e, revoke)
+		if r.applyEvent(ctx, e, revoke) {
+			more = false
+		}
 	}
-	return later > 0 && len(r.pending) == later
+	return more
 }
 
 // applyEvent resolves an event and revokes its targets. If that is not possible yet, the event goes to the searcher, or
-// back to r.pending.
-func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc) {
+// back to r.pending. It reports whether the retry needs a pause.
+func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc) (needsPause bool) {
 	list, err := r.resolveTargets(ctx, e)
 	if errors.Is(err, errSearching) {
 		r.searcher.add(e)
-		return
+		return false
 	}
 
 	e.searchState = searchState{} // a retry needs fresh results
@@ -220,7 +222,8 @@ func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc
 	if retry || (len(list) > 0 || err != nil) && !revoke(list, err) {
 		r.pending = append(r.pending, e)
 		r.hasPostponed = r.hasPostponed || early
-		return
+		// A busy realm has a newly revoked grant in every round. A pause for each would starve the backlog.
+		return !errors.Is(err, errExchangesMayFollow)
 	}
 
 	// A target with only a time revokes all older tokens of the realm. Events that were lost before that time no longer
@@ -231,6 +234,7 @@ func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc
 			r.Gap = gap{}
 		}
 	}
+	return false
 }
 
 // pause waits for d until the next poll. Meanwhile it runs searches, and applies their events. It ends sooner once an

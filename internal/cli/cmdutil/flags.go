@@ -113,25 +113,25 @@ func (f *ListFlag) Replace(values []string) error {
 // spacedColon matches a colon with the white space around it.
 var spacedColon = regexp.MustCompile(`\s*:\s*`)
 
-var errEmptyList = errors.New("the value is empty")
-
 func (f *ListFlag) Set(s string) error {
 	if strings.Trim(s, ", ") == "" {
-		return errEmptyList
+		return errors.New("the value is empty")
 	}
 
 	separator := func(r rune) bool { return r == ',' }
 	if !f.Files { // white space separates addresses, except around the colon of host:port
 		s = spacedColon.ReplaceAllString(textfile.Value(s), ":")
 		separator = func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) }
-		if rest := strings.Join(strings.FieldsFunc(s, separator), ""); rest != "" && strings.Trim(rest, `"'`) == "" {
-			return errEmptyList // a template of quoted variables, none of which is set
-		}
 	}
 
-	for value := range strings.FieldsFuncSeq(s, separator) {
+	// The chart appends a user's value to its own, with any quotes around it. But a list of nothing but quotes must not
+	// become empty, or a node whose template has unset variables would start alone.
+	values := strings.FieldsFunc(s, separator)
+	unquote := !f.Files && strings.Trim(strings.Join(values, ""), `"'`) != ""
+
+	for _, value := range values {
 		value = strings.TrimSpace(value)
-		if !f.Files { // the chart appends a user's value to its own, with any quotes around it
+		if unquote {
 			value = strings.Trim(value, `"'`)
 		}
 		if value == "" {

@@ -70,11 +70,11 @@ func TestListFlagAcceptsAppendedQuotedList(t *testing.T) {
 }
 
 // A template with unset variables must not pass for no list at all, with which a node would start alone.
-func TestListFlagRefusesListOfQuotedEmptyValues(t *testing.T) {
+func TestListFlagKeepsListOfQuotedEmptyValues(t *testing.T) {
 	for _, s := range []string{`"",""`, `'' ''`, `"", "", ""`} {
-		got := []string{"earlier"}
-		if err := (&ListFlag{To: &got}).Set(s); err == nil {
-			t.Errorf("Set(%s) = nil and gives %q, want an error", s, got)
+		var got []string
+		if err := (&ListFlag{To: &got}).Set(s); err != nil || len(got) == 0 {
+			t.Errorf("Set(%s) = %v and gives %q, want a list that is not empty", s, err, got)
 		}
 	}
 }

@@ -27,13 +27,15 @@ const (
 	loginSaveDelayMillis = 500
 	// maxPostponements limits how often an event is postponed with errTooEarly, in case Keycloak's clock is ahead.
 	maxPostponements = 3
+	// exchangeWait is just short enough for the next regular poll to end it.
+	exchangeWait = pollInterval * 9 / 10
 )
 
 // errTooEarly postpones an event until the second in which it happened is over. A login later in that second must be
 // exempt from the cutoff, and an exemption cannot be added afterwards.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
 
-// errExchangesMayFollow postpones the search for a revoked grant until a later poll. An exchange that has
+// errExchangesMayFollow postpones the search for a revoked grant by exchangeWait. An exchange that has
 // raced with the revocation is saved after it.
 var errExchangesMayFollow = errors.New("token exchanges may be saved just after the event")
 

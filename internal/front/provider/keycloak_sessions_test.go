@@ -360,7 +360,8 @@ func TestRevokedGrantSparesOfflineClientThatExchangesLater(t *testing.T) {
 	}
 }
 
-// A revoked grant that waits for racing exchanges does not make a backlog of logouts wait with it.
+// A revoked grant that waits for racing exchanges does not make a backlog of logouts wait with it. Nor do the
+// quick polls of the backlog shorten its wait.
 func TestRevokedGrantDoesNotPauseBacklog(t *testing.T) {
 	t.Parallel()
 	const logouts = 2 * maxEventsPerRound
@@ -368,11 +369,20 @@ func TestRevokedGrantDoesNotPauseBacklog(t *testing.T) {
 	for i := range logouts {
 		w.addUserEvent(w.now-logouts+int64(i), fmt.Sprintf("LOGOUT s%d web", i))
 	}
-	w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
+	revokedAt := w.now
+	w.addUserEvent(revokedAt-1, "LOGIN s web")
+	w.addUserEvent(revokedAt, "REVOKE_GRANT s web Refresh")
 
 	list, err := w.pollAfter(t, 0)
 	if got := len(slices.DeleteFunc(list, func(t target) bool { return t.client != "" })); got != logouts {
 		t.Errorf("%d logouts are applied before the first pause, %v; want %d", got, err, logouts)
+	}
+
+	_, _ = w.pollAfter(t, pollInterval/2)
+	w.addUserEvent(w.now, "TOKEN_EXCHANGE s api")
+	list, err = w.pollAfter(t, pollInterval/2)
+	if want := (target{until: revokedAt, session: "s", client: "api", inferred: true}); !slices.Contains(list, want) {
+		t.Errorf("the next regular poll revokes %+v, %v; want %+v", list, err, want)
 	}
 }
 

@@ -228,7 +228,8 @@ func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc
 		return
 	}
 
-	e.searchState = searchState{}              // a retry needs fresh results
+	e.searchState = searchState{} // a retry needs fresh results
+
 	if errors.Is(err, errExchangesMayFollow) { // in r.pending, it would make a backlog pause after each round
 		e.heldAt = r.now
 		r.held = append(r.held, e)

@@ -15,10 +15,12 @@ import jakarta.servlet.http.HttpServletRequest;
 import java.io.IOException;
 import java.net.http.HttpResponse;
 import java.nio.file.Path;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.UUID;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
@@ -143,8 +145,14 @@ class LogoutHandlerTest {
         try {
             String login = Node.sign();
             browser.status("GET /any", Ways.HEADER, login);
-            Map<String, String> session = Map.of("sub", "ann", "sid", "session-5d41402abc4b2a76");
-            assertEquals(302, logOut("refresh=" + Node.sign(session), Ways.HEADER, Node.sign(session)).statusCode());
+            for (String claim : List.of("sid", "session_id", "session_state", "origin_jti")) {
+                Map<String, Object> session = new HashMap<>(Map.of("sub", "ann"));
+                session.put("sid", null);
+                session.put(claim, UUID.randomUUID());
+                String header = Node.sign(session);
+                assertEquals(302, logOut("refresh=" + Node.sign(session), Ways.HEADER, header).statusCode());
+                assertEquals(Verdict.Kind.REVOKED, revokd.check(header).kind(), claim);
+            }
             assertEquals(302, logOut("access=" + Node.sign(), "X-Gateway", Node.sign()).statusCode());
             assertEquals(List.of(), log, "after logouts that end their login");
 

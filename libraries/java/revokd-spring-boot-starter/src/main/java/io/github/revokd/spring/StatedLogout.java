@@ -16,7 +16,6 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.function.Predicate;
-import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 import org.springframework.util.Assert;
@@ -103,14 +102,13 @@ abstract class StatedLogout<H> {
         List<Token> verified = login(user, request).toList();
         verified.stream().filter(token -> !named.contains(token.value())) // Another may have ended with its session.
                 .forEach(token -> token.checkAsync(revokd, request)
-                        .thenAccept(verdict -> Doubt.VALID_LOGIN.warnIf(verdict.kind() == Verdict.Kind.ACTIVE)));
+                        .thenAccept(verdict -> Doubt.VALID_LOGIN.warnIf(verdict.kind() == Verdict.Kind.ACTIVE, "has")));
 
         // A node learns from the claims of each check, so it must not see a token that nobody has verified.
-        List<String> sessions = named.stream().map(token -> InferredTokens.unverifiedClaim(new Token(token), "sid"))
-                .filter(Objects::nonNull).collect(Collectors.toList());
+        List<String> sessions = named.stream().map(Token::new).flatMap(StatedLogout::session).toList();
         Doubt.VALID_LOGIN.warnIf(request.laterLogins.stream().limit(MAX_TOKENS)
                 .filter(token -> !verified.contains(token) && !named.contains(token.value()))
-                .anyMatch(token -> !sessions.contains(InferredTokens.unverifiedClaim(token, "sid"))));
+                .anyMatch(token -> session(token).noneMatch(sessions::contains)), "may have");
     }
 
     /** Returns the cookies to delete after these refusals. */
@@ -129,6 +127,12 @@ abstract class StatedLogout<H> {
     private static Stream<Token> login(Authentication user, Request request) {
         return Stream.ofNullable(Logins.isUser(user) ? Logins.named(user, request) : request.login)
                 .filter(token -> token.signed() || token.claims() != null);
+    }
+
+    /** Returns the token's unverified session id, if it is in one of the claims that a node tries first. */
+    private static Stream<String> session(Token token) {
+        return Stream.of("sid", "session_id", "session_state", "origin_jti")
+                .map(claim -> InferredTokens.unverifiedClaim(token, claim)).filter(Objects::nonNull).limit(1);
     }
 
     private static List<String> tokens(Request request, Set<String> places) {

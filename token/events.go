@@ -31,6 +31,10 @@ type Keycloak struct {
 	SecretFile string `json:"secret_file"`
 	ClientID   string `json:"client_id"` // default: revokd
 	URL        string `json:"url"`       // the server's base URL; default: the issuer's name up to /realms/
+
+	// SpareUnsavedLogins limits what a revoked refresh token ends to the clients that the saved events name. By default
+	// the whole session ends with its last known client, which also reaches an exchange that Keycloak has yet to save.
+	SpareUnsavedLogins bool `json:"spare_unsaved_logins"`
 }
 
 // RealmsPath separates the server URL from the realm in a Keycloak issuer name.

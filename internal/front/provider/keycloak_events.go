@@ -34,9 +34,8 @@ type realmEvent struct {
 
 	searchState
 	slowSince     int64 // when a search of the event first timed out
-	heldAt        int64 // when the event was postponed with [errExchangesMayFollow]
 	revokedEarly  int   // how many of its targets were sent for revocation while it waited for a search
-	postponements int   // how often the event was postponed with [errTooEarly] or [errExchangesMayFollow]
+	postponements int   // how often the event was postponed with [errTooEarly]
 }
 
 type eventDetails struct {

@@ -27,24 +27,18 @@ const (
 	loginSaveDelayMillis = 500
 	// maxPostponements limits how often an event is postponed with errTooEarly, in case Keycloak's clock is ahead.
 	maxPostponements = 3
-	// exchangeWait is just short enough for the next regular poll to end it.
-	exchangeWait = pollInterval * 9 / 10
 )
 
 // errTooEarly postpones an event until the second in which it happened is over. A login later in that second must be
 // exempt from the cutoff, and an exemption cannot be added afterwards.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
 
-// errExchangesMayFollow postpones the search for a revoked grant by exchangeWait. An exchange that has
-// raced with the revocation is saved after it.
-var errExchangesMayFollow = errors.New("token exchanges may be saved just after the event")
-
 // errNotWritten postpones the retry of a slow search until the tokens that it names directly could be revoked.
 var errNotWritten = errors.New("the first revocations of the event have failed")
 
 // resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
 // that it finds in Keycloak's login events. If only some are known, it returns those and an error. If a search must run
-// first, it revokes what is certain without it, and returns errSearching or errExchangesMayFollow.
+// first, it revokes what is certain without it, and returns errSearching.
 func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []target, err error) {
 	e.wantedQuery = ""
 	named, err := r.targets(ctx, e)
@@ -61,9 +55,7 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 		list = append(list, more...)
 		err = cmp.Or(failed, err)
 	}
-	if e.wantedQuery != "" {
-		err = errSearching
-	} else if !errors.Is(err, errExchangesMayFollow) {
+	if e.wantedQuery == "" {
 		return list, err
 	}
 
@@ -77,7 +69,7 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 			return nil, errNotWritten
 		}
 	}
-	return nil, err
+	return nil, errSearching
 }
 
 // partKnownWithoutLookup returns the part of t that can be revoked without reading the saved logins. If the user can
@@ -95,7 +87,8 @@ func (e *realmEvent) partKnownWithoutLookup(t target) target {
 func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]target, error) {
 	// A login that is saved after lastLogin cannot have a token that was issued in the event's second.
 	lastLogin := e.Time/1000*1000 + 1000 + loginSaveDelayMillis
-	if e.allowsLogin() && r.isTooEarly(e, lastLogin) {
+	inTime := cmp.Or(e.searchedAt, r.now) >= lastLogin
+	if e.allowsLogin() && !inTime && e.postponements < maxPostponements && !r.lastPollFailed && !e.timedOut {
 		if e.postponements == 0 { // the earlier sessions can be revoked at once
 			sessions, _, err := r.userSessions(e, user.user, e.Time)
 			if errors.Is(err, errSearching) {
@@ -125,11 +118,6 @@ func (r *realm) resolveUser(ctx context.Context, e *realmEvent, user target) ([]
 	return append([]target{earlier, user}, ended...), nil
 }
 
-// isTooEarly reports whether e should be postponed, because a search would miss what is saved up to the time until.
-func (r *realm) isTooEarly(e *realmEvent, until int64) bool {
-	return cmp.Or(e.searchedAt, r.now) < until && e.postponements < maxPostponements && !r.lastPollFailed && !e.timedOut
-}
-
 // splitSessions splits sessions into targets for those that the event ends, and the ids of those that stay valid. If
 // client is not empty, the event concerns only that client.
 func (e *realmEvent) splitSessions(sessions []*session, client string) (ended []target, spared []string) {
@@ -153,13 +141,8 @@ func (e *realmEvent) allowsLogin() bool {
 }
 
 // resolveGrant expands grant, the target for a client whose refresh token was revoked. If that was the last client in
-// its session, Keycloak removes the session, so the result also has the session's exchanged tokens.
+// its session, Keycloak removes the session, so the result also has the session's other tokens.
 func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
-	if e.postponements == 0 && r.isTooEarly(e, e.Time+loginSaveDelayMillis) {
-		e.postponements++
-		return nil, errExchangesMayFollow
-	}
-
 	sessions, _, err := r.userSessions(e, e.UserID, e.Time)
 	if at := slices.IndexFunc(sessions, func(s *session) bool { return s.id == grant.session }); at >= 0 {
 		return append([]target{grant}, sessions[at].removeClient(e, grant.client)...), nil
@@ -175,7 +158,8 @@ func (r *realm) resolveGrant(e *realmEvent, grant target) ([]target, error) {
 func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions []*session, complete bool, err error) {
 	types := slices.DeleteFunc(slices.Clone(sessionEventTypes), r.settings.isUnsupported)
 	events, err := e.search(searchSessions, url.Values{"user": {user}, "type": types}.Encode())
-	if len(events) >= maxLookupEvents {
+	sparing, truncated := r.issuer.Keycloak.SpareUnsavedLogins, len(events) >= maxLookupEvents
+	if sparing && truncated { // only the saved events reach the exchanged tokens then
 		r.lastUnresolvedAt = max(r.lastUnresolvedAt, e.Time)
 	}
 
@@ -184,7 +168,7 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 	for _, saved := range slices.Backward(events) {
 		// A later exchange may have raced with e, so that its token is older. But a client that is logged in itself
 		// also has older tokens that stay valid.
-		later := saved.Type == "TOKEN_EXCHANGE" && saved.Time > e.Time
+		later := sparing && saved.Type == "TOKEN_EXCHANGE" && saved.Time > e.Time
 		if s := byID[saved.SessionID]; s != nil && later && !s.online[saved.ClientID] && !s.offline[saved.ClientID] {
 			s.exchangeClients[saved.ClientID] = true
 		}
@@ -195,7 +179,8 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 			byID[saved.SessionID] = &session{
 				id: saved.SessionID, beganAfterEvent: saved.Type == "LOGIN" && !saved.succeededBefore(e),
 				online: clientSet{}, offline: clientSet{}, exchangeClients: clientSet{},
-				exchangesUnsaved: r.ExchangesUnsavedAt > r.oldest || r.typesChangedAt > max(r.oldest, saved.Time),
+				spareUnsaved: sparing && r.ExchangesUnsavedAt <= r.oldest &&
+					r.typesChangedAt <= max(r.oldest, saved.Time),
 			}
 			sessions = append(sessions, byID[saved.SessionID])
 		}
@@ -219,7 +204,7 @@ func (r *realm) userSessions(e *realmEvent, user string, until int64) (sessions 
 	// for at least the maximum session lifetime, and a session from before e was found.
 	expire := r.settings.EventsExpiration > 0 && r.settings.EventsExpiration*1000 < r.maxSessionLifetime()
 	reachBack := e.userCreatedAt != 0 || !expire && len(sessions) > 0 && !sessions[0].beganAfterEvent
-	return sessions, reachBack && r.settings.saves("LOGIN"), err
+	return sessions, reachBack && !truncated && r.settings.saves("LOGIN"), err
 }
 
 type clientSet map[string]bool
@@ -231,10 +216,10 @@ type session struct {
 	online, offline clientSet // the clients that keep the online and the offline session alive
 	// exchangeClients has the clients that got only an access token, by token exchange. They do not keep the session
 	// alive, and their tokens become invalid when it ends.
-	exchangeClients  clientSet
-	exchangesUnsaved bool // the realm has not saved all token exchanges, so exchangeClients may lack some
-	beganAfterEvent  bool // the session began after the event that is being resolved
-	ended            bool // an earlier event has invalidated all tokens of the session
+	exchangeClients clientSet
+	spareUnsaved    bool // spare_unsaved_logins is set, and the realm has saved the session's token exchanges
+	beganAfterEvent bool // the session began after the event that is being resolved
+	ended           bool // an earlier event has invalidated all tokens of the session
 	sessionAge
 }
 
@@ -259,9 +244,8 @@ func (s *session) replay(e *realmEvent) {
 }
 
 // removeClient removes from the session a client whose refresh token or consent e has revoked. If that was the last
-// client, Keycloak silently removes the session too. removeClient then returns the session's exchanged tokens. The
-// session may have further clients whose logins are not among the saved events, so it returns the whole session only if
-// there is no other way to reach those tokens.
+// client, Keycloak silently removes the session too. removeClient then returns the further tokens that this
+// invalidates.
 func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	kind := e.Details.RefreshTokenType
 	joined := s.online[client] || s.offline[client]
@@ -280,9 +264,11 @@ func (s *session) removeClient(e *realmEvent, client string) (list []target) {
 	}
 
 	switch removed := online && len(s.online) == 0 || offline && len(s.offline) == 0; {
-	case removed && s.exchangesUnsaved && joined && len(s.online)+len(s.offline) == 0:
+	case removed && !s.spareUnsaved && joined && len(s.online)+len(s.offline) == 0:
+		// Only the whole session reaches an exchange that has raced with e, which Keycloak may save any time later.
 		return []target{s.target(e, "")}
 	case removed:
+		// The session id may still be in use, by its other session or by clients whose logins are not saved.
 		for _, name := range slices.Sorted(maps.Keys(s.exchangeClients)) {
 			list = append(list, s.target(e, name))
 		}

@@ -27,6 +27,34 @@ func (w *watcher) addUserEvent(at int64, event string) {
 		at, words[0], words[1], words[2], details))
 }
 
+// revokedBy describes what event revokes after the comma-separated user events in before. event is an admin event if it
+// has a path, and otherwise one more user event.
+func (w *watcher) revokedBy(t *testing.T, event, before string) string {
+	t.Helper()
+	for earlier := range strings.SplitSeq(before, ", ") {
+		w.addUserEvent(w.now, earlier)
+		_, _ = w.pollAfter(t, time.Minute)
+	}
+
+	if strings.Contains(event, "/") {
+		w.addAdminEvent(w.now, event, "")
+	} else {
+		w.addUserEvent(w.now, event)
+	}
+	list, err := w.pollAfter(t, pollInterval)
+	if err != nil {
+		t.Errorf("after %s, the poll of %s fails: %v", before, event, err)
+	}
+	return describeTargets(list)
+}
+
+// newSparingWatcher returns a watcher with the setting spare_unsaved_logins.
+func newSparingWatcher(t *testing.T) *watcher {
+	w := newWatcher(t, validSecret)
+	w.issuer.Keycloak.SpareUnsavedLogins = true
+	return w
+}
+
 // conditions returns the concatenated names of the health conditions that the last poll has raised.
 func (w *watcher) conditions() (names string) {
 	s := newLogoutStats(nil, time.Now, hclog.NewNullLogger())
@@ -39,19 +67,11 @@ func (w *watcher) conditions() (names string) {
 	return names
 }
 
-// An event about a user or a grant also revokes the sessions that Keycloak ends with it, as found in the saved logins.
+// An event about a user also revokes the sessions that Keycloak ends with it, as found in the saved logins.
 func TestEventRevokesSessionsThatKeycloakEndsWithIt(t *testing.T) {
 	t.Parallel()
-	const (
-		deleted, revoked = "DELETE USER users/u", "REVOKE_GRANT s web Refresh"
-		consent, offline = "ACTION USER users/u/consents/web", "REVOKE_GRANT s web Offline"
-		user, session    = "user:u; ", "session:s; "
-		web, api         = "session:s client:web; ", "session:s client:api; "
-	)
+	const deleted, user, session = "DELETE USER users/u", "user:u; ", "session:s; "
 
-	// before lists the user's earlier events, each as "TYPE session client [refresh token type]". event is an admin
-	// event if it has a path, and otherwise one more user event. want lists what it revokes: the user u, the whole
-	// session s, or the tokens of one client (web or api) in that session.
 	for _, c := range []struct{ before, event, want string }{
 		{"LOGIN s web, CODE_TO_TOKEN s web, LOGIN t app", deleted, user + session + "session:t; "},
 		{"IMPERSONATE s account", deleted, user + session},
@@ -60,38 +80,52 @@ func TestEventRevokesSessionsThatKeycloakEndsWithIt(t *testing.T) {
 		{"LOGIN s web, USER_SESSION_DELETED s web", deleted, user},
 		{"LOGIN s web, LOGOUT s web, LOGIN s web", deleted, user + session},
 		{"LOGIN s web, LOGIN s app Offline, LOGOUT s web", deleted, user + session},
-
-		{"LOGIN s web, TOKEN_EXCHANGE s api", revoked, web + api},
-		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api", revoked, web},
-		{"LOGIN s web, TOKEN_EXCHANGE s api Refresh", revoked, web},
-		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api, REVOKE_GRANT s app Refresh", revoked, web + api},
-		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api, REVOKE_GRANT t app", revoked, web + api},
-		{"LOGIN s web, LOGIN s app Offline, TOKEN_EXCHANGE s api", revoked, web + api},
-		{"LOGIN s web, CODE_TO_TOKEN s web Offline, TOKEN_EXCHANGE s api", offline, web + api},
-		{"LOGIN s web Offline, LOGIN s app Offline", offline, web},
-		{"TOKEN_EXCHANGE s api", offline, web + api},
-		{"LOGIN s web", consent, "user:u client:web; " + web},
-		{"LOGIN s web Offline, TOKEN_EXCHANGE s api", consent, "user:u client:web; " + web + api},
-
-		// Another client may have joined the session by a login that is not saved, so the session is not revoked.
-		{"LOGIN s web", revoked, web},
-		{"LOGIN s web Offline", offline, web},
-		{"LOGIN s web Offline", consent, "user:u client:web; " + web},
 	} {
-		w := newWatcher(t, validSecret)
-		for event := range strings.SplitSeq(c.before, ", ") {
-			w.addUserEvent(w.now, event)
-			_, _ = w.pollAfter(t, time.Minute)
+		if got := newWatcher(t, validSecret).revokedBy(t, c.event, c.before); got != c.want {
+			t.Errorf("after %s, the poll of %s revokes %q, want %q", c.before, c.event, got, c.want)
+		}
+	}
+}
+
+// A revoked grant ends the whole session with its last known client. With spare_unsaved_logins it ends only the clients
+// that exchanged a token, because another client may have joined by a login that is not saved.
+func TestRevokedGrantEndsSessionWithItsLastClient(t *testing.T) {
+	t.Parallel()
+	const (
+		revoked, offline = "REVOKE_GRANT s web Refresh", "REVOKE_GRANT s web Offline"
+		consent          = "ACTION USER users/u/consents/web"
+		session, api     = "session:s; ", "session:s client:api; "
+	)
+
+	// want is what the event revokes besides the tokens of the client web, and sparing the same with the setting.
+	for _, c := range []struct{ before, event, want, sparing string }{
+		{"LOGIN s web", revoked, session, ""},
+		{"LOGIN s web, TOKEN_EXCHANGE s api", revoked, session, api},
+		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api", revoked, "", ""},
+		{"LOGIN s web, TOKEN_EXCHANGE s api Refresh", revoked, "", ""},
+		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api, REVOKE_GRANT s app Refresh", revoked, session, api},
+		{"LOGIN s web, LOGIN s app, TOKEN_EXCHANGE s api, REVOKE_GRANT t app", revoked, session, api},
+		{"LOGIN s web, LOGIN s app Offline, TOKEN_EXCHANGE s api", revoked, api, api},
+
+		{"LOGIN s web Offline", offline, session, ""},
+		{"LOGIN s web, CODE_TO_TOKEN s web Offline, TOKEN_EXCHANGE s api", offline, session, api},
+		{"LOGIN s web Offline, LOGIN s app Offline", offline, "", ""},
+		{"TOKEN_EXCHANGE s api", offline, api, api},
+
+		{"LOGIN s web", consent, "", ""},
+		{"LOGIN s web Offline", consent, session, ""},
+		{"LOGIN s web Offline, TOKEN_EXCHANGE s api", consent, session, api},
+	} {
+		own := "session:s client:web; "
+		if c.event == consent {
+			own = "user:u client:web; " + own
 		}
 
-		if strings.Contains(c.event, "/") {
-			w.addAdminEvent(w.now, c.event, "")
-		} else {
-			w.addUserEvent(w.now, c.event)
+		if got := newWatcher(t, validSecret).revokedBy(t, c.event, c.before); got != own+c.want {
+			t.Errorf("after %s, the poll of %s revokes %q, want %q", c.before, c.event, got, own+c.want)
 		}
-		if list, err := w.pollAfter(t, pollInterval); describeTargets(list) != c.want || err != nil {
-			t.Errorf("after %s, the poll of %s revokes %q, %v, want %q",
-				c.before, c.event, describeTargets(list), err, c.want)
+		if got := newSparingWatcher(t).revokedBy(t, c.event, c.before); got != own+c.sparing {
+			t.Errorf("after %s, a sparing poll of %s revokes %q, want %q", c.before, c.event, got, own+c.sparing)
 		}
 	}
 }
@@ -173,7 +207,7 @@ func TestNamedTokensDoNotWaitForLookups(t *testing.T) {
 // although the event names no session. Offline sessions are not affected.
 func TestRevokedAccessTokenDetachesClients(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, validSecret)
+	w := newSparingWatcher(t)
 
 	// The client api joins the online session s by token exchange, and has the offline session t. Then the exchanged
 	// token is revoked.
@@ -249,7 +283,7 @@ func TestIncompleteSavedLoginsAreReported(t *testing.T) {
 // If the realm does not save token exchanges, only the whole session reaches their tokens. The node asks for that type.
 func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, validSecret)
+	w := newSparingWatcher(t)
 	w.settings["enabledEventTypes"] = slices.DeleteFunc(w.settings["enabledEventTypes"].([]string),
 		func(name string) bool { return name == "TOKEN_EXCHANGE" })
 	w.addUserEvent(w.now, "LOGIN s web")
@@ -283,7 +317,7 @@ func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 func TestWholeSessionEndsIfItPrecedesUnseenChangeOfTypes(t *testing.T) {
 	t.Parallel()
 	for change, want := range map[string]bool{`{"enabledEventTypes":[]}`: true, `{"displayName":"Shop"}`: false} {
-		w := newWatcher(t, validSecret)
+		w := newSparingWatcher(t)
 		w.addUserEvent(w.now-3, "LOGIN before web")
 		w.addAdminEvent(w.now-2, "UPDATE REALM ", change)
 		w.addUserEvent(w.now-1, "LOGIN after web")
@@ -303,7 +337,7 @@ func TestWholeSessionEndsIfItPrecedesUnseenChangeOfTypes(t *testing.T) {
 func TestWholeSessionEndsIfExchangesWereUnsavedBetweenPolls(t *testing.T) {
 	t.Parallel()
 	for types, want := range map[string]bool{`["LOGIN"]`: true, `["LOGIN","TOKEN_EXCHANGE"]`: false, `[]`: false} {
-		w := newWatcher(t, validSecret)
+		w := newSparingWatcher(t)
 		if _, err := w.pollAfter(t, pollInterval); err != nil {
 			t.Fatal(err)
 		}
@@ -318,50 +352,42 @@ func TestWholeSessionEndsIfExchangesWereUnsavedBetweenPolls(t *testing.T) {
 	}
 }
 
-// An exchange that races with the revocation of the session's last refresh token may be saved just after it. The one
-// search waits for the next regular poll, also if Keycloak's clock is ahead. The client's own tokens do not wait.
-func TestRevokedGrantEndsRacingExchange(t *testing.T) {
+// An exchange that races with the revocation of the session's last refresh token may be saved any time after it. The
+// first poll reaches its token, with one search, whatever Keycloak's clock says.
+func TestRevokedGrantEndsExchangeThatIsNotYetSaved(t *testing.T) {
 	t.Parallel()
-	for _, ahead := range []int64{0, 30_000} {
+	for _, ahead := range []int64{-3000, 0, 30_000} {
 		w := newWatcher(t, validSecret)
 		revokedAt := w.now + ahead
 		w.addUserEvent(revokedAt-1, "LOGIN s web")
 		w.addUserEvent(revokedAt, "REVOKE_GRANT s web Refresh")
 
-		var early []target
-		w.r.revokeEarly = func(list []target) bool { early = append(early, list...); return true }
-		_, _ = w.pollAfter(t, 0)
-		if got, want := describeTargets(early), "session:s client:web; "; got != want || w.r.hasPostponed {
-			t.Errorf("the first poll revokes %q, and hastens the next: %t; want %q, false", got, w.r.hasPostponed, want)
-		}
-
-		w.addUserEvent(revokedAt+700, "TOKEN_EXCHANGE s api")
-		list, err := w.pollAfter(t, pollInterval)
-		want := target{until: revokedAt, session: "s", client: "api", inferred: true}
+		list, err := w.pollAfter(t, 0)
+		want := target{until: revokedAt, session: "s", inferred: true}
 		if !slices.Contains(list, want) || w.lookups != 1 {
-			t.Errorf("the next poll revokes %+v, %v, after %d lookups; want %+v after one", list, err, w.lookups, want)
+			t.Errorf("the poll revokes %+v, %v, after %d lookups; want %+v after one", list, err, w.lookups, want)
 		}
 	}
 }
 
-// A client whose offline session survives a revoked grant keeps its tokens, also if it exchanges one afterwards.
-func TestRevokedGrantSparesOfflineClientThatExchangesLater(t *testing.T) {
+// With spare_unsaved_logins, an exchange that is saved after the revocation counts too, because it may have raced with
+// it. But a client whose offline session survives keeps its tokens.
+func TestSparingRealmEndsExchangeThatIsSavedLater(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, validSecret)
+	w := newSparingWatcher(t)
 	w.addUserEvent(w.now-2, "LOGIN s web")
 	w.addUserEvent(w.now-1, "CODE_TO_TOKEN s sync Offline")
 	w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
-	_, _ = w.pollAfter(t, 0)
-
+	w.addUserEvent(w.now+700, "TOKEN_EXCHANGE s api")
 	w.addUserEvent(w.now+1200, "TOKEN_EXCHANGE s sync")
+
 	list, err := w.pollAfter(t, pollInterval)
-	if got, want := describeTargets(list), "session:s client:web; "; got != want {
-		t.Errorf("the next poll revokes %q, %v; want %q", got, err, want)
+	if got, want := describeTargets(list), "session:s client:web; session:s client:api; "; got != want {
+		t.Errorf("the poll revokes %q, %v; want %q", got, err, want)
 	}
 }
 
-// A revoked grant that waits for racing exchanges does not make a backlog of logouts wait with it. Nor do the
-// quick polls of the backlog shorten its wait.
+// A backlog of logouts is applied without a pause, also behind a revoked grant.
 func TestRevokedGrantDoesNotPauseBacklog(t *testing.T) {
 	t.Parallel()
 	const logouts = 2 * maxEventsPerRound
@@ -369,36 +395,32 @@ func TestRevokedGrantDoesNotPauseBacklog(t *testing.T) {
 	for i := range logouts {
 		w.addUserEvent(w.now-logouts+int64(i), fmt.Sprintf("LOGOUT s%d web", i))
 	}
-	revokedAt := w.now
-	w.addUserEvent(revokedAt-1, "LOGIN s web")
-	w.addUserEvent(revokedAt, "REVOKE_GRANT s web Refresh")
+	w.addUserEvent(w.now-1, "LOGIN s web")
+	w.addUserEvent(w.now, "REVOKE_GRANT s web Refresh")
 
 	list, err := w.pollAfter(t, 0)
-	if got := len(slices.DeleteFunc(list, func(t target) bool { return t.client != "" })); got != logouts {
+	if got := len(slices.DeleteFunc(list, func(t target) bool { return t.session == "s" })); got != logouts {
 		t.Errorf("%d logouts are applied before the first pause, %v; want %d", got, err, logouts)
-	}
-
-	_, _ = w.pollAfter(t, pollInterval/2)
-	w.addUserEvent(w.now, "TOKEN_EXCHANGE s api")
-	list, err = w.pollAfter(t, pollInterval/2)
-	if want := (target{until: revokedAt, session: "s", client: "api", inferred: true}); !slices.Contains(list, want) {
-		t.Errorf("the next regular poll revokes %+v, %v; want %+v", list, err, want)
 	}
 }
 
-// A search returns only the latest events. It may miss an exchange, but also a client that keeps the session alive.
-func TestRevokedGrantReportsTruncatedSearch(t *testing.T) {
+// A search returns only the latest events, so it may miss an exchange. That is reported unless the whole session ends.
+func TestRevokedGrantAfterTruncatedSearch(t *testing.T) {
 	t.Parallel()
-	w := newWatcher(t, validSecret)
-	for n := range int64(maxLookupEvents) {
-		w.addUserEvent(w.now-1-n, "TOKEN_EXCHANGE s gateway")
-	}
-	w.addUserEvent(w.now, "LOGIN s web")
-	w.addUserEvent(w.now+1, "REVOKE_GRANT s web Refresh")
-	list, err := w.pollAfter(t, pollInterval)
-	if got := describeTargets(list); strings.Contains(got, "session:s; ") || w.conditions() != "logins_unsaved" {
-		t.Errorf("the poll revokes %q, %v, conditions %q; want only clients, and logins_unsaved",
-			got, err, w.conditions())
+	for sparing, want := range map[bool]string{false: "", true: "logins_unsaved"} {
+		w := newWatcher(t, validSecret)
+		w.issuer.Keycloak.SpareUnsavedLogins = sparing
+		for n := range int64(maxLookupEvents) {
+			w.addUserEvent(w.now-1-n, "TOKEN_EXCHANGE s gateway")
+		}
+		w.addUserEvent(w.now, "LOGIN s web")
+		w.addUserEvent(w.now+1, "REVOKE_GRANT s web Refresh")
+
+		list, err := w.pollAfter(t, pollInterval)
+		if got := describeTargets(list); strings.Contains(got, "session:s; ") == sparing || w.conditions() != want {
+			t.Errorf("sparing: %t: the poll revokes %q, %v, conditions %q; want the session: %t, and %q",
+				sparing, got, err, w.conditions(), !sparing, want)
+		}
 	}
 }
 

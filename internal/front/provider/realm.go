@@ -27,7 +27,6 @@ type realm struct {
 	settings        eventSettings
 	lastPollFailed  bool             // the last poll could not read everything
 	pending         []*realmEvent    // the events that were read and not yet applied, except those in searcher
-	held            []*realmEvent    // the events that wait with [errExchangesMayFollow], outside of pending
 	userCreatedAt   map[string]int64 // maps the id of each new user to the time of its creation
 	incompleteUntil int64            // user events up to this time may have been deleted, or not saved
 	typesChangedAt  int64            // the last change of the saved types before which no poll has seen them
@@ -195,7 +194,6 @@ type revokeFunc func([]target, error) bool
 // apply passes up to maxEventsPerRound pending events to [realm.applyEvent]. more is true if further events are ready,
 // so that the caller should not pause.
 func (r *realm) apply(ctx context.Context, revoke revokeFunc) (more bool) {
-	r.releaseHeld()
 	round := slices.Clone(r.pending[:min(len(r.pending), maxEventsPerRound)])
 	clear(r.pending[:len(round)]) // otherwise the queue's array would keep these events from being collected
 	r.pending = r.pending[len(round):]
@@ -207,20 +205,8 @@ func (r *realm) apply(ctx context.Context, revoke revokeFunc) (more bool) {
 	return later > 0 && len(r.pending) == later
 }
 
-// releaseHeld moves the events that have waited for exchangeWait to the front of r.pending.
-func (r *realm) releaseHeld() {
-	waiting := slices.IndexFunc(r.held, func(e *realmEvent) bool {
-		return r.now >= e.heldAt && r.now-e.heldAt < exchangeWait.Milliseconds() // the clock may step back
-	})
-	if waiting < 0 {
-		waiting = len(r.held)
-	}
-	r.pending = slices.Insert(r.pending, 0, r.held[:waiting]...)
-	r.held = slices.Delete(r.held, 0, waiting)
-}
-
-// applyEvent resolves an event and revokes its targets. If that is not possible yet, the event goes to the searcher,
-// to r.held, or back to r.pending.
+// applyEvent resolves an event and revokes its targets. If that is not possible yet, the event goes to the searcher, or
+// back to r.pending.
 func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc) {
 	list, err := r.resolveTargets(ctx, e)
 	if errors.Is(err, errSearching) {
@@ -229,13 +215,6 @@ func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc
 	}
 
 	e.searchState = searchState{} // a retry needs fresh results
-
-	if errors.Is(err, errExchangesMayFollow) { // in r.pending, it would make a backlog pause after each round
-		e.heldAt = r.now
-		r.held = append(r.held, e)
-		return
-	}
-
 	early := errors.Is(err, errTooEarly)
 	retry := early || errors.Is(err, errNotWritten) || ctx.Err() != nil
 	if retry || (len(list) > 0 || err != nil) && !revoke(list, err) {

@@ -152,6 +152,13 @@ func TestNightlyKeycloak(t *testing.T) {
 	if !old { // the ways use features of the newest release, such as SCIM
 		t.Run("oracle", func(t *testing.T) { compareWithKeycloak(newKeycloakRealm(t, proxy, false)) })
 	}
+	for _, sparing := range []bool{false, true} {
+		t.Run(fmt.Sprint("sparing-", sparing), func(t *testing.T) {
+			r := newKeycloakRealm(t, proxy, false)
+			r.sparing = sparing
+			checkUnsavedLogin(r)
+		})
+	}
 	t.Run("budget", func(t *testing.T) { checkBudget(newKeycloakRealm(t, proxy, false), database) })
 }
 
@@ -161,8 +168,8 @@ func (r *keycloakRealm) old() bool { return strings.HasPrefix(r.version, "26.4."
 // readingAgent starts a node that reads the events of the realm.
 func (r *keycloakRealm) readingAgent() *agentproc.Process {
 	r.write("keycloak.txt", shopSecret+"\n")
-	r.write("issuers.json", fmt.Sprintf(
-		`{"issuers":[{"issuer":%q,"discovery":true,"keycloak":{"secret_file":"keycloak.txt"}}]}`, r.issuer))
+	r.write("issuers.json", fmt.Sprintf(`{"issuers":[{"issuer":%q,"discovery":true,
+		"keycloak":{"secret_file":"keycloak.txt","spare_unsaved_logins":%t}}]}`, r.issuer, r.sparing))
 	return r.agent("--issuers", "issuers.json", "--audit-dir", "audit")
 }
 
@@ -265,6 +272,7 @@ type keycloakRealm struct {
 	proxy        *url.URL
 	name, issuer string
 	version      string // of Keycloak
+	sparing      bool   // the next reading node gets spare_unsaved_logins
 
 	adminToken string
 	adminSince time.Time

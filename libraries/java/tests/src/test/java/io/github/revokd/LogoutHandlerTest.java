@@ -145,7 +145,7 @@ class LogoutHandlerTest {
         try {
             String login = Node.sign();
             browser.status("GET /any", Ways.HEADER, login);
-            for (String claim : List.of("sid", "session_id", "session_state", "origin_jti")) {
+            for (String claim : List.of("sid", "session_id", "session_state", "origin_jti", "sessionId")) {
                 Map<String, Object> session = new HashMap<>(Map.of("sub", "ann"));
                 session.put("sid", null);
                 session.put(claim, UUID.randomUUID());
@@ -171,6 +171,11 @@ class LogoutHandlerTest {
         assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, Node.forge(Node.sign())).statusCode());
         until("the warning", () -> !warned.isEmpty());
         assertEquals(before, revokd.status().verdicts(), "checks");
+
+        warned.clear();
+        Map<String, String> blank = Map.of("sid", "");
+        assertEquals(302, logOut("refresh=" + Node.sign(blank), Ways.HEADER, Node.sign(blank)).statusCode());
+        until("the warning for an empty session id", () -> !warned.isEmpty());
 
         String ofNull = Node.sign().replaceFirst("\\..*\\.", ".bnVsbA."); // the payload is null
         assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, ofNull).statusCode());

@@ -129,10 +129,12 @@ abstract class StatedLogout<H> {
                 .filter(token -> token.signed() || token.claims() != null);
     }
 
-    /** Returns the token's unverified session id, if it is in one of the claims that a node tries first. */
+    /** Returns the token's unverified session id, from the claims in which a node looks by default. */
     private static Stream<String> session(Token token) {
-        return Stream.of("sid", "session_id", "session_state", "origin_jti")
-                .map(claim -> InferredTokens.unverifiedClaim(token, claim)).filter(Objects::nonNull).limit(1);
+        return Stream.of("sid", "session_id", "session_state", "origin_jti", "sessionId", "sessionID", "SessionId",
+                        "sessionid", "sessionHandle")
+                .map(claim -> InferredTokens.unverifiedClaim(token, claim)).filter(id -> id != null && !id.isBlank())
+                .limit(1);
     }
 
     private static List<String> tokens(Request request, Set<String> places) {

@@ -31,24 +31,27 @@ func (c cost) exceeds(limit cost, events int) bool {
 		c.auditLines > events*limit.auditLines
 }
 
-// budgets has the most that each event may cost. Its user has logged in once a day for a year, and has an online
-// session and an offline one from a year ago. Yesterday's session may have a valid token too. The cutoff for a user
-// takes four records, that for each of these three sessions two, and the issuer needs one.
-var budgets = []struct {
+// budget is the most that an event may cost.
+type budget struct {
 	name  string
 	do    func(s *scene)
 	limit cost
-}{
+}
+
+// budgets has the budget of each event. Its user has logged in once a day for a year, and has an online session and an
+// offline one from a year ago. Yesterday's session may have a valid token too. The cutoff for a user takes four
+// records, that for each of these three sessions two, and the issuer needs one.
+var budgets = []budget{
 	{"a logout", func(s *scene) {
 		s.form("logout", "pairwise", "refresh_token", s.tokens["online"].Refresh)
 	}, cost{0, 2, 1}},
-	{"a revoked refresh token", func(s *scene) {
-		s.form("revoke", "pairwise", "token", s.tokens["online"].Refresh)
-	}, cost{1, 3, 1}},
+	{"a revoked refresh token", revokeOnline, cost{1, 5, 2}}, // three records for its client, and two for its session
 	{"a disabled user", onAnn("PUT", "", `{"enabled":false}`), cost{1, 11, 4}},
 	{"a deleted user", onAnn("DELETE", "", ""), cost{1, 11, 4}},
 	{"a sign-out", onAnn("POST", "/logout", ""), cost{2, 11, 5}},
 }
+
+func revokeOnline(s *scene) { s.form("revoke", "pairwise", "token", s.tokens["online"].Refresh) }
 
 // longHistory is a realm with a year of saved events, and a node that reads it.
 type longHistory struct {
@@ -61,7 +64,6 @@ type longHistory struct {
 // checkBudget compares revokd with Keycloak's introspection in a realm with a long history, and limits what each event
 // costs. Then it measures how long logouts take while searches lack their index.
 func checkBudget(r *keycloakRealm, database []string) {
-	const usersPerEvent = 5
 	h := &longHistory{keycloakRealm: r, database: database}
 	r.admin("PUT", "", `{"accessTokenLifespan":1500,"sslRequired":"none"}`)
 	r.addClient("other", false)
@@ -71,40 +73,51 @@ func checkBudget(r *keycloakRealm, database []string) {
 
 	began := h.settledCost()
 	for _, b := range budgets {
-		var scenes []*scene
-		for range usersPerEvent {
-			scenes = append(scenes, h.newUser())
-		}
-
-		before := h.settledCost()
-		for _, s := range scenes {
-			b.do(s)
-		}
-		for _, s := range scenes {
-			for name, t := range s.tokens {
-				active := r.active(t)
-				r.until(b.name+": the verdicts agree on "+name, func() bool { return r.accepts(t) == active })
-			}
-		}
-
-		spent := h.settledCost().minus(before)
-		r.Logf("budget: %s, %d times: %+v", b.name, usersPerEvent, spent)
-		if spent.exceeds(b.limit, usersPerEvent) || spent.records == 0 || spent.auditLines == 0 {
-			r.Errorf("%s, %d times, has cost %+v, want at most %+v each", b.name, usersPerEvent, spent, b.limit)
-		}
+		h.checkCost(b)
 	}
 
 	// A restarted node reads the events again, but has nothing to add.
 	before := h.settledCost()
 	node.Kill()
-	r.readingAgent()
+	node = r.readingAgent()
 	spent := h.settledCost().minus(before)
 	r.Logf("budget: a restart: %+v", spent)
 	if limit := (cost{queries: before.minus(began).queries}); spent.exceeds(limit, 1) {
 		r.Errorf("a restart has cost %+v, want at most %+v", spent, limit)
 	}
 
+	node.Kill()
+	r.sparing = true
+	r.readingAgent()
+	h.checkCost(budget{"a revoked refresh token with spare_unsaved_logins", revokeOnline, cost{1, 3, 1}})
+
 	h.withoutIndex()
+}
+
+// checkCost causes the event of b for some new users, and checks the verdicts on their tokens and what it has cost.
+func (h *longHistory) checkCost(b budget) {
+	const usersPerEvent = 5
+	var scenes []*scene
+	for range usersPerEvent {
+		scenes = append(scenes, h.newUser())
+	}
+
+	before := h.settledCost()
+	for _, s := range scenes {
+		b.do(s)
+	}
+	for _, s := range scenes {
+		for name, t := range s.tokens {
+			active := h.active(t)
+			h.until(b.name+": the verdicts agree on "+name, func() bool { return h.accepts(t) == active })
+		}
+	}
+
+	spent := h.settledCost().minus(before)
+	h.Logf("budget: %s, %d times: %+v", b.name, usersPerEvent, spent)
+	if spent.exceeds(b.limit, usersPerEvent) || spent.records == 0 || spent.auditLines == 0 {
+		h.Errorf("%s, %d times, has cost %+v, want at most %+v each", b.name, usersPerEvent, spent, b.limit)
+	}
 }
 
 // withoutIndex logs how long logouts take while the searches for disabled users must read millions of rows.

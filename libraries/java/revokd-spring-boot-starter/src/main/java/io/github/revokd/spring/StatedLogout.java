@@ -133,7 +133,7 @@ abstract class StatedLogout<H> {
     private static Stream<String> session(Token token) {
         return Stream.of("sid", "session_id", "session_state", "origin_jti", "sessionId", "sessionID", "SessionId",
                         "sessionid", "sessionHandle")
-                .map(claim -> InferredTokens.unverifiedClaim(token, claim)).filter(id -> id != null && !id.isBlank())
+                .map(claim -> InferredTokens.unverifiedClaim(token, claim)).filter(id -> id != null && !id.isEmpty())
                 .limit(1);
     }
 

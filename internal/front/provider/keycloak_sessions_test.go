@@ -313,18 +313,6 @@ func TestWholeSessionEndsIfExchangesAreNotSaved(t *testing.T) {
 	}
 }
 
-// By default the whole session ends anyway, so a realm that does not save token exchanges raises no ticket.
-func TestUnsavedExchangesRaiseNoTicketByDefault(t *testing.T) {
-	t.Parallel()
-	w := newWatcher(t, validSecret)
-	w.settings["enabledEventTypes"] = slices.DeleteFunc(w.settings["enabledEventTypes"].([]string),
-		func(name string) bool { return name == "TOKEN_EXCHANGE" })
-	got := w.revokedBy(t, "REVOKE_GRANT s web Refresh", "LOGIN s web")
-	if !strings.Contains(got, "session:s; ") || w.conditions() != "" {
-		t.Errorf("the poll revokes %q, conditions %q; want the session, and none", got, w.conditions())
-	}
-}
-
 // If the saved types have changed while no poll saw them, a session from before that may have unsaved exchanges.
 func TestWholeSessionEndsIfItPrecedesUnseenChangeOfTypes(t *testing.T) {
 	t.Parallel()

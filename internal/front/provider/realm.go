@@ -265,10 +265,8 @@ func (r *realm) pause(ctx context.Context, d time.Duration, revoke revokeFunc) {
 
 // status returns the realm's status after a poll, for the node's health conditions.
 func (r *realm) status() sourceStatus {
-	// Without the saved exchanges, a realm can spare neither an unsaved login nor the records of old sessions.
-	needsExchanges := r.issuer.Keycloak.SpareUnsavedLogins || r.ages.oldRecords > 0
 	return sourceStatus{
-		gap: r.Gap, unsavedTypes: r.settings.unsavedTypes(needsExchanges),
+		gap: r.Gap, unsavedTypes: r.settings.unsavedTypes(),
 		oldKeycloak:   r.settings.isUnsupported(sessionDeletedEvent) && !r.lastPollFailed,
 		loginsMissing: r.lastUnresolvedAt > r.allInvalidUntil,
 		slowSearch:    r.searcher.isSlow(r.allInvalidUntil),

@@ -48,12 +48,10 @@ func (s *eventSettings) checkNeededEventsSaved() error {
 }
 
 // unsavedTypes lists the useful, but not required, types of user events that Keycloak knows and the realm does not
-// save. Token exchanges count only if needsExchanges is true.
-func (s *eventSettings) unsavedTypes(needsExchanges bool) string {
-	types := slices.Concat(defaultEventTypes, optionalEventTypes, lookupEventTypes)
-	return strings.Join(slices.DeleteFunc(types, func(name string) bool {
-		return s.isUnsupported(name) || s.saves(name) || name == "TOKEN_EXCHANGE" && !needsExchanges
-	}), ", ")
+// save.
+func (s *eventSettings) unsavedTypes() string {
+	types := slices.DeleteFunc(slices.Concat(defaultEventTypes, optionalEventTypes, lookupEventTypes), s.isUnsupported)
+	return strings.Join(slices.DeleteFunc(types, s.saves), ", ")
 }
 
 // probeTypes finds out which of newerEventTypes this Keycloak does not support. It has to query each one, because a

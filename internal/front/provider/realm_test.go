@@ -698,7 +698,7 @@ func TestPollSaysWhatIsWrong(t *testing.T) {
 func TestDefaultSettingsLeaveOptionalTypesUnsaved(t *testing.T) {
 	t.Parallel()
 	const want = "REFRESH_TOKEN_ERROR, USER_SESSION_DELETED"
-	if got := new(eventSettings).unsavedTypes(true); got != want {
+	if got := new(eventSettings).unsavedTypes(); got != want {
 		t.Errorf("unsavedTypes() = %q, want %q", got, want)
 	}
 }

@@ -191,7 +191,7 @@ mutants: ## the tests against known bugs, one after the other
 	go run ./test/mutants
 
 .PHONY: mutation
-mutation: ## mutation testing by Gremlins, on Linux; PARTS="voters journal membership client" or fewer
+mutation: ## mutation testing by Gremlins, on Linux; PARTS="bloom journal" for some of the parts in .ci/mutation
 	.ci/mutation $(PARTS)
 
 .PHONY: nightly

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/revokd/revokd/test/internal/harness"
@@ -16,9 +15,15 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 // The values of an installation of the last release give the same objects with today's chart. That also holds with
-// helm upgrade --reuse-values, which takes the defaults of the old chart, and so lacks all new values.
+// helm upgrade --reuse-values, which takes the defaults of the old chart, and so lacks all new values. Repeated
+// upgrades of that kind keep the values of 0.7, the first release with a chart.
 func TestChartKeepsInstallations(t *testing.T) {
-	released := harness.TreeOf(t, strings.TrimSpace(harness.ReadFile(t, "../../.ci/promised")))
+	for _, commit := range []string{harness.PromisedCommit(t), harness.SeventhRelease} {
+		t.Run(commit[:7], func(t *testing.T) { keepsInstallationsOf(t, harness.TreeOf(t, commit)) })
+	}
+}
+
+func keepsInstallationsOf(t *testing.T, released string) {
 	oldChart := released + "/deploy/helm/revokd"
 	reusing := filepath.Join(t.TempDir(), "revokd")
 	if err := os.CopyFS(reusing, os.DirFS(chartDir)); err != nil {

@@ -219,7 +219,7 @@ func TestPromisedDataLongLifetimes(t *testing.T) {
 				}
 			}
 		})
-	}, harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease)
+	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease)
 }
 
 // TestPromisedDataWithdrawnIDs: after a release has withdrawn a session id or a jti, the tokens from before stay
@@ -244,7 +244,7 @@ func TestPromisedDataWithdrawnIDs(t *testing.T) {
 				today.expect("a later "+scope+" with that id", later[scope], harness.ExitActive)
 			}
 		})
-	}, harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease)
+	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease)
 }
 
 // TestPromisedDataWithdrawnLogout: a logout everywhere that a release has withdrawn for tokens without iat admits
@@ -262,7 +262,7 @@ func TestPromisedDataWithdrawnLogout(t *testing.T) {
 			today.expect("a token without iat", key, harness.ExitActive)
 			today.expect("an old token with iat", dated, harness.ExitRevoked)
 		})
-	}, harness.PromisedCommit(t), harness.SixthRelease)
+	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
 }
 
 // TestPromisedDataLoweredLifetime: today's program can undo the lowering of a lifetime under a release. If it missed
@@ -283,7 +283,7 @@ func TestPromisedDataLoweredLifetime(t *testing.T) {
 			today.expect("a token revoked before the lowering", tokenOf("ann"), harness.ExitRevoked)
 			today.expect("a token revoked under the lower lifetime", tokenOf("bob"), harness.ExitRevoked)
 		})
-	}, harness.PromisedCommit(t), harness.SixthRelease)
+	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
 }
 
 // TestPromisedDataManyIssuers: today's program reads the settings of so many issuers that a release has stored them in
@@ -310,7 +310,7 @@ func TestPromisedDataManyIssuers(t *testing.T) {
 				today.expect("another token of the "+which+" issuer", tokenOf("bob"), harness.ExitActive)
 			}
 		})
-	}, harness.PromisedCommit(t), harness.SixthRelease)
+	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
 }
 
 // TestPromisedDataJournalID: by the id that a release has given a journal, today's program tells the backups of that
@@ -349,7 +349,7 @@ func TestPromisedDataJournalID(t *testing.T) {
 				today.t.Errorf("backup --keep=1: %s, want %q", out, want)
 			}
 		})
-	}, harness.PromisedCommit(t))
+	}, harness.PromisedCommit(t), harness.SeventhRelease)
 }
 
 // TestPromisedDataVerifiedKeys: today's program does not take bad tokens for a fault of the keys and audiences that
@@ -438,5 +438,5 @@ func TestPromisedDataVerifiedKeys(t *testing.T) {
 			t.Errorf("after logouts for another audience, foreign_tokens = %q and %s = %q, want only the first",
 				foreign, health.LogoutsRefused.Name, refused)
 		}
-	}, harness.PromisedCommit(t))
+	}, harness.PromisedCommit(t), harness.SeventhRelease)
 }

@@ -254,8 +254,8 @@ func formsClusterWith(t *testing.T, commit string) {
 // and revokes.
 func TestPromisedClient(t *testing.T) {
 	forEachRelease(t, servesClientOf,
-		harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease, harness.FourthRelease,
-		harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
+		harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease,
+		harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
 }
 
 // serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
@@ -347,8 +347,8 @@ func servesClientOf(t *testing.T, commit string) {
 // TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
 	forEachRelease(t, opensDataOf,
-		harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease, harness.FourthRelease,
-		harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
+		harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease,
+		harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
 }
 
 func opensDataOf(t *testing.T, commit string) {
@@ -406,8 +406,8 @@ func opensDataOf(t *testing.T, commit string) {
 // TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
 // Without the key a revoked token is active, and without the values an application that compares them accepts it.
 func TestPromisedFiles(t *testing.T) {
-	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.SixthRelease, harness.FifthRelease,
-		harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease)
+	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease,
+		harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease)
 }
 
 func opensFilesOf(t *testing.T, commit string) {

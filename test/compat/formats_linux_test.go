@@ -39,8 +39,9 @@ const (
 // storingNode is a single node whose program and issuers change between its starts.
 type storingNode struct {
 	*harness.Node
-	t    *testing.T
-	proc *agentproc.Process
+	t      *testing.T
+	proc   *agentproc.Process
+	commit string // the release that storedBy has given it
 }
 
 // storedBy runs a parallel subtest for each commit, with a node that has that commit's program.
@@ -52,7 +53,7 @@ func storedBy(t *testing.T, test func(t *testing.T, old *storingNode), commits .
 	t.Parallel()
 	forEachRelease(t, func(t *testing.T, commit string) {
 		t.Parallel()
-		old := &storingNode{Node: harness.NewNode(t, ""), t: t}
+		old := &storingNode{Node: harness.NewNode(t, ""), t: t, commit: commit}
 		old.Program = programs[commit]
 		test(t, old)
 	}, commits...)
@@ -85,7 +86,14 @@ func (n *storingNode) startWith(entries []map[string]string) {
 
 	if n.proc == nil {
 		n.Env = append(n.Env, "REVOKD_ISSUERS=issuers.json")
-	} else {
+	}
+	n.restart()
+}
+
+// restart starts or restarts the node with the settings that it has.
+func (n *storingNode) restart() {
+	n.t.Helper()
+	if n.proc != nil {
 		n.proc.Kill()
 	}
 	n.proc, _ = n.Start(n.t)
@@ -120,7 +128,11 @@ func (n *storingNode) withdraw(what string) {
 // expect checks a token, and wants an exit code of revokd check.
 func (n *storingNode) expect(what, token string, want int) {
 	n.t.Helper()
-	if code, out := n.Try(n.t, "check", token, "--addr", n.proc.URL); code != want {
+	args := []string{"check", token, "--addr", n.proc.URL}
+	if n.Keyless {
+		args = append(args, "--verified")
+	}
+	if code, out := n.Try(n.t, args...); code != want {
 		n.t.Errorf("check of %s: exit code %d, want %d: %s", what, code, want, out)
 	}
 }

@@ -16,12 +16,13 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Node is a single agent in development mode. Its data directory survives restarts.
+// Node is a single agent, by default in development mode. Its data directory survives restarts.
 type Node struct {
 	Program string
 	Home    string
 	Env     []string
 	Control string // path of the control file of package faults; empty unless made by NewFaultyNode
+	Keyless bool   // run with --no-issuer in place of --dev
 }
 
 // NewNode prepares a node with build tags and extra environment variables. It does not start the node.
@@ -66,7 +67,12 @@ func (n *Node) Start(t *testing.T) (*agentproc.Process, revokdv1connect.Revocati
 }
 
 func (n *Node) config() agentproc.Config {
-	args := []string{n.Program, "agent", "--dev", "--api-addr", "127.0.0.1:0"}
+	args := []string{n.Program, "agent", "--api-addr", "127.0.0.1:0"}
+	if n.Keyless {
+		args = append(args, "--no-issuer", "--node-name", "dev")
+	} else {
+		args = append(args, "--dev")
+	}
 	return agentproc.Config{Args: args, Env: n.Env, Dir: n.Home}
 }
 
@@ -122,12 +128,18 @@ func (n *Node) UnderLoad(t *testing.T) (p *agentproc.Process, h *Ledger, kill fu
 func (n *Node) Restore(t *testing.T, backup string) (other *Node, output string) {
 	t.Helper()
 	other = NewNode(t, "")
-	identity, err := os.ReadFile(filepath.Join(n.Dir(), "identity.json"))
+	other.Keyless = n.Keyless
+	keyFile := "identity.json" // has the fingerprint key, which no backup has
+	if n.Keyless {
+		keyFile = "fingerprint.key"
+	}
+
+	key, err := os.ReadFile(filepath.Join(n.Dir(), keyFile))
 	if err == nil {
 		err = os.MkdirAll(other.Dir(), 0o700)
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(other.Dir(), "identity.json"), identity, 0o600)
+		err = os.WriteFile(filepath.Join(other.Dir(), keyFile), key, 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -244,6 +244,21 @@ func TestReadFromEnforcesItsLimit(t *testing.T) {
 	}
 }
 
+// ReadFrom accepts the header of the largest filter, and goes on to read its bits. It refuses one word more at once.
+func TestReadFromAcceptsTheLargestSize(t *testing.T) {
+	const payloadLength, bits, bitsAgain = 40, 48, 64 // the offsets of fields
+
+	for m, want := range map[uint64]error{maxPlatformBits: io.ErrUnexpectedEOF, maxPlatformBits + 64: ErrTooLarge} {
+		_, b := smallFilter(t)
+		for offset, value := range map[int]uint64{payloadLength: 24 + m/8, bits: m, bitsAgain: m} {
+			binary.BigEndian.PutUint64(b[offset:], value)
+		}
+		if _, err := ReadFrom(bytes.NewReader(b), math.MaxInt64); !errors.Is(err, want) {
+			t.Errorf("ReadFrom(the start of a filter of %d bits) = %v, want %v", m, err, want)
+		}
+	}
+}
+
 // ReadFrom returns an error of its reader, and does not report it as an invalid filter.
 func TestReadFromReturnsTheReadersError(t *testing.T) {
 	_, b := smallFilter(t)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 
@@ -164,6 +165,16 @@ func TestNewRefusesInvalidSizes(t *testing.T) {
 	} {
 		if f, err := New(test.n, test.rate); f != nil || !errors.Is(err, ErrSize) {
 			t.Errorf("New(%d, %g) = %v, want ErrSize and no filter", test.n, test.rate, err)
+		}
+	}
+}
+
+// MaxKeys itself is within New's limit. A real filter for so many keys would take most of a gigabyte, so the test asks
+// for one that needs too many bits, and looks at which limit the error names.
+func TestNewAllowsMaxKeys(t *testing.T) {
+	for n, want := range map[uint64]string{MaxKeys: " bits, limit", MaxKeys + 1: " keys, limit"} {
+		if _, err := New(n, MinRate); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("New(%d, MinRate) = %v, want an error with %q", n, err, want)
 		}
 	}
 }

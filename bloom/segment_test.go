@@ -2,7 +2,11 @@ package bloom
 
 import (
 	"math/rand/v2"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // line returns the line of segment that the hash lo selects.
@@ -50,4 +54,72 @@ func TestSegmentIndexIsWithinTheSegment(t *testing.T) {
 			}
 		}
 	}
+}
+
+// SegmentFill sets the same bits as SegmentAdd, so SegmentHas finds the keys of both.
+func TestSegmentFillSetsTheBitsOfSegmentAdd(t *testing.T) {
+	r := rand.New(rand.NewPCG(5, 6))
+	for range 100 {
+		var filled, added [SegmentLine]uint64
+		for range 10 {
+			hi := r.Uint64()
+			SegmentFill(&filled, hi)
+			SegmentAdd(&added, hi)
+			if filled != added {
+				t.Fatalf("SegmentFill(%#x) leaves the line %x, want %x like SegmentAdd", hi, filled, added)
+			}
+		}
+	}
+}
+
+// Concurrent calls of SegmentAdd for one line lose no key.
+//
+// A bit can be lost only while two writers run at the same moment, which is rare on a busy machine. So the test does
+// not run for a fixed number of rounds, but until the writers have often got in each other's way. If that never
+// happens, as on one core, it ends without a failure.
+func TestConcurrentSegmentAddsLoseNoKey(t *testing.T) {
+	const enoughOverlaps = 5000
+	giveUp := time.Now().Add(10 * time.Second)
+
+	for overlaps := int64(0); overlaps < enoughOverlaps && time.Now().Before(giveUp); {
+		lines := make([][SegmentLine]uint64, 1<<13)
+		overlaps += addConcurrently(lines)
+
+		for key := range uint64(len(lines) * keysPerLine) {
+			if !SegmentHas(&lines[key/keysPerLine], key) {
+				t.Fatalf("SegmentHas(key %d) after concurrent calls of SegmentAdd = false, want true", key)
+			}
+		}
+		if min(runtime.NumCPU(), runtime.GOMAXPROCS(0)) == 1 {
+			break
+		}
+	}
+}
+
+// keysPerLine is low enough that a later key seldom sets a lost bit again.
+const keysPerLine = 8
+
+// addConcurrently adds the keys from 0 on to lines, keysPerLine to each. Its writers draw the keys from one counter,
+// which keeps them at the same line. It returns how often another writer drew a key between two keys of a writer.
+func addConcurrently(lines [][SegmentLine]uint64) int64 {
+	var drawn atomic.Uint64
+	var overlaps atomic.Int64
+	draw := func() uint64 { return drawn.Add(1) - 1 }
+
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			for key := draw(); key < uint64(len(lines)*keysPerLine); {
+				SegmentAdd(&lines[key/keysPerLine], key)
+
+				next := draw()
+				if next != key+1 {
+					overlaps.Add(1)
+				}
+				key = next
+			}
+		})
+	}
+	wg.Wait()
+	return overlaps.Load()
 }

@@ -194,6 +194,28 @@ func TestExemptionAppliesOnlyToItsOwnCutoff(t *testing.T) {
 	})
 }
 
+// An exemption from a later cutoff does not save a token from an earlier one, however soon after the token's issue that
+// came. A cutoff that is not after the issue leaves the token alone.
+func TestEarlierCutoffRevokesExemptTokenToTheMillisecond(t *testing.T) {
+	user := match(t, "iss=i,sub=u")
+	for _, iat := range []int64{t0 - minute, t0 - minute + 250} { // in whole seconds, and with a fraction
+		for delay, want := range map[int64]Status{
+			-second: Active, -1: Active, 0: Active,
+			1: Revoked, 500: Revoked, second - 1: Revoked, second: Revoked,
+		} {
+			n := &testNode{Table: newTable(t, Policy{})}
+			n.mustWrite(t, Request{Match: user, IssuedBefore: iat + delay}, t0)
+			n.mustWrite(t, Request{Match: user, IssuedBefore: t0, Keep: []Match{match(t, "sid=a")}}, t0)
+
+			c := token(t, iat, map[string]any{"iss": "i", "sub": "u", "sid": "a"})
+			if got := n.status(t, c); got != want {
+				t.Errorf("Check(exempt token, iat %s) with an earlier cutoff at iat%+d ms = %s, want %s",
+					numericDate(iat), delay, got, want)
+			}
+		}
+	}
+}
+
 // A cutoff from a release without parts still counts after a newer write for the same user. A session stays exempt only
 // if both cutoffs exempt it.
 func TestExemptionDoesNotHideCutoffWithoutParts(t *testing.T) {

@@ -50,6 +50,54 @@ func testGate(t testing.TB, c Config) *Gate {
 	return New(c)
 }
 
+// setPolicy gives the gate's table other settings for issuers.
+func setPolicy(t testing.TB, g *Gate, p revocation.Policy) {
+	t.Helper()
+	if err := p.Validate(); err != nil {
+		t.Fatalf("Policy.Validate: %v", err)
+	}
+	g.cfg.Table.SetPolicy(&p)
+}
+
+// spell returns the plan for a request at noon, and its records.
+func spell(t testing.TB, g *Gate, r revocation.Request) (*revocation.Plan, []revocation.Record) {
+	t.Helper()
+	plan, err := g.cfg.Table.Spell(r, noon.UnixMilli(), noon.UnixMilli())
+	if err != nil {
+		t.Fatalf("Spell: %v", err)
+	}
+
+	var records []revocation.Record
+	for _, rev := range plan.Revocations {
+		records = append(records, g.cfg.Table.Record(rev))
+	}
+	return &plan, records
+}
+
+// write admits a request and stores its records, as a node does. It returns the error of Ticket.Admit.
+func write(t testing.TB, g *Gate, by *Caller, r revocation.Request) error {
+	t.Helper()
+	plan, records := spell(t, g, r)
+	ticket := g.Ticket(by, realWrite)
+	defer ticket.Close(writeSucceeded)
+	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil {
+		return err
+	}
+
+	for _, record := range records {
+		if _, err := g.cfg.Table.Merge(record, 1, noon.UnixMilli(), false); err != nil {
+			t.Fatalf("Merge: %v", err)
+		}
+	}
+	return nil
+}
+
+// revoke returns the request to revoke a match.
+func revoke(t testing.TB, m string) revocation.Request {
+	t.Helper()
+	return revocation.Request{Match: match(t, m)}
+}
+
 // enter calls Gate.Enter with one request, and returns the error of that request.
 func enter(t testing.TB, g *Gate, by *Caller, r revocation.Request, code string) error {
 	t.Helper()
@@ -313,5 +361,95 @@ func TestRefusedDryRunRefundsNoQuota(t *testing.T) {
 	// The quota is still used up, even for a claim name that the writer has used before.
 	if err := admit("c0", realWrite); !errors.Is(err, ErrQuota) {
 		t.Errorf("Admit(one record beyond the quota) = %v, want ErrQuota", err)
+	}
+}
+
+// On a full node, only an admin's blocks and unblocks may use the reserve, and only until that is full too.
+func TestReserveIsForBlocksOfAdmins(t *testing.T) {
+	g := testGate(t, Config{Records: 1, OwnRecords: 1000, Reserve: 1})
+	writer, admin := &Caller{Name: "w"}, &Caller{Admin: true}
+
+	for _, step := range []struct {
+		by     *Caller
+		action revocation.Action
+		match  string
+		want   error
+	}{
+		{writer, revocation.Revoke, "iss=i,jti=a", nil},
+		{writer, revocation.Block, "iss=i,sub=b", revocation.ErrFull},
+		{admin, revocation.Revoke, "iss=i,jti=c", revocation.ErrFull},
+		{admin, revocation.Block, "iss=i,sub=d", nil},
+		{admin, revocation.Block, "iss=i,sub=e", revocation.ErrFull},
+	} {
+		r := revocation.Request{Action: step.action, Match: match(t, step.match)}
+		if err := write(t, g, step.by, r); !errors.Is(err, step.want) {
+			t.Fatalf("Admit(%v %s, Admin: %t) = %v, want %v", step.action, step.match, step.by.Admin, err, step.want)
+		}
+	}
+}
+
+// A node's own records, stored and pending, never exceed OwnRecords, because its peers would refuse the rest. Full says
+// whether the two records of a logout still fit.
+func TestOwnRecordsAreLimitedExactly(t *testing.T) {
+	for _, c := range []struct {
+		name                     string
+		ownRecords, own, pending int
+		want                     error
+	}{
+		{"room for two", 10, 5, 3, nil},
+		{"one more stored", 10, 6, 3, revocation.ErrFull},
+		{"one more pending", 10, 5, 4, revocation.ErrFull},
+		{"no limit below that of the table", 100, 99, 0, nil},
+	} {
+		g := testGate(t, Config{Records: 100, OwnRecords: c.ownRecords})
+		g.cfg.Own = func() int { return c.own }
+		g.pendingRecords.Store(int64(c.pending))
+		if err := g.Full(); !errors.Is(err, c.want) {
+			t.Errorf("%s: Full() = %v, want %v", c.name, err, c.want)
+		}
+	}
+}
+
+// Each writer has its own allowance of shapes, and an admin needs none.
+func TestShapesAreLimitedForEachWriter(t *testing.T) {
+	g := testGate(t, Config{})
+	for i := range revocation.WriterShapes {
+		if err := write(t, g, &Caller{Name: "w"}, revoke(t, fmt.Sprintf("jti=a,c%d=a", i))); err != nil {
+			t.Fatalf("Admit(shape %d) = %v, want nil", i, err)
+		}
+	}
+
+	for claim, c := range map[string]struct {
+		by   Caller
+		want error
+	}{
+		"same":  {Caller{Name: "w"}, revocation.ErrWriterShapes},
+		"other": {Caller{Name: "v"}, nil},
+		"admin": {Caller{Name: "w", Admin: true}, nil},
+	} {
+		if err := write(t, g, &c.by, revoke(t, "jti=a,"+claim+"=a")); !errors.Is(err, c.want) {
+			t.Errorf("Admit(one more shape) by the %s caller = %v, want %v", claim, err, c.want)
+		}
+	}
+}
+
+// A request whose last shape is refused keeps neither its quota nor its other shapes.
+func TestRefusedShapeReleasesTheRest(t *testing.T) {
+	g := testGate(t, Config{IssuerRecords: revocation.WriterShapes + 1})
+	w := &Caller{Name: "w"}
+	for i := range revocation.WriterShapes - 1 {
+		if err := write(t, g, w, revoke(t, fmt.Sprintf("iss=i,jti=a,c%d=a", i))); err != nil {
+			t.Fatalf("Admit(shape %d) = %v, want nil", i, err)
+		}
+	}
+
+	// That leaves quota for two records, but only one shape.
+	two := revoke(t, "iss=i,jti=a,first=a")
+	two.Also = []revocation.Match{match(t, "iss=i,jti=a,second=a")}
+	if err := write(t, g, w, two); !errors.Is(err, revocation.ErrShapes) {
+		t.Fatalf("Admit(two more shapes) = %v, want ErrShapes", err)
+	}
+	if err := write(t, g, w, revoke(t, "iss=i,jti=a,third=a")); err != nil {
+		t.Errorf("Admit(one more shape) after the refusal = %v, want nil", err)
 	}
 }

@@ -2,9 +2,11 @@ package admission
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/revocation"
 )
@@ -206,5 +208,163 @@ func TestQuotaCountersAreSavedAndDeleted(t *testing.T) {
 	if len(*b) != maxDeletesPerBatch || len(q.pendingDeletes) != 1 {
 		t.Errorf("deleteFromDisk deleted %d counters and left %d, want %d and 1",
 			len(*b), len(q.pendingDeletes), maxDeletesPerBatch)
+	}
+}
+
+// charged returns how many records count towards the gate's quotas, all together.
+func charged(g *Gate) (n int) {
+	for _, a := range g.quotas.accounts {
+		n += a.total
+	}
+	return n
+}
+
+// A record counts once towards its issuer's quota, and once towards that of each distinct grant that covers it.
+func TestWhichQuotasApply(t *testing.T) {
+	grants := func(texts ...string) []revocation.Match { return limitedTo(t, texts...).Grants }
+	const inTenant = "iss=i,org=a,jti=x"
+
+	for _, c := range []struct {
+		name          string
+		issuerRecords int
+		together      bool
+		by            *Caller
+		match         string
+		want          int
+	}{
+		{"issuer", 9, false, &Caller{}, inTenant, 1},
+		{"no iss", 9, false, &Caller{}, "jti=x", 0},
+		{"no iss, and all issuers are one", 9, true, &Caller{}, "jti=x", 1},
+		{"admin", 9, false, &Caller{Admin: true, Records: 9, Grants: grants("org=a")}, inTenant, 0},
+		{"nil caller", 9, false, nil, inTenant, 0},
+		{"grant", 0, false, &Caller{Records: 9, Grants: grants("org=a")}, inTenant, 1},
+		{"issuer and grant", 9, false, &Caller{Records: 9, Grants: grants("org=a")}, inTenant, 2},
+		{"grant without a quota", 9, false, &Caller{Grants: grants("org=a")}, inTenant, 1},
+		{"one of two grants", 0, false, &Caller{Records: 9, Grants: grants("org=b", "org=a")}, inTenant, 1},
+		{"repeated grant", 0, false, &Caller{Records: 9, Grants: grants("org=a", "org=a")}, inTenant, 1},
+		{"wide grant first", 0, false, &Caller{Records: 9, Grants: grants("iss=i", "iss=i,org=a")}, inTenant, 2},
+		{"wide grant last", 0, false, &Caller{Records: 9, Grants: grants("iss=i,org=a", "iss=i")}, inTenant, 2},
+	} {
+		g := testGate(t, Config{IssuerRecords: c.issuerRecords})
+		setPolicy(t, g, revocation.Policy{Together: c.together})
+		if err := write(t, g, c.by, revoke(t, c.match)); err != nil || charged(g) != c.want {
+			t.Errorf("%s: Admit() = %v with %d charges, want nil with %d", c.name, err, charged(g), c.want)
+		}
+	}
+}
+
+// One issuer's full quota stops no other issuer.
+func TestEachIssuerHasItsOwnQuota(t *testing.T) {
+	g := testGate(t, Config{IssuerRecords: 1})
+	w := &Caller{Name: "w"}
+	for _, step := range []struct {
+		match string
+		want  error
+	}{{"iss=i,jti=a", nil}, {"iss=i,jti=b", ErrQuota}, {"iss=j,jti=b", nil}} {
+		if err := write(t, g, w, revoke(t, step.match)); !errors.Is(err, step.want) {
+			t.Errorf("Admit(%s) = %v, want %v", step.match, err, step.want)
+		}
+	}
+}
+
+// A write that the quota of a grant refuses costs the issuer nothing.
+func TestRefusedWriteIsChargedToNoQuota(t *testing.T) {
+	g := testGate(t, Config{IssuerRecords: 9})
+	w := limitedTo(t, "org=a")
+	w.Records = 1
+	if err := write(t, g, w, revoke(t, "iss=i,org=a,jti=a")); err != nil {
+		t.Fatalf("Admit(the first record) = %v, want nil", err)
+	}
+
+	before := charged(g)
+	if err := write(t, g, w, revoke(t, "iss=i,org=a,jti=b")); !errors.Is(err, ErrQuota) || charged(g) != before {
+		t.Errorf("Admit(the second record) = %v with %d charges, want ErrQuota with %d", err, charged(g), before)
+	}
+}
+
+// A retry passes a full quota, whether the record is in the table or earlier in the same call. To keep the record for
+// longer costs as much as a new one.
+func TestRepeatedRecordIsFreeUnlessItLastsLonger(t *testing.T) {
+	for _, stored := range []bool{true, false} {
+		g := testGate(t, Config{IssuerRecords: 1})
+		w := &Caller{Name: "w"}
+		ticket := g.Ticket(w, realWrite)
+		admitFor := func(d time.Duration) error {
+			r := revocation.Request{Match: match(t, "iss=i,jti=a"), ExpiresAt: noon.Add(d).UnixMilli()}
+			if stored {
+				return write(t, g, w, r)
+			}
+			plan, records := spell(t, g, r)
+			return ticket.Admit(plan, records, noon.UnixMilli())
+		}
+
+		for _, step := range []struct {
+			lasts time.Duration
+			want  error
+		}{{time.Hour, nil}, {time.Hour, nil}, {time.Minute, nil}, {2 * time.Hour, ErrQuota}} {
+			if err := admitFor(step.lasts); !errors.Is(err, step.want) {
+				t.Errorf("stored = %t: Admit(the same jti for %v) = %v, want %v", stored, step.lasts, err, step.want)
+			}
+		}
+	}
+}
+
+// A record counts for as long as it lives, and is forgotten soon after.
+func TestQuotaIsFreedWhenRecordsExpire(t *testing.T) {
+	g := testGate(t, Config{IssuerRecords: 1})
+	admitAt := func(now time.Time, jti string) error {
+		r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
+		plan, records := spell(t, g, r)
+		ticket := g.Ticket(&Caller{}, realWrite)
+		return ticket.Admit(plan, records, now.UnixMilli())
+	}
+
+	if err := admitAt(noon, "a"); err != nil {
+		t.Fatalf("Admit(a record for an hour) = %v, want nil", err)
+	}
+	if err := admitAt(noon.Add(time.Hour), "b"); !errors.Is(err, ErrQuota) {
+		t.Errorf("Admit() in the record's last second = %v, want ErrQuota", err)
+	}
+	if err := admitAt(noon.Add(time.Hour+time.Hour/8), "b"); err != nil {
+		t.Errorf("Admit() an eighth of the record's life after its end = %v, want nil", err)
+	}
+}
+
+// A record whose expiry needs no rounding still counts in its last second.
+func TestSweepKeepsTheCurrentBucket(t *testing.T) {
+	g := testGate(t, Config{})
+	if err := g.quotas.take([]charge{{until: 128, quota: QuotaError{Limit: 1}}}, 0, realWrite); err != nil {
+		t.Fatalf("take() = %v, want nil", err)
+	}
+
+	for i, want := range []int{1, 0} {
+		now := uint32(128 + i)
+		g.Sweep(now)
+		if got := charged(g); got != want {
+			t.Errorf("Sweep(%d) leaves %d records that expire at second 128, want %d", now, got, want)
+		}
+	}
+}
+
+// A restart resets no quota: what a ticket has saved counts in the next gate.
+func TestQuotaSurvivesRestart(t *testing.T) {
+	cfg, w := Config{IssuerRecords: 2}, &Caller{Name: "w"}
+	g := testGate(t, cfg)
+	plan, records := spell(t, g, revoke(t, "iss=i,jti=a"))
+	ticket := g.Ticket(w, realWrite)
+	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil {
+		t.Fatalf("Admit() = %v, want nil", err)
+	}
+
+	restarted := testGate(t, cfg)
+	ticket.Save(func(key string, value []byte) {
+		if err := restarted.Restore(key, value); err != nil {
+			t.Errorf("Restore(%q, %q) = %v, want nil", key, value, err)
+		}
+	})
+	for i, want := range []error{nil, ErrQuota} {
+		if err := write(t, restarted, w, revoke(t, fmt.Sprint("iss=i,jti=new", i))); !errors.Is(err, want) {
+			t.Errorf("Admit(record %d of 2) after the restart = %v, want %v", i+2, err, want)
+		}
 	}
 }

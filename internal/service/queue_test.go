@@ -63,10 +63,15 @@ func startWriter(t *testing.T, disk, auditDisk journal.FS) *Writer {
 		t.Fatalf("token.NewVerifier: %v", err)
 	}
 
-	n, err := node.New(node.Config{
-		Name: "n1", Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk,
-		Key: revocation.Key{1}, Policy: v.Policy(),
-	})
+	cfg := node.Config{Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk, Clock: clock.System()}
+	return startWriterWith(t, v, cfg, auditDisk)
+}
+
+// startWriterWith is like startWriter for a given verifier. cfg has the node's storage and clock.
+func startWriterWith(t *testing.T, v *token.Verifier, cfg node.Config, auditDisk journal.FS) *Writer {
+	t.Helper()
+	cfg.Name, cfg.Key, cfg.Policy = "n1", revocation.Key{1}, v.Policy()
+	n, err := node.New(cfg)
 	if err != nil {
 		t.Fatalf("node.New: %v", err)
 	}
@@ -87,7 +92,7 @@ func startWriter(t *testing.T, disk, auditDisk journal.FS) *Writer {
 		time.Sleep(time.Millisecond) // between polls
 	}
 
-	checker := NewChecker(NewNodeReplica(n, clock.System()), v, hclog.NewNullLogger())
+	checker := NewChecker(NewNodeReplica(n, cfg.Clock), v, hclog.NewNullLogger())
 	return NewWriter(checker, WriterConfig{
 		WriteTimeout: time.Minute,
 		Audit:        log,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -160,4 +162,60 @@ func TestMiddlewareLogoutBesideAnOlderNode(t *testing.T) {
 			t.Errorf("Logout = %v after %d refusals, want nil after none", err, refused.Load())
 		}
 	})
+}
+
+// A token that only the middleware has verified is listed for a node without a key, and is not stated outright. A token
+// that nobody has verified is neither.
+func TestLogoutStatesEachTokenAsItWasVerified(t *testing.T) {
+	t.Parallel()
+	loginWith := func(tokens ...string) clientapi.Login {
+		return func(token string) bool { return slices.Contains(tokens, token) }
+	}
+
+	for name, c := range map[string]struct {
+		refresh   string
+		verified  []string
+		login     clientapi.Login
+		stated    [2]bool
+		ifKeyless []string
+	}{
+		"by nobody":        {refresh: "r"},
+		"by the caller":    {refresh: "r", verified: []string{"r"}, stated: [2]bool{false, true}},
+		"by the login":     {refresh: "r", login: loginWith("a"), ifKeyless: []string{"token"}},
+		"all by the login": {refresh: "r", login: loginWith("a", "r"), ifKeyless: []string{"token", "refreshToken"}},
+		"by both":          {verified: []string{"a"}, login: loginWith("a"), stated: [2]bool{true, false}},
+		"but empty":        {verified: []string{""}, login: loginWith("")},
+	} {
+		var w writeOptions
+		Verified(c.verified...)(&w)
+		req := &revokdv1.LogoutRequest{Target: &revokdv1.LogoutRequest_Token{Token: "a"}, RefreshToken: c.refresh}
+
+		ifKeyless := w.stateLogout(req, c.login)
+		stated := [2]bool{req.Verified, req.RefreshTokenVerified}
+		if stated != c.stated || !slices.Equal(ifKeyless, c.ifKeyless) {
+			t.Errorf("verified %s: stateLogout() = %q and states %v, want %q and %v",
+				name, ifKeyless, stated, c.ifKeyless, c.stated)
+		}
+	}
+}
+
+// The header for a node without a key lists the given fields, and is left out if there are none.
+func TestCallStatingListsTheFieldsInAHeader(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ fields, want []string }{
+		{nil, nil},
+		{[]string{"token"}, []string{"token"}},
+		{[]string{"token", "refreshToken"}, []string{"token,refreshToken"}},
+	} {
+		var got []string
+		logout := func(_ context.Context, req *connect.Request[revokdv1.LogoutRequest]) (*writeResponse, error) {
+			got = req.Header().Values(wire.HeaderVerifiedIfKeyless)
+			return nil, nil
+		}
+
+		_, err := callStating(t.Context(), logout, new(revokdv1.LogoutRequest), c.fields...)
+		if err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("callStating(%q) = %v and sends the header %q, want nil and %q", c.fields, err, got, c.want)
+		}
+	}
 }

@@ -133,6 +133,7 @@ var imports = map[string]string{
 	"internal/testkit/agentproc":      "",
 	"internal/testkit/history":        "internal/shared/clock revocation",
 	"internal/testkit/history/totals": "internal/testkit/history",
+	"internal/testkit/fixedbytes":     "",
 	"internal/testkit/gobuild":        "",
 	"internal/testkit/leaktest":       "",
 	"internal/testkit/logtest":        "",

@@ -15,6 +15,18 @@ func FixChecksums(file []byte, recordSize int) {
 	}
 }
 
+// FrameTypes returns the types of the frames in a file. It stops at the first frame whose header is invalid.
+func FrameTypes(file []byte, recordSize int) (types []int) {
+	for {
+		h, err := parseHeader(file, recordSize)
+		if err != nil || h.length > len(file)-headerSize {
+			return types
+		}
+		types = append(types, int(h.typ))
+		file = file[headerSize+h.length:]
+	}
+}
+
 // WithSegments returns c with another segment size, so that a few records fill several segments.
 func (c RepairConfig) WithSegments(bytes int64) RepairConfig {
 	c.segmentBytes = bytes

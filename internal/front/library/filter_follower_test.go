@@ -42,9 +42,13 @@ type filterResponse struct {
 }
 
 type filterPage struct {
-	ID, Position        uint64
-	Size, Bloom, Offset int
-	Data                []byte
+	ID       uint64 `json:"id"`
+	Position uint64 `json:"position"`
+	Size     int    `json:"size"`
+	Bloom    int    `json:"bloom"`
+	ReloadMS int64  `json:"reload_ms"`
+	Offset   int    `json:"offset"`
+	Data     []byte `json:"data"`
 }
 
 type stencil struct {
@@ -94,6 +98,7 @@ type follower struct {
 	url      string
 	run      string
 	position uint64
+	body     []byte // of the latest answer
 
 	filter   *filterPage // with all the data; Position advances
 	added    map[uint32]uint32
@@ -119,7 +124,7 @@ func (f *follower) call(header string, tokens ...question) (a filterResponse) {
 		f.t.Fatalf("sync with %q = %s %.200s (%v), want an answer with a filter", header, res.Status, text, err)
 	}
 
-	f.run, f.position = a.Run, a.Position
+	f.run, f.position, f.body = a.Run, a.Position, text
 	if slices.Contains(a.Changed, 0) {
 		f.stencils = nil
 	}
@@ -189,30 +194,53 @@ func (f *follower) ask(q question, now time.Time) string {
 
 // clears reports whether the token is active without a call, and whether it fits a stencil.
 func (f *follower) clears(q question, now time.Time) (active, fits bool) {
-	context, payload := q.split()
 	for _, s := range f.stencils {
-		if s.context != context {
-			continue
+		if r := s.read(q); r != nil {
+			return f.filter != nil && f.filter.Position >= f.position && s.admits(r, now) && !f.lists(r), true
 		}
-		groups := s.pattern.FindStringSubmatch(payload)
-		if groups == nil {
-			continue
-		}
-
-		var issued int64
-		if s.Issued > 0 {
-			issued, _ = strconv.ParseInt(groups[s.Issued], 10, 64)
-		}
-		end, _ := strconv.ParseInt(groups[s.End], 10, 64)
-		tags := slices.Clone(s.Tags)
-		for i := range s.Hashes {
-			tags = append(tags, s.tag(i, groups, q))
-		}
-		return f.filter != nil && f.filter.Position >= f.position && issued <= end && end-issued <= s.Life &&
-			float64(end) >= float64(s.Earliest)+now.Sub(s.learnt).Seconds() && end <= s.Latest &&
-			!slices.ContainsFunc(tags, func(tag uint32) bool { return !f.passes(tag, issued) }), true
 	}
 	return false, false
+}
+
+// reading is what a stencil finds in a token.
+type reading struct {
+	Issued int64    `json:"issued"`
+	End    int64    `json:"end"`
+	Tags   []uint32 `json:"tags"` // first those of the stencil's hashes, and then its own
+}
+
+// read returns nil if the token does not fit.
+func (s *stencil) read(q question) *reading {
+	context, payload := q.split()
+	if s.context != context {
+		return nil
+	}
+	groups := s.pattern.FindStringSubmatch(payload)
+	if groups == nil {
+		return nil
+	}
+
+	var r reading
+	if s.Issued > 0 {
+		r.Issued, _ = strconv.ParseInt(groups[s.Issued], 10, 64)
+	}
+	r.End, _ = strconv.ParseInt(groups[s.End], 10, 64)
+	for i := range s.Hashes {
+		r.Tags = append(r.Tags, s.tag(i, groups, q))
+	}
+	r.Tags = append(r.Tags, s.Tags...)
+	return &r
+}
+
+// admits reports whether the times of a token are within the limits of its stencil.
+func (s *stencil) admits(r *reading, now time.Time) bool {
+	return r.Issued <= r.End && r.End-r.Issued <= s.Life &&
+		float64(r.End) >= float64(s.Earliest)+now.Sub(s.learnt).Seconds() && r.End <= s.Latest
+}
+
+// lists reports whether a record may concern a token.
+func (f *follower) lists(r *reading) bool {
+	return slices.ContainsFunc(r.Tags, func(tag uint32) bool { return !f.passes(tag, r.Issued) })
 }
 
 func (f *follower) passes(tag uint32, issued int64) bool {

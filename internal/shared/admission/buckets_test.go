@@ -54,3 +54,27 @@ func TestBucketsAreLimitedInNumber(t *testing.T) {
 		t.Error("Take(11 tokens) was refused a second after the rate was raised to 10, want ok")
 	}
 }
+
+// A refund goes to the bucket that was charged, also if that is the shared one.
+func TestGiveBackFindsTheOverflowBucket(t *testing.T) {
+	var r Buckets[int]
+	r.GiveBack(0, 1, noon) // there is no bucket yet
+	for k := range MaxBuckets + 1 {
+		r.Take(k, 1, 1, 1, noon)
+	}
+
+	r.GiveBack(MaxBuckets, 1, noon)
+	if _, ok := r.Take(MaxBuckets, 1, 1, 1, noon); !ok {
+		t.Error("Take(key beyond the limit) after its refund was refused, want ok")
+	}
+}
+
+// A lower rate applies at once, also if the burst stays the same, as it does for all rates below minBurst.
+func TestBucketFollowsANewRate(t *testing.T) {
+	var r Buckets[int]
+	r.Take(0, 10, 10, 5, noon)
+	r.Take(0, 1, 10, 5, noon)
+	if _, ok := r.Take(0, 1, 10, 2, noon.Add(time.Second)); ok {
+		t.Error("Take(2 tokens) a second after the rate was lowered to 1 succeeded, want a refusal")
+	}
+}

@@ -38,6 +38,20 @@ func TestConfirmationCodeWidensNoGrant(t *testing.T) {
 	}
 }
 
+// Nobody can make a code without the cluster's key.
+func TestConfirmationCodeNeedsTheClustersKey(t *testing.T) {
+	all, stranger := revocation.Request{}, newCodeSigner(revocation.Key{2})
+	code, err := stranger.sign("root", &all, noon.Add(ConfirmTime).UnixMilli())
+	if err != nil {
+		t.Fatalf("sign: %v", err)
+	}
+
+	err = enter(t, testGate(t, Config{}), &Caller{ID: "root", Remote: true}, all, code)
+	if !errors.Is(err, ErrConfirm) {
+		t.Errorf("Enter(with another cluster's code) = %v, want ErrConfirm", err)
+	}
+}
+
 // The code that a node of 0.5 gives for a lockout works here too, and only for the caller that got it.
 func TestLockoutCodeOfOlderNodeIsAccepted(t *testing.T) {
 	g := testGate(t, Config{})

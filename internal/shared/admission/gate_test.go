@@ -453,3 +453,31 @@ func TestRefusedShapeReleasesTheRest(t *testing.T) {
 		t.Errorf("Admit(one more shape) after the refusal = %v, want nil", err)
 	}
 }
+
+// A dry run makes no shape live, so it uses up nothing of its writer's allowance.
+func TestDryRunDefinesNoShape(t *testing.T) {
+	g := testGate(t, Config{})
+	plan, records := spell(t, g, revoke(t, "iss=i,jti=a"))
+	ticket := g.Ticket(&Caller{Name: "w"}, dryRun)
+	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil || len(g.cfg.Table.Shapes()) != 0 {
+		t.Errorf("Admit(dry run) = %v and leaves the shapes %v, want nil and none", err, g.cfg.Table.Shapes())
+	}
+}
+
+// To close a ticket again releases nothing more, and the zero Ticket has nothing to release.
+func TestTicketIsClosedOnce(t *testing.T) {
+	new(Ticket).Close(writeFailed)
+
+	g := testGate(t, Config{IssuerRecords: 1})
+	plan, records := spell(t, g, revoke(t, "iss=i,jti=a"))
+	ticket := g.Ticket(&Caller{Name: "w"}, realWrite)
+	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil {
+		t.Fatalf("Admit() = %v, want nil", err)
+	}
+
+	ticket.Close(writeSucceeded)
+	ticket.Close(writeFailed)
+	if g.Pending() != 0 || charged(g) != 1 {
+		t.Errorf("Close twice leaves %d records pending and %d charged, want 0 and 1", g.Pending(), charged(g))
+	}
+}

@@ -309,9 +309,11 @@ func TestRepeatedRecordIsFreeUnlessItLastsLonger(t *testing.T) {
 	}
 }
 
-// A record counts for as long as it lives, and is forgotten soon after.
+// A record counts until the table evicts it, and is forgotten soon after.
 func TestQuotaIsFreedWhenRecordsExpire(t *testing.T) {
+	const life = 2 * time.Hour // an hour until the record expires, and an hour of slack
 	g := testGate(t, Config{IssuerRecords: 1})
+	g.cfg.Deadline = func(until uint32) uint32 { return until + 3600 }
 	admitAt := func(now time.Time, jti string) error {
 		r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 		plan, records := spell(t, g, r)
@@ -322,10 +324,10 @@ func TestQuotaIsFreedWhenRecordsExpire(t *testing.T) {
 	if err := admitAt(noon, "a"); err != nil {
 		t.Fatalf("Admit(a record for an hour) = %v, want nil", err)
 	}
-	if err := admitAt(noon.Add(time.Hour), "b"); !errors.Is(err, ErrQuota) {
+	if err := admitAt(noon.Add(life), "b"); !errors.Is(err, ErrQuota) {
 		t.Errorf("Admit() in the record's last second = %v, want ErrQuota", err)
 	}
-	if err := admitAt(noon.Add(time.Hour+time.Hour/8), "b"); err != nil {
+	if err := admitAt(noon.Add(life+life/8), "b"); err != nil {
 		t.Errorf("Admit() an eighth of the record's life after its end = %v, want nil", err)
 	}
 }
@@ -365,6 +367,39 @@ func TestQuotaSurvivesRestart(t *testing.T) {
 	for i, want := range []error{nil, ErrQuota} {
 		if err := write(t, restarted, w, revoke(t, fmt.Sprint("iss=i,jti=new", i))); !errors.Is(err, want) {
 			t.Errorf("Admit(record %d of 2) after the restart = %v, want %v", i+2, err, want)
+		}
+	}
+}
+
+// A cutoff and an exemption cost one record each, although their history is stored too. A history that grows without a
+// new record costs one, and a Redis value costs each of its pieces, so that neither can pile up for free.
+func TestWhatPartsCost(t *testing.T) {
+	g := testGate(t, Config{IssuerRecords: 100})
+	cutoff := func(before time.Duration, keeps ...string) revocation.Request {
+		r := revocation.Request{Match: match(t, "iss=i,sub=a"), IssuedBefore: noon.Add(-before).UnixMilli()}
+		for _, session := range keeps {
+			r.Keep = append(r.Keep, match(t, "iss=i,sid="+session))
+		}
+		return r
+	}
+	withValue := revoke(t, "iss=i,jti=a")
+	withValue.Attachment = &revocation.Attachment{Name: "key", Value: "twelve bytes"}
+
+	for _, step := range []struct {
+		name string
+		r    revocation.Request
+		want int
+	}{
+		{"a cutoff", cutoff(3 * time.Second), 1},
+		{"a later cutoff", cutoff(2 * time.Second), 0},
+		{"a cutoff with two exemptions", cutoff(time.Second, "s1", "s2"), 2},
+		{"a cutoff with one of them", cutoff(0, "s1"), 1},
+		{"a deny with a value of two pieces and a head", withValue, 4},
+	} {
+		before := charged(g)
+		err := write(t, g, &Caller{Name: "w"}, step.r)
+		if got := charged(g) - before; err != nil || got != step.want {
+			t.Errorf("Admit(%s) = %v and costs %d records, want nil and %d", step.name, err, got, step.want)
 		}
 	}
 }

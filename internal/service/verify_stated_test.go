@@ -65,8 +65,13 @@ func sign(t *testing.T, key ed25519.PrivateKey, members string) string {
 
 func signAt(t *testing.T, key ed25519.PrivateKey, members string, iat time.Time) string {
 	t.Helper()
-	encode := base64.RawURLEncoding.EncodeToString
 	payload := fmt.Sprintf(`{"iss":"i","iat":%d,"exp":%d,%s}`, iat.Unix(), iat.Add(time.Hour).Unix(), members)
+	return signPayload(t, key, payload)
+}
+
+func signPayload(t *testing.T, key ed25519.PrivateKey, payload string) string {
+	t.Helper()
+	encode := base64.RawURLEncoding.EncodeToString
 	input := encode([]byte(`{"alg":"EdDSA","kid":"k"}`)) + "." + encode([]byte(payload))
 
 	signature, err := jwt.SigningMethodEdDSA.Sign(input, key)
@@ -113,7 +118,7 @@ func logOut(t *testing.T, w *Writer, by *access.Caller, req LogoutRequest) error
 }
 
 func rotateOne(t *testing.T, w *Writer, by *access.Caller, r Renewal) error {
-	r.Grace = DefaultGrace
+	r.Grace = cmp.Or(r.Grace, DefaultGrace)
 	results, _, err := w.Rotate(t.Context(), Call{Caller: by}, []Renewal{r})
 	return cmp.Or(err, results[0].Err)
 }
@@ -230,6 +235,26 @@ func TestExemptionNeedsAKeyOrAStatement(t *testing.T) {
 			t.Errorf("Write(user, exemption with Verified: %t) = %v, and that token is %v; want nil and %v, "+
 				"and the other one revoked", stated, err, got, want)
 		}
+	}
+}
+
+// The user of a token without a time of issue can be revoked by a threshold, but not by a cutoff, which would reject
+// the next login too.
+func TestUserOfAnUndatedTokenNeedsAThreshold(t *testing.T) {
+	t.Parallel()
+	undated := signPayload(t, unknownKey, `{"iss":"i","sub":"ann","ver":1}`)
+	req := WriteRequest{Target: ByToken, Scope: ScopeUser, Token: undated, Verified: true}
+	w := startWriterAt(t, withKey)
+
+	err := writeOne(t, w, nil, req)
+	if _, ok := errors.AsType[*node.LockoutError](err); !ok {
+		t.Errorf("Write(user of a token without iat) = %v, want a LockoutError", err)
+	}
+
+	req.Below = &revocation.Below{Claim: "ver", Value: 2}
+	err = writeOne(t, w, nil, req)
+	if got := statusOf(t, w, undated); err != nil || got != Revoked {
+		t.Errorf("Write(user, ver below 2) = %v, and the token is %v; want nil and revoked", err, got)
 	}
 }
 
@@ -356,18 +381,32 @@ func TestStatedRotationNeedsTheWholeIssuer(t *testing.T) {
 	}
 }
 
+// A rotation accepts exactly the grace periods from MinGrace to MaxGrace.
+func TestRotationLimitsTheGrace(t *testing.T) {
+	t.Parallel()
+	raw := sign(t, knownKey, annSession)
+	w := startWriterAt(t, withKey)
+	for grace, want := range map[time.Duration]error{
+		MinGrace - 1: ErrGraceOutOfRange, MinGrace: nil, MaxGrace: nil, MaxGrace + 1: ErrGraceOutOfRange,
+	} {
+		if err := rotateOne(t, w, nil, Renewal{Token: raw, Grace: grace}); !errors.Is(err, want) {
+			t.Errorf("Rotate(grace %v) = %v, want %v", grace, err, want)
+		}
+	}
+}
+
 // startWriterWithOutdatedKey returns a Writer that has fetched knownKey, which the issuer has since replaced by
-// unknownKey under the same id. fetches counts the requests for the key set.
-func startWriterWithOutdatedKey(t *testing.T) (w *Writer, fetches *atomic.Int32) {
+// unknownKey with the id "k". oldID is the id that knownKey had. fetches counts the requests for the key set.
+func startWriterWithOutdatedKey(t *testing.T, oldID string) (w *Writer, fetches *atomic.Int32) {
 	t.Helper()
 	fetches = new(atomic.Int32)
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		key := unknownKey
+		key, id := unknownKey, "k"
 		if fetches.Add(1) == 1 {
-			key = knownKey
+			key, id = knownKey, oldID
 		}
-		fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k","x":%q}]}`,
-			base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey)))
+		fmt.Fprintf(w, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":%q,"x":%q}]}`,
+			id, base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey)))
 	}))
 	t.Cleanup(issuer.Close)
 
@@ -385,10 +424,12 @@ func TestOnlyLimitedCallersWaitForANewKey(t *testing.T) {
 	t.Parallel()
 	stated := Renewal{Token: sign(t, unknownKey, annSession+`,"tenant_id":"acme"`), Verified: true}
 	for grant, want := range map[string]int32{"iss=i": 1, "iss=i,tenant_id=acme": 2, "tenant_id=acme": 2} {
-		w, fetches := startWriterWithOutdatedKey(t)
-		if err := rotateOne(t, w, callerWith(t, grant), stated); err != nil || fetches.Load() != want {
-			t.Errorf("Rotate with the grant %s = %v after %d fetches, want nil after %d",
-				grant, err, fetches.Load(), want)
+		for _, oldID := range []string{"k", "old"} {
+			w, fetches := startWriterWithOutdatedKey(t, oldID)
+			if err := rotateOne(t, w, callerWith(t, grant), stated); err != nil || fetches.Load() != want {
+				t.Errorf("Rotate with the grant %s and the former key id %q = %v after %d fetches, want nil after %d",
+					grant, oldID, err, fetches.Load(), want)
+			}
 		}
 	}
 }
@@ -396,7 +437,7 @@ func TestOnlyLimitedCallersWaitForANewKey(t *testing.T) {
 // A batch waits for no key. If a statement does not suffice there, the refusal must be one that callers retry.
 func TestInsufficientStatementInABatchIsRetried(t *testing.T) {
 	t.Parallel()
-	w, _ := startWriterWithOutdatedKey(t)
+	w, _ := startWriterWithOutdatedKey(t, "k")
 	req := WriteRequest{Target: ByToken, Token: sign(t, unknownKey, annInTheShop), Verified: true}
 
 	results, _, err := w.Write(t.Context(), Call{Caller: callerWith(t, shopGrant)}, []WriteRequest{req, req}, Options{})
@@ -419,8 +460,10 @@ func TestOnlyKeylessNodeTakesAnAdminsTokenUnverified(t *testing.T) {
 
 		d, err := w.Diagnose(t.Context(), Call{}, []string{raw}, "")
 		works := slices.ContainsFunc(d.Logouts, func(l DiagnosedLogout) bool { return l.Name == "session" && !l.Fails })
-		if err != nil || works != keyless {
-			t.Errorf("keyless = %t: Diagnose() = %+v, %v; want a working logout only without a key", keyless, d, err)
+		rejected := slices.ContainsFunc(d.Problems, func(p Problem) bool { return p.Kind == "signature" })
+		if err != nil || works != keyless || rejected == keyless || rejected && len(d.Logouts) > 0 {
+			t.Errorf("keyless = %t: Diagnose() = %+v, %v; want a working logout without a key, "+
+				"and with one a wrong signature and no logout", keyless, d, err)
 		}
 	}
 }
@@ -433,10 +476,17 @@ func TestKeylessNodeRejectsRevokedClaims(t *testing.T) {
 		t.Fatalf("Logout = %v, want nil", err)
 	}
 
-	for members, want := range map[string]Status{annSession: Invalid, otherSession: NoToken} {
-		text := Text{Value: sign(t, unknownKey, members), IsBareToken: true, IgnoreOtherIssuers: true}
-		if got := w.checker.Check(t.Context(), CheckRequest{Text: text}).Status; got != want {
-			t.Errorf("Check(a token with %s) = %v, want %v", members, got, want)
+	for name, c := range map[string]struct {
+		raw  string
+		want Status
+	}{
+		"revoked":             {sign(t, unknownKey, annSession), Invalid},
+		"revoked and expired": {signAt(t, unknownKey, annSession, statedNow.Add(-61*time.Minute)), Expired},
+		"not revoked":         {sign(t, unknownKey, otherSession), NoToken},
+	} {
+		text := Text{Value: c.raw, IsBareToken: true, IgnoreOtherIssuers: true}
+		if got := w.checker.Check(t.Context(), CheckRequest{Text: text}).Status; got != c.want {
+			t.Errorf("Check(a token that is %s) = %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -74,11 +74,11 @@ func TestSegmentFillSetsTheBitsOfSegmentAdd(t *testing.T) {
 
 // Concurrent calls of SegmentAdd for one line lose no key.
 //
-// A bit can be lost only while two writers run at the same moment, which is rare on a busy machine. So the test does
-// not run for a fixed number of rounds, but until the writers have often got in each other's way. If that never
-// happens, as on one core, it ends without a failure.
+// A bit can be lost only when one writer gets in the way of another, which is rare on a busy machine. So the test has
+// no fixed number of rounds, and runs until it has seen enough such overlaps. A load and a store in place of the atomic
+// OR lose a bit in about one of twenty. If the machine cannot provide enough, the test ends without a failure.
 func TestConcurrentSegmentAddsLoseNoKey(t *testing.T) {
-	const enoughOverlaps = 5000
+	const enoughOverlaps = 1000
 	giveUp := time.Now().Add(10 * time.Second)
 
 	for overlaps := int64(0); overlaps < enoughOverlaps && time.Now().Before(giveUp); {

@@ -252,6 +252,26 @@ func TestStencilHashesOnlyWhatVaries(t *testing.T) {
 	}
 }
 
+// The key id is the same in all tokens of a stencil, even if it looks like the marker of a value in the payload
+// (tagfilter.Template). Otherwise a library would hash that value in its place, and miss a revoked signing key.
+func TestStencilTakesNoKeyIDForAMarker(t *testing.T) {
+	const kid = "m3"
+	payload := datedPayload(`"iss":"i","sub":"u"`)
+	if must(tagfilter.NewTemplate(payload)).StringHole(kid) == nil {
+		t.Fatalf("StringHole(%q) = nil, want the hole of sub", kid)
+	}
+
+	c := claims(t, payload)
+	c.SetHeaderKID(kid)
+	s, err := sourceOf(tableNaming(t, NewRing(testKey), "iss,"+HeaderKID)).Stencil(payload, c, t0, t0)
+	if err != nil {
+		t.Fatalf("Stencil(%s) = %v, want no error", payload, err)
+	}
+	if want := []uint32{tagOf(t, testKey, "iss=i,header.kid="+kid)}; !slices.Equal(s.Tags, want) || len(s.Hashes) > 0 {
+		t.Errorf("Stencil() has the tags %x and the hashes %+v, want %x and none", s.Tags, s.Hashes, want)
+	}
+}
+
 // A stencil without lookups has empty lists, because libraries do not expect null.
 func TestStencilOfEmptyTableHasEmptyLists(t *testing.T) {
 	s := mustStencil(t, newTable(t, Policy{}), datedPayload(`"sub":"u"`), t0, t0)
@@ -447,11 +467,11 @@ func TestNoStencilIfRecordsNameTheTimes(t *testing.T) {
 
 // A token with a stencil may need 16 lookups, and no more. Tags that need no hash count too.
 func TestStencilHasAtMostSixteenTags(t *testing.T) {
-	table := tableNaming(t, NewRing(testKey), "aud", "iss")
-	for audiences, want := range map[int]error{15: nil, 16: errStencilTags, 17: errStencilTags} {
-		payload := datedPayload(`"iss":"i","aud":["a"` + strings.Repeat(`,"a"`, audiences-1) + `]`)
+	table := tableNaming(t, NewRing(testKey), "iss", "roles")
+	for roles, want := range map[int]error{15: nil, 16: errStencilTags, 17: errStencilTags} {
+		payload := datedPayload(`"iss":"i","roles":["a"` + strings.Repeat(`,"a"`, roles-1) + `]`)
 		if _, err := sourceOf(table).Stencil(payload, claims(t, payload), t0, t0); !errors.Is(err, want) {
-			t.Errorf("Stencil(an issuer and %d audiences) = %v, want %v", audiences, err, want)
+			t.Errorf("Stencil(an issuer and %d roles) = %v, want %v", roles, err, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -199,10 +200,11 @@ func TestReplicaReportsItsStaleness(t *testing.T) {
 			t.Errorf("stalenessMillis() before the first sync = %d, want -1", got)
 		}
 
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+		fake := clocktest.New(time.Now()) // so the growth is exact also under the race detector
+		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, clock: fake})
 		c.Close()
 		before := *c.stalenessMillis()
-		time.Sleep(time.Minute) // in virtual time, so the growth is exact
+		fake.Advance(time.Minute)
 		if got := *c.stalenessMillis(); before < 0 || got-before != time.Minute.Milliseconds() {
 			t.Errorf("stalenessMillis() = %d, then %d after a minute alone; want it to grow by that", before, got)
 		}

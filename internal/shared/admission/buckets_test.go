@@ -78,3 +78,11 @@ func TestBucketFollowsANewRate(t *testing.T) {
 		t.Error("Take(2 tokens) a second after the rate was lowered to 1 succeeded, want a refusal")
 	}
 }
+
+func TestBucketFollowsANewBurst(t *testing.T) {
+	var r Buckets[int]
+	r.Take(0, 1, 10, 1, noon)
+	if _, ok := r.Take(0, 1, 2, 3, noon); ok {
+		t.Error("Take(3 tokens) as the burst was lowered to 2 succeeded, want a refusal")
+	}
+}

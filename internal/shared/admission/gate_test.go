@@ -464,10 +464,8 @@ func TestDryRunDefinesNoShape(t *testing.T) {
 	}
 }
 
-// To close a ticket again releases nothing more, and the zero Ticket has nothing to release.
+// To close a ticket again releases nothing more.
 func TestTicketIsClosedOnce(t *testing.T) {
-	new(Ticket).Close(writeFailed)
-
 	g := testGate(t, Config{IssuerRecords: 1})
 	plan, records := spell(t, g, revoke(t, "iss=i,jti=a"))
 	ticket := g.Ticket(&Caller{Name: "w"}, realWrite)
@@ -480,4 +478,11 @@ func TestTicketIsClosedOnce(t *testing.T) {
 	if g.Pending() != 0 || charged(g) != 1 {
 		t.Errorf("Close twice leaves %d records pending and %d charged, want 0 and 1", g.Pending(), charged(g))
 	}
+}
+
+// The zero Ticket, for writes without limits, has no gate.
+func TestZeroTicketHoldsNothing(t *testing.T) {
+	var ticket Ticket
+	ticket.Save(func(key string, _ []byte) { t.Errorf("Save() puts %q, want nothing", key) })
+	ticket.Close(writeFailed)
 }

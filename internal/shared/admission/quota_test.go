@@ -332,6 +332,24 @@ func TestQuotaIsFreedWhenRecordsExpire(t *testing.T) {
 	}
 }
 
+// Records that expire far ahead share a few counters, so that a quota needs little memory and disk.
+func TestDistantExpiriesShareCounters(t *testing.T) {
+	g := testGate(t, Config{IssuerRecords: 100})
+	for hour := range 24 {
+		r := revoke(t, fmt.Sprint("iss=i,jti=j", hour))
+		r.ExpiresAt = noon.AddDate(0, 0, 100).Add(time.Duration(hour) * time.Hour).UnixMilli()
+		if err := write(t, g, &Caller{}, r); err != nil {
+			t.Fatalf("Admit(record %d) = %v, want nil", hour, err)
+		}
+	}
+
+	for _, a := range g.quotas.accounts {
+		if len(a.buckets) > 2 {
+			t.Errorf("the records of one day, 100 days ahead, have %d counters, want at most 2", len(a.buckets))
+		}
+	}
+}
+
 // A record whose expiry needs no rounding still counts in its last second.
 func TestSweepKeepsTheCurrentBucket(t *testing.T) {
 	g := testGate(t, Config{})

@@ -468,6 +468,20 @@ func TestOnlyKeylessNodeTakesAnAdminsTokenUnverified(t *testing.T) {
 	}
 }
 
+// The confirmation code of a withdrawal is bound to its matches, so these must name the token's session and user.
+func TestWithdrawalNamesTheIDsOfItsToken(t *testing.T) {
+	t.Parallel()
+	req := startWriterAt(t, withoutKey).WithdrawalRequest(t.Context(), sign(t, unknownKey, annSession))
+
+	var got []string
+	for _, m := range req.Also {
+		got = append(got, m.Names()...)
+	}
+	if want := []string{"sid", "sub"}; req.Err != nil || !slices.Equal(got, want) {
+		t.Errorf("WithdrawalRequest() has the error %v and further matches by %q, want nil and %q", req.Err, got, want)
+	}
+}
+
 // A gateway that ignores other issuers' tokens, and has no key, still rejects a token whose claims are revoked.
 func TestKeylessNodeRejectsRevokedClaims(t *testing.T) {
 	t.Parallel()
@@ -496,26 +510,32 @@ func TestKeylessNodeRejectsRevokedClaims(t *testing.T) {
 func TestStatedLogoutsHideNoWrongKey(t *testing.T) {
 	t.Parallel()
 	raw := sign(t, unknownKey, annSession)
+	logouts := map[rune]LogoutRequest{
+		'-': {Token: raw},
+		's': {Token: raw, Verified: true},
+		'k': {Token: sign(t, knownKey, annSession)},
+	}
 
 	for _, c := range []struct {
-		keys   token.Config
-		stated string // for each logout, s if it has a statement
-		want   []*health.Kind
+		keys  token.Config
+		calls string // keys of logouts
+		want  []*health.Kind
 	}{
 		{withKey, "----s-", []*health.Kind{health.LogoutsRefused}},
+		{withKey, "----k-", nil},
 		{withoutKey, "-----", []*health.Kind{health.LogoutsRefused}},
 		{withoutKey, "s-----", []*health.Kind{health.ForeignTokens}},
 		{withoutKey, "----s-", nil},
 	} {
 		w := startWriterAt(t, c.keys)
-		for _, s := range c.stated {
-			_ = logOut(t, w, nil, LogoutRequest{Token: raw, Verified: s == 's'}) // the conditions show the failures
+		for _, call := range c.calls {
+			_ = logOut(t, w, nil, logouts[call]) // the conditions show the failures
 		}
 
 		got := health.Gather(w.Conditions)
 		if len(got) != len(c.want) || len(got.Of(c.want...)) != len(c.want) {
 			t.Errorf("keyless = %t: after the logouts %s, the conditions are %s; want %v",
-				w.checker.Keyless(), c.stated, strings.Join(got.Lines(), ", "), c.want)
+				w.checker.Keyless(), c.calls, strings.Join(got.Lines(), ", "), c.want)
 		}
 	}
 }

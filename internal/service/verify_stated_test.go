@@ -441,7 +441,8 @@ func TestInsufficientStatementInABatchIsRetried(t *testing.T) {
 	req := WriteRequest{Target: ByToken, Token: sign(t, unknownKey, annInTheShop), Verified: true}
 
 	results, _, err := w.Write(t.Context(), Call{Caller: callerWith(t, shopGrant)}, []WriteRequest{req, req}, Options{})
-	if err = cmp.Or(err, results[0].Err); !errors.Is(err, token.ErrKeysUnavailable) {
+	err = cmp.Or(err, results[0].Err)
+	if !errors.Is(err, token.ErrKeysUnavailable) {
 		t.Errorf("Write(two tokens of a new key) = %v, want ErrKeysUnavailable", err)
 	}
 }

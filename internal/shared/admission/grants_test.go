@@ -167,7 +167,8 @@ func TestGrantErrorListsTheGrants(t *testing.T) {
 	} {
 		by := limitedTo(t, strings.Split(grants, " or ")...)
 		err := enter(t, g, by, revocation.Request{Match: match(t, "sub=a")}, "")
-		if want = "the credential is limited to " + want; !errors.Is(err, ErrGrant) || limitOf(err) != want {
+		want = "the credential is limited to " + want
+		if !errors.Is(err, ErrGrant) || limitOf(err) != want {
 			t.Errorf("Enter(outside the grants) = %v, want ErrGrant with %q", err, want)
 		}
 	}

@@ -389,8 +389,8 @@ func TestQuotaSurvivesRestart(t *testing.T) {
 	}
 }
 
-// A cutoff and an exemption cost one record each, although their history is stored too. A history that grows without a
-// new record costs one, and a Redis value costs each of its pieces, so that neither can pile up for free.
+// A cutoff and an exemption cost one record each, although their history is stored too. Each further list of exemptions
+// costs one, and a Redis value costs each of its pieces, so that neither can pile up for free.
 func TestWhatPartsCost(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: 100})
 	cutoff := func(before time.Duration, keeps ...string) revocation.Request {
@@ -408,10 +408,9 @@ func TestWhatPartsCost(t *testing.T) {
 		r    revocation.Request
 		want int
 	}{
-		{"a cutoff", cutoff(3 * time.Second), 1},
-		{"a later cutoff", cutoff(2 * time.Second), 0},
-		{"a cutoff with two exemptions", cutoff(time.Second, "s1", "s2"), 2},
-		{"a cutoff with one of them", cutoff(0, "s1"), 1},
+		{"a cutoff with two exemptions", cutoff(2*time.Second, "s1", "s2"), 3},
+		{"a later cutoff with one of them", cutoff(time.Second, "s1"), 1},
+		{"a later cutoff without exemptions", cutoff(0), 0},
 		{"a deny with a value of two pieces and a head", withValue, 4},
 	} {
 		before := charged(g)

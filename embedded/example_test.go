@@ -13,6 +13,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
 	"github.com/revokd/revokd/embedded"
@@ -21,7 +22,8 @@ import (
 
 var signingKey = []byte("the secret that signs the tokens of the service")
 
-// newHome returns a temporary directory with the file that "revokd secret new >cluster.secret" makes.
+// newHome returns a temporary directory with a cluster secret. It stands for an operator who runs
+// "revokd secret new >cluster.secret". Other modules cannot import clustersecret, and need that command.
 func newHome() string {
 	home, err := os.MkdirTemp("", "embedded")
 	if err != nil {
@@ -63,9 +65,9 @@ func Example() {
 	node, err := embedded.Start(ctx, embedded.Config{
 		ClusterSecretFile: filepath.Join(home, "cluster.secret"),
 		DataDir:           filepath.Join(home, "data"),
-		Alone:             true, // three or more instances set Join instead
-		APIAddr:           "127.0.0.1:0",
-		NoIssuer:          true, // Protect verifies the tokens
+		Alone:             true,          // three or more instances set Join instead
+		APIAddr:           "127.0.0.1:0", // a service takes a fixed port, at which the revokd command finds it
+		NoIssuer:          true,          // Protect verifies the tokens
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -104,7 +106,7 @@ func ExampleStart_restart() {
 			DataDir:           filepath.Join(home, "data"),
 			Alone:             true,
 			APIAddr:           "127.0.0.1:0",
-			JWTSecret:         signingKey,
+			NoIssuer:          true,
 		})
 		if err != nil {
 			log.Fatal(err)
@@ -117,7 +119,8 @@ func ExampleStart_restart() {
 
 	phone, laptop := login("alice"), login("alice")
 	node := start()
-	if _, err := node.Logout(ctx, phone); err != nil {
+	// The node has no key, so the service says that it has verified the token. Never say that of any other.
+	if _, err := node.Logout(ctx, phone, client.Verified(phone)); err != nil {
 		log.Fatal(err)
 	}
 	if err := node.Close(); err != nil {

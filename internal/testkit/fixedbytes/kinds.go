@@ -15,7 +15,7 @@ import (
 // that a test can demand an example of each kind of message without a list that someone would have to remember.
 func Kinds(t testing.TB, typeName string) map[string]int {
 	t.Helper()
-	paths, err := filepath.Glob("*.go")
+	paths, err := filepath.Glob("[^._]*.go") // as the go command does, ignore files such as an editor's locks
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -196,9 +196,10 @@ func awaitOutcomes(t *testing.T, api revokdv1connect.RevocationServiceClient, al
 }
 
 // TestPromisedCluster: nodes of the promised release and of today form one cluster, and the commands of both work with
-// both. The same goes for 0.6, the last release whose nodes report no conditions and whose commands read none.
+// both. The same goes for 0.7, and for 0.6, the last release whose nodes report no conditions and whose commands read
+// none.
 func TestPromisedCluster(t *testing.T) {
-	forEachRelease(t, formsClusterWith, harness.PromisedCommit(t), harness.SixthRelease)
+	forEachRelease(t, formsClusterWith, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
 }
 
 func formsClusterWith(t *testing.T, commit string) {

@@ -15,6 +15,8 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/shared/keyless"
+	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/token"
 )
@@ -69,16 +71,23 @@ func recordCase(t *testing.T, name, lines string) string {
 	if rest, ok := strings.CutPrefix(lines, "user_claim "); ok {
 		userClaim, lines, _ = strings.Cut(rest, "\n")
 	}
+	lines, noIssuer := strings.CutPrefix(lines, "no_issuer\n")
 	f := apitest.Start(t, apitest.SingleKey, func(c *apitest.Setup) {
 		c.Issuer = func(i *token.Issuer) {
-			*i = token.Issuer{Secret: []byte(doubleSecret), UserClaim: userClaim, MaxTokenLifetime: 90 * 24 * time.Hour}
+			*i = token.Issuer{NoKeys: noIssuer, UserClaim: userClaim, MaxTokenLifetime: 90 * 24 * time.Hour}
+			if !noIssuer {
+				i.Secret = []byte(doubleSecret)
+			}
 		}
 	})
 	f.Clock.Advance(499 * time.Millisecond) // a logout then waits only 1 ms for the next second
 
 	tokens := map[string]string{}
 	var steps []string
-	record := func(line, method, request string, want map[string]any) {
+	record := func(line, method, request, ifKeyless string, want map[string]any) {
+		if ifKeyless != "" {
+			request += fmt.Sprintf(`,"if_keyless":%q`, ifKeyless)
+		}
 		steps = append(steps, fmt.Sprintf(`  {"line":%s,"now_ms":%d,"method":%q,"request":%s,"want":%s}`,
 			marshal(t, line), f.Clock.Now().UnixMilli(), method, request, marshal(t, want)))
 	}
@@ -98,13 +107,19 @@ func recordCase(t *testing.T, name, lines string) string {
 			f.Advance(d)
 		case "check":
 			request, verdicts := checkAll(f, tokens, strings.Fields(rest))
-			record(line, "sync", request, map[string]any{"status": http.StatusOK, "verdicts": verdicts})
+			record(line, "sync", request, "", map[string]any{"status": http.StatusOK, "verdicts": verdicts})
 		default:
+			rest, ifKeyless, _ := strings.Cut(rest, " if_keyless ")
 			request := tokenName.ReplaceAllStringFunc(rest, func(name string) string { return `"` + tokens[name] + `"` })
-			record(line, word, request, callMethod(f, word, request))
+			record(line, word, request, ifKeyless, callMethod(f, word, request, ifKeyless))
 		}
 	}
-	return fmt.Sprintf(` {"name":%q,"user_claim":%q,"steps":[`+"\n%s\n ]}", name, userClaim, strings.Join(steps, ",\n"))
+
+	head := fmt.Sprintf(`"name":%q,"user_claim":%q`, name, userClaim)
+	if noIssuer {
+		head += `,"no_issuer":true`
+	}
+	return fmt.Sprintf(` {%s,"steps":[`+"\n%s\n ]}", head, strings.Join(steps, ",\n"))
 }
 
 // signAt signs claims. Unless they have exp, the token is issued now and lives for an hour.
@@ -155,11 +170,12 @@ func checkAll(f *apitest.Fixture, tokens map[string]string, wants []string) (req
 }
 
 // callMethod calls an API method, and returns its HTTP status and those response fields that the libraries use.
-func callMethod(f *apitest.Fixture, method, request string) map[string]any {
-	res, body := f.Send(http.MethodPost, "/revokd.v1.RevocationService/"+method, "application/json", request)
+func callMethod(f *apitest.Fixture, method, request, ifKeyless string) map[string]any {
+	res, body := f.Send(http.MethodPost, "/revokd.v1.RevocationService/"+method, "application/json", request,
+		wire.HeaderVerifiedIfKeyless, ifKeyless)
 	var answer map[string]any
 	var refusal struct {
-		Details []struct{ Debug struct{ Kind string } }
+		Details []struct{ Debug struct{ Kind, ValueKind string } }
 	}
 	if json.Unmarshal([]byte(body), &answer) != nil || json.Unmarshal([]byte(body), &refusal) != nil {
 		f.Fatalf("%s = %s, want a JSON object", method, body)
@@ -172,6 +188,9 @@ func callMethod(f *apitest.Fixture, method, request string) map[string]any {
 	}
 	if len(refusal.Details) > 0 {
 		want["kind"] = refusal.Details[0].Debug.Kind
+		if refusal.Details[0].Debug.ValueKind == keyless.ValueKind {
+			want["valueKind"] = keyless.ValueKind
+		}
 	}
 	return want
 }

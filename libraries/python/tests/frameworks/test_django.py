@@ -46,6 +46,12 @@ def test_without_a_node(flags):
     run_suite("passwords", "outages", *flags)
 
 
+@pytest.mark.parametrize("flags", [[], ["--parallel", "2"]], ids=["serial", "parallel"])
+def test_a_double_without_a_key_passes_the_tests_for_such_a_node(flags):
+    done = run("-m", "django", "test", "keyless", "suite.RestAuth", *flags, NO_ISSUER="1", BLACKLIST="1")
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def test_the_app_changes_only_the_answers_to_revoked_tokens(node):
     def answers(environment):
         done = run("differential.py", REVOKD_URL=node.url, BLACKLIST="1", **environment)

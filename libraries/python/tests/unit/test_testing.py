@@ -17,7 +17,7 @@ import pytest
 import time_machine
 from rig import PATIENCE, sign
 
-from revokd import Expired, Refused, Reused, Revokd, RevokdError, Revoked, Rows, Unavailable, Unknown
+from revokd import Expired, Refused, Reused, Revokd, RevokdError, Revoked, Rows, Unavailable, Unknown, verified
 from revokd.testing import FakeNode, FakeNodeMixin, NotImitated
 from revokd.testing._node import Node
 
@@ -26,14 +26,14 @@ VECTORS = json.loads((Path(__file__).parents[3] / "conformance/double.json").rea
 
 @pytest.mark.parametrize("case", VECTORS, ids=lambda case: case["name"])
 def test_the_answers_are_those_of_a_real_node(case):
-    node = Node(case["user_claim"])
+    node = Node(case["user_claim"], no_issuer=case.get("no_issuer", False))
     for step in case["steps"]:
-        status, answer = node.call(step["method"], step["request"], step["now_ms"])
+        status, answer = node.call(step["method"], step["request"], step["now_ms"], step.get("if_keyless", ""))
         got = {name: answer[name] for name in ("outcome", "verdict", "usableAfter", "next", "code") if name in answer}
         if "answers" in answer:
             got["verdicts"] = [one["verdict"] for one in answer["answers"]]
         if "details" in answer:
-            got["kind"] = answer["details"][0]["debug"]["kind"]
+            got |= answer["details"][0]["debug"]
         assert {"status": status, **got} == step["want"], step["line"]
 
 
@@ -190,6 +190,18 @@ def test_it_has_the_settings_of_a_node(advance):
         assert node.client.check_claims({**undated, "exp": now + 9000}).cause == "lifetime"
 
 
+def test_without_a_key_it_takes_only_tokens_that_are_marked_as_verified(call):
+    with FakeNode(no_issuer=True) as node:
+        node.reset()
+        token = sign()
+        for name, error in ("logout", Refused), ("revoke", Refused), ("rotate", Unknown), ("allow_now", Unknown):
+            with pytest.raises(error, match="only if your own verifier has accepted it, mark it as verified"):
+                call(name, token)
+        call("allow", token)
+        call("logout", verified(token))
+        assert kinds(node.client, token) == ["revoked"]
+
+
 @pytest.mark.parametrize(
     ("use", "words"),
     [
@@ -243,6 +255,18 @@ def test_each_test_of_unittest_starts_empty():
         client.allow(token)
 
 
+@pytest.mark.parametrize("no_issuer", [False, True])
+def test_an_attribute_takes_the_key_from_the_nodes_of_unittest(no_issuer):
+    class Tests(FakeNodeMixin, unittest.TestCase):
+        revokd_no_issuer = no_issuer
+
+        def test_logout(self):
+            Revokd().logout(sign())
+
+    result = unittest.TextTestRunner(io.StringIO()).run(unittest.defaultTestLoader.loadTestsFromTestCase(Tests))
+    assert ["there is no key" in text for _, text in result.errors] == [True] * no_issuer
+
+
 SUITE = """
 import pytest, revokd
 client, token = revokd.Revokd(), {token!r}
@@ -267,3 +291,25 @@ def test_one_line_turns_it_on_for_pytest(tmp_path):
     (tmp_path / "test_app.py").write_text(SUITE.format(token=sign()))
     done = subprocess.run([sys.executable, "-m", "pytest", "-qWerror"], cwd=tmp_path, capture_output=True, text=True)
     assert "3 passed" in done.stdout, done.stdout + done.stderr
+
+
+KEYLESS_SUITE = """
+import pytest, revokd
+client, token = revokd.Revokd(), {token!r}
+
+@pytest.fixture(scope="module", autouse=True)
+def startup():
+    pytest.raises(revokd.Refused, client.logout, token)
+
+def test_logout():
+    pytest.raises(revokd.Refused, client.logout, token)
+    client.logout(revokd.verified(token))
+"""
+
+
+def test_a_setting_takes_the_key_from_the_nodes_of_pytest(tmp_path):
+    (tmp_path / "conftest.py").write_text('pytest_plugins = ["revokd.testing"]\n')
+    (tmp_path / "pytest.ini").write_text("[pytest]\nrevokd_no_issuer = true\n")
+    (tmp_path / "test_app.py").write_text(KEYLESS_SUITE.format(token=sign()))
+    done = subprocess.run([sys.executable, "-m", "pytest", "-qWerror"], cwd=tmp_path, capture_output=True, text=True)
+    assert "1 passed" in done.stdout, done.stdout + done.stderr

@@ -44,9 +44,9 @@ class NotImitated(NotImplementedError):
 class Refusal(Exception):
     """An error answer of the node."""
 
-    def __init__(self, code: str, kind: str, message: str) -> None:
+    def __init__(self, code: str, kind: str, message: str, **detail: str) -> None:
         super().__init__(message)
-        self.code, self.kind = code, kind
+        self.code, self.detail = code, {"kind": kind, **detail}
 
 
 def of_token(field: str, text: object, parts: int = 3) -> Claims:

@@ -30,10 +30,18 @@ class FakeNode:
         user_claim: the node's --user-claim.
         session_claim: its --session-claim.
         token_lifetime: its --token-lifetime, in seconds.
+        no_issuer: its --no-issuer. A logout or a renewal then fails unless its token is marked as verified.
     """
 
-    def __init__(self, *, user_claim: str = "", session_claim: str = "", token_lifetime: float | None = None) -> None:
-        self._settings = (user_claim, session_claim, token_lifetime)
+    def __init__(
+        self,
+        *,
+        user_claim: str = "",
+        session_claim: str = "",
+        token_lifetime: float | None = None,
+        no_issuer: bool = False,
+    ) -> None:
+        self._settings = (user_claim, session_claim, token_lifetime, no_issuer)
         self._node = Node(*self._settings)
         self._lock = threading.RLock()
         self._outages = 0
@@ -97,9 +105,9 @@ class FakeNode:
                 self._caches.add(cache)
         return _find_row(cache, key)
 
-    def _call(self, method: str, request: Body) -> tuple[int, Body]:
+    def _call(self, method: str, request: Body, if_keyless: str) -> tuple[int, Body]:
         with self._lock:
-            answer = self._node.call(method, request, _now())
+            answer = self._node.call(method, request, _now(), if_keyless)
         self._tell_watchers()
         return answer
 

@@ -1,4 +1,4 @@
-"""The JSON calls of a node that was started with --jwt-secret-file. libraries/conformance/double.json tests them."""
+"""The JSON calls of a node. libraries/conformance/double.json tests them."""
 
 import base64
 import math
@@ -6,7 +6,7 @@ from datetime import datetime, timezone
 from typing import Any
 
 from .._renewal import derived_session
-from .._statement import MEMBERS as _STATEMENTS  # They change nothing, because no signature is verified here.
+from .._statement import MEMBERS as _STATEMENTS
 from . import _claims
 from ._claims import Claims, Match, NotImitated, Refusal
 from ._table import DAY, SLACK, Cutoff, Table
@@ -24,29 +24,41 @@ _MEMBERS = {
 }
 _LIFETIME = "the token has no iat, and may live longer than the token lifetime"
 _LOCKOUT = "the tokens have no iat, so the next login would be rejected too: add iat, or set the token lifetime"
+_NO_KEY = (
+    "there is no key to verify the token: only if your own verifier has accepted it, mark it as verified. "
+    "Or name its ids instead, or replace --no-issuer by --jwt-secret-file, --issuer, --jwks-url or --issuers"
+)
 
 
 class Node:
-    def __init__(self, user_claim: str = "", session_claim: str = "", token_lifetime: float | None = None) -> None:
+    def __init__(
+        self,
+        user_claim: str = "",
+        session_claim: str = "",
+        token_lifetime: float | None = None,
+        no_issuer: bool = False,
+    ) -> None:
         self._table = Table(user_claim or "sub", session_claim or "sid", token_lifetime and token_lifetime * 1000)
         # The newest generation of each session, the second in which it began, and when it may be evicted.
         self._generations: dict[tuple[str, str], tuple[int, int, float]] = {}
         self._dated: set[bool] = set()  # whether the tokens so far have had a known age
+        self._no_issuer = no_issuer
         self._now = 0
+        self._if_keyless: list[str] = []
 
-    def call(self, method: str, request: Body, now: int) -> tuple[int, Body]:
-        """Returns the HTTP status and the answer. now is in Unix milliseconds."""
+    def call(self, method: str, request: Body, now: int, if_keyless: str = "") -> tuple[int, Body]:
+        """Returns the HTTP status and the answer. now is in Unix milliseconds, if_keyless the adapter's header."""
         if method not in _MEMBERS:
             raise NotImitated(f"the method {method}")
         _only(request, _MEMBERS[method], method)
         if len(request.keys() & {"token", "payload", "who", "match"}) > 1:
             raise NotImitated(f"a call of {method} with several targets")
-        self._now = now
+        self._now, self._if_keyless = now, if_keyless.split(",")
         self._table.evict(now)
         try:
             return 200, getattr(self, "_" + method.lower())(request)
         except Refusal as refusal:
-            return 400, {"code": refusal.code, "message": str(refusal), "details": [{"debug": {"kind": refusal.kind}}]}
+            return 400, {"code": refusal.code, "message": str(refusal), "details": [{"debug": refusal.detail}]}
 
     def _sync(self, request: Body) -> Body:
         answers = [self._answer(token) for token in request.get("tokens", ())]
@@ -69,7 +81,7 @@ class Node:
     def _subject(self, request: Body) -> Claims:
         if "payload" in request:
             return self._saw(_claims.of_payload(base64.b64decode(request["payload"])))
-        claims = self._read("token", request.get("token"))
+        claims = self._read(request)
         if self._has_expired(claims):
             raise Refusal("failed_precondition", "expired", "the token has expired")
         if claims.get("nbf", 0) * 1000 > self._now + 60_000:
@@ -79,8 +91,12 @@ class Node:
     def _has_expired(self, claims: Claims) -> bool:
         return bool(claims.get("exp", math.inf) * 1000 <= self._now)
 
-    def _read(self, field: str, text: object) -> Claims:
-        return self._saw(_claims.of_token(field, text))
+    def _read(self, body: Body, member: str = "token", mark: str = "verified", field: str = "") -> Claims:
+        """field is the token's name in the adapter's header, if that is not its member."""
+        claims = _claims.of_token(member.replace("Token", "_token"), body.get(member))
+        if self._no_issuer and not body.get(mark) and (field or member) not in self._if_keyless:
+            raise Refusal("invalid_argument", "unknown_issuer", _NO_KEY, valueKind="unverified")
+        return self._saw(claims)
 
     def _saw(self, claims: Claims) -> Claims:
         self._dated.add(self._table.issued(claims) > -math.inf)
@@ -141,16 +157,27 @@ class Node:
             if self._dated == {False}:  # The logout is stored.
                 raise Refusal("failed_precondition", "next_login", _LOCKOUT)
             return answer
-        tokens, failure = [self._read("token", request.get("token"))], None
+
+        tokens, refresh, failure = [], None, None
+        try:
+            tokens.append(self._read(request))
+        except Refusal as refusal:  # The refresh token's session still ends.
+            if scope != "SESSION":
+                raise
+            failure = refusal
         try:
             if request.get("refreshToken"):
-                tokens.append(self._read("refresh_token", request["refreshToken"]))
+                refresh = self._read(request, "refreshToken", "refreshTokenVerified")
+                tokens.append(refresh)
         except Refusal as refusal:  # The rest of the logout is stored.
-            failure = refusal
+            failure = failure or refusal
+        if failure and not tokens:
+            raise failure
+
         answer = self._end_sessions(tokens) if scope == "SESSION" else self._end_user(tokens, claim, scope)
-        if scope == "SESSION" and tokens[1:] and not self._table.session(tokens[1]):
+        if scope == "SESSION" and refresh and not self._table.session(refresh):
             # A rotation may have given the successors of the refresh token a session.
-            ended = self._deny({self._table.session_claim: self._family(tokens[1], {"token": request["refreshToken"]})})
+            ended = self._deny({self._table.session_claim: self._family(refresh, {"token": request["refreshToken"]})})
             if answer["outcome"] != "OUTCOME_REVOKED":
                 answer |= ended
         if failure:
@@ -200,7 +227,7 @@ class Node:
             if denies and not request.get("keeps"):
                 return self._deny(match)
             return self._cut_off(match, self._keeps(request))
-        claims = self._read("token", request["token"])
+        claims = self._read(request)
         if scope == "SCOPE_SUBJECT":
             if table.issued(claims) == -math.inf:
                 raise Refusal("failed_precondition", "lockout", _LOCKOUT)
@@ -216,10 +243,10 @@ class Node:
     def _keeps(self, request: Body) -> list[Claims]:
         """An exemption that names no valid token is ignored."""
         kept = []
-        for keep in request.get("keeps", ()):
+        for i, keep in enumerate(request.get("keeps", ())):
             _only(keep, {"token", "verified"}, "keeps")
             try:
-                kept.append(self._read("keeps", keep.get("token")))
+                kept.append(self._read(keep, field=f"keeps.{i}"))
             except Refusal:
                 continue
         if len(kept) > 8:

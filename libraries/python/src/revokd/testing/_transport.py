@@ -14,7 +14,7 @@ from .._threads import Threads
 from .._url import URL, Address
 from ._node import Body
 
-Call = Callable[[str, Body], tuple[int, Body]]
+Call = Callable[[str, Body, str], tuple[int, Body]]
 
 _URL = URL(False, (Address("revokd.testing", 0),), "", b"")
 _PROBE = max(0.001, 2 * time.get_clock_info("time").resolution)  # seconds in which a running clock moves
@@ -32,7 +32,8 @@ class Transport(Threads):
             raise ConnectionError("the test simulates an outage")
         head, _, body = request.partition(b"\r\n\r\n")
         method = head.split(b" ", 2)[1].rpartition(b"/")[2].decode()
-        status, answer = self._call(method, json.loads(body))
+        if_keyless = head.partition(b"\r\nRevokd-Verified-If-Keyless: ")[2].partition(b"\r\n")[0]
+        status, answer = self._call(method, json.loads(body), if_keyless.decode())
         if method == "Logout" and "usableAfter" in answer:
             _wait_until(datetime.fromisoformat(answer["usableAfter"].replace("Z", "+00:00")).timestamp())
         response = Response()

@@ -10,11 +10,13 @@ class FakeNodeMixin:
     """Gives each test an empty node as self.revokd_node. It goes before TestCase in the list of base classes."""
 
     revokd_node: FakeNode
+    revokd_no_issuer = False
+    """Whether the node is one with --no-issuer."""
 
     @classmethod
     def make_revokd_node(cls) -> FakeNode:
-        """Override this to pass settings."""
-        return FakeNode()
+        """Override this to pass other settings."""
+        return FakeNode(no_issuer=cls.revokd_no_issuer)
 
     @classmethod
     def setUpClass(cls) -> None:

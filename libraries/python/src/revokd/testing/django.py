@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
+from django.conf import settings
 from django.test.runner import DiscoverRunner, ParallelTestSuite, RemoteTestRunner
 
 from ._fake import FakeNode
@@ -16,16 +17,20 @@ __all__ = ["Runner"]
 _run = unittest.TestCase.run
 
 
+def _node() -> FakeNode:
+    return FakeNode(no_issuer=getattr(settings, "REVOKD_TEST_NO_ISSUER", False))
+
+
 def _run_with_node(test: unittest.TestCase, result: Any = None) -> Any:
     if isinstance(test, FakeNodeMixin):  # It has its own, perhaps with settings.
         return _run(test, result)
-    return run_with(FakeNode(), test, lambda result: _run(test, result), result)
+    return run_with(_node(), test, lambda result: _run(test, result), result)
 
 
 @contextlib.contextmanager
 def _nodes() -> Iterator[None]:
     """The outer node serves setUpClass and setUpTestData."""
-    with FakeNode(), mock.patch.object(unittest.TestCase, "run", _run_with_node):
+    with _node(), mock.patch.object(unittest.TestCase, "run", _run_with_node):
         yield
 
 
@@ -42,7 +47,7 @@ class _ParallelSuite(ParallelTestSuite):  # type: ignore[misc]
 
 
 class Runner(DiscoverRunner):  # type: ignore[misc]
-    """Django's test runner, with an empty FakeNode for each test."""
+    """Django's test runner, with an empty FakeNode for each test. REVOKD_TEST_NO_ISSUER sets its no_issuer."""
 
     parallel_test_suite = _ParallelSuite
 

@@ -27,3 +27,5 @@ if "NO_ADAPTER" in os.environ:
     INSTALLED_APPS.remove("revokd.django")
 if "REVOKD_URL" not in os.environ:
     TEST_RUNNER = "revokd.testing.django.Runner"
+if "NO_ISSUER" in os.environ:
+    REVOKD_TEST_NO_ISSUER = True

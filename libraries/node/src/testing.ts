@@ -27,7 +27,7 @@ export interface Double {
  */
 export function fakeRevokd(beforeEach: (reset: () => void) => unknown, options: NodeOptions = {}): Double {
   if (typeof beforeEach !== 'function') throw new TypeError("revokd: fakeRevokd wants the test runner's beforeEach");
-  refuseOthers(options, ['userClaim', 'sessionClaim', 'tokenLifetimeMs']);
+  refuseOthers(options, ['userClaim', 'sessionClaim', 'tokenLifetimeMs', 'noIssuer']);
   inRange('tokenLifetimeMs', options.tokenLifetimeMs ?? DAY, 1000, 400 * DAY);
   const reset = (): void => {
     seat.node = new MemoryTransport(options);

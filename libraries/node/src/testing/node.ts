@@ -1,4 +1,5 @@
 import { isObject, list, readObject, text } from '../protocol.js';
+import { withoutKey } from './keyless.js';
 import { NotImitatedError, only, Refused } from './refusals.js';
 import { attempt, Revocations, unexpired, type Written } from './revocations.js';
 import { Rotation } from './rotation.js';
@@ -15,23 +16,24 @@ export interface Answered {
   readonly holdUntil?: number | undefined;
 }
 
-/** MemoryNode answers the calls of the library as one node with `--jwt-secret-file` does, but verifies no signature. */
+/** MemoryNode answers the library as a node with `--jwt-secret-file` or `--no-issuer`, but verifies no signature. */
 export class MemoryNode {
   private readonly table: Table;
   private readonly revocations: Revocations;
   private readonly rotation: Rotation;
 
-  constructor(options: NodeOptions) {
+  constructor(private readonly options: NodeOptions) {
     this.table = new Table(options);
     this.rotation = new Rotation(this.table);
     this.revocations = new Revocations(this.table, this.rotation);
   }
 
   /** `method` is `sync`, or one of RevocationService. */
-  answer(method: string, request: unknown, now: number): Answered {
+  answer(method: string, body: unknown, now: number, ifKeyless = ''): Answered {
     this.table.evict(now);
+    const request = this.options.noIssuer ? withoutKey(body, ifKeyless.split(',')) : body;
     const answer = attempt(() => this.call(method, request, now));
-    return answer instanceof Refused ? refusal(400, answer.code, answer.kind, answer.message) : answer;
+    return answer instanceof Refused ? refusal(400, answer.code, answer) : answer;
   }
 
   private call(method: string, request: unknown, now: number): Answered {
@@ -93,6 +95,7 @@ function receipt({ outcome, usableAfter }: Written): Answered {
   return { status: 200, body: { outcome, usableAfter: time, receipt: { after: AFTER } } };
 }
 
-export function refusal(status: number, code: string, kind: string, message: string): Answered {
-  return { status, body: { code, message, details: [{ debug: { kind } }] } };
+export function refusal(status: number, code: string, { kind, message, unverified }: Refused): Answered {
+  const debug = { kind, ...(unverified && { field: unverified, valueKind: 'unverified' }) };
+  return { status, body: { code, message, details: [{ debug }] } };
 }

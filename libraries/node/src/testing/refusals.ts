@@ -14,6 +14,8 @@ export class Refused extends Error {
   constructor(
     readonly kind: string,
     message: string,
+    /** The field with a token that is refused only because the node has no key. */
+    readonly unverified?: string,
   ) {
     super(message);
   }

@@ -48,17 +48,25 @@ export class Revocations {
       if (this.noneDated()) throw new Refused('next_login', LOCKOUT);
       return written;
     }
-    const token = this.see(Token.ofText(request.token));
+
     // A refresh token that cannot be read fails the call, but the rest of the logout is stored.
     const refresh = request.refreshToken ? attempt(() => this.see(Token.ofText(request.refreshToken))) : undefined;
+    if (request.token instanceof Refused && refresh instanceof Token && scope === 'LOGOUT_SCOPE_SESSION') {
+      this.endSessions([refresh], now, refresh);
+    }
+
+    const token = this.see(Token.ofText(request.token));
     const tokens = refresh instanceof Token ? [token, refresh] : [token];
     let written: Written;
     if (scope === 'LOGOUT_SCOPE_SESSION') written = this.endSessions(tokens, now);
     else if (scope === 'LOGOUT_SCOPE_EVERYWHERE') written = this.endUser(token, tokens, userClaim, false, now);
     else if (scope === 'LOGOUT_SCOPE_OTHER_DEVICES') written = this.endUser(token, tokens, userClaim, true, now);
     else throw new NotImitatedError('this scope of Logout');
-    if (refresh instanceof Refused) throw new Refused(refresh.kind, 'refresh_token: want a JWT; the rest was stored');
-    return written;
+
+    if (!(refresh instanceof Refused)) return written;
+    const why = refresh.unverified ? refresh.message : 'want a JWT';
+    const field = refresh.unverified && 'refresh_token';
+    throw new Refused(refresh.kind, `refresh_token: ${why}; the rest was stored`, field);
   }
 
   revoke(body: unknown, now: number): Written {
@@ -120,7 +128,7 @@ export class Revocations {
     return { outcome: 'OUTCOME_UNBLOCKED' };
   }
 
-  private endSessions(tokens: readonly Token[], now: number): Written {
+  private endSessions(tokens: readonly Token[], now: number, refresh = tokens[1]): Written {
     const outcomes: string[] = [];
     let distinct: number | undefined;
     for (const token of tokens) {
@@ -131,7 +139,6 @@ export class Revocations {
       // A login in the same second would get the same token.
       if (!session && !token.by('jti')) distinct = Math.max(distinct ?? 0, Math.min(now, token.iat ?? now) + 1);
     }
-    const [, refresh] = tokens;
     if (refresh && !this.table.sessionOf(refresh)) {
       // A rotation may have given its successors a session.
       outcomes.push(this.deny(select({ [this.table.sessionClaim]: this.rotation.familyOf(refresh) }), now).outcome);

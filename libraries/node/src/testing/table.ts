@@ -10,6 +10,8 @@ export interface NodeOptions {
   sessionClaim?: string | undefined;
   /** As `--token-lifetime`. A logout everywhere needs it for tokens without `iat`. Default: at most 90 days. */
   tokenLifetimeMs?: number | undefined;
+  /** As `--no-issuer`: a call that needs a key fails unless its token is marked as verified. Default: false. */
+  noIssuer?: boolean | undefined;
 }
 
 /** A node calls a token expired only so long after `exp`. */

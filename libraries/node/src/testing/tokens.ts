@@ -47,6 +47,7 @@ export class Token {
   }
 
   static ofText(text: unknown): Token {
+    if (text instanceof Refused) throw text; // see withoutKey
     const question = aboutToken(text);
     if ('text' in question) return Token.ofSigned(question.text);
     if (typeof text === 'string' && /eyJ[\w-]+\.eyJ/.test(text)) throw new NotImitatedError('a JWT inside other text');

@@ -4,6 +4,7 @@ import { sleep } from '../timers.js';
 import type { Post, Reply } from '../transport.js';
 import type { Address } from '../url.js';
 import { type Answered, MemoryNode, refusal } from './node.js';
+import { Refused } from './refusals.js';
 import type { NodeOptions } from './table.js';
 
 const ADDRESSES: readonly Address[] = [{ host: 'double', port: 0, text: 'the test double' }];
@@ -39,11 +40,11 @@ export class MemoryTransport implements StandIn {
     return () => void this.watchers.delete(look);
   }
 
-  private async answer({ path, body }: Post): Promise<Answered> {
+  private async answer({ path, body, ifKeyless }: Post): Promise<Answered> {
     const method = path.slice(path.lastIndexOf('/') + 1);
     const request = readObject(body);
     if (this.down) return outage(method, request);
-    const answered = this.node.answer(method, request, Date.now());
+    const answered = this.node.answer(method, request, Date.now(), ifKeyless);
     if (method !== 'sync' && method !== 'Check') await Promise.all([...this.watchers].map((look) => look()));
     await reach(answered.holdUntil ?? 0);
     return answered;
@@ -52,7 +53,7 @@ export class MemoryTransport implements StandIn {
 
 /** These answers fail a call at once. A failed connection would make the client retry, and rest afterwards. */
 function outage(method: string, request: Record<string, unknown>): Answered {
-  if (method !== 'sync') return refusal(424, 'unavailable', 'unanswered', OUTAGE);
+  if (method !== 'sync') return refusal(424, 'unavailable', new Refused('unanswered', OUTAGE));
   const answers = list(request.tokens ?? []).map(() => ({ verdict: 'unknown', cause: 'unanswered', hint: OUTAGE }));
   return { status: 200, body: { run: 'double', position: 0, changed: [], fresh_ms: 0, holds: true, answers } };
 }

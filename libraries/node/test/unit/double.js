@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { beforeEach, test } from 'node:test';
-import { Revokd, Rows } from 'revokd';
+import { Revokd, Rows, verified } from 'revokd';
 import { protectJwtService } from 'revokd/passport';
 import { fakeRevokd } from 'revokd/testing';
 import { sign } from '../cluster.js';
@@ -15,14 +15,15 @@ const double = fakeRevokd(beforeEach);
 
 const vectors = JSON.parse(readFileSync(join(process.env.REVOKD_GUIDE, '../../../libraries/conformance/double.json')));
 assert.ok(vectors.length > 0);
-for (const { name, user_claim: userClaim, steps } of vectors) {
+for (const { name, user_claim: userClaim, no_issuer: noIssuer, steps } of vectors) {
   test(`vectors: ${name}`, () => {
-    const node = new MemoryNode({ userClaim });
-    for (const { line, now_ms: now, method, request, want } of steps) {
-      const { status, body } = node.answer(method, request, now);
+    const node = new MemoryNode({ userClaim, noIssuer });
+    for (const { line, now_ms: now, method, request, if_keyless: ifKeyless, want } of steps) {
+      const { status, body } = node.answer(method, request, now, ifKeyless);
       const { outcome, verdict, usableAfter, next, code, answers, details } = body;
-      const [verdicts, kind] = [answers?.map((answer) => answer.verdict), details?.[0].debug.kind];
-      const got = { status, outcome, verdict, usableAfter, next, code, verdicts, kind };
+      const verdicts = answers?.map((answer) => answer.verdict);
+      const { kind, valueKind } = details?.[0].debug ?? {};
+      const got = { status, outcome, verdict, usableAfter, next, code, verdicts, kind, valueKind };
       assert.deepEqual(JSON.parse(JSON.stringify(got)), want, line);
     }
   });
@@ -38,6 +39,16 @@ test('a CommonJS client shares the double, and a login works after a logout ever
   await assert.rejects(other.allow(token), { status: 401 });
   assert.equal(called, 1);
   await other.allow(sign({ sub: 'ann' }));
+});
+
+test('with noIssuer a token must be marked as verified, also after a reset', async () => {
+  fakeRevokd(() => {}, { noIssuer: true }).reset();
+  const token = sign({ sub: 'ann' });
+  await assert.rejects(revokd.logout(token), { status: 400, kind: 'unknown_issuer', message: /there is no key/ });
+  await revokd.allow(token);
+
+  await revokd.logout(verified(token));
+  await assert.rejects(revokd.allow(token), { status: 401 });
 });
 
 test('an outage fails every call, and ends at once', async () => {

@@ -53,6 +53,17 @@ export async function rotate(link: Link, token: unknown, options: RotateOptions,
   return ask(link, 'Rotate', { ...subject, grace: `${(graceMs / 1000).toFixed(3)}s` }, timeoutMs, graceMs / 2);
 }
 
+/** Reports whether the node has no key, if its answer tells. Unlike a refused logout, this is not in the audit log. */
+export function lacksKey({ nodes, outage }: Link, token: string, ms: number): Promise<boolean | undefined> {
+  return nodes.call({
+    path: '/revokd.v1.RevocationService/Check',
+    body: JSON.stringify({ token }),
+    timeoutMs: Math.min(ms, outage.shortMs),
+    patienceMs: ms,
+    read: (reply) => (reply.status === 200 ? false : readRefusal(reply).valueKind === 'unverified' || undefined),
+  });
+}
+
 /** The whole token travels, because claims alone miss a revocation by the hash of its text. */
 function subjectOf(given: unknown, keyId: string | undefined): Subject | Verdict {
   const token = unwrap(given);

@@ -86,8 +86,9 @@ export class Writer {
         if (error instanceof WriteError && typeof error.cause === 'string') {
           warn('write', `${error.message}: ${error.cause}`);
         } else if (error instanceof WriteError) {
-          // The handler's response may go to a closed connection. The node's message may quote the body.
-          warn(`refused ${error.kind}`, `a write was refused: ${error.kind}. For a token, revokd doctor says why`);
+          // The handler's response may go to a closed connection. Other messages of the node may quote the body.
+          const why = error.unverified ? error.message : 'For a token, revokd doctor says why';
+          warn(`refused ${error.kind}`, `a write was refused: ${error.kind}. ${why}`);
         }
         for (const after of stored) await checker.wrote(after, method, kept);
         throw error;

@@ -21,6 +21,7 @@ import * as forHono from 'revokd/hono';
 import * as forMcp from 'revokd/mcp';
 import * as forPassport from 'revokd/passport';
 import * as forSockets from 'revokd/socket.io';
+import { fakeRevokd } from 'revokd/testing';
 import { Server } from 'socket.io';
 import { io as connect } from 'socket.io-client';
 import { REFRESH_SECRET, SECRET, sign, singleNode, stop } from './cluster.js';
@@ -206,7 +207,7 @@ for (const [title, Class] of [
       }
 
       await forMcp.protectProvider(own, mcpVerifier({})).revokeToken({}, { token: revoked });
-      assert.deepEqual(seen, [token, expired, expired, revoked, revoked]);
+      assert.deepEqual(seen, [token, expired, expired, revoked]);
       for (const one of seen) assert.equal((await revokd.check(one)).verdict, 'revoked');
       await assert.rejects(own.logout(revoked), refused, 'the statement has ended with its call');
     });
@@ -331,4 +332,41 @@ test('a credential that is limited to a tenant logs out within it, and needs the
   await assert.rejects(revokd.logout(await withVerifier.express(t, revokd, foreign)), { kind: 'grant' });
   await revokd.logout(await withVerifier.express(t, revokd, own));
   assert.deepEqual(await active(own, foreign), [false, true]);
+});
+
+test('the test double with noIssuer answers as a node without a key', async (t) => {
+  const { revokd, active } = await clientOf(t, Revokd, ['--no-issuer']);
+  const calls = [
+    (token) => revokd.logout(token),
+    (token) => revokd.logout(token.slice(1)),
+    (token, refresh) => revokd.logout(token, { refreshToken: verified(refresh) }),
+    (token, refresh) => revokd.logout(verified(token), { refreshToken: refresh }),
+    (token, refresh) => revokd.logoutEverywhere(token, { refreshToken: verified(refresh) }),
+    (token, refresh) => revokd.logoutOtherDevices(verified(token), { refreshToken: refresh }),
+    (token) => revokd.revoke(token),
+    (token) => revokd.rotate(token),
+    (token) => revokd.allowNow(token),
+  ];
+  const outcomeOf = async (call) => {
+    const tokens = tokensOf(2);
+    const { name, status, kind, unverified } = await call(...tokens).catch((error) => error);
+    return { call: String(call), name, status, kind, unverified, active: await active(...tokens) };
+  };
+  const want = await Promise.all(calls.map(outcomeOf));
+
+  await revokd.close();
+  t.after(fakeRevokd(() => {}, { noIssuer: true }).restore);
+  assert.deepEqual(await Promise.all(calls.map(outcomeOf)), want);
+
+  await each(t, "the adapters' logouts pass", { ...withVerifier, ...withFunction }, async (t, pass) => {
+    const [token, refresh] = tokensOf(2);
+    const refreshToken = Object.values(withVerifier).includes(pass) ? refresh : verified(refresh);
+    await revokd.logout(await pass(t, revokd, token, () => {}), { refreshToken });
+    assert.deepEqual(await active(token, refresh), [false, false]);
+  });
+
+  const [own, revoked] = tokensOf(2);
+  assert.ifError(await logOut(await withVerifier.passport(t, revokd, own)));
+  await forMcp.protectProvider(revokd, mcpVerifier({})).revokeToken({}, { token: revoked });
+  assert.deepEqual(await active(own, revoked), [false, false]);
 });

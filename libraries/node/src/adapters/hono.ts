@@ -12,6 +12,8 @@ interface Place {
   cookie?: string | { key: string; secret?: string; prefixOptions?: 'host' | 'secure' };
 }
 
+type Keys = Partial<Record<'secret' | 'keys' | 'jwks_uri', unknown>>;
+
 /** Returns `jwt(options)` or `jwk(options)` of Hono, which also refuses revoked tokens. */
 export function protect<O extends object>(
   revokd: Checks,
@@ -22,7 +24,9 @@ export function protect<O extends object>(
   const verify = jwt(place as O);
   const verified = Verified.for<unknown>(verifyOnceMs);
 
-  const { secret, verification } = options as { secret?: unknown; verification?: object };
+  const { secret, keys, jwks_uri: uri, verification } = options as Keys & { verification?: object };
+  // A function is the application's, and may wait or have side effects. `jwk` would fetch a URI again.
+  const hasStaticKey = secret ? typeof secret !== 'function' : Array.isArray(keys) && !uri;
   const accepts: Accepts = async (token) => {
     const lenient = jwt({ ...place, headerName: undefined, verification: { ...verification, exp: false } } as O);
     const app = new Hono().use(lenient).get('/', (c) => c.body(null, c.get('jwtPayload') ? 204 : 401));
@@ -32,8 +36,7 @@ export function protect<O extends object>(
     await allow(revokd, token, c);
     // Older versions of Hono ignore headerName, and have then verified another token.
     const same = claims !== undefined && (!place.headerName || hasClaims(token, claims));
-    // `jwk` has no secret, and would fetch its keys again.
-    accept(c, token, { verified: same, accepts: secret && typeof secret !== 'function' ? accepts : undefined });
+    accept(c, token, { verified: same, accepts: hasStaticKey ? accepts : undefined });
   };
 
   return async (c, next) => {

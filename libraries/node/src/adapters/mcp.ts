@@ -4,7 +4,7 @@ import type { Client } from '../client.js';
 import { aboutToken } from '../protocol.js';
 import { stating } from '../statement.js';
 import { isTransient, type WriteError } from '../verdict.js';
-import { checkRequest, publicMessage, type Watches } from './request.js';
+import { checkRequest, publicMessage, warn, type Watches } from './request.js';
 import { watch } from './watch.js';
 
 export interface Options {
@@ -51,6 +51,10 @@ interface Provider {
   revokeToken?(client: unknown, request: { token: string }): Promise<void>;
 }
 
+const UNVERIFIED =
+  '/revoke has failed: the node has no key, and verifyAccessToken rejects the token. For refresh tokens give the ' +
+  'node the key. Or drop protectProvider, verify each token in revokeToken, and call revokd.logout(verified(token))';
+
 /**
  * Changes the provider of `mcpAuthRouter`, so that the SDK's revocation endpoint logs a JWT out.
  *
@@ -59,18 +63,34 @@ interface Provider {
  */
 export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>, provider: P): P {
   const own = (provider as Provider).revokeToken?.bind(provider);
+  let keyless: boolean | undefined;
+  const mayMark = async (token: string): Promise<unknown> => {
+    if (!SIGNED.test(token) || !('text' in aboutToken(token))) return false;
+    // A node with a key needs no call of the application's verifier, which may be slow.
+    keyless ??= await (revokd as Partial<Client>).lacksKey?.(token);
+    return keyless && (provider as Provider).verifyAccessToken?.(token);
+  };
+
   (provider as Provider).revokeToken = async (client, request) => {
-    await own?.(client, request); // first, because it may refuse this client
+    const given = request.token;
+    // First, because `own` may make the provider forget the token.
+    const mark = (await mayMark(given).catch(() => false)) ? 'verifiedIfKeyless' : undefined;
+    await own?.(client, request); // before the logout, because it may refuse this client
     const { token } = request;
     if (!('text' in aboutToken(token))) return;
-    await revokd.logout(token).catch(async (error: unknown) => {
+
+    await stating(mark, given, () => revokd.logout(token)).catch(async (error: unknown) => {
       // RFC 7009 answers 200 for an invalid token. If only the node calls it so, it stays usable.
       const { status, unverified } = error as WriteError;
       if (status !== 400) throw error;
+      if (unverified) keyless = true; // the node has changed, or could not be asked
       const [verified] = await Promise.allSettled([(provider as Provider).verifyAccessToken?.(token)]);
       if (unverified && verified.status === 'fulfilled' && verified.value && SIGNED.test(token)) {
         await stating('verifiedIfKeyless', token, () => revokd.logout(token));
-      } else if (unverified || verified.status === 'fulfilled') throw error;
+        return;
+      }
+      if (unverified) warn(revokd, '/revoke', UNVERIFIED);
+      if (unverified || verified.status === 'fulfilled') throw error;
     });
   };
   return provider;

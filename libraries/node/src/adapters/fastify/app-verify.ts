@@ -29,11 +29,20 @@ export function verifierOf(jwt: Jwt | undefined): Accepts | undefined {
   return jwt && verifiers.get(jwt);
 }
 
+/** @fastify/jwt does not tell whose a renamed verifier is, so a namespace counts only if it accepts both tokens. */
+export function verifierBeside(token: string, jwts: ReadonlyMap<string, Jwt> | undefined): Accepts {
+  return async (other) => {
+    const both = [...(jwts?.values() ?? [])].map(verifierOf).map(async (is) => (await is?.(token)) && is?.(other));
+    return (await Promise.allSettled(both)).some((one) => one.status === 'fulfilled' && one.value);
+  };
+}
+
 export function protectJwt(revokd: Checks, jwt: Jwt): void {
   if (verifiers.has(jwt)) return;
   const { verify } = jwt;
-  // In @fastify/jwt 8 the options of a call replace those of the plugin.
-  const lenient = { ...jwt.options.verify, ignoreExpiration: true };
+  // In @fastify/jwt 8 the options of a call replace those of the plugin. Later versions ignore an undefined maxAge.
+  const maxAge = jwt.options.verify?.maxAge ? 2 ** 32 : undefined;
+  const lenient = { ...jwt.options.verify, ignoreExpiration: true, maxAge };
   verifiers.set(jwt, async (token) => hasStaticKey(verify) && !!(await verify(token, lenient)));
   jwt.verify = (raw, ...rest) => {
     const token = String(raw);

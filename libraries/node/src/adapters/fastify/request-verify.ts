@@ -3,7 +3,7 @@
 import { promisify } from 'node:util';
 import { accept } from '../../accepted.js';
 import { type Checks, checkRequest, warn } from '../request.js';
-import { verifierOf } from './app-verify.js';
+import { verifierBeside, verifierOf } from './app-verify.js';
 import { enforce, type Jwt, jwtsOf, type Request, type Visit, type WholeReply } from './visit.js';
 
 type Callback = (error: unknown, user?: unknown) => unknown;
@@ -63,7 +63,8 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
     const token = await tokenOf(request, options);
     await enforce(visit, await checkRequest(visit.revokd, request, token));
     Object.assign(request, after);
-    const accepts = verifierOf(servers.get(request.server)?.get(name));
+    const jwts = servers.get(request.server);
+    const accepts = named ? verifierOf(jwts?.get(name)) : verifierBeside(token, jwts);
     accept(request, token, { verified: true, accepts }, { replace: false });
   };
 

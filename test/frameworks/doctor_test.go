@@ -25,18 +25,19 @@ type mistake struct {
 	node          func(*framework)
 	everywhere    bool   // it shows in a logout of all devices
 	noRenewal     bool   // the doctor gets no --refresh-url
+	needsKey      bool   // it is about the node's keys, so a node without any cannot have it
 	kind, says    string // of the problem that names it
 }
 
 var mistakes = []mistake{
 	{
 		name: "wrong key", example: "flask/app.py", old: `"super-secret"`, new: `"another-secret"`,
-		kind: "signature", says: "--jwt-secret-file",
+		kind: "signature", says: "--jwt-secret-file", needsKey: true,
 	},
 	{
 		name: "no key for refresh tokens", example: "express/app.js",
 		node: func(f *framework) { f.secrets = f.secrets[:1] },
-		kind: "unverified_refresh", says: "--jwt-secret-file",
+		kind: "unverified_refresh", says: "--jwt-secret-file", needsKey: true,
 	},
 	{
 		name: "constant session id", example: "express/app.js", old: "sid: randomUUID()", new: "sid: 'web'",
@@ -107,20 +108,23 @@ var mistakes = []mistake{
 
 // TestDoctor runs revokd doctor on the examples: it finds nothing in them, and names each planted mistake.
 func TestDoctor(t *testing.T) {
-	standIns, err := filepath.Abs("testdata")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	examples, secret := map[string]framework{}, writeTemp(t, "secret.txt", "super-secret\n")
-	for _, f := range append(frameworks(standIns), framework{
+	secret := writeTemp(t, "secret.txt", "super-secret\n")
+	examples := append(frameworks(nodePackages(t)), framework{
 		name: "service/main.go", command: func(file, _ string) []string { return []string{file, secret} },
 		secrets: []string{"super-secret"}, library: true,
-	}) {
-		if f.name == "express/app.js" {
-			f.env = []string{"NODE_PATH=" + nodePackages(t) + ":/usr/share/nodejs"}
-		}
-		examples[f.name] = f
+	})
+	harness.WithAndWithoutKey(t, func(t *testing.T, keyless bool) {
+		t.Parallel()
+		runDoctor(t, examples, keyless)
+	})
+}
+
+// runDoctor runs the doctor on each example, and on each mistake.
+func runDoctor(t *testing.T, examples []framework, keyless bool) {
+	byName := map[string]framework{}
+	for _, f := range examples {
+		f.keyless = keyless
+		byName[f.name] = f
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			doctor := plant(t, f, mistake{})
@@ -136,9 +140,12 @@ func TestDoctor(t *testing.T) {
 	}
 
 	for _, m := range mistakes {
+		if keyless && m.needsKey {
+			continue
+		}
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			code, out := plant(t, examples[m.example], m)(m.everywhere)
+			code, out := plant(t, byName[m.example], m)(m.everywhere)
 			named := regexp.MustCompile(m.kind + `: .*(\n    .*)*` + regexp.QuoteMeta(m.says))
 			if code != 3 || !named.MatchString(out) {
 				t.Errorf("exit code %d, want 3 and %s with %q", code, m.kind, m.says)
@@ -149,13 +156,9 @@ func TestDoctor(t *testing.T) {
 
 // plant starts an example with a mistake. The result logs a user in twice, and runs the doctor.
 func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int, output string) {
-	source := harness.ReadFile(t, "../../examples/"+f.name)
-	if !strings.Contains(source, m.old) {
-		t.Fatalf("%s lacks %q", f.name, m.old)
-	}
-	source = strings.ReplaceAll(source, m.old, m.new)
+	source := harness.Rewrite(t, f.source(t), m.old, m.new)
 	source = strings.ReplaceAll(source, `"127.0.0.1:8080"`, `"127.0.0.1:"+os.Getenv("PORT")`)
-	file := writeTemp(t, filepath.Base(f.name), source)
+	file := f.save(t, source)
 	isGo := filepath.Ext(file) == ".go"
 	if isGo {
 		overlay, _ := json.Marshal(map[string]any{"Replace": map[string]string{f.name: file}})

@@ -32,7 +32,8 @@ type framework struct {
 	name    string                           // of the file
 	command func(file, port string) []string // what starts it
 	env     []string
-	secrets []string       // each is a --jwt-secret-file
+	secrets []string       // each is a --jwt-secret-file, unless the node is keyless
+	keyless bool           // its node has --no-issuer
 	flags   []string       // more flags of the agent
 	claims  map[string]any // of a token of the user bob, besides iat and exp
 	opaque  bool           // its refresh tokens are no JWTs
@@ -40,9 +41,11 @@ type framework struct {
 }
 
 // frameworks returns all examples, with their default claims and the secrets of their tutorials. The directory
-// standIns has substitutes for the libraries that Debian does not package.
-func frameworks(standIns string) []framework {
-	source, _ := filepath.Abs("../../libraries/python/src") // without it the programs do not start
+// nodeModules is that of nodePackages.
+func frameworks(nodeModules string) []framework {
+	// Without these the programs do not start. testdata has substitutes for libraries that Debian does not package.
+	source, _ := filepath.Abs("../../libraries/python/src")
+	standIns, _ := filepath.Abs("testdata")
 	python := []string{"PYTHONPATH=" + source}
 	return []framework{
 		{
@@ -66,6 +69,7 @@ func frameworks(standIns string) []framework {
 		{
 			name:    "express/app.js",
 			command: func(file, _ string) []string { return []string{"/usr/bin/node", file} },
+			env:     []string{"NODE_PATH=" + nodeModules + ":/usr/share/nodejs"},
 			library: true,
 			secrets: []string{"super-secret", "refresh-secret"},
 			claims:  map[string]any{"id": 2},
@@ -114,33 +118,31 @@ type application struct {
 
 // TestFrameworks walks through the guide "Your app has a JWT login" with each of its programs.
 func TestFrameworks(t *testing.T) {
-	examples, err := filepath.Abs("../../examples")
-	if err != nil {
-		t.Fatal(err)
-	}
-	standIns, err := filepath.Abs("testdata")
-	if err != nil {
-		t.Fatal(err)
-	}
+	examples := frameworks(nodePackages(t))
+	harness.WithAndWithoutKey(t, func(t *testing.T, keyless bool) {
+		t.Parallel()
+		runRedisExamples(t, keyless)
+		runExamples(t, examples, keyless)
+	})
+}
 
-	runRedisExamples(t)
-	for _, f := range frameworks(standIns) {
-		if f.name == "express/app.js" {
-			f.env = []string{"NODE_PATH=" + nodePackages(t) + ":/usr/share/nodejs"}
-		}
+// runExamples takes each program through the journey, and through failures while a password changes.
+func runExamples(t *testing.T, examples []framework, keyless bool) {
+	for _, f := range examples {
+		f.keyless = keyless
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			a := &application{T: t, framework: f, seen: map[string]bool{}}
 			n, args := a.node()
 			a.startAgent(n, args)
-			a.startProgram(filepath.Join(examples, f.name), a.agent.URL)
+			a.startProgram(f.file(t), a.agent.URL)
 			a.journey(func() { a.startAgent(n, args) })
 		})
 		t.Run(f.name+" with failures", func(t *testing.T) {
 			t.Parallel()
 			a := &application{T: t, framework: f, seen: map[string]bool{}}
 			a.startAgent(a.node())
-			a.passwordFailures(filepath.Join(examples, f.name))
+			a.passwordFailures(f.file(t))
 		})
 	}
 }
@@ -164,7 +166,12 @@ func (a *application) node() (n *harness.Node, args []string) {
 		if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
 			a.Fatal(err)
 		}
-		args = append(args, "--jwt-secret-file", file)
+		if !a.keyless { // revokd dev token reads the file in any case
+			args = append(args, "--jwt-secret-file", file)
+		}
+	}
+	if a.keyless {
+		args = append(args, "--no-issuer")
 	}
 	return n, append(args, a.flags...)
 }
@@ -179,6 +186,10 @@ func (a *application) startAgent(n *harness.Node, args []string) {
 	}
 	a.Cleanup(p.Kill)
 	a.agent, a.revoked = p, harness.Client(a.T, p.URL)
+
+	if a.keyless {
+		a.expectNoKey(n)
+	}
 }
 
 // startProgram runs the example in a directory of its own, where it may keep its users.
@@ -480,6 +491,12 @@ func (a *application) tokenOfBob(issued, expires time.Time) string {
 	return token
 }
 
+// check asks revokd itself about a token that the program has issued.
+func (a *application) check(token string) (*connect.Response[revokdv1.CheckResponse], error) {
+	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}, Verified: a.keyless}
+	return a.revoked.Check(a.Context(), connect.NewRequest(req))
+}
+
 // checkVerdicts asks revokd itself about the last tokens of all users.
 func (a *application) checkVerdicts() {
 	a.Helper()
@@ -492,7 +509,7 @@ func (a *application) checkVerdicts() {
 			if token == "" || a.opaque && token == d.refresh {
 				continue
 			}
-			answer, err := a.revoked.Check(a.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}))
+			answer, err := a.check(token)
 			if err != nil {
 				a.Errorf("Check(token of %s): %v", d.what, err)
 			} else if answer.Msg.GetVerdict() != want {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -19,8 +18,14 @@ import (
 // The guide's Flask program keeps working without a restart or a new address, while its node grows to three, a sidecar
 // takes the node's place, and each node is killed in turn.
 func TestFrameworksOutliveNodes(t *testing.T) {
+	t.Parallel()
+	harness.WithAndWithoutKey(t, outliveNodes)
+}
+
+func outliveNodes(t *testing.T, keyless bool) {
 	m := harness.NewMachines(t)
 	a := &application{T: t, framework: frameworks("")[0], seen: map[string]bool{}}
+	a.keyless = keyless
 	if err := os.MkdirAll(m.Path("home"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -28,6 +33,22 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// words splits a command of the manual, with the flag that deploy.md gives to a reader without a key.
+	words := func(command string) []string {
+		t.Helper()
+		if keyless {
+			command = harness.Rewrite(t, command, "--jwt-secret-file secret.txt", "--no-issuer")
+		}
+		return strings.Fields(command)
+	}
+	admin := []string{"REVOKD_CONFIG=cluster/admin/config.yaml"}
+	expectNoKey := func(name string, env []string) {
+		t.Helper()
+		token := a.tokenOfBob(time.Now(), time.Now().Add(time.Hour))
+		cmd := m.CommandOn("home", env, "check", token, "--addr", m.Procs[name].URL)
+		out, _ := cmd.CombinedOutput() // the exit code is compared
+		harness.ExpectNoKey(t, name, cmd.ProcessState.ExitCode(), string(out))
+	}
 	start := func(name string, unready bool, env []string, args ...string) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
@@ -49,7 +70,6 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 		m.Until("all three vote and are ready", func() error {
 			for _, name := range []string{"n1", "n2", "n3"} {
 				for command, want := range map[string]string{"voters": ": n1, n2, n3;", "health": ""} {
-					admin := []string{"REVOKD_CONFIG=cluster/admin/config.yaml"}
 					out, err := m.CommandOn("home", admin, command, "--addr", m.Procs[name].URL).CombinedOutput()
 					if err != nil || !strings.Contains(string(out), want) {
 						return fmt.Errorf("%s: %s", name, out)
@@ -62,12 +82,8 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 
 	// The default port may be taken on this machine, and the host has another name than n1.
 	address := "REVOKD_API_ADDR=127.0.0.1:" + freePort(t)
-	start("n1", false, []string{address, "REVOKD_NODE_NAME=n1"}, "agent", "--jwt-secret-file", "secret.txt")
-	program, err := filepath.Abs("../../examples/" + a.name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.startProgram(program, m.Procs["n1"].URL)
+	start("n1", false, []string{address, "REVOKD_NODE_NAME=n1"}, words("agent --jwt-secret-file secret.txt")...)
+	a.startProgram(a.file(t), m.Procs["n1"].URL)
 
 	stays := &device{what: "bob's laptop", name: "bob", password: "daisy"}
 	left := &device{what: "bob's phone", name: "bob", password: "daisy"}
@@ -79,20 +95,30 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 	a.do(left, http.MethodPost, "/logout")
 	left.out = true
 	a.checkDevices("a logout at the lone node")
+	if keyless {
+		expectNoKey("n1", nil)
+	}
 
 	// Grow to three nodes. A sidecar takes over the address that the program uses.
 	here := strings.NewReplacer("10.0.0.", m.Net, "~", m.Path("home"))
 	setup := harness.ManualCommands(t, "certificates.md", "One node becomes three")[0]
-	m.MustOn("home", nil, strings.Fields(here.Replace(setup))[1:]...)
+	m.MustOn("home", nil, words(here.Replace(setup))[1:]...)
 	m.Kill("n1")
 	for _, name := range []string{"n1", "n2", "n3"} {
 		startNode(name)
 	}
-	sidecar := strings.Fields(harness.ManualCommands(t, "deploy.md", "Run a sidecar")[0])
+	sidecar := words(harness.ManualCommands(t, "deploy.md", "Run a sidecar")[0])
 	url := strings.Replace(sidecar[0], "=", "=cluster/app/", 1) // where setup has put the file
 	start("sidecar", false, []string{address, url}, sidecar[2:]...)
 	a.awaitRecovery()
 	a.checkDevices("the move to a cluster")
+	if keyless {
+		healthy()
+		expectNoKey("sidecar", nil)
+		for _, name := range []string{"n1", "n2", "n3"} {
+			expectNoKey(name, admin)
+		}
+	}
 
 	requests := a.keepAsking(map[string]int{stays.access: http.StatusOK, left.access: http.StatusUnauthorized})
 	var slowest time.Duration

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
-
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -95,8 +93,7 @@ func (a *application) passwordFailures(file string) {
 		next := time.Now().Truncate(time.Second).Add(time.Second)
 		time.Sleep(time.Until(next)) // a cutoff catches all tokens of its second
 		token := a.tokenOfBob(next, next.Add(time.Hour))
-		check := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
-		answer, err := a.revoked.Check(a.Context(), connect.NewRequest(check))
+		answer, err := a.check(token)
 		if err != nil || answer.Msg.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE {
 			a.Errorf("Check(token issued between the two logouts) = %v, %v; want active", answer, err)
 		}

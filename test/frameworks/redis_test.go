@@ -14,7 +14,7 @@ import (
 )
 
 // runRedisExamples runs the programs of the guide "PHP, Laravel and Ruby".
-func runRedisExamples(t *testing.T) {
+func runRedisExamples(t *testing.T, keyless bool) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
@@ -31,12 +31,17 @@ func runRedisExamples(t *testing.T) {
 			return []string{"/usr/bin/env", "APP=" + file, "/usr/bin/php", "-S", "127.0.0.1:" + port, caller}
 		},
 	} {
+		// Only the storage names tokens by their ids. The others need a key by design: they verify nothing, and send
+		// whole tokens over the Redis protocol.
+		if keyless && name != storage {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			port := freePort(t)
 			a := &application{T: t, framework: framework{
 				command: command, env: []string{"REVOKD_REDIS_PORT=" + port}, secrets: []string{"super-secret"},
-				flags: []string{"--redis-addr", "127.0.0.1:" + port},
+				flags: []string{"--redis-addr", "127.0.0.1:" + port}, keyless: keyless,
 			}}
 			n, args := a.node()
 			a.startAgent(n, args)

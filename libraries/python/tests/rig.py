@@ -145,6 +145,13 @@ class Node(Program):
         with Revokd(self.url, follow=False) as client:
             return client.check(sign()).kind == "active"
 
+    def refusals(self):
+        """Returns the lines of the audit log for the writes that the node has refused."""
+        files = self.directory.glob("data/*/audit/*.jsonl")
+        lines = [line for file in files for line in file.read_text().splitlines()]
+        assert lines, "the audit log is empty"
+        return [line for line in lines if '"refused"' in line]
+
 
 def application(directory, url, *command, path=EXAMPLES, output=None, **environment):
     """Returns a program of this environment that serves an example. {port} in its command stands for its port."""

@@ -179,7 +179,7 @@ def _logout(body: Body, scope: str, reason: Reason | None, claim: str | None) ->
     return [with_reason(body, reason)]
 
 
-async def write(process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool) -> Receipt:
+async def write(process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool, advice: str) -> Receipt:
     """Carries out the writes. One that is refused does not stop the others, and is raised at the end."""
     if method not in ("Logout", "Revoke", "Block", "Unblock"):
         raise ValueError("method: must be one of Logout, Revoke, Block and Unblock")
@@ -195,6 +195,8 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
             try:
                 receipts.append(await _send(process, driver, method, body))
             except Refused as error:
+                if error._unverified:
+                    error.args = (f"{error}. {advice}",)
                 process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
                 refused = refused or error
     await process.confirm(driver)

@@ -34,6 +34,10 @@ _OWN_CALLERS = [
     # of a new token, and a login must work in an outage.
     for function in (_decode_jwt_from_request, flask_jwt_extended.get_jti, flask_jwt_extended.get_csrf_token)
 ]
+_ADVICE = (
+    f"{Revokd._advice}. With a decode_key_loader, put this line before the logout: "
+    "with contextlib.suppress(Exception): decode_token(refresh, allow_expired=True)"
+)
 
 
 class JWTManager(flask_jwt_extended.JWTManager):
@@ -128,7 +132,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
         """Marks a token if the framework's own verifier accepts it, expired or not. It never waits for a key loader."""
         # Another base class may have replaced that verifier by one that only decodes.
         genuine = getattr(super()._decode_jwt_from_config, "__func__", None) is _OVERRIDDEN
-        if genuine and text in [g.get(name, (None, None))[1] for name in ("_revokd_sent", "_revokd_decoded")]:
+        if genuine and text in (g.get("_revokd_sent", (None, None))[1], *g.get("_revokd_accepted", ())):
             return verified_if_keyless(text)
         if self._decode_key_callback is default_decode_key_callback:
             with contextlib.suppress(Exception):  # The text may be anything. The node then judges it.
@@ -143,6 +147,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
         app.before_request(_warn_if_replaced)
         # A background job may have no context.
         self.revokd._user_claim = lambda: (current_app if has_app_context() else app).config.get("JWT_IDENTITY_CLAIM")
+        self.revokd._advice = _ADVICE
 
     def _configure(self, app: Flask) -> None:
         config = {name: value for name, value in app.config.get_namespace("REVOKD_").items() if value is not None}
@@ -175,6 +180,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
             if once:
                 self._verified.put(encoded_token, claims, context)
         g._revokd_decoded = (claims, encoded_token)
+        g._revokd_accepted = (encoded_token, *g.get("_revokd_accepted", ())[:7])  # A worker's context never ends.
         caller = _caller()
         if caller is _OWN_CALLERS[0]:
             g._revokd_sent = g._revokd_decoded

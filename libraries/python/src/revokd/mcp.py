@@ -55,8 +55,11 @@ class Verifier:
             return None
         if exchange:
             exchange.token = token
-        _accepted.set((self, token))
+        self._accept(token)
         return access
+
+    def _accept(self, token: str) -> None:
+        _accepted.set(((self, token), *_accepted.get(())[:7]))  # A worker's context never ends.
 
     def protect(self, app: Starlette) -> Starlette:
         """Makes the server's app answer 503 for Unknown, heed Revokd-After, and end the streams of revoked tokens."""
@@ -72,6 +75,7 @@ class Provider(Verifier):
     ) -> None:
         super().__init__(revokd, ProviderTokenVerifier(provider), remember=remember)
         self._provider = provider
+        revokd._advice = f"{Revokd._advice}. Before revoke_token, call load_access_token or load_refresh_token"
 
     def __getattr__(self, name: str) -> Any:
         return getattr(super().__getattribute__("_provider"), name)
@@ -87,12 +91,12 @@ class Provider(Verifier):
             await self._revokd.aio.allow_now(verified_if_keyless(refresh_token))  # It may rely on the node's key.
         except Denied:
             return None
-        _accepted.set((self, refresh_token))
+        self._accept(refresh_token)
         return loaded
 
     async def revoke_token(self, token: AccessToken | RefreshToken) -> None:
         # The application may call this with a token that the provider has not loaded.
-        text = verified_if_keyless(token.token) if _accepted.get(None) == (self, token.token) else token.token
+        text = verified_if_keyless(token.token) if (self, token.token) in _accepted.get(()) else token.token
         await self._revokd.aio.logout(text)  # first, because a retry needs a token that the provider still loads
         await self._provider.revoke_token(token)
 
@@ -139,7 +143,7 @@ class _Exchange:
 
 
 _exchange: ContextVar[_Exchange] = ContextVar("revokd_exchange")
-_accepted: ContextVar[tuple[Verifier, str]] = ContextVar("revokd_accepted")  # the latest token of this request
+_accepted: ContextVar[tuple[tuple[Verifier, str], ...]] = ContextVar("revokd_accepted")  # this request's latest tokens
 
 
 class _Middleware:

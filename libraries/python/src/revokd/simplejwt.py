@@ -22,6 +22,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
 from django.http import HttpRequest, JsonResponse
+from django.utils.module_loading import import_string
 from rest_framework.exceptions import APIException
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
@@ -81,14 +82,14 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
     access = None if found is None else _stated.marked(_text(found))
     refresh = refresh_token if isinstance(refresh_token, str | bytes) else str(refresh_token or "")
 
-    if refresh:
-        valid, sent = _stated.parse(refresh), _stated.marked_refresh(refresh)
+    if "." in token_text(refresh):  # A client without a token may send "undefined".
+        valid, sent = _stated.parse(refresh), _marked_refresh(refresh)
+        if not valid and type(sent) in (str, bytes) and _stated.in_session_of(found, refresh):
+            sent = None  # Nobody has verified it, and the access token ends its session.
         try:
             receipt = client().logout(access or sent, sent, reason=reason)
         except Refused as error:
-            if valid or error.status != 400:  # The node may lack the key of a token that SimpleJWT accepts.
-                raise
-            if error._unverified and not _stated.in_session_of(found, refresh):
+            if valid or error.status != 400 or error._unverified:  # The node may lack the key of a genuine token.
                 raise
         else:
             if valid and _rotations.ENABLED:
@@ -131,7 +132,7 @@ def _tokens_of(request: Any, refresh_token: Token | None) -> tuple[Token, Token 
     token = getattr(request, "auth", None)
     if not isinstance(token, tokens.Token):
         raise TypeError("no JWT has authenticated the request: use JWTAuthentication, or logout_user")
-    return _stated.marked(_text(token)), refresh_token and _stated.marked_refresh(refresh_token)
+    return _stated.marked(_text(token)), refresh_token and _marked_refresh(refresh_token)
 
 
 def _text(token: tokens.Token) -> Token:
@@ -148,6 +149,18 @@ def _marked(token: tokens.Token) -> Token:
 
 def _marked_by(backend: Any, text: Token) -> Token:
     return cast("Token", _stated.marked_by(_Backend(backend)._backend, text))
+
+
+def _marked_refresh(text: Any) -> Any:
+    """The class of the project's refresh tokens may have a backend of its own. Its constructor may wait for a key."""
+    sent = _stated.marked(text)
+    with contextlib.suppress(Exception):  # The project's get_token_backend may need more than an empty instance.
+        kind = import_string(_token_setting("TOKEN_REFRESH_SERIALIZER")).token_class
+        if sent is text:
+            sent = _marked_by(kind._token_backend, text)
+        if sent is text:
+            sent = _marked_by(kind.__new__(kind).get_token_backend(), text)
+    return sent
 
 
 def _id_of(user: Any) -> Id:
@@ -199,6 +212,11 @@ def _api_errors(denied: type[Exception] = TokenError) -> Iterator[None]:
 
 
 class _Client(Revokd):
+    _advice = (
+        "In your own view, pass revokd.verified(refresh) once your token class has accepted the refresh token. If "
+        "request.auth is the user's token and not a gateway's: simplejwt.client().logout(verified(request.auth.token))"
+    )
+
     def allow(self, token: Token, *, after: str | None = None) -> None:
         try:
             super().allow(token, after=after)

@@ -41,6 +41,15 @@ def test_with_a_node_without_the_key(tests, secret, tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.parametrize("secret", [SECRET, None], ids=["key", "no key"])
+@pytest.mark.parametrize("blacklist", [{}, {"BLACKLIST": "1"}], ids=["plain", "token_blacklist"])
+def test_each_setup_logs_out_without_a_refusal(secret, blacklist, tmp_path):
+    with Node(tmp_path, secret=secret) as node:
+        done = run("-m", "django", "test", "setups" if blacklist else "setups.Setups", REVOKD_URL=node.url, **blacklist)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert ("refused" in done.stderr, node.refusals()) == (False, []), done.stderr
+
+
 @pytest.mark.parametrize("flags", [[], ["--parallel", "2"]], ids=["serial", "parallel"])
 def test_without_a_node(flags):
     run_suite("passwords", "outages", *flags)

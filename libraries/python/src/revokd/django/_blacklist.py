@@ -73,6 +73,7 @@ def _revoke(row: Any, request: _request.State) -> None:
                 simplejwt.client().revoke(simplejwt._marked(token))
             return
         if "sid" not in token and token.get("exp", math.inf) > time.time() and not simplejwt._is_blank(token):
+            token.token = simplejwt._marked_refresh(row.token)  # UntypedToken has only the keys of SIMPLE_JWT.
             simplejwt._end_session(token)
     except (TokenError, Refused) as error:  # Some projects do not store the token, and its signing key may be gone.
         simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})

@@ -33,18 +33,19 @@ def access_token(request: Any) -> tokens.Token | None:
                 _, token = authentication().authenticate(request) or (None, None)
                 if isinstance(token, tokens.Token):
                     return token
-    return next(filter(_is_own, state.parsed), None)  # A rejected token still names its session.
+    # A rejected token still names its session.
+    return next((token for token in state.parsed if _is_own(token.token, token.token_backend)), None)
 
 
-def _is_own(token: Any) -> bool:
+def _is_own(text: Any, backend: Any) -> bool:
     """Reports whether the project has signed a token. A node may also have the key of a gateway."""
-    backend = copy.copy(token.token_backend)
-    backend.leeway = timedelta.max
+    lenient = copy.copy(backend)
+    lenient.leeway = timedelta.max
     try:
-        _request.deferring(token.token, backend.decode, token.token)
+        _request.deferring(text, lenient.decode, text)
     except TokenBackendError:
         return False
-    note(token.token, token.token_backend)
+    note(text, backend)
     return True
 
 
@@ -75,23 +76,17 @@ def accepts(text: Any, backend: Any) -> bool:
     return False
 
 
+def _project_backend() -> Any:
+    return import_string("rest_framework_simplejwt.state.token_backend")  # as in Token
+
+
 def marked(text: Any) -> Any:
     """Marks a token for a logout. A class with another backend may be for a gateway's token, which all users share."""
-    return marked_by(import_string("rest_framework_simplejwt.state.token_backend"), text)  # as in Token
+    return marked_by(_project_backend(), text)
 
 
 def marked_by(backend: Any, text: Any) -> Any:
     return verified_if_keyless(text) if accepts(text, backend) else text
-
-
-def marked_refresh(text: Any) -> Any:
-    """The class of the project's refresh tokens may have a key of its own."""
-    sent = marked(text)
-    with contextlib.suppress(ImportError, AttributeError):
-        serializer = import_string(tokens.api_settings.TOKEN_REFRESH_SERIALIZER)  # type: ignore[attr-defined]
-        if sent is text:
-            return marked_by(serializer.token_class._token_backend, text)
-    return sent
 
 
 def in_session_of(access: tokens.Token | None, text: str | bytes) -> bool:
@@ -106,5 +101,9 @@ def parse(text: str | bytes) -> Any:
     """Verifies a token, and asks neither the blacklist nor revokd. Returns None for an invalid one."""
     try:
         return _request.deferring(text, tokens.UntypedToken, text)
-    except TokenError:
+    except TokenError as error:
+        # The signature of an expired token was right, so its key is at hand. Its issuer is still to be checked.
+        expired = isinstance(error.__context__ and error.__context__.__context__, jwt.ExpiredSignatureError)
+        if expired and _finds_keys(backend := _project_backend()):
+            _is_own(text, backend)
         return None

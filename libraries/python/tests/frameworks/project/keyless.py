@@ -129,6 +129,20 @@ class WithoutKey(Logins):
             self.assertEqual(backend.jwks_client.call_count, 4)
         self.assertEqual(active(*first, *second), [False, True, False, False])
 
+    def test_the_error_names_the_line_for_what_the_adapter_cannot_verify(self):
+        access = GatewayToken(str(GatewayToken.for_user(self.user)))
+        refresh = str(OwnRefresh.for_user(self.user))
+        request = SimpleNamespace(auth=access)
+        with self.assertRaises(Refused) as raised:
+            simplejwt.logout(request, refresh)
+
+        for line in "simplejwt.client().logout(verified(request.auth.token))", "verified(refresh)":
+            self.assertIn(line, str(raised.exception))
+        simplejwt.client().logout(verified(request.auth.token))
+        OwnRefresh(refresh)
+        post(lambda request, refresh: simplejwt.end_session(request, verified(refresh)), refresh)
+        self.assertEqual(active(access.token, refresh), [False, False])
+
     def test_dj_rest_auth_logs_out_with_either_cookie(self):
         for lost in "access", "refresh":
             browser = Browser(self.user)
@@ -163,6 +177,27 @@ class Strangers(Logins):
         self.assertEqual(active(access), [False])
         request = SimpleNamespace(auth=tokens.AccessToken(self.login()[0]))
         self.assertRaises(Refused, simplejwt.logout, request, forge(victim))
+        self.assertEqual(active(victim), [True])
+
+    def test_a_forged_refresh_token_that_has_expired_is_not_logged_out_by_a_key_set(self):
+        victim = tokens.RefreshToken.for_user(self.user)
+        forged = OTHER.encode({**victim.payload, "exp": victim["iat"] - 5})
+        foreign = state.token_backend.encode({**victim.payload, "exp": victim["iat"] - 5, "iss": "another issuer"})
+        with mock.patch.object(state, "token_backend", backend := KeySet()):
+            self.assertRaises(Refused, post, simplejwt.end_session, forged)
+            backend.jwks_client.assert_called_once_with(forged)
+            backend.issuer = "the project"
+            self.assertRaises(Refused, post, simplejwt.end_session, foreign)
+        self.assertEqual(active(victim), [True])
+
+    def test_the_class_of_the_refresh_tokens_marks_no_forged_token(self):
+        victim = tokens.RefreshToken.for_user(self.user)
+        for backend in OwnRefresh._token_backend, Decoding("HS256", state.token_backend.signing_key):
+            with (
+                mock.patch.object(tokens.api_settings, "TOKEN_REFRESH_SERIALIZER", "keyless.OwnRenewal"),
+                mock.patch.object(OwnRefresh, "get_token_backend", return_value=backend),
+            ):
+                self.assertRaises(Refused, post, simplejwt.end_session, forge(victim))
         self.assertEqual(active(victim), [True])
 
     def test_a_forged_refresh_token_is_no_exemption(self):

@@ -174,12 +174,15 @@ for (const [name, make, secret] of [
     };
   }
 }
-Object.assign(logouts, {
-  async 'express-jwt: onExpired'(user) {
+// The oldest express-jwt has no such option.
+if (String(expressjwt).includes('onExpired')) {
+  logouts['express-jwt: onExpired'] = async (user) => {
     const [token, refreshToken] = [expired(user), user.issue()];
     await user.revokd.logout(await throughExpress(user, expressOf(user, token, { onExpired() {} })), { refreshToken });
     return [token, refreshToken];
-  },
+  };
+}
+Object.assign(logouts, {
   async 'a public route that has only the refresh token'({ revokd, issue }) {
     const refresh = issue({}, REFRESH_SECRET);
     jwt.verify(refresh, REFRESH_SECRET, { ignoreExpiration: true });

@@ -13,6 +13,7 @@ import (
 
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/keyless"
 )
 
 // This file detects misconfigured keys. One valid signature proves that a key is the right one. A wrong signature
@@ -81,7 +82,11 @@ func (p *proofSet) save(id string) {
 // of a secret, against which guesses can be tested.
 func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 	var ids []string
-	for _, i := range v.issuers.Load().list {
+	issuers := v.issuers.Load()
+	if issuers.keyless() {
+		ids = append(ids, keyless.ProofID)
+	}
+	for _, i := range issuers.list {
 		if keys := i.keys.Load(); keys != nil {
 			ids = append(ids, i.claimsProofID)
 			for _, k := range *keys {

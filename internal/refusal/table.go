@@ -46,6 +46,8 @@ var (
 	ErrIncomplete    = errors.New("the logout may miss tokens")
 	ErrNextLogin     = errors.New("a new login does not work yet")
 	ErrSilent        = errors.New("another node does not answer")
+
+	ErrLogoutTokenKey = errors.New("a logout token needs a key")
 )
 
 // row maps a sentinel error to the refusal that callers see.
@@ -72,9 +74,12 @@ var table = []row{
 	is(token.ErrTooLarge, InvalidArgument, "too_large", "token", "the token is too long"),
 	is(token.ErrUnsigned, InvalidArgument, "unsigned", "token", "the token is not signed"),
 	is(token.ErrAlgorithm, InvalidArgument, "algorithm", "token", "the token's algorithm is not one of its issuer's"),
+	is(ErrLogoutTokenKey, InvalidArgument, "unknown_issuer", "token",
+		"a logout token counts only if the node verifies it: name its user or session instead, or replace "+
+			"--no-issuer by "+keyless.Flags),
 	is(keyless.Err, InvalidArgument, "unknown_issuer", "token",
-		"there is no key to verify the token: only if your own verifier has accepted it, state that (verified, or "+
-			"--verified in a command). Or name its ids instead, or replace --no-issuer by "+keyless.Flags),
+		"there is no key to verify the token: only if your own verifier has accepted it, "+keyless.Mark+
+			". Or name its ids instead, or replace --no-issuer by "+keyless.Flags),
 	is(token.ErrNoIssuer, InvalidArgument, "unknown_issuer", "token",
 		"the token has no iss, and this node has no issuer for such tokens: start it with --jwt-secret-file, or "+
 			"add an entry with \"issuer\": \"\" to the file of --issuers"),

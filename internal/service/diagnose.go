@@ -62,7 +62,7 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 			d.addNoteOnce(revocation.Note{
 				Kind: "no_key",
 				Message: "the node has no key, so no signature was checked. The logouts work as shown only if your " +
-					"application states that it has verified the token",
+					"application marks the token as verified",
 			})
 		}
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/shared/health"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/token"
 )
 
@@ -46,7 +47,7 @@ func (w *Writer) Conditions(l *health.List) {
 	passed := func(k token.KeyState) bool { return k.Verified && (k.Accepted || kind != "audience" && kind != "type") }
 	switch {
 	case count < minFailedLogouts:
-	case slices.ContainsFunc(w.checker.verifier.Keys(), passed), w.worksWithoutKeys.Load():
+	case slices.ContainsFunc(w.checker.verifier.Keys(), passed), w.seenMarkedLogout():
 		l.Add(health.ForeignTokens.New(kind).For(w.logoutRemedy(kind)))
 	default:
 		l.Add(health.LogoutsRefused.New(kind).For(w.logoutRemedy(kind)))
@@ -73,14 +74,14 @@ func (w *Writer) trackLimitRefusal(err error) {
 }
 
 // trackLogout records the outcome of a logout.
-func (w *Writer) trackLogout(plan *logoutPlan, err error) {
-	keyless := w.checker.Keyless()
-	if keyless && plan.keyErr != nil {
-		w.worksWithoutKeys.Store(true) // even if the logout's other token has failed it
+func (w *Writer) trackLogout(plan *logoutPlan, byCommand bool, err error) {
+	noKey := w.checker.Keyless()
+	if noKey && plan.keyErr != nil {
+		w.recordMarkedLogout(byCommand) // even if the logout's other token has failed it
 	}
 
 	switch r := refusal.Of(err); {
-	case err == nil && plan.keyErr != nil && !keyless:
+	case err == nil && plan.keyErr != nil && !noKey:
 		// The node's keys have failed here too, so this must not hide that they fail other callers.
 		w.failedLogouts.End()
 	case err == nil:
@@ -101,13 +102,29 @@ func (w *Writer) trackLogout(plan *logoutPlan, err error) {
 	}
 }
 
+// recordMarkedLogout records that a node without a key has got a logout whose token is marked as verified. The verifier
+// saves that, and other nodes learn it, as for a key that has verified a token. But an operator's command shows nothing
+// about the applications, and must not silence the alert for good.
+func (w *Writer) recordMarkedLogout(byCommand bool) {
+	w.worksWithoutKeys.Store(true)
+	if !byCommand {
+		w.checker.verifier.LearnVerified(func([]string) []string { return []string{keyless.ProofID} })
+	}
+}
+
+// seenMarkedLogout reports whether the node has no key, and knows that logouts work without one.
+func (w *Writer) seenMarkedLogout() bool {
+	return w.worksWithoutKeys.Load() ||
+		w.checker.Keyless() && len(w.checker.verifier.WhichVerified([]string{keyless.ProofID})) > 0
+}
+
 // tokenRejections are the kinds of refusals that a foreign token and a wrong setting have in common.
 var tokenRejections = strings.Fields("signature algorithm unknown_key keys_unavailable unknown_issuer audience type")
 
 // logoutRemedy returns advice for a kind of refusal.
 func (w *Writer) logoutRemedy(kind string) string {
 	if kind == "unknown_issuer" && w.checker.Keyless() {
-		return "have the application state that it has verified the token, or replace --no-issuer by a key"
+		return "have the application mark the token as verified, or replace --no-issuer by a key"
 	}
 	return logoutRemedies[kind]
 }

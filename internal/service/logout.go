@@ -36,6 +36,7 @@ type LogoutRequest struct {
 	Err          error             // why the protocol could not parse the request; Logout then refuses and audits it
 
 	Verified, RefreshVerified bool // the caller says that it has verified Token, and RefreshToken
+	ByCommand                 bool // the caller is a command of revokd, not an application
 }
 
 // Logout carries out a logout in one durable write. It returns once a newly issued token of the user would be accepted.
@@ -52,7 +53,7 @@ func (w *Writer) Logout(
 	// and session are found. The first write request is the main one: if it is refused, the logout has failed. Write
 	// returns a result for each request even with an error.
 	plan := w.planLogout(ctx, by.Caller, &req)
-	defer func() { w.trackLogout(plan, err) }()
+	defer func() { w.trackLogout(plan, req.ByCommand, err) }()
 	results, receipt, err := w.Write(ctx, by, plan.requests, opts)
 	if err = cmp.Or(err, results[0].Err); err != nil {
 		// A credential that may only log users out is refused (ErrAction) if the node does not know that the caller's

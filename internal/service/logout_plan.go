@@ -3,12 +3,14 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/shared/admission"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -120,9 +122,11 @@ func (p *logoutPlan) verifyRefreshToken(ctx context.Context, logout *LogoutReque
 	}
 	t, err := p.verify(ctx, writeToken{"refresh_token", logout.RefreshToken, logout.RefreshVerified}, true)
 	if err != nil {
-		p.incompleteErr = refusal.Because(err,
-			"this concerns the refresh token, and the rest of the logout was stored. Pass a "+
-				"refresh token only if it is a JWT that the node can verify")
+		why := "this concerns the refresh token, and the rest of the logout was stored"
+		if !errors.Is(err, keyless.Err) { // which has advice of its own
+			why += ". Pass a refresh token only if it is a JWT that the node can verify"
+		}
+		p.incompleteErr = refusal.Because(err, why)
 	}
 	return t
 }

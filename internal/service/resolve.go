@@ -12,6 +12,7 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -224,6 +225,8 @@ func (w *Writer) resolveLogoutToken(
 ) error {
 	logout, err := w.checker.ReadLogout(ctx, req.Token, w.cfg.ReadLogoutToken)
 	switch {
+	case errors.Is(err, keyless.Err): // the caller has marked it as verified, so that is no advice
+		return errors.Join(refusal.ErrLogoutTokenKey, err)
 	case err != nil:
 		return refusal.InField("token", err)
 	case resolved.Below != nil || resolved.IssuedBefore != 0 || resolved.ExpiresAt != 0 ||

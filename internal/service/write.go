@@ -68,7 +68,7 @@ type Writer struct {
 	failedLogouts  health.Streak // of logouts, for any other cause that a setting can remedy
 	// rejectedSinceGood is like rejectedTokens, but remembers longer, and a logout by id does not always end it.
 	rejectedSinceGood health.Streak
-	// worksWithoutKeys says that the node has no keys, and that a logout has stated its token as verified.
+	// worksWithoutKeys says that the node has no keys, and that a logout since its start was marked as verified.
 	worksWithoutKeys atomic.Bool
 }
 

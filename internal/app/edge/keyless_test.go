@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
@@ -135,9 +136,25 @@ func TestKeylessSignedMessagesNameTheRemedy(t *testing.T) {
 		{"/global-token-revocation", "application/json", "{}", []string{"Authorization", "Bearer " + logout}, 401, ""},
 	} {
 		res, body := f.Send("POST", c.path, c.kind, c.body, c.header...)
-		if res.StatusCode != c.status || !strings.Contains(body, c.want) || !strings.Contains(body, keyRemedy) {
-			t.Errorf("POST %s = %s, %s; want %d with %q and the remedy", c.path, res.Status, body, c.status, c.want)
+		if res.StatusCode != c.status || !strings.Contains(body, c.want) || !strings.Contains(body, keyRemedy) ||
+			strings.Contains(body, keyless.Mark) {
+			t.Errorf("POST %s = %s, %s; want %d with %q and only the remedy",
+				c.path, res.Status, body, c.status, c.want)
 		}
+	}
+}
+
+// To mark a provider's logout token as verified does not help, so neither the API nor the console advises that.
+func TestKeylessLogoutTokenNeedsTheKey(t *testing.T) {
+	f := apitest.Start(t, apitest.NoKey)
+	logout := f.LogoutToken(devissuer.Params{Sub: "ann"})
+
+	r := f.Post("Revoke", `{"verified":true,"token":"`+logout+`"}`)
+	if !strings.Contains(r.Text, keyRemedy) || strings.Contains(r.Text, keyless.Mark) {
+		t.Errorf("Revoke = %s, %s; want only the remedy", r.Code, r.Text)
+	}
+	if _, page := f.Person().Visit("/", "text", logout); strings.Contains(page, "as verified") {
+		t.Errorf("the console shows %s, want no advice to mark the token", page)
 	}
 }
 
@@ -148,11 +165,19 @@ func TestKeylessRedisNamesTheRemedy(t *testing.T) {
 	raw := apitest.Sign(t, `{"sub":"ann"}`)
 
 	for _, command := range [][]string{
-		{"SET", "blacklist:" + raw, "1", "EX", "60"}, {"REVOKD.CHECK", raw}, {"REVOKD.REVOKE", "TOKEN", raw},
+		{"SET", "blacklist:" + raw, "1", "EX", "60"},
+		{"REVOKD.CHECK", raw},
+		{"REVOKD.REVOKE", "TOKEN", raw},
+		{"REVOKD.REVOKE", "TOKEN", raw, "LOGOUT", "SESSION"},
+		{"REVOKD.ROTATE", raw},
+		{"SADD", "blacklist", raw},
 	} {
-		if got := c.Do(command...); !strings.Contains(got, keyRemedy) {
-			t.Errorf("%s = %s, want the remedy", command[0], got)
+		if got := c.Do(command...); !strings.Contains(got, keyRemedy) || strings.Contains(got, "verified") {
+			t.Errorf("%s = %s, want the remedy, and no advice to mark the token", command[0], got)
 		}
+	}
+	if logs := f.Logs.String(); strings.Contains(logs, keyless.Mark) {
+		t.Errorf("the log is %s, want no advice to mark the token", logs)
 	}
 	if got := c.Do("EXISTS", "blacklist:"+raw); got != "1" {
 		t.Errorf("EXISTS = %s, want 1", got)
@@ -163,7 +188,7 @@ func TestKeylessRedisNamesTheRemedy(t *testing.T) {
 	}
 }
 
-// If no logout states that its token is verified, the condition says so.
+// If no logout marks its token as verified, the condition says so.
 func TestKeylessRefusedLogoutsNameTheRemedy(t *testing.T) {
 	f := apitest.Start(t, apitest.NoKey)
 	raw := apitest.Sign(t, `{"sub":"ann"}`)
@@ -174,8 +199,8 @@ func TestKeylessRefusedLogoutsNameTheRemedy(t *testing.T) {
 		}
 	}
 	_, got := f.Get("/conditions")
-	if !strings.Contains(got, "logouts_refused") || !strings.Contains(got, "state that it has verified") {
-		t.Errorf("the conditions are %s, want logouts_refused with the advice to state it", got)
+	if !strings.Contains(got, "logouts_refused") || !strings.Contains(got, "mark the token as verified") {
+		t.Errorf("the conditions are %s, want logouts_refused with the advice to mark it", got)
 	}
 }
 

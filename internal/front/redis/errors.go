@@ -50,7 +50,14 @@ func (c *conn) countAndFormatError(err error, write bool) string {
 	return code + " " + refusalText(r)
 }
 
+// errNoKey replaces the API's message for [keyless.Err], because no command of this protocol marks a token as verified.
+const errNoKey = "there is no key to verify the token: use its jti or other ids instead, or replace --no-issuer by " +
+	keyless.Flags
+
 func refusalText(r refusal.Refusal) string {
+	if r.ValueKind == keyless.ValueKind {
+		return errNoKey
+	}
 	if strings.Contains(r.Message, r.Limit) {
 		return r.Message
 	}

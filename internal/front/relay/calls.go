@@ -45,7 +45,9 @@ func (f *Front) Routes() []server.Route {
 
 // forwardedRequestHeaders are the request headers that are copied from the caller to the node. Authorization is not
 // among them.
-var forwardedRequestHeaders = []string{server.HeaderAfter, wire.HeaderVerifiedIfKeyless, "Traceparent"}
+var forwardedRequestHeaders = []string{
+	server.HeaderAfter, wire.HeaderVerifiedIfKeyless, wire.HeaderCommand, "Traceparent",
+}
 
 // unaryRoute returns a route that forwards a unary method, with request type Q and response type A, to the
 // nodes that choose selects. A node authorizes the call by the sidecar's credential, not by the caller's.

@@ -175,7 +175,9 @@ func callMethod(f *apitest.Fixture, method, request, ifKeyless string) map[strin
 		wire.HeaderVerifiedIfKeyless, ifKeyless)
 	var answer map[string]any
 	var refusal struct {
-		Details []struct{ Debug struct{ Kind, ValueKind string } }
+		Details []struct {
+			Debug struct{ Kind, ValueKind string }
+		}
 	}
 	if json.Unmarshal([]byte(body), &answer) != nil || json.Unmarshal([]byte(body), &refusal) != nil {
 		f.Fatalf("%s = %s, want a JSON object", method, body)

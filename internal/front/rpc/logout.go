@@ -7,6 +7,7 @@ import (
 
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -20,6 +21,7 @@ func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutReque
 	logout := connectapi.LogoutOf(m)
 	logout.Verified = m.GetVerified() || f.adapterVerified(r, "token")
 	logout.RefreshVerified = m.GetRefreshTokenVerified() || f.adapterVerified(r, "refreshToken")
+	logout.ByCommand = r.Header[wire.HeaderCommand] != nil
 
 	result, receipt, err := f.writer.Logout(ctx, r.Call, logout, options)
 	if err != nil {

@@ -11,6 +11,10 @@ import (
 // gateway's or a partner's. It is a header because nodes before 0.8 ignore that, and refuse an unknown field.
 const HeaderVerifiedIfKeyless = "Revokd-Verified-If-Keyless"
 
+// HeaderCommand is in the requests of revokd's commands. That they mark a token as verified does not show that the
+// applications do.
+const HeaderCommand = "Revokd-Command"
+
 // WithoutStatements returns what to send in place of req after err, if that is the refusal of a node before 0.8 for
 // the statements that req's tokens are verified. Such a node has done nothing. Otherwise it returns nil.
 func WithoutStatements(req proto.Message, err error) proto.Message {

@@ -126,7 +126,10 @@ func cmdAgent(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(seedIdentity(ts.Getenv("HOME")))
 	}
 
-	env := []string{anyGossipPort}
+	mode, env := []string{"--dev"}, []string{anyGossipPort}
+	if slices.Contains(args, "--no-issuer") {
+		mode, env = nil, nil
+	}
 	for _, name := range []string{"PATH", "HOME", "TMPDIR", "REVOKD_DATA_DIR", "REVOKD_LOG_LEVEL", "REVOKD_LOG_FORMAT", "REVOKD_NONSENSE", "GORACE"} {
 		if v := ts.Getenv(name); v != "" {
 			env = append(env, name+"="+v)
@@ -144,7 +147,8 @@ func cmdAgent(ts *testscript.TestScript, _ bool, args []string) {
 
 	a.process, err = agentproc.Start(ctx, agentproc.Config{
 		HTTP: client,
-		Args: append([]string{program, "agent", "--dev", "--api-addr", "127.0.0.1:0"}, args...), Env: env, Dir: ts.MkAbs("."),
+		Args: slices.Concat([]string{program, "agent", "--api-addr", "127.0.0.1:0"}, mode, args),
+		Env:  env, Dir: ts.MkAbs("."),
 	})
 	ts.Check(err)
 	p := a.process

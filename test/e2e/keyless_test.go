@@ -195,6 +195,55 @@ func TestClusterWithoutKey(t *testing.T) {
 	}
 }
 
+// Stale tokens page the operator only until an application's logout has worked at any node, also across restarts. A
+// logout by a command shows nothing about the application.
+func TestStrangersPageNobodyWithoutKey(t *testing.T) {
+	c := keylessCluster{harness.NewMachinesOnFreePorts(t)}
+	c.write("cluster.secret", c.Must("secret", "new"))
+	for _, name := range keylessNodes {
+		c.restart(name, "--no-issuer")
+	}
+	url := c.Must("url", "--cluster-secret-file", "cluster.secret", "--nodes", c.APIAddr("n1"))
+	sidecar := c.launch([]string{"REVOKD_URL=" + strings.TrimSpace(url)},
+		"sidecar", "--no-issuer", "--api-addr", "127.0.0.1:0")
+	local := "--addr=" + sidecar.URL
+
+	ready := func(at ...string) {
+		check := []string{"check", loginOf("good", "access"), "--verified", "--freshness=now"}
+		c.await("active", append(check, at...)...)
+	}
+	const paged, noted = "logouts fail: the last logouts were refused", "the last logouts had tokens that were rejected"
+	afterStrangers := func(name, want string) {
+		t.Helper()
+		for range 5 {
+			c.expect("no key", c.at(name, "logout", loginOf("stranger", "access"))...)
+		}
+		c.Until(name+" reports that "+want, func() error {
+			out, _ := c.Try(c.at(name, "status")...)
+			if !strings.Contains(out, want) || strings.Contains(out, paged) && strings.Contains(out, noted) {
+				return fmt.Errorf("its status is %s", out)
+			}
+			return nil
+		})
+	}
+
+	ready(local)
+	c.Must("logout", loginOf("ann", "access"), "--verified", local)
+	c.restart("n1", "--no-issuer")
+	ready(c.at("n1")...)
+	afterStrangers("n1", paged)
+
+	ready(local)
+	logOutAsAdapter(t, sidecar.URL, loginOf("bob", "access"))
+	afterStrangers("n2", noted)
+
+	// Alone, n1 can know it only from its disk.
+	c.Procs["n2"].Kill()
+	c.Procs["n3"].Kill()
+	c.restart("n1", "--no-issuer")
+	afterStrangers("n1", noted)
+}
+
 // A gateway without a key starts only for a proxy that verifies tokens itself.
 func TestGatewayNeedsKey(t *testing.T) {
 	c := keylessCluster{harness.NewMachinesOnFreePorts(t)}

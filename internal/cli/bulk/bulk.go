@@ -88,7 +88,7 @@ type Config struct {
 	Form    Form                                    // the result of [Open]
 	Start   Progress                                // the progress of an earlier run
 	Options *revokdv1.WriteOptions
-	Default *revokdv1.RevokeRequest // supplies the comment, and the reason for lines without one
+	Default *revokdv1.RevokeRequest // supplies Comment and Verified, and the reason for lines without one
 
 	Decode func(line []byte) (*revokdv1.RevokeRequest, error) // if not nil, parses each line instead of Form
 

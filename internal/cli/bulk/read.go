@@ -163,6 +163,7 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 				e.req.Reason = defaults.GetReason()
 			}
 			e.req.Comment = defaults.GetComment()
+			e.req.Verified = defaults.GetVerified() && e.req.GetToken() != ""
 		}
 		return e, nil
 	}

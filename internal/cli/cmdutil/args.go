@@ -127,6 +127,12 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
+// AcceptVerified lets a command ignore --verified, so that users of a node without a key can add it to every command
+// that takes a token. It is for commands whose tokens such a node takes in any case.
+func AcceptVerified(cmd *cobra.Command) {
+	cmd.Flags().Bool("verified", false, "has no effect, because this command works without a key in any case")
+}
+
 // Exclusive returns a usage error if more than one of the named flags was given.
 func Exclusive(cmd *cobra.Command, names ...string) error {
 	var given []string

@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
+	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
@@ -150,7 +151,9 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 	maybeExecuted := false // an attempt may have been executed, so a write must not fail over
 	var lastErr error      // last error before the timeout; more informative than the timeout itself
 	for attempt := 0; ; attempt++ {
-		res, err := m(ctx, connect.NewRequest(req))
+		request := connect.NewRequest(req)
+		request.Header().Set(wire.HeaderCommand, "1")
+		res, err := m(ctx, request)
 		if err == nil {
 			return res.Msg, nil
 		}

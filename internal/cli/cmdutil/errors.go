@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -111,8 +112,10 @@ func Describe(err error) (code, message string, detail *revokdv1.ErrorDetail) {
 	return remote.Code().String(), WithDetail(message, detail), detail
 }
 
-// WithDetail adds the offending field and the exceeded limit from detail to message, unless it already has them.
+// WithDetail words a node's message for the user of a command. It adds the offending field and the exceeded limit from
+// detail, which may be nil, unless the message already has them.
 func WithDetail(message string, detail *revokdv1.ErrorDetail) string {
+	message = strings.Replace(message, keyless.Mark, "add --verified", 1)
 	if f := detail.GetField(); f != "" && !strings.Contains(message, f) {
 		message = f + ": " + message
 	}

@@ -344,7 +344,7 @@ func (t currentNodeTransport) CloseIdleConnections() {
 func isReadOnly(req any) bool {
 	switch req.(type) {
 	case *revokdv1.CheckRequest, *revokdv1.StatusRequest, *revokdv1.RehearseRequest, *revokdv1.MembersRequest,
-		*revokdv1.NodesRequest, *revokdv1.DiagnoseRequest:
+		*revokdv1.NodesRequest, *revokdv1.DiagnoseRequest, *revokdv1.CheckBatchRequest:
 		return true
 	}
 	return false

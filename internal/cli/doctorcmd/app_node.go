@@ -76,7 +76,7 @@ func (a *appTest) checkForgedLogout(ctx context.Context) error {
 	if res.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED {
 		a.report.addProblem("unprotected",
 			a.logoutRoute.name+" has revoked the login for a forged token, so anybody can log anybody out",
-			"verify the signature in that route before you state the token as verified")
+			"verify the signature in that route before you mark the token as verified")
 	}
 	return nil
 }

@@ -72,6 +72,7 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 	cmd.Flags().StringArrayVar(&tokens, "token", nil, "same as an argument; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&refresh, "refresh-token", "", "the refresh token of the first login; also @file or -")
 	cmd.Flags().StringSliceVar(&ignored, "ignore", nil, "kinds of problems of the dry run to accept as notes")
+	cmdutil.AcceptVerified(cmd)
 	cmd.SetFlagErrorFunc(cmdutil.DiscreetFlagError)
 	app.addFlags(cmd)
 	c.AddClientFlags(cmd)

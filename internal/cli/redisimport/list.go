@@ -35,7 +35,7 @@ type Config struct {
 	Issuer   string         // iss for keys that hold an id and not a whole token; may be empty
 	Trial    bool           // for import --check: read all keys and fill Report.Findings
 
-	// Verify returns the reason why the node rejects a JWT found in a key, or "" if it does not. It is used only if
+	// Verify returns the reason why the node rejects a JWT found in a key and what helps, or "". It is used only if
 	// Trial is set, and may be nil.
 	Verify func(token string) (refusal string)
 
@@ -93,6 +93,8 @@ type List struct {
 	report    Report
 	seed      maphash.Seed
 	recentIDs map[uint64]bool // hashes of recently imported ids, to detect duplicates
+
+	foundToken func(string) // set by ReadTokens
 
 	// These are used only with Config.Trial.
 	trial         *denylist.Trial
@@ -292,6 +294,12 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 		}
 	}
 	return nil
+}
+
+// ReadTokens is like [List.Read], but only calls found for each revocation of a whole token.
+func (l *List) ReadTokens(ctx context.Context, found func(token string)) error {
+	l.foundToken = found
+	return l.Read(ctx, io.Discard)
 }
 
 // countSkipped counts a skipped key in the report, under its prefix.

@@ -118,7 +118,7 @@ func (l *List) classifyAccepted(f *Finding, r denylist.Result, hasValue bool) {
 		f.Outlook, f.Advice = Fails, string(r.Hazard)
 		return
 	case refusal != "":
-		f.Outlook, f.Advice = Fails, refusal+"; "+string(denylist.SecondKey)
+		f.Outlook, f.Advice = Fails, refusal
 		return
 	case r.Hazard != "":
 		f.Outlook, f.Advice = Differs, string(r.Hazard)

@@ -23,7 +23,8 @@ type checkFlags struct {
 // addVerifiedFlag adds --verified, which is about all tokens of the command.
 func addVerifiedFlag(cmd *cobra.Command, to *bool) {
 	cmd.Flags().BoolVar(to, "verified", false,
-		"state that you have verified the signature of each token, so that the node needs no key")
+		"mark each token as verified, so that the node needs no key. Use it only for tokens that you know to be "+
+			"genuine, because a forged one can name anybody")
 }
 
 // addTokenFlags adds the flags that give the token. It is separate from add because "revokd rotate" needs only these.

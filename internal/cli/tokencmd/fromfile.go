@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,12 +48,15 @@ func (f *bulkFlags) add(cmd *cobra.Command) {
 const resumeSuffix = ".revokd-progress"
 
 // allowedWithFromFile are the flags of revoke that may be combined with --from-file, in addition to connection flags
-// such as --addr. What the other flags would set must be given in each line of the file.
+// such as --addr.
 var allowedWithFromFile = map[string]bool{
 	"from-file": true, "as": true, "prefix": true, "whole-ids": true,
 	"errors": true, "resume-file": true, "restart": true,
-	"reason": true, "comment": true, "ack": true, "ack-timeout": true,
+	"reason": true, "comment": true, "ack": true, "ack-timeout": true, "verified": true,
 }
+
+// notInLines are the other flags of revoke that no line of a list can replace.
+var notInLines = strings.Fields("dry-run confirm idempotency-key keep-token keep-session keep-jti everything")
 
 // revokeFromFile implements revoke --from-file.
 func revokeFromFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
@@ -63,7 +67,7 @@ func revokeFromFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	if err != nil {
 		return err
 	}
-	src, err := openSource(c, &f.bulk)
+	src, err := openSource(c, &f.bulk, f.verified)
 	if err != nil {
 		return err
 	}
@@ -100,7 +104,7 @@ func revokeFromFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	var notes []*revokdv1.CountedNote
 	done, err := bulk.Run(cmd.Context(), bulk.Config{
 		Service: svc, FailOver: c.FailOver, Input: input, Form: form, Start: src.resumeFrom, Options: options,
-		Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
+		Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment, Verified: f.verified},
 		Refused: refusals.add, Confirmed: func(r *revokdv1.Receipt) { receipt = r },
 		Noted: func(of []*revokdv1.CountedNote) { notes = of },
 		Ignored: func(columns []string) {
@@ -160,7 +164,11 @@ func underReplicatedError(c *cmdutil.Env, err error) error {
 func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 	var err error
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
-		if err == nil && !allowedWithFromFile[flag.Name] && !cmdutil.IsClientFlag(flag.Name) {
+		switch {
+		case err != nil, allowedWithFromFile[flag.Name], cmdutil.IsClientFlag(flag.Name):
+		case slices.Contains(notInLines, flag.Name):
+			err = cmdutil.Usagef("--%s: conflict: it is for one revocation, not for --from-file", flag.Name)
+		default:
 			err = cmdutil.Usagef("--%s: conflict: with --from-file, put it into the lines", flag.Name)
 		}
 	})

@@ -27,6 +27,7 @@ type listSource struct {
 	headHash   string        // SHA-256 of the first hashedHeadBytes, to detect a changed file
 	resumeFrom bulk.Progress // the progress of an earlier run
 	savedAt    time.Time     // when the last checkpoint was written
+	verified   bool          // --verified
 }
 
 // resumeState is the content of the resume file.
@@ -34,6 +35,7 @@ type resumeState struct {
 	Version    int    `json:"version"`
 	Size       int64  `json:"size"`
 	HeadSHA256 string `json:"head_sha256"`
+	Verified   bool   `json:"verified,omitempty"`
 	bulk.Progress
 }
 
@@ -43,7 +45,7 @@ const (
 	checkpointInterval = 200 * time.Millisecond
 )
 
-func openSource(c *cmdutil.Env, f *bulkFlags) (*listSource, error) {
+func openSource(c *cmdutil.Env, f *bulkFlags, verified bool) (*listSource, error) {
 	if f.file == "-" {
 		return &listSource{name: "stdin", in: textfile.NewReader(c.Stdin)}, nil
 	}
@@ -52,7 +54,9 @@ func openSource(c *cmdutil.Env, f *bulkFlags) (*listSource, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--from-file: %w", err)
 	}
-	s := &listSource{name: f.file, in: textfile.NewReader(file), file: file, resumePath: f.resumeFile}
+	s := &listSource{
+		name: f.file, in: textfile.NewReader(file), file: file, resumePath: f.resumeFile, verified: verified,
+	}
 	if s.resumePath == "" {
 		s.resumePath = f.file + resumeSuffix
 	}
@@ -116,6 +120,10 @@ func (s *listSource) loadCheckpoint() error {
 	case state.Size != s.size || state.HeadSHA256 != s.headHash:
 		return fmt.Errorf("%s: conflict: it belongs to another version of %s; --restart begins anew", s.resumePath,
 			s.name)
+	// The user has stopped that run to follow the advice of its refusals. To resume would leave those tokens valid.
+	case s.verified && !state.Verified && state.Refused > 0:
+		return fmt.Errorf("%s: conflict: a run without --verified has refused lines; --restart begins anew",
+			s.resumePath)
 	}
 	s.resumeFrom = state.Progress
 	return nil
@@ -133,7 +141,9 @@ func (s *listSource) maybeCheckpoint(p bulk.Progress, now time.Time) error {
 
 // writeCheckpoint writes p to the resume file.
 func (s *listSource) writeCheckpoint(p bulk.Progress) error {
-	b, err := json.Marshal(resumeState{Version: resumeVersion, Size: s.size, HeadSHA256: s.headHash, Progress: p})
+	b, err := json.Marshal(resumeState{
+		Version: resumeVersion, Size: s.size, HeadSHA256: s.headHash, Verified: s.verified, Progress: p,
+	})
 	if err != nil {
 		return err
 	}

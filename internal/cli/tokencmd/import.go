@@ -27,6 +27,7 @@ type importFlags struct {
 	keyLayouts []string
 	issuer     string
 	check      bool
+	verified   bool
 	// verifyTokens is true if --addr was given. --check then asks that node to verify the JWTs found in Redis keys.
 	verifyTokens bool
 	watch        time.Duration
@@ -46,6 +47,10 @@ REDISCLI_AUTH is used. With @file it is read from a file, and with - from stdin.
 Keys keep their values, and a user's logout time becomes a cutoff. With --check the command needs no
 node: it reads the keys, watches what the application sends, and says what will work with revokd.
 With --addr too, that node verifies the whole tokens in the keys.
+
+A node with --no-issuer takes whole tokens only with --verified. Use that if your application verifies
+a token before it puts it on the list. Such a node cannot answer Redis clients about whole tokens, so
+the application must then check with a library.
 
 Keys that name no revoked token are skipped. The command counts them, and shows their first words.
 
@@ -75,6 +80,9 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 			if cmd.Flags().Changed("watch") && !f.check || f.watch < 0 {
 				return cmdutil.Usagef("--watch: conflict: it is a duration for --check")
 			}
+			if f.check && f.verified {
+				return cmdutil.Usagef("--verified: conflict: --check is about Redis clients, which cannot mark tokens")
+			}
 			f.verifyTokens = cmd.Flags().Changed("addr")
 			return runImport(cmd.Context(), c, f, args[0])
 		},
@@ -86,6 +94,7 @@ With --check, the exit code is 0 if a denylist was found and all of it works or 
 	cmd.Flags().StringVar(&f.issuer, "issuer", "", "issuer of the tokens, if the node has several")
 	cmd.Flags().BoolVar(&f.check, "check", false, "write nothing, and say which keys and commands of the application will work")
 	cmd.Flags().DurationVar(&f.watch, "watch", 30*time.Second, "with --check: how long the commands are watched; 0 reads only the keys")
+	addVerifiedFlag(cmd, &f.verified)
 	f.write.addReasonAndAckFlags(cmd)
 	cmd.Flags().BoolVar(&f.write.dryRun, "dry-run", false, "write nothing, and print what the command would take over")
 	c.AddClientFlags(cmd)
@@ -151,11 +160,13 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 
 	t := &importRun{list: list, refusalCounts: map[string]int64{}}
 	if f.write.dryRun {
-		err = list.Read(ctx, io.Discard)
+		err = t.dryRun(ctx, c, svc, f.verified)
 	} else {
 		err = t.run(ctx, bulk.Config{
 			Service: svc, FailOver: c.FailOver, Options: f.write.options(),
-			Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
+			Default: &revokdv1.RevokeRequest{
+				Reason: f.write.reasonValue(), Comment: f.write.comment, Verified: f.verified,
+			},
 		})
 	}
 	meter.Clear()
@@ -180,7 +191,7 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	switch {
 	case unconfirmed:
 		return underReplicatedError(c, err)
-	case t.progress.Refused > 0:
+	case t.progress.Refused > 0 && !f.write.dryRun:
 		return cmdutil.ExitCode(cmdutil.ExitError)
 	}
 	return nil
@@ -257,7 +268,7 @@ func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
 	cfg.Confirmed = func(r *revokdv1.Receipt) { t.receipt = r }
 	cfg.Noted = func(of []*revokdv1.CountedNote) { t.notes = of }
 	cfg.Refused = func(r bulk.Refusal) error {
-		why := r.Item.GetMessage()
+		why := cmdutil.WithDetail(r.Item.GetMessage(), nil)
 		if r.Err != nil {
 			why = cmdutil.OneLine(r.Err.Error())
 		}
@@ -361,7 +372,12 @@ func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 
 	return c.PrintValue(out, func(w io.Writer) {
 		if dryRun {
-			fmt.Fprintf(w, "%s: %d would be taken over, %d skipped; nothing was written\n", cmdutil.Count(out.Keys, "key"), out.Found, out.Skipped)
+			refused := ""
+			if out.Refused > 0 {
+				refused = fmt.Sprintf(" %d refused,", out.Refused)
+			}
+			fmt.Fprintf(w, "%s: %d would be taken over,%s %d skipped; nothing was written\n",
+				cmdutil.Count(out.Keys, "key"), out.Found-out.Refused, refused, out.Skipped)
 			return
 		}
 		fmt.Fprintf(w, "%s: %d revoked, %d covered, %d already expired, %d refused, %d skipped\n", cmdutil.Count(out.Keys, "key"), out.Revoked, out.Covered, out.AlreadyExpired, out.Refused, out.Skipped)

@@ -15,6 +15,9 @@ import (
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/cli/redisimport"
+	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/shared/keyless"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -115,22 +118,25 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 }
 
 // whyUncheckable asks the node about token. It returns the reason if the node cannot give a verdict, for example
-// because the signature does not verify, and otherwise "".
+// because the signature does not verify, with what helps. Otherwise it returns "".
 func whyUncheckable(
 	ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, token string,
 ) (string, error) {
 	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
 	res, err := cmdutil.Call(ctx, c, svc.Explain, req)
 	refused, _ := errors.AsType[*connect.Error](err)
+	const advice = "; " + string(denylist.SecondKey)
 	switch v := res.GetVerdict(); {
 	case v.GetVerdict() == revokdv1.Verdict_VERDICT_UNKNOWN:
-		return "the node cannot check the token: " + cmp.Or(v.GetHint(), v.GetUnknownCause()), nil
+		return "the node cannot check the token: " + cmp.Or(v.GetHint(), v.GetUnknownCause()) + advice, nil
 	case refused == nil:
 		return "", err
+	case wire.Detail[revokdv1.ErrorDetail](err).GetValueKind() == keyless.ValueKind:
+		return string(denylist.NoKey), nil
 	case refused.Code() == connect.CodeFailedPrecondition: // correctly signed, but expired or not yet valid
 		return "", nil
 	case refused.Code() == connect.CodeInvalidArgument:
-		return refused.Message(), nil
+		return refused.Message() + advice, nil
 	}
 	return "", err
 }

@@ -120,7 +120,7 @@ func printWriteResult(w io.Writer, res *revokdv1.RevokeResponse) {
 // warning.
 func printNotes(c *cmdutil.Env, res *revokdv1.RevokeResponse) {
 	for _, note := range res.GetNotes() {
-		fmt.Fprintln(c.Stderr, noteLabel(note), cmdutil.OneLine(note.GetMessage()))
+		fmt.Fprintln(c.Stderr, noteLabel(note), cmdutil.WithDetail(note.GetMessage(), nil))
 	}
 }
 

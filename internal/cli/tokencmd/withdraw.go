@@ -83,6 +83,7 @@ The command is for administrators, and every node must run a release that has it
 
 	cmd.Flags().StringVar(&token, "token", "",
 		"a signed token of a new login that is rejected; @file reads it from a file, - from stdin")
+	cmdutil.AcceptVerified(cmd)
 	match.add(cmd)
 	cmd.Flags().StringVar(&below, "below", "",
 		"the claim, and the minimum version that remains: token_version=7 or token_version=none")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/bulkstream"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -29,7 +31,7 @@ const (
 
 // Item is one revocation of [Client.RevokeAll]: a Token or a Match.
 type Item struct {
-	Token   string // a signed token; the node verifies it
+	Token   string // a signed token; the node verifies it, unless it is Verified
 	Session bool   // with Token: revoke its whole session
 	Match   Match
 	// BelowClaim goes with Match. The item then revokes tokens whose integer claim of this name is missing or less than
@@ -40,6 +42,8 @@ type Item struct {
 	IssuedBefore time.Time // zero: the same default as in [Client.Revoke]
 	ExpiresAt    time.Time
 	Reason       string // empty: the reason given in the options
+
+	Verified bool // with Token: the caller has verified it, as with the option [Verified]
 }
 
 // Refusal is an item that the node or the client rejected. Sending it again gives the same answer.
@@ -191,6 +195,7 @@ func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal
 			return bad("below", "needs a match")
 		}
 		req.Target = &revokdv1.RevokeRequest_Token{Token: i.Token}
+		req.Verified = i.Verified
 		if i.Session {
 			req.Scope = revokdv1.Scope_SCOPE_SESSION
 		}
@@ -305,10 +310,12 @@ func (b *bulkWriter) stream(
 	ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func(),
 ) (Bulk, error) {
 	refusal := func(e *revokdv1.IndexedError) Refusal {
-		return Refusal{
-			Index: b.chunk.index[e.GetIndex()], Code: e.GetError().GetCode(),
-			Field: e.GetError().GetDetail().GetField(), Limit: e.GetError().GetDetail().GetLimit(),
+		detail := e.GetError().GetDetail()
+		r := Refusal{b.chunk.index[e.GetIndex()], e.GetError().GetCode(), detail.GetField(), detail.GetLimit()}
+		if strings.Contains(e.GetError().GetMessage(), keyless.Mark) {
+			r.Limit = "the node has no key: only if your own verifier has accepted the token, set Item.Verified"
 		}
+		return r
 	}
 	m, err := bulkstream.Send(ctx, s, bulkstream.Chunk{
 		Items: b.chunk.requests, Options: b.options,

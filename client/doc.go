@@ -68,7 +68,7 @@
 //
 // Package revokdtest gives a test a real node and its client, in memory.
 //
-//	node := revokdtest.New(t)
+//	node := revokdtest.New(t, revokdtest.WithNoIssuer()) // without the option, the node has the key
 //	service := newService(node.Client, node.Secret)
 //	token := node.Token("alice")
 //

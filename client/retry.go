@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -332,6 +333,9 @@ func signal(wake chan<- struct{}) {
 
 // reword rewrites a node's error to name the settings as the application knows them, as for an embedded node.
 func (c *Client) reword(err error) error {
+	if wire.Detail[revokdv1.ErrorDetail](err).GetValueKind() == keyless.ValueKind {
+		err = unmarkedError{err}
+	}
 	if c.hooks.Reword == nil {
 		return err
 	}

@@ -9,13 +9,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Verified states that the caller has verified the signatures of these tokens, so that the node needs no key for them.
-// It applies where the same call passes one of them: as its token, or in [RefreshToken] or [Keep]. The node verifies
-// the call's other tokens itself, and so do nodes before 0.8. [Client.RevokeAll] ignores it.
+// Verified marks these tokens as verified by the caller, so that the node needs no key for them. It applies where the
+// same call passes one of them: as its token, or in [RefreshToken] or [Keep]. The node verifies the call's other tokens
+// itself, and so do nodes before 0.8. [Client.RevokeAll] ignores it, and has [Item.Verified] instead.
 //
 // Never pass a token that your verifier has not accepted, such as a refresh token straight from a cookie: anybody could
 // then log anybody out. An expired token with a valid signature may be passed.
@@ -57,4 +58,13 @@ func callStating[Q, A any](
 		return call(ctx, connect.NewRequest(plain))
 	}
 	return res, err
+}
+
+// unmarkedError is the refusal of a token by a node without a key, with the advice for a caller of this package.
+type unmarkedError struct{ error }
+
+func (e unmarkedError) Unwrap() error { return e.error }
+
+func (e unmarkedError) Error() string {
+	return strings.Replace(e.error.Error(), keyless.Mark, "add the option client.Verified(token)", 1)
 }

@@ -36,7 +36,7 @@ func post(service http.Handler, path, token string) int {
 
 // A logout ends one session of a user.
 func Example() {
-	node, err := revokdtest.Start() // in a test, revokdtest.New(t) also closes the node
+	node, err := revokdtest.Start(revokdtest.WithNoIssuer()) // in a test, revokdtest.New also closes the node
 	if err != nil {
 		log.Fatal(err)
 	}

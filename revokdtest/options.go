@@ -38,6 +38,10 @@ func WithSigningKey(key crypto.Signer) Option {
 	}
 }
 
+// WithNoIssuer gives the node no key, as --no-issuer does. It then refuses a token that is not marked as verified, as
+// such a node in production would. [Node.Token] signs as without this option.
+func WithNoIssuer() Option { return func(c *config) { c.domain.NoIssuer = true } }
+
 // WithClaims adds claims, such as iss and aud, to every token of [Node.Token].
 func WithClaims(claims Claims) Option { return func(c *config) { c.claims = claims } }
 

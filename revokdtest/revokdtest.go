@@ -2,14 +2,15 @@
 // file or environment variable, and no port unless you ask for one, so tests can run in parallel.
 //
 //	func TestLogout(t *testing.T) {
-//		node := revokdtest.New(t)
+//		node := revokdtest.New(t, revokdtest.WithNoIssuer())
 //		service := newService(node.Client, node.Secret) // the code under test
 //		token := node.Token("alice")
 //		// Call the service with the token, log out, and expect 401.
 //	}
 //
-// The node behaves like "revokd agent --jwt-secret-file". Options give it the application's secret and claims, so that
-// it also accepts the tokens of the application's own login. [Node.Outage] shows what the service does without nodes.
+// The node behaves like "revokd agent --jwt-secret-file", or with [WithNoIssuer] like "revokd agent --no-issuer".
+// Choose the one that you run in production. Other options set the application's secret and claims, so that the tokens
+// of its own login work too. [Node.Outage] shows what the service does without nodes.
 //
 // # Code that opens its own client
 //
@@ -168,7 +169,11 @@ func (n *Node) closeAll() (err error) {
 
 // startNode runs the node and its API on n.network, and waits until the node is ready.
 func (n *Node) startNode() error {
-	verifier, err := n.cfg.domain.Verifier()
+	domain := n.cfg.domain
+	if domain.NoIssuer {
+		domain.Secret, domain.PublicKey = nil, nil // they are only for Token and the application
+	}
+	verifier, err := domain.Verifier()
 	if err != nil {
 		return err
 	}

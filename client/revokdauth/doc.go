@@ -10,10 +10,10 @@
 //	})))
 //
 // A handler logs out with [Logout], [LogoutEverywhere] or [LogoutOtherDevices], and reads the claims with [Claims] or
-// [Decode]. All of them need only the request's context.
+// [Decode]. [Token] returns the token itself. All of them need only the request's context.
 //
-// For a request without a token, which revokdhttp.Optional lets pass, User is empty and Claims is nil. Decode and the
-// logouts return [ErrNoToken], and the client's checks treat nil claims as revoked.
+// For a request without a token, which revokdhttp.Optional lets pass, User and Token are empty and Claims is nil.
+// Decode and the logouts return [ErrNoToken], and the client's checks treat nil claims as revoked.
 //
 // A service that already has JWT middleware calls [Check] with the token that it has verified. A server without
 // net/http or gRPC, such as fiber, calls [Verifier.Verify].

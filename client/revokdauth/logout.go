@@ -14,7 +14,9 @@ import (
 //
 // Nodes without a key accept the request's token, and a [client.RefreshToken] whose signature the request's [Verifier]
 // accepts. Nodes with keys verify both tokens themselves, and so refuse those of a former key. To overrule them, pass
-// the tokens to [client.Verified].
+// the result of [Token] to [client.Verified].
+//
+// Behind [Check] there is no Verifier. Verify the refresh token yourself, and pass it to [client.Verified] too.
 func Logout(ctx context.Context, o ...client.Option) (client.Receipt, error) {
 	return logout(ctx, (*client.Client).Logout, o)
 }

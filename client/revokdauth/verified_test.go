@@ -2,7 +2,10 @@ package revokdauth_test
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -127,4 +130,44 @@ func TestRotateWithoutStatementGives500(t *testing.T) {
 	if status := revokdhttp.RefusalOf(err).Status; status != 500 {
 		t.Errorf("Rotate at a node without a key = %v, with the status %d, want 500", err, status)
 	}
+}
+
+// Token is the token that the middleware has verified, also from its cache, and never another one of the request.
+func TestTokenIsTheVerifiedOne(t *testing.T) {
+	t.Parallel()
+	n := revokdtest.New(t) // its key is the application's former one
+	cfg := revokdauth.Config{Secret: ownSecret}
+	own, forged := ownToken(ownSecret, "a", nil), ownToken([]byte("a guess"), "b", nil)
+	for name, protect := range protections {
+		c := protect(n.Client, cfg)
+		for range 3 {
+			var got string
+			c(own, "", func(ctx context.Context) { got = revokdauth.Token(ctx) })
+			if got != own {
+				t.Errorf("%s: Token() is not the request's token", name)
+			}
+		}
+	}
+
+	logOut := func(cookie string) (err error) {
+		protect := must(revokdhttp.Protect(n.Client, cfg, revokdhttp.Cookie("session"), revokdhttp.Optional()))
+		r := httptest.NewRequest(http.MethodPost, "/logout", nil)
+		r.Header.Set("Authorization", "Bearer "+forged)
+		r.AddCookie(&http.Cookie{Name: "session", Value: cookie})
+		protect(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			ctx := r.Context()
+			_, err = revokdauth.Logout(ctx, client.Verified(revokdauth.Token(ctx)), client.RefreshToken(forged))
+		})).ServeHTTP(httptest.NewRecorder(), r)
+		return err
+	}
+	if err := logOut(""); !errors.Is(err, revokdauth.ErrNoToken) {
+		t.Errorf("Logout of a guest = %v, want ErrNoToken", err)
+	}
+	if err := logOut(own); err == nil {
+		t.Error("Logout with a forged refresh token = nil, want a refusal")
+	}
+
+	c := protections["http"](n.Client, cfg)
+	c.expect(t, "the cookie's token", own, 401)
+	c.expect(t, "the session that the forged token names", ownToken(ownSecret, "b", nil), 200)
 }

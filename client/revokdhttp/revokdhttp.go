@@ -262,6 +262,8 @@ func Bearer(
 
 // Token returns the bearer token in the Authorization header. Errors match [ErrNoToken], also if the header has another
 // scheme, or [ErrRequest].
+//
+// Nobody may have verified that token, for example behind [Cookie]. revokdauth.Token returns the verified one.
 func Token(r *http.Request) (string, error) {
 	values := r.Header.Values("Authorization")
 	if len(values) == 0 {

@@ -54,7 +54,7 @@ func TestLogoutByRefreshToken(t *testing.T) {
 // site's key. The site needs none there.
 func TestForgedToken(t *testing.T) {
 	key := []byte("the secret of the site, which has 42 bytes")
-	for _, options := range [][]revokdtest.Option{{revokdtest.WithSecret(key)}, nil} {
+	for _, options := range [][]revokdtest.Option{{revokdtest.WithSecret(key)}, nil, {revokdtest.WithNoIssuer()}} {
 		synctest.Test(t, func(t *testing.T) {
 			send := sender(t, (&site{revoked: revokdtest.New(t, options...).Client, key: key}).routes())
 			victim := send(200, "POST", "/login", nil)

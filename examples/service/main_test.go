@@ -11,7 +11,7 @@ import (
 
 // A user can log out one device, all other devices, or all devices. During an outage, tokens get 503.
 func TestService(t *testing.T) {
-	node := revokdtest.New(t)
+	node := revokdtest.New(t, revokdtest.WithNoIssuer())
 	service, err := newService(node.Client, node.Secret)
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestService(t *testing.T) {
 // A browser needs a successful preflight without a token, and the header of CORS on a refusal too.
 func TestCORS(t *testing.T) {
 	const origin = "http://localhost:5173"
-	node := revokdtest.New(t)
+	node := revokdtest.New(t, revokdtest.WithNoIssuer())
 	service, err := newService(node.Client, node.Secret)
 	if err != nil {
 		t.Fatal(err)

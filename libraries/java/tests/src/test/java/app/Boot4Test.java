@@ -16,6 +16,10 @@ class Boot4Test {
     class MvcSlice extends ServletCases { }
 
     @Nested
+    @WebMvcTest
+    class NoIssuer extends NoIssuerCases { }
+
+    @Nested
     @WebFluxTest
     class FluxSlice extends ReactiveCases { }
 }

@@ -62,6 +62,11 @@ class Shop {
             revokd.logout(jwt.getTokenValue());
         }
 
+        @PostMapping("/logout-verified")
+        void logoutVerified(@AuthenticationPrincipal Jwt jwt) {
+            revokd.verified(jwt.getTokenValue()).logout();
+        }
+
         @PostMapping("/logout-everywhere")
         void logoutEverywhere(@AuthenticationPrincipal Jwt jwt) {
             revokd.logoutEverywhere(jwt.getTokenValue());

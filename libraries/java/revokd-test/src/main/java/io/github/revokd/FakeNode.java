@@ -3,7 +3,9 @@ package io.github.revokd;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
+import java.util.ArrayList;
 import java.util.Base64;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
@@ -32,15 +34,20 @@ final class FakeNode extends StandIn {
     }
 
     @Override
-    Response post(String path, String json) throws IOException {
+    Response post(String path, String headers, String json) throws IOException {
         if (down) {
             throw new IOException("FakeRevokd simulates an outage");
         }
         String method = path.replace(Writes.SERVICE, "");
         long now = millis();
         FakeWrite write = new FakeWrite(settings, rules, tokens, now);
+        Map<?, ?> body = Json.object(json);
+        if (headers.contains(Statements.IF_KEYLESS)) {
+            body = marked(body, headers.split(Statements.IF_KEYLESS)[1].split("\r")[0].split(","));
+        }
+
         try {
-            Response response = new Response(200, "", Json.write(answer(method, Json.object(json), write, now)));
+            Response response = new Response(200, "", Json.write(answer(method, body, write, now)));
             if (method.equals("Logout")) {
                 waitUntil(write.usableAfter);
             }
@@ -53,6 +60,22 @@ final class FakeNode extends StandIn {
     @Override
     long millis() {
         return clock.millis();
+    }
+
+    /** Returns the body with the tokens in these fields marked as verified. */
+    private static Map<?, ?> marked(Map<?, ?> body, String... fields) {
+        Map<Object, Object> copy = new HashMap<>(body);
+        for (String field : fields) {
+            if (field.startsWith("keeps.")) {
+                List<Object> keeps = new ArrayList<>(Json.list(copy.get("keeps")));
+                int index = Integer.parseInt(field.replace("keeps.", ""));
+                keeps.set(index, marked(Json.map(keeps.get(index)), "token"));
+                copy.put("keeps", keeps);
+            } else {
+                copy.put(field.equals("token") ? "verified" : field + "Verified", true);
+            }
+        }
+        return copy;
     }
 
     private synchronized Map<String, ?> answer(String method, Map<?, ?> body, FakeWrite write, long now) {
@@ -113,7 +136,7 @@ final class FakeNode extends StandIn {
         if (request.has("payload")) {
             return tokens.payload(new String(Base64.getDecoder().decode(request.text("payload")), UTF_8));
         }
-        FakeToken token = tokens.raw(request.text("token"));
+        FakeToken token = tokens.raw(request);
         if (token.lapsed(now)) {
             throw FakeRefusal.precondition("expired", "the token has expired");
         }

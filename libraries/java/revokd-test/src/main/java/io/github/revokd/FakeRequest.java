@@ -21,6 +21,10 @@ record FakeRequest(Map<?, ?> members) {
         return members.get(name) != null;
     }
 
+    boolean is(String name) {
+        return Boolean.TRUE.equals(get(name));
+    }
+
     Object get(String name) {
         return members.get(name);
     }

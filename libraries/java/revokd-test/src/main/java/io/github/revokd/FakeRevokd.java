@@ -38,14 +38,20 @@ public final class FakeRevokd implements AutoCloseable {
     }
 
     /** Starts one with --user-claim, --session-claim and --token-lifetime. A lifetime of zero is none. */
-    public static synchronized FakeRevokd start(String userClaim, String sessionClaim, Duration tokenLifetime) {
+    public static FakeRevokd start(String userClaim, String sessionClaim, Duration tokenLifetime) {
+        return start(userClaim, sessionClaim, tokenLifetime, false);
+    }
+
+    /** With noIssuer, the node also has --no-issuer: it refuses each token that is not marked as verified. */
+    public static synchronized FakeRevokd start(
+            String userClaim, String sessionClaim, Duration tokenLifetime, boolean noIssuer) {
         if (userClaim.isBlank() || sessionClaim.isBlank() || tokenLifetime.isNegative()) {
             throw new IllegalArgumentException("want the names of two claims, and a lifetime that is not negative");
         }
         if (open != null) { // Each would take the other's clients.
             throw new IllegalStateException("another FakeRevokd is open: a JVM has only one at a time");
         }
-        open = new FakeRevokd(new FakeSettings(userClaim, sessionClaim, tokenLifetime.toMillis()));
+        open = new FakeRevokd(new FakeSettings(userClaim, sessionClaim, tokenLifetime.toMillis(), noIssuer));
         return open;
     }
 

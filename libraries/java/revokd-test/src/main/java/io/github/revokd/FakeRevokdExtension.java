@@ -65,8 +65,8 @@ final class FakeRevokdExtension implements BeforeAllCallback, TestInstancePreCon
                 AnnotationSupport.findAnnotation(context.getRequiredTestClass(), WithFakeRevokd.class);
         if (fake == null) {
             settings = found.orElseThrow();
-            fake = FakeRevokd.start(
-                    settings.userClaim(), settings.sessionClaim(), Duration.ofSeconds(settings.tokenLifetimeSeconds()));
+            fake = FakeRevokd.start(settings.userClaim(), settings.sessionClaim(),
+                    Duration.ofSeconds(settings.tokenLifetimeSeconds()), settings.noIssuer());
             context.getStore(ExtensionContext.Namespace.GLOBAL).put(Closing.class, new Closing(fake));
         } else if (!found.orElse(settings).equals(settings)) {
             throw new ExtensionConfigurationException("a nested class cannot change the settings of WithFakeRevokd");

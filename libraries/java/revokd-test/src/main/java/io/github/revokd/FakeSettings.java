@@ -1,7 +1,7 @@
 package io.github.revokd;
 
 /** The flags of the imitated node. tokenLifetime is in milliseconds, and 0 if it is not stated. */
-record FakeSettings(String userClaim, String sessionClaim, long tokenLifetime) {
+record FakeSettings(String userClaim, String sessionClaim, long tokenLifetime, boolean noIssuer) {
     static final long DAY = 86_400_000;
     /** How long after its exp a token is left to the verifier. */
     static final long SLACK = 600_000;

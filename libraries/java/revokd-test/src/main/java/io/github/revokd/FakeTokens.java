@@ -26,15 +26,22 @@ final class FakeTokens {
         mockClaims.add(token.claims());
     }
 
-    /** Reads a whole token. Its signature is not verified. */
-    FakeToken raw(String text) {
+    /** Reads the member token. */
+    FakeToken raw(FakeRequest request) {
+        return raw(request.text("token"), request.is("verified"));
+    }
+
+    /** Reads a whole token. Its signature is not verified, so a node with a key takes it even if it is not marked. */
+    FakeToken raw(String text, boolean verified) {
         String token = text.strip().replaceFirst("(?i)^Bearer +", "");
-        if (mocks.containsKey(token)) {
-            return saw(mocks.get(token));
+        FakeToken mock = mocks.get(token);
+        if (mock != null || token.matches("[\\w-]+\\.[\\w-]+\\.[\\w-]*")) {
+            if (settings.noIssuer() && !verified) {
+                throw FakeRefusal.unverified();
+            }
+            return mock != null ? saw(mock) : signed(token.substring(0, token.lastIndexOf('.')));
         }
-        if (token.matches("[\\w-]+\\.[\\w-]+\\.[\\w-]*")) {
-            return signed(token.substring(0, token.lastIndexOf('.')));
-        }
+
         if (token.matches("(?s).*ey[\\w-]+\\..*")) {
             throw new NotImitatedError("a token that is encrypted, or stands inside other text");
         }

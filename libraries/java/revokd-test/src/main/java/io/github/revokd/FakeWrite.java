@@ -46,8 +46,8 @@ final class FakeWrite {
         if (request.has("who")) {
             logoutById(request, scope);
         } else if (scope.equals(SESSION)) {
-            endSession(tokens.raw(request.text("token")));
-            FakeToken refresh = refreshToken(request);
+            FakeToken refresh = refreshToken(request); // first, so that a refusal of the token replaces its own
+            endSession(tokenOrFailure(request.text("token"), request.is("verified")));
             endSession(refresh);
             if (refresh != null && refresh.session().isEmpty()) { // A rotation may have given it a session.
                 stored(rules.deny(Map.of("sid", FakeRotations.newFamily(refresh)), now + settings.maxSessionAge()));
@@ -134,7 +134,7 @@ final class FakeWrite {
     }
 
     private void logoutByToken(FakeRequest request, String scope) {
-        FakeToken token = tokens.raw(request.text("token"));
+        FakeToken token = tokens.raw(request);
         Map<String, Object> user = user(token, request.text("userClaim"));
         if (user.isEmpty()) {
             throw FakeRefusal.invalid("missing", "the token names no user: set userClaim");
@@ -165,7 +165,7 @@ final class FakeWrite {
     }
 
     private void revokeByToken(FakeRequest request) {
-        FakeToken token = tokens.raw(request.text("token"));
+        FakeToken token = tokens.raw(request);
         String scope = request.choice("scope", "SCOPE_TOKEN", "SCOPE_SESSION", "SCOPE_SUBJECT");
         if (request.has("keeps") && !scope.equals("SCOPE_SUBJECT")) {
             throw new NotImitatedError("keeps with the scope " + scope);
@@ -223,12 +223,18 @@ final class FakeWrite {
         }
     }
 
-    /** Returns null if there is none, or if it cannot be read, which fails the call after the rest is done. */
+    /** Returns null if there is none, or if it is refused. */
     private FakeToken refreshToken(FakeRequest request) {
+        String text = request.text("refreshToken");
+        return text.isEmpty() ? null : tokenOrFailure(text, request.is("refreshTokenVerified"));
+    }
+
+    /** Returns null if the token is refused, which fails the call after the rest is done. */
+    private FakeToken tokenOrFailure(String text, boolean verified) {
         try {
-            return request.text("refreshToken").isEmpty() ? null : tokens.raw(request.text("refreshToken"));
-        } catch (FakeRefusal unreadable) {
-            failure = unreadable;
+            return tokens.raw(text, verified);
+        } catch (FakeRefusal refusal) {
+            failure = refusal;
             return null;
         }
     }
@@ -241,7 +247,7 @@ final class FakeWrite {
         List<Map<String, Object>> keeps = new ArrayList<>();
         for (Object item : given) {
             try {
-                FakeToken token = tokens.raw(FakeRequest.of(item, "token", "verified").text("token"));
+                FakeToken token = tokens.raw(FakeRequest.of(item, "token", "verified"));
                 if (token.lapsed(now)) {
                     note("keep_ignored", "a token to keep has expired");
                 } else {

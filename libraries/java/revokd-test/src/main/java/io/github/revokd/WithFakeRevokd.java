@@ -26,6 +26,9 @@ import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 @Isolated // It replaces the nodes of the whole JVM, so no other test may run in parallel.
 @ImportAutoConfiguration // of the classes in META-INF/spring/io.github.revokd.WithFakeRevokd.imports
 public @interface WithFakeRevokd {
+    /** The node's --no-issuer. The double then refuses a token that is not marked as verified, also a mock. */
+    boolean noIssuer() default false;
+
     /** The node's --user-claim. */
     String userClaim() default "sub";
 

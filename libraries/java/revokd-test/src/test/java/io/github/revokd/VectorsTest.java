@@ -28,12 +28,14 @@ class VectorsTest {
 
     private static void replay(Map<?, ?> one) throws IOException {
         String userClaim = Json.text(one.get("user_claim"));
-        FakeNode node = new FakeNode(new FakeSettings(userClaim.isEmpty() ? "sub" : userClaim, "sid", 0));
+        boolean noIssuer = Boolean.TRUE.equals(one.get("no_issuer"));
+        FakeNode node = new FakeNode(new FakeSettings(userClaim.isEmpty() ? "sub" : userClaim, "sid", 0, noIssuer));
         for (Object item : Json.list(one.get("steps"))) {
             Map<?, ?> step = Json.map(item);
             node.clock = java.time.Clock.fixed(Instant.ofEpochMilli((Long) step.get("now_ms")), ZoneOffset.UTC);
             String path = step.get("method").equals("sync") ? "/v1/sync" : Writes.SERVICE + step.get("method");
-            assertEquals(step.get("want"), summary(node.post(path, Json.write(step.get("request")))),
+            String header = step.containsKey("if_keyless") ? Statements.IF_KEYLESS + step.get("if_keyless") : "";
+            assertEquals(step.get("want"), summary(node.post(path, header, Json.write(step.get("request")))),
                     one.get("name") + ": " + step.get("line"));
         }
     }
@@ -47,7 +49,11 @@ class VectorsTest {
             summary.put("verdicts", answers.stream().map(answer -> Json.map(answer).get("verdict")).toList());
         }
         if (body.get("details") instanceof List<?> details) {
-            summary.put("kind", Json.map(Json.map(details.get(0)).get("debug")).get("kind"));
+            Map<?, ?> detail = Json.map(Json.map(details.get(0)).get("debug"));
+            summary.put("kind", detail.get("kind"));
+            if ("unverified".equals(detail.get("valueKind"))) {
+                summary.put("valueKind", "unverified");
+            }
         }
         return summary;
     }

@@ -130,7 +130,7 @@ final class Nodes {
 
         private Response postOnce(String path, String headers, String json, Deadline deadline) throws IOException {
             if (settings.standIn() != null) {
-                return settings.standIn().post(path, json);
+                return settings.standIn().post(path, headers, json);
             }
             return single ? send(path, headers, json, deadline) : cluster.post(this, path, headers, json, deadline);
         }

@@ -24,7 +24,7 @@ record Settings(
     static Settings withoutUrl() {
         return of(new StandIn() {
             @Override
-            Response post(String path, String json) throws IOException {
+            Response post(String path, String headers, String json) throws IOException {
                 throw new Outage.Permanent("the client has no URL, and no test double is on");
             }
 

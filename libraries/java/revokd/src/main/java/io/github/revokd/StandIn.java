@@ -16,8 +16,11 @@ abstract class StandIn {
 
     private final List<Follower> followers = new CopyOnWriteArrayList<>();
 
-    /** Answers a call. An IOException is an outage, and an unchecked exception reaches the application. */
-    abstract Response post(String path, String json) throws IOException;
+    /**
+     * Answers a call. Each of the headers begins with its line break. An IOException is an outage, and an unchecked
+     * exception reaches the application.
+     */
+    abstract Response post(String path, String headers, String json) throws IOException;
 
     /** Returns the test's time in Unix milliseconds. */
     abstract long millis();

@@ -8,6 +8,9 @@ import java.util.StringJoiner;
 
 /** The members by which a request states that the caller has verified a token. */
 final class Statements {
+    /** Begins the header that lists the tokens which an adapter has verified. */
+    static final String IF_KEYLESS = "\r\nRevokd-Verified-If-Keyless: ";
+
     /** The member with a token, and the one with the statement about it. Each item of keeps has the first pair. */
     private static final Map<String, String> MEMBERS =
             Map.of("token", "verified", "refreshToken", "refreshTokenVerified");
@@ -32,7 +35,7 @@ final class Statements {
         }
 
         Map<?, ?> request = new HashMap<>(Json.object(json));
-        StringJoiner header = new StringJoiner(",", "\r\nRevokd-Verified-If-Keyless: ", "").setEmptyValue("");
+        StringJoiner header = new StringJoiner(",", IF_KEYLESS, "").setEmptyValue("");
         MEMBERS.forEach((token, statement) -> {
             if (request.remove(statement + "IfKeyless", true)) {
                 header.add(token);

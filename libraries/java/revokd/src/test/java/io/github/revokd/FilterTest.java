@@ -39,7 +39,7 @@ class FilterTest {
     private long now;
     private final StandIn node = new StandIn() {
         @Override
-        Response post(String path, String json) {
+        Response post(String path, String headers, String json) {
             return new Response(200, "", Json.write(answer));
         }
 

@@ -28,7 +28,7 @@ class StandInTest {
         int calls;
 
         @Override
-        Response post(String path, String json) throws IOException {
+        Response post(String path, String headers, String json) throws IOException {
             calls++;
             if (down) {
                 throw new IOException("an outage");

@@ -31,7 +31,7 @@ from . import _blocks
 from ._client import Revokd, Token
 from ._renewal import Next
 from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
-from ._statement import verified_if_keyless
+from ._statement import is_marked, verified_if_keyless
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
 from .django import _outages, _request, _rotations, _stated
@@ -84,7 +84,7 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
 
     if "." in token_text(refresh):  # A client without a token may send "undefined".
         valid, sent = _stated.parse(refresh), _marked_refresh(refresh)
-        if not valid and type(sent) in (str, bytes) and _stated.in_session_of(found, refresh):
+        if not valid and not is_marked(sent) and _stated.in_session_of(found, refresh):
             sent = None  # Nobody has verified it, and the access token ends its session.
         try:
             receipt = client().logout(access or sent, sent, reason=reason)

@@ -87,6 +87,7 @@ final class FakeNode extends StandIn {
             case "Unblock" -> write.unblock(body);
             case "Check" -> check(FakeRequest.of(body, "token", "verified", "payload", "keyId", "freshness"), now);
             case "Rotate" -> rotate(FakeRequest.of(body, "token", "verified", "payload", "keyId", "grace"), now);
+            case "Explain" -> explain();
             default -> throw new NotImitatedError("the method " + method);
         };
     }
@@ -119,6 +120,14 @@ final class FakeNode extends StandIn {
             return Map.of("verdict", "VERDICT_REVOKED");
         }
         return token.aged(now) == null ? Map.of("verdict", "VERDICT_ACTIVE") : Map.of("unknownCause", token.aged(now));
+    }
+
+    /** The client calls it only to learn whether the node has a key. */
+    private Map<String, ?> explain() {
+        if (settings.noIssuer()) {
+            throw FakeRefusal.unverified();
+        }
+        return Map.of();
     }
 
     private Map<String, ?> rotate(FakeRequest request, long now) {

@@ -27,7 +27,8 @@ public final class Revokd implements AutoCloseable {
 
     private static final long MAX_GRACE = 400 * 86_400; // in seconds
 
-    private final Core own;
+    final Core own;
+
     private final boolean wantsFilter;
     private Core inTest; // for the latest stand-in of all clients
 

@@ -27,6 +27,7 @@ final class Writes {
             "unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded");
 
     final LongAdder lost = new LongAdder(); // and not repeated
+    volatile boolean mayLackKey = true; // see Keyless.ask
 
     private final State state;
 
@@ -53,6 +54,9 @@ final class Writes {
             } catch (RevokdException.Refused error) {
                 state.log.warn("refused " + error.kind(), "a write was refused: " + error.getMessage());
                 refused = refused == null ? error : refused;
+                if (Keyless.caused(error)) {
+                    mayLackKey = true;
+                }
             }
         }
         if (last != null || state.pending.count > 0) { // A refused logout may have been stored in part.

@@ -274,7 +274,7 @@ class VerifiedTest {
         }
     }
 
-    /** The node audits each refusal, so only a handler's first logout causes one. */
+    /** The node audits each refusal, so even a handler's first logout causes none. */
     @Test
     void aHandlerLearnsThatTheNodeHasNoKey(@TempDir Path directory) throws IOException {
         try (Node node = Node.with(directory, Program.freePort(), "--no-issuer");
@@ -287,7 +287,7 @@ class VerifiedTest {
             var onServlets = new RevokdLogoutHandler(counted).header("Authorization").verifiedBy(slow);
             var onWebFlux = new RevokdServerLogoutHandler(counted).header("Authorization").verifiedBy(slow);
 
-            for (int writes : List.of(4, 6)) {
+            for (int writes : List.of(2, 4)) {
                 String blocking = sign();
                 var request = new MockHttpServletRequest();
                 request.addHeader("Authorization", blocking);

@@ -26,6 +26,8 @@ import org.springframework.web.server.WebFilter;
 final class Hooks implements BeanPostProcessor {
     private static final Set<String> EXTENDED = Set.of("BasicAuthenticationFilter", "AuthenticationFilter",
             "AbstractAuthenticationProcessingFilter", "AbstractPreAuthenticatedProcessingFilter");
+    private static final Set<String> WITH_MANAGER =
+            Set.of("BearerTokenAuthenticationFilter", "AuthenticationFilter", "AuthenticationWebFilter");
 
     final Places places = new Places();
 
@@ -124,8 +126,23 @@ final class Hooks implements BeanPostProcessor {
     private void wrapFilters(Object chain, String kind) {
         List<Object> filters = new ArrayList<>(list(chain, "filters"));
         filters.forEach(this::install);
+        addManagersFilter(filters, kind);
         filters.replaceAll(filter -> isOwn(filter) ? checked(kind, filter) : filter);
         Internals.replace(chain, "filters", (type, old) -> filters);
+    }
+
+    /** Puts it before the first filter that logs in or out, so that it sees the request as that filter does. */
+    private static void addManagersFilter(List<Object> filters, String kind) {
+        List<Object> logins = filters.stream()
+                .filter(filter -> Internals.kinds(filter).stream().anyMatch(WITH_MANAGER::contains)).toList();
+        if (logins.isEmpty() || filters.stream().anyMatch(Checked.class::isInstance)) { // or on a second call
+            return;
+        }
+
+        Object first = filters.stream().filter(one -> logins.contains(one)
+                || Internals.kinds(one).contains("LogoutFilter")).findFirst().orElseThrow();
+        filters.add(filters.indexOf(first),
+                kind.equals("Filter") ? new ManagersFilter(logins) : new ManagersWebFilter(logins));
     }
 
     /** Reports whether code of the application may read a token in this filter. Spring finds others by their class. */

@@ -5,7 +5,6 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.util.List;
 import java.util.Objects;
-import org.springframework.security.authentication.AuthenticationManagerResolver;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.AuthenticationException;
 import org.springframework.security.oauth2.server.resource.web.BearerTokenResolver;
@@ -48,7 +47,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         List<Token> tokens = found.stream()
                 .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
         Revocations revocations = new Revocations(tokens, required);
-        Verification verification = Verification.ofInferred(required ? found : List.of(), request);
+        Verification verification = Verification.ofInferred(hooks.revokd(), required ? found : List.of(), request);
         for (Token token : tokens) {
             try {
                 verification.logOut(verified -> {
@@ -68,16 +67,6 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
     @Override
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
         Request request = Request.current();
-        try (LentRequest lent = new LentRequest(http)) {
-            if (request.login == null) {
-                request.managers = () -> filters.stream().map(filter -> manager(filter, lent.view()))
-                        .filter(Objects::nonNull).toList();
-            }
-            logOut(request, http, response, user);
-        }
-    }
-
-    private void logOut(Request request, HttpServletRequest http, HttpServletResponse response, Authentication user) {
         boolean stated = isStated(handlers);
         List<Token> tokens = List.of();
         try {
@@ -153,20 +142,6 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         // The fallback, for an application that names no token.
         return own > 0 ? Logins.preferHeader(sent, request) : Logins.inHeader(request);
-    }
-
-    /** Returns the authentication manager that a resource server's filter would ask, or null. */
-    @SuppressWarnings("unchecked") // That is the type of the field.
-    private static Object manager(Object filter, HttpServletRequest http) {
-        if (!Internals.kinds(filter).contains(BEARER)) {
-            return null;
-        }
-        try {
-            Object resolver = Internals.get(filter, "authenticationManagerResolver");
-            return ((AuthenticationManagerResolver<HttpServletRequest>) resolver).resolve(http);
-        } catch (RuntimeException ofResolver) { // The logout does without it.
-            return null;
-        }
     }
 
     /** Returns what a filter would authenticate, or null. */

@@ -29,7 +29,7 @@ record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements S
     private Mono<Void> revoke(List<Token> login, Request request) {
         List<Token> others = InferredTokens.beside(login, request);
         Revokd revokd = hooks.revokd();
-        Verification verification = Verification.ofInferred(login, request);
+        Verification verification = Verification.ofInferred(revokd, login, request);
         return revoke(login, true, token -> verification.logOutAsync(verified -> verified.isEmpty()
                         ? revokd.logoutAsync(token) : revokd.writeAsync(Verification.logout(token, null, verified))))
                 .then(revoke(others, false, revokd::logoutAsync));

@@ -9,7 +9,7 @@ import java.util.Enumeration;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.util.Assert;
 
-/** Lets another thread read a request until the logout ends. The container then reuses it for another user's. */
+/** Lets the thread of a logout read a request until that ends. The container then reuses it for another user's. */
 final class LentRequest implements InvocationHandler, AutoCloseable {
     private HttpServletRequest http;
 

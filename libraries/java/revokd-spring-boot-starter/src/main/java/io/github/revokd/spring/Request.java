@@ -46,7 +46,7 @@ final class Request {
     volatile Token accepted;
     /** The first token that has authenticated a user, or null. A controller may verify others later. */
     volatile Token login;
-    /** The login's authentication manager. Before a login on servlets, /logout sets a supplier that may block. */
+    /** The login's authentication manager, or else those of the filter chain. The supplier may block. */
     volatile Supplier<List<?>> managers = List::of;
     /** Why a token was rejected in a check whose request went on, or null. */
     volatile RevokdException rejected;
@@ -118,6 +118,11 @@ final class Request {
     Request withHeaders(Set<String> names) {
         return new Request(route, List.of(),
                 () -> sent().filter(part -> part.getKey().equals(QUERY) || names.contains(part.getKey())));
+    }
+
+    /** Keeps the managers of the filter chain for a logout, unless there is a login already. */
+    void offer(Supplier<Stream<?>> ofChain) {
+        managers = login == null ? () -> ofChain.get().toList() : managers;
     }
 
     void authenticated(Token token) {

@@ -1,5 +1,6 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.Keyless;
 import io.github.revokd.RevokdException;
 import java.util.List;
 
@@ -15,7 +16,8 @@ final class Revocations {
     /** Throws unless the logout can do without that token. */
     void refused(RevokdException.Refused refusal) {
         if (refusal.status() != 400 || spare == 0) {
-            throw refusal;
+            throw Keyless.advise(refusal, "name the user's cookies or headers in a RevokdLogoutHandler or"
+                    + " RevokdServerLogoutHandler, with .verifiedBy(token -> ...)");
         }
         spare--;
         Doubt.LOGOUT.warnIf(true);

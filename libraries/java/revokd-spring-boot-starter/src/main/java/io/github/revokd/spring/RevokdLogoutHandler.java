@@ -1,5 +1,6 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.Keyless;
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
 import jakarta.servlet.http.HttpServletRequest;
@@ -30,7 +31,7 @@ public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler>
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
         Request request = RevokdFilter.current(http);
         List<RevokdException.Refused> refusals = new ArrayList<>();
-        Logouts logouts = begin(request);
+        Logouts logouts = begin(revokd, request);
         for (var write : logouts.writes()) {
             try {
                 logouts.verification().logOut(verified -> revokd.write(write.apply(verified)));
@@ -41,7 +42,7 @@ public final class RevokdLogoutHandler extends StatedLogout<RevokdLogoutHandler>
         if (!refusals.isEmpty()) {
             String[] cookies = deadCookies(request, refusals).toArray(String[]::new);
             new CookieClearingLogoutHandler(cookies).logout(http, response, user);
-            throw refusals.get(refusals.size() - 1);
+            throw Keyless.advise(refusals.get(refusals.size() - 1), ADVICE);
         }
         warnIfLoginSurvives(revokd, user, request);
     }

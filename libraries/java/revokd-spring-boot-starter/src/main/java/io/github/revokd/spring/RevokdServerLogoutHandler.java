@@ -1,5 +1,6 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.Keyless;
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
 import java.util.List;
@@ -31,7 +32,7 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
         return Mono.deferContextual(context -> {
             Request request = context.getOrDefault(Request.class, RevokdWebFilter.read(exchange.getExchange()));
             List<RevokdException.Refused> refusals = new CopyOnWriteArrayList<>();
-            Logouts logouts = begin(request);
+            Logouts logouts = begin(revokd, request);
             var started = logouts.writes().stream().map(write -> logouts.verification() // All start at once.
                     .logOutAsync(verified -> revokd.writeAsync(write.apply(verified)))).toList();
             return Flux.fromIterable(started)
@@ -40,7 +41,7 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
                     .then(Mono.fromRunnable(() -> {
                         if (!refusals.isEmpty()) {
                             delete(deadCookies(request, refusals), exchange.getExchange());
-                            throw refusals.get(0);
+                            throw Keyless.advise(refusals.get(0), ADVICE);
                         }
                         warnIfLoginSurvives(revokd, user, request);
                     }));

@@ -24,6 +24,7 @@ import org.springframework.util.Assert;
 abstract class StatedLogout<H> {
     /** Anybody can send a logout, and each of its tokens costs a write. */
     static final int MAX_TOKENS = 16;
+    static final String ADVICE = "add .verifiedBy(token -> ...) to the handler";
 
     private final Set<String> accessPlaces = ConcurrentHashMap.newKeySet();
     private final Set<String> refreshPlaces = ConcurrentHashMap.newKeySet();
@@ -74,7 +75,7 @@ abstract class StatedLogout<H> {
     }
 
     /** Turns the inference off for a request, and returns its logouts. A browser may send two cookies of one name. */
-    Logouts begin(Request request) {
+    Logouts begin(Revokd revokd, Request request) {
         Assert.state(!accessPlaces.isEmpty() || !refreshPlaces.isEmpty(), "the logout names no cookie and no header");
         request.statedLogout = true;
         List<String> access = tokens(request, accessPlaces);
@@ -89,7 +90,7 @@ abstract class StatedLogout<H> {
             writes.add(verified -> Verification.logout(token, refreshToken, verified));
         }
         List<String> all = Stream.concat(access.stream(), refresh.stream()).toList();
-        return new Logouts(writes, new Verification(all, request, verifiers, keyless));
+        return new Logouts(writes, new Verification(revokd, all, request, verifiers, keyless));
     }
 
     /** Each write is made from the tokens that the verification has accepted. */

@@ -1,6 +1,10 @@
 package io.github.revokd.spring;
 
+import static java.lang.Boolean.TRUE;
+
+import io.github.revokd.Keyless;
 import io.github.revokd.Receipt;
+import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
 import io.github.revokd.Write;
 import java.util.HashMap;
@@ -21,8 +25,8 @@ import org.springframework.scheduling.concurrent.CustomizableThreadFactory;
 import org.springframework.util.function.SingletonSupplier;
 
 /**
- * Repeats a logout that the node has refused, and states which tokens are verified. No resolver, decoder or verifier
- * runs before that, because it may wait for an issuer's keys, which the node may have already.
+ * Marks the tokens of a logout as verified, if the node has no key or has refused them. No resolver, decoder or
+ * verifier runs otherwise, because it may wait for an issuer's keys, which the node may have already.
  */
 final class Verification {
     private static final Map<String, Boolean> NONE = Map.of();
@@ -33,22 +37,28 @@ final class Verification {
 
     /** Only the application's own verifiers overrule a node's key. A decoder may be for a gateway or a partner. */
     private final boolean overrules;
-    /** Whether to verify first, because the node has no key and would audit a refusal for each logout. */
+    /** Whether an earlier logout has shown that the node has no key. */
     private final AtomicBoolean keyless;
+    /** Whether to verify first, because the node has no key and would audit a refusal. The first call may ask it. */
+    private final Supplier<CompletableFuture<Boolean>> verifiesFirst;
     /** The accepted tokens, each with whether it overrules a key. The first call begins to verify. */
     private final Supplier<CompletableFuture<Map<String, Boolean>>> accepted;
 
     /** All logouts of a handler share keyless. */
-    Verification(List<String> tokens, Request request, List<Predicate<String>> ofApplication, AtomicBoolean keyless) {
+    Verification(Revokd revokd, List<String> tokens, Request request, List<Predicate<String>> ofApplication,
+            AtomicBoolean keyless) {
         this.keyless = keyless;
+        verifiesFirst = SingletonSupplier.of(() -> keyless.get() || tokens.isEmpty()
+                ? CompletableFuture.completedFuture(keyless.get())
+                : Keyless.ask(revokd, tokens.get(0)).whenComplete((answer, none) -> keyless.set(TRUE.equals(answer))));
         overrules = !ofApplication.isEmpty();
         accepted = SingletonSupplier.of(() -> verify(tokens, request, ofApplication));
     }
 
     /** For an inferred logout. It states nothing beside another JWT, because its login may then be a gateway's. */
-    static Verification ofInferred(List<Token> login, Request request) {
+    static Verification ofInferred(Revokd revokd, List<Token> login, Request request) {
         boolean alone = login.size() == 1 && login.containsAll(Logins.sent(request));
-        return new Verification(alone ? List.of(login.get(0).value()) : List.of(), request, List.of(),
+        return new Verification(revokd, alone ? List.of(login.get(0).value()) : List.of(), request, List.of(),
                 new AtomicBoolean());
     }
 
@@ -69,7 +79,7 @@ final class Verification {
 
     /** Calls a logout with the tokens to state, which are usually none at first. */
     void logOut(Consumer<Map<String, Boolean>> logout) {
-        if (keyless.get()) {
+        if (verifiesFirst.get().join()) {
             logout.accept(accepted.get().join());
             return;
         }
@@ -81,35 +91,35 @@ final class Verification {
                 throw refusal;
             }
             logout.accept(verified);
-            keyless.set(withoutKey(refusal));
+            keyless.set(Keyless.caused(refusal));
         }
     }
 
     /** Is logOut without blocking. To cancel the result, as when a client hangs up, does not stop the logout. */
     CompletableFuture<Receipt> logOutAsync(Function<Map<String, Boolean>, CompletableFuture<Receipt>> logout) {
-        if (keyless.get()) {
-            return accepted.get().thenCompose(logout).copy();
-        }
+        return verifiesFirst.get()
+                .thenCompose(first -> first ? accepted.get().thenCompose(logout) : repeatIfRefused(logout)).copy();
+    }
+
+    private CompletableFuture<Receipt> repeatIfRefused(
+            Function<Map<String, Boolean>, CompletableFuture<Receipt>> logout) {
         CompletableFuture<Receipt> first = logout.apply(NONE);
         return first.exceptionallyCompose(failure -> {
             if (!(failure.getCause() instanceof RevokdException.Refused refusal) || !curable(refusal)) {
                 return first;
             }
             return accepted.get().thenCompose(verified -> verified.isEmpty() ? first : logout.apply(verified)
-                    .whenComplete((receipt, again) -> keyless.set(again == null && withoutKey(refusal))));
-        }).copy();
+                    .whenComplete((receipt, again) -> keyless.set(again == null && Keyless.caused(refusal))));
+        });
     }
 
     private boolean curable(RevokdException.Refused refusal) {
-        return withoutKey(refusal) || overrules && Stream.of("signature", "algorithm", "unknown_key", "unknown_issuer")
-                .anyMatch(kind -> kind.equals(refusal.kind()));
+        return Keyless.caused(refusal) || overrules
+                && Stream.of("signature", "algorithm", "unknown_key", "unknown_issuer")
+                        .anyMatch(kind -> kind.equals(refusal.kind()));
     }
 
-    private static boolean withoutKey(RevokdException.Refused refusal) {
-        return "unknown_issuer".equals(refusal.kind()) && "unverified".equals(refusal.valueKind());
-    }
-
-    /** Finds the tokens that a verifier of the application accepts, or a decoder of the request's login. */
+    /** Finds the tokens that a verifier of the application accepts, or a decoder of the request's filter chain. */
     private CompletableFuture<Map<String, Boolean>> verify(
             List<String> tokens, Request request, List<Predicate<String>> ofApplication) {
         if (tokens.isEmpty()) {

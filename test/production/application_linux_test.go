@@ -27,8 +27,9 @@ import (
 // the Go client, and with plain HTTP calls. Each of those opens a connection and is never retried, so that neither a
 // replica nor an open connection hides an outage.
 type shop struct {
-	t    *testing.T
-	host *netlab.Host
+	t        *testing.T
+	host     *netlab.Host
+	verified bool // it marks its tokens as verified, as nodes without a key require
 
 	plainCalls sync.Mutex // hold it to suspend the plain HTTP calls
 	stop       func()     // ends the running instance
@@ -101,7 +102,10 @@ func (s *shop) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	return s.host.Dial(ctx, network, productionAddrs[name]+":"+port)
 }
 
-type goCaller struct{ *replica.Client }
+type goCaller struct {
+	*replica.Client
+	verified bool
+}
 
 func (s *shop) openClient(url string) goCaller {
 	s.t.Helper()
@@ -115,7 +119,7 @@ func (s *shop) openClient(url string) goCaller {
 	if err != nil {
 		s.t.Fatalf("the application does not start: %v", err)
 	}
-	return goCaller{c}
+	return goCaller{c, s.verified}
 }
 
 func (g goCaller) isRevoked(jwt string) (bool, error) {
@@ -132,14 +136,20 @@ func (g goCaller) isRevoked(jwt string) (bool, error) {
 func (g goCaller) logout(jwt string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
 	defer cancel()
-	_, err := g.Logout(ctx, jwt)
+
+	var options []replica.Option
+	if g.verified {
+		options = append(options, replica.Verified(jwt))
+	}
+	_, err := g.Logout(ctx, jwt, options...)
 	return err
 }
 
 type httpCaller struct {
-	client *http.Client
-	url    *nodeurl.URL
-	after  string // the consistency token of the last logout
+	client   *http.Client
+	url      *nodeurl.URL
+	verified bool
+	after    string // the consistency token of the last logout
 }
 
 func (s *shop) openHTTP(url string) *httpCaller {
@@ -153,7 +163,8 @@ func (s *shop) openHTTP(url string) *httpCaller {
 	transport := &http.Transport{
 		DialContext: s.dial, TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true,
 	}
-	return &httpCaller{client: &http.Client{Transport: transport, Timeout: harness.Patience}, url: u}
+	client := &http.Client{Transport: transport, Timeout: harness.Patience}
+	return &httpCaller{client: client, url: u, verified: s.verified}
 }
 
 func (h *httpCaller) isRevoked(jwt string) (bool, error) {
@@ -171,8 +182,12 @@ func (h *httpCaller) logout(jwt string) (err error) {
 }
 
 func (h *httpCaller) call(method, jwt string) (body, after string, err error) {
+	members := `"token":"` + jwt + `"`
+	if h.verified {
+		members += `,"verified":true`
+	}
 	req, err := http.NewRequest(http.MethodPost, h.url.String()+"/revokd.v1.RevocationService/"+method,
-		strings.NewReader(`{"token":"`+jwt+`"}`))
+		strings.NewReader("{"+members+"}"))
 	if err != nil {
 		return "", "", err
 	}

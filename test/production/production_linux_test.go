@@ -25,6 +25,13 @@ var productionAddrs = map[string]string{
 	"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "n4": "10.0.0.4", "lb": "10.0.0.10", "caddy": "10.0.0.11",
 }
 
+// keylessEdits has what the page tells a reader without a key to change, as pairs of old and new text.
+var keylessEdits = []string{
+	"jwt-secret-file: secret.txt", "no-issuer: true",
+	"--jwt-secret-file node/secret.txt", "--no-issuer",
+	` "$TOKEN"`, ` "$TOKEN" --verified`,
+}
+
 // The page has at most 35 commands. Those in its script count, and so does each call of the script.
 func TestProductionIsShort(t *testing.T) {
 	commands := 0
@@ -42,22 +49,36 @@ func TestProductionIsShort(t *testing.T) {
 
 // TestProduction follows "Go to production" as it is written, and compares the output that it shows. No request of the
 // application fails, and Prometheus loses no node. While the secret is rotated, a second application is behind Caddy.
-func TestProduction(t *testing.T) {
-	term := newProduction(t)
-	app := &shop{t: t, host: term.Host}
+//
+// The two runs do not overlap, because a machine that stalls for 250 ms fails the balancer's health checks.
+func TestProduction(t *testing.T) { harness.WithAndWithoutKey(t, goToProduction) }
 
-	steps := stepsOf(t, productionPage)
+func goToProduction(t *testing.T, keyless bool) {
+	term := newProduction(t)
+	app := &shop{t: t, host: term.Host, verified: keyless}
+
+	var steps []pageStep
+	if keyless {
+		steps = stepsOf(t, productionPage, keylessEdits...)
+	} else {
+		steps = stepsOf(t, productionPage)
+		term.save("node/secret.txt", harness.ShopSecret+"\n")
+	}
+
 	var caddy *shop
 	var rotated [2]time.Time
 	for i, step := range steps {
 		rotating := step.section == "Rotate the secret"
 		if rotating && caddy == nil {
 			awaitScrapes(term, "n1", "n2", "n4")
-			caddy, rotated[0] = startBehindCaddy(term), time.Now()
+			caddy, rotated[0] = startBehindCaddy(term, keyless), time.Now()
 		}
 
 		follow(term, step)
 		repeat(term, step.block)
+		if keyless && strings.HasPrefix(step.command, "revokd check") {
+			expectNoKey(term, "127.0.0.1") // the node of the drill
+		}
 		if step.restart {
 			app.restart(term.must("cat revokd.url"))
 		}
@@ -77,10 +98,22 @@ func TestProduction(t *testing.T) {
 	}
 
 	t.Logf("%d logouts behind HAProxy, %d behind Caddy", len(app.revoked), len(caddy.revoked))
-	expectRevoked(term, append(app.revoked, caddy.revoked...))
+	expectRevoked(term, append(app.revoked, caddy.revoked...), keyless)
 	expectMonitored(term, rotated)
-	expectFinalState(term)
+	expectFinalState(term, keyless)
+	if keyless {
+		expectNoKey(term, "n1", "n2", "n4")
+	}
 	expectBrokenFilesNotCopied(term)
+}
+
+// expectNoKey checks that the nodes cannot verify the test user's token.
+func expectNoKey(term *terminal, nodes ...string) {
+	term.T.Helper()
+	for _, node := range nodes {
+		out, code := term.run("revokd check $TOKEN --addr " + node)
+		harness.ExpectNoKey(term.T, node, code, out)
+	}
 }
 
 // repeat types a block of commands a second time. They must succeed again, and change none of the operator's files.
@@ -122,7 +155,7 @@ func expectBrokenFilesNotCopied(term *terminal) {
 	}
 }
 
-// newProduction prepares what the page asks for before its first command.
+// newProduction prepares what the page asks for before its first command, except for the signing key.
 func newProduction(t *testing.T) *terminal {
 	t.Helper()
 	program, first := debianPackage(t, "0.9.0")
@@ -156,7 +189,6 @@ func newProduction(t *testing.T) *terminal {
 	})
 
 	term.must("mkdir -p lb/revokd; TOKEN=" + harness.ShopToken())
-	term.save("node/secret.txt", harness.ShopSecret+"\n")
 	term.save("lb/haproxy/haproxy.cfg", harness.ReadFile(t, "../../deploy/haproxy/haproxy.cfg"))
 	term.save("lb/prometheus/alerts.yml", harness.ReadFile(t, "../../deploy/prometheus/alerts.yml"))
 	return term
@@ -213,13 +245,13 @@ func follow(term *terminal, step pageStep) {
 }
 
 // startBehindCaddy sets Caddy up as the page on load balancers says, and starts an application behind it.
-func startBehindCaddy(term *terminal) *shop {
+func startBehindCaddy(term *terminal, keyless bool) *shop {
 	term.T.Helper()
 	term.save("caddy/caddy/Caddyfile", harness.ReadFile(term.T, "../../deploy/caddy/Caddyfile"))
 	for _, step := range stepsOf(term.T, "load-balancer.md") {
 		follow(term, step)
 	}
-	app := &shop{t: term.T, host: term.Host}
+	app := &shop{t: term.T, host: term.Host, verified: keyless}
 	app.restart(term.must("cat caddy.url"))
 	return app
 }
@@ -262,11 +294,11 @@ func awaitScrapes(term *terminal, nodes ...string) {
 }
 
 // expectRevoked asks each node about every token whose logout was acknowledged.
-func expectRevoked(term *terminal, tokens []string) {
+func expectRevoked(term *terminal, tokens []string, keyless bool) {
 	t := term.T
 	t.Helper()
 	for _, node := range []string{"n1", "n2", "n4"} {
-		caller := (&shop{t: t, host: term.Host}).openHTTP(term.must("revokd url --nodes " + node))
+		caller := (&shop{t: t, host: term.Host, verified: keyless}).openHTTP(term.must("revokd url --nodes " + node))
 		caller.client.Transport.(*http.Transport).DisableKeepAlives = false
 		for _, jwt := range tokens {
 			if revoked, err := caller.isRevoked(jwt); !revoked {
@@ -294,12 +326,17 @@ func expectMonitored(term *terminal, rotated [2]time.Time) {
 }
 
 // expectFinalState checks what the page promises without showing it.
-func expectFinalState(term *terminal) {
+func expectFinalState(term *terminal, keyless bool) {
 	term.T.Helper()
+	check := "revokd check $TOKEN"
+	if keyless {
+		check += " --verified"
+	}
+
 	for _, c := range []struct{ command, want string }{
 		{"revokd members | grep -c 'alive.*v0.9.1'", "3"},
 		{"revokd members | grep -c drill", "0"},
-		{"revokd check $TOKEN --addr 10.0.0.4 | cut -c 1-7", "revoked"}, // the certificate has the address
+		{check + " --addr 10.0.0.4 | cut -c 1-7", "revoked"}, // the certificate has the address
 		{"ssh n4 ps -o user= -C revokd", "revokd"},
 		{"ssh n4 systemctl is-active revokd-backup.timer", "active"},
 		{"ssh n4 stat -c %U:%G:%a /etc/revokd/cluster.secret", "root:revokd:640"},

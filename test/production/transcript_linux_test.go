@@ -29,10 +29,13 @@ var (
 )
 
 // stepsOf reads a page of docs/operations. Every block on it is a step, so that none can stay untested.
-func stepsOf(t *testing.T, page string) (steps []pageStep) {
+// Pairs of old and new strings are replaced first.
+func stepsOf(t *testing.T, page string, oldnew ...string) (steps []pageStep) {
 	t.Helper()
+	text := harness.Rewrite(t, harness.ReadFile(t, "../../docs/operations/"+page), oldnew...)
+
 	section := ""
-	for _, m := range pagePart.FindAllStringSubmatch(harness.ReadFile(t, "../../docs/operations/"+page), -1) {
+	for _, m := range pagePart.FindAllStringSubmatch(text, -1) {
 		switch heading, restart, file, language, block := m[1], m[2], m[3], m[4], m[5]; {
 		case heading != "":
 			section = heading

@@ -14,15 +14,17 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
 // Lab is a virtual network. Each host is a network namespace with one interface, eth0, that is attached to a bridge in
-// a further namespace. The test's own namespace is not changed. A process can have only one Lab at a time.
+// a further namespace. The test's own namespace is not changed.
 type Lab struct {
 	T     *testing.T
+	name  string // the names of its namespaces begin with it
 	hub   string // the namespace of the bridge
 	Hosts []*Host
 }
@@ -37,6 +39,9 @@ type Host struct {
 // namespaces is where iproute2 keeps the names of network namespaces.
 const namespaces = "/run/netns"
 
+// labs counts the calls of New, so that parallel tests get different namespaces.
+var labs atomic.Int32
+
 // New returns a network without hosts. It skips the test if root, iproute2 or nftables is missing.
 func New(t *testing.T) *Lab {
 	t.Helper()
@@ -50,7 +55,8 @@ func New(t *testing.T) *Lab {
 	}
 
 	sweepNamespaces()
-	l := &Lab{T: t, hub: fmt.Sprintf("revokd-%d-hub", os.Getpid())}
+	name := fmt.Sprintf("revokd-%d-%d", os.Getpid(), labs.Add(1))
+	l := &Lab{T: t, name: name, hub: name + "-hub"}
 	if out, err := exec.Command("ip", "netns", "add", l.hub).CombinedOutput(); err != nil {
 		t.Skipf("this machine makes no network namespaces: %v: %s", err, out)
 	}
@@ -90,7 +96,7 @@ func (l *Lab) Add() *Host {
 func (l *Lab) AddAt(addr netip.Addr) *Host {
 	l.T.Helper()
 	n := len(l.Hosts) + 1
-	h := &Host{T: l.T, NS: fmt.Sprintf("revokd-%d-h%d", os.Getpid(), n), Addr: addr}
+	h := &Host{T: l.T, NS: fmt.Sprintf("%s-h%d", l.name, n), Addr: addr}
 	l.IP("netns", "add", h.NS)
 	l.T.Cleanup(func() { _ = exec.Command("ip", "netns", "del", h.NS).Run() })
 

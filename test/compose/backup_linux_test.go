@@ -16,12 +16,21 @@ import (
 )
 
 // TestComposeBackupInNamespaces follows the sections of compose.md about backups and lost volumes.
-func TestComposeBackupInNamespaces(t *testing.T) {
+func TestComposeBackupInNamespaces(t *testing.T) { withAndWithoutKey(t, backupStory) }
+
+// keyFromFile is how the page sets the variable with the key.
+const keyFromFile = `JWT_KEY="$(cat secret.txt)"`
+
+func backupStory(c *composelab.Project) {
 	const secret = "a secret of an ordinary application"
-	c := composelab.NewProject(t, newNamespaceEngine)
-	p := &composePage{Project: c, e: c.Engine.(*namespaceEngine), home: t.TempDir(), jwtKey: secret}
+	p := &composePage{Project: c, e: c.Engine.(*namespaceEngine), home: c.TempDir(), jwtKey: secret}
+	var variables []string // the page tells its readers to give those that they had set
+	if c.Keyless {
+		variables = []string{keyFromFile, composelab.NoIssuer}
+	}
+
 	c.Build()
-	c.UpWith("JWT_KEY=" + secret)
+	c.UpWith(c.KeyVariable(secret))
 	first, second := c.Login(secret, map[string]any{"sub": "ann"}), c.Login(secret, map[string]any{"sub": "bob"})
 	active := c.Login(secret, map[string]any{"sub": "eve"})
 
@@ -38,15 +47,15 @@ func TestComposeBackupInNamespaces(t *testing.T) {
 	p.e.removeVolumes("secrets")
 	c.Must(c.Up())
 	if log := c.Logs("setup"); !strings.Contains(log, "a new cluster secret") {
-		t.Errorf("setup without its volume says %q, want a new cluster secret", log)
+		c.Errorf("setup without its volume says %q, want a new cluster secret", log)
 	}
 	for _, node := range composelab.Nodes {
 		if code := p.e.containers[node].main.wait(harness.Patience); code <= 0 {
-			t.Errorf("%s with another secret: exit code %d, want a refusal to start", node, code)
+			c.Errorf("%s with another secret: exit code %d, want a refusal to start", node, code)
 		}
 	}
 	p.refusesPrivateCopies()
-	p.follow("If only the secrets are lost", 0)
+	p.follow("If only the secrets are lost", 0, variables...)
 	c.AwaitVerdicts(harness.ExitRevoked, first, second)
 
 	// All volumes are lost. Each backup restores the logouts that came before it.
@@ -59,7 +68,7 @@ func TestComposeBackupInNamespaces(t *testing.T) {
 	} {
 		p.e.removeVolumes("secrets", "n1", "n2", "n3")
 		p.name = backup.name
-		p.follow("Restore", 0)
+		p.follow("Restore", 0, variables...)
 		c.AwaitVerdicts(harness.ExitRevoked, backup.revoked...)
 		c.AwaitVerdicts(harness.ExitActive, backup.active...)
 	}
@@ -109,14 +118,15 @@ func (p *composePage) follow(heading string, index int, oldnew ...string) {
 		p.Fatalf("compose.md has %d blocks of commands after %q, want %d", len(blocks), heading, index+1)
 	}
 	block, _, _ := strings.Cut(blocks[index], "\n```\n")
-	block = strings.NewReplacer(oldnew...).Replace(block)
+	block = harness.Rewrite(p.T, block, oldnew...)
 
 	for line := range strings.Lines(strings.ReplaceAll(block, "\\\n", "")) {
 		line, _, _ = strings.Cut(line, " # ")
-		line, hasKey := strings.CutPrefix(line, `JWT_KEY="$(cat secret.txt)" `)
 		p.CLI.Env = nil
-		if hasKey {
-			p.CLI.Env = []string{"JWT_KEY=" + p.jwtKey}
+		if rest, ok := strings.CutPrefix(line, keyFromFile); ok {
+			line, p.CLI.Env = rest, []string{"JWT_KEY=" + p.jwtKey}
+		} else if rest, ok := strings.CutPrefix(line, composelab.NoIssuer); ok {
+			line, p.CLI.Env = rest, []string{composelab.NoIssuer}
 		}
 		p.run(strings.Fields(strings.NewReplacer("~", p.home, "NAME", p.name).Replace(line)))
 	}

@@ -20,10 +20,19 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// The cluster loses no revocation when containers are paused, killed, disconnected or replaced.
-func TestComposeInNamespaces(t *testing.T) {
-	composelab.ClusterStory(composelab.NewProject(t, newNamespaceEngine))
+// withAndWithoutKey runs a story on two projects at once, because the stories mostly wait. The stories of an identity
+// provider and of release 0.4 need a key by design, and that of the rotation has Prometheus watch nodes without one.
+func withAndWithoutKey(t *testing.T, story func(*composelab.Project)) {
+	harness.WithAndWithoutKey(t, func(t *testing.T, keyless bool) {
+		t.Parallel()
+		c := composelab.NewProject(t, newNamespaceEngine)
+		c.Keyless = keyless
+		story(c)
+	})
 }
+
+// The cluster loses no revocation when containers are paused, killed, disconnected or replaced.
+func TestComposeInNamespaces(t *testing.T) { withAndWithoutKey(t, composelab.ClusterStory) }
 
 // A real Prometheus scrapes the nodes of both files, with the user, volumes and command of the profile.
 func TestComposeMonitoringInNamespaces(t *testing.T) {
@@ -49,12 +58,13 @@ func awaitScrapes(c *composelab.Project) {
 }
 
 // The manual's commands replace the cluster secret. Revocations stay, and Prometheus goes on without a restart.
-func TestComposeRotationInNamespaces(t *testing.T) {
+func TestComposeRotationInNamespaces(t *testing.T) { withAndWithoutKey(t, rotationStory) }
+
+func rotationStory(c *composelab.Project) {
 	const secret = "a secret of an ordinary application"
-	c := composelab.NewProject(t, newNamespaceEngine)
 	p := &composePage{Project: c, e: c.Engine.(*namespaceEngine)}
 	c.Build()
-	c.UpWith("JWT_KEY=" + secret)
+	c.UpWith(c.KeyVariable(secret))
 	c.UpWith("COMPOSE_PROFILES=monitoring") // without the key, as in the commands of the page
 	token := c.Login(secret, jwt.MapClaims{"sub": "ann"})
 	c.LogOut(token)
@@ -66,16 +76,14 @@ func TestComposeRotationInNamespaces(t *testing.T) {
 	}
 
 	if code, ca := c.Exec("n1", "revokd", "secret", "ca"); code != 0 || strings.Contains(ca, oldCA) {
-		t.Errorf("secret ca after the rotation: exit code %d: %s; want 0 and only a new CA", code, ca)
+		c.Errorf("secret ca after the rotation: exit code %d: %s; want 0 and only a new CA", code, ca)
 	}
 	c.AwaitVerdicts(harness.ExitRevoked, token)
 	awaitScrapes(c)
 }
 
 // The commands at the top of docker-compose.yml work with a trial token and with the keys of an application.
-func TestComposeOwnTokensInNamespaces(t *testing.T) {
-	composelab.OwnTokensStory(composelab.NewProject(t, newNamespaceEngine))
-}
+func TestComposeOwnTokensInNamespaces(t *testing.T) { withAndWithoutKey(t, composelab.OwnTokensStory) }
 
 // The nodes fetch the keys of an identity provider on the host, by JWT_ISSUER or JWT_JWKS_URL. Under Docker the
 // provider would have to listen beyond loopback, so this test runs only in namespaces.
@@ -111,9 +119,11 @@ func TestComposeUpgradeInNamespaces(t *testing.T) {
 }
 
 // An application in another container can use a single node, as the manual describes.
-func TestComposeBesideApplicationInNamespaces(t *testing.T) {
-	c := composelab.NewProject(t, newNamespaceEngine)
-	composelab.ApplicationStory(t, c)
+func TestComposeBesideApplicationInNamespaces(t *testing.T) { withAndWithoutKey(t, libraryStory) }
+
+func libraryStory(c *composelab.Project) {
+	t := c.T
+	composelab.ApplicationStory(c)
 
 	// With the same environment, a library finds the node too.
 	e := c.Engine.(*namespaceEngine)
@@ -121,8 +131,14 @@ func TestComposeBesideApplicationInNamespaces(t *testing.T) {
 	harness.MustRun(t, "cp", "-r", "../../libraries/python/src/revokd", e.images["app"].root)
 	harness.MustRun(t, "chmod", "-R", "a+rX", filepath.Join(e.images["app"].root, "revokd"))
 	token := c.Login("a secret of an ordinary application", jwt.MapClaims{"sub": "ann"})
-	c.RunOnce("app", "-c", "import revokd, sys; revokd.Revokd().logout(sys.argv[1])", token)
-	if code, out := c.Exec("revokd", "/revokd", "check", token); code != harness.ExitRevoked {
+	argument := "sys.argv[1]"
+	if c.Keyless {
+		argument = "revokd.verified(sys.argv[1])"
+	}
+	c.RunOnce("app", "-c", "import revokd, sys; revokd.Revokd().logout("+argument+")", token)
+
+	check := append([]string{"/revokd", "check"}, c.TokenArgs(token)...)
+	if code, out := c.Exec("revokd", check...); code != harness.ExitRevoked {
 		t.Errorf("check after the library's logout: exit code %d, want %d: %s", code, harness.ExitRevoked, out)
 	}
 }

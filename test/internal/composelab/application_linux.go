@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/gobuild"
@@ -17,8 +16,9 @@ import (
 
 // ApplicationStory follows "A single node" in docs/operations/compose.md. An application in another container can check
 // and revoke tokens, but cannot read the node's keys. The revocations survive when the container is replaced.
-func ApplicationStory(t *testing.T, c *Project) {
+func ApplicationStory(c *Project) {
 	const secret = "a secret of an ordinary application"
+	t := c.T
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "compose.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -32,6 +32,15 @@ func ApplicationStory(t *testing.T, c *Project) {
 		"image: revokd\n", "image: "+c.ID+"\n    mem_limit: 256m\n    build: {context: ., target: prebuilt}\n",
 		"image: your-application", "build: app",
 	).Replace(file)
+	verified := ""
+	if c.Keyless {
+		verified = `,"verified":true`
+		file = harness.Rewrite(t, file,
+			"--jwt-secret-file=/run/secrets/jwt", "--no-issuer",
+			"    secrets: [jwt]\n", "",
+			"secrets:\n  jwt: {file: ./jwt-secret.txt}\n", "")
+	}
+
 	app := filepath.Join(c.dir, "app")
 	if err := os.Mkdir(app, 0o700); err != nil {
 		t.Fatal(err)
@@ -53,6 +62,7 @@ func ApplicationStory(t *testing.T, c *Project) {
 	c.Build()
 	c.Must(c.Up())
 	c.awaitHealthy("revokd")
+	c.expectNoKey("revokd")
 
 	must := func(service string, args ...string) string {
 		t.Helper()
@@ -68,7 +78,8 @@ func ApplicationStory(t *testing.T, c *Project) {
 	}
 	now := time.Now().Unix()
 	token := func(user, at int64) string {
-		return `{"token":"` + harness.SignHS256(secret, fmt.Sprintf(`{"sub":%d,"iat":%d,"exp":%d}`, user, at, at+3600)) + `"}`
+		signed := harness.SignHS256(secret, fmt.Sprintf(`{"sub":%d,"iat":%d,"exp":%d}`, user, at, at+3600))
+		return `{"token":"` + signed + `"` + verified + `}`
 	}
 	out, stays := token(1, now), token(2, now)
 	expect := func(got, want string) {

@@ -51,10 +51,11 @@ const RunningHealthy = "running healthy"
 type Project struct {
 	*testing.T
 	Engine
-	ID     string // the name of the project, and of its image
-	CLI    *CLI
-	dir    string // a copy of the work tree
-	binary string // the path of revokd, for commands on the host
+	ID      string // the name of the project, and of its image
+	CLI     *CLI
+	Keyless bool   // the user gives the nodes no key, and marks tokens as verified
+	dir     string // a copy of the work tree
+	binary  string // the path of revokd, for commands on the host
 }
 
 // Nodes are the services of docker-compose.yml that are nodes.
@@ -101,8 +102,15 @@ func (c *Project) Must(err error) {
 	}
 }
 
-// UpWith starts the cluster from a shell that has these variables, and waits for the nodes.
+// UpWith starts the cluster from a shell that has these variables, and waits for the nodes. In a keyless project, it
+// checks that they have no key.
 func (c *Project) UpWith(env ...string) {
+	c.Helper()
+	c.up(env...)
+	c.expectNoKey(Nodes...)
+}
+
+func (c *Project) up(env ...string) {
 	c.Helper()
 	c.CLI.Env = env
 	c.Must(c.Up())
@@ -169,7 +177,11 @@ func (c *Project) awaitHealthy(nodes ...string) {
 // paused, killed or disconnected, or when all are replaced.
 func ClusterStory(c *Project) {
 	c.Build()
-	c.UpWith()
+	if c.Keyless {
+		c.UpWith(NoIssuer)
+	} else {
+		c.UpWith()
+	}
 
 	c.revoke("n1", "first")
 	for _, node := range Nodes {

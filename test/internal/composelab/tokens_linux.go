@@ -53,11 +53,44 @@ func (c *Project) runHeaderCommand(part string, want int, oldnew ...string) stri
 	return strings.TrimSpace(out)
 }
 
+// NoIssuer is the variable with which the nodes get no key.
+const NoIssuer = "REVOKD_NO_ISSUER=true"
+
+// KeyVariable returns the variable that a user sets whose tokens verify with key. A keyless project keeps the key from
+// the nodes.
+func (c *Project) KeyVariable(key string) string {
+	if c.Keyless {
+		return NoIssuer
+	}
+	return "JWT_KEY=" + key
+}
+
+// TokenArgs returns the arguments that pass a token to a command.
+func (c *Project) TokenArgs(token string) []string {
+	if c.Keyless {
+		return []string{token, "--verified"}
+	}
+	return []string{token}
+}
+
+// expectNoKey checks, in a keyless project, that the services refuse a token which is not marked as verified.
+func (c *Project) expectNoKey(services ...string) {
+	c.Helper()
+	if !c.Keyless {
+		return
+	}
+	for _, service := range services {
+		code, out := c.Exec(service, "/revokd", "check", harness.ShopToken())
+		harness.ExpectNoKey(c.T, service, code, out)
+	}
+}
+
 // LogOut logs an active token out, and waits until every node rejects it.
 func (c *Project) LogOut(token string) {
 	c.Helper()
-	c.runHeaderCommand("revokd check", harness.ExitActive, `"$TOKEN"`, token)
-	c.runHeaderCommand("revokd logout", 0, `"$TOKEN"`, token)
+	args := strings.Join(c.TokenArgs(token), " ")
+	c.runHeaderCommand("revokd check", harness.ExitActive, `"$TOKEN"`, args)
+	c.runHeaderCommand("revokd logout", 0, `"$TOKEN"`, args)
 	c.AwaitVerdicts(harness.ExitRevoked, token)
 }
 
@@ -66,9 +99,14 @@ func (c *Project) AwaitVerdicts(want int, tokens ...string) {
 	c.Helper()
 	for _, node := range Nodes {
 		for _, token := range tokens {
-			c.await(node, want, "check", token)
+			c.awaitVerdict(node, want, token)
 		}
 	}
+}
+
+func (c *Project) awaitVerdict(service string, want int, token string) {
+	c.Helper()
+	c.await(service, want, append([]string{"check"}, c.TokenArgs(token)...)...)
 }
 
 // hostURL returns the REVOKD_URL for the host, with the ports that the test has published.
@@ -95,30 +133,41 @@ func (c *Project) Login(key any, claims jwt.MapClaims) string {
 }
 
 // OwnTokensStory runs the commands at the top of docker-compose.yml, first with a trial token and then with the keys
-// of an application.
+// of an application. A keyless project has a key only for the trial, whose logout stays in force.
 func OwnTokensStory(c *Project) {
+	const secret = `a $ecret #of an "ordinary" application`
+	keyFlag, keyLine := "--jwt-secret-file=/secrets/jwt.key", "JWT_KEY='"+secret+"'"
+	var afterTrial []string
+	if c.Keyless {
+		keyFlag, keyLine, afterTrial = "--no-issuer", NoIssuer, []string{NoIssuer}
+	}
+
 	c.Build()
-	c.UpWith()
+	c.up()
 	trial := c.runHeaderCommand("dev token", 0)
 	c.LogOut(trial)
 
 	// A sidecar in another container follows the nodes.
 	harness.WritePublic(c.T, filepath.Join(c.dir, "docker-compose.override.yml"), fmt.Sprintf(`services:
-  app: {image: %s, command: [sidecar, --jwt-secret-file=/secrets/jwt.key], environment: {REVOKD_URL: %q},
-        volumes: ["secrets:/secrets:ro"]}`, c.ID, c.runHeaderCommand("url --nodes n1", 0)))
-	c.UpWith()
-	c.await("app", harness.ExitRevoked, "check", trial)
+  app: {image: %s, command: [sidecar, %s], environment: {REVOKD_URL: %q},
+        volumes: ["secrets:/secrets:ro"]}`, c.ID, keyFlag, c.runHeaderCommand("url --nodes n1", 0)))
+	c.UpWith(afterTrial...)
+	c.awaitVerdict("app", harness.ExitRevoked, trial)
+	c.expectNoKey("app")
 	c.signIn()
 	c.Down()
 	harness.MustRun(c.T, "rm", filepath.Join(c.dir, "docker-compose.override.yml"))
 
 	// The key comes from a .env file with Windows line endings.
-	const secret = `a $ecret #of an "ordinary" application`
-	harness.WritePublic(c.T, filepath.Join(c.dir, ".env"), "JWT_KEY='"+secret+"'\r\nREVOKD_USER_CLAIM=account\r\n")
+	harness.WritePublic(c.T, filepath.Join(c.dir, ".env"), keyLine+"\r\nREVOKD_USER_CLAIM=account\r\n")
 	c.UpWith()
 	first, second := c.Login(secret, jwt.MapClaims{"account": 7}), c.Login(secret, jwt.MapClaims{"account": 7})
 	c.LogOut(first)
-	c.LogOut(c.runHeaderCommand("dev token", 0))
+	if !c.Keyless {
+		c.LogOut(c.runHeaderCommand("dev token", 0))
+	} else if out := c.runHeaderCommand("dev token", 1); !strings.Contains(out, "no such file") {
+		c.Errorf("dev token without a key says %q, want that jwt.key has been deleted", out)
+	}
 	harness.MustRun(c.T, "rm", filepath.Join(c.dir, ".env"))
 
 	c.CLI.Env = []string{"JWT_KEY=./secret.txt"}
@@ -133,12 +182,12 @@ func OwnTokensStory(c *Project) {
 	// A public key works too, and the host's URL still works without n1.
 	public, private, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(public)
-	c.UpWith("JWT_KEY=" + string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})))
+	c.UpWith(c.KeyVariable(string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))))
 	token := c.Login(private, jwt.MapClaims{"account": 8})
 	c.LogOut(token)
 	onHost := "REVOKD_URL=" + c.hostURL()
 	c.Kill("n1")
-	c.expectRevokedOnHost(onHost, token)
+	c.expectRevokedOnHost(onHost, c.TokenArgs(token)...)
 }
 
 // signIn opens the console with the token that docker-compose.yml prints.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,8 +34,39 @@ func want(t *testing.T, service http.Handler, status int, method, path, token st
 	}
 }
 
+// A nodeMaker starts a node for a test.
+type nodeMaker func(*testing.T, ...revokdtest.Option) *revokdtest.Node
+
+// withAndWithoutKey runs a test with nodes that have the signing key, and with nodes that have none.
+func withAndWithoutKey(t *testing.T, test func(*testing.T, nodeMaker)) {
+	t.Parallel()
+	t.Run("with a key", func(t *testing.T) {
+		t.Parallel()
+		test(t, func(t *testing.T, options ...revokdtest.Option) *revokdtest.Node {
+			return revokdtest.New(t, options...)
+		})
+	})
+	t.Run("without a key", func(t *testing.T) {
+		t.Parallel()
+		test(t, keylessNode)
+	})
+}
+
+// keylessNode starts a node without a key, and checks that it refuses a token which is not marked as verified.
+func keylessNode(t *testing.T, options ...revokdtest.Option) *revokdtest.Node {
+	t.Helper()
+	node := revokdtest.New(t, append(options, revokdtest.WithNoIssuer())...)
+	_, err := node.Client.Logout(t.Context(), node.Token("bob"))
+	if err == nil || !strings.Contains(err.Error(), "no key to verify") {
+		t.Fatalf("Logout without client.Verified = %v, want an error that the node has no key", err)
+	}
+	return node
+}
+
 // With each framework, a logout ends only its own session, and an outage of the node results in 503.
-func TestFrameworks(t *testing.T) {
+func TestFrameworks(t *testing.T) { withAndWithoutKey(t, testFrameworks) }
+
+func testFrameworks(t *testing.T, newNode nodeMaker) {
 	for name, newService := range map[string]func(*client.Client, []byte) (http.Handler, error){
 		"gin": Gin, "gin-jwt": GinJWT, "echo": Echo, "echo-jwt": EchoJWT, "jwtauth": JWTAuth, "jwx": JWX, "auth0": Auth0,
 		"fiber": func(c *client.Client, secret []byte) (http.Handler, error) {
@@ -44,7 +76,7 @@ func TestFrameworks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			claims := revokdtest.WithClaims(revokdtest.Claims{"iss": "https://login.example", "aud": "shop"})
-			node := revokdtest.New(t, claims)
+			node := newNode(t, claims)
 			service, err := newService(node.Client, node.Secret)
 			if err != nil {
 				t.Fatal(err)
@@ -70,9 +102,10 @@ func TestFrameworks(t *testing.T) {
 }
 
 // A *gin.Context serves as the context of its request, although by default it hides the values of that one.
-func TestGinContextHasTheToken(t *testing.T) {
-	t.Parallel()
-	node := revokdtest.New(t)
+func TestGinContextHasTheToken(t *testing.T) { withAndWithoutKey(t, testGinContextHasTheToken) }
+
+func testGinContextHasTheToken(t *testing.T, newNode nodeMaker) {
+	node := newNode(t)
 	for _, fallback := range []bool{false, true} {
 		service, err := Gin(node.Client, node.Secret)
 		if err != nil {
@@ -105,9 +138,10 @@ func TestGinContextHasTheToken(t *testing.T) {
 }
 
 // A token of gin-jwt cannot be refreshed after its logout, although it has no sub, sid, jti or iat.
-func TestGinJWTRefresh(t *testing.T) {
-	t.Parallel()
-	node := revokdtest.New(t)
+func TestGinJWTRefresh(t *testing.T) { withAndWithoutKey(t, testGinJWTRefresh) }
+
+func testGinJWTRefresh(t *testing.T, newNode nodeMaker) {
+	node := newNode(t)
 	service, err := GinJWT(node.Client, node.Secret)
 	if err != nil {
 		t.Fatal(err)
@@ -124,9 +158,11 @@ func TestGinJWTRefresh(t *testing.T) {
 
 // With Timeout equal to MaxRefresh, a user may stay away for that long after each renewal. An expired token is not
 // renewed, although gin-jwt alone would do so. With a sid, a logout also revokes the token from before a renewal.
-func TestGinJWTRenewsUntilExpiry(t *testing.T) {
+func TestGinJWTRenewsUntilExpiry(t *testing.T) { withAndWithoutKey(t, testGinJWTRenewsUntilExpiry) }
+
+func testGinJWTRenewsUntilExpiry(t *testing.T, newNode nodeMaker) {
 	synctest.Test(t, func(t *testing.T) {
-		node := revokdtest.New(t)
+		node := newNode(t)
 		service, err := GinJWT(node.Client, node.Secret)
 		if err != nil {
 			t.Fatal(err)

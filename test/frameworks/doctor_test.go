@@ -199,6 +199,9 @@ func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int
 	return func(everywhere bool) (int, string) {
 		laptop, phone := login(), login()
 		args := []string{"doctor", laptop.Access, phone.Access, "--url", a.url + "/me"}
+		if f.keyless {
+			args = append(args, "--verified") // as deploy.md says for any command that takes a token
+		}
 		logout, body := "/logout", ""
 		if everywhere {
 			args, logout = append(args, "--everywhere"), "/logout-everywhere"

@@ -168,41 +168,93 @@ func validateRule(r rule) error {
 	return nil
 }
 
+// unusableEvents is the error of a webhook whose other events are to be carried out. It says why each was left out.
+type unusableEvents []error
+
+func (u unusableEvents) Error() string { return errors.Join(u...).Error() }
+
 // webhookLogout returns the revocations that an authenticated webhook asks for. The body is one event, a list of
-// events, or one event on each line (JSON Lines).
+// events, or one event on each line (JSON Lines). If only some events are unusable, the error is [unusableEvents]: a
+// sender repeats a refused request unchanged, so the others would be lost with them.
 func webhookLogout(
 	from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64,
 ) (l service.ProviderLogout, err error) {
-	var events []any
-	d := json.NewDecoder(strings.NewReader(textfile.TrimMark(string(body))))
-	d.UseNumber()
-	for first := true; ; first = false {
-		var value any
-		if err := d.Decode(&value); err == io.EOF && !first {
-			break
-		} else if err != nil {
-			return l, refusal.Bad("body", "malformed", "", "JSON")
-		}
-		events = append(events, listOf(value)...)
+	text := textfile.TrimMark(string(body))
+	events, refused := decodeEvents(text)
+	if refused != nil {
+		events = decodeLines(text)
 	}
 
+	var unusable unusableEvents
+	usable := false
 	for _, e := range events {
-		if _, ok := e.(map[string]any); !ok {
-			return l, refusal.Bad("body", "malformed", "", "an object, or a list of objects")
-		}
-		for _, r := range rulesFor(from, jsonDocument{e}, now) {
-			one, err := logoutByRule(r, jsonDocument{e}, from.Name, p, sent, now)
-			if err != nil {
-				return l, err
-			}
-			l.Add(one)
-		}
+		one, err := eventLogout(from, e, p, sent, now)
+		l.Add(one)
 		l.EventEndIndexes = append(l.EventEndIndexes, len(l.Requests))
+		usable = usable || err == nil || len(one.Requests) > 0
+		refused = cmp.Or(refused, err)
+		if err != nil && !one.ClockAhead { // ClockAhead has the sender retry
+			unusable = append(unusable, err)
+		}
+	}
+
+	switch {
+	case !usable:
+		return l, refused
+	case unusable != nil:
+		return l, unusable
 	}
 	return l, nil
 }
 
-// logoutByRule returns the revocations that a rule derives from an event. sent is when the webhook was sent.
+// decodeEvents returns the JSON values in text, with each list replaced by its elements.
+func decodeEvents(text string) (events []any, err error) {
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber()
+	for first := true; ; first = false {
+		var value any
+		if err := d.Decode(&value); err == io.EOF && !first {
+			return events, nil
+		} else if err != nil {
+			return nil, refusal.Bad("body", "malformed", "", "JSON")
+		}
+		events = append(events, listOf(value)...)
+	}
+}
+
+// decodeLines returns the events of JSON Lines, with nil for each broken line. The lines of a list and indented ones
+// are no events, but parts of a larger value.
+func decodeLines(text string) (events []any) {
+	if strings.HasPrefix(strings.TrimSpace(text), "[") {
+		return nil
+	}
+	for line := range strings.Lines(text) {
+		if some, err := decodeEvents(line); err == nil && line[0] == '{' {
+			events = append(events, some...)
+		} else if strings.TrimSpace(line) != "" {
+			events = append(events, nil)
+		}
+	}
+	return events
+}
+
+// eventLogout returns the revocations of all rules that work for an event, and the error of the first that does not.
+func eventLogout(
+	from *token.Issuer, e any, p *revocation.Policy, sent, now int64,
+) (l service.ProviderLogout, failed error) {
+	if _, ok := e.(map[string]any); !ok {
+		return l, refusal.Bad("body", "malformed", "", "an object, or a list of objects")
+	}
+	for _, r := range rulesFor(from, jsonDocument{e}, now) {
+		one, err := logoutByRule(r, jsonDocument{e}, from.Name, p, sent, now)
+		l.Add(one)
+		failed = cmp.Or(failed, err)
+	}
+	return l, failed
+}
+
+// logoutByRule returns the revocations that a rule derives from an event. sent is when the webhook was sent. With an
+// error there are none, and ClockAhead says that the event becomes usable once the node's clock has caught up.
 func logoutByRule(
 	r rule, e jsonDocument, issuer string, p *revocation.Policy, sent, now int64,
 ) (service.ProviderLogout, error) {
@@ -217,9 +269,9 @@ func logoutByRule(
 		when = max(sent, now) + revocation.MaxAhead.Milliseconds()
 	case r.Time == "": // only built-in mappings have rules with neither Time nor Final
 		when = max(sent, now)
-	case !dated || when > now+maxMessageAge.Milliseconds():
+	case !dated || when < minUnixSeconds*1000 || when > now+maxMessageAge.Milliseconds():
 		const limit = "the time of the event, at most 5 min ahead: seconds, milliseconds, or RFC 3339"
-		return service.ProviderLogout{}, refusal.Bad(r.Time, "out_of_range", "", limit)
+		return service.ProviderLogout{ClockAhead: dated && when > now}, refusal.Bad(r.Time, "out_of_range", "", limit)
 	case r.Session != "":
 		return sessionLogout(p, revocation.String(id), when, now, issuer)
 	}

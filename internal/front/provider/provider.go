@@ -16,6 +16,7 @@
 //   - A provider may log out its own users, and those of the issuers that the configuration names.
 //   - Success means that the logout is as durable as any write. A transient failure gets 503, because some providers
 //     retry. A logout that may leave tokens valid is stored, but is not reported as a success.
+//   - An event of a webhook that can never be used is counted as refused, and the others are carried out.
 //   - Errors contain no claim values.
 //
 // # Goroutines
@@ -124,6 +125,13 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 			req.Caller = access.Issuer(l.Issuer.Name)
 		}
 
+		if unusable, ok := errors.AsType[unusableEvents](err); ok {
+			err = nil
+			for _, why := range unusable {
+				f.recordFailure(why)
+			}
+		}
+
 		if err != nil {
 			req.Refuse(ctx, err)
 		} else {
@@ -173,11 +181,15 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	if err != nil {
 		return err
 	}
+	inForce := slices.ContainsFunc(all, service.IsInForce)
+	if l.ClockAhead && !inForce { // an event was left out until the retry
+		return service.ErrClockAhead
+	}
 	if len(all) == 0 { // the event was no reason to log anybody out
 		f.writer.CountIgnored(by)
 		return nil
 	}
-	if !slices.ContainsFunc(all, service.IsInForce) { // the logout is so old that all its tokens have expired
+	if !inForce { // the logout is so old that all its tokens have expired
 		return nil
 	}
 

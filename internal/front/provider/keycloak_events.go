@@ -33,7 +33,9 @@ type realmEvent struct {
 	userCreatedAt        int64 // when the user was created, if that was recently
 
 	searchState
+	waitingSince  int64 // when it began to wait for a search that has not succeeded yet
 	slowSince     int64 // when a search of the event first timed out
+	failedAtOnce  bool  // it was applied without a lookup, which failed other than by a timeout
 	revokedEarly  int   // how many of its targets were sent for revocation while it waited for a search
 	postponements int   // how often the event was postponed with [errTooEarly]
 }

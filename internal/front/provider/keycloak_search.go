@@ -25,6 +25,8 @@ const (
 	// Once a search has failed for retryPeriod, the retries of its kind are given up, except for one in each such
 	// period. That one notices when the index has been created.
 	retryPeriod = 10 * time.Minute
+	// Searches count as slow once an event has waited for maxSearchWait, even if each of them is in time.
+	maxSearchWait = time.Minute
 )
 
 // searchKind separates searches that may differ in speed, so that they do not wait for each other.
@@ -88,7 +90,8 @@ type lane struct {
 	byQuery map[string]*search // the searches in queue
 	busy    bool
 	// reserved is how many searches at the head of queue no newer one may overtake. Without that, a steady flow of
-	// sign-ups would hold up a password reset, of which nothing is revoked before its search.
+	// sign-ups would hold up a password reset, of which nothing is revoked before its search. And a search that always
+	// fails would be the only one to be repeated.
 	reserved  int
 	restUntil int64 // no search begins before this time
 }
@@ -110,7 +113,7 @@ func (l *lane) add(e *realmEvent) {
 // next removes the first search from the queue, and returns it.
 func (l *lane) next() *search {
 	s := l.queue[0]
-	if l.reserved == 0 && s.kind != searchSessions {
+	if l.reserved == 0 && (s.kind != searchSessions || s.waiting[0].failedAtOnce) {
 		l.reserved = min(len(l.queue), maxEventsPerRound)
 	}
 	l.reserved = max(l.reserved-1, 0)
@@ -136,26 +139,35 @@ func (l *lane) removeUpTo(until int64) (events []*realmEvent) {
 
 // searcher runs the searches of a realm. Its methods belong to the realm's goroutine.
 type searcher struct {
-	first, retries [searchKinds]lane  // retries has the searches of events whose first one has timed out
-	slowAt         [searchKinds]int64 // when the last search ended, if it was slow
-	finished       chan *search
-	running        sync.WaitGroup
+	// An event's searches are in repeats once one has failed at once, and in retries once one has timed out. Only
+	// these lanes rest, so a failure delays no new event.
+	first, repeats, retries [searchKinds]lane
+
+	slowAt   [searchKinds]int64 // when the last search ended, if it was slow
+	finished chan *search
+	running  sync.WaitGroup
 }
 
 func newSearcher() *searcher {
-	q := &searcher{finished: make(chan *search, 2*searchKinds)}
+	q := &searcher{finished: make(chan *search, 3*searchKinds)}
 	for kind := range searchKinds {
-		q.first[kind].byQuery, q.retries[kind].byQuery = map[string]*search{}, map[string]*search{}
+		q.first[kind].byQuery = map[string]*search{}
+		q.repeats[kind].byQuery = map[string]*search{}
+		q.retries[kind].byQuery = map[string]*search{}
 	}
 	return q
 }
 
 // add puts e aside until [searcher.finish] returns it.
-func (q *searcher) add(e *realmEvent) {
-	if e.slowSince == 0 {
-		q.first[e.wantedKind].add(e)
-	} else {
+func (q *searcher) add(e *realmEvent, now int64) {
+	e.waitingSince = cmp.Or(e.waitingSince, now)
+	switch {
+	case e.slowSince != 0:
 		q.retries[e.wantedKind].add(e)
+	case e.failedAtOnce:
+		q.repeats[e.wantedKind].add(e)
+	default:
+		q.first[e.wantedKind].add(e)
 	}
 }
 
@@ -177,6 +189,7 @@ func (q *searcher) start(ctx context.Context, api *adminAPI, now int64) {
 
 	for kind := range searchKinds {
 		run(&q.first[kind], callTimeout)
+		run(&q.repeats[kind], callTimeout)
 		run(&q.retries[kind], maxRetryTimeout)
 	}
 }
@@ -204,6 +217,10 @@ func (q *searcher) finish(s *search, now int64, outage bool) []*realmEvent {
 		q.slowAt[s.kind] = now
 	} else if s.err == nil {
 		q.slowAt[s.kind], retries.restUntil = 0, 0
+	} else if !s.slow && s.lane != &q.first[s.kind] {
+		// Without a pause, Keycloak would get the failing searches of all events again after each poll. A longer one
+		// would hold up the searches that would succeed.
+		s.lane.restUntil = now + pollInterval.Milliseconds()
 	}
 
 	if s.err == nil || !s.slow {
@@ -212,6 +229,9 @@ func (q *searcher) finish(s *search, now int64, outage bool) []*realmEvent {
 				e.results = map[string]*search{}
 			}
 			e.results[s.query], e.searchedAt = s, s.startedAt
+			if s.err == nil {
+				e.waitingSince = 0
+			}
 		}
 		return s.waiting
 	}
@@ -243,6 +263,7 @@ func (q *searcher) finish(s *search, now int64, outage bool) []*realmEvent {
 func (q *searcher) forget(until int64) {
 	for kind := range searchKinds {
 		q.first[kind].removeUpTo(until)
+		q.repeats[kind].removeUpTo(until)
 		q.retries[kind].removeUpTo(until)
 	}
 }
@@ -256,4 +277,13 @@ func (q *searcher) hasBacklog() bool {
 func (q *searcher) isSlow(since int64) bool {
 	return slices.Max(q.slowAt[:]) > since ||
 		slices.ContainsFunc(q.retries[:], func(l lane) bool { return l.busy || len(l.queue) > 0 })
+}
+
+// isBehind reports whether an event that happened after since has waited for maxSearchWait. The event's own age would
+// not do, because a node that starts reads old events.
+func (q *searcher) isBehind(since, now int64) bool {
+	overdue := func(e *realmEvent) bool { return e.Time > since && now-e.waitingSince >= maxSearchWait.Milliseconds() }
+	return slices.ContainsFunc(slices.Concat(q.first[:], q.repeats[:]), func(l lane) bool {
+		return slices.ContainsFunc(l.queue, func(s *search) bool { return slices.ContainsFunc(s.waiting, overdue) })
+	})
 }

@@ -199,6 +199,140 @@ func TestNewSearchOvertakesBacklog(t *testing.T) {
 	})
 }
 
+// Searches that are each in time are reported while an event has waited too long for them.
+func TestBacklogOfSearchesIsReported(t *testing.T) {
+	inVirtualTime(t, always(4*time.Second), func(t *testing.T, w *liveWatcher) {
+		w.now -= time.Hour.Milliseconds() // as after a restart, the events are old before they begin to wait
+		for n := range 100 {
+			w.deleteUser(fmt.Sprint("u", n))
+		}
+		w.now += time.Hour.Milliseconds()
+
+		for _, step := range []struct {
+			run  time.Duration
+			want string
+		}{
+			{50 * time.Second, ""},
+			{20 * time.Second, "slow_search"},
+			{4 * time.Minute, "slow_search"},
+			{2 * time.Minute, ""},
+		} {
+			w.runFor(step.run)
+			if got := w.conditions(); got != step.want {
+				t.Errorf("conditions after %d searches = %q, want %q", w.lookups, got, step.want)
+			}
+		}
+	})
+}
+
+// Once all tokens of the realm are revoked, the earlier events that still wait do not matter.
+func TestRealmLogoutEndsReportOfBacklog(t *testing.T) {
+	inVirtualTime(t, always(4*time.Second), func(t *testing.T, w *liveWatcher) {
+		for n := range 100 {
+			w.deleteUser(fmt.Sprint("u", n))
+		}
+		w.runFor(2 * time.Minute)
+		w.addAdminEvent(w.now, "ACTION REALM logout-all", "")
+		w.runFor(pollInterval)
+		if got := w.conditions(); got != "" {
+			t.Errorf("conditions = %q, want none", got)
+		}
+	})
+}
+
+// An event that is searched again and again because its write fails is no sign of slow searches.
+func TestFailingWriteIsNoSlowSearch(t *testing.T) {
+	inVirtualTime(t, nil, func(t *testing.T, w *liveWatcher) {
+		w.deleteUser("ann")
+		fail := func([]target, error) bool { return false }
+		for ; w.lookups < 60; w.now = time.Now().UnixMilli() {
+			_ = w.r.poll(w.ctx, w.now, w.lifetime)
+			w.r.apply(w.ctx, fail)
+			if got := w.conditions(); got != "" {
+				t.Fatalf("conditions after %d searches = %q, want none", w.lookups, got)
+			}
+			w.r.pause(w.ctx, pollInterval, fail)
+		}
+	})
+}
+
+// While searches fail at once, they are repeated one in each pause, and reported. Then they catch up at full speed.
+func TestFailingSearchesPause(t *testing.T) {
+	inVirtualTime(t, nil, func(t *testing.T, w *liveWatcher) {
+		const users, pauses, requestsPerSearch = 100, 40, 2
+		w.lookupFails = func(string) bool { return true }
+		for n := range users {
+			w.deleteUser(fmt.Sprint("u", n))
+		}
+		w.runFor(pollInterval)
+		before := w.lookups
+		w.runFor(pauses * pollInterval)
+		if got := w.lookups - before; got > pauses*requestsPerSearch || w.conditions() != "slow_search" {
+			t.Errorf("Keycloak got %d more requests, conditions %q; want at most %d, and slow_search",
+				got, w.conditions(), pauses*requestsPerSearch)
+		}
+
+		// A new event does not wait for the pauses of the others.
+		w.addUserEvent(w.now-5000, "LOGIN s web")
+		w.addAdminEvent(w.now, resetPassword, "")
+		w.r.revokeEarly = func([]target) bool { return true }
+		w.runFor(2 * pollInterval)
+		if w.revokedAt["user:u; "].IsZero() {
+			t.Error("the password reset is not applied")
+		}
+
+		w.lookupFails = nil
+		w.runFor(2 * pollInterval)
+		for n := range users {
+			if w.revokedAt[fmt.Sprintf("session:u%d; ", n)].IsZero() || w.conditions() != "" {
+				t.Fatalf("after the fault, session %d is not revoked, or the conditions are %q", n, w.conditions())
+			}
+		}
+	})
+}
+
+// A search that always fails neither starves an older one that has failed once, nor delays a new one.
+func TestFailingUserStarvesNoOtherSearch(t *testing.T) {
+	inVirtualTime(t, nil, func(t *testing.T, w *liveWatcher) {
+		w.lookupFails = func(string) bool { return true }
+		w.deleteUser("behind")
+		w.now++
+		w.deleteUser("bot")
+		w.runFor(pollInterval)
+
+		w.lookupFails = func(user string) bool { return user == "bot" }
+		w.runFor(2 * pollInterval)
+		if w.revokedAt["session:behind; "].IsZero() {
+			t.Errorf("revoked: %v, want the older session", w.revokedAt)
+		}
+		for n := range 10 {
+			w.deleteUser(fmt.Sprint("u", n))
+			w.wantAtOnce(t, fmt.Sprintf("session:u%d; ", n))
+		}
+	})
+}
+
+// A single failure causes no pause, and a failed write does not wait for the pause after several.
+func TestPauseDelaysNeitherFirstRepeatNorWrite(t *testing.T) {
+	inVirtualTime(t, nil, func(t *testing.T, w *liveWatcher) {
+		w.lookupFails = func(string) bool { return true }
+		w.deleteUser("ann")
+		w.runFor(pollInterval)
+		w.lookupFails = func(user string) bool { return user != "ann" }
+		w.wantAtOnce(t, "session:ann; ")
+
+		working := w.r.revokeEarly
+		w.r.revokeEarly = func([]target) bool { return false }
+		for n := range 10 {
+			w.deleteUser(fmt.Sprint("u", n))
+		}
+		w.runFor(3 * pollInterval)
+		clear(w.revokedAt)
+		w.r.revokeEarly = working
+		w.wantAtOnce(t, "user:u0; ", "user:u9; ")
+	})
+}
+
 // A request that is lost in a short fault is repeated soon.
 func TestLostRetryIsRepeatedSoon(t *testing.T) {
 	inVirtualTime(t, always(time.Hour), func(t *testing.T, w *liveWatcher) {

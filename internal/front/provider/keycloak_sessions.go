@@ -33,7 +33,7 @@ const (
 // exempt from the cutoff, and an exemption cannot be added afterwards.
 var errTooEarly = errors.New("more logins may follow in the second of the event")
 
-// errNotWritten postpones the retry of a slow search until the tokens that it names directly could be revoked.
+// errNotWritten postpones the retry of a failed search until the tokens that it names directly could be revoked.
 var errNotWritten = errors.New("the first revocations of the event have failed")
 
 // resolveTargets returns all tokens that an event invalidates: those from [realm.targets], and the affected sessions
@@ -65,7 +65,7 @@ func (r *realm) resolveTargets(ctx context.Context, e *realmEvent) (list []targe
 		}
 		if r.revokeEarly(named) {
 			e.revokedEarly = len(named)
-		} else if e.slowSince != 0 {
+		} else if e.slowSince != 0 || e.failedAtOnce {
 			return nil, errNotWritten
 		}
 	}

@@ -210,10 +210,11 @@ func (r *realm) apply(ctx context.Context, revoke revokeFunc) (more bool) {
 func (r *realm) applyEvent(ctx context.Context, e *realmEvent, revoke revokeFunc) {
 	list, err := r.resolveTargets(ctx, e)
 	if errors.Is(err, errSearching) {
-		r.searcher.add(e)
+		r.searcher.add(e, r.now)
 		return
 	}
 
+	e.failedAtOnce = e.failedAtOnce || errors.Is(err, errLookupFailed) && !e.timedOut
 	e.searchState = searchState{} // a retry needs fresh results
 	early := errors.Is(err, errTooEarly)
 	retry := early || errors.Is(err, errNotWritten) || ctx.Err() != nil
@@ -265,11 +266,12 @@ func (r *realm) pause(ctx context.Context, d time.Duration, revoke revokeFunc) {
 
 // status returns the realm's status after a poll, for the node's health conditions.
 func (r *realm) status() sourceStatus {
+	behind := !r.lastPollFailed && r.searcher.isBehind(r.allInvalidUntil, r.now) // an outage has its own condition
 	return sourceStatus{
 		gap: r.Gap, unsavedTypes: r.settings.unsavedTypes(),
 		oldKeycloak:   r.settings.isUnsupported(sessionDeletedEvent) && !r.lastPollFailed,
 		loginsMissing: r.lastUnresolvedAt > r.allInvalidUntil,
-		slowSearch:    r.searcher.isSlow(r.allInvalidUntil),
+		slowSearch:    behind || r.searcher.isSlow(r.allInvalidUntil),
 		oldSessions:   r.ages.oldRecords > 0 && r.ages.limits == sessionLimits{},
 	}
 }

@@ -41,6 +41,8 @@ type fakeRealm struct {
 	lookups, openLookups, mostOpenLookups int
 	// Unless it is nil, lookupTime returns how long such a query takes.
 	lookupTime func(user string) time.Duration
+	// Unless it is nil, lookupFails reports whether such a query ends with the status 500.
+	lookupFails func(user string) bool
 
 	mu sync.Mutex // held by add and RoundTrip, which may run beside a search
 }
@@ -125,7 +127,8 @@ func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
 		page(k.admin)
 	case path == "/admin/realms/shop" && k.realmJSON != "":
 		fmt.Fprint(w, k.realmJSON)
-	case slices.Contains(r.URL.Query()["type"], k.unsupportedType):
+	case slices.Contains(r.URL.Query()["type"], k.unsupportedType),
+		r.URL.Query().Has("user") && k.lookupFails != nil && k.lookupFails(r.URL.Query().Get("user")):
 		w.WriteHeader(http.StatusInternalServerError)
 	case path == "/admin/realms/shop/events":
 		page(k.user)
@@ -220,7 +223,8 @@ func (w *watcher) apply(t *testing.T, revoke revokeFunc) (more bool) {
 	q := w.r.searcher
 	for {
 		q.start(t.Context(), w.r.api, w.now)
-		if !slices.ContainsFunc(slices.Concat(q.first[:], q.retries[:]), func(l lane) bool { return l.busy }) {
+		lanes := slices.Concat(q.first[:], q.repeats[:], q.retries[:])
+		if !slices.ContainsFunc(lanes, func(l lane) bool { return l.busy }) {
 			return more
 		}
 		for _, e := range q.finish(<-q.finished, w.now, w.r.lastPollFailed) {

@@ -62,7 +62,7 @@ type sourceStatus struct {
 	// loginsMissing is true if Keycloak may have lacked the login events needed to find all sessions of a logged-out
 	// user.
 	loginsMissing bool
-	slowSearch    bool // searches of the saved events are slow, or time out
+	slowSearch    bool // searches of the saved events are slow, time out, or fall behind
 	oldSessions   bool // sessions that have probably ended were revoked, because the realm's limits are unknown
 }
 

@@ -60,9 +60,10 @@ func After(ctx context.Context) string {
 // ignored.
 func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
 	if c.starting() {
-		v, done := c.checkDuringStart(ctx, claims, func(asker *Client, askUntil time.Duration) revocation.Verdict {
+		ask := func(asker *Client, askUntil time.Duration) revocation.Verdict {
 			return asker.checkContext(ctx, claims, askUntil)
-		})
+		}
+		v, done := c.checkDuringStart(ctx, claims, false, ask)
 		if done {
 			return v
 		}
@@ -148,7 +149,7 @@ func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revoca
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
 	if c.starting() {
-		v, done := c.checkDuringStart(ctx, claims, func(asker *Client, _ time.Duration) revocation.Verdict {
+		v, done := c.checkDuringStart(ctx, claims, false, func(asker *Client, _ time.Duration) revocation.Verdict {
 			return asker.checkNow(ctx, claims)
 		})
 		if done && v.Cause != revocation.CauseUnanswered { // otherwise the replica may still be in time

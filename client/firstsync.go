@@ -79,15 +79,17 @@ func (c *Client) complete() bool {
 
 // checkDuringStart waits for the replica or an asker, and calls check on the latter, whose lookups may last until
 // askUntil. If done is false, the replica must answer: because it can by now, or because there is an outage, in which
-// it knows at least some revocations.
+// it knows at least some revocations. synthetic is as in [CheckOptions].
 func (c *Client) checkDuringStart(
-	ctx context.Context, claims *revocation.Claims,
+	ctx context.Context, claims *revocation.Claims, synthetic bool,
 	check func(asker *Client, askUntil time.Duration) revocation.Verdict,
 ) (v revocation.Verdict, done bool) {
 	if claims == nil {
 		return v, false
 	}
-	c.reports.sampler.Offer(claims)
+	if !synthetic {
+		c.reports.sampler.Offer(claims)
+	}
 
 	limit := max(busyNodeWait, c.cfg.firstSyncWait)
 	began, share := c.cfg.clock.Mono(), c.timeShare(ctx, limit, 2)

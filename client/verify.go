@@ -24,6 +24,11 @@ func (in internals) Summarize(claims *revocation.Claims, s revocation.Summary) r
 	return s
 }
 
+func (in internals) Inspect(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
+	_, steps := in.Explain(claims)
+	return in.c.CheckFresh(claims, CheckOptions{Freshness: in.c.cfg.Freshness, synthetic: true}), steps
+}
+
 func (in internals) Clears(s revocation.Summary, want clientapi.Freshness) (v revocation.Verdict) {
 	c := in.c
 	if c.starting() {

@@ -14,6 +14,8 @@ type Step struct {
 	// "malformed" (not an integer or not a time). Such a token counts as below the threshold. Otherwise it is "".
 	ComparedClaim string
 	Dot           uint64 // replication id (writing node and sequence number) of the record; 0: none yet
+	// HasExemptions says that Found is a cutoff that spares some tokens, as a logout of the other devices does.
+	HasExemptions bool
 }
 
 // Explain returns the verdict of [Table.Check], and also every lookup of the check with its result. It allocates.
@@ -69,6 +71,7 @@ func (e *explanation) setResult(p *Pending, n int, r *Record, outcome lookupResu
 	step.Result = outcome.String()
 	step.Found = &rule
 	step.ComparedClaim = whyNotCompared(r, s, p.claims, p.issuedAt)
+	step.HasExemptions = r.Class == ClassIssuedBefore && p.hasExemptions(&p.probes[n], r.Value)
 	_, step.Dot, _ = p.table.Held(*r, int64(p.now)*1000)
 }
 

@@ -84,6 +84,20 @@ func (p *Pending) isExempt(r *Record, q *probe) (exempt, sure bool) {
 	return exempt, sure && !reader.uncertain
 }
 
+// hasExemptions reports whether cutoff, which is part of the record that q has found, was written with exemptions.
+func (p *Pending) hasExemptions(q *probe, cutoff int64) (found bool) {
+	reader := partReader{check: p}
+	for it := iterateTrie(p.parents(q)[q.step.keySlot], pathCutoffs, cutoff); ; {
+		listID, at, ok := it.next(&reader)
+		if !ok {
+			return found
+		}
+		if at == cutoff {
+			found = listID != 0 // the empty list comes last, and so wins a tie
+		}
+	}
+}
+
 // isExemptFromLatestCutoff reports whether the token has an exemption from the latest cutoff, threshold. The exemption
 // must belong to the same shape and values, and its own cutoff must not be lower. If sure is false, there may be an
 // exemption that a partial table could not confirm ([Doubtful]).

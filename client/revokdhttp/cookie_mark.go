@@ -10,6 +10,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/shared/setcookie"
+	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
@@ -26,16 +27,33 @@ const (
 // dropCookie adds the header to h that deletes or marks the cookie name, which has the revoked token raw.
 func dropCookie(h http.Header, r *http.Request, c *client.Client, name, raw string) {
 	value := setcookie.Removal(name)
-	if claims, err := token.ParseUnverified(raw); err == nil && isBackground(r) {
-		// Abs keeps a wrong clock from making a revocation recent for long.
-		if ms, ok := c.Check(claims).Rule.Since(); ok && time.Since(time.UnixMilli(ms)).Abs() < renewalTime {
-			value = markOf(name, raw).String()
-		}
+	if isBackground(r) && mayBeReplaced(c, raw) {
+		value = markOf(name, raw).String()
 	}
 
 	// Browsers apply Set-Cookie headers in order. Put the deletion first, so that it does not delete a new cookie that
 	// the application has already set.
 	h["Set-Cookie"] = append([]string{value}, h["Set-Cookie"]...)
+}
+
+// mayBeReplaced reports whether a new cookie may be on its way to the browser with the token raw, which may be forged.
+func mayBeReplaced(c *client.Client, raw string) bool {
+	claims, err := token.ParseUnverified(raw)
+	if err != nil {
+		return false
+	}
+
+	// A blocked user gets no new token, and a logout of the other devices was made in another browser.
+	verdict, steps := client.InsideHost(c).Inspect(claims)
+	if verdict.Rule.Class == revocation.ClassBlock || slices.ContainsFunc(steps, func(s revocation.Step) bool {
+		return s.Result == "revokes" && (s.Class == revocation.ClassBlock || s.HasExemptions)
+	}) {
+		return false
+	}
+
+	// Abs keeps a wrong clock from making a revocation recent for long.
+	ms, ok := verdict.Rule.Since()
+	return ok && time.Since(time.UnixMilli(ms)).Abs() < renewalTime
 }
 
 // isBackground reports whether r says that it does not load a page. Browsers send Sec-Fetch-Mode only over HTTPS and to

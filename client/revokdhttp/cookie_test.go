@@ -2,6 +2,8 @@ package revokdhttp_test
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
@@ -242,6 +244,56 @@ func TestBackgroundRefusalMarksCookieAtFirst(t *testing.T) {
 		// No revocation has ended a token that is too old, so no new cookie is on its way.
 		tooOld := n.Token("bob", revokdtest.Claims{"iat": time.Now().Unix() - 100*24*3600})
 		loggedIn(t, tooOld).want("too old", h, 401, "", background)
+	})
+}
+
+// After a block or a logout of the other devices, no new cookie is on its way to the revoked browser, so the first
+// refusal deletes its cookie. A later password change marks cookies as before.
+func TestBackgroundRefusalDeletesCookieThatNothingReplaces(t *testing.T) {
+	for _, mode := range []client.Mode{client.Full, client.Filter} {
+		synctest.Test(t, func(t *testing.T) {
+			n := revokdtest.New(t, revokdtest.WithClient(client.Config{Mode: mode}))
+			h := protect(n, greet, session)
+			const background = "Sec-Fetch-Mode: cors"
+
+			laptop, phone := n.Token("ann"), n.Token("ann")
+			must(n.LogoutOtherDevices(t.Context(), phone))
+			loggedIn(t, laptop).want("another device", h, 401, "", background)
+			must(n.LogoutEverywhere(t.Context(), phone))
+			loggedIn(t, phone).want("a later password change", h, 401, "session revoked.session", background)
+
+			laptop, phone = n.Token("ann"), n.Token("ann")
+			must(n.LogoutOtherDevices(t.Context(), phone))
+			loggedIn(t, laptop).want("another device, after an earlier cutoff", h, 401, "", background)
+
+			blocked := n.Token("bob")
+			must(n.BlockWho(t.Context(), client.User("bob")))
+			loggedIn(t, blocked).want("a block", h, 401, "", background)
+			must(n.LogoutUser(t.Context(), client.User("bob")))
+			loggedIn(t, blocked).want("a block and a logout", h, 401, "", background)
+		})
+	}
+}
+
+// Anybody can send a forged token with its mark. The node must not learn from it what tokens look like, or a logout by
+// an id that no user has would succeed.
+func TestMarkedForgeryTeachesTheNodeNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		h := protect(n, greet, session)
+		const background = "Sec-Fetch-Mode: cors"
+		loggedIn(t, n.Token("ann@shop.example")).want("a user", h, 200, "session", background)
+		time.Sleep(time.Minute)
+
+		forged := n.Token("7") + "AAAA"
+		sum := sha256.Sum256([]byte(forged))
+		b := newBrowser(t, "session="+forged+"; Path=/", fmt.Sprintf("revoked.session=%x; Path=/", sum[:8]))
+		b.want("the forgery", h, 401, "revoked.session", background)
+		time.Sleep(time.Minute)
+
+		if _, err := n.LogoutUser(t.Context(), client.User(41)); err == nil {
+			t.Error("LogoutUser by a row number = nil, want an error, because all users are e-mail addresses")
+		}
 	})
 }
 

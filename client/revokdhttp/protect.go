@@ -53,7 +53,8 @@ func tokenFrom(find func(*http.Request) string, cookie string) Option {
 // the user logs in while that page loads, in another tab, the page clears the new cookie.
 //
 // A background request is known by its header Sec-Fetch-Mode, or else by an Accept header that names other types than
-// HTML. A minimum version has no time, so its refusals always clear the cookie.
+// HTML. A refusal always clears the cookie after a block or a logout of the other devices, and for a minimum version,
+// which has no time.
 //
 // Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
 // handler. To clear nothing, read the cookie with [TokenFrom].

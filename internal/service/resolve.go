@@ -157,7 +157,9 @@ func (w *Writer) resolveToken(
 
 	claims := t.Claims
 	policy := w.node.Policy()
-	w.node.Saw(claims)
+	if keyErr == nil || !req.Pasted {
+		w.node.Saw(claims)
+	}
 	resolved.Token = claims
 
 	switch req.Scope {

@@ -13,6 +13,7 @@ type WriteRequest struct {
 	Who        *revocation.Who // with ByWho: the ids of a user, session, client or tenant
 	Token      string          // with ByToken: the raw token
 	Verified   bool            // with ByToken: the caller says that it has verified Token
+	Pasted     bool            // with Verified: nobody has, so the node must not learn what tokens look like from it
 	Scope      Scope           // with ByToken and ByPrepared: the token, its session or its user
 	Exemptions []Exemption     // the tokens and sessions to exempt; Resolve turns them into Request.Keep
 	Comment    string          // free text for the audit log

@@ -224,3 +224,18 @@ func TestKeylessConsole(t *testing.T) {
 	p = apitest.Start(t, apitest.SingleKey).Person()
 	p.Says(p.Visit("/", "text", laptop))(http.StatusBadRequest)
 }
+
+// A pasted token may be forged, so the node learns nothing from it. A logout by a row number still fails afterwards.
+func TestKeylessConsoleTeachesTheNodeNothing(t *testing.T) {
+	f := apitest.Start(t, apitest.NoKey)
+	f.Post("Check", `{"verified":true,"token":"`+apitest.Sign(t, `{"sub":"ann@shop.example"}`)+`"}`)
+
+	p := f.Person()
+	_, page := p.Visit("/", "text", apitest.Sign(t, `{"sub":"7","jti":"7c9e6679742540de"}`))
+	p.Perform(page, "Log out this token")
+
+	r := f.Post("Logout", `{"who":{"user":"41"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
+	if !strings.Contains(r.Text, "matches no token") {
+		t.Errorf("Logout by a row number = %s, %s; want that it matches no token", r.Code, r.Text)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	apirefusal "github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/shared/admission"
+	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
@@ -165,6 +166,7 @@ func (i localClient) Do(r *http.Request) (*http.Response, error) {
 	r.RemoteAddr = from.RemoteAddr
 	r.Host = from.Host
 	r.RequestURI = r.URL.RequestURI()
+	r.Header.Set(wire.HeaderPasted, "1")
 	if credential, ok := from.Header["Authorization"]; ok {
 		r.Header["Authorization"] = credential
 	}

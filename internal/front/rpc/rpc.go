@@ -23,6 +23,7 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
@@ -137,7 +138,9 @@ func (f *Front) revoke(ctx context.Context, r *server.Request, m *pb.RevokeReque
 	for i, k := range m.GetKeeps() {
 		k.Verified = k.GetVerified() || i < revocation.MaxKeeps && f.adapterVerified(r, "keeps."+strconv.Itoa(i))
 	}
-	return f.writeOne(ctx, r.Call, revokeRequest(m), m.GetOptions())
+	o := revokeRequest(m)
+	o.Pasted = r.Header[wire.HeaderPasted] != nil
+	return f.writeOne(ctx, r.Call, o, m.GetOptions())
 }
 
 func (f *Front) block(ctx context.Context, r *server.Request, m *pb.BlockRequest) (*pb.RevokeResponse, error) {
@@ -202,7 +205,9 @@ func (f *Front) revokeBatch(
 }
 
 func (f *Front) rehearse(ctx context.Context, r *server.Request, m *pb.RehearseRequest) (*pb.RehearseResponse, error) {
-	result, err := f.writer.DryRun(ctx, r.Call, f.dryRunRequest(ctx, m))
+	o := f.dryRunRequest(ctx, m)
+	o.Pasted = r.Header[wire.HeaderPasted] != nil
+	result, err := f.writer.DryRun(ctx, r.Call, o)
 	if err != nil {
 		return nil, err
 	}

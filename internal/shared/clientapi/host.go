@@ -14,6 +14,9 @@ type Host interface {
 	Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary
 	// Clears checks a cached token by its summary. After any verdict but Active, the full claims must be checked.
 	Clears(s revocation.Summary, f Freshness) revocation.Verdict
+	// Inspect is a check for claims that may be forged, so the nodes learn nothing from them. The steps are those of
+	// the records at hand, and may be incomplete.
+	Inspect(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	// Freshness returns how up to date the client's configuration requires its replica to be.
 	Freshness() Freshness
 	// UserClaim returns the claim that names the users of an issuer. It may not be known until a node has answered.

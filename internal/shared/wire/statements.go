@@ -15,6 +15,9 @@ const HeaderVerifiedIfKeyless = "Revokd-Verified-If-Keyless"
 // applications do.
 const HeaderCommand = "Revokd-Command"
 
+// HeaderPasted is in the console's requests. Without a key it marks tokens as verified that a person has merely pasted.
+const HeaderPasted = "Revokd-Pasted"
+
 // WithoutStatements returns what to send in place of req after err, if that is the refusal of a node before 0.8 for
 // the statements that req's tokens are verified. Such a node has done nothing. Otherwise it returns nil.
 func WithoutStatements(req proto.Message, err error) proto.Message {

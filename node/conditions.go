@@ -69,8 +69,8 @@ func (n *Node) staleness() time.Duration {
 	return 0
 }
 
-// voterConditions reports too few voters, and those that are missing. A cluster of one node is the operator's choice,
-// and a quorum that is lost has its own conditions. m may be nil.
+// voterConditions reports too few voters, those that are missing, and members that follow other voters. A cluster of
+// one node is the operator's choice, and a quorum that is lost has its own conditions. m may be nil.
 func (m *membership) voterConditions(l *health.List) {
 	if m == nil {
 		return
@@ -79,6 +79,12 @@ func (m *membership) voterConditions(l *health.List) {
 	connected, _ := m.n.replicator.connectedNodes()
 	absent := m.absentVoters(connected, st)
 	voters, reachable := len(st.Config.Voters), len(st.Config.Voters)-len(absent)
+
+	// Such members still replicate. They are not refused, because the halves of a split cluster must be able to merge.
+	if names := m.liveMembersAmong(st.Strangers); len(names) > 0 {
+		c := health.TwoClusters.New()
+		l.Add(c.About("", "%s: %s", c.Public, strings.Join(names, ", ")))
+	}
 
 	l.AddIf(voters == 1 && m.countMembers() > 1, health.OneVoter.New(m.countMembers()))
 	l.AddIf(voters == 2, health.TwoVoters.New())
@@ -90,6 +96,19 @@ func (m *membership) voterConditions(l *health.List) {
 		c := kind.New(reachable, voters)
 		l.Add(c.About("", "%s (%s)", c.Public, strings.Join(absent.Lines(), ", ")))
 	}
+}
+
+// liveMembersAmong returns those of the names whose members are alive.
+func (m *membership) liveMembersAmong(names []string) (live []string) {
+	if m.gossip == nil || len(names) == 0 {
+		return nil
+	}
+	for _, p := range m.gossip.Members() {
+		if p.Status == cluster.Alive && slices.Contains(names, p.Name) {
+			live = append(live, p.Name)
+		}
+	}
+	return live
 }
 
 // countMembers returns the number of members that have not left.

@@ -26,6 +26,7 @@ type peerReport struct {
 	number         uint64      // Config.Number of the list
 	hasOtherVoters bool        // the list names some node other than the local one
 	at             int64       // when the message arrived
+	voters         []Voter     // those of the list
 }
 
 // recordReport records which voter list the sender of msg has adopted. It ignores a message that seems to be out of
@@ -38,7 +39,7 @@ func (m *Machine) recordReport(from string, msg message, hash uint64) {
 	}
 
 	other := slices.ContainsFunc(msg.cur.Voters, func(v Voter) bool { return v.Name != m.self.Name })
-	m.reports[from] = peerReport{msg.inc, hash, msg.cur.Losses, msg.cur.Number, other, m.now}
+	m.reports[from] = peerReport{msg.inc, hash, msg.cur.Losses, msg.cur.Number, other, m.now, msg.cur.Voters}
 	if m.pollUnanswered && m.adoptedByMajority(m.cur) {
 		m.pollUnanswered = false
 	}
@@ -90,6 +91,21 @@ func (m *Machine) unadoptedWaitReason() string {
 // sharesVoter reports whether c and d have a voter in common, by name and incarnation.
 func (c Config) sharesVoter(d Config) bool {
 	return slices.ContainsFunc(c.Voters, func(v Voter) bool { return d.Contains(v.Name, v.Incarnation) })
+}
+
+// strangers returns the sorted names of the peers that have last reported a list with none of this node's voters.
+func (m *Machine) strangers() (names []string) {
+	isOurs := func(v Voter) bool {
+		_, ok := m.cur.find(v.Name)
+		return ok
+	}
+	for name, r := range m.reports {
+		if r.hash != m.hash && !m.cur.IsZero() && len(r.voters) > 0 && !slices.ContainsFunc(r.voters, isOurs) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // shouldAdopt reports whether this node should adopt d, another node's list, in place of its own.

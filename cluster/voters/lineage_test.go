@@ -79,6 +79,32 @@ func TestUnrelatedListReplacesOnlyAnAbandonedOne(t *testing.T) {
 	}
 }
 
+// Peers are strangers while their list has no name in common with the node's, whichever list is newer.
+func TestStrangersFollowAListWithOtherNames(t *testing.T) {
+	for _, number := range []uint64{4, 5, 9} {
+		n := newScriptedNode(t, numbered(5, "ABC"))
+		n.hear("B", numbered(5, "ABC"))
+		n.hear("D", numbered(4, "CDE"))
+		n.hear("E", Config{})
+		n.hear("YX", numbered(number, "XYZ"))
+		if got := n.Status().Strangers; !slices.Equal(got, []string{"X", "Y"}) {
+			t.Errorf("beside list %d, Strangers = %v, want X and Y", number, got)
+		}
+
+		n.step(Tick{Now: 60_000})
+		n.hear("X", numbered(5, "ABC"))
+		if got := n.Status().Strangers; !slices.Equal(got, []string{"Y"}) {
+			t.Errorf("after X has left list %d, Strangers = %v, want Y", number, got)
+		}
+	}
+
+	n := newScriptedNode(t, Config{})
+	n.hear("X", configOf("XYZ"))
+	if got := n.Status().Strangers; got != nil {
+		t.Errorf("without a list, Strangers = %v, want none", got)
+	}
+}
+
 // X and Y are a majority of their list only if X's latest word is recent, for that list, and from its listed directory.
 func TestOnlyCurrentReportsMakeAMajority(t *testing.T) {
 	c, older := numbered(5, "XYZ"), numbered(4, "WXYZ")

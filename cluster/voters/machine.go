@@ -159,6 +159,9 @@ type Status struct {
 	Refused uint64   // number of malformed messages
 
 	AwaitsBefore bool // this node has no list, and waits for a majority of Before's voters instead of bootstrapping
+
+	// Strangers are the peers that last followed a list with no name in common with Config. They may be down by now.
+	Strangers []string
 }
 
 // rule is a bit set of safety rules. Tests disable a rule to check that they notice its absence.
@@ -372,6 +375,7 @@ func (m *Machine) Status() Status {
 
 	_, s.Waits = m.nextConfig()
 	s.AwaitsBefore = m.awaitsUnadoptedList()
+	s.Strangers = m.strangers()
 	return s
 }
 

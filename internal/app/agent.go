@@ -124,7 +124,7 @@ type AgentConfig struct {
 	// Trace, FitMemory and Profiles affect the whole process. The revokd command therefore sets them (from package
 	// process), but a program that embeds a node does not. Each may be nil.
 	Trace     Tracing
-	FitMemory func(maxBytes int64, log hclog.Logger) (budget int64, fits bool) // budget becomes Node.Store.MaxBytes
+	FitMemory func(maxBytes int64, log hclog.Logger) (budget, tightLimit int64) // budget becomes Node.Store.MaxBytes
 	Profiles  http.Handler
 	PprofAddr string // the loopback address at which Profiles is served; if empty, it is not served
 
@@ -240,7 +240,7 @@ type agent struct {
 	pprof         *pprofServer // may be nil
 	addressWatch  addressWatch
 
-	memoryUnfit  bool                     // --max-memory is too large for the container
+	tightLimit   int64                    // the container's memory limit if --max-memory is too large for it, else 0
 	journalLost  bool                     // the node started empty although it has run before
 	nameWarnings atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
 
@@ -391,7 +391,11 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 // certificates or credentials that expire soon.
 func (a *agent) conditions(l *health.List) {
 	l.AddIf(a.journalLost, health.JournalLost.New())
-	l.AddIf(a.memoryUnfit, health.MemoryLimit.New())
+	if a.tightLimit > 0 {
+		near := a.node.Status().Table.Bytes >= a.tightLimit/2
+		l.AddIf(near, health.MemoryLimit.New())
+		l.AddIf(!near, health.MaxMemory.New())
+	}
 	l.AddIf(a.cfg.Edge.Insecure, health.Insecure.New())
 	// A node with the cluster secret but no cluster is dangerous: clients trust it like a member, although it does not
 	// have the cluster's revocations.
@@ -409,8 +413,7 @@ func (a *agent) allowsRemote() bool {
 func (a *agent) assemble(ctx context.Context) (err error) {
 	// FitMemory must run before the verifier is built, because the size of the token cache depends on the heap limit.
 	if a.cfg.FitMemory != nil {
-		budget, fits := a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
-		a.cfg.Node.Store.MaxBytes, a.memoryUnfit = budget, !fits
+		a.cfg.Node.Store.MaxBytes, a.tightLimit = a.cfg.FitMemory(a.cfg.Node.Store.MaxBytes, a.cfg.Logger)
 	}
 	if a.verifier, err = a.buildVerifier(); err != nil { // fail on bad issuers before anything is written
 		return err

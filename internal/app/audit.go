@@ -69,6 +69,7 @@ func (a *agent) openAudit() error {
 
 	cfg.Node = a.cfg.NodeName
 	cfg.Logger = a.cfg.Logger
+	cfg.FailOpen = a.cfg.Edge.AuditFailOpen
 	if a.audit, err = audit.Open(cfg); err != nil {
 		return fmt.Errorf("--audit-dir: %w", err)
 	}

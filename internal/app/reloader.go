@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/node"
 )
 
@@ -42,8 +40,8 @@ type fileGroup struct {
 	polledDigest, triedDigest string                 // digests of the files at the last poll, and at the last load
 	lastError                 atomic.Pointer[string] // why the last load failed; nil if it did not
 
-	wasLinked map[string]bool        // the paths whose files have been in a directory; see findReplaced
-	replaced  atomic.Pointer[string] // the path of a file whose successor cannot be seen; nil if there is none
+	firstSights map[string]firstSight  // by path; see findReplaced
+	replaced    atomic.Pointer[string] // the path of a file whose successor cannot be seen; nil if there is none
 }
 
 func fixedPaths(list ...string) func() []string { return func() []string { return list } }
@@ -63,23 +61,6 @@ func (g *fileGroup) digest() string {
 	return string(sums)
 }
 
-// findReplaced looks for a file that is mounted by itself and has been replaced outside the container. The mount keeps
-// the old file, which is then in no directory. It must have been in one before: some file systems count no links.
-func (g *fileGroup) findReplaced() {
-	var replaced *string
-	for _, path := range g.paths() {
-		target, _ := filepath.EvalSymlinks(path) // empty for /dev/fd/N of a deleted file, which is no mount
-		switch info, err := os.Stat(target); {
-		case err != nil:
-		case !platform.Unlinked(info):
-			g.wasLinked[path] = true
-		case g.wasLinked[path]:
-			replaced = &path
-		}
-	}
-	g.replaced.Store(replaced)
-}
-
 // reloader applies changes of a server's configuration files while it runs.
 type reloader struct {
 	log    hclog.Logger
@@ -92,7 +73,7 @@ type reloader struct {
 func newReloader(log hclog.Logger, groups ...*fileGroup) *reloader {
 	for _, g := range groups {
 		g.triedDigest = g.digest()
-		g.wasLinked = map[string]bool{}
+		g.firstSights = map[string]firstSight{}
 		g.findReplaced()
 	}
 	return &reloader{log: log, groups: groups}

@@ -57,7 +57,7 @@ func (l *Log) fileNames() ([]string, error) {
 }
 
 // resumeChain continues the hash chain from the last complete line on disk, and opens the newest file for appending. If
-// there is no file, it creates one. It is called by Open, and to recover from a failed write.
+// there is no file, it creates one. It is called at the start, and to recover from a failed write.
 func (l *Log) resumeChain() error {
 	l.fileMu.Lock()
 	defer l.fileMu.Unlock()

@@ -60,6 +60,9 @@ type Config struct {
 	FileAge   time.Duration // age at which a new file begins
 	Files     int           // number of files to keep; older ones are removed when a new one begins
 
+	// FailOpen makes Open succeed although the files cannot be written. The log then begins as failed, and retries.
+	FailOpen bool
+
 	Key    Key
 	FS     journal.FS  // nil means the system's
 	Clock  clock.Clock // nil means the system's
@@ -104,7 +107,7 @@ func (c *Config) Validate() error {
 type Log struct {
 	cfg     Config
 	log     hclog.Logger
-	dirLock io.Closer // the lock on the directory
+	dirLock io.Closer // the lock on the directory; nil until it is taken
 
 	mu         sync.Mutex // guards queue, spareBatch and closed
 	queue      *lineBatch // the lines for the next write; never nil
@@ -158,21 +161,32 @@ func Open(cfg Config) (*Log, error) {
 	}
 	l.chain.hasher = newLineHasher(cfg.Key)
 	l.stallDetector = stall.New(l.logStall)
+	l.head.Store(new(Head))
 
-	if err := cfg.FS.Mkdir(cfg.Dir); err != nil && !isExistError(err) {
-		return nil, fmt.Errorf("audit: %w", err)
+	switch err := l.openFiles(); {
+	case err == nil:
+		l.logHead("the audit log begins")
+	case cfg.FailOpen && !errors.Is(err, journal.ErrLocked):
+		_ = l.markFailed(err) // Failed returns it
+	default:
+		return nil, errors.Join(fmt.Errorf("audit: %w", err), l.close())
 	}
-	lock, err := cfg.FS.Lock(cfg.Dir+"/lock", true)
-	if err != nil {
-		return nil, fmt.Errorf("audit: %w", err)
-	}
-	l.dirLock = lock
-
-	if err := l.resumeChain(); err != nil {
-		return nil, errors.Join(fmt.Errorf("audit: %w", err), lock.Close())
-	}
-	l.logHead("the audit log begins")
 	return l, nil
+}
+
+// openFiles creates and locks the directory, unless that is done, and continues the chain in it.
+func (l *Log) openFiles() error {
+	if l.dirLock == nil {
+		if err := l.cfg.FS.Mkdir(l.cfg.Dir); err != nil && !isExistError(err) {
+			return err
+		}
+		lock, err := l.cfg.FS.Lock(l.path("lock"), true)
+		if err != nil {
+			return err
+		}
+		l.dirLock = lock
+	}
+	return l.resumeChain()
 }
 
 func newLineBatch() *lineBatch { return &lineBatch{done: make(chan struct{})} }
@@ -407,7 +421,7 @@ func (l *Log) writeBatch(g *lineBatch) error {
 			return failed
 		}
 		l.mayRetry = false
-		if err := l.resumeChain(); err != nil {
+		if err := l.openFiles(); err != nil {
 			return l.markFailed(err)
 		}
 	}
@@ -476,7 +490,7 @@ func (l *Log) markRecovered() {
 }
 
 func (l *Log) logHead(what string) {
-	if h := l.head.Load(); h != nil {
+	if h := l.head.Load(); h.N > 0 {
 		l.log.Info(what, "head", h.String())
 	}
 }
@@ -521,5 +535,8 @@ func (l *Log) close() error {
 	if err != nil {
 		err = fmt.Errorf("audit: %w", err)
 	}
-	return errors.Join(err, l.dirLock.Close())
+	if l.dirLock != nil {
+		err = errors.Join(err, l.dirLock.Close())
+	}
+	return err
 }

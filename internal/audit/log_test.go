@@ -459,6 +459,48 @@ func TestFullDiskLosesLinesAndRecordsTheirNumber(t *testing.T) {
 	})
 }
 
+// With FailOpen a log opens on a full disk, as failed, whether or not it has files. It continues when there is room. A
+// directory that another process uses is still refused.
+func TestFailOpenStartsOnAFullDisk(t *testing.T) {
+	for _, ranBefore := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMemFS()
+			cfg := Config{Dir: "d", FS: m, Clock: clocktest.New(start)}
+			m.withLock(func() { m.freeBytes = 0 })
+			if ranBefore {
+				m.withLock(func() { m.freeBytes = -1 })
+				l := openAndRun(t, cfg)
+				m.withLock(func() { m.freeBytes = 100 })
+				_ = l.Append(t.Context(), event(1)) // leaves a torn line, which the next start must describe
+				l.shutDown(t)
+			}
+			if _, err := Open(cfg); !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("Open without FailOpen = %v, want ENOSPC", err)
+			}
+
+			cfg.FailOpen = true
+			l := openAndRun(t, cfg)
+			if err := l.Append(t.Context(), event(2)); !errors.Is(err, ErrFailed) || !l.Stats().Failed {
+				t.Errorf("Append = %v with the stats %+v, want ErrFailed", err, l.Stats())
+			}
+
+			m.withLock(func() { m.freeBytes = -1 })
+			time.Sleep(2 * time.Second) // virtual time, past the next retry
+			l.appendEvents(t, 3, 5)
+			l.shutDown(t)
+			if r := verifyFS(t, m); !r.Whole() || r.Lost != 1 {
+				t.Errorf("Verify() = %+v, want an intact chain with 1 lost line", r)
+			}
+		})
+	}
+
+	cfg := Config{Dir: t.TempDir(), FailOpen: true}
+	defer openAndRun(t, cfg).shutDown(t)
+	if _, err := Open(cfg); !errors.Is(err, journal.ErrLocked) {
+		t.Errorf("a second Open = %v, want ErrLocked", err)
+	}
+}
+
 // After a failed fsync the file is not written again, and the chain continues in a new one.
 func TestFailedSyncStartsNewFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

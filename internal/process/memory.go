@@ -66,9 +66,9 @@ const (
 
 // FitMemory returns the memory budget for revocation records, and limits the Go heap to fit the process's cgroup.
 // records is the value of --max-memory in bytes, or 0 if that is not set. Call FitMemory before creating the cache of
-// verified tokens, whose size is derived from the heap limit. fits is false if records leaves the heap less than its
-// share of the cgroup's limit.
-func FitMemory(records int64, log hclog.Logger) (budget int64, fits bool) {
+// verified tokens, whose size is derived from the heap limit. If records leaves the heap less than its share of the
+// cgroup's limit, tightLimit is that limit. Otherwise it is 0.
+func FitMemory(records int64, log hclog.Logger) (budget, tightLimit int64) {
 	return fitMemory(records, cgroupMemoryLimit(os.DirFS("/")), log)
 }
 
@@ -87,26 +87,26 @@ func limitHeap(share int64) {
 
 // fitMemory implements [FitMemory] for a cgroup memory limit of limit bytes (0: none). If --max-memory is not set,
 // revocation records get at most three quarters of the limit, because rejecting writes is better than being OOM-killed.
-func fitMemory(records, limit int64, log hclog.Logger) (budget int64, fits bool) {
+func fitMemory(records, limit int64, log hclog.Logger) (budget, tightLimit int64) {
 	if limit == 0 {
-		return records, true
+		return records, 0
 	}
 
 	heap := limit / 5 // a fifth is enough: records live outside the Go heap
-	fits = records <= limit-heap
 	switch {
 	case records == 0 && limit/4*3 < defaultRecordBudget:
 		records = max(limit/4*3, minRecordBudget)
 		log.Info("--max-memory is three quarters of the memory limit of the container or service",
 			"limit", formatMiB(limit), "max_memory", formatMiB(records))
-	case !fits:
+	case records > limit-heap:
+		tightLimit = limit
 		log.Warn("--max-memory leaves too little of the memory limit of the container or service: "+
 			"the kernel may kill the node before it refuses writes",
 			"limit", formatMiB(limit), "max_memory", formatMiB(records))
 	}
 
 	limitHeap(heap)
-	return records, fits
+	return records, tightLimit
 }
 
 func formatMiB(n int64) string { return fmt.Sprintf("%dMiB", n/mib) }

@@ -73,9 +73,9 @@ func TestRecordBudgetFitsCgroupLimit(t *testing.T) {
 	} {
 		logged := new(strings.Builder)
 		log := hclog.New(&hclog.LoggerOptions{Output: logged})
-		got, fits := fitMemory(c.maxMemory, c.limit, log)
-		if want := c.wantLog != "may kill"; fits != want {
-			t.Errorf("fitMemory(%d, %d) says that it fits: %t, want %t", c.maxMemory, c.limit, fits, want)
+		got, tight := fitMemory(c.maxMemory, c.limit, log)
+		if want := map[string]int64{"may kill": c.limit}[c.wantLog]; tight != want {
+			t.Errorf("fitMemory(%d, %d) has the tight limit %d, want %d", c.maxMemory, c.limit, tight, want)
 		}
 		logMatches := strings.Contains(logged.String(), c.wantLog)
 		if c.wantLog == "" {

@@ -15,12 +15,22 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// A container sees an edit of a file that is mounted by itself, but not a new file in its place. The node reports that.
-// With the directory mounted, it uses the new file.
+// A container sees an edit of a file that is mounted by itself, but not a new file in its place. The node reports that,
+// also if the old file keeps a name. With the directory mounted, it uses the new file.
 func TestReplacedFileOfContainer(t *testing.T) {
 	t.Parallel()
 	const secret = "a secret of an application of 32 bytes"
-	for mount, reported := range map[string]bool{"host/secret inside/secret": true, "host inside": false} {
+	const file, directory = "host/secret inside/secret", "host inside"
+	for _, c := range []struct {
+		mount string
+		keep  func(old, backup string) error // what the host does before it puts the new file in place
+	}{
+		{file, func(_, _ string) error { return nil }},
+		{file, os.Rename},
+		{file, os.Link},
+		{directory, os.Link},
+	} {
+		mount, reported := c.mount, c.mount == file
 		n := harness.NewNode(t, "")
 		at := func(path string) string { return filepath.Join(n.Home, path) }
 		write := func(path, text string) error { return os.WriteFile(at(path), []byte(text), 0o600) }
@@ -63,7 +73,8 @@ func TestReplacedFileOfContainer(t *testing.T) {
 		}
 		await("an edit is in use", 1, false)
 
-		err = errors.Join(write("host/next", secret+", new"), os.Rename(at("host/next"), at("host/secret")))
+		err = errors.Join(write("host/next", secret+", new"), c.keep(at("host/secret"), at("host/backup")),
+			os.Rename(at("host/next"), at("host/secret")))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -23,9 +23,8 @@ const (
 	maxConfigFileBytes = 1 << 20
 )
 
-// nonFlagVariables are the REVOKD_ variables that belong to client commands and test builds, and so are not reported as
-// unknown.
-var nonFlagVariables = []string{"REVOKD_ADDR", "REVOKD_FAULTS", nodeurl.Variable, nodeurl.FileVariable}
+// nonFlagVariables are the REVOKD_ variables of clients and test builds that stand for no flag.
+var nonFlagVariables = []string{"REVOKD_FAULTS", nodeurl.Variable, nodeurl.FileVariable}
 
 // OtherNodesKey is the only key in a configuration file that is not a flag. It lists the nodes that client commands may
 // call besides api-addr.
@@ -61,12 +60,22 @@ func (s *Settings) Resolve(cmd *cobra.Command, environ []string) error {
 	if err := s.FromEnv(environ); err != nil {
 		return err
 	}
+	s.Unknown = slices.DeleteFunc(s.Unknown, func(name string) bool { return readsVariable(cmd.Root(), name) })
+
 	if path := cmd.Flag("config").Value.String(); path != "" {
 		if err := s.loadFile(cmd, path); err != nil {
 			return fmt.Errorf("--config: %w", err)
 		}
 	}
 	return nil
+}
+
+// readsVariable reports whether cmd or a command below it has a flag whose help offers the variable with this name.
+func readsVariable(cmd *cobra.Command, name string) (found bool) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		found = found || EnvName(f.Name) == name && strings.Contains(f.Usage, "env "+name)
+	})
+	return found || slices.ContainsFunc(cmd.Commands(), func(c *cobra.Command) bool { return readsVariable(c, name) })
 }
 
 // FromEnv sets flags from the environment, if they were not given on the command line.

@@ -38,6 +38,9 @@ const LogoutsFail = "logouts fail: "
 
 const crashLoopAdvice = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
 
+const memoryAdvice = "raise that limit, or remove `--max-memory`, so that the node fits its records to the limit. " +
+	"With the Helm chart, set `maxMemory: auto`"
+
 // Conditions of the machine: its disk, clock and address.
 var (
 	JournalLost = define(Kind{
@@ -170,7 +173,8 @@ var (
 		Message: "a key file has keys that the provider uses for all its customers, so tokens of every tenant are " +
 			"valid",
 		Remedy: "use `--issuer` with the `iss` of your tenant, or `--issuers` with an entry that has this `issuer` " +
-			"and the file as `keys_file`",
+			"and the file as `keys_file`. With Entra's `iss`, a user's id means the claim `oid`: to keep `sub`, add " +
+			"`--user-claim sub`, or `user_claim` in that entry",
 	})
 	SeveralHosts = define(Kind{
 		Name: "several_hosts", Severity: Info, Level: hclog.Off,
@@ -326,6 +330,13 @@ var (
 		Message: "%s does not answer: %s",
 		Remedy:  "check the process and its certificate. The log says why it exited",
 	})
+	TwoClusters = define(Kind{
+		Name: "two_clusters", Severity: Ticket, Passing: true,
+		Message: "some members follow other voters, so two clusters may have merged, and the revocations of each " +
+			"then hit the users of both",
+		Remedy: "stop the cluster that should not have this secret, and see Two clusters have merged in " +
+			"docs/operations/monitor.md",
+	})
 	VoterMissing = define(Kind{
 		Name: "voter_missing", Severity: Ticket, Alert: "RevokdVoterMissing", Passing: true,
 		Message: "only %d of %d voters are reachable",
@@ -400,10 +411,16 @@ var (
 var (
 	MemoryLimit = define(Kind{
 		Name: "memory_limit", Severity: Ticket,
-		Message: "--max-memory is above four fifths of the memory limit of the container or service, so the kernel " +
-			"may kill the node before it is full",
-		Remedy: "raise that limit, or remove `--max-memory`, so that the node fits its records to the limit. With " +
-			"the Helm chart, set `maxMemory: auto`",
+		Message: "the records take half of the memory limit of the container or service, and --max-memory is above " +
+			"four fifths of it, so the kernel may kill the node before it is full",
+		Remedy: memoryAdvice,
+	})
+	// MaxMemory is not logged, because the start has logged it with the sizes.
+	MaxMemory = define(Kind{
+		Name: "max_memory", Severity: Info, Level: hclog.Off,
+		Message: "--max-memory is above four fifths of the memory limit of the container or service. The records " +
+			"take less than half of that limit so far",
+		Remedy: "if they will grow, " + memoryAdvice,
 	})
 	NearlyFull = define(Kind{
 		Name: "nearly_full", Severity: Page, Alert: "RevokdFull",

@@ -41,6 +41,8 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.mock.web.MockHttpServletRequest;
+import org.springframework.mock.web.MockHttpServletResponse;
 import org.springframework.security.authentication.AuthenticationManager;
 import org.springframework.security.authentication.ProviderManager;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
@@ -271,6 +273,34 @@ class NoKeyTest {
             try (var fake = FakeRevokd.start("sub", "sid", Duration.ZERO, true)) {
                 assertEquals(real, forgetsToMark(fake.client()));
             }
+        }
+    }
+
+    /** Each logout has a new handler, as in a controller, so only the client can remember. */
+    @Test
+    void aClientAsksANodeWithAKeyOnceAndNoticesWhenTheKeyIsGone(@TempDir Path directory) throws IOException {
+        Files.writeString(directory.resolve("secret.txt"), Node.SECRET);
+        int port = Program.freePort();
+        try (Node with = Node.with(directory, port, "--jwt-secret-file=secret.txt");
+                Node without = Node.with(directory, port, "--no-issuer"); Revokd client = with.client().build()) {
+            with.start();
+            logOutThrice(client);
+            assertEquals(List.of("1"), new Browser(port).call("GET /metrics", null).body().lines()
+                    .filter(line -> line.startsWith("revokd_api_requests_total") && line.contains("Explain"))
+                    .map(line -> line.replaceFirst(".* ", "")).toList(), "calls of Explain");
+
+            with.kill();
+            without.start();
+            logOutThrice(client);
+            assertEquals(1, refusals(directory).size(), "refusals in the audit log");
+        }
+    }
+
+    private static void logOutThrice(Revokd client) {
+        for (int i = 0; i < 3; i++) {
+            var request = new MockHttpServletRequest();
+            request.addHeader("Authorization", sign("access"));
+            Servlet.handler("own-advised", client).logout(request, new MockHttpServletResponse(), null);
         }
     }
 

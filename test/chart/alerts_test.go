@@ -3,6 +3,7 @@
 package chart_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -80,6 +81,34 @@ func TestChartAlertsOfTwoReleases(t *testing.T) {
 		test := manifest.Object{"interval": "1m", "input_series": series, "promql_expr_test": expectations}
 		if out, err := testRules(t, rules, test); err != nil {
 			t.Errorf("%s: promtool test rules: %v: %s", name, err, out)
+		}
+	}
+}
+
+// A sidecar names its release in a label. If the name is too long for that, an annotation does the same.
+func TestSidecarNamesReleaseInLabelOrAnnotation(t *testing.T) {
+	release, namespace := "revokd-"+strings.Repeat("r", 38), strings.Repeat("n", 63)
+	long := release + "." + namespace
+	if got := nodeLabels(t, release, namespace); !strings.HasSuffix(got, fmt.Sprintf("revokd_release=%q", long)) {
+		t.Fatalf("the nodes have the labels %s, want the release %s", got, long)
+	}
+
+	// The Prometheus Operator passes the relabelings on under other names.
+	podMonitor := manifest.Documents(t, manifest.DeployDir+"/kubernetes/sidecar/monitoring/podmonitor.yaml")[0]
+	relabelings, err := json.Marshal(manifest.At(t, podMonitor, "spec", "podMetricsEndpoints", 0, "relabelings"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	rename := strings.NewReplacer("sourceLabels", "source_labels", "targetLabel", "target_label")
+
+	for place, want := range map[string]string{"label": "revokd.auth", "annotation": long} {
+		config := filepath.Join(t.TempDir(), "prometheus.yml")
+		harness.WritePublic(t, config, fmt.Sprintf(`scrape_configs: [{job_name: sidecar, relabel_configs: %s,
+  static_configs: [{targets: ["127.0.0.1:7951"], labels: {__meta_kubernetes_pod_%s_revokd_dev_release: %q}}]}]`,
+			rename.Replace(string(relabelings)), place, want))
+		out, err := exec.Command("promtool", "check", "service-discovery", "--timeout=3s", config, "sidecar").Output()
+		if err != nil || !strings.Contains(string(out), fmt.Sprintf(`"revokd_release": %q`, want)) {
+			t.Errorf("with the %s, promtool finds %s, %v; want the release %s", place, out, err, want)
 		}
 	}
 }

@@ -88,7 +88,8 @@ service:
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
   externalTrafficPolicy: ""
-  sessionAffinity: ClientIP # a library forgets its verdicts when it meets another node
+  # A library forgets its verdicts when it meets another node. A LoadBalancer on AWS or Oracle Cloud needs None.
+  sessionAffinity: ClientIP
   labels: {}
 
 # On OpenShift, set runAsUser, runAsGroup and fsGroup to null: it assigns its own.

@@ -10,7 +10,7 @@
 {{ (.Values.service).port | default 7950 | int }}
 {{- end }}
 
-{{/* What tells releases apart in Prometheus. It is also valid as the label of a pod. */}}
+{{/* What tells releases apart in Prometheus. It can be too long for the label of a pod. */}}
 {{- define "revokd.release" -}}
 {{ include "revokd.name" . }}.{{ .Release.Namespace }}
 {{- end }}

@@ -13,3 +13,8 @@ spec:
         - action: replace
           sourceLabels: [__meta_kubernetes_pod_label_revokd_dev_release]
           targetLabel: revokd_release
+        # A label holds at most 63 characters. For a longer value, use the annotation of the same name.
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_annotation_revokd_dev_release]
+          regex: (.+)
+          targetLabel: revokd_release

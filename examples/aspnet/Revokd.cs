@@ -23,7 +23,8 @@ public sealed class Revokd(IConfiguration configuration, ILogger<Revokd> logger)
         if (login.Succeeded)
         {
             var token = login.Properties.GetTokenValue("access_token")
-                ?? throw new InvalidOperationException($"Set SaveToken to true in the options of {scheme}.");
+                ?? throw new InvalidOperationException($"{scheme} has not saved its token. Set SaveToken to true in "
+                    + "its options, and do not call Success() in OnTokenValidated or OnMessageReceived.");
             var status = await Check(token);
             if (status != 200)
             {

@@ -57,6 +57,9 @@ func TestSharedKeysWorkAndAreReported(t *testing.T) {
 					t.Errorf("the %s has key_scope: %t, want %t", view, got, c.reported)
 				}
 			}
+			if c.reported && !strings.Contains(status, "--user-claim sub") {
+				t.Errorf("the conditions are %s, want a remedy that says how to keep the user claim", status)
+			}
 			if _, page := f.Get("/readyz"); strings.Contains(page, "key_scope") {
 				t.Errorf("/readyz = %s, want no key_scope", page)
 			}

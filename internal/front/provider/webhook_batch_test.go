@@ -36,7 +36,9 @@ func startWebhookNode(t *testing.T, w token.Webhook, setup ...func(*apitest.Setu
 
 	w.SecretFiles = fileOf(webhookSecret)
 	f := apitest.Start(t, append(setup, func(c *apitest.Setup) {
-		c.Tokens.Issuers = []token.Issuer{{Name: apitest.AppIssuer, SecretFiles: fileOf(apitest.AppSecret), Webhook: &w}}
+		c.Tokens.Issuers = []token.Issuer{
+			{Name: apitest.AppIssuer, SecretFiles: fileOf(apitest.AppSecret), Webhook: &w},
+		}
 	})...)
 	return webhookNode{f, t, apitest.Sign(t, `{"sub":"canary-ann"}`)}
 }

@@ -492,7 +492,7 @@ var (
 		Name: "slow_search", Severity: Ticket,
 		Message: "Keycloak takes too long to search its saved events, so tokens that it rejects may be accepted",
 		Remedy: "create the index `IDX_EVENT_ENTITY_USER_ID_TYPE` in its database: see Large realms in " +
-			"docs/guide/identity-providers.md",
+			"docs/guide/identity-providers.md. If it has that index, look for failed searches in Keycloak's log",
 	})
 	OldSessions = define(Kind{
 		Name: "old_sessions", Severity: Info,

@@ -13,11 +13,14 @@ from users import PASSWORDS, SECRET
 
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"]
 INSTALLED_APPS += ["revokd.django"]
+REVOKD = {"share_sid": True}
+REVOKD["remember"] = 10
+REVOKD["logout_on_password_change"] = False  # change_password keeps its own device logged in
 
 settings.configure(
     SIMPLE_JWT={"ROTATE_REFRESH_TOKENS": True},
     MIDDLEWARE=["django.middleware.security.SecurityMiddleware"],
-    REVOKD={"remember": 10, "logout_on_password_change": False},  # change_password keeps its own device logged in
+    REVOKD=REVOKD,
     REST_FRAMEWORK={
         "DEFAULT_AUTHENTICATION_CLASSES": ["rest_framework_simplejwt.authentication.JWTAuthentication"],
         "DEFAULT_PERMISSION_CLASSES": ["rest_framework.permissions.IsAuthenticated"],

@@ -3,8 +3,9 @@
 "revokd.django" in INSTALLED_APPS turns it on. The classes here are for projects that name them in SIMPLE_JWT instead,
 and for serializers of your own.
 
-The setting REVOKD may hold the arguments of Revokd, and three more. "remember" is the seconds for which a verified
-token is not verified again. "rotation_grace" is the grace of Revokd.rotate. "logout_on_password_change" needs the app.
+The setting REVOKD may hold the arguments of Revokd, and four more. "remember" is the seconds for which a verified
+token is not verified again. "rotation_grace" is the grace of Revokd.rotate. "logout_on_password_change" needs the app,
+and so does "share_sid", which gives one sid to the tokens that a request makes for a user.
 """
 
 import contextlib
@@ -56,7 +57,7 @@ __all__ = [
     "unblock_user",
 ]
 
-_OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change")
+_OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change", "share_sid")
 
 
 @functools.cache
@@ -223,6 +224,9 @@ class _Client(Revokd):
         except Unknown as error:  # An authentication class with its own parser calls this method itself.
             _outages.note(error)
             raise
+
+    def _note_write(self) -> None:
+        _request.current().writes += 1
 
 
 class _Backend:
@@ -482,6 +486,7 @@ def _finish(state: _request.State, response: Any) -> Any:
         if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
             _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
 
+    state.response = response
     try:
         for step in state.afterwards.values():
             step()
@@ -491,8 +496,11 @@ def _finish(state: _request.State, response: Any) -> Any:
 
 
 def _contains(response: Any, token: tokens.Token) -> bool:
+    return str(token).split(".")[1] in _text_of(response)  # A second signature may differ from the first.
+
+
+def _text_of(response: Any) -> str:
     body = getattr(response, "content", b"")  # A stream has none.
     if body and response.get("Content-Encoding") == "gzip":
         body = gzip.decompress(body)
-    payload = str(token).split(".")[1]  # A second signature may differ from the first.
-    return payload in f"{body!r} {response.headers} {response.cookies}"
+    return f"{body!r} {response.headers} {response.cookies}"

@@ -34,6 +34,12 @@ def test_with_a_real_node_and_token_blacklist(node):
     run_suite("verifiers", "blacklist", "logouts", REVOKD_URL=node.url, BLACKLIST="1")
 
 
+@pytest.mark.parametrize("blacklist", [{}, {"BLACKLIST": "1"}], ids=["plain", "token_blacklist"])
+def test_logins_that_make_several_tokens(node, blacklist):
+    done = run("-m", "django", "test", "logins", REVOKD_URL=node.url, **blacklist)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 @pytest.mark.parametrize(("tests", "secret"), [("keyless", None), ("other_key", SECRET[::-1])], ids=["none", "other"])
 def test_with_a_node_without_the_key(tests, secret, tmp_path):
     with Node(tmp_path, secret=secret) as node:

@@ -90,6 +90,17 @@ def test_every_worker_hears_of_a_revocation(host, node, tmp_path):
         app.process.wait(PATIENCE)
 
 
+@pytest.mark.parametrize("host", ["gunicorn-threads", "gunicorn-gevent", "uvicorn"])
+def test_concurrent_logins_in_django_share_no_sid(host, node, tmp_path):
+    command = [word.replace("hosted:", "django_login:") for word in HOSTS[host]]
+    # Under gevent, a thread has only one event loop, so Django cannot run two asynchronous views at once.
+    paths = ["/"] * 40 if "gevent" in host else ["/", "/async"] * 20
+    with application(tmp_path, node.url, *command, path=Path(__file__).parent) as app, ThreadPoolExecutor(16) as pool:
+        logins = list(pool.map(lambda path: app.call("GET", path).json(), paths))
+    assert all(first == second for first, second in logins)
+    assert len({first for first, _ in logins}) == len(paths)
+
+
 def test_a_frozen_process_does_not_trust_its_memory(node):
     script = "import sys, revokd\nclient = revokd.Revokd(sys.argv[1], timeout=60)\n"
     script += "for line in sys.stdin: print(client.check(line.strip()).kind, flush=True)"

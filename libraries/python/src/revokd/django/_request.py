@@ -13,13 +13,16 @@ from rest_framework_simplejwt.settings import api_settings
 
 from .._results import Unknown
 
-_MAX_SENT = 100  # tokens of a request that are read
+_MAX_SENT = 100  # tokens of a request or a response that are read
 
 
 @dataclass
 class State:
     http: Any = None  # Django's request, or that of REST framework once a view has made it
     after: str | None = None  # the header Revokd-After
+    response: Any = None  # once the view has returned
+    running: bool = False  # A task that a view has started keeps this state after the request.
+    writes: int = 0  # the logouts, revocations and blocks so far, also those that have failed
     stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
@@ -28,6 +31,7 @@ class State:
     refusal: Exception | None = None  # the error of an authentication or permission class
     new_users: set[Any] = field(default_factory=set)  # primary keys
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
+    by_user: dict[object, list[tuple[Any, int]]] = field(default_factory=dict)  # the same, with the writes before each
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti
     parsed: list[Any] = field(default_factory=list)  # the tokens that were given to a verifier
     decoded: list[Any] = field(default_factory=list)  # each text whose signature was verified, with its backend
@@ -39,11 +43,16 @@ class State:
         """The jti of each token that the client has sent. A view may also have tokens from the database."""
         # Only what the view has read of the body, which can be read only once.
         parts = [getattr(self.http, name, None) for name in ("headers", "GET", "_post", "_full_data", "_body")]
-        found = []
-        for text in re.findall(r"eyJ[\w.-]+", repr(parts))[:_MAX_SENT]:
-            with contextlib.suppress(jwt.InvalidTokenError):
-                found.append(jwt.decode(text, options={"verify_signature": False}).get(api_settings.JTI_CLAIM))
-        return found
+        return [claims.get(api_settings.JTI_CLAIM) for claims in claims_in(repr(parts))]
+
+
+def claims_in(message: str) -> list[dict[str, Any]]:
+    """Returns the claims of each token in a text, unverified."""
+    found = []
+    for text in re.findall(r"eyJ[\w.-]+", message)[:_MAX_SENT]:
+        with contextlib.suppress(jwt.InvalidTokenError):
+            found.append(jwt.decode(text, options={"verify_signature": False}))
+    return found
 
 
 _state: ContextVar[State] = ContextVar("revokd_request")
@@ -58,10 +67,12 @@ def current() -> State:
 
 @contextlib.contextmanager
 def scope(http: Any) -> Iterator[State]:
-    earlier = _state.set(State(http, http.META.get("HTTP_REVOKD_AFTER")))
+    state = State(http, http.META.get("HTTP_REVOKD_AFTER"), running=True)
+    earlier = _state.set(state)
     try:
-        yield _state.get()
+        yield state
     finally:
+        state.running = False
         _state.reset(earlier)
 
 

@@ -13,7 +13,7 @@ from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
 from .. import simplejwt
 from .._results import Expired
-from . import _outages, _request, _rotations, _spent, _stated
+from . import _logins, _outages, _request, _rotations, _spent, _stated
 from ._wrap import wrap
 
 _Method = Callable[..., Any]
@@ -93,6 +93,7 @@ def _decode(original: _Method, backend: Any, token: Any, verify: bool = True) ->
 
 def _for_user(original: _Method, cls: type, user: Any) -> Any:
     token = original(cls, user)
+    _logins.note(token, user)
     if isinstance(token, tokens.RefreshToken | tokens.SlidingToken):  # before token_blacklist stores the token
         simplejwt._begin_session(token)
     _request.current().logins.append(token)

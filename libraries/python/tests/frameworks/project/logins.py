@@ -1,0 +1,271 @@
+"""Logins that call for_user more than once, with and without the setting share_sid."""
+
+import asyncio
+import contextvars
+import functools
+import itertools
+import json
+from unittest import mock
+
+from asgiref.sync import async_to_sync, sync_to_async
+from dj_rest_auth.app_settings import api_settings as rest_auth
+from django.conf import settings
+from django.contrib.auth.models import Group, User
+from django.db import transaction
+from django.http import HttpResponse, HttpResponseRedirect, JsonResponse, StreamingHttpResponse
+from django.middleware.gzip import GZipMiddleware
+from django.test import RequestFactory, TransactionTestCase, override_settings
+from django.utils.functional import SimpleLazyObject
+from passwords import change, new_user
+from rest_framework.decorators import api_view
+from rest_framework.response import Response
+from rest_framework_simplejwt import serializers, tokens
+from rest_framework_simplejwt.exceptions import TokenError
+from rest_framework_simplejwt.tokens import AccessToken, RefreshToken, SlidingToken
+from suite import Browser, Lax, OwnRefresh, WithUser, active, in_cookie, in_request
+
+from revokd import simplejwt
+from revokd.django import _logins
+
+
+def setting(value):
+    return override_settings(REVOKD={**settings.REVOKD, "share_sid": value})
+
+
+def pair(user):
+    return [str(RefreshToken.for_user(user)), str(AccessToken.for_user(user))]
+
+
+def sid(token):
+    return tokens.UntypedToken(str(token), verify=False).get("sid")
+
+
+class Link(tokens.Token):
+    token_type, lifetime = "link", AccessToken.lifetime
+
+
+class WithAccess(RefreshToken):
+    access_token = property(lambda self: AccessToken.for_user(User.objects.get(id=self["user_id"])))
+
+
+class Obtain(serializers.TokenObtainPairSerializer):
+    token_class = WithAccess
+
+
+@setting(True)
+class Shared(WithUser):
+    def test_a_logout_with_either_token_ends_both_and_no_other_login(self):
+        makers = [kind.for_user for kind in (RefreshToken, AccessToken, SlidingToken, OwnRefresh, Lax)]
+        makers += [simplejwt.RefreshToken.for_user, Obtain.get_token, lambda u: RefreshToken.for_user(u).access_token]
+        other = in_request(lambda: pair(self.user))
+        for both in itertools.product(makers, repeat=2):
+            first, second = in_request(lambda both=both: [str(make(self.user)) for make in both])
+            simplejwt.client().revoke_session(first)
+            self.assertEqual(active(first, second, *other), [False, False, True, True], both)
+
+    def test_blacklist_ends_the_access_token_of_each_kind_of_view(self):
+        def plain(_):
+            return pair(self.user)
+
+        rest = api_view(["GET"])(lambda _: Response(pair(self.user)))
+        request = RequestFactory().get("/")
+        logins = [simplejwt.Middleware(plain)(request), simplejwt.Middleware(rest)(request).data]
+        for refresh, access in [*logins, async_to_sync(simplejwt.Middleware(sync_to_async(plain)))(request)]:
+            self.assertEqual(active(access), [True])
+            RefreshToken(refresh).blacklist()
+            self.assertEqual(active(access), [False])
+
+    def test_the_logout_of_dj_rest_auth_needs_only_the_refresh_token(self):
+        with mock.patch.object(rest_auth, "JWT_TOKEN_CLAIMS_SERIALIZER", Obtain):
+            browser = Browser(self.user)
+        thief = browser.stolen()
+        del browser.cookies["access"]
+        self.assertEqual([thief.me(), browser.post("/logout/").status_code, thief.me()], [200, 200, 401])
+
+    def test_the_session_outlasts_a_rotation(self):
+        refresh, access = in_request(lambda: pair(self.user))
+        RefreshToken(serializers.TokenRefreshSerializer().validate({"refresh": refresh})["refresh"]).blacklist()
+        self.assertEqual(active(access), [False])
+
+    def test_two_refresh_tokens_of_one_request_cannot_serve_two_devices(self):
+        def renew(refresh):
+            return serializers.TokenRefreshSerializer().validate({"refresh": refresh})["refresh"]
+
+        first, second = in_request(lambda: [str(RefreshToken.for_user(self.user)) for _ in range(2)])
+        first = renew(renew(first))
+        self.assertRaises(TokenError, renew, second)
+        self.assertEqual(active(first), [False])
+
+    def test_users_share_nothing_even_if_they_have_one_id(self):
+        elsewhere = User.objects.get(pk=self.user.pk)
+        elsewhere._state.db = "tenant"
+        users = [self.user, new_user(), Group.objects.create(id=self.user.id), elsewhere]
+        sids = in_request(lambda: [AccessToken.for_user(user)["sid"] for user in users * 2])
+        self.assertEqual((len(set(sids)), sids[:4]), (4, sids[4:]))
+
+    def test_a_token_that_was_given_to_another_user_is_not_joined(self):
+        def view():
+            impersonation = AccessToken.for_user(self.user)
+            impersonation["user_id"] = "other"
+            return impersonation["sid"], AccessToken.for_user(self.user)["sid"]
+
+        self.assertNotEqual(*in_request(view))
+
+    def test_instances_of_one_user_share(self):
+        users = [self.user, User.objects.get(pk=self.user.pk), SimpleLazyObject(lambda: self.user)]
+        self.assertEqual(len(in_request(lambda: {AccessToken.for_user(user)["sid"] for user in users})), 1)
+
+    def test_nothing_is_shared_outside_a_request(self):
+        first, second = pair(self.user), pair(self.user)
+        self.assertNotEqual(sid(first[0]), sid(second[0]))
+        self.assertIsNone(sid(first[1]))
+
+    def test_a_task_that_outlives_its_request_shares_nothing(self):
+        login, context = in_request(lambda: (RefreshToken.for_user(self.user), contextvars.copy_context()))
+        later = [context.run(RefreshToken.for_user, self.user)["sid"] for _ in range(2)]
+        self.assertEqual(len({login["sid"], *later}), 3)
+
+    def test_a_token_for_a_link_shares_only_if_it_authenticates(self):
+        def view():
+            return RefreshToken.for_user(self.user)["sid"], Link.for_user(self.user).get("sid")
+
+        self.assertIsNone(in_request(view)[1])
+        with mock.patch.object(tokens.api_settings, "AUTH_TOKEN_CLASSES", (Link,)):
+            self.assertEqual(*in_request(view))
+
+    def test_an_api_token_without_its_sid_outlives_the_logout(self):
+        def api_token(user):
+            token = AccessToken.for_user(user)
+            del token["sid"]
+            return token
+
+        makers = RefreshToken.for_user, AccessToken.for_user, api_token
+        for order in itertools.permutations(makers):
+            made = in_request(lambda order=order: {make: str(make(self.user)) for make in order})
+            RefreshToken(made[makers[0]]).blacklist()
+            self.assertEqual(active(*map(made.get, makers)), [False, False, True], order)
+
+    def test_a_logout_of_the_other_devices_keeps_a_login_that_has_dropped_a_token(self):
+        other = in_request(lambda: pair(self.user))
+        refresh, access = in_request(lambda: pair(self.user) and pair(self.user))
+        simplejwt.logout_other_devices(mock.Mock(auth=AccessToken(access)))
+        self.assertEqual(active(*other, refresh, access), [False, False, True, True])
+
+    def test_a_later_token_gets_the_sid_that_the_project_has_set(self):
+        def view():
+            RefreshToken.for_user(self.user)["sid"] = "own"
+            return AccessToken.for_user(self.user)["sid"]
+
+        self.assertEqual(in_request(view), "own")
+
+    def test_a_login_asks_no_node(self):
+        with mock.patch.object(simplejwt.client(), "_ask") as ask:
+            self.assertEqual(*map(sid, in_request(lambda: pair(self.user))))
+        ask.assert_not_called()
+
+
+@setting(True)
+class AfterALogout(TransactionTestCase):
+    def test_new_tokens_get_a_new_session(self):
+        client = simplejwt.client()
+        logouts = {
+            "blacklist": lambda _, old: RefreshToken(old).blacklist(),
+            "end_session": lambda _, old: simplejwt.end_session(RequestFactory().get("/"), old),
+            "by id": lambda _, old: client.revoke_session(id=sid(old)),
+            "asyncio": lambda _, old: asyncio.run(client.aio.logout(old)),
+            "everywhere": lambda _, old: client.logout_everywhere(old),
+            "password": lambda user, _: change(user),
+        }
+
+        @transaction.atomic
+        def view(user, log_out, old):
+            old += pair(user)
+            log_out(user, old[0])
+            return JsonResponse(pair(user), safe=False)
+
+        for name, log_out in logouts.items():
+            with self.subTest(name):
+                old = []
+                new = json.loads(in_request(functools.partial(view, new_user(), log_out, old)).content)
+                self.assertEqual(active(*old, *new), [False, False, True, True])
+                self.assertEqual(sid(new[0]), sid(new[1]))
+                self.assertNotEqual(sid(new[0]), sid(old[0]))
+
+    def test_the_logout_of_an_earlier_login_does_not_part_the_new_tokens(self):
+        def view():
+            refresh = RefreshToken.for_user(user)
+            RefreshToken(earlier).blacklist()
+            return refresh["sid"], AccessToken.for_user(user)["sid"]
+
+        user = new_user()
+        earlier = str(RefreshToken.for_user(user))
+        self.assertEqual(*in_request(view))
+
+    def test_new_tokens_do_not_join_the_session_that_was_renewed(self):
+        def view():
+            renewed = serializers.TokenRefreshSerializer().validate({"refresh": earlier})["refresh"]
+            new = pair(user)
+            RefreshToken(renewed).blacklist()
+            return JsonResponse(new, safe=False)
+
+        user = new_user()
+        earlier = str(RefreshToken.for_user(user))
+        self.assertEqual(active(*json.loads(in_request(view).content)), [True, True])
+
+
+class Apart(WithUser):
+    def setUp(self):
+        super().setUp()
+        _logins._warn.cache_clear()
+
+    def answer(self, view):
+        request = RequestFactory().get("/", headers={"Accept-Encoding": "gzip"})
+        return simplejwt.Middleware(GZipMiddleware(lambda _: view()))(request)
+
+    def test_the_tokens_stay_apart_and_one_warning_names_the_setting(self):
+        def with_cookie(refresh, access):
+            response = in_cookie(access)
+            response.content = refresh
+            return response
+
+        places = (
+            lambda *both: JsonResponse(both, safe=False),
+            lambda *both: HttpResponseRedirect("/?refresh={}&access={}".format(*both)),
+            with_cookie,
+        )
+        for respond in places:
+            _logins._warn.cache_clear()
+            with self.assertLogs("revokd", "WARNING") as logged:
+                for _ in range(2):
+                    self.answer(lambda respond=respond: respond(*pair(self.user)))
+            self.assertEqual(len(logged.output), 1)
+            self.assertIn('REVOKD["share_sid"]', logged.output[0])
+        self.assertIsNone(sid(in_request(lambda: pair(self.user))[1]))
+
+    def test_either_value_of_the_setting_ends_the_warning(self):
+        for value in True, False:
+            with setting(value), self.assertNoLogs("revokd"):
+                self.answer(lambda: JsonResponse(pair(self.user), safe=False))
+                refresh, access = in_request(lambda: pair(self.user))
+            self.assertEqual(sid(access), sid(refresh) if value else None)
+
+    def test_a_response_with_one_session_for_each_user_causes_no_warning(self):
+        def usual():
+            refresh = RefreshToken.for_user(self.user)
+            return [refresh, refresh.access_token]
+
+        views = {
+            "usual": usual,
+            "the first pair is dropped": lambda: usual() and usual(),
+            "two users": lambda: [*usual(), AccessToken.for_user(new_user())],
+            "a link": lambda: [*usual(), Link.for_user(self.user)],
+        }
+        for name, view in views.items():
+            with self.subTest(name), self.assertNoLogs("revokd"):
+                self.answer(lambda view=view: JsonResponse([*map(str, view())], safe=False))
+
+    def test_a_response_that_cannot_be_read_stays_as_it_is(self):
+        broken = HttpResponse(b"text", headers={"Content-Encoding": "gzip"})
+        for response in broken, StreamingHttpResponse([b"text"]):
+            self.assertIs(in_request(lambda response=response: pair(self.user) and response), response)
+            self.assertEqual(response.getvalue(), b"text")

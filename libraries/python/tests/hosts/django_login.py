@@ -1,0 +1,38 @@
+"""A Django login that lets other requests run between its two tokens."""
+
+import asyncio
+import os
+import time
+
+from django.conf import settings
+from django.core.asgi import get_asgi_application
+from django.core.wsgi import get_wsgi_application
+from django.http import JsonResponse
+from django.urls import path
+
+settings.configure(
+    SECRET_KEY=os.environ["JWT_SECRET"],
+    ROOT_URLCONF=__name__,
+    ALLOWED_HOSTS=["127.0.0.1"],
+    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "revokd.django"],
+    REVOKD={"share_sid": True},
+)
+wsgi, asgi = get_wsgi_application(), get_asgi_application()
+
+from django.contrib.auth.models import User  # noqa: E402
+from rest_framework_simplejwt.tokens import AccessToken, RefreshToken  # noqa: E402
+
+
+def login(_):
+    refresh = RefreshToken.for_user(User(id=1))
+    time.sleep(0.05)
+    return JsonResponse([refresh["sid"], AccessToken.for_user(User(id=1))["sid"]], safe=False)
+
+
+async def login_async(_):
+    access = AccessToken.for_user(User(id=1))
+    await asyncio.sleep(0.05)
+    return JsonResponse([access["sid"], RefreshToken.for_user(User(id=1))["sid"]], safe=False)
+
+
+urlpatterns = [path("", login), path("async", login_async)]

@@ -78,7 +78,7 @@ var table = []row{
 		"a logout token counts only if the node verifies it: name its user or session instead, or replace "+
 			"--no-issuer by "+keyless.Flags),
 	is(keyless.Err, InvalidArgument, "unknown_issuer", "token",
-		"there is no key to verify the token: only if your own verifier has accepted it, "+keyless.Mark+
+		"there is no key to verify the token: "+keyless.IfAccepted+keyless.Mark+
 			". Or name its ids instead, or replace --no-issuer by "+keyless.Flags),
 	is(token.ErrNoIssuer, InvalidArgument, "unknown_issuer", "token",
 		"the token has no iss, and this node has no issuer for such tokens: start it with --jwt-secret-file, or "+

@@ -131,7 +131,8 @@ func parseHeader(field string, names []string, as string) (*tableHeader, error) 
 			c.isTableDump = true
 		case key == "" || key != ignoredColumn && slices.Contains(headerKeys[:i], key):
 			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
-				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked. "+
+				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked, "+
+					"and give each token a row of its own. "+
 					"Known are user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason",
 				i+1)}
 		case tokenKey == "" || key == tokenKey:

@@ -172,9 +172,6 @@ func (l *List) writeRevocation(out io.Writer, e *denylist.Entry, withValue bool,
 	switch {
 	case e.JWT: // the token's exp sets the expiry
 		m.Target = &pb.RevokeRequest_Token{Token: string(e.ID)}
-		if l.foundToken != nil {
-			l.foundToken(m.GetToken())
-		}
 	case e.User:
 		who := &pb.Who{User: string(e.ID)}
 		if l.cfg.Issuer != "" {
@@ -197,6 +194,10 @@ func (l *List) writeRevocation(out io.Writer, e *denylist.Entry, withValue bool,
 	}
 	if withValue {
 		m.Attachment = connectapi.Attachment(&e.Attachment)
+	}
+	if l.found != nil {
+		l.found(m)
+		return nil
 	}
 
 	b, err := proto.Marshal(m)

@@ -22,6 +22,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/revokd/revokd/internal/denylist"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // replyTimeout limits the wait for one reply from Redis.
@@ -94,7 +95,7 @@ type List struct {
 	seed      maphash.Seed
 	recentIDs map[uint64]bool // hashes of recently imported ids, to detect duplicates
 
-	foundToken func(string) // set by ReadTokens
+	found func(*pb.RevokeRequest) // set by ReadRequests
 
 	// These are used only with Config.Trial.
 	trial         *denylist.Trial
@@ -296,9 +297,9 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// ReadTokens is like [List.Read], but only calls found for each revocation of a whole token.
-func (l *List) ReadTokens(ctx context.Context, found func(token string)) error {
-	l.foundToken = found
+// ReadRequests is like [List.Read], but passes each revocation to found.
+func (l *List) ReadRequests(ctx context.Context, found func(*pb.RevokeRequest)) error {
+	l.found = found
 	return l.Read(ctx, io.Discard)
 }
 

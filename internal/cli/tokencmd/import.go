@@ -160,7 +160,7 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 
 	t := &importRun{list: list, refusalCounts: map[string]int64{}}
 	if f.write.dryRun {
-		err = t.dryRun(ctx, c, svc, f.verified)
+		err = (&importDryRun{importRun: t, env: c, svc: svc, verified: f.verified}).run(ctx)
 	} else {
 		err = t.run(ctx, bulk.Config{
 			Service: svc, FailOver: c.FailOver, Options: f.write.options(),
@@ -372,12 +372,12 @@ func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
 
 	return c.PrintValue(out, func(w io.Writer) {
 		if dryRun {
-			refused := ""
-			if out.Refused > 0 {
-				refused = fmt.Sprintf(" %d refused,", out.Refused)
+			others, expired := "", t.progress.AlreadyExpired
+			if expired+out.Refused > 0 {
+				others = fmt.Sprintf(" %d already expired, %d refused,", expired, out.Refused)
 			}
 			fmt.Fprintf(w, "%s: %d would be taken over,%s %d skipped; nothing was written\n",
-				cmdutil.Count(out.Keys, "key"), out.Found-out.Refused, refused, out.Skipped)
+				cmdutil.Count(out.Keys, "key"), out.Found-expired-out.Refused, others, out.Skipped)
 			return
 		}
 		fmt.Fprintf(w, "%s: %d revoked, %d covered, %d already expired, %d refused, %d skipped\n", cmdutil.Count(out.Keys, "key"), out.Revoked, out.Covered, out.AlreadyExpired, out.Refused, out.Skipped)

@@ -14,9 +14,11 @@ const ValueKind = "unverified"
 // Flags are the flags that give a node a key.
 const Flags = "--jwt-secret-file, --issuer, --jwks-url or --issuers"
 
-// Mark is the advice for callers of the API, in the refusal for Err. The commands and the Go client replace it by their
-// own way to do that.
-const Mark = "mark it as verified"
+// The advice for callers of the API, in the refusal for Err. The commands and the Go client put it in their own words.
+const (
+	IfAccepted = "only if your own verifier has accepted it, "
+	Mark       = "mark it as verified"
+)
 
 // ProofID stands among the ids of the keys that have verified a token, which nodes save and tell each other. It says
 // that an application marks the tokens of its logouts as verified.

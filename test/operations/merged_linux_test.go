@@ -31,7 +31,8 @@ func TestMergedClustersAreReportedUntilSeparated(t *testing.T) {
 		m.Until(name+" names the strangers "+strangers, func() error {
 			out, _ := m.Try("status", "--addr", m.APIAddr(name))
 			_, got, _ := strings.Cut(out, "hit the users of both: ")
-			if got, _, _ = strings.Cut(got, ":"); got != strangers {
+			got, _, _ = strings.Cut(got, ":")
+			if got != strangers {
 				return fmt.Errorf("its status is %s", out)
 			}
 			return nil

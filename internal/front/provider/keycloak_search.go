@@ -27,6 +27,8 @@ const (
 	retryPeriod = 10 * time.Minute
 	// Searches count as slow once an event has waited for maxSearchWait, even if each of them is in time.
 	maxSearchWait = time.Minute
+	// A lane pauses after so many searches in a row have failed at once. Fewer may only concern their own users.
+	failuresBeforePause = 10
 )
 
 // searchKind separates searches that may differ in speed, so that they do not wait for each other.
@@ -94,6 +96,7 @@ type lane struct {
 	// fails would be the only one to be repeated.
 	reserved  int
 	restUntil int64 // no search begins before this time
+	failures  int   // the searches that have failed at once since the last success
 }
 
 // add queues the search that e wants. Events share a search that has not begun.
@@ -216,11 +219,14 @@ func (q *searcher) finish(s *search, now int64, outage bool) []*realmEvent {
 	if s.slow && !outage {
 		q.slowAt[s.kind] = now
 	} else if s.err == nil {
-		q.slowAt[s.kind], retries.restUntil = 0, 0
+		q.slowAt[s.kind], retries.restUntil, s.lane.failures = 0, 0, 0
 	} else if !s.slow && s.lane != &q.first[s.kind] {
 		// Without a pause, Keycloak would get the failing searches of all events again after each poll. A longer one
 		// would hold up the searches that would succeed.
-		s.lane.restUntil = now + pollInterval.Milliseconds()
+		s.lane.failures++
+		if s.lane.failures%failuresBeforePause == 0 {
+			s.lane.restUntil = now + pollInterval.Milliseconds()
+		}
 	}
 
 	if s.err == nil || !s.slow {

@@ -256,10 +256,10 @@ func TestFailingWriteIsNoSlowSearch(t *testing.T) {
 	})
 }
 
-// While searches fail at once, they are repeated one in each pause, and reported. Then they catch up at full speed.
+// While searches fail at once, a few are repeated between pauses. That is reported, and they catch up.
 func TestFailingSearchesPause(t *testing.T) {
 	inVirtualTime(t, nil, func(t *testing.T, w *liveWatcher) {
-		const users, pauses, requestsPerSearch = 100, 40, 2
+		const users, pauses, requestsPerPause = 100, 40, 2 * failuresBeforePause
 		w.lookupFails = func(string) bool { return true }
 		for n := range users {
 			w.deleteUser(fmt.Sprint("u", n))
@@ -267,9 +267,9 @@ func TestFailingSearchesPause(t *testing.T) {
 		w.runFor(pollInterval)
 		before := w.lookups
 		w.runFor(pauses * pollInterval)
-		if got := w.lookups - before; got > pauses*requestsPerSearch || w.conditions() != "slow_search" {
+		if got := w.lookups - before; got > pauses*requestsPerPause || w.conditions() != "slow_search" {
 			t.Errorf("Keycloak got %d more requests, conditions %q; want at most %d, and slow_search",
-				got, w.conditions(), pauses*requestsPerSearch)
+				got, w.conditions(), pauses*requestsPerPause)
 		}
 
 		// A new event does not wait for the pauses of the others.
@@ -286,6 +286,28 @@ func TestFailingSearchesPause(t *testing.T) {
 		for n := range users {
 			if w.revokedAt[fmt.Sprintf("session:u%d; ", n)].IsZero() || w.conditions() != "" {
 				t.Fatalf("after the fault, session %d is not revoked, or the conditions are %q", n, w.conditions())
+			}
+		}
+	})
+}
+
+// Failures between successes cause no pause, so a Keycloak that fails every other search is soon caught up with.
+func TestScatteredFailuresCauseNoPause(t *testing.T) {
+	inVirtualTime(t, nil, func(t *testing.T, w *liveWatcher) {
+		const users = 100
+		attempts := map[string]int{}
+		w.lookupFails = func(user string) bool {
+			attempts[user]++
+			return attempts[user] <= 1+int(user[len(user)-1]%2)
+		}
+		for n := range users {
+			w.deleteUser(fmt.Sprint("u", n))
+		}
+
+		w.runFor(10 * pollInterval)
+		for n := range users {
+			if w.revokedAt[fmt.Sprintf("session:u%d; ", n)].IsZero() {
+				t.Fatalf("session %d is not revoked after ten polls", n)
 			}
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
@@ -168,6 +169,9 @@ func validateRule(r rule) error {
 	return nil
 }
 
+// maxRetryWait is how far ahead an event may be dated for a retry to help. Senders give up after about that time.
+const maxRetryWait = 24 * time.Hour
+
 // unusableEvents is the error of a webhook whose other events are to be carried out. It says why each was left out.
 type unusableEvents []error
 
@@ -186,12 +190,10 @@ func webhookLogout(
 	}
 
 	var unusable unusableEvents
-	usable := false
 	for _, e := range events {
 		one, err := eventLogout(from, e, p, sent, now)
 		l.Add(one)
 		l.EventEndIndexes = append(l.EventEndIndexes, len(l.Requests))
-		usable = usable || err == nil || len(one.Requests) > 0
 		refused = cmp.Or(refused, err)
 		if err != nil && !one.ClockAhead { // ClockAhead has the sender retry
 			unusable = append(unusable, err)
@@ -199,7 +201,7 @@ func webhookLogout(
 	}
 
 	switch {
-	case !usable:
+	case len(l.Requests) == 0: // nothing is lost by a refusal, and the retry works once a wrong rule is corrected
 		return l, refused
 	case unusable != nil:
 		return l, unusable
@@ -271,7 +273,8 @@ func logoutByRule(
 		when = max(sent, now)
 	case !dated || when < minUnixSeconds*1000 || when > now+maxMessageAge.Milliseconds():
 		const limit = "the time of the event, at most 5 min ahead: seconds, milliseconds, or RFC 3339"
-		return service.ProviderLogout{ClockAhead: dated && when > now}, refusal.Bad(r.Time, "out_of_range", "", limit)
+		soon := dated && when > now && when < now+maxRetryWait.Milliseconds()
+		return service.ProviderLogout{ClockAhead: soon}, refusal.Bad(r.Time, "out_of_range", "", limit)
 	case r.Session != "":
 		return sessionLogout(p, revocation.String(id), when, now, issuer)
 	}

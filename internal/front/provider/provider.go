@@ -127,6 +127,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 
 		if unusable, ok := errors.AsType[unusableEvents](err); ok {
 			err = nil
+			req.Refuse(ctx, unusable[0]) // one line in the audit log
 			for _, why := range unusable {
 				f.recordFailure(why)
 			}

@@ -83,6 +83,7 @@ func TestUnusableWebhookEventsSpareTheOthers(t *testing.T) {
 		"a long user":   {good: ann, bad: plainEvent(strings.Repeat("canary", 100), 0)},
 		"no time":       {good: ann, bad: `{"user":"canary-bob"}`},
 		"the zero time": {good: ann, bad: `{"user":"canary-bob","time":"0001-01-01T00:00:00Z"}`},
+		"next year":     {good: ann, bad: plainEvent("canary-bob", 365*24*time.Hour)},
 		"no object":     {good: ann, bad: `null`},
 		"rules":         {logoutRules, `{"type":"gone","user":"canary-ann"}`, `{"type":"out"}`},
 		"clerk": {
@@ -108,7 +109,8 @@ func TestWebhookIsRefusedOnlyWithoutUsableEvent(t *testing.T) {
 	many := strings.Repeat(`{"type":"gone","user":"canary-bob"}`+"\n", service.MaxWrites)
 	for body, want := range map[string]string{
 		`{"type":"out","user":"canary-ann"}`: "204 REVOKED 1", // one of two rules fails
-		`[{"type":"login"},{"type":"gone"}]`: "204 ACTIVE 1",  // a refusal would hold up the rest of a log stream
+		`[{"type":"login"},{"type":"gone"}]`: "400 ACTIVE 1",  // it has no logout to lose, and the rule may be wrong
+		`[{"type":"login"}]`:                 "204 ACTIVE 0",
 		`[]`:                                 "204 ACTIVE 0",
 		"{\"type\":\"gone\"}\n" + many + ann: "204 REVOKED 1",
 

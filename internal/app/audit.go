@@ -63,13 +63,13 @@ func (a *agent) openAudit() error {
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.MkdirAll(filepath.Dir(cfg.Dir)); err != nil {
+	cfg.FailOpen = a.cfg.Edge.AuditFailOpen
+	if err := atomicfile.MkdirAll(filepath.Dir(cfg.Dir)); err != nil && !cfg.FailOpen { // or else the log reports it
 		return fmt.Errorf("--audit-dir: %w", err)
 	}
 
 	cfg.Node = a.cfg.NodeName
 	cfg.Logger = a.cfg.Logger
-	cfg.FailOpen = a.cfg.Edge.AuditFailOpen
 	if a.audit, err = audit.Open(cfg); err != nil {
 		return fmt.Errorf("--audit-dir: %w", err)
 	}

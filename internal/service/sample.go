@@ -22,7 +22,7 @@ type Sample struct {
 // passed as their [CheckRequest.Message], and not at all without one.
 func (c *Checker) reportSample(req *CheckRequest, res *CheckResult) {
 	switch {
-	case c.OnSample == nil:
+	case c.OnSample == nil, req.Freshness.Synthetic:
 	case res.cacheHit():
 		c.OnSample(Sample{cached: res.cached})
 	case res.Token != nil:

@@ -93,6 +93,8 @@ func (f *Front) checkOne(
 
 	q.NoWait = noWait
 	q.SharedRead = read
+	// A command sends batches only in the dry run of an import, which must leave the node's view of tokens as it is.
+	q.Freshness.Synthetic = read != nil && r.Header[wire.HeaderCommand] != nil
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
 		return nil, a.Err

@@ -91,8 +91,9 @@ var (
 	})
 	FileReplaced = define(Kind{
 		Name: "file_replaced", Severity: Ticket, Note: "access_file", Level: hclog.Error,
-		Message: "a file that is mounted by itself was replaced or deleted, so its former content stays in use: %s",
-		Remedy:  "restart the container. To avoid that, mount the directory, without `subPath` on Kubernetes",
+		Message: "a file that is mounted by itself was replaced, moved or deleted, so its former content stays in " +
+			"use: %s",
+		Remedy: "restart the container. To avoid that, mount the directory, without `subPath` on Kubernetes",
 	})
 	Insecure = define(Kind{
 		Name: "insecure", Severity: Ticket, Alert: "RevokdInsecure",

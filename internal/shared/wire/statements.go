@@ -11,8 +11,8 @@ import (
 // gateway's or a partner's. It is a header because nodes before 0.8 ignore that, and refuse an unknown field.
 const HeaderVerifiedIfKeyless = "Revokd-Verified-If-Keyless"
 
-// HeaderCommand is in the requests of revokd's commands. That they mark a token as verified does not show that the
-// applications do.
+// HeaderCommand is in the requests of revokd's commands. Their tokens, and that they mark them as verified, show
+// nothing about the applications.
 const HeaderCommand = "Revokd-Command"
 
 // HeaderPasted is in the console's requests. Without a key it marks tokens as verified that a person has merely pasted.

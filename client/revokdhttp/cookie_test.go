@@ -275,6 +275,29 @@ func TestBackgroundRefusalDeletesCookieThatNothingReplaces(t *testing.T) {
 	}
 }
 
+// The login page of docs/guide/go.md redirects only a user who is logged in. Every other browser gets the form.
+func TestLoginPageShowsTheFormWhateverTheCookie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		showForm := func(http.ResponseWriter, *http.Request, revokdhttp.Refusal, error) {}
+		login := protect(n, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if revokdauth.Claims(r.Context()) != nil {
+				w.WriteHeader(http.StatusSeeOther)
+			}
+		}), session, revokdhttp.Optional(), revokdhttp.OnError(showForm))
+
+		const background, both = "Sec-Fetch-Mode: cors", "session revoked.session"
+		expired := n.Token("bob", revokdtest.Claims{"exp": time.Now().Unix() - 3600})
+		loggedIn(t, n.Token("bob")).want("a user", login, 303, "session", background)
+		loggedIn(t, expired).want("an expired token", login, 200, "session", background)
+		loggedIn(t, n.Token("bob")+"AAAA").want("a former secret", login, 200, "session", background)
+
+		b := loggedIn(t, revokedToken(t, n))
+		b.want("a revoked token", login, 200, both, background)
+		b.want("a marked token", login, 200, both, background)
+	})
+}
+
 // Anybody can send a forged token with its mark. The node must not learn from it what tokens look like, or a logout by
 // an id that no user has would succeed.
 func TestMarkedForgeryTeachesTheNodeNothing(t *testing.T) {

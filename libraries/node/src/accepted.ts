@@ -47,13 +47,12 @@ export function accept(request: object, token: string, proof: Proof, { replace =
 
 /**
  * Returns the proof for a token of a request, unless the request has a further token. One of the two may be a
- * gateway's, which all users share, and a node without a key cannot tell which. A token that is its own `partner` is
- * the logout's `refreshToken`, and so the user's.
+ * gateway's, which all users share, and a node without a key cannot tell which. That also holds for a token that is its
+ * own `partner`: the further one may be the user's access token, which the logout would miss.
  */
 export function proofOf(request: object, token: string, partner?: string): Proof | undefined {
   const all = (request as Accepted)[ALL] ?? [];
-  const inDoubt = token !== partner && all.some((one) => one.token !== token && one.token !== partner);
-  if (inDoubt || !SIGNED.test(token)) return undefined;
+  if (!SIGNED.test(token) || all.some((one) => one.token !== token && one.token !== partner)) return undefined;
   return all.find((one) => one.token === token && one.proof.verified)?.proof;
 }
 

@@ -164,15 +164,12 @@ for (const [name, make, secret] of [
   ['express-jwt', expressOf, 'secret'],
   ['Passport', passportOf, 'secretOrKey'],
 ]) {
-  for (const order of ['first', 'last']) {
-    logouts[`${name}: a second verifier for the refresh token, which runs ${order}`] = async (user) => {
-      const sid = randomUUID();
-      const [token, refreshToken] = [user.issue({ sid }), user.issue({ sid }, REFRESH_SECRET)];
-      const both = [make(user, token), make(user, refreshToken, { [secret]: REFRESH_SECRET })];
-      await user.revokd.logout(await throughExpress(user, order === 'last' ? both : both.reverse()), { refreshToken });
-      return [token];
-    };
-  }
+  logouts[`${name}: a second verifier for the refresh token, which runs first`] = async (user) => {
+    const [token, refreshToken] = [user.issue(), user.issue({}, REFRESH_SECRET)];
+    const both = [make(user, refreshToken, { [secret]: REFRESH_SECRET }), make(user, token)];
+    await user.revokd.logout(await throughExpress(user, both), { refreshToken });
+    return [token, refreshToken];
+  };
 }
 // The oldest express-jwt has no such option.
 if (String(expressjwt).includes('onExpired')) {
@@ -235,6 +232,18 @@ for (const [title, flags, Class] of [
   });
 }
 
+test("beside a node with the keys, the refresh token's verifier may run last if both have one sid", async (t) => {
+  const { url, child } = await singleNode(KEYS);
+  t.after(() => stop(child));
+  const user = userOf(t, url);
+  for (const make of [expressOf, passportOf]) {
+    const sid = randomUUID();
+    const [token, refreshToken] = [user.issue({ sid }), user.issue({ sid })];
+    await user.revokd.logout(await throughExpress(user, make(user, token), make(user, refreshToken)), { refreshToken });
+    assert.deepEqual(await user.verdicts(token), ['revoked']);
+  }
+});
+
 test('what no adapter can verify for a node without a key', async (t) => {
   const { url, child } = await singleNode(['--no-issuer']);
   t.after(() => stop(child));
@@ -287,6 +296,35 @@ test('what no adapter can verify for a node without a key', async (t) => {
     await user.revokd.logout(verified(token));
     assert.deepEqual(await user.verdicts(token, gateway), ['revoked', 'active']);
   });
+
+  // The request then stands for the refresh token, so a logout that succeeded would miss the access token.
+  for (const [name, pass] of Object.entries({
+    'express-jwt': (user, tokens) => throughExpress(user, tokens.map((one) => expressOf(user, one))),
+    Passport: (user, tokens) => throughExpress(user, tokens.map((one) => passportOf(user, one))),
+    async Hono({ revokd }, [token, refresh]) {
+      let passed;
+      const from = (cookie) => forHono.protect(revokd, hono.jwt, { secret: SECRET, alg: 'HS256', cookie });
+      const app = new Hono().get('/', from('access'), from('refresh'), (c) => (passed = c).text(''));
+      await app.request('/', { headers: { cookie: `access=${token}; refresh=${refresh}` } });
+      return passed;
+    },
+  })) {
+    for (const [method, want] of Object.entries({ logout: 'revoked', logoutOtherDevices: 'active' })) {
+      await t.test(`${name}: ${method} after a second verifier for the refresh token, which runs last`, async (t) => {
+        const user = userOf(t, url);
+        const [access, refresh] = [user.issue(), user.issue()];
+        const request = await pass(user, [access, refresh]);
+        const message = /pass verified\(access\), \{ refreshToken: verified\(refresh\) \}/;
+        for (const refreshToken of [refresh, verified(refresh)]) {
+          await assert.rejects(user.revokd[method](request, { refreshToken }), { status: 400, message });
+        }
+        assert.equal((await user.revokd.check(access)).verdict, 'active');
+
+        await user.revokd[method](verified(access), { refreshToken: verified(refresh) });
+        for (const token of [access, refresh]) assert.equal((await user.revokd.check(token)).verdict, want);
+      });
+    }
+  }
 
   await t.test("a refresh token at MCP's /revoke", async (t) => {
     const user = userOf(t, url);

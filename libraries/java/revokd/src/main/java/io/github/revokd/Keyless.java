@@ -11,8 +11,9 @@ public final class Keyless {
     /**
      * Asks whether the node lacks a key for tokens. A logout would tell too, but its refusal is logged and audited.
      * After any other answer, or none, the result is false without a call until a write is refused for that reason.
+     * A caller that blocks asks in its own thread, so that its logout does not wait behind the queued writes.
      */
-    public static CompletableFuture<Boolean> ask(Revokd revokd, String token) {
+    public static CompletableFuture<Boolean> ask(Revokd revokd, String token, boolean blocking) {
         Core core = revokd.own == null ? null : revokd.core(); // A mock has null, and must see no call.
         if (core == null || !core.writes.mayLackKey) {
             return CompletableFuture.completedFuture(false);
@@ -22,7 +23,7 @@ public final class Keyless {
             boolean keyless = explain(core, token);
             core.writes.mayLackKey = keyless;
             return keyless;
-        }, core.writePool);
+        }, blocking ? Runnable::run : core.writePool);
     }
 
     /** Reports whether the node has refused a token only because it has no key. */

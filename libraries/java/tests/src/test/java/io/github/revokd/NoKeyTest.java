@@ -3,6 +3,7 @@ package io.github.revokd;
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.revokd.spring.RevokdAutoConfiguration;
@@ -24,9 +25,12 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.function.Consumer;
 import java.util.logging.Logger;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -45,9 +49,11 @@ import org.springframework.mock.web.MockHttpServletRequest;
 import org.springframework.mock.web.MockHttpServletResponse;
 import org.springframework.security.authentication.AuthenticationManager;
 import org.springframework.security.authentication.ProviderManager;
+import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
+import org.springframework.security.core.context.ReactiveSecurityContextHolder;
 import org.springframework.security.oauth2.core.DelegatingOAuth2TokenValidator;
 import org.springframework.security.oauth2.core.OAuth2TokenValidator;
 import org.springframework.security.oauth2.jwt.Jwt;
@@ -72,6 +78,7 @@ import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.server.ServerWebExchange;
+import org.springframework.web.server.WebFilterChain;
 import reactor.core.publisher.Mono;
 
 /**
@@ -86,7 +93,7 @@ class NoKeyTest {
     /** The handlers of these have verifiedBy. */
     private static final List<String> ADVISED = HIDDEN.stream().map(way -> way + "-advised").toList();
     private static final List<String> WAYS =
-            Stream.of(FOUND, HIDDEN, ADVISED, List.of("inferred")).flatMap(List::stream).toList();
+            Stream.of(FOUND, HIDDEN, ADVISED, List.of("inferred", "gateway")).flatMap(List::stream).toList();
     private static final String ADVICE = ".verifiedBy(token -> ...)";
 
     private final List<String> log = new CopyOnWriteArrayList<>();
@@ -132,7 +139,7 @@ class NoKeyTest {
         static SecurityFilterChain chain(String way, HttpSecurity http, Revokd revokd) throws Exception {
             http.securityMatcher("/" + way + "/*").csrf(csrf -> csrf.disable())
                     .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
-            if (!way.equals("inferred")) {
+            if (!way.equals("inferred") && !way.equals("gateway")) {
                 http.logout(logout -> logout.addLogoutHandler(handler(way, revokd)));
             }
 
@@ -140,13 +147,14 @@ class NoKeyTest {
             AuthenticationManager manager = new ProviderManager(new JwtAuthenticationProvider(decoder));
             var filter = new AuthenticationFilter(manager, request -> bearer(request.getHeader("Authorization")));
             filter.setSuccessHandler((request, response, user) -> { });
-            filter.setRequestMatcher(request -> way.equals("filter"));
+            filter.setRequestMatcher(request -> way.equals("filter") || way.equals("gateway"));
             Filter own = (request, response, chain) -> chain.doFilter(request, response);
             switch (way.split("-")[0]) {
                 case "bean" -> http.oauth2ResourceServer(server -> server.jwt(jwt -> { }));
                 case "resolver" ->
                     http.oauth2ResourceServer(server -> server.authenticationManagerResolver(request -> manager));
-                case "filter", "elsewhere" -> http.addFilterBefore(filter, UsernamePasswordAuthenticationFilter.class);
+                case "filter", "elsewhere", "gateway" ->
+                    http.addFilterBefore(filter, UsernamePasswordAuthenticationFilter.class);
                 case "own" -> http.addFilterBefore(own, UsernamePasswordAuthenticationFilter.class);
                 default -> http.oauth2ResourceServer(server -> server.jwt(jwt -> jwt.decoder(decoder)));
             }
@@ -193,7 +201,7 @@ class NoKeyTest {
         static SecurityWebFilterChain chain(String way, ServerHttpSecurity http, Revokd revokd) {
             http.securityMatcher(ServerWebExchangeMatchers.pathMatchers("/" + way + "/*")).csrf(csrf -> csrf.disable())
                     .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
-            if (!way.equals("inferred")) {
+            if (!way.equals("inferred") && !way.equals("gateway")) {
                 http.logout(logout -> logout.logoutHandler(handler(way, revokd)));
             }
 
@@ -210,9 +218,17 @@ class NoKeyTest {
                 case "filter", "elsewhere" -> http.addFilterAt(filter, SecurityWebFiltersOrder.AUTHENTICATION);
                 case "own" ->
                     http.addFilterAt((any, chain) -> chain.filter(any), SecurityWebFiltersOrder.AUTHENTICATION);
+                case "gateway" -> http.addFilterAt(Reactive::gateway, SecurityWebFiltersOrder.AUTHENTICATION)
+                        .oauth2ResourceServer(server -> server.jwt(jwt -> jwt.jwtDecoder(decoder)));
                 default -> http.oauth2ResourceServer(server -> server.jwt(jwt -> jwt.jwtDecoder(decoder)));
             }
             return http.build();
+        }
+
+        static Mono<Void> gateway(ServerWebExchange exchange, WebFilterChain chain) {
+            String token = exchange.getRequest().getHeaders().getFirst("X-Gateway");
+            return chain.filter(exchange).contextWrite(ReactiveSecurityContextHolder.withAuthentication(
+                    UsernamePasswordAuthenticationToken.authenticated("gateway", token, List.of())));
         }
 
         static ReactiveJwtDecoder decoder(String... kinds) {
@@ -260,6 +276,35 @@ class NoKeyTest {
             try (var fake = FakeRevokd.start("sub", "sid", Duration.ZERO, true)) {
                 assertAll("at the double", () -> each(works, this::works), () -> assertAll(inferred),
                         () -> each(fails, this::namesTheLine));
+            }
+        }
+    }
+
+    /** A decoder of the chain accepts the token that all users share, but no resource server reads it. */
+    @ParameterizedTest(name = "reactive {0}")
+    @CsvSource({"false", "true"})
+    @SuppressWarnings("try") // The application only has to be open.
+    void aVisitorsInferredLogoutSparesTheGateway(boolean webFlux, @TempDir Path directory) {
+        reactive = webFlux;
+        try (Node node = Node.with(directory, Program.freePort(), "--no-issuer"); var app = start(node, true)) {
+            String shared = sign("access");
+            assertEquals(400, browser.status("POST /gateway/logout", reactive ? "X-Gateway" : "Authorization", shared));
+            assertEquals(Verdict.ACTIVE, revokd.check(shared));
+        }
+    }
+
+    @Test
+    void aBlockingLogoutDoesNotWaitForQueuedWrites(@TempDir Path directory) {
+        try (Node node = Node.with(directory, Program.freePort(), "--no-issuer");
+                Revokd client = node.client().build()) {
+            node.start();
+            var pool = (ThreadPoolExecutor) client.own.writePool;
+            var end = new CompletableFuture<Void>();
+            IntStream.range(0, pool.getMaximumPoolSize()).forEach(thread -> pool.execute(end::join));
+            try {
+                assertTimeoutPreemptively(Duration.ofSeconds(30), () -> logOutThrice(client));
+            } finally {
+                end.complete(null);
             }
         }
     }

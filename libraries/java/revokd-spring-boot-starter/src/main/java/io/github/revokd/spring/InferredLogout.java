@@ -67,6 +67,16 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
     @Override
     public void logout(HttpServletRequest http, HttpServletResponse response, Authentication user) {
         Request request = Request.current();
+        try (LentRequest lent = new LentRequest(http)) {
+            if (request.login == null) { // Only the resource server's, because another filter may check a gateway.
+                request.managers = () -> filters.stream().filter(filter -> Internals.kinds(filter).contains(BEARER))
+                        .map(filter -> ManagersFilter.manager(filter, lent.view())).filter(Objects::nonNull).toList();
+            }
+            logOut(request, http, response, user);
+        }
+    }
+
+    private void logOut(Request request, HttpServletRequest http, HttpServletResponse response, Authentication user) {
         boolean stated = isStated(handlers);
         List<Token> tokens = List.of();
         try {

@@ -12,8 +12,8 @@ import org.springframework.security.authentication.AuthenticationManagerResolver
 import org.springframework.security.web.authentication.AuthenticationFilter;
 
 /**
- * Lets a logout find the authentication managers of these filters of its chain. They may not have run, as before
- * /logout, or for a request that has only a refresh token.
+ * Lets a logout handler find the authentication managers of these filters of its chain. They may not have run, as
+ * before /logout, or for a request that has only a refresh token.
  */
 record ManagersFilter(List<?> filters) implements Filter, Checked {
     @Override
@@ -27,7 +27,7 @@ record ManagersFilter(List<?> filters) implements Filter, Checked {
 
     /** Returns the manager that a filter would ask, or null. */
     @SuppressWarnings("unchecked") // That is the type of the field.
-    private static Object manager(Object filter, HttpServletRequest http) {
+    static Object manager(Object filter, HttpServletRequest http) {
         try {
             if (filter instanceof AuthenticationFilter generic && !generic.getRequestMatcher().matches(http)) {
                 return null;

@@ -46,8 +46,10 @@ final class Request {
     volatile Token accepted;
     /** The first token that has authenticated a user, or null. A controller may verify others later. */
     volatile Token login;
-    /** The login's authentication manager, or else those of the filter chain. The supplier may block. */
+    /** The login's authentication manager. Before a login on servlets, /logout sets a supplier that may block. */
     volatile Supplier<List<?>> managers = List::of;
+    /** The login's manager, or else all of the filter chain. One may be a gateway's, so only handlers get these. */
+    volatile Supplier<List<?>> handlerManagers = List::of;
     /** Why a token was rejected in a check whose request went on, or null. */
     volatile RevokdException rejected;
     /** The tokens that Spring Security's logout has revoked. */
@@ -120,9 +122,9 @@ final class Request {
                 () -> sent().filter(part -> part.getKey().equals(QUERY) || names.contains(part.getKey())));
     }
 
-    /** Keeps the managers of the filter chain for a logout, unless there is a login already. */
+    /** Keeps the managers of the filter chain for a logout handler, unless there is a login already. */
     void offer(Supplier<Stream<?>> ofChain) {
-        managers = login == null ? () -> ofChain.get().toList() : managers;
+        handlerManagers = login == null ? () -> ofChain.get().toList() : handlerManagers;
     }
 
     void authenticated(Token token) {
@@ -130,7 +132,10 @@ final class Request {
     }
 
     void authenticated(Token token, Object manager) {
-        managers = login == null ? () -> List.of(manager) : managers;
+        if (login == null) {
+            managers = () -> List.of(manager);
+            handlerManagers = managers;
+        }
         authenticated(token);
     }
 

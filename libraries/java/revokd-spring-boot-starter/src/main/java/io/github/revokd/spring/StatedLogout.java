@@ -90,7 +90,7 @@ abstract class StatedLogout<H> {
             writes.add(verified -> Verification.logout(token, refreshToken, verified));
         }
         List<String> all = Stream.concat(access.stream(), refresh.stream()).toList();
-        return new Logouts(writes, new Verification(revokd, all, request, verifiers, keyless));
+        return new Logouts(writes, new Verification(revokd, all, request.handlerManagers, verifiers, keyless));
     }
 
     /** Each write is made from the tokens that the verification has accepted. */

@@ -41,24 +41,24 @@ final class Verification {
     private final AtomicBoolean keyless;
     /** Whether to verify first, because the node has no key and would audit a refusal. The first call may ask it. */
     private final Supplier<CompletableFuture<Boolean>> verifiesFirst;
+    private final Supplier<CompletableFuture<Boolean>> verifiesFirstAsync;
     /** The accepted tokens, each with whether it overrules a key. The first call begins to verify. */
     private final Supplier<CompletableFuture<Map<String, Boolean>>> accepted;
 
     /** All logouts of a handler share keyless. */
-    Verification(Revokd revokd, List<String> tokens, Request request, List<Predicate<String>> ofApplication,
+    Verification(Revokd revokd, List<String> tokens, Supplier<List<?>> managers, List<Predicate<String>> ofApplication,
             AtomicBoolean keyless) {
         this.keyless = keyless;
-        verifiesFirst = SingletonSupplier.of(() -> keyless.get() || tokens.isEmpty()
-                ? CompletableFuture.completedFuture(keyless.get())
-                : Keyless.ask(revokd, tokens.get(0)).whenComplete((answer, none) -> keyless.set(TRUE.equals(answer))));
+        verifiesFirst = SingletonSupplier.of(() -> ask(revokd, tokens, true));
+        verifiesFirstAsync = SingletonSupplier.of(() -> ask(revokd, tokens, false));
         overrules = !ofApplication.isEmpty();
-        accepted = SingletonSupplier.of(() -> verify(tokens, request, ofApplication));
+        accepted = SingletonSupplier.of(() -> verify(tokens, managers, ofApplication));
     }
 
     /** For an inferred logout. It states nothing beside another JWT, because its login may then be a gateway's. */
     static Verification ofInferred(Revokd revokd, List<Token> login, Request request) {
         boolean alone = login.size() == 1 && login.containsAll(Logins.sent(request));
-        return new Verification(revokd, alone ? List.of(login.get(0).value()) : List.of(), request, List.of(),
+        return new Verification(revokd, alone ? List.of(login.get(0).value()) : List.of(), request.managers, List.of(),
                 new AtomicBoolean());
     }
 
@@ -97,8 +97,16 @@ final class Verification {
 
     /** Is logOut without blocking. To cancel the result, as when a client hangs up, does not stop the logout. */
     CompletableFuture<Receipt> logOutAsync(Function<Map<String, Boolean>, CompletableFuture<Receipt>> logout) {
-        return verifiesFirst.get()
+        return verifiesFirstAsync.get()
                 .thenCompose(first -> first ? accepted.get().thenCompose(logout) : repeatIfRefused(logout)).copy();
+    }
+
+    private CompletableFuture<Boolean> ask(Revokd revokd, List<String> tokens, boolean blocking) {
+        if (keyless.get() || tokens.isEmpty()) {
+            return CompletableFuture.completedFuture(keyless.get());
+        }
+        return Keyless.ask(revokd, tokens.get(0), blocking)
+                .whenComplete((answer, none) -> keyless.set(TRUE.equals(answer)));
     }
 
     private CompletableFuture<Receipt> repeatIfRefused(
@@ -119,13 +127,13 @@ final class Verification {
                         .anyMatch(kind -> kind.equals(refusal.kind()));
     }
 
-    /** Finds the tokens that a verifier of the application accepts, or a decoder of the request's filter chain. */
+    /** Finds the tokens that a verifier of the application accepts, or a decoder of the managers. */
     private CompletableFuture<Map<String, Boolean>> verify(
-            List<String> tokens, Request request, List<Predicate<String>> ofApplication) {
+            List<String> tokens, Supplier<List<?>> findManagers, List<Predicate<String>> ofApplication) {
         if (tokens.isEmpty()) {
             return CompletableFuture.completedFuture(NONE);
         }
-        Supplier<List<?>> managers = SingletonSupplier.of(request.managers);
+        Supplier<List<?>> managers = SingletonSupplier.of(findManagers);
 
         // After the timeout, the tokens so far count, and a task that has not begun is skipped.
         Map<String, Boolean> found = new ConcurrentHashMap<>();

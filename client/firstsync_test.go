@@ -203,7 +203,7 @@ func TestStandInsVerdictIsFinalExceptInOutage(t *testing.T) {
 		}
 		c.standIn.Store(unopenedClient(t, Config{}))
 
-		v, final := c.checkDuringStart(ctx, validClaims, func(*Client, time.Duration) revocation.Verdict {
+		v, final := c.checkDuringStart(ctx, validClaims, false, func(*Client, time.Duration) revocation.Verdict {
 			if tt.retires {
 				c.standIn.Store(nil)
 			}

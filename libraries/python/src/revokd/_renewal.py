@@ -20,6 +20,9 @@ from ._writes import TIMEOUTS, Attempts, Body, after_of, call, refusal_of, repea
 
 Subject = str | bytes | Mapping[str, Any]
 
+# A node takes the first of these for the session of a token without a sid. See docs/api/who.md.
+SESSION_FALLBACKS = "session_id session_state origin_jti sessionId sessionID SessionId sessionid sessionHandle".split()  # noqa: SIM905
+
 _VERDICTS = {
     "VERDICT_ACTIVE": ACTIVE,
     "VERDICT_REVOKED": REVOKED,

@@ -40,10 +40,6 @@ def verified_if_keyless(token: str | bytes) -> str | bytes:
     return _KeylessBytes(token) if isinstance(token, bytes) else _KeylessText(token)
 
 
-def is_marked(token: object) -> bool:
-    return isinstance(token, _Text | _Bytes | _KeylessText | _KeylessBytes)
-
-
 def stated(token: object, text: str, member: str = "token", stating: str = "verified") -> dict[str, Any]:
     """Returns the members of a request for a token with this text. An adapter's mark stays, for keyless_header."""
     if isinstance(token, _KeylessText | _KeylessBytes):

@@ -5,7 +5,7 @@ and for serializers of your own.
 
 The setting REVOKD may hold the arguments of Revokd, and four more. "remember" is the seconds for which a verified
 token is not verified again. "rotation_grace" is the grace of Revokd.rotate. "logout_on_password_change" needs the app,
-and so does "share_sid", which gives one sid to the tokens that a request makes for a user.
+and so does "share_sid", which gives one sid to the tokens of a login that calls for_user for each.
 """
 
 import contextlib
@@ -32,7 +32,7 @@ from . import _blocks
 from ._client import Revokd, Token
 from ._renewal import Next
 from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
-from ._statement import is_marked, verified_if_keyless
+from ._statement import verified_if_keyless
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
 from .django import _outages, _request, _rotations, _stated
@@ -85,12 +85,12 @@ def end_session(request: Any, refresh_token: Token | None, *, reason: Reason | N
 
     if "." in token_text(refresh):  # A client without a token may send "undefined".
         valid, sent = _stated.parse(refresh), _marked_refresh(refresh)
-        if not valid and not is_marked(sent) and _stated.in_session_of(found, refresh):
-            sent = None  # Nobody has verified it, and the access token ends its session.
         try:
             receipt = client().logout(access or sent, sent, reason=reason)
         except Refused as error:
-            if valid or error.status != 400 or error._unverified:  # The node may lack the key of a genuine token.
+            if valid or error.status != 400:  # The node may lack the key of a token that SimpleJWT accepts.
+                raise
+            if error._unverified and not (access and _stated.in_one_session(access, refresh)):
                 raise
         else:
             if valid and _rotations.ENABLED:
@@ -303,6 +303,11 @@ def _is_blank(token: tokens.Token) -> bool:
     return _token_setting("USER_ID_CLAIM") not in token.payload
 
 
+def _has_session(token: tokens.Token) -> bool:
+    """Only a token that can be renewed begins a session."""
+    return isinstance(token, tokens.RefreshToken | tokens.SlidingToken)
+
+
 def _begin_session(token: tokens.Token) -> None:
     """One write can then end all tokens of the login."""
     token.payload.setdefault("sid", uuid.uuid4().hex)
@@ -340,6 +345,13 @@ def _rotation_error() -> Any:
     )
     log.error("a renewal has logged its user out: %s", advice)
     return ImproperlyConfigured(advice)
+
+
+def _shared_error() -> Any:
+    return ImproperlyConfigured(
+        'a login has ended its own session: with REVOKD["share_sid"], the refresh tokens that it makes have one sid, '
+        "and it has blacklisted one of them. Blacklist the user's other tokens before you call for_user"
+    )
 
 
 def _end_successors(token: tokens.Token) -> None:
@@ -482,7 +494,8 @@ def _finish(state: _request.State, response: Any) -> Any:
     """Runs after the view, which alone decides what becomes of the tokens that it has made."""
     for token in state.issued:
         if token.get("sid") in state.ended and _contains(response, token):
-            raise _rotation_error()
+            sharing = [made for made in state.logins if _has_session(made) and made.get("sid") == token["sid"]]
+            raise _shared_error() if len(sharing) > 1 else _rotation_error()
         if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
             _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
 

@@ -32,7 +32,7 @@ def login(_):
 async def login_async(_):
     access = AccessToken.for_user(User(id=1))
     await asyncio.sleep(0.05)
-    return JsonResponse([access["sid"], RefreshToken.for_user(User(id=1))["sid"]], safe=False)
+    return JsonResponse([RefreshToken.for_user(User(id=1))["sid"], access["sid"]], safe=False)
 
 
 urlpatterns = [path("", login), path("async", login_async)]

@@ -3,28 +3,83 @@
 import contextlib
 import functools
 import uuid
+from collections.abc import Callable
 from typing import Any
 
 from rest_framework_simplejwt import tokens
 
 from .. import simplejwt
+from .._renewal import SESSION_FALLBACKS
 from .._results import log
 from . import _request
 
+_APART = (
+    "a view has answered with tokens of one user that share no sid, so a logout with one leaves the other valid. "
+    'Set REVOKD["share_sid"] to True, or to False if they are separate on purpose'
+)
+_SIGNED = (
+    "a view has signed an access token before it made the refresh token, so they share no sid, and a logout with one "
+    "leaves the other valid: make the refresh token first. If they are separate on purpose, give the access token a "
+    "sid of its own"
+)
+_OWN_CLAIM = (
+    "an access token with a session claim of the project does not get the sid of its refresh token, so a logout with "
+    'one leaves the other valid. Pass both to the logout, and set REVOKD["share_sid"] to False'
+)
+
+
+class _Lent(str):
+    """A sid that share_sid has put into an access token, unlike one that the project has set."""
+
 
 def note(token: tokens.Token, user: Any) -> None:
-    """Gives a new token the session of the user's other tokens in this request, or prepares the warning."""
+    """Gives a new token the session of the user's refresh token in this request, or prepares the warning."""
     request, wanted = _request.current(), simplejwt._settings().get("share_sid")
     if not request.running or not _is_for_login(token):
         return
 
     earlier = request.by_user.setdefault(_identity(user, token), [])
     if wanted:
-        sids = (other["sid"] for other, writes in reversed(earlier) if _may_join(token, other, writes))
-        token.payload.setdefault("sid", next(sids, None) or uuid.uuid4().hex)
+        _share(token, earlier)
     elif wanted is None and earlier:
         request.afterwards["share_sid"] = functools.partial(_warn_if_apart, request)
     earlier.append((token, request.writes))
+
+
+def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
+    """A sid would hide the project's own session claim from the node. A view sets that claim after for_user."""
+    if isinstance(token.get("sid"), _Lent) and _has_own_claim(token):
+        del token["sid"]
+        _warn(_OWN_CLAIM)
+    vars(token)["_revokd_signed"] = True
+    return original(token)
+
+
+def _share(token: tokens.Token, earlier: list[tuple[tokens.Token, int]]) -> None:
+    """An access token alone gets no sid: the node would take its logout for that of the whole login."""
+    sid = next((other["sid"] for other, writes in reversed(earlier) if _may_join(token, other, writes)), None)
+    if simplejwt._has_session(token):
+        token.payload.setdefault("sid", sid or uuid.uuid4().hex)
+        for other, _ in earlier:
+            if not simplejwt._has_session(other) and _user_of(other) == _user_of(token):
+                _lend(other, token["sid"])
+    elif sid:
+        _lend(token, sid)
+
+
+def _lend(access: tokens.Token, sid: Any) -> None:
+    if "sid" in access:
+        return
+    if _has_own_claim(access):
+        _warn(_OWN_CLAIM)
+    elif hasattr(access, "_revokd_signed"):
+        _warn(_SIGNED)
+    else:
+        access["sid"] = _Lent(sid) if isinstance(sid, str) else sid
+
+
+def _has_own_claim(token: tokens.Token) -> bool:
+    return any(token.get(name) not in (None, "") for name in SESSION_FALLBACKS)
 
 
 def _is_for_login(token: tokens.Token) -> bool:
@@ -45,7 +100,7 @@ def _user_of(claims: Any) -> str:
 
 def _may_join(token: tokens.Token, other: tokens.Token, writes: int) -> bool:
     """The view may have changed the other token. If it has revoked anything since, only a node knows what is left."""
-    if "sid" not in other or _user_of(other) != _user_of(token):
+    if not simplejwt._has_session(other) or "sid" not in other or _user_of(other) != _user_of(token):
         return False
     return writes == _request.current().writes or simplejwt.client().check(str(other)).kind == "active"
 
@@ -55,12 +110,9 @@ def _warn_if_apart(request: _request.State) -> None:
     with contextlib.suppress(Exception):  # A response that cannot be read must not fail the login.
         answered = _request.claims_in(simplejwt._text_of(request.response))
         if len({(_user_of(one), one.get("sid")) for one in answered}) > len({*map(_user_of, answered)}):
-            _warn()
+            _warn(_APART)
 
 
 @functools.cache
-def _warn() -> None:
-    log.warning(
-        "a view has answered with tokens of one user that share no sid, so a logout with one leaves the other valid. "
-        'Set REVOKD["share_sid"] to True, or to False if they are separate on purpose'
-    )
+def _warn(message: str) -> None:
+    log.warning(message)

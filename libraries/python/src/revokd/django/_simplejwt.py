@@ -26,6 +26,7 @@ def install() -> None:
     wrap(tokens.Token, "set_jti", _set_jti)
     wrap(tokens.Token, "get_token_backend", lambda original, token: simplejwt._Backend(original(token)))
     wrap(tokens.Token, "for_user", _for_user)
+    wrap(tokens.Token, "__str__", _logins.sign)
     wrap(TokenBackend, "decode", _decode)
     wrap(simplejwt._Backend, "decode", _decode)  # It skips the former for a token that it remembers.
     wrap(Request, "__init__", _note_request)
@@ -94,7 +95,7 @@ def _decode(original: _Method, backend: Any, token: Any, verify: bool = True) ->
 def _for_user(original: _Method, cls: type, user: Any) -> Any:
     token = original(cls, user)
     _logins.note(token, user)
-    if isinstance(token, tokens.RefreshToken | tokens.SlidingToken):  # before token_blacklist stores the token
+    if simplejwt._has_session(token):  # before token_blacklist stores the token
         simplejwt._begin_session(token)
     _request.current().logins.append(token)
     getattr(user, "__dict__", {}).pop("_revokd_unset", None)  # Its first password now has a token to revoke.

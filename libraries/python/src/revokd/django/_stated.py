@@ -89,11 +89,11 @@ def marked_by(backend: Any, text: Any) -> Any:
     return verified_if_keyless(text) if accepts(text, backend) else text
 
 
-def in_session_of(access: tokens.Token | None, text: str | bytes) -> bool:
-    """Reports whether the logout of an access token has ended the session that another token names."""
+def in_one_session(access: str | bytes, refresh: str | bytes) -> bool:
+    """Reports whether two tokens name one session. It takes texts, because a rejected Token may have no claims."""
     with contextlib.suppress(jwt.InvalidTokenError):
-        claims = jwt.decode(text, options={"verify_signature": False})
-        return access is not None and "sid" in claims and all(claims.get(n) == access.get(n) for n in ("iss", "sid"))
+        first, second = (jwt.decode(text, options={"verify_signature": False}) for text in (access, refresh))
+        return first.get("sid") not in (None, "") and all(first.get(n) == second.get(n) for n in ("iss", "sid"))
     return False
 
 

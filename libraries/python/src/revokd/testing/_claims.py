@@ -7,6 +7,7 @@ import unicodedata
 from typing import Any
 
 from .._blocks import USER_FALLBACKS
+from .._renewal import SESSION_FALLBACKS
 
 Claims = dict[str, Any]
 Match = dict[str, str | int]
@@ -17,7 +18,7 @@ TEXT = "token.sha256"
 # The first of these counts in a token that lacks the usual claim.
 FALLBACKS = {
     "sub": USER_FALLBACKS,
-    "sid": "session_id session_state origin_jti sessionId sessionID SessionId sessionid sessionHandle".split(),  # noqa: SIM905
+    "sid": SESSION_FALLBACKS,
     "client_id": ["azp", "appid", "cid", "clientId", "clientID", "ClientId"],
     "tenant_id": """tid org_id /o/id /firebase/tenant urn:zitadel:iam:user:resourceowner:id tenantId tenantID TenantId
         tenantid tId http://schemas.microsoft.com/identity/claims/tenantid tenant orgId orgID OrgID orgid org_code

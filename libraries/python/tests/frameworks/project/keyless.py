@@ -7,6 +7,7 @@ from unittest import mock
 
 import jwt
 from django.db import transaction
+from django.utils.safestring import SafeString
 from logouts import post
 from rest_framework.exceptions import APIException
 from rest_framework_simplejwt import serializers, state, tokens
@@ -106,6 +107,28 @@ class WithoutKey(Logins):
         with mock.patch.object(tokens.api_settings, "TOKEN_REFRESH_SERIALIZER", "keyless.OwnRenewal"):
             post(simplejwt.end_session, str(alone))
         self.assertEqual(active(alone), [False])
+
+    def test_end_session_needs_no_refresh_token_beside_an_access_token_of_its_session(self):
+        for text in str, SafeString, str.encode:
+            login = tokens.RefreshToken.for_user(self.user)
+            refresh = text(OTHER.encode(login.payload))
+            post(lambda request, _, refresh=refresh: simplejwt.end_session(request, refresh), None, login.access_token)
+            self.assertEqual(active(login), [False])
+
+    def test_an_expired_access_token_ends_its_session_beside_a_refresh_token_that_nobody_can_verify(self):
+        paired, other, alone = (OwnRefresh.for_user(self.user) for _ in range(3))
+        first, second = paired.access_token, other.access_token
+        for access in first, second:
+            access.set_exp(lifetime=timedelta(seconds=-5))
+        post(simplejwt.end_session, str(paired), first)
+        self.assertRaises(Refused, post, simplejwt.end_session, str(alone), second)
+        self.assertEqual(active(paired, other, alone), [False, False, True])
+
+    def test_an_empty_sid_excuses_no_refusal(self):
+        for sid in None, "":
+            refresh = OwnRefresh.for_user(self.user)
+            refresh["sid"] = sid
+            self.assertRaises(Refused, post, simplejwt.end_session, str(refresh), refresh.access_token)
 
     def test_the_row_of_a_token_with_its_own_key_ends_its_successor(self):
         refresh = OwnRefresh()

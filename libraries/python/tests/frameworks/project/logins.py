@@ -5,12 +5,14 @@ import contextvars
 import functools
 import itertools
 import json
+import uuid
 from unittest import mock
 
 from asgiref.sync import async_to_sync, sync_to_async
 from dj_rest_auth.app_settings import api_settings as rest_auth
 from django.conf import settings
 from django.contrib.auth.models import Group, User
+from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.http import HttpResponse, HttpResponseRedirect, JsonResponse, StreamingHttpResponse
 from django.middleware.gzip import GZipMiddleware
@@ -44,6 +46,14 @@ class Link(tokens.Token):
     token_type, lifetime = "link", AccessToken.lifetime
 
 
+class Plain(SlidingToken):
+    """Has no row in token_blacklist, which takes only one model of users."""
+
+    @classmethod
+    def for_user(cls, user):
+        return super(tokens.BlacklistMixin, cls).for_user(user)
+
+
 class WithAccess(RefreshToken):
     access_token = property(lambda self: AccessToken.for_user(User.objects.get(id=self["user_id"])))
 
@@ -59,7 +69,11 @@ class Shared(WithUser):
         makers += [simplejwt.RefreshToken.for_user, Obtain.get_token, lambda u: RefreshToken.for_user(u).access_token]
         other = in_request(lambda: pair(self.user))
         for both in itertools.product(makers, repeat=2):
-            first, second = in_request(lambda both=both: [str(make(self.user)) for make in both])
+            made = in_request(lambda both=both: [make(self.user) for make in both])
+            first, second = map(str, made)
+            if not any(isinstance(token, RefreshToken | SlidingToken) for token in made) and makers[-1] not in both:
+                self.assertEqual([sid(first), sid(second)], [None, None])
+                continue
             simplejwt.client().revoke_session(first)
             self.assertEqual(active(first, second, *other), [False, False, True, True], both)
 
@@ -100,20 +114,21 @@ class Shared(WithUser):
         elsewhere = User.objects.get(pk=self.user.pk)
         elsewhere._state.db = "tenant"
         users = [self.user, new_user(), Group.objects.create(id=self.user.id), elsewhere]
-        sids = in_request(lambda: [AccessToken.for_user(user)["sid"] for user in users * 2])
+        sids = in_request(lambda: [Plain.for_user(user)["sid"] for user in users * 2])
         self.assertEqual((len(set(sids)), sids[:4]), (4, sids[4:]))
 
     def test_a_token_that_was_given_to_another_user_is_not_joined(self):
-        def view():
-            impersonation = AccessToken.for_user(self.user)
+        def view(kind):
+            impersonation = kind.for_user(self.user)
             impersonation["user_id"] = "other"
-            return impersonation["sid"], AccessToken.for_user(self.user)["sid"]
+            return RefreshToken.for_user(self.user)["sid"], impersonation.get("sid")
 
-        self.assertNotEqual(*in_request(view))
+        for kind in AccessToken, RefreshToken:
+            self.assertNotEqual(*in_request(functools.partial(view, kind)))
 
     def test_instances_of_one_user_share(self):
         users = [self.user, User.objects.get(pk=self.user.pk), SimpleLazyObject(lambda: self.user)]
-        self.assertEqual(len(in_request(lambda: {AccessToken.for_user(user)["sid"] for user in users})), 1)
+        self.assertEqual(len(in_request(lambda: {RefreshToken.for_user(user)["sid"] for user in users})), 1)
 
     def test_nothing_is_shared_outside_a_request(self):
         first, second = pair(self.user), pair(self.user)
@@ -133,17 +148,75 @@ class Shared(WithUser):
         with mock.patch.object(tokens.api_settings, "AUTH_TOKEN_CLASSES", (Link,)):
             self.assertEqual(*in_request(view))
 
-    def test_an_api_token_without_its_sid_outlives_the_logout(self):
+    def test_an_api_token_with_its_own_sid_outlives_the_logout(self):
         def api_token(user):
             token = AccessToken.for_user(user)
-            del token["sid"]
+            token["sid"] = uuid.uuid4().hex
             return token
 
         makers = RefreshToken.for_user, AccessToken.for_user, api_token
         for order in itertools.permutations(makers):
-            made = in_request(lambda order=order: {make: str(make(self.user)) for make in order})
-            RefreshToken(made[makers[0]]).blacklist()
+            made = in_request(lambda order=order: {make: make(self.user) for make in order})
+            RefreshToken(str(made[makers[0]])).blacklist()
             self.assertEqual(active(*map(made.get, makers)), [False, False, True], order)
+        self.assertEqual(active(api_token(self.user)), [True])
+
+    def test_a_lone_access_token_has_no_sid(self):
+        self.assertNotIn("sid", in_request(lambda: AccessToken.for_user(self.user)))
+
+    def test_a_session_claim_of_the_project_keeps_its_effect(self):
+        def access(claim, session):
+            token = AccessToken.for_user(self.user)
+            token[claim] = session
+            return token
+
+        views = {
+            "alone": access,
+            "first": lambda *own: [access(*own), RefreshToken.for_user(self.user)][0],
+            "second": lambda *own: [RefreshToken.for_user(self.user), access(*own)][1],
+        }
+        for (name, view), claim in itertools.product(views.items(), ["session_id", "sessionId"]):
+            with self.subTest(name, claim=claim):
+                own = claim, uuid.uuid4().hex
+                first, renewed = (str(in_request(functools.partial(make, *own))) for make in (view, access))
+                simplejwt.client().logout(renewed)
+                self.assertEqual(active(first), [False])
+
+    def test_a_sid_that_the_project_has_copied_stays_beside_its_session_claim(self):
+        def view():
+            refresh, access = RefreshToken.for_user(self.user), AccessToken.for_user(self.user)
+            access.payload.update(sid=refresh["sid"], session_id="own")
+            return sid(refresh), sid(access)
+
+        self.assertEqual(*in_request(view))
+
+    def test_an_access_token_that_was_signed_first_stays_as_it_is_and_causes_one_warning(self):
+        def view():
+            access = AccessToken.for_user(self.user)
+            signed = str(access)
+            RefreshToken.for_user(self.user)
+            return signed, str(access)
+
+        _logins._warn.cache_clear()
+        with self.assertLogs("revokd", "WARNING") as logged:
+            for _ in range(2):
+                self.assertEqual(*in_request(view))
+        self.assertEqual(len(logged.output), 1)
+        self.assertIn("make the refresh token first", logged.output[0])
+
+    def test_a_login_that_blacklists_its_dropped_token_is_told_the_cure(self):
+        def view(blacklist_first):
+            if blacklist_first:
+                RefreshToken(earlier).blacklist()
+            dropped, kept = pair(self.user), pair(self.user)
+            if not blacklist_first:
+                RefreshToken(dropped[0]).blacklist()
+            return JsonResponse(kept, safe=False)
+
+        earlier = in_request(lambda: pair(self.user))[0]
+        with self.assertRaisesRegex(ImproperlyConfigured, "share_sid.*before you call for_user"):
+            in_request(lambda: view(False))
+        self.assertEqual(active(earlier, *json.loads(in_request(lambda: view(True)).content)), [False, True, True])
 
     def test_a_logout_of_the_other_devices_keeps_a_login_that_has_dropped_a_token(self):
         other = in_request(lambda: pair(self.user))

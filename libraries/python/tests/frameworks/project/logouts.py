@@ -5,7 +5,9 @@ import time
 from datetime import timedelta
 from unittest import mock
 
+import jwt
 import time_machine
+from django.conf import settings
 from django.contrib.auth import get_user_model
 from django.test import RequestFactory
 from rest_framework.decorators import api_view, authentication_classes
@@ -40,6 +42,22 @@ class Stated(WithUser):
             self.assertIsNone(post(simplejwt.end_session, junk))
             self.assertIsNotNone(post(simplejwt.end_session, junk, access))
             self.assertEqual(active(access, other), [False, True], junk)
+
+    def test_an_invalid_refresh_token_does_not_save_the_session_of_an_expired_access_token(self):
+        login = tokens.RefreshToken.for_user(self.user)
+        access = login.access_token
+        access.set_exp(lifetime=timedelta(hours=-1))
+        post(simplejwt.end_session, str(login).rpartition(".")[0] + ".AAAA", access)
+        self.assertEqual(active(login), [False])
+
+    def test_the_node_judges_a_refresh_token_that_simplejwt_rejects(self):
+        for sid in None, "", 8:
+            access, refresh = tokens.AccessToken.for_user(self.user), tokens.RefreshToken()
+            access.payload.update(sid=sid, aud="api")
+            refresh.payload.update(sid=sid, aud="renewals", sub=f"other {self.user.id}")
+            with self.subTest(sid=sid), mock.patch.object(state.token_backend, "audience", "api"):
+                post(simplejwt.end_session, jwt.encode(refresh.payload, settings.SECRET_KEY), access)
+                self.assertEqual(active(access, jwt.encode(refresh.payload, settings.SECRET_KEY)), [False, False])
 
     def test_a_rejected_access_token_alone_ends_its_session_unless_it_is_forged(self):
         logins = [tokens.RefreshToken.for_user(self.user) for _ in range(3)]

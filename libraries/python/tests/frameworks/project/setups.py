@@ -5,7 +5,6 @@ from datetime import timedelta
 from unittest import mock
 
 from django.test import RequestFactory
-from django.utils.safestring import SafeString
 from keyless import OTHER, KeySet
 from logouts import post
 from rest_framework.decorators import api_view, authentication_classes
@@ -95,13 +94,6 @@ class Setups(WithUser):
                 refresh = str(kind.for_user(self.user))
                 post(simplejwt.end_session, refresh)
                 self.assertEqual(active(refresh), [False])
-
-    def test_end_session_needs_no_refresh_token_beside_an_access_token_of_its_session(self):
-        for text in str, SafeString, str.encode:
-            login = tokens.RefreshToken.for_user(self.user)
-            refresh = text(OTHER.encode(login.payload))
-            post(lambda request, _, refresh=refresh: simplejwt.end_session(request, refresh), None, login.access_token)
-            self.assertEqual(active(login), [False])
 
     def test_end_session_ignores_what_a_client_sends_for_a_missing_token(self):
         access = tokens.AccessToken.for_user(self.user)

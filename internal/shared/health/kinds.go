@@ -454,7 +454,7 @@ var (
 		Name: "foreign_tokens", Severity: Info, Level: hclog.Info,
 		Message: "the last logouts had tokens that were rejected with %s, although the same settings have verified " +
 			"others",
-		Remedy: "visitors can cause that. If your users' logouts fail too, NAMES",
+		Remedy: "visitors can cause that. If your users cannot log out, NAMES",
 	})
 	// LogoutsRejected is no Page, because visitors can cause it while no user logs out.
 	LogoutsRejected = define(Kind{

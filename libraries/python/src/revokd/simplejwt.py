@@ -347,13 +347,6 @@ def _rotation_error() -> Any:
     return ImproperlyConfigured(advice)
 
 
-def _shared_error() -> Any:
-    return ImproperlyConfigured(
-        'a login has ended its own session: with REVOKD["share_sid"], the refresh tokens that it makes have one sid, '
-        "and it has blacklisted one of them. Blacklist the user's other tokens before you call for_user"
-    )
-
-
 def _end_successors(token: tokens.Token) -> None:
     """Only a rotation tells the sid that the successors of a token without one have."""
     try:
@@ -494,8 +487,7 @@ def _finish(state: _request.State, response: Any) -> Any:
     """Runs after the view, which alone decides what becomes of the tokens that it has made."""
     for token in state.issued:
         if token.get("sid") in state.ended and _contains(response, token):
-            sharing = [made for made in state.logins if _has_session(made) and made.get("sid") == token["sid"]]
-            raise _shared_error() if len(sharing) > 1 else _rotation_error()
+            raise _rotation_error()
         if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
             _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
 

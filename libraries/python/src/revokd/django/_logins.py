@@ -22,6 +22,10 @@ _SIGNED = (
     "leaves the other valid: make the refresh token first. If they are separate on purpose, give the access token a "
     "sid of its own"
 )
+_MISMATCHED = (
+    "a view has made several refresh tokens, and answers with one whose sid no access token has, so its logout leaves "
+    "the access token valid. Make each access token right after its refresh token"
+)
 _OWN_CLAIM = (
     "an access token with a session claim of the project does not get the sid of its refresh token, so a logout with "
     'one leaves the other valid. Pass both to the logout, and set REVOKD["share_sid"] to False'
@@ -33,7 +37,7 @@ class _Lent(str):
 
 
 def note(token: tokens.Token, user: Any) -> None:
-    """Gives a new token the session of the user's refresh token in this request, or prepares the warning."""
+    """Gives an access token the session of the user's refresh token in this request, or prepares the warning."""
     request, wanted = _request.current(), simplejwt._settings().get("share_sid")
     if not request.running or not _is_for_login(token):
         return
@@ -56,15 +60,22 @@ def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
 
 
 def _share(token: tokens.Token, earlier: list[tuple[tokens.Token, int]]) -> None:
-    """An access token alone gets no sid: the node would take its logout for that of the whole login."""
-    sid = next((other["sid"] for other, writes in reversed(earlier) if _may_join(token, other, writes)), None)
-    if simplejwt._has_session(token):
-        token.payload.setdefault("sid", sid or uuid.uuid4().hex)
-        for other, _ in earlier:
-            if not simplejwt._has_session(other) and _user_of(other) == _user_of(token):
-                _lend(other, token["sid"])
-    elif sid:
-        _lend(token, sid)
+    """Only access tokens get another's sid. Two refresh tokens may be for two devices, or one may be dropped.
+
+    An access token alone gets no sid: the node would take its logout for that of the whole login.
+    """
+    latest = next((one for one in reversed(earlier) if simplejwt._has_session(one[0])), None)
+    if not simplejwt._has_session(token):
+        if latest and _may_join(token, *latest):
+            _lend(token, latest[0]["sid"])
+        return
+
+    token.payload.setdefault("sid", uuid.uuid4().hex)
+    for other, _ in earlier:
+        if not simplejwt._has_session(other) and _user_of(other) == _user_of(token):
+            _lend(other, token["sid"])
+    if latest:
+        _request.current().afterwards["share_sid"] = functools.partial(_warn_if_mismatched, _request.current())
 
 
 def _lend(access: tokens.Token, sid: Any) -> None:
@@ -100,7 +111,7 @@ def _user_of(claims: Any) -> str:
 
 def _may_join(token: tokens.Token, other: tokens.Token, writes: int) -> bool:
     """The view may have changed the other token. If it has revoked anything since, only a node knows what is left."""
-    if not simplejwt._has_session(other) or "sid" not in other or _user_of(other) != _user_of(token):
+    if "sid" not in other or _user_of(other) != _user_of(token):
         return False
     return writes == _request.current().writes or simplejwt.client().check(str(other)).kind == "active"
 
@@ -111,6 +122,16 @@ def _warn_if_apart(request: _request.State) -> None:
         answered = _request.claims_in(simplejwt._text_of(request.response))
         if len({(_user_of(one), one.get("sid")) for one in answered}) > len({*map(_user_of, answered)}):
             _warn(_APART)
+
+
+def _warn_if_mismatched(request: _request.State) -> None:
+    """Of several refresh tokens, an access token may have got the sid of one that is not its own."""
+    made = [token for earlier in request.by_user.values() for token, _ in earlier]
+    with contextlib.suppress(Exception):  # as in _warn_if_apart
+        answered = [one.get("sid") for one in _request.claims_in(simplejwt._text_of(request.response))]
+        lent = any(isinstance(token.get("sid"), _Lent) and token["sid"] in answered for token in made)
+        if lent and any(simplejwt._has_session(token) and answered.count(token["sid"]) == 1 for token in made):
+            _warn(_MISMATCHED)
 
 
 @functools.cache

@@ -12,7 +12,6 @@ from asgiref.sync import async_to_sync, sync_to_async
 from dj_rest_auth.app_settings import api_settings as rest_auth
 from django.conf import settings
 from django.contrib.auth.models import Group, User
-from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.http import HttpResponse, HttpResponseRedirect, JsonResponse, StreamingHttpResponse
 from django.middleware.gzip import GZipMiddleware
@@ -22,7 +21,6 @@ from passwords import change, new_user
 from rest_framework.decorators import api_view
 from rest_framework.response import Response
 from rest_framework_simplejwt import serializers, tokens
-from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.tokens import AccessToken, RefreshToken, SlidingToken
 from suite import Browser, Lax, OwnRefresh, WithUser, active, in_cookie, in_request
 
@@ -71,8 +69,12 @@ class Shared(WithUser):
         for both in itertools.product(makers, repeat=2):
             made = in_request(lambda both=both: [make(self.user) for make in both])
             first, second = map(str, made)
-            if not any(isinstance(token, RefreshToken | SlidingToken) for token in made) and makers[-1] not in both:
+            sessions = sum(isinstance(token, RefreshToken | SlidingToken) for token in made) + both.count(makers[-1])
+            if sessions == 0:
                 self.assertEqual([sid(first), sid(second)], [None, None])
+                continue
+            if sessions == 2:
+                self.assertEqual(len({sid(first), sid(second)} - {None}), 2)
                 continue
             simplejwt.client().revoke_session(first)
             self.assertEqual(active(first, second, *other), [False, False, True, True], both)
@@ -101,34 +103,34 @@ class Shared(WithUser):
         RefreshToken(serializers.TokenRefreshSerializer().validate({"refresh": refresh})["refresh"]).blacklist()
         self.assertEqual(active(access), [False])
 
-    def test_two_refresh_tokens_of_one_request_cannot_serve_two_devices(self):
+    def test_two_refresh_tokens_of_one_request_serve_two_devices(self):
         def renew(refresh):
             return serializers.TokenRefreshSerializer().validate({"refresh": refresh})["refresh"]
 
         first, second = in_request(lambda: [str(RefreshToken.for_user(self.user)) for _ in range(2)])
-        first = renew(renew(first))
-        self.assertRaises(TokenError, renew, second)
-        self.assertEqual(active(first), [False])
+        self.assertEqual(active(renew(renew(first)), renew(second)), [True, True])
 
     def test_users_share_nothing_even_if_they_have_one_id(self):
         elsewhere = User.objects.get(pk=self.user.pk)
         elsewhere._state.db = "tenant"
         users = [self.user, new_user(), Group.objects.create(id=self.user.id), elsewhere]
-        sids = in_request(lambda: [Plain.for_user(user)["sid"] for user in users * 2])
+        sids = in_request(lambda: [kind.for_user(user)["sid"] for kind in (Plain, AccessToken) for user in users])
         self.assertEqual((len(set(sids)), sids[:4]), (4, sids[4:]))
 
     def test_a_token_that_was_given_to_another_user_is_not_joined(self):
-        def view(kind):
+        def view(kind, other):
             impersonation = kind.for_user(self.user)
             impersonation["user_id"] = "other"
-            return RefreshToken.for_user(self.user)["sid"], impersonation.get("sid")
+            return other.for_user(self.user).get("sid"), impersonation.get("sid")
 
-        for kind in AccessToken, RefreshToken:
-            self.assertNotEqual(*in_request(functools.partial(view, kind)))
+        for kinds in itertools.permutations([AccessToken, RefreshToken]):
+            self.assertNotEqual(*in_request(functools.partial(view, *kinds)))
 
     def test_instances_of_one_user_share(self):
         users = [self.user, User.objects.get(pk=self.user.pk), SimpleLazyObject(lambda: self.user)]
-        self.assertEqual(len(in_request(lambda: {RefreshToken.for_user(user)["sid"] for user in users})), 1)
+        makers = RefreshToken.for_user, AccessToken.for_user, AccessToken.for_user
+        sids = in_request(lambda: {make(user)["sid"] for make, user in zip(makers, users, strict=True)})
+        self.assertEqual(len(sids), 1)
 
     def test_nothing_is_shared_outside_a_request(self):
         first, second = pair(self.user), pair(self.user)
@@ -137,8 +139,8 @@ class Shared(WithUser):
 
     def test_a_task_that_outlives_its_request_shares_nothing(self):
         login, context = in_request(lambda: (RefreshToken.for_user(self.user), contextvars.copy_context()))
-        later = [context.run(RefreshToken.for_user, self.user)["sid"] for _ in range(2)]
-        self.assertEqual(len({login["sid"], *later}), 3)
+        self.assertIn("sid", login)
+        self.assertNotIn("sid", context.run(AccessToken.for_user, self.user))
 
     def test_a_token_for_a_link_shares_only_if_it_authenticates(self):
         def view():
@@ -204,19 +206,36 @@ class Shared(WithUser):
         self.assertEqual(len(logged.output), 1)
         self.assertIn("make the refresh token first", logged.output[0])
 
-    def test_a_login_that_blacklists_its_dropped_token_is_told_the_cure(self):
-        def view(blacklist_first):
-            if blacklist_first:
-                RefreshToken(earlier).blacklist()
-            dropped, kept = pair(self.user), pair(self.user)
-            if not blacklist_first:
+    def test_a_dropped_refresh_token_can_be_blacklisted_at_once_or_later(self):
+        def view(at_once):
+            dropped[:], kept = pair(self.user), pair(self.user)
+            if at_once:
                 RefreshToken(dropped[0]).blacklist()
             return JsonResponse(kept, safe=False)
 
-        earlier = in_request(lambda: pair(self.user))[0]
-        with self.assertRaisesRegex(ImproperlyConfigured, "share_sid.*before you call for_user"):
-            in_request(lambda: view(False))
-        self.assertEqual(active(earlier, *json.loads(in_request(lambda: view(True)).content)), [False, True, True])
+        dropped = []
+        for at_once in True, False:
+            with self.assertNoLogs("revokd"):
+                kept = json.loads(in_request(functools.partial(view, at_once)).content)
+            if not at_once:
+                RefreshToken(dropped[0]).blacklist()
+            self.assertEqual(active(*dropped, *kept), [False, False, True, True])
+
+    def test_an_access_token_that_has_joined_another_refresh_token_causes_a_warning(self):
+        def view(order, answered):
+            made = [{"r": RefreshToken, "a": AccessToken}[letter].for_user(self.user) for letter in order]
+            return JsonResponse([str(token) for token in made[-answered:]], safe=False)
+
+        for order, answered in ("rar", 2), ("arar", 4):
+            _logins._warn.cache_clear()
+            with self.assertLogs("revokd", "WARNING") as logged:
+                in_request(functools.partial(view, order, answered))
+            self.assertIn("right after its refresh token", logged.output[0])
+
+        _logins._warn.cache_clear()
+        for order, answered in ("rara", 4), ("rara", 2), ("rra", 2), ("rr", 2):
+            with self.assertNoLogs("revokd"):
+                in_request(functools.partial(view, order, answered))
 
     def test_a_logout_of_the_other_devices_keeps_a_login_that_has_dropped_a_token(self):
         other = in_request(lambda: pair(self.user))

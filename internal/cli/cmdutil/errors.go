@@ -115,7 +115,7 @@ func Describe(err error) (code, message string, detail *revokdv1.ErrorDetail) {
 // WithDetail words a node's message for the user of a command. It adds the offending field and the exceeded limit from
 // detail, which may be nil, unless the message already has them.
 func WithDetail(message string, detail *revokdv1.ErrorDetail) string {
-	const advice = "only if you know that it is genuine, add --verified"
+	const advice = "only if you know that it is authentic, add --verified"
 	message = strings.Replace(message, keyless.IfAccepted+keyless.Mark, advice, 1)
 	if f := detail.GetField(); f != "" && !strings.Contains(message, f) {
 		message = f + ": " + message

@@ -24,7 +24,7 @@ type checkFlags struct {
 func addVerifiedFlag(cmd *cobra.Command, to *bool) {
 	cmd.Flags().BoolVar(to, "verified", false,
 		"mark each token as verified, so that the node needs no key. Use it only for tokens that you know to be "+
-			"genuine, because a forged one can name anybody")
+			"authentic, because a forged one can name anybody")
 }
 
 // addTokenFlags adds the flags that give the token. It is separate from add because "revokd rotate" needs only these.

@@ -104,7 +104,7 @@ ignored.`,
   # many: CSV with a header, JSON, or one on each line; resumed after an interruption
   revokd revoke --from-file ids.ndjson
   revokd revoke --from-file users.txt --as user
-  revokd revoke --from-file tokens.txt --as token --verified   # genuine tokens, at a node without a key`,
+  revokd revoke --from-file tokens.txt --as token --verified   # authentic tokens, at a node without a key`,
 		Args: tokenArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.write.extendTimeout(c, cmd); err != nil {

@@ -33,7 +33,7 @@ public final class Keyless {
 
     /** Replaces the node's advice in such a refusal, because the caller of an adapter cannot mark a token itself. */
     public static RevokdException.Refused advise(RevokdException.Refused refusal, String advice) {
-        String message = "the node has no key, and the logout could not verify a token. If it is genuine, " + advice
+        String message = "the node has no key, and the logout could not verify a token. If it is authentic, " + advice
                 + ". That verifier must return true only for a valid signature. Or give the node the signing key";
         return caused(refusal)
                 ? new RevokdException.Refused(message, refusal.code(), refusal.kind(), refusal.valueKind()) : refusal;

@@ -306,13 +306,13 @@ func TestMarkedForgeryTeachesTheNodeNothing(t *testing.T) {
 		h := protect(n, greet, session)
 		const background = "Sec-Fetch-Mode: cors"
 		loggedIn(t, n.Token("ann@shop.example")).want("a user", h, 200, "session", background)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time, past the sampling interval, so that the forgery could be sampled
 
 		forged := n.Token("7") + "AAAA"
 		sum := sha256.Sum256([]byte(forged))
 		b := newBrowser(t, "session="+forged+"; Path=/", fmt.Sprintf("revoked.session=%x; Path=/", sum[:8]))
 		b.want("the forgery", h, 401, "revoked.session", background)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time, until the client has sent its next report
 
 		if _, err := n.LogoutUser(t.Context(), client.User(41)); err == nil {
 			t.Error("LogoutUser by a row number = nil, want an error, because all users are e-mail addresses")

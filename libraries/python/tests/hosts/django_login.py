@@ -25,13 +25,13 @@ from rest_framework_simplejwt.tokens import AccessToken, RefreshToken  # noqa: E
 
 def login(_):
     refresh = RefreshToken.for_user(User(id=1))
-    time.sleep(0.05)
+    time.sleep(0.05)  # so that concurrent logins overlap between their two tokens
     return JsonResponse([refresh["sid"], AccessToken.for_user(User(id=1))["sid"]], safe=False)
 
 
 async def login_async(_):
     access = AccessToken.for_user(User(id=1))
-    await asyncio.sleep(0.05)
+    await asyncio.sleep(0.05)  # so that concurrent logins overlap between their two tokens
     return JsonResponse([RefreshToken.for_user(User(id=1))["sid"], access["sid"]], safe=False)
 
 

@@ -42,6 +42,9 @@ var scenarios = []scenario{
 	{"loss", measureLoss, 175, false},
 	{"release", measureRelease, 62, true},
 	{"stress", measureStress, 15, false},
+	{"replicas", measureReplicas, 160, false},
+	{"recovery", measureRecovery, 200, true},
+	{"deployment", measureDeployment, 120, true},
 	{"writes", measureWrites, 30, false},
 	{"slowdisk", measureSlowDisk, 50, false},
 	{"rotate", measureRotations, 7, false},
@@ -58,6 +61,8 @@ type options struct {
 	root    string // of the repository
 	program string // revokd
 	command string // what was built for the scenario: programs in other languages, or the previous release
+
+	replicas int // if not 0, the only number of replicas in the scenarios that have many
 }
 
 func main() {
@@ -75,16 +80,24 @@ func run() error {
 	flag.StringVar(&o.out, "out", "", "directory of the results, from the root of the repository; those of other "+
 		"scenarios stay (default: "+published+" for a whole benchmark, else a temporary one)")
 	flag.StringVar(&o.program, "program", "", "measure this revokd, instead of building one")
+	flag.IntVar(&o.replicas, "replicas", 0, "only this number of replicas in replicas, recovery and deployment")
 	publish := flag.Bool("publish", false, "measure nothing: write the report and the manual's figures from "+published)
 	child := flag.Bool("child", false, "internal: run one scenario in this process, and write its result to -out")
 	flag.StringVar(&o.command, "command", "", "internal: what was built for that scenario")
 	serve := flag.Bool("serve", false, "internal: be the Go application")
+	follow := flag.Bool("follow", false, "internal: be a process of a crowd")
+	echo := flag.String("echo", "", "internal: be the bare server, on this address")
 	flag.Parse()
 
-	if *serve {
+	switch {
+	case *serve:
 		return serveApplications(flag.Args())
+	case *follow:
+		return obeyOrders(os.Stdin, os.Stdout)
+	case *echo != "":
+		return serveEcho(*echo)
 	}
-	if flag.NArg() > 0 || o.runs < 1 {
+	if flag.NArg() > 0 || o.runs < 1 || o.replicas < 0 {
 		flag.Usage()
 		return errors.New("invalid arguments")
 	}
@@ -109,7 +122,7 @@ func run() error {
 	if o.quick {
 		o.runs = 1
 	}
-	if o.out, err = resultsDir(o, *only == "" && !o.quick); err != nil {
+	if o.out, err = resultsDir(o, *only == "" && !o.quick && o.replicas == 0); err != nil {
 		return err
 	}
 	return runAll(ctx, chosen, o)

@@ -22,6 +22,9 @@ func reportFiles(all results) map[string]string {
 	if list := filterGoals(all); len(list) > 0 {
 		fmt.Fprintf(&b, "## Goals of the libraries' filter\n\n%s\n", goalsTable(list, all).markdown())
 	}
+	if t := goalsTable(replicaGoals, all); len(t.lines) > 1 {
+		fmt.Fprintf(&b, "## Goals with many replicas\n\n%s\n", t.markdown())
+	}
 	b.WriteString("The sections below have all figures of each scenario. A cell lists the runs in their order.\n")
 	for _, s := range scenarios {
 		if len(all[s.name]) == 0 {
@@ -61,7 +64,10 @@ func summary(all results) string {
 		}
 	}
 	measured := slices.DeleteFunc(pageRows(all), func(w row) bool { return len(w.pairs(all)) == 0 })
-	for _, t := range []table{rowsTable(measured, all), goalsTable(goals, all), goalsTable(filterGoals(all), all)} {
+	for _, t := range []table{
+		rowsTable(measured, all), goalsTable(goals, all), goalsTable(filterGoals(all), all),
+		goalsTable(replicaGoals, all),
+	} {
 		if len(t.lines) > 1 {
 			parts = append(parts, t.text())
 		}

@@ -18,6 +18,7 @@ var lossKinds = []lossKind{
 	{cpu, []string{"python", "node", "java", "python-filter", "node-filter", "java-filter"}},
 	{p50, []string{"remote"}},
 	{p50, []string{"propagation", "stress", "loss", "slowdisk"}},
+	{p50, []string{"replicas"}},
 	{throughput, []string{"writes", "slowdisk", "rotate"}},
 	{memory, []string{"footprint"}},
 	{restart, []string{"footprint"}},

@@ -39,7 +39,26 @@ const (
 	// With a filter, these may be 0 too.
 	serverCPU metric = "server's part" // of the CPU time of a check
 	uncached  metric = "uncached"      // the share of the checks that call a server
+
+	// Of many replicas. The cost of idling is subtracted from that of a revocation, so all these may be 0.
+	serversCPU    metric = "servers' CPU time"
+	clientsCPU    metric = "clients' CPU time"
+	replicaMemory metric = "servers' memory" // resident bytes
+	failedWrites  metric = "failed revocations"
+	refusedChecks metric = "good tokens refused"
+	dialsOfEach   metric = "dials of each replica"
+
+	lastReplica metric = "until the last replica" // has one revocation
 )
+
+func (m metric) mayBeZero() bool {
+	switch m {
+	case accepted, passes, serves, serverCPU, uncached,
+		serversCPU, clientsCPU, replicaMemory, failedWrites, refusedChecks, dialsOfEach:
+		return true
+	}
+	return false
+}
 
 func (m metric) moreIsBetter() bool { return m == throughput || m == serves }
 
@@ -54,6 +73,10 @@ func (m metric) format(v float64) string {
 	switch {
 	case m == memory:
 		return digits(v, 3) + " B"
+	case m == replicaMemory:
+		return digits(v/1024, 3) + " KiB"
+	case m == failedWrites, m == refusedChecks, m == dialsOfEach:
+		return digits(v, 3)
 	case m == throughput && v >= 1e6:
 		return digits(v/1e6, 3) + " M/s"
 	case m == throughput && v >= 1e3:
@@ -94,6 +117,14 @@ func size(n int) string {
 	return fmt.Sprintf("%d k", n/1000)
 }
 
+// grouped formats a number below a million as the manual does.
+func grouped(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%d %03d", n/1000, n%1000)
+}
+
 // figure is one cell of a table.
 type figure struct {
 	Table   string  `json:"table"`
@@ -113,8 +144,7 @@ type result struct {
 }
 
 func (r *result) add(table, subject string, m metric, value float64) {
-	mayBeZero := m == accepted || m == passes || m == serves || m == serverCPU || m == uncached
-	if value < 0 || value == 0 && !mayBeZero || math.IsNaN(value) || math.IsInf(value, 0) { // a broken measurement
+	if value < 0 || value == 0 && !m.mayBeZero() || math.IsNaN(value) || math.IsInf(value, 0) { // a broken measurement
 		r.Error = fmt.Sprintf("%s: %s: %s is %g", table, subject, m, value)
 		return
 	}

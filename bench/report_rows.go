@@ -152,7 +152,7 @@ func pageRows(all results) []row {
 		packetLossRow,
 		{outageTable(refused), passes, revokdName, cached.other},
 		{outageTable(refused), passes, shortName, cached.other},
-	}), all)
+	}, replicaRows), all)
 }
 
 // bound limits the ratio of revokd's number to the other one: from below where more is better, else from above.

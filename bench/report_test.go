@@ -56,7 +56,7 @@ func TestPublishedFiguresAgree(t *testing.T) {
 func TestEveryRowHasFigures(t *testing.T) {
 	all := publishedResults(t)
 	rows := append(pageRows(all), readmeRows(all)...)
-	for _, b := range slices.Concat(slices.Concat(goals, filterGoals(all))...) {
+	for _, b := range slices.Concat(slices.Concat(goals, filterGoals(all), replicaGoals)...) {
 		rows = append(rows, b.row)
 	}
 	for _, w := range rows {

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,11 +16,12 @@ import (
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
-// node is a process of revokd, with a journal on disk and no TLS.
+// node is a process of revokd, with a journal on disk.
 type node struct {
 	name, addr, dir string
 	args            []string
 	proc            *agentproc.Process // nil while it is stopped
+	admin           credential         // for calls of the benchmark itself
 }
 
 // newNode returns a node on loopback that is not started yet.
@@ -41,7 +39,7 @@ func (r *rig) newNodeOn(h host, name, addr string, flags ...string) (*node, erro
 		r.program, "agent", "--issuers", "issuers.json", "--node-name", name, "--data-dir", r.dir,
 		"--api-addr", addr, "--log-level", "warn",
 	), flags...)
-	n := &node{name: name, addr: addr, dir: r.dir, args: r.slowDisk.command(revokdName, args)}
+	n := &node{name: name, addr: addr, dir: r.dir, args: r.slowDisk.command(revokdName, args), admin: anonymous}
 	r.onExit(func() {
 		if n.proc != nil {
 			n.proc.Kill()
@@ -58,7 +56,7 @@ func (n *node) start(ctx context.Context, flags ...string) (err error) {
 	defer cancel()
 	n.proc, err = agentproc.Start(ctx, agentproc.Config{
 		Args: slices.Concat(n.args, flags), Env: []string{"HOME=" + n.dir}, Dir: n.dir, Sys: dieWithParent(),
-		HTTP: httpClient, // the default client would ask a proxy for addresses beyond loopback
+		HTTP: n.admin.http, // the default client would ask a proxy for addresses beyond loopback
 	})
 	return err
 }
@@ -164,27 +162,12 @@ var httpClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: ma
 
 // call posts to the JSON API.
 func (n *node) call(method string, request, response any) error {
-	body, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
-	res, err := httpClient.Post("http://"+n.addr+"/revokd.v1."+method, "application/json", bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	if body, err = io.ReadAll(res.Body); err != nil {
-		return err
-	}
-	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: status %d: %s", method, res.StatusCode, body)
-	}
-	return json.Unmarshal(body, response)
+	return n.admin.post(n.addr, "/revokd.v1."+method, request, response)
 }
 
 // openClient returns a Go client that has caught up with a node.
 func (r *rig) openClient(ctx context.Context, n *node) (*client.Client, error) {
-	return r.openClientWith(ctx, client.Config{Addrs: []string{n.addr}})
+	return r.openClientWith(ctx, client.Config{URL: n.admin.url, Addrs: []string{n.addr}})
 }
 
 func (r *rig) openClientWith(ctx context.Context, cfg client.Config) (*client.Client, error) {

@@ -100,3 +100,22 @@ func until(ctx context.Context, condition func() error) error {
 		}
 	}
 }
+
+// allAtOnce calls f for the numbers below count, each in a goroutine of its own.
+func allAtOnce(count int, f func(i int) error) error {
+	var wg sync.WaitGroup
+	var failure firstError
+	for i := range count {
+		wg.Go(func() { failure.set(f(i)) })
+	}
+	wg.Wait()
+	return failure.get()
+}
+
+// rest sleeps, unless the benchmark is interrupted.
+func rest(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

@@ -39,6 +39,9 @@ func prepare(ctx context.Context, root, tmp, name string, builds map[string]func
 		return "", cmp.Or(installed("redis-server"), canDropPackets(ctx))
 	case "slowdisk":
 		return "", cmp.Or(installed("redis-server"), canDelayFsync(ctx, tmp))
+	case "deployment":
+		_, _, err := splitCores()
+		return "", cmp.Or(err, installed("taskset"))
 	case "release":
 		return buildPrevious(ctx, root, tmp)
 	case "herd":

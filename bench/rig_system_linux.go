@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"os"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -55,6 +57,32 @@ func residentBytes(pid int) (int, error) {
 	var kb int
 	_, err := fmt.Sscan(procField(fmt.Sprintf("/proc/%d/status", pid), "VmRSS"), &kb)
 	return kb << 10, err
+}
+
+// monotonicNow reads a clock that all processes share, and that nobody sets.
+func monotonicNow() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // Linux always has it
+	return time.Duration(t.Nano())
+}
+
+// splitCores returns the first core that this process may use, and all others, as lists for taskset.
+func splitCores() (first, others string, err error) {
+	var allowed unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
+		return "", "", err
+	}
+
+	var cores []string
+	for i := 0; len(cores) < allowed.Count(); i++ {
+		if allowed.IsSet(i) {
+			cores = append(cores, strconv.Itoa(i))
+		}
+	}
+	if len(cores) < 2 {
+		return "", "", fmt.Errorf("a second core is %w", errMissing)
+	}
+	return cores[0], strings.Join(cores[1:], ","), nil
 }
 
 // adoptOrphans makes this process the parent of its descendants that lose theirs.

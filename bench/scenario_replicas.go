@@ -1,0 +1,251 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	fewReplicas, manyReplicas, mostReplicas = 100, 1000, 3000
+	// Revocations a second.
+	calmRate, busyRate = 10, 200
+	// firstSurveys is how long after their start Go clients have all looked for a nearer node, on new connections.
+	firstSurveys = 20 * time.Second
+)
+
+func replicasTable(count, perSecond int) string {
+	return fmt.Sprintf("A revocation to %s replicas, %d revocations/s", grouped(count), perSecond)
+}
+
+func idleTable(count int) string {
+	return fmt.Sprintf("One of %s idle replicas, for a second", grouped(count))
+}
+
+func firstRevocationTable(count int) string {
+	return fmt.Sprintf("The first revocation after the first checks of %s replicas", grouped(count))
+}
+
+// crowdSizes returns the usual numbers of replicas, unless the options ask for another.
+func (r *rig) crowdSizes(usual ...int) []int {
+	switch {
+	case r.replicas > 0:
+		return []int{r.replicas}
+	case r.quick:
+		return []int{20}
+	}
+	return usual
+}
+
+// shortened returns a span of time, which is shorter in a quick run.
+func (r *rig) shortened(d time.Duration) time.Duration {
+	if r.quick {
+		return d / 4
+	}
+	return d
+}
+
+// followed are servers that a crowd can follow.
+type followed struct {
+	target
+	pids   []int
+	revoke func(id string) error // nil if they take no revocations
+}
+
+// measureReplicas runs one contender after the other, because even idle followers take CPU time.
+func measureReplicas(ctx context.Context, r *rig) error {
+	sizes := r.crowdSizes(fewReplicas, manyReplicas, mostReplicas)
+	for i, count := range sizes {
+		names := []string{revokdName, redisName}
+		if i == len(sizes)/2 {
+			names = append(names, pollsName, echoName)
+		}
+
+		for _, name := range names {
+			fmt.Printf("   %d followers: %s\n", count, name)
+			if err := r.scope(func(r *rig) error { return r.measureCrowd(ctx, name, count) }); err != nil {
+				return fmt.Errorf("%d followers: %s: %w", count, name, err)
+			}
+		}
+		r.add(idleTable(count), memoryLimitName, replicaMemory, 50<<10)
+	}
+	return nil
+}
+
+func (r *rig) startFollowed(ctx context.Context, name string) (followed, error) {
+	switch name {
+	case redisName:
+		return r.startPublisher(ctx)
+	case echoName:
+		return r.startEcho(ctx)
+	}
+
+	c, err := r.startSecureCluster(ctx)
+	if err != nil {
+		return followed{}, err
+	}
+	revoke, err := r.openWriter(ctx, c)
+	return followed{target{Name: name, Addr: c.url}, c.pids(), revoke}, err
+}
+
+// audience is a crowd with its servers.
+type audience struct {
+	*crowd
+	servers followed
+	idle    usage // of a second
+}
+
+// usage is CPU time in seconds.
+type usage struct{ servers, clients float64 }
+
+// meter returns a function that tells what was used since, less the cost of idling, and in how many seconds.
+func (a *audience) meter() func() (usage, float64) {
+	began, servers, clients := time.Now(), cpuTime(a.servers.pids), cpuTime(a.pids())
+	return func() (usage, float64) {
+		took := time.Since(began).Seconds()
+		return usage{
+			max(0, (cpuTime(a.servers.pids)-servers).Seconds()-took*a.idle.servers),
+			max(0, (cpuTime(a.pids())-clients).Seconds()-took*a.idle.clients),
+		}, took
+	}
+}
+
+func (r *rig) measureCrowd(ctx context.Context, name string, count int) error {
+	servers, err := r.startFollowed(ctx, name)
+	if err != nil {
+		return err
+	}
+	empty, err := residentSum(servers.pids)
+	if err != nil {
+		return err
+	}
+	c, err := r.openCrowd(ctx, count, servers.target)
+	if err != nil {
+		return err
+	}
+	a, settled := &audience{crowd: c, servers: servers}, time.Now().Add(time.Second)
+	if name == revokdName {
+		settled = time.Now().Add(r.shortened(firstSurveys))
+	}
+
+	if servers.revoke != nil {
+		if err := r.measureFirstRevocation(ctx, a); err != nil {
+			return err
+		}
+	}
+	rest(ctx, time.Until(settled)) // the work of the start is not that of idling
+	if err := r.measureIdle(ctx, a, empty); err != nil || servers.revoke == nil {
+		return err
+	}
+
+	if err := r.takeTurns(ctx, replicasTable(count, calmRate), 3, time.Second, a.atRate(ctx, calmRate)); err != nil {
+		return err
+	}
+	// One short round, because either side may fall far behind.
+	return r.takeTurns(ctx, replicasTable(count, busyRate), 1, time.Second, a.atRate(ctx, busyRate))
+}
+
+func residentSum(pids []int) (sum int, err error) {
+	for _, pid := range pids {
+		n, err := residentBytes(pid)
+		if err != nil {
+			return 0, err
+		}
+		sum += n
+	}
+	return sum, nil
+}
+
+// measureFirstRevocation lets all replicas make their first checks, of which they tell the nodes, and revokes at once.
+func (r *rig) measureFirstRevocation(ctx context.Context, a *audience) error {
+	if _, err := a.tell(ctx, order{Verb: checkVerb}); err != nil {
+		return err
+	}
+	s, err := a.propagate(ctx, 1, 1000) // one that is due in a millisecond
+	if err != nil {
+		return fmt.Errorf("the first revocation: %w", err)
+	}
+
+	if a.servers.Name != pollsName { // they make no checks
+		r.add(firstRevocationTable(a.size), a.servers.Name, lastReplica, s.latencies[0].Seconds())
+		r.add(firstRevocationTable(a.size), a.servers.Name, ack, s.values[ack])
+	}
+	return nil
+}
+
+// measureIdle also sets a.idle. empty is the servers' memory without followers.
+func (r *rig) measureIdle(ctx context.Context, a *audience, empty int) error {
+	table, name, count := idleTable(a.size), a.servers.Name, float64(a.size)
+	fmt.Println("   " + table)
+	read := a.meter()
+	rest(ctx, r.shortened(4*time.Second)) // whole seconds, so that each follower probes equally often
+	used, took := read()
+	a.idle = usage{used.servers / took, used.clients / took}
+
+	full, err1 := residentSum(a.servers.pids)
+	_, err2 := a.tell(ctx, order{Verb: countVerb}) // fails if a follower has ended
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	r.add(table, name, serversCPU, a.idle.servers/count)
+	r.add(table, name, clientsCPU, a.idle.clients/count)
+	r.add(table, name, replicaMemory, float64(max(0, full-empty))/count)
+	return nil
+}
+
+func (a *audience) atRate(ctx context.Context, perSecond int) contender {
+	return contender{a.servers.Name, func(span time.Duration) (sample, error) {
+		return a.propagate(ctx, max(1, int(float64(perSecond)*span.Seconds())), perSecond)
+	}}
+}
+
+// propagate makes count revocations at a fixed rate. It times the last one and about ten a second, because each costs
+// every replica a registration and a callback.
+func (a *audience) propagate(ctx context.Context, count, perSecond int) (s sample, err error) {
+	ids, timed := make([]string, count), []string(nil)
+	isTimed := func(i int) bool { return (count-1-i)%max(1, perSecond/calmRate) == 0 }
+	for i := range ids {
+		ids[i] = newID()
+		if isTimed(i) {
+			timed = append(timed, ids[i])
+		}
+	}
+	if err := a.expect(ctx, timed...); err != nil {
+		return s, err
+	}
+
+	acked, read := make([]time.Time, count), a.meter()
+	due, err := openLoop(count, perSecond, func(i int) error {
+		err := a.servers.revoke(ids[i])
+		acked[i] = time.Now()
+		return err
+	})
+	if err != nil {
+		return s, err
+	}
+
+	var acks []time.Duration
+	var sent []time.Time
+	for i := range due {
+		acks = append(acks, acked[i].Sub(due[i]))
+		if isTimed(i) {
+			sent = append(sent, due[i])
+		}
+	}
+	if s.latencies, err = a.latencies(ctx, sent...); err != nil {
+		return s, err
+	}
+	if slices.Contains(s.latencies, never) {
+		return s, fmt.Errorf("a follower lacks a revocation after %s", arrivalTimeout)
+	}
+
+	rest(ctx, 100*time.Millisecond) // what followers send in return to the last revocation counts too
+	used, _ := read()
+	s.values = map[metric]float64{
+		slowest: slices.Max(s.latencies).Seconds(), ack: quantile(acks, 50).Seconds(),
+		serversCPU: used.servers / float64(count), clientsCPU: used.clients / float64(count),
+	}
+	return s, nil
+}

@@ -40,21 +40,22 @@ const (
 	serverCPU metric = "server's part" // of the CPU time of a check
 	uncached  metric = "uncached"      // the share of the checks that call a server
 
-	// Of many replicas. The cost of idling is subtracted from that of a revocation, so all these may be 0.
-	serversCPU    metric = "servers' CPU time"
+	// Of many replicas. The cost of idling is subtracted from that of a revocation. If that leaves nothing of the
+	// servers' CPU time, they were not idle, and the run fails.
+	serversCPU  metric = "servers' CPU time"
+	lastReplica metric = "until the last replica" // has one revocation
+
+	// These may be 0.
 	clientsCPU    metric = "clients' CPU time"
 	replicaMemory metric = "servers' memory" // resident bytes
 	failedWrites  metric = "failed revocations"
 	refusedChecks metric = "good tokens refused"
 	dialsOfEach   metric = "dials of each replica"
-
-	lastReplica metric = "until the last replica" // has one revocation
 )
 
 func (m metric) mayBeZero() bool {
 	switch m {
-	case accepted, passes, serves, serverCPU, uncached,
-		serversCPU, clientsCPU, replicaMemory, failedWrites, refusedChecks, dialsOfEach:
+	case accepted, passes, serves, serverCPU, uncached, clientsCPU, replicaMemory, failedWrites, refusedChecks, dialsOfEach:
 		return true
 	}
 	return false

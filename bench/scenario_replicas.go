@@ -125,17 +125,19 @@ func (r *rig) measureCrowd(ctx context.Context, name string, count int) error {
 	if err != nil {
 		return err
 	}
-	a, settled := &audience{crowd: c, servers: servers}, time.Now().Add(time.Second)
-	if name == revokdName {
-		settled = time.Now().Add(r.shortened(firstSurveys))
-	}
+	a, opened := &audience{crowd: c, servers: servers}, time.Now()
 
 	if servers.revoke != nil {
 		if err := r.measureFirstRevocation(ctx, a); err != nil {
 			return err
 		}
 	}
-	rest(ctx, time.Until(settled)) // the work of the start is not that of idling
+
+	// The work of the start is not that of idling. For Go clients, about 10 s without a survey follow.
+	rest(ctx, time.Second)
+	if name == revokdName {
+		rest(ctx, r.shortened(firstSurveys)-time.Since(opened))
+	}
 	if err := r.measureIdle(ctx, a, empty); err != nil || servers.revoke == nil {
 		return err
 	}
@@ -179,19 +181,26 @@ func (r *rig) measureFirstRevocation(ctx context.Context, a *audience) error {
 func (r *rig) measureIdle(ctx context.Context, a *audience, empty int) error {
 	table, name, count := idleTable(a.size), a.servers.Name, float64(a.size)
 	fmt.Println("   " + table)
+	before, err := a.tell(ctx, order{Verb: countVerb})
+	if err != nil {
+		return err
+	}
 	read := a.meter()
-	rest(ctx, r.shortened(4*time.Second)) // whole seconds, so that each follower probes equally often
+	rest(ctx, r.shortened(3*time.Second)) // whole seconds, so that each follower probes equally often
 	used, took := read()
 	a.idle = usage{used.servers / took, used.clients / took}
 
 	full, err1 := residentSum(a.servers.pids)
-	_, err2 := a.tell(ctx, order{Verb: countVerb}) // fails if a follower has ended
+	after, err2 := a.tell(ctx, order{Verb: countVerb})
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
 	r.add(table, name, serversCPU, a.idle.servers/count)
 	r.add(table, name, clientsCPU, a.idle.clients/count)
 	r.add(table, name, replicaMemory, float64(max(0, full-empty))/count)
+	if name == revokdName { // more than a few show that the replicas were not idle
+		r.add(table, name, dialsOfEach, float64(after.Dials-before.Dials)/took/count)
+	}
 	return nil
 }
 

@@ -55,7 +55,8 @@ const (
 
 func (m metric) mayBeZero() bool {
 	switch m {
-	case accepted, passes, serves, serverCPU, uncached, clientsCPU, replicaMemory, failedWrites, refusedChecks, dialsOfEach:
+	case accepted, passes, serves, serverCPU, uncached,
+		clientsCPU, replicaMemory, failedWrites, refusedChecks, dialsOfEach:
 		return true
 	}
 	return false

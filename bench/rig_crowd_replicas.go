@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,8 +80,8 @@ func (r *replicas) openAndCheck(url string) error {
 }
 
 func (r *replicas) check(c *client.Client, good *revocation.Claims) {
-	if c.Allow(good) != nil {
-		r.refused.Add(1)
+	if err := c.Allow(good); err != nil && r.refused.Add(1) == 1 {
+		fmt.Fprintf(os.Stderr, "      the first good token that a process has refused: %.300v\n", err)
 	}
 }
 

@@ -161,8 +161,8 @@ func (r *Replica) beginComparison() {
 	r.nextCompareAt = r.now.Mono + r.cfg.AuditEvery + time.Duration(r.cfg.Random()%uint64(r.cfg.AuditEvery/4+1))
 
 	var best *peer
-	for _, p := range r.sortedPeers {
-		if p.gotHello && !p.client &&
+	for _, p := range r.nodePeers {
+		if p.gotHello &&
 			(best == nil || max(p.compareAt, r.lastEqualTime(p)) < max(best.compareAt, r.lastEqualTime(best))) {
 			best = p
 		}

@@ -73,7 +73,7 @@ func (r *Replica) runClientRound() {
 		}
 
 		top := s.topLevel()
-		for _, p := range r.sortedPeers {
+		for _, p := range r.clientPeers.visit() {
 			if p.round.id == s.id {
 				r.sendHashes(p, s.id, 0, top)
 			}
@@ -93,7 +93,7 @@ func (r *Replica) runClientRound() {
 	}
 	rs.requested = false
 	joins := func(p *peer) bool { return p.round.waiting || all && p.round.subscribed }
-	if !slices.ContainsFunc(r.sortedPeers, joins) {
+	if !slices.ContainsFunc(r.clientPeers.visit(), joins) {
 		return
 	}
 
@@ -105,7 +105,7 @@ func (r *Replica) runClientRound() {
 
 	var w writer
 	r.writeTreeBounds(&w, s)
-	for _, p := range r.sortedPeers {
+	for _, p := range r.clientPeers.visit() {
 		if joins(p) {
 			p.round = roundState{subscribed: true, id: s.id}
 			p.vectorDue = true // the version vector goes first and introduces the origins that this frame names
@@ -142,7 +142,7 @@ func (r *Replica) receiveRepairRequest(p *peer, f *reader) {
 func (r *Replica) runClientComparison() {
 	c := r.comparison
 	if c == nil {
-		for _, p := range r.sortedPeers {
+		for _, p := range r.nodePeers {
 			if p.lastAnswerID > 0 && r.scan == nil && r.caughtUp && r.now.Mono >= p.compareAt {
 				// The node starts rounds periodically, so the client asks again only if none comes.
 				p.compareAt = r.now.Mono + 2*roundIntervalFactor*r.cfg.AuditEvery

@@ -125,7 +125,7 @@ func TestClientsShareAntiEntropyRound(t *testing.T) {
 	}
 	p.exchange(50 * time.Millisecond)
 
-	for _, c := range node.sortedPeers {
+	for _, c := range node.clientPeers.list {
 		if c.round.id == 0 || c.round.waiting {
 			t.Fatalf("client %d has the round state %+v, want it to have joined a round", c.id, c.round)
 		}

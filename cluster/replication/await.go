@@ -84,9 +84,9 @@ func (r *Replica) requestLocalFsync(o *origin, number uint64) {
 // sequence number. lacking is how many more acknowledgements a majority needs.
 func (r *Replica) unconfirmedVoters(list []*peer, o *origin, number uint64) (_ []*peer, lacking int) {
 	lacking = r.voters.Majority() - int(boolByte(r.isVoter))
-	for _, p := range r.sortedPeers {
+	for _, p := range r.nodePeers {
 		switch {
-		case !p.gotHello || p.client || !slices.Contains(r.voters.Names, p.name):
+		case !p.gotHello || !slices.Contains(r.voters.Names, p.name):
 		case entryAt(p.durable, o.Index) >= number && r.countsForQuorum(p):
 			lacking--
 		default:
@@ -209,7 +209,7 @@ func (r *Replica) ackWaitingPeers(o *origin) {
 	if o.awaited.local <= o.durable {
 		return
 	}
-	for _, p := range r.sortedPeers {
+	for _, p := range r.nodePeers {
 		if entryAt(p.acksOwed, o.Index) > o.durable {
 			r.sendVectorNow(p)
 		}

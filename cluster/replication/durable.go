@@ -50,11 +50,12 @@ func (r *Replica) handleWritten(e Written) {
 		r.queueReissue(&e.Unnamed[i])
 	}
 
-	// The peers get the records now, in parallel with the local fsync.
-	for _, p := range r.sortedPeers {
+	// The peers get the records now, in parallel with the local fsync. The nodes go first: the writer waits for them.
+	for _, p := range r.nodePeers {
 		r.wake(p)
 		r.startLagSample(p, o)
 	}
+	r.wakeClients()
 	r.requestFsyncs(o, o.applied, e.Wait)
 	r.scheduleGossip(o)
 }

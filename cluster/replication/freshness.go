@@ -46,7 +46,9 @@ func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 	p.probeSentAt = r.now.Mono
 	p.lastRequestID++
 	p.probes = append(p.probes, probe{id: p.lastRequestID, sentAt: r.now.Mono, lastRead: r.reads.begun})
-	if !r.cfg.Client {
+	if r.cfg.Client {
+		r.releaseVector() // it shares the probe's message
+	} else {
 		p.reads.requested = r.reads.begun
 	}
 	r.queueUintFrame(p, frameProbe, p.lastRequestID)
@@ -277,7 +279,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 		// Freshness counts only under the voter configuration in which it was measured.
 		clear(r.freshAsOfByNode)
 		clear(r.reads.answered)
-		for _, p := range r.sortedPeers {
+		for _, p := range r.nodePeers {
 			p.probes = nil
 			p.probeSentAt = -time.Hour
 		}
@@ -287,7 +289,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 	r.isVoter = votes
 	r.out.Views = true
 	r.out.Acks = true
-	for _, p := range r.sortedPeers {
+	for _, p := range r.allPeers() {
 		r.wake(p)
 	}
 }
@@ -397,7 +399,7 @@ func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 		return nil // a clone reused these sequence numbers, so the acknowledgements may be for its records
 	}
 
-	for _, p := range r.sortedPeers {
+	for _, p := range r.nodePeers {
 		votes := r.countsForQuorum(p)
 		held := entryAt(p.durable, index)
 		switch {
@@ -408,7 +410,7 @@ func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 		case r.without("ack-applied"):
 			held = entryAt(p.applied, index)
 		}
-		if p.gotHello && !p.client && votes && held >= number {
+		if p.gotHello && votes && held >= number {
 			names = append(names, p.name)
 		}
 	}
@@ -435,8 +437,8 @@ func (r *Replica) Durable(d Dot) bool {
 // learn whether this replica has received everything that those peers hold now.
 func (r *Replica) Barrier(names []string) []VectorEntry {
 	var list []VectorEntry
-	for _, p := range r.sortedPeers {
-		if p.client || !slices.Contains(names, p.name) {
+	for _, p := range r.nodePeers {
+		if !slices.Contains(names, p.name) {
 			continue
 		}
 		for i, n := range p.applied {
@@ -507,7 +509,7 @@ func (l *Lag) Quantile(q float64) time.Duration {
 // startLagSample starts measuring the replication lag of the origin's latest record. Each sample makes the peer send a
 // version vector, so there is at most one per peer and ProbeEvery.
 func (r *Replica) startLagSample(p *peer, o *origin) {
-	if p.gotHello && !p.client && p.lagSample.seq == 0 && r.now.Mono >= p.nextSampleAt {
+	if p.gotHello && p.lagSample.seq == 0 && r.now.Mono >= p.nextSampleAt {
 		p.lagSample = lagSample{o.Index, o.applied, r.now.Mono}
 		p.nextSampleAt = r.now.Mono + r.cfg.ProbeEvery
 		r.sendFsyncRequest(p, o, 0)

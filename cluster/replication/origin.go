@@ -384,7 +384,7 @@ func (r *Replica) dropOrigin(o *origin) {
 		numbers = append(numbers, r.servedTree.maxSeqs)
 	}
 
-	for _, p := range r.sortedPeers {
+	for _, p := range r.allPeers() {
 		numbers = append(numbers,
 			p.applied, p.durable, p.pushedUpTo, p.sentLogStart, p.logStart, p.catchUpTo, p.acksOwed, p.acksRequested)
 		for i := range p.probes {

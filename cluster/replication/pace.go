@@ -12,7 +12,8 @@ import (
 //   - It cannot get all records from their writers, and needs vectors to know which to pull.
 //   - It runs an earlier release, which does not say when it waits.
 //
-// All other peers get the vector within maxVectorDelay.
+// All other nodes get the vector within maxVectorDelay. Between a node and a client that has caught up, vectors travel
+// with the probes and their answers, so that a record costs one message for each client.
 const (
 	maxVectorDelay = 100 * time.Millisecond
 	// stallTimeout is how late the answer to a probe may be before the session counts as stalled by packet loss or a
@@ -53,8 +54,22 @@ type peerBatching struct {
 // become due for sending.
 func (r *Replica) markChangedNow(o *origin) {
 	r.markChanged(o)
+	r.releaseVector()
+}
+
+// releaseVector makes all changes of the version vector due for sending.
+func (r *Replica) releaseVector() {
 	r.batching.releasedVersion = r.changeCount
 	r.batching.releaseAt = 0
+}
+
+// vectorDelay returns how long changes of the version vector are held back. A client's next probe releases them
+// earlier. If it is too far behind to probe, its vector keeps the session alive.
+func (r *Replica) vectorDelay() time.Duration {
+	if r.cfg.Client && r.caughtUp && r.scan == nil {
+		return r.cfg.ProbeEvery + 2*maxVectorDelay
+	}
+	return maxVectorDelay
 }
 
 // releaseDueVectors releases batched version vector changes when they are due, and wakes the peers that are owed a
@@ -64,16 +79,15 @@ func (r *Replica) releaseDueVectors() {
 	switch {
 	case c.releasedVersion == r.changeCount:
 	case c.releaseAt == 0: // the jitter keeps the nodes from sending at the same moment
-		c.releaseAt = r.now.Mono + maxVectorDelay - time.Duration(r.cfg.Random()%uint64(maxVectorDelay/5))
+		c.releaseAt = r.now.Mono + r.vectorDelay() - time.Duration(r.cfg.Random()%uint64(maxVectorDelay/5))
 	case r.now.Mono >= c.releaseAt:
-		c.releasedVersion = r.changeCount
-		c.releaseAt = 0
+		r.releaseVector()
 	}
 
 	// Batched vectors are enough for this replica only while every member can push its records here.
 	nodes := 1
-	for _, p := range r.sortedPeers {
-		if p.gotHello && !p.client {
+	for _, p := range r.nodePeers {
+		if p.gotHello {
 			nodes++
 			if at, ok := p.stallsAt(); ok && r.now.Mono >= at {
 				r.wantPromptVectors()
@@ -82,9 +96,9 @@ func (r *Replica) releaseDueVectors() {
 	}
 	c.acceptsBatched = nodes >= c.members && r.now.Mono >= c.unbatchedUntil
 
-	for _, p := range r.sortedPeers {
+	for _, p := range r.nodePeers {
 		if p.gotHello &&
-			(r.owesBatchingMode(p) || r.owesVector(p) && r.now.Mono >= p.vectorSentAt+r.vectorInterval(p)) {
+			(r.owesBatchingMode(p) || r.owesVector(p) && r.now.Mono >= p.vectorSentAt+r.cfg.VectorEvery) {
 			r.wake(p)
 		}
 	}
@@ -103,21 +117,16 @@ func (p *peer) stallsAt() (_ time.Duration, ok bool) {
 // it soon learns which records to pull.
 func (r *Replica) wantPromptVectors() { r.batching.unbatchedUntil = r.now.Mono + unbatchedDuration }
 
-// owesVector reports whether the peer is due a version vector, to be sent as soon as vectorInterval allows.
+// owesVector reports whether the peer is due a version vector, to be sent as soon as Config.VectorEvery allows. A
+// client never is: pushed records and probe answers show it how far this replica is.
 func (r *Replica) owesVector(p *peer) bool {
-	if r.cfg.Client || p.batching.acceptsBatched {
+	switch {
+	case p.client:
+		return false
+	case r.cfg.Client || p.batching.acceptsBatched:
 		return p.sentVersion < r.batching.releasedVersion
 	}
 	return p.sentVersion < r.changeCount
-}
-
-// vectorInterval returns the minimum interval between version vectors to a peer. A client needs them less often,
-// because pushed records and probe answers also show it how far this replica is.
-func (r *Replica) vectorInterval(p *peer) time.Duration {
-	if p.client {
-		return r.cfg.ProbeEvery
-	}
-	return r.cfg.VectorEvery
 }
 
 // sendVectorNow makes the next message to the peer carry the version vector, and wakes the session.

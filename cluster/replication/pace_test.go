@@ -326,7 +326,7 @@ func TestWriteAsksNearestVoter(t *testing.T) {
 		{rtt: [2]time.Duration{far, 2 * far}, want: []string{"b", "c"}},
 	} {
 		f := newPacedMesh(t, 3)
-		for i, p := range f.replicas[nodeA].sortedPeers {
+		for i, p := range f.replicas[nodeA].nodePeers {
 			p.minRTT = tt.rtt[i]
 		}
 

@@ -243,7 +243,7 @@ func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
 		{held: 0, servers: 1, want: false},
 	} {
 		old.applied = test.held
-		for i, p := range r.sortedPeers {
+		for i, p := range r.nodePeers {
 			p.applied = grow(p.applied, old.Index)
 			p.applied[old.Index], p.gotHello = 1000, i < test.servers
 		}
@@ -254,7 +254,7 @@ func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
 	}
 
 	// Start a scan with 10 of 1000 records and two peers.
-	old.applied, r.sortedPeers[1].gotHello = 10, true
+	old.applied, r.nodePeers[1].gotHello = 10, true
 	r.startScan()
 	if len(r.scan.parts) != parallelScanParts {
 		t.Errorf("startScan made %d parts, want %d", len(r.scan.parts), parallelScanParts)

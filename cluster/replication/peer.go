@@ -1,10 +1,6 @@
 package replication
 
-import (
-	"cmp"
-	"slices"
-	"time"
-)
+import "time"
 
 // peer is the state of a session with another node or a client. Slices "by index" are indexed by local origin index.
 type peer struct {
@@ -126,8 +122,7 @@ func (r *Replica) connect(e Connected) {
 		probeSentAt:     -time.Hour,
 	}
 	r.peers[p.id] = p
-	i, _ := slices.BinarySearchFunc(r.sortedPeers, p.id, func(p *peer, id PeerID) int { return cmp.Compare(p.id, id) })
-	r.sortedPeers = slices.Insert(r.sortedPeers, i, p)
+	r.listPeer(p)
 	r.wake(p)
 }
 
@@ -138,11 +133,12 @@ func (r *Replica) disconnect(id PeerID) {
 		return
 	}
 	delete(r.peers, id)
-	r.sortedPeers = slices.DeleteFunc(r.sortedPeers, func(q *peer) bool { return q == p })
+	r.unlistPeer(p)
 
 	if p.servedScan != nil {
-		r.servedScans--
+		r.endServedScan(p)
 	}
+	r.forgetClientRead(p)
 	if p.scanPart != nil {
 		r.releaseScanPart(p.scanPart)
 	}
@@ -169,10 +165,8 @@ func (r *Replica) wake(p *peer) {
 }
 
 func (r *Replica) wakeClients() {
-	for _, p := range r.sortedPeers {
-		if p.client {
-			r.wake(p)
-		}
+	for _, p := range r.clientPeers.visit() {
+		r.wake(p)
 	}
 }
 

@@ -107,8 +107,8 @@ func (r *Replica) fetchMissingRecords(o *origin) bool {
 	scannable := false
 	candidates := uint64(0)
 	gap := uint64(0)
-	for _, p := range r.sortedPeers {
-		if !p.gotHello || p.client || entryAt(p.applied, o.Index) <= o.applied {
+	for _, p := range r.nodePeers {
+		if !p.gotHello || entryAt(p.applied, o.Index) <= o.applied {
 			continue
 		}
 		claim, verifying := r.verifiedClaim(p, o)

@@ -178,7 +178,7 @@ func (r *Replica) continueRecount() {
 		m.records += exact[node] - c.startCounts[node] // records that arrived during the pass count too
 		m.lastCount = exact[node]
 		if _, ok := exact[node]; !ok && m.records <= 0 &&
-			!slices.ContainsFunc(r.sortedPeers, func(p *peer) bool { return p.name == node }) {
+			!slices.ContainsFunc(r.nodePeers, func(p *peer) bool { return p.name == node }) {
 			delete(r.usageByNode, node)
 		}
 	}
@@ -221,8 +221,8 @@ func (r *Replica) WritePause() time.Duration {
 	if len(r.voters.Names) > 1 {
 		limit = maxNodeOrigins
 	}
-	for _, p := range r.sortedPeers {
-		if p.gotHello && !p.client {
+	for _, p := range r.nodePeers {
+		if p.gotHello {
 			limit = min(limit, p.maxNodeOrigins())
 		}
 	}

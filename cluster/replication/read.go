@@ -1,6 +1,9 @@
 package replication
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // A quorum read (a "fresh read") brings a replica everything that a majority of the voters had acknowledged when the
 // read began. Reads are numbered consecutively. A voter's answer counts for all reads that had begun when the request
@@ -18,6 +21,7 @@ func (BeginRead) event() {}
 type quorumReads struct {
 	begun, done uint64            // numbers of the latest read begun and of the latest completed; done <= begun
 	answered    map[string]uint64 // by voter name: the latest read that the voter's answers satisfy
+	waiting     []*peer           // the clients whose reads are not complete, sorted by peerReads.localRead
 }
 
 // peerReads tracks the quorum reads of one session.
@@ -43,7 +47,7 @@ func (r *Replica) runQuorumReads() {
 		return
 	}
 	if r.cfg.Client {
-		for _, p := range r.sortedPeers {
+		for _, p := range r.nodePeers {
 			r.runClientRead(p)
 		}
 		return
@@ -65,15 +69,13 @@ func (r *Replica) runQuorumReads() {
 	}
 
 	// Notify the clients whose reads are complete, and probe the voters for the remaining reads.
-	for _, p := range r.sortedPeers {
-		switch {
-		case !p.gotHello:
-		case p.client:
-			if r.owesReadReply(p) {
-				r.wake(p)
-			}
-		case p.reads.requested < r.reads.begun && r.reads.done < r.reads.begun && p.lastAnswerID == p.lastRequestID &&
-			slices.Contains(r.voters.Names, p.name):
+	for len(r.reads.waiting) > 0 && r.owesReadReply(r.reads.waiting[0]) {
+		r.wake(r.reads.waiting[0])
+		r.reads.waiting = r.reads.waiting[1:]
+	}
+	for _, p := range r.nodePeers {
+		if p.gotHello && p.reads.requested < r.reads.begun && r.reads.done < r.reads.begun &&
+			p.lastAnswerID == p.lastRequestID && slices.Contains(r.voters.Names, p.name) {
 			r.maybeProbe(p, 0)
 		}
 	}
@@ -100,9 +102,19 @@ func (r *Replica) runClientRead(p *peer) {
 
 func (r *Replica) receiveReadRequest(p *peer, f *reader) {
 	if theirs := f.uint(); f.err == nil && p.client && !r.cfg.Client {
+		r.forgetClientRead(p)
 		r.reads.begun++
 		p.reads.clientRead = theirs
 		p.reads.localRead = r.reads.begun
+		r.reads.waiting = append(r.reads.waiting, p)
+	}
+}
+
+// forgetClientRead takes p off the list of the clients that wait for a read, if it is there.
+func (r *Replica) forgetClientRead(p *peer) {
+	byRead := func(q *peer, read uint64) int { return cmp.Compare(q.reads.localRead, read) }
+	if i, found := slices.BinarySearchFunc(r.reads.waiting, p.reads.localRead, byRead); found {
+		r.reads.waiting = slices.Delete(r.reads.waiting, i, i+1)
 	}
 }
 

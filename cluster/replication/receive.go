@@ -149,8 +149,12 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	p.protocol = h.version
 	p.gotHello = true
 	p.name = h.name
-	p.client = h.client
 	p.incarnation = h.incarnation
+	if h.client && !p.client { // the transport has not said so
+		r.unlistPeer(p)
+		p.client = true
+		r.listPeer(p)
+	}
 	r.announcePublicKey(p)
 	r.wake(p)
 	return nil

@@ -53,7 +53,7 @@ func (r *Replica) runReissues() {
 	if r.reissuingFenced && !r.reissueSearching && !r.reissueOverflow &&
 		!slices.ContainsFunc(r.reissueQueue, func(u pendingReissue) bool { return u.fenced }) {
 		r.reissuingFenced = false
-		for _, p := range r.sortedPeers {
+		for _, p := range r.allPeers() {
 			r.wake(p) // tell the peer that this replica votes again
 		}
 	}
@@ -132,8 +132,7 @@ func (r *Replica) fence(p *peer) error {
 }
 
 func (r *Replica) closeAllSessions(err error) {
-	for len(r.sortedPeers) > 0 {
-		p := r.sortedPeers[0]
+	for _, p := range r.allPeers() {
 		r.out.Close = append(r.out.Close, Closing{p.id, err})
 		r.disconnect(p.id)
 	}

@@ -55,8 +55,11 @@ type Replica struct {
 	changedBuf    []uint32     // buffer for the result of changedSince
 	recentChanges [1024]uint32 // ring buffer, indexed by changeCount: the index of the origin that changed
 
+	// A node may have thousands of clients, and each of them causes steps. So the tasks that run in every step look only
+	// at nodePeers. The lists are sorted by id, for deterministic iteration.
 	peers       map[PeerID]*peer
-	sortedPeers []*peer // the peers sorted by id, for deterministic iteration
+	nodePeers   []*peer
+	clientPeers clientList
 
 	laggingOrigins []*origin       // origins in which some peer is ahead of this replica; no duplicates
 	lastJournalSeq uint64          // sequence number (JournalWrite.Token) of the latest journal write
@@ -85,7 +88,9 @@ type Replica struct {
 	// scan raises the version vector just to the minimum of those peers' vectors, so if every scan were split, one peer
 	// that withholds records could keep this replica behind forever.
 	firstScanDone bool
-	servedScans   int // number of scans that this replica is sending
+
+	scanningPeers   []*peer       // the peers to which this replica is sending a scan, sorted by id
+	scheduleScansAt time.Duration // until then, scheduleServedScans has nothing to do
 
 	keyDescription []byte // description of the fingerprint keys: see [SetKeys]
 	keysVersion    uint64 // number of changes of keyDescription; 0: there are no keys to send
@@ -253,7 +258,7 @@ func (r *Replica) setKeys(e SetKeys) {
 	r.severalKeys = e.Several
 	r.keysVersion++
 
-	for _, p := range slices.Clone(r.sortedPeers) {
+	for _, p := range r.allPeers() {
 		switch {
 		case p.gotHello && r.severalKeys && !p.supportsKeys:
 			r.out.Close = append(r.out.Close, Closing{p.id, errSingleKeyPeer})
@@ -321,7 +326,7 @@ func (r *Replica) runDueTasks() {
 		r.dropExpiredOrigins()
 	}
 
-	for _, p := range r.sortedPeers {
+	for _, p := range r.nodePeers {
 		if !p.gotHello {
 			continue
 		}
@@ -372,14 +377,14 @@ func (r *Replica) Deadline() time.Duration {
 		next = min(next, due)
 	}
 
-	for _, p := range r.sortedPeers {
+	for _, p := range r.nodePeers {
 		if p.gotHello && r.owesVector(p) && !p.fillPending {
-			next = min(next, p.vectorSentAt+r.vectorInterval(p))
+			next = min(next, p.vectorSentAt+r.cfg.VectorEvery)
 		}
 		if at, ok := p.stallsAt(); ok && at > r.now.Mono {
 			next = min(next, at)
 		}
-		if p.gotHello && !p.client && len(p.probes) < maxProbes { // the conditions under which a probe can be sent
+		if p.gotHello && len(p.probes) < maxProbes { // the conditions under which a probe can be sent
 			next = min(next, p.probeSentAt+r.cfg.ProbeEvery)
 		}
 	}

@@ -67,8 +67,8 @@ func (r *Replica) wantsParallelScan() bool {
 	}
 
 	servers := 0
-	for _, p := range r.sortedPeers {
-		if !p.gotHello || p.client {
+	for _, p := range r.nodePeers {
+		if !p.gotHello {
 			continue
 		}
 		servers++
@@ -125,10 +125,10 @@ func (r *Replica) runScan() {
 
 	// A client that is reconnecting has no peer that is ahead of it. It must keep the scan anyway, to resume it in the
 	// next session.
-	betweenNodes := r.cfg.Client && !slices.ContainsFunc(r.sortedPeers, func(p *peer) bool { return p.gotVector })
+	betweenNodes := r.cfg.Client && !slices.ContainsFunc(r.nodePeers, func(p *peer) bool { return p.gotVector })
 	if done {
 		r.endScan()
-	} else if !betweenNodes && !slices.ContainsFunc(r.sortedPeers, r.peerIsAhead) {
+	} else if !betweenNodes && !slices.ContainsFunc(r.nodePeers, r.peerIsAhead) {
 		for _, part := range r.scan.parts { // abandon the scan: no peer has anything that this replica lacks
 			if part.peer != nil {
 				part.peer.scanPart = nil
@@ -141,8 +141,8 @@ func (r *Replica) runScan() {
 // pickScanServer returns a peer that can serve a key range, or nil. It prefers the least recently asked peer, so that
 // one that claims records it does not have cannot starve the others.
 func (r *Replica) pickScanServer() (server *peer) {
-	for _, p := range r.sortedPeers {
-		if !p.gotHello || p.client || p.scanPart != nil || r.now.Mono < p.busyUntil ||
+	for _, p := range r.nodePeers {
+		if !p.gotHello || p.scanPart != nil || r.now.Mono < p.busyUntil ||
 			p.queuedBytes() >= maxQueuedBytes || !r.peerIsAhead(p) {
 			continue
 		}
@@ -155,9 +155,6 @@ func (r *Replica) pickScanServer() (server *peer) {
 
 // peerIsAhead reports whether a peer holds records that this replica lacks.
 func (r *Replica) peerIsAhead(p *peer) bool {
-	if p.client {
-		return false
-	}
 	for i, n := range p.applied {
 		if o := r.origins.get(uint32(i)); o != nil && n > o.applied {
 			return true

@@ -105,7 +105,7 @@ func (r *Replica) admitScan(p *peer, s *servedScan) bool {
 
 // beginServedScan starts serving s, and returns the version vector entries that the peer will gain by the scan.
 func (r *Replica) beginServedScan(p *peer, s *servedScan) (vector []VectorEntry) {
-	r.servedScans++
+	r.scanningPeers = insertSorted(r.scanningPeers, p, comparePeers)
 	p.servedScan = s
 	p.scanSent = 0
 	p.scanAcked = 0
@@ -133,15 +133,18 @@ func (r *Replica) beginServedScan(p *peer, s *servedScan) (vector []VectorEntry)
 }
 
 func (r *Replica) endServedScan(p *peer) {
+	if p.servedScan.hasPermit {
+		r.scheduleScansAt = 0
+	}
 	p.servedScan = nil
-	r.servedScans--
+	r.scanningPeers = deleteSorted(r.scanningPeers, p)
 }
 
 // freePermits returns the number of further scans that may read the store.
 func (r *Replica) freePermits() int {
 	free := r.cfg.Scans
-	for _, p := range r.sortedPeers {
-		if p.servedScan != nil && p.servedScan.hasPermit {
+	for _, p := range r.scanningPeers {
+		if p.servedScan.hasPermit {
 			free--
 		}
 	}
@@ -151,17 +154,18 @@ func (r *Replica) freePermits() int {
 // scheduleServedScans redistributes the permits to read the store: stalled scans lose theirs, and waiting scans get the
 // free ones. It also detaches long-stalled scans from their [sharedScan], so that its cache can be freed.
 func (r *Replica) scheduleServedScans() {
-	if r.servedScans == 0 {
+	if r.now.Mono < r.scheduleScansAt {
 		return
 	}
 
 	free := r.cfg.Scans
-	for _, p := range r.sortedPeers {
+	r.scheduleScansAt = r.now.Mono + permitTimeout
+	for _, p := range r.scanningPeers {
 		s := p.servedScan
 		switch {
-		case s == nil:
 		case s.hasPermit && r.now.Mono < s.sentAt+permitTimeout:
 			free--
+			r.scheduleScansAt = min(r.scheduleScansAt, s.sentAt+permitTimeout)
 		case s.hasPermit:
 			s.hasPermit = false
 		case r.now.Mono >= s.sentAt+sharedStallTimeout:
@@ -169,8 +173,8 @@ func (r *Replica) scheduleServedScans() {
 		}
 	}
 
-	for _, p := range r.sortedPeers {
-		if s := p.servedScan; s != nil && s.needsPermit && free > 0 {
+	for _, p := range r.scanningPeers {
+		if s := p.servedScan; s.needsPermit && free > 0 {
 			free--
 			s.hasPermit = true
 			s.needsPermit = false

@@ -58,8 +58,8 @@ func (r *Replica) sharedScanFor(p *peer, s *servedScan) *sharedScan {
 
 	var running []*sharedScan
 	otherClients := false
-	for _, q := range r.sortedPeers {
-		if q.servedScan == nil || !q.client {
+	for _, q := range r.scanningPeers {
+		if !q.client {
 			continue
 		}
 		otherClients = true
@@ -157,9 +157,9 @@ func (r *Replica) evictSharedBatches(sh *sharedScan) bool {
 		// lead is the number of clients in the newer half of the cache, minus the number in the older half.
 		lead := 0
 		needed := false
-		for _, p := range r.sortedPeers {
+		for _, p := range r.scanningPeers {
 			s := p.servedScan
-			if s == nil || s.shared != sh || s.nextBatch < sh.firstBatch {
+			if s.shared != sh || s.nextBatch < sh.firstBatch {
 				continue
 			}
 			needed = needed || s.nextBatch == sh.firstBatch

@@ -219,7 +219,7 @@ func (c *scanCluster) runUntilCaughtUp(list []*scanClient) (ticks int) {
 
 // sharedScans returns the shared scans that the node keeps in memory.
 func (c *scanCluster) sharedScans() (list []*sharedScan) {
-	for _, p := range c.node.sortedPeers {
+	for _, p := range c.node.clientPeers.list {
 		if p.servedScan != nil && p.servedScan.shared != nil && !slices.Contains(list, p.servedScan.shared) {
 			list = append(list, p.servedScan.shared)
 		}
@@ -267,8 +267,8 @@ func TestClientsShareScan(t *testing.T) {
 			c.wantStoreReadsAtMost(2) // one for the first client, which began alone, and one shared by the others
 
 			// The finished scans leave no state behind.
-			if len(c.sharedScans()) > 0 || c.node.servedScans != 0 {
-				t.Errorf("%d shared and %d served scans remain, want none", len(c.sharedScans()), c.node.servedScans)
+			if len(c.sharedScans()) > 0 || len(c.node.scanningPeers) != 0 {
+				t.Errorf("%d shared and %d served scans remain, want none", len(c.sharedScans()), len(c.node.scanningPeers))
 			}
 		})
 	}
@@ -470,8 +470,8 @@ func TestSharedScansLoseNoRecordUnderChurn(t *testing.T) {
 			}
 			c.runUntilCaughtUp(c.clients)
 			c.runTicks(200)
-			if c.node.servedScans != 0 {
-				t.Errorf("the node still serves %d scans, want 0", c.node.servedScans)
+			if len(c.node.scanningPeers) != 0 {
+				t.Errorf("the node still serves %d scans, want 0", len(c.node.scanningPeers))
 			}
 			read, sent = read+c.store.read, sent+int(c.node.Stats().ScanSent)
 		})

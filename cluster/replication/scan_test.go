@@ -188,7 +188,7 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 		}
 
 		// View(a) is the time as of which b has all records of a.
-		peer := p.replicas[nodeB].sortedPeers[0]
+		peer := p.replicas[nodeB].nodePeers[0]
 		if p.replicas[nodeB].View("a") != never && len(peer.applied) <= origins {
 			t.Fatalf("View(a) is set after %d vector entries, want all %d first", len(peer.applied), origins)
 		}
@@ -196,7 +196,7 @@ func TestLargestVectorSpansMessages(t *testing.T) {
 	}
 
 	// Every entry has arrived.
-	peer := p.replicas[nodeB].sortedPeers[0]
+	peer := p.replicas[nodeB].nodePeers[0]
 	for i := range origins {
 		if o := p.replicas[nodeB].origins.byID[list[i].ID]; o == nil || entryAt(peer.applied, o.Index) != MaxNumber {
 			t.Fatalf("b lacks a's vector entry for origin %d, want it at MaxNumber", i)

@@ -73,9 +73,14 @@ func (r *Replica) Stats() Stats {
 }
 
 // Peers describes the sessions, in the order in which they began.
-func (r *Replica) Peers() []PeerStats {
-	list := make([]PeerStats, 0, len(r.sortedPeers))
-	for _, p := range r.sortedPeers {
+func (r *Replica) Peers() []PeerStats { return r.describePeers(r.allPeers()) }
+
+// NodePeers is [Replica.Peers] without the clients, of which there may be thousands.
+func (r *Replica) NodePeers() []PeerStats { return r.describePeers(r.nodePeers) }
+
+func (r *Replica) describePeers(peers []*peer) []PeerStats {
+	list := make([]PeerStats, 0, len(peers))
+	for _, p := range peers {
 		s := PeerStats{
 			ID:          p.id,
 			Name:        p.name,
@@ -133,10 +138,8 @@ func (r *Replica) DurableVector() []uint64 {
 
 // VotersOf returns the voter configuration that a peer follows. Only a client replica tracks it.
 func (r *Replica) VotersOf(id PeerID) Voters {
-	for _, p := range r.sortedPeers {
-		if p.id == id {
-			return p.voters
-		}
+	if p := r.peers[id]; p != nil {
+		return p.voters
 	}
 	return Voters{}
 }

@@ -58,6 +58,8 @@ type tlsMaterial struct {
 	server       *tls.Config
 	selfIssuedAt time.Time // when we issued our own certificate; zero if it is from a file
 	notAfter     time.Time // the earliest NotAfter in our certificate's chain
+
+	rechecked atomic.Pointer[[][]*x509.Certificate] // the last result of verifyServer for an open connection
 }
 
 // Load reads the files and checks them like [Source.Reload]. It starts no goroutine.
@@ -363,18 +365,35 @@ func (s *Source) ClientConfig(node string) *tls.Config {
 	return c
 }
 
+// verifyServer verifies the chain of a server, which must have sent a certificate.
+func (m *tlsMaterial) verifyServer(cs tls.ConnectionState, now time.Time) ([][]*x509.Certificate, error) {
+	if !cs.HandshakeComplete {
+		return m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now)
+	}
+
+	// Package trust is checking an open connection again. Such a connection may outlive its certificate, so clamp now
+	// to the certificate's validity period.
+	leaf := cs.PeerCertificates[0]
+	now = time.Unix(min(max(now.Unix(), leaf.NotBefore.Unix()), leaf.NotAfter.Unix()), 0)
+
+	// A client does that every second, and the signature would be the greatest cost of an idle one.
+	if last := m.rechecked.Load(); last != nil && (*last)[0][0].Equal(leaf) && !now.After(earliestExpiry((*last)[0])) {
+		return *last, nil
+	}
+	chains, err := m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now)
+	if err == nil {
+		m.rechecked.Store(&chains)
+	}
+	return chains, err
+}
+
 // verifyNode verifies that a server is a node of our cluster, and has the name node unless that is empty.
 func (m *tlsMaterial) verifyNode(cs tls.ConnectionState, node string, now time.Time) error {
 	if len(cs.PeerCertificates) == 0 {
 		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
 	}
 
-	// HandshakeComplete means that package trust is checking an open connection again. Such a connection may outlive
-	// its certificate, so clamp now to the certificate's validity period.
-	if leaf := cs.PeerCertificates[0]; cs.HandshakeComplete {
-		now = time.Unix(min(max(now.Unix(), leaf.NotBefore.Unix()), leaf.NotAfter.Unix()), 0)
-	}
-	chains, err := m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now)
+	chains, err := m.verifyServer(cs, now)
 	if err != nil {
 		return err
 	}

@@ -87,8 +87,8 @@ func (m *membership) compareClocks() {
 	m.n.replicator.mu.Unlock()
 
 	offsets := []time.Duration{0} // this node's own clock
-	for _, p := range m.n.Peers() {
-		if p.Timed && !p.Client {
+	for _, p := range m.n.nodePeers() {
+		if p.Timed {
 			offsets = append(offsets, p.Offset)
 		}
 	}

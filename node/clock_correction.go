@@ -76,8 +76,8 @@ func (m *membership) updateClockCorrection() {
 	}
 
 	offsets := []time.Duration{0} // this node's own clock
-	for _, p := range r.core.Peers() {
-		if p.Timed && !p.Client {
+	for _, p := range r.core.NodePeers() {
+		if p.Timed {
 			margin := p.RTT/2 + time.Millisecond // only what exceeds the error of the measurement counts
 			offsets = append(offsets, p.Offset-min(max(p.Offset, -margin), margin))
 		}

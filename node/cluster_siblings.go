@@ -47,8 +47,8 @@ func (m *membership) inspectSibling(dir string) (id voters.Incarnation, matters 
 // absentSiblings returns a reason for each stopped sibling whose data no connected node has.
 func (m *membership) absentSiblings() (reasons health.List) {
 	present := map[voters.Incarnation]bool{voters.Incarnation(m.n.replicator.incarnation): true}
-	for _, p := range m.n.Peers() {
-		present[voters.Incarnation(p.Incarnation)] = !p.Client && p.Timed
+	for _, p := range m.n.nodePeers() {
+		present[voters.Incarnation(p.Incarnation)] = p.Timed
 	}
 
 	for _, s := range m.stoppedSiblings {

@@ -140,8 +140,8 @@ func (m *membership) observePeers(ctx context.Context) error {
 	// Only peers with a session count, because sessions are authenticated. Gossip proves no identity, and a node that
 	// only gossips could block the bootstrap.
 	connected := []voters.Voter{{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}}
-	for _, p := range m.n.Peers() {
-		if p.Client || p.Incarnation == (replication.Incarnation{}) {
+	for _, p := range m.n.nodePeers() {
+		if p.Incarnation == (replication.Incarnation{}) {
 			continue
 		}
 		v := voters.Voter{Name: p.Name, Incarnation: voters.Incarnation(p.Incarnation)}
@@ -192,9 +192,9 @@ func (m *membership) mayBootstrap(connected []voters.Voter) bool {
 		}
 	}
 
-	for _, p := range m.n.Peers() {
+	for _, p := range m.n.nodePeers() {
 		// The peer is ahead, or has not sent its version vector yet.
-		if !p.Client && (p.Ahead > 0 || p.ViewAge == math.MaxInt64) {
+		if p.Ahead > 0 || p.ViewAge == math.MaxInt64 {
 			return false
 		}
 	}

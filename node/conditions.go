@@ -124,7 +124,7 @@ func (n *Node) peerConditions(l *health.List) {
 	l.AddIf(n.Draining() && n.available(), health.Lagging.New())
 	l.AddIf(n.replicator.oldReleaseClients.Load() > 0, health.EarlierClient.New())
 
-	for _, p := range slices.DeleteFunc(n.Peers(), func(p Peer) bool { return p.Client }) {
+	for _, p := range n.nodePeers() {
 		p.conditions(l)
 	}
 }

@@ -169,7 +169,8 @@ func New(cfg Config) (*Node, error) {
 
 	n.health.Log = n.log
 	n.health.Watch(n.readiness, n.figureConditions, n.logoutConditions, n.members.voterConditions, n.peerConditions,
-		n.replicator.originConditions, n.settingsConditions, n.lifetimeConditions, n.issuerConditions)
+		n.replicator.originConditions, n.settingsConditions, n.lifetimeConditions, n.issuerConditions,
+		n.replicator.load.conditions)
 	return n, nil
 }
 
@@ -217,6 +218,7 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 
 		g.Go(func() error { return n.replicator.run(ctx) })
+		g.Go(func() error { return n.replicator.fanOutLoop(ctx) })
 		g.Go(func() error { return n.replicator.reissueLoop(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
 		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.applyLoweredLifetimes(ctx) }) })

@@ -170,8 +170,8 @@ func (r *replicator) connectedNodes() (names []string, behind uint64) {
 		return nil, 0
 	}
 
-	for _, p := range r.core.Peers() {
-		if !p.Client && p.Incarnation != (replication.Incarnation{}) {
+	for _, p := range r.core.NodePeers() {
+		if p.Incarnation != (replication.Incarnation{}) {
 			names = append(names, p.Name)
 			behind = max(behind, p.Ahead)
 		}

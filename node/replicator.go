@@ -34,6 +34,7 @@ type replicator struct {
 	sessions      map[replication.PeerID]*session // with nodes and with clients
 	nodeSessions  map[string]*session             // sessions with nodes, not with clients
 	lastSessionID replication.PeerID              // the id of the newest session
+	clientsDueAt  time.Duration                   // when closeSilentSessions next looks at the clients
 	ackWaiters    []*ackWaiter                    // writes that wait for the acknowledgements of peers
 	afterWaiters  []*afterWaiter                  // checks that wait for the records of a consistency token
 	readsDone     chan struct{}                   // closed when more quorum reads complete; nil while none is awaited
@@ -61,6 +62,9 @@ type replicator struct {
 	toReissue    []replication.Record // records that reissueLoop must write again, to give them a dot
 	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
 
+	fanOut fanOut
+	load   loadMeter
+
 	nextTick  time.Duration // time of the next tick, on the clock Node.elapsed
 	tickTimer *time.Timer   // fires at nextTick; nil until run begins
 
@@ -77,6 +81,7 @@ func newReplicator(n *Node) *replicator {
 	r := &replicator{
 		n: n, runID: randomUint64(), sessions: make(map[replication.PeerID]*session),
 		nodeSessions: make(map[string]*session),
+		fanOut:       fanOut{ready: make(chan struct{}, 1)},
 		policyWanted: make(chan struct{}, 1),
 		reissueReady: make(chan struct{}, 1),
 		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
@@ -156,7 +161,7 @@ func (r *replicator) stepLocked(e replication.Event) {
 	// Send what is due, on sessions and by gossip.
 	for _, id := range out.Wake {
 		if s := r.sessions[id]; s != nil {
-			s.wakeSender()
+			r.scheduleSend(s)
 		}
 	}
 	if out.Signers { // the set of nodes that exchange datagrams with this one has changed
@@ -267,7 +272,8 @@ func (r *replicator) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-t.C:
+		case due := <-t.C:
+			r.load.noteTick(due, r.n.cfg.Clock.Mono())
 			r.step(replication.Tick{})
 			r.closeSilentSessions()
 		}
@@ -318,7 +324,7 @@ func (r *replicator) publishStaleness() {
 	// until then, and the peer may soon be gone.
 	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
 		m.updateClockCorrection()
-		for _, p := range r.core.Peers() {
+		for _, p := range r.core.NodePeers() {
 			m.noteClockAgreement(p)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -44,8 +45,6 @@ type SessionPeer struct {
 const (
 	// maxClients is the largest number of client replicas that follow this node.
 	maxClients = 4096
-	// maxIdleBufferBytes is the largest send buffer that an idle session keeps. There may be thousands of clients.
-	maxIdleBufferBytes = 8 << 10
 	// sessionTimeout is how long a peer may be silent before its session is closed. Each side sends a message at least
 	// once a second.
 	sessionTimeout = 5 * time.Second
@@ -63,6 +62,13 @@ type session struct {
 	began     time.Duration // on the monotonic clock
 	lastHeard time.Duration // monotonic time of the last message; guarded by replicator.mu
 	keys      *view.Keys    // the peer's latest key ring, or nil; guarded by replicator.mu
+	scheduled bool          // sendNow is about to be called; guarded by replicator.mu
+
+	// sending is held from taking a message out of the state machine until the stream has it, so that messages keep
+	// their order. It is taken before replicator.mu, and guards the fields below.
+	sending   sync.Mutex
+	buffer    []byte
+	unflushed bool // sendNow has left sendLoop the rest of a message
 }
 
 // wakeSender makes the session's sendLoop look for messages to send. It never blocks.
@@ -112,6 +118,7 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 	writer.Go(func() { n.replicator.sendLoop(s) })
 	n.replicator.receiveLoop(s)
 	writer.Wait()
+	s.sending.Lock() // for good: the fan-out may still have s in its queue, and the stream is the caller's again
 	return s.err
 }
 
@@ -191,39 +198,6 @@ func (r *replicator) unregister(s *session) {
 	r.stepLocked(replication.Disconnected{Peer: s.id})
 }
 
-// sendLoop sends messages until the session ends.
-func (r *replicator) sendLoop(s *session) {
-	var b []byte
-	for {
-		select {
-		case <-s.ended:
-			return
-		case <-s.wake:
-		}
-
-		// Send until the state machine has nothing more for this peer.
-		for {
-			r.mu.Lock()
-			b = b[:0]
-			if !r.ended {
-				b = r.core.Fill(r.now(), s.id, b)
-			}
-			r.mu.Unlock()
-			if len(b) == 0 {
-				break
-			}
-			if err := s.stream.Send(b); err != nil {
-				s.fail(err)
-				return
-			}
-		}
-
-		if cap(b) > maxIdleBufferBytes {
-			b = nil
-		}
-	}
-}
-
 // receiveLoop handles messages until the session ends. It pauses while more than maxUnwrittenBytes wait for the disk.
 func (r *replicator) receiveLoop(s *session) {
 	for {
@@ -238,10 +212,16 @@ func (r *replicator) receiveLoop(s *session) {
 			r.diskRoomFreed.Wait()
 		}
 		s.lastHeard = r.n.cfg.Clock.Mono()
+		s.scheduled = s.peer.Client
 		if r.sessions[s.id] == s {
 			r.stepLocked(replication.Received{Peer: s.id, Message: message})
 		}
 		r.mu.Unlock()
+
+		// A client that speaks is served out of turn: it may wait for the answer to a probe, or for its own write.
+		if s.peer.Client {
+			r.sendNow(s)
+		}
 	}
 }
 
@@ -251,9 +231,17 @@ func (r *replicator) closeSilentSessions() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.n.cfg.Clock.Mono()
+	if r.unwrittenBytes > maxUnwrittenBytes || r.load.justResumed(now) { // this node has not been reading
+		return
+	}
 
-	for _, s := range r.sessions {
-		if now-s.lastHeard > sessionTimeout && r.unwrittenBytes <= maxUnwrittenBytes {
+	sessions := maps.Values(r.nodeSessions)
+	if now >= r.clientsDueAt { // a tick can come every millisecond, and there may be thousands of clients
+		r.clientsDueAt = now + sessionTimeout/10
+		sessions = maps.Values(r.sessions)
+	}
+	for s := range sessions {
+		if now-s.lastHeard > sessionTimeout {
 			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
 			// Unregister now, because the stream may block much longer. While the session is registered, this node
 			// ignores what other nodes report about the peer, and so could become stale.

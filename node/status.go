@@ -129,7 +129,12 @@ type Peer struct {
 }
 
 // Peers describes the sessions with other nodes and with client replicas.
-func (n *Node) Peers() []Peer {
+func (n *Node) Peers() []Peer { return n.describePeers((*replication.Replica).Peers) }
+
+// nodePeers is [Node.Peers] without the clients, of which there may be thousands.
+func (n *Node) nodePeers() []Peer { return n.describePeers((*replication.Replica).NodePeers) }
+
+func (n *Node) describePeers(peersOf func(*replication.Replica) []replication.PeerStats) []Peer {
 	r := n.replicator
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -146,7 +151,7 @@ func (n *Node) Peers() []Peer {
 	}
 
 	var list []Peer
-	for _, p := range r.core.Peers() {
+	for _, p := range peersOf(r.core) {
 		list = append(list, Peer{PeerStats: p, ViewAge: since(p.View), AuditAge: since(p.Audit)})
 	}
 	return list

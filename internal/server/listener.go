@@ -96,9 +96,10 @@ type conn struct {
 	// awaitedCertificate is set if the client had not given up when the server answered its ClientHello. It has if the
 	// node was paused, for example. Only the goroutine of the handshake uses it.
 	awaitedCertificate bool
+	turn               atomic.Pointer[handshakeQueue] // set while the handshake has its turn there
 
 	// Only the goroutine that serves HTTP/1 changes these:
-	socket          io.ReadWriter // Conn, or a rawsock.Conn over it while the fast path has the connection
+	socket          io.ReadWriter // Conn, or a rawsock.Conn over it on the fast path and after an upgrade
 	backoffRequests int           // requests to leave to net/http before the fast path tries again
 	// tls is the TLS state, saved when the fast path hijacks the connection. net/http cannot obtain it from the wrapped
 	// connection that it later gets back.
@@ -205,10 +206,18 @@ func (l *listener) removeUnauthenticated(c *conn) {
 	c.listElem, c.networkElem = nil, nil
 }
 
-func (c *conn) Read(p []byte) (int, error)  { return c.socket.Read(p) }
-func (c *conn) Write(p []byte) (int, error) { return c.socket.Write(p) }
+func (c *conn) Read(p []byte) (int, error) {
+	c.endTurn()
+	return c.socket.Read(p)
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	c.endTurn()
+	return c.socket.Write(p)
+}
 
 func (c *conn) Close() error {
+	c.endTurn()
 	c.listener.mu.Lock()
 	c.listener.unregister(c)
 	c.listener.mu.Unlock()

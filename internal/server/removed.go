@@ -3,11 +3,11 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"runtime"
 	"slices"
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // This file closes a connection when the CA of its client certificate, or every credential that it has used, is
@@ -24,12 +24,13 @@ func (c *conn) closeAfterGrace() {
 	time.AfterFunc(removedCredentialGrace, func() { _ = c.Close() }) // harmless if the connection is already closed
 }
 
-// tlsConfig returns a copy of s.TLS that registers each connection in the guard's [trust.Set] during the handshake. It
-// returns nil without TLS.
+// tlsConfig returns a copy of s.TLS that registers each connection in the guard's [trust.Set] during the handshake, and
+// makes it wait for its turn. It returns nil without TLS.
 func (s *Server) tlsConfig() *tls.Config {
 	if s.TLS == nil {
 		return nil
 	}
+	s.handshakes.turns = make(Slots, runtime.GOMAXPROCS(0))
 	cfg := s.TLS.Clone()
 	cfg.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		current, err := s.TLS.GetConfigForClient(hello)
@@ -37,7 +38,9 @@ func (s *Server) tlsConfig() *tls.Config {
 			return nil, err
 		}
 		c := hello.Conn.(*conn)
-		c.awaitedCertificate = !platform.Readable(c.Conn)
+		if err := s.handshakes.awaitTurn(hello.Context(), c); err != nil {
+			return nil, err
+		}
 		return s.Guard.Trusted().Handshake(c.ctx, current, c.closeAfterGrace), nil
 	}
 	return cfg

@@ -12,6 +12,7 @@
 //
 //   - server.go, serve.go: configuration, start and graceful shutdown.
 //   - listener.go: limits on connections, and eviction of unauthenticated ones.
+//   - handshake_queue.go: keeping a crowd of TLS handshakes from delaying the open connections.
 //   - removed.go: closing connections whose CA or credentials were removed.
 //   - shed.go, alone.go: sending callers to another node.
 //   - route.go, handle.go: the routing table, and the checks that every request passes.
@@ -144,7 +145,8 @@ type Server struct {
 	runID           string                        // random; identifies this run of the process
 	errorWriter     *connect.ErrorWriter
 	stats           stats
-	serverTLS       *tls.Config  // Config.TLS plus the handshake hook of [Server.tlsConfig]; nil without TLS
+	serverTLS       *tls.Config // Config.TLS plus the handshake hook of [Server.tlsConfig]; nil without TLS
+	handshakes      handshakeQueue
 	pendingBytes    atomic.Int64 // bytes of all requests in progress
 
 	// A call of a route with [Route.Revokes] continues after its caller has disconnected. detachedSlots limits these

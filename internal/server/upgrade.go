@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"time"
@@ -20,17 +21,23 @@ func WantsUpgrade(r *http.Request, protocol string) bool {
 // Upgrade answers the request of a [Route.Stream] with 101 Switching Protocols, and returns the connection, without
 // deadlines. What is read from it counts as the request's [Body]. One goroutine may read while another one writes. The
 // handler must close the connection, and must end when the server stops.
-func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
+//
+// If queue is not nil, writes to the connection never wait, and the handler must flush the queue.
+func Upgrade(ctx context.Context, protocol string) (_ net.Conn, queue *rawsock.Queue, _ error) {
 	r := RequestOf(ctx)
 	own := ctx.Value(connKey{}).(*conn)
 	stream, buffered, err := r.Control.Hijack()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	r.Body.ReadCloser = stream
 	c := upgradedConn{stream, own, &r.Body}
 	if raw := rawsock.New(own.Conn); raw != nil {
-		own.socket = raw
+		queue = &rawsock.Queue{Conn: raw}
+		own.socket = struct {
+			io.Reader
+			io.Writer
+		}{raw, queue}
 	}
 
 	_ = c.SetDeadline(time.Now().Add(r.server.Limits.Read)) // if this fails, so does the write below
@@ -42,11 +49,11 @@ func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
 	}
 	if err != nil {
 		_ = c.Close()
-		return nil, err
+		return nil, nil, err
 	}
 
 	_ = c.SetDeadline(time.Time{})
-	return c, nil
+	return c, queue, nil
 }
 
 type upgradedConn struct {

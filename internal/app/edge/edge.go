@@ -242,7 +242,7 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	defer stop()
 
 	running.Go(func() { e.Admin.Run(background) })
-	running.Go(func() { shedWhileLagging(background, e.lagging, e.Shed) })
+	running.Go(func() { shedWhileLagging(background, e.lagging, e.Busy, e.Shed) })
 	running.Go(func() { e.Redis.Migrate(background) })
 	running.Go(func() { e.providers.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 

@@ -9,26 +9,35 @@ import (
 )
 
 // shedTimes returns when shedWhileLagging sheds in a run of the given length.
-func shedTimes(t *testing.T, length time.Duration, lags func(time.Duration) bool) (rounds []time.Duration) {
+func shedTimes(t *testing.T, length, busyFor time.Duration, lags func(time.Duration) bool) (rounds []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), length)
 		defer cancel()
 		began := time.Now()
-		shedWhileLagging(ctx, func() bool { return lags(time.Since(began)) }, func() {
-			rounds = append(rounds, time.Since(began))
-		})
+		lagging := func() bool { return lags(time.Since(began)) }
+		busy := func() bool { return time.Since(began) < busyFor }
+		shedWhileLagging(ctx, lagging, busy, func() { rounds = append(rounds, time.Since(began)) })
 	})
 	return rounds
+}
+
+// Clients that are asked to move open new connections, so a node that has too many of those already asks nobody.
+func TestShedWaitsWhileBusy(t *testing.T) {
+	const busyFor = 10 * time.Second
+	rounds := shedTimes(t, time.Minute, busyFor, func(time.Duration) bool { return true })
+	if len(rounds) == 0 || rounds[0] <= busyFor || rounds[0] > busyFor+settleTime {
+		t.Errorf("a node that is busy for %v sheds at %v, want it to begin within %v after", busyFor, rounds, settleTime)
+	}
 }
 
 // A node asks its clients to reconnect (sheds them) only while it is behind its cluster: at once, then every second,
 // and finally every 30 s. A lag that comes and goes causes at most one round a second.
 func TestShedBacksOff(t *testing.T) {
-	if rounds := shedTimes(t, time.Minute, func(time.Duration) bool { return false }); rounds != nil {
+	if rounds := shedTimes(t, time.Minute, 0, func(time.Duration) bool { return false }); rounds != nil {
 		t.Errorf("a healthy node sheds at %v, want never", rounds)
 	}
 
-	rounds := shedTimes(t, 10*time.Minute, func(time.Duration) bool { return true })
+	rounds := shedTimes(t, 10*time.Minute, 0, func(time.Duration) bool { return true })
 	countBefore := func(d time.Duration) int {
 		n, _ := slices.BinarySearch(rounds, d)
 		return n
@@ -47,7 +56,7 @@ func TestShedBacksOff(t *testing.T) {
 	}
 
 	// This node lags at every other poll.
-	flapping := shedTimes(t, time.Minute, func(at time.Duration) bool { return at/lagPollInterval%2 == 0 })
+	flapping := shedTimes(t, time.Minute, 0, func(at time.Duration) bool { return at/lagPollInterval%2 == 0 })
 	if len(flapping) > 60 {
 		t.Errorf("a node that flaps sheds %d times a minute, want at most 60", len(flapping))
 	}

@@ -133,7 +133,7 @@ func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits d
 	// the client moves to another node. Sessions with nodes stay, because this node needs them to catch up.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s := &session{call: call, stream: stream, deadlines: limits}
+	s := &session{front: f, call: call, stream: stream, deadlines: limits}
 	var shed <-chan struct{}
 	if peer.Client {
 		shed = server.Shed(ctx)
@@ -148,7 +148,11 @@ func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits d
 		return err
 	}
 
-	err := f.node.Session(ctx, s, peer)
+	var nodeStream node.Stream = s
+	if upgraded, ok := stream.(upgradedStream); ok && upgraded.queue != nil {
+		nodeStream = directSession{s, upgraded}
+	}
+	err := f.node.Session(ctx, nodeStream, peer)
 	_ = limits.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return cause
@@ -156,18 +160,9 @@ func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits d
 	return err
 }
 
-// greeting returns the first message of a session. For a client it includes the issuer policy. The client would
-// otherwise have to fetch that over a second connection, which a load balancer might route to another node.
-func (f *Front) greeting(peer node.SessionPeer) *pb.ExchangeMessage {
-	policy, err := f.node.PolicyJSON()
-	if !peer.Client || err != nil || len(policy) > replication.MaxMessage {
-		return &pb.ExchangeMessage{} // a client then fetches the policy itself
-	}
-	return &pb.ExchangeMessage{Policy: policy, KeyId: uint64(f.node.Ring().Name())}
-}
-
 // session adapts the server's side of an Exchange stream for [node.Node.Session].
 type session struct {
+	front  *Front
 	call   *server.Request
 	stream exchange.Stream
 
@@ -179,7 +174,8 @@ type session struct {
 	// lastCopyAt is when the last message of at least minCopyBytes was sent, in Unix milliseconds. Such large messages
 	// indicate that the peer is copying the table.
 	lastCopyAt atomic.Int64
-	copying    atomic.Bool // the client's last message said that its first copy is unfinished
+	copying    atomic.Bool                        // the client's last message said that its first copy is unfinished
+	duePolicy  atomic.Pointer[pb.ExchangeMessage] // has the policy for which the client has asked; nil if none
 	reportedAge
 }
 
@@ -214,22 +210,22 @@ func (e *session) awaitCloseReason(ctx context.Context, stopping, shed <-chan st
 }
 
 func (e *session) Send(message []byte) error {
+	if err := e.beginWrite(message); err != nil {
+		return err
+	}
+	return e.stream.Send(e.message(message))
+}
+
+// beginWrite notes a message of a copy, and extends the write deadline if that is due. It fails after Close: an
+// extension would undo that, and a failed write would keep the reason from being sent.
+func (e *session) beginWrite(message []byte) error {
 	now := time.Now()
 	if len(message) >= minCopyBytes {
 		e.lastCopyAt.Store(now.UnixMilli())
 	}
-	if err := e.beginWrite(now); err != nil {
-		return err
-	}
-	return e.stream.Send(&pb.ExchangeMessage{Frames: message})
-}
 
-// beginWrite extends the write deadline if that is due. It fails after Close: an extension would undo that, and a
-// failed write would keep the reason from being sent.
-func (e *session) beginWrite(now time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-
 	if e.closed {
 		return net.ErrClosed
 	}
@@ -249,10 +245,16 @@ func (e *session) Receive() ([]byte, error) {
 	e.call.Body.Release(e.call.Body.Take()) // return the message's bytes to the server's memory budget
 	e.update(m)
 	e.copying.Store(m.GetCopying())
+	if len(m.GetSeen()) > 0 {
+		e.front.learn(e.call.Caller, node.Report{Seen: m.GetSeen()})
+	}
 	if len(m.GetFrames()) > replication.MaxMessage {
 		return nil, fmt.Errorf("%w: %d bytes", replication.ErrProtocol, len(m.GetFrames()))
 	}
-	return m.GetFrames(), nil
+	if m.GetWantsPolicy() {
+		err = e.repeatPolicy()
+	}
+	return m.GetFrames(), err
 }
 
 // Close interrupts Send and Receive by setting their deadlines to the past.

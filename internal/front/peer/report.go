@@ -14,19 +14,20 @@ import (
 func (f *Front) mergeClaimReport(
 	_ context.Context, call *server.Request, m *pb.ReportRequest,
 ) (*pb.ReportResponse, error) {
-	// A report is trusted only if the caller may revoke every user. For any other caller, pass its id to Learn, which
-	// marks the report as untrusted.
-	caller := call.Caller
-	limitedID := ""
-	if caller != nil && !caller.Admin &&
-		(!caller.Has(access.Writers) || len(caller.Grants) > 0 || caller.Actions != 0) {
-		limitedID = caller.ID
-	}
-	f.node.Learn(node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay()}, limitedID)
-
-	if !m.GetMutual() || !caller.Has(access.AdminsAndNodes) {
+	f.learn(call.Caller, node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay()})
+	if !m.GetMutual() || !call.Caller.Has(access.AdminsAndNodes) {
 		return &pb.ReportResponse{}, nil
 	}
 	ours := f.node.Report()
 	return &pb.ReportResponse{Seen: ours.Seen, Hearsay: ours.Hearsay}, nil
+}
+
+// learn passes a caller's report to the node. It is trusted only if the caller may revoke every user.
+func (f *Front) learn(caller *access.Caller, r node.Report) {
+	limitedID := "" // marks the report as untrusted
+	if caller != nil && !caller.Admin &&
+		(!caller.Has(access.Writers) || len(caller.Grants) > 0 || caller.Actions != 0) {
+		limitedID = caller.ID
+	}
+	f.node.Learn(r, limitedID)
 }

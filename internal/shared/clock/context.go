@@ -13,3 +13,7 @@ func Within(ctx context.Context, limit time.Duration) (context.Context, context.
 	}
 	return context.WithTimeout(ctx, limit)
 }
+
+// Lateness returns how long ago a timer was due, given the value from its channel. That is how long the process has
+// stood still or was too busy. It takes no [Clock], because timers follow the runtime's.
+func Lateness(due time.Time) time.Duration { return time.Since(due) }

@@ -369,6 +369,11 @@ var (
 		Message: "%s has an old list of voters",
 		Remedy:  "check whether it is partitioned or has just rejoined",
 	})
+	Overloaded = define(Kind{
+		Name: "overloaded", Severity: Ticket,
+		Message: "the node cannot keep up: its work waits for over half a second, so replicas get revocations late",
+		Remedy:  "give it more CPU, or spread the replicas over more nodes: see docs/operations/sizing.md",
+	})
 	ViewStale = define(Kind{
 		Name: "view_stale", Severity: Page, Alert: "RevokdViewStale",
 		Message: "no quorum has answered for 15 s, so checks return unknown, or soon will",

@@ -4,5 +4,5 @@ package platform
 
 import "net"
 
-// Readable returns false, because this system cannot tell without waiting.
-func Readable(net.Conn) bool { return false }
+// Peek reports nothing, because this system cannot tell without waiting.
+func Peek(net.Conn) (data, ended bool) { return false, false }

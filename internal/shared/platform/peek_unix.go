@@ -7,17 +7,22 @@ import (
 	"syscall"
 )
 
-// Readable reports whether data or the end of the stream is waiting at the socket c. It neither waits nor consumes.
-func Readable(c net.Conn) (readable bool) {
+// Peek reports whether data is waiting at the socket c, or else whether the connection has ended. It neither waits nor
+// consumes.
+func Peek(c net.Conn) (data, ended bool) {
 	socket, ok := c.(syscall.Conn)
 	if !ok {
-		return false
+		return false, false
 	}
-	if raw, err := socket.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails only if c is closed
-			_, _, err := syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
-			readable = err != syscall.EAGAIN // the sockets of package net do not block
-		})
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return false, false
 	}
-	return readable
+
+	closed := raw.Control(func(fd uintptr) {
+		n, _, err := syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
+		data = n > 0
+		ended = !data && err != syscall.EAGAIN && err != syscall.EINTR // the sockets of package net do not block
+	})
+	return data, ended || closed != nil
 }

@@ -147,7 +147,12 @@ type ExchangeMessage struct {
 	Policy []byte `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
 	KeyId  uint64 `protobuf:"varint,4,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// From a client replica: its first sync still lacks records that the node has. Clients before 0.8 never say so.
-	Copying       bool `protobuf:"varint,5,opt,name=copying,proto3" json:"copying,omitempty"`
+	Copying bool `protobuf:"varint,5,opt,name=copying,proto3" json:"copying,omitempty"`
+	// In a node's first message to a client replica: it reads the next two fields. They replace calls of Report and
+	// Identity, which need a second connection. Nodes before 0.9 never say so.
+	TakesRequests bool   `protobuf:"varint,6,opt,name=takes_requests,json=takesRequests,proto3" json:"takes_requests,omitempty"`
+	Seen          []byte `protobuf:"bytes,7,opt,name=seen,proto3" json:"seen,omitempty"`                                   // from a client replica: as in ReportRequest
+	WantsPolicy   bool   `protobuf:"varint,8,opt,name=wants_policy,json=wantsPolicy,proto3" json:"wants_policy,omitempty"` // from a client replica: the node sends policy and key_id again, with a later message
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +218,27 @@ func (x *ExchangeMessage) GetKeyId() uint64 {
 func (x *ExchangeMessage) GetCopying() bool {
 	if x != nil {
 		return x.Copying
+	}
+	return false
+}
+
+func (x *ExchangeMessage) GetTakesRequests() bool {
+	if x != nil {
+		return x.TakesRequests
+	}
+	return false
+}
+
+func (x *ExchangeMessage) GetSeen() []byte {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *ExchangeMessage) GetWantsPolicy() bool {
+	if x != nil {
+		return x.WantsPolicy
 	}
 	return false
 }
@@ -2772,13 +2798,16 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x06mutual\x18\x03 \x01(\bR\x06mutual\">\n" +
 	"\x0eReportResponse\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
-	"\ahearsay\x18\x02 \x01(\fR\ahearsay\"\xa7\x01\n" +
+	"\ahearsay\x18\x02 \x01(\fR\ahearsay\"\x85\x02\n" +
 	"\x0fExchangeMessage\x12\x16\n" +
 	"\x06frames\x18\x01 \x01(\fR\x06frames\x12#\n" +
 	"\vview_age_ms\x18\x02 \x01(\x12H\x00R\tviewAgeMs\x88\x01\x01\x12\x16\n" +
 	"\x06policy\x18\x03 \x01(\fR\x06policy\x12\x15\n" +
 	"\x06key_id\x18\x04 \x01(\x04R\x05keyId\x12\x18\n" +
-	"\acopying\x18\x05 \x01(\bR\acopyingB\x0e\n" +
+	"\acopying\x18\x05 \x01(\bR\acopying\x12%\n" +
+	"\x0etakes_requests\x18\x06 \x01(\bR\rtakesRequests\x12\x12\n" +
+	"\x04seen\x18\a \x01(\fR\x04seen\x12!\n" +
+	"\fwants_policy\x18\b \x01(\bR\vwantsPolicyB\x0e\n" +
 	"\f_view_age_ms\"`\n" +
 	"\rLookupRequest\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\x04R\x05keyId\x12\"\n" +

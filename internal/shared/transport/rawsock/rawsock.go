@@ -5,7 +5,8 @@
 // deadlines and Close still go through the runtime's network poller.
 //
 // The HTTP/1.1 fast path uses Read and Write. The Redis protocol uses Serve and TryWrite, and then needs only one read
-// and one write for each command. [LowerRTO] tunes the connections between nodes. The package starts no goroutine.
+// and one write for each command. With a [Queue] for each, one goroutine can write to thousands of replicas.
+// [LowerRTO] tunes the connections between nodes. The package starts no goroutine.
 package rawsock
 
 import (

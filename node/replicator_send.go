@@ -1,0 +1,187 @@
+package node
+
+import (
+	"context"
+	"runtime"
+	"time"
+)
+
+// A node sends to each other node from that session's goroutine. Its clients share one goroutine, the fan-out, which
+// writes to their sockets in turn without waiting. Waking a goroutine for each would cost more than the write, and the
+// goroutines that acknowledge a revocation would queue behind them all. A client whose socket is full, or that has
+// much to get, is left to its own goroutine.
+
+const (
+	// maxIdleBufferBytes is the largest send buffer that an idle session keeps. There may be thousands of clients.
+	maxIdleBufferBytes = 8 << 10
+	// yieldEvery is the number of clients after which the fan-out lets other goroutines run.
+	yieldEvery = 128
+
+	// The fan-out may work for fanOutBurst at a stretch, and for 1/fanOutShare of the time in the long run. Beyond that
+	// it pauses, for at most maxFanOutPause, and each client then gets several records in one write.
+	fanOutBurst    = 20 * time.Millisecond
+	fanOutShare    = 2
+	maxFanOutPause = 100 * time.Millisecond
+)
+
+// directStream is a [Stream] that can send without waiting for the network.
+type directStream interface {
+	// TrySend takes a message. If done is false, a part of it is unsent until Flush is called.
+	TrySend(message []byte) (done bool, err error)
+	Flush() error
+}
+
+// fanOut is the queue of the clients for which there is something to send. It is guarded by replicator.mu.
+type fanOut struct {
+	queue []*session
+	since time.Duration // when the first of them was queued, on the monotonic clock
+	ready chan struct{} // tells fanOutLoop that the queue is not empty
+}
+
+// scheduleSend has the next messages of a session sent. r.mu must be held.
+func (r *replicator) scheduleSend(s *session) {
+	if !s.peer.Client {
+		s.wakeSender()
+		return
+	}
+	if s.scheduled {
+		return
+	}
+
+	f := &r.fanOut
+	if len(f.queue) == 0 {
+		f.since = r.n.cfg.Clock.Mono()
+		select {
+		case f.ready <- struct{}{}:
+		default:
+		}
+	}
+	s.scheduled = true
+	f.queue = append(f.queue, s)
+}
+
+// fanOutLoop serves the queued clients in rounds, until ctx ends.
+func (r *replicator) fanOutLoop(ctx context.Context) error {
+	var round []*session
+	var paidAt time.Duration // when the work so far will be no more than its share of the time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.fanOut.ready:
+		}
+
+		r.mu.Lock()
+		round, r.fanOut.queue = r.fanOut.queue, round[:0]
+		queuedAt := r.fanOut.since
+		r.mu.Unlock()
+
+		began := r.n.cfg.Clock.Mono()
+		for i, s := range round {
+			if i%yieldEvery == 0 && len(round) >= yieldEvery { // at first too: the nodes and the disk go ahead
+				runtime.Gosched()
+			}
+			r.sendNow(s)
+		}
+		clear(round)
+		if len(round) < yieldEvery { // too cheap to be worth any delay
+			continue
+		}
+
+		now := r.n.cfg.Clock.Mono()
+		r.load.noteDelay(now - queuedAt)
+		credit := fanOutShare * fanOutBurst
+		paidAt = min(max(paidAt, began)+fanOutShare*(now-began), now+credit+maxFanOutPause)
+		time.Sleep(paidAt - now - credit)
+	}
+}
+
+// sendNow sends a client its next message, and leaves to sendLoop whatever could take long. It never blocks.
+func (r *replicator) sendNow(s *session) {
+	stream, direct := s.stream.(directStream)
+	direct = direct && s.sending.TryLock()
+	if direct {
+		defer s.sending.Unlock()
+	}
+
+	r.mu.Lock()
+	s.scheduled = false
+	if !direct || s.unflushed || r.ended {
+		r.mu.Unlock()
+		s.wakeSender()
+		return
+	}
+
+	// The state machine wakes a session again only after a Fill that has added nothing. The second one usually is that.
+	now := r.now()
+	b := r.core.Fill(now, s.id, s.buffer[:0])
+	first, large := len(b), len(b) > maxIdleBufferBytes
+	if first > 0 && !large {
+		b = r.core.Fill(now, s.id, b)
+	}
+	r.mu.Unlock()
+
+	s.buffer = b
+	for _, message := range [...][]byte{b[:first], b[first:]} {
+		if len(message) == 0 {
+			break
+		}
+		done, err := stream.TrySend(message)
+		if err != nil {
+			s.fail(err)
+			return
+		}
+		s.unflushed = !done
+	}
+	if s.unflushed || large || len(b) > first {
+		s.wakeSender()
+	}
+}
+
+// sendLoop sends messages when it is woken, until the session ends.
+func (r *replicator) sendLoop(s *session) {
+	for {
+		select {
+		case <-s.ended:
+			return
+		case <-s.wake:
+		}
+
+		if err := r.sendAll(s); err != nil {
+			s.fail(err)
+			return
+		}
+	}
+}
+
+// sendAll sends until the state machine has nothing more for the peer.
+func (r *replicator) sendAll(s *session) error {
+	s.sending.Lock()
+	defer s.sending.Unlock()
+	if s.unflushed {
+		if err := s.stream.(directStream).Flush(); err != nil {
+			return err
+		}
+		s.unflushed = false
+	}
+
+	for {
+		r.mu.Lock()
+		s.buffer = s.buffer[:0]
+		if !r.ended {
+			s.buffer = r.core.Fill(r.now(), s.id, s.buffer)
+		}
+		r.mu.Unlock()
+		if len(s.buffer) == 0 {
+			break
+		}
+		if err := s.stream.Send(s.buffer); err != nil {
+			return err
+		}
+	}
+
+	if cap(s.buffer) > maxIdleBufferBytes {
+		s.buffer = nil
+	}
+	return nil
+}

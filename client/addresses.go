@@ -26,6 +26,9 @@ type nodes struct {
 	penalized  map[string]time.Duration // when each node last refused a session, on the monotonic clock
 }
 
+// rank orders nodes that are equally good, the lowest first.
+func (n *nodes) rank(addr string) uint64 { return maphash.String(n.seed, addr) }
+
 // resolveAddresses resolves the DNS names and returns rankedAddresses. A name that does not resolve keeps its last
 // addresses.
 func (c *Client) resolveAddresses(ctx context.Context) []string {
@@ -101,7 +104,7 @@ func (c *Client) comparePreference(a, b string) int {
 	n := &c.nodes
 	return cmp.Or(
 		trueLast(c.isPenalized(a), c.isPenalized(b)), trueLast(n.far[a], n.far[b]),
-		cmp.Compare(maphash.String(n.seed, a), maphash.String(n.seed, b)),
+		cmp.Compare(n.rank(a), n.rank(b)),
 	)
 }
 

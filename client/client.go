@@ -221,6 +221,7 @@ func (c *Client) startGoroutines(ctx context.Context) {
 // newClient returns a client that has no replica and runs nothing yet. cfg must be validated.
 func newClient(cfg Config) *Client {
 	conn := transport.New(cfg.TLS, cfg.Dial)
+	conn.Budget = new(transport.Budget)
 	c := &Client{
 		cfg:         cfg,
 		elapsed:     clock.NewElapsed(cfg.clock),

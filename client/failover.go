@@ -43,7 +43,9 @@ type failoverState struct {
 	noBetterNode bool                    // the last survey found no node that could make the replica fresh
 	keyMismatch  bool                    // all nodes that answered the last survey have another fingerprint key
 	outdated     map[string]outdatedNode // by address
-	stopPeriodic context.CancelFunc      // cancels the latest survey if it is periodic; see abandonSurvey
+	stopSurvey   context.CancelFunc      // ends the latest survey without a result
+	hasConns     bool                    // surveys have opened connections that are still open
+	periodic     bool                    // that survey looks for a nearer node, not for a healthy one
 	// nodeCannotAnswer says that the current node has told the last survey that it is not ready, or too stale for
 	// checks. A node that was silent has not.
 	nodeCannotAnswer bool
@@ -104,12 +106,21 @@ func (c *Client) planSurvey(mono time.Duration) {
 	}
 }
 
+// surveysAreOver reports, once, that the connections which surveys have opened to other nodes can be closed; mu is
+// held. A stale replica keeps them, or a crowd of such replicas would pay for new ones every few seconds.
+func (c *Client) surveysAreOver() bool {
+	s := &c.failover
+	over := s.hasConns && !s.surveying && c.stream != nil && c.target == "" && !c.needsFailover()
+	s.hasConns = s.hasConns && !over
+	return over
+}
+
 // abandonSurvey ends a periodic survey without a result; mu is held. A silent address holds a survey up for
 // surveyTimeout. Meanwhile it must not delay a failover, and its old answers must not lead back to a node that the
 // client has left.
 func (s *failoverState) abandonSurvey() {
-	if s.stopPeriodic != nil {
-		s.stopPeriodic()
+	if s.periodic {
+		s.stopSurvey()
 	}
 }
 
@@ -151,16 +162,16 @@ func (c *Client) runSurveys(ctx context.Context) {
 		}
 
 		// Ask the nodes, without the lock. A stale replica looks for a healthy node, and a fresh one for a nearer node.
-		periodic, stop := context.WithCancel(ctx)
+		surveyCtx, stop := context.WithCancel(ctx)
 		c.mu.Lock()
-		s.stopPeriodic = stop
+		stale := c.needsFailover()
+		s.stopSurvey, s.periodic = stop, !stale
 		c.mu.Unlock()
 		var reports []surveyReport
-		stale := c.needsFailover()
 		if stale {
-			reports = c.diagnose(ctx)
-		} else if addrs := c.resolveAddresses(ctx); len(addrs) > 1 {
-			reports = c.survey(periodic, addrs, false)
+			reports = c.diagnose(c.patientIfAllSilent(surveyCtx))
+		} else if addrs := c.resolveAddresses(ctx); len(addrs) > 1 && !c.isSettled(addrs) {
+			reports = c.survey(surveyCtx, addrs, false)
 		}
 
 		// Forget old penalties, act on the reports, and schedule the next survey.
@@ -169,7 +180,7 @@ func (c *Client) runSurveys(ctx context.Context) {
 		maps.DeleteFunc(s.outdated, func(_ string, e outdatedNode) bool { return mono-e.at >= penaltyTime })
 		maps.DeleteFunc(c.nodes.penalized, func(addr string, _ time.Duration) bool { return !c.isPenalized(addr) })
 		switch {
-		case !stale && periodic.Err() != nil: // abandoned
+		case surveyCtx.Err() != nil: // abandoned
 		case !stale:
 			c.rebalance(reports)
 			s.interval = min(2*s.interval, maxBalanceInterval)
@@ -178,19 +189,33 @@ func (c *Client) runSurveys(ctx context.Context) {
 			c.failOver(reports, mono)
 			s.notBefore = mono + min(c.backoff(s.failures), jitter(c.failoverAge()/2))
 			s.failures++
+			if c.allSilent(mono) { // the budget of dials sets the pace, and a call must be there to get an answer
+				s.notBefore = mono + c.backoff(0)
+			}
 		}
 
 		stop()
 		s.surveying = false
-		idle := c.stream != nil && c.target == ""
+		s.hasConns = s.hasConns || len(reports) > 1
 		c.stateChanged.Broadcast()
 		c.mu.Unlock()
+	}
+}
 
-		// Close the connections that the survey has opened to other nodes.
-		if idle && len(reports) > 1 {
-			c.http.CloseIdleConnections()
+// isSettled reports whether a periodic survey would only cost connections: the client knows how far all nodes are, and
+// follows the one that it likes best, which is near however near the others may be.
+func (c *Client) isSettled(addrs []string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, addr := range addrs {
+		if _, surveyed := c.nodes.far[addr]; !surveyed || c.nodes.rank(addr) < c.nodes.rank(c.node) {
+			return false
 		}
 	}
+	return slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool {
+		return p.Timed && p.RTT <= nearMargin
+	})
 }
 
 // diagnose surveys the nodes because the replica is stale. It asks no other node while the current one is healthy, as
@@ -340,7 +365,7 @@ func (c *Client) failOver(reports []surveyReport, mono time.Duration) {
 	outdated = outdated && c.healthy(here)
 	if outdated {
 		s.outdated[here.addr] = outdatedNode{peer.Name, mono}
-	} else if c.healthy(here) {
+	} else if c.healthy(here) && (c.stream == nil || c.stream.keptUntil == 0) { // a kept session is dead, then
 		return // the node is fine, and the replica is still catching up
 	}
 

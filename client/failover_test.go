@@ -87,7 +87,7 @@ func TestStalenessAbandonsPeriodicSurvey(t *testing.T) {
 	survey, stop := context.WithCancel(t.Context())
 	defer stop()
 	c.failover.surveying = true
-	c.failover.stopPeriodic = stop
+	c.failover.stopSurvey, c.failover.periodic = stop, true
 
 	c.planSurvey(0) // the client has never synced, so it is stale
 	if survey.Err() == nil {

@@ -31,7 +31,7 @@ func (c *Client) renewPolicy(ctx context.Context) {
 		}
 
 		addrs := c.resolveAddresses(ctx)
-		if len(addrs) == 0 { // no DNS name resolves
+		if len(addrs) == 0 || c.askPolicyInStream() { // no DNS name resolves, or no call is needed
 			continue
 		}
 		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -48,6 +48,25 @@ func (c *Client) renewPolicy(ctx context.Context) {
 			c.log.Debug("the policy cannot be read from the node", "node", addrs[0], "error", err)
 		}
 	}
+}
+
+// askPolicyInStream makes the next message of the session ask for the policy. It returns false if that needs a call.
+func (c *Client) askPolicyInStream() bool {
+	request := c.nextPolicyRequest()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	s := c.stream
+	if s == nil || !s.takesRequests {
+		return false
+	}
+	if c.nodes.count > 1 && len(c.core.VotersOf(s.id).Names) < 2 { // only a call can tell whether it is a stray node
+		return false
+	}
+
+	s.wantsPolicy = true
+	s.policyRequest.Store(request)
+	return true
 }
 
 // readPolicy fetches the policy of a node and puts it in force.

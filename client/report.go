@@ -17,6 +17,8 @@ const (
 	sampleInterval = 100 * time.Millisecond // at most one token of each kind is sampled per interval
 	reportInterval = time.Minute            // how often a report is resent to update its token counts
 	reportTimeout  = time.Second
+	// maxStreamedReport is the size of the largest report that a node reads. A much larger one would end the session.
+	maxStreamedReport = 256 << 10
 )
 
 // reports holds what the client tells the nodes about the tokens it checks, which the nodes never see. A node uses that
@@ -27,7 +29,10 @@ type reports struct {
 	wake    chan struct{} // signaled by tick, at most once in sampleInterval
 
 	mu         sync.Mutex
-	lastReport reportID // the last report delivered to the current node
+	lastReport reportID // the last report that a call has delivered to the current node
+	streamed   reportID // the last report in the stream
+	// streamedAt is when that was sent, and resendAt when it is sent again, on Client.elapsed.
+	streamedAt, resendAt time.Duration
 
 	// The state of the warnings that decide logs. They are not sent to nodes.
 	late                 view.LateTokens
@@ -63,29 +68,57 @@ func (c *Client) decide(claims *revocation.Claims, v revocation.Verdict) error {
 	return c.Decide(v)
 }
 
-// sendReport describes the sampled tokens to the node at addr. Unless force is set, it skips a report that the node
-// already has. Errors are only logged: without the report the node merely gives fewer warnings about writes.
-func (c *Client) sendReport(ctx context.Context, addr string, force bool) {
-	r := &c.reports
-	if c.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
+// drainSamples adds the sampled tokens to the report.
+func (c *Client) drainSamples() {
+	if r := &c.reports; c.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
 		r.sampler.Drain(r.seen, c.data.Load().table.Policy(), c.cfg.clock.Now().UnixMilli())
 	}
+}
+
+// dueReport returns the report for the next message of a session, or nil if the node has it. A report has no message of
+// its own, so the probes spread those of a crowd over a second.
+func (c *Client) dueReport(session uint64) []byte {
+	r := &c.reports
+	id, now := reportID{session, r.seen.Version()}, c.elapsed.Mono()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if id.version == 0 || id == r.streamed && now < r.resendAt {
+		return nil
+	}
+
+	r.streamed, r.streamedAt, r.resendAt = id, now, now+jitter(reportInterval)
+	if report := r.seen.Report(); len(report) <= maxStreamedReport {
+		return report
+	}
+	return nil
+}
+
+// sendReport describes the sampled tokens to the node at addr, in a call. Unless force is set, it skips a report that
+// the node already has. It returns false if a later call may do better. Errors are only logged: without the report the
+// node merely gives fewer warnings about writes.
+func (c *Client) sendReport(ctx context.Context, addr string, force bool) (done bool) {
+	r := &c.reports
+	c.drainSamples()
 
 	// Find out whether the node already has this version.
 	state := reportID{version: r.seen.Version()}
 	if state.version == 0 || addr == "" {
-		return
+		return true
 	}
+	var answeredAt time.Duration // the node has read all that was streamed before this time
 	c.mu.Lock()
 	if c.stream != nil && c.node == addr { // only an open session proves that the node has not restarted
 		state.session = c.sessions
+		for _, p := range c.core.NodePeers() {
+			answeredAt = p.View
+		}
 	}
 	c.mu.Unlock()
 	r.mu.Lock()
-	known := r.lastReport == state
+	known := r.lastReport == state || r.streamed == state && r.streamedAt < answeredAt
 	r.mu.Unlock()
 	if known && !force {
-		return
+		return true
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, c.timeShare(ctx, reportTimeout, 4))
@@ -97,33 +130,45 @@ func (c *Client) sendReport(ctx context.Context, addr string, force bool) {
 	}
 
 	// Remember the report if the node has taken it, or never will.
-	if state.session != 0 && (err == nil || !retriable(err)) {
+	done = err == nil || !retriable(err)
+	if state.session != 0 && done {
 		r.mu.Lock()
 		r.lastReport = state
 		r.mu.Unlock()
 	}
+	return done
 }
 
-// runReports sends the current node the claim names of checked tokens, until ctx ends. The node can then warn about
-// other callers' writes too.
+// runReports keeps the report on checked tokens current, until ctx ends. It also calls a node that does not take
+// reports in the stream. The node can then warn about other callers' writes too.
 func (c *Client) runReports(ctx context.Context) {
 	due := c.cfg.clock.Mono() + jitter(reportInterval)
-	for {
+	var notBefore time.Duration
+	for failures := 0; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.reports.wake:
 		}
+		c.drainSamples()
 
 		addr, now := "", c.cfg.clock.Mono()
 		c.mu.Lock()
-		// A report needs a second connection. Delay it after a failover, when many clients arrive at the node at once.
-		if c.stream != nil && (c.sessions == 1 || now-c.attempt.began > stableSessionTime) {
+		// A call needs a second connection. Delay it after a failover, when many clients arrive at the node at once.
+		if c.stream != nil && !c.stream.takesRequests && (c.sessions == 1 || now-c.attempt.began > stableSessionTime) {
 			addr = c.node
 		}
 		c.mu.Unlock()
+		if addr == "" || now < notBefore {
+			continue
+		}
 
-		c.sendReport(ctx, addr, now >= due)
+		if !c.sendReport(ctx, addr, now >= due) {
+			notBefore = c.cfg.clock.Mono() + jitter(min(reportTimeout<<min(failures, 16), reportInterval))
+			failures++
+			continue
+		}
+		failures = 0
 		if now >= due {
 			due = now + jitter(reportInterval)
 		}

@@ -39,10 +39,17 @@ const (
 
 // stream is an open replication session with a node.
 type stream struct {
-	id        replication.PeerID
-	cancel    context.CancelFunc
-	wake      chan struct{} // signals writeLoop that there is something to send
-	lastHeard time.Duration // when the last message arrived, on the monotonic clock; guarded by Client.mu
+	id            replication.PeerID
+	cancel        context.CancelFunc
+	wake          chan struct{} // signals writeLoop that there is something to send
+	takesRequests bool          // the node takes reports, and requests for the policy, in the stream
+	policyRequest atomic.Uint64 // the number of the latest such request: see Client.nextPolicyRequest
+
+	// These are guarded by Client.mu. The times are on the monotonic clock.
+	lastHeard   time.Duration // when the last message arrived
+	keptUntil   time.Duration // not 0 if the session has timed out, but is kept: see Client.keeps
+	prompt      bool          // writeLoop must send a message, even an empty one: see Client.promptNode
+	wantsPolicy bool          // the next message must ask for the policy
 }
 
 // connAttempt is an attempt to follow a node, from dialing to the end of the session.
@@ -66,7 +73,7 @@ func (c *Client) follow(ctx context.Context) {
 		untried = c.beginAttempt(v, untried)
 		err := errNoAddress
 		if v.addr != "" {
-			err = c.session(sessionCtx, v)
+			err = c.session(c.patientIfAllSilent(sessionCtx), v)
 		}
 
 		took := c.cfg.clock.Mono() - v.began
@@ -202,7 +209,7 @@ func (c *Client) session(ctx context.Context, v *connAttempt) error {
 	}
 
 	// The session is open. A goroutine sends, and this one receives.
-	s := c.openStream(addr, cancel)
+	s := c.openStream(addr, cancel, first.GetTakesRequests())
 	defer c.closeStream(s)
 	c.http.CloseIdleConnections() // free the connection to the former node, which thousands of clients may be leaving
 	var writer sync.WaitGroup
@@ -214,6 +221,9 @@ func (c *Client) session(ctx context.Context, v *connAttempt) error {
 		if err != nil {
 			return err
 		}
+		if len(m.GetPolicy()) > 0 {
+			c.applyPolicy(s.policyRequest.Load(), revocation.KeyID(m.GetKeyId()), m.GetPolicy())
+		}
 		if err := c.receive(s, m.GetFrames()); err != nil {
 			return err
 		}
@@ -221,11 +231,12 @@ func (c *Client) session(ctx context.Context, v *connAttempt) error {
 }
 
 // openStream makes an accepted session the current one, and tells the state machine.
-func (c *Client) openStream(addr string, cancel context.CancelFunc) *stream {
+func (c *Client) openStream(addr string, cancel context.CancelFunc, takesRequests bool) *stream {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastPeer++
 	s := &stream{id: c.lastPeer, cancel: cancel, wake: make(chan struct{}, 1), lastHeard: c.cfg.clock.Mono()}
+	s.takesRequests = takesRequests
 	c.stream = s
 	c.node = addr
 	c.connectedAt = c.cfg.clock.Now()
@@ -255,14 +266,11 @@ func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 		}
 
 		for {
-			c.mu.Lock()
-			b = c.core.Fill(c.clockNow(), s.id, b[:0])
-			copying := !c.ready.Load() && c.core.Stats().Behind > 0
-			c.mu.Unlock()
-			if len(b) == 0 {
+			m := c.nextMessage(s, b[:0])
+			if m == nil {
 				break
 			}
-			m := &revokdv1.ExchangeMessage{Frames: b, ViewAgeMs: c.stalenessMillis(), Copying: copying}
+			b = m.GetFrames()
 			if err := ex.Send(m); err != nil {
 				s.cancel()
 				return
@@ -271,11 +279,37 @@ func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 	}
 }
 
+// nextMessage returns the next message of a session, with its frames appended to b, or nil if there is none.
+func (c *Client) nextMessage(s *stream, b []byte) *revokdv1.ExchangeMessage {
+	c.mu.Lock()
+	b = c.core.Fill(c.clockNow(), s.id, b)
+	if len(b) == 0 && !s.prompt {
+		c.mu.Unlock()
+		return nil
+	}
+
+	m := &revokdv1.ExchangeMessage{
+		Frames: b, ViewAgeMs: c.stalenessMillis(), WantsPolicy: s.wantsPolicy,
+		Copying: !c.ready.Load() && c.core.Stats().Behind > 0,
+	}
+	s.prompt, s.wantsPolicy = false, false
+	session := c.sessions
+	c.mu.Unlock()
+
+	if s.takesRequests {
+		m.Seen = c.dueReport(session)
+	}
+	return m
+}
+
 // receive hands a message from the node to the state machine. An error means that the session must end.
 func (c *Client) receive(s *stream, message []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.lastHeard = c.cfg.clock.Mono()
+	if s.keptUntil != 0 {
+		c.resume(s, s.lastHeard)
+	}
 	if len(c.logged.refusals) > 0 && !c.needsFailover() {
 		c.clearRefusals(c.node)
 	}
@@ -349,7 +383,8 @@ func (c *Client) offerRing(ring revocation.Ring) {
 // adoptRing switches the tables to the offered key ring if it is newer; mu is held. Until that succeeds, records under
 // a new key are refused and the replica grows stale.
 func (c *Client) adoptRing() {
-	if c.offeredRing == (revocation.Ring{}) || c.offeredRing.Compare(c.tableConfig.Ring) <= 0 {
+	unchanged := c.offeredRing == c.tableConfig.Ring // as in nearly every tick, and cheaper than Compare
+	if unchanged || c.offeredRing == (revocation.Ring{}) || c.offeredRing.Compare(c.tableConfig.Ring) <= 0 {
 		return
 	}
 

@@ -83,7 +83,7 @@ func (c *Client) Status() Status {
 		s.Bytes += int64(h.filtered.filter.M() / 8)
 	}
 
-	if c.stream != nil {
+	if c.stream != nil && c.stream.keptUntil == 0 {
 		s.Node, s.Since = c.node, c.connectedAt
 	}
 	for _, p := range c.core.Peers() {

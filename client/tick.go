@@ -59,33 +59,17 @@ func (c *Client) tick(ctx context.Context) {
 		}
 		pause = c.planTick(mono)
 		t.Reset(pause)
+		closeIdle := c.surveysAreOver()
 		c.mu.Unlock()
 
+		if closeIdle {
+			c.http.CloseIdleConnections()
+		}
 		c.logStatus()
 		if mono >= nextSweep {
 			nextSweep = mono + sweepInterval
 			c.data.Load().table.Sweep(c.now.Load())
 		}
-	}
-}
-
-// endSilentSession ends the session, or the attempt to begin one, if its node has been silent for too long; mu is held.
-func (c *Client) endSilentSession(mono time.Duration) {
-	if s := c.stream; s != nil {
-		// A start is when links and processors are saturated. One message of the copy can then take longer than
-		// idleTimeout to arrive, and so can the next turn of this process.
-		loading := c.isStandIn || !c.complete()
-		if c.attempt.reading.Swap(false) && loading {
-			s.lastHeard = mono
-			c.noteHeard()
-		}
-		if mono-s.lastHeard > idleTimeout && (!loading || c.outage.silence > idleTimeout) {
-			s.cancel()
-		}
-	}
-
-	if c.silentAtOnlyAddress(mono) {
-		c.attempt.cancel()
 	}
 }
 

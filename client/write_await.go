@@ -48,6 +48,8 @@ func (c *Client) awaitRecords(ctx context.Context, r Receipt, addr string) error
 		})
 	}
 
+	c.promptNode(holds)
+
 	// Wait in steps. After each step without the write, consider a switch to another node.
 	delay := c.timeShare(ctx, switchDelay, 4) // how long a node gets to deliver the write
 	for switched, stepTime := false, delay; ; {
@@ -85,6 +87,17 @@ func (c *Client) awaitRecords(ctx context.Context, r Receipt, addr string) error
 			c.switchTo(addr)
 		}
 		c.mu.Unlock()
+	}
+}
+
+// promptNode sends the node a message unless holds is true. A node serves a client that speaks out of turn, so the
+// caller of a write does not wait until thousands of other replicas have got it.
+func (c *Client) promptNode(holds func() bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.stream != nil && !holds() {
+		c.stream.prompt = true
+		signal(c.stream.wake)
 	}
 }
 

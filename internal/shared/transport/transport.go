@@ -53,6 +53,8 @@ type Transport struct {
 	// Trusted tracks the open TLS connections, so that they can be closed when their CA is removed. It may be replaced
 	// by a shared set before the first request.
 	Trusted *trust.Set
+	// Budget, if it is set before the first request, limits the dials.
+	Budget *Budget
 
 	// pool is the connection pool for new calls. It starts as the embedded Transport, and Reconnect replaces it with a
 	// clone.
@@ -101,10 +103,10 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			defer context.AfterFunc(dials, cancel)()
-			c, err := dial(ctx, network, addr)
+			c, peer, err := t.Budget.dial(ctx, addr, func() (net.Conn, error) { return dial(ctx, network, addr) })
 			switch {
 			case err == nil:
-				return t.track(c)
+				return t.track(c, peer)
 			case dials.Err() != nil:
 				return nil, net.ErrClosed
 			}
@@ -168,6 +170,12 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Context().Value(reconnectKey{}) != nil {
 		t.Reconnect()
 	}
+	if t.Budget != nil {
+		var end func()
+		r, end = whileNeeded(r)
+		defer end()
+	}
+
 	switch {
 	case r.Header["Upgrade"] != nil:
 		return t.roundTripUpgrade(r)
@@ -267,14 +275,14 @@ func (t *Transport) beginDial() (end func(), ok bool) {
 }
 
 // track registers a new connection, so that Close can end it.
-func (t *Transport) track(c net.Conn) (net.Conn, error) {
+func (t *Transport) track(c net.Conn, peer *address) (net.Conn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		_ = c.Close() // nothing has been sent
 		return nil, net.ErrClosed
 	}
-	held := &trackedConn{Conn: c, owner: t}
+	held := &trackedConn{Conn: c, owner: t, peer: peer}
 	held.ctx, held.cancel = context.WithCancel(context.Background())
 	t.openConns[held] = struct{}{}
 	return held, nil
@@ -284,8 +292,18 @@ func (t *Transport) track(c net.Conn) (net.Conn, error) {
 type trackedConn struct {
 	net.Conn
 	owner  *Transport
+	peer   *address
 	ctx    context.Context // ends when the connection is closed
 	cancel context.CancelFunc
+}
+
+// Read tells the budget when the other side has sent something, or has closed the connection.
+func (c *trackedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 || err == io.EOF {
+		c.peer.heard()
+	}
+	return n, err
 }
 
 func (c *trackedConn) Close() error {

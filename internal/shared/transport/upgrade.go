@@ -110,7 +110,7 @@ func (t *Transport) newHTTP1() *Transport {
 		return c, nil
 	})
 
-	h.Trusted = t.Trusted
+	h.Trusted, h.Budget = t.Trusted, t.Budget
 	h.Protocols = new(http.Protocols)
 	h.Protocols.SetHTTP1(true)
 	if h.TLSClientConfig != nil {

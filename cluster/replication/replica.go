@@ -55,8 +55,8 @@ type Replica struct {
 	changedBuf    []uint32     // buffer for the result of changedSince
 	recentChanges [1024]uint32 // ring buffer, indexed by changeCount: the index of the origin that changed
 
-	// A node may have thousands of clients, and each of them causes steps. So the tasks that run in every step look only
-	// at nodePeers. The lists are sorted by id, for deterministic iteration.
+	// A node may have thousands of clients, and each of them causes steps. So the tasks that run in every step look
+	// only at nodePeers. The lists are sorted by id, for deterministic iteration.
 	peers       map[PeerID]*peer
 	nodePeers   []*peer
 	clientPeers clientList

@@ -268,7 +268,8 @@ func TestClientsShareScan(t *testing.T) {
 
 			// The finished scans leave no state behind.
 			if len(c.sharedScans()) > 0 || len(c.node.scanningPeers) != 0 {
-				t.Errorf("%d shared and %d served scans remain, want none", len(c.sharedScans()), len(c.node.scanningPeers))
+				t.Errorf("%d shared and %d served scans remain, want none",
+					len(c.sharedScans()), len(c.node.scanningPeers))
 			}
 		})
 	}

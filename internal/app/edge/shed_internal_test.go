@@ -26,7 +26,7 @@ func TestShedWaitsWhileBusy(t *testing.T) {
 	const busyFor = 10 * time.Second
 	rounds := shedTimes(t, time.Minute, busyFor, func(time.Duration) bool { return true })
 	if len(rounds) == 0 || rounds[0] <= busyFor || rounds[0] > busyFor+settleTime {
-		t.Errorf("a node that is busy for %v sheds at %v, want it to begin within %v after", busyFor, rounds, settleTime)
+		t.Errorf("a node that is busy for %v sheds at %v, want one within %v after", busyFor, rounds, settleTime)
 	}
 }
 

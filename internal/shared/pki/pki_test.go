@@ -284,6 +284,28 @@ func rootsOf(t testing.TB, a *Authority) *x509.CertPool {
 	return p
 }
 
+// The remembered result of checking an open connection again applies to no other certificate and no other name.
+func TestRecheckIsRememberedForOneCertificate(t *testing.T) {
+	dir, now := t.TempDir(), clocktest.New(noon)
+	a := createCA(t, dir, "prod")
+	other := createCA(t, t.TempDir(), "prod")
+	n1 := loadSource(t, issue(t, a, dir, Request{Role: RoleNode, Name: "n1"}), now)
+	stranger := loadSource(t, issue(t, other, t.TempDir(), Request{Role: RoleNode, Name: "n1"}), now)
+
+	for range 2 {
+		for _, test := range []struct {
+			server *Source
+			name   string
+			want   bool
+		}{{n1, "n1", true}, {n1, "n1", true}, {n1, "n2", false}, {stranger, "n1", false}} {
+			open := connect(t, test.server.ServerConfig(), test.server.ClientConfig("n1")).atClient
+			if err := n1.ClientConfig(test.name).VerifyConnection(open); (err == nil) != test.want {
+				t.Errorf("VerifyConnection as %s, with our CA: %t = %v", test.name, test.server == n1, err)
+			}
+		}
+	}
+}
+
 // A node refuses an untrusted certificate or a wrong identity, both from a server that it dials and from a client.
 func TestHandshakeRefusesBadCertificates(t *testing.T) {
 	dir, now := t.TempDir(), clocktest.New(noon)

@@ -1,0 +1,78 @@
+package client
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// A replica that does not read delays neither the writes nor another replica, and misses nothing. The test uses
+// sockets, because only to those does a node write without waiting.
+func TestReplicaThatDoesNotReadDelaysNobody(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, anyPort)
+	reading := openReady(t, Config{Addrs: []string{s.addr}})
+
+	gate := make(chan struct{}, 1) // full while the replica must not read
+	stuck := openReady(t, Config{
+		Addrs: []string{s.addr},
+		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := dialServer(ctx, network, addr)
+			return gatedConn{c, gate}, err
+		},
+	})
+
+	const records = 150_000 // more than the buffers of a socket hold
+	func() {
+		gate <- struct{}{}
+		defer func() { <-gate }()
+		s.revoke(t, denyOldTokens(t, 0, records)...)
+		waitCaughtUp(t, reading, s)
+		if v := stuck.Check(aliceClaims(t, "old149999")); v.Status == revocation.Revoked {
+			t.Error("the replica has the last record, so it has not stopped reading")
+		}
+	}()
+
+	waitCaughtUp(t, stuck, s)
+	wantStatus(t, stuck, "old149999", revocation.Revoked)
+}
+
+// gatedConn holds back what it has read while its gate is full.
+type gatedConn struct {
+	net.Conn
+	gate chan struct{}
+}
+
+func (c gatedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.gate <- struct{}{}
+	<-c.gate
+	return n, err
+}
+
+// A replica tells of its tokens, and learns of a new policy, without a second connection.
+func TestReportAndPolicyTravelInSession(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		n := &limitedNetwork{network: network{to: s.addr}}
+		c := openReady(t, Config{Addrs: threeNodes[:1], Dial: n.dial, policyInterval: time.Second})
+		before := n.dialCount()
+
+		c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
+		if err := s.node.SetPolicy(t.Context(), oneIssuerConfig(48*time.Hour).Policy); err != nil {
+			t.Fatalf("SetPolicy: %v", err)
+		}
+		waitFor(t, c, "the report at the node", func() bool { return s.node.Report().Seen != nil })
+		waitFor(t, c, "the new policy", func() bool {
+			return c.data.Load().table.Policy().Default.MaxTokenLifetime == 48*time.Hour
+		})
+
+		if got := n.dialCount() - before; got != 0 {
+			t.Errorf("the replica has dialed %d more times, want 0", got)
+		}
+	})
+}

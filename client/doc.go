@@ -155,7 +155,8 @@ package client
 //     rotations. report.go tells the nodes which claims the tokens have, so that they can warn about a write that would
 //     miss them. write_await.go waits until the replica has the write.
 //   - Replication: session.go (the stream from one node, with its keys), tick.go (time and periodic work), policy.go.
-//   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
+//   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys), silence.go (when to give up a
+//     session) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
 //   - Diagnostics: status.go (Status and the log).
 //   - For revokd's own packages only: sidecar.go and verify.go.
@@ -170,9 +171,10 @@ package client
 //   - tick advances the time and the state machine, ends an idle session, and evicts expired records. It runs ten
 //     times a second, or once while nobody checks tokens, and wakes runReports.
 //   - runSurveys asks all nodes for their staleness, each in a goroutine, and moves the session to a better node.
-//   - renewPolicy fetches the policy about once a minute, so that checks do not use outdated token lifetimes. Each
+//   - renewPolicy asks for the policy about once a minute, so that checks do not use outdated token lifetimes. Each
 //     session also begins with that.
 //   - runReports describes a sample of the checked tokens to the node: the names of their claims, never the values.
+//     Like the policy, that travels in the session, or in a call of its own to a node of 0.8 or earlier.
 //   - With TLS, the transport's Watch closes the connections to nodes whose CA has been removed.
 //   - In [Filter] mode, refreshFilter fetches the next filter.
 //   - In [Full] mode, runStandIn owns the stand-in during a long first sync, and a second goroutine tells it of the

@@ -25,8 +25,9 @@
 //	disk         journal.go, journal_meta.go, journal_replay.go (startup), journal_records.go (batches),
 //	             journal_backfill.go (after a disk failure), journal_origins*.go, journal_maintenance.go,
 //	             journal_backup.go, journal_tools.go (describe, repair)
-//	replication  replicator.go (drives the state machine), replicator_session.go, replicator_gossip.go (datagrams),
-//	             replicator_filter.go (for client replicas)
+//	replication  replicator.go (drives the state machine), replicator_session.go, replicator_send.go (the fan-out),
+//	             replicator_gossip.go (datagrams), replicator_filter.go (for client replicas),
+//	             replicator_load.go (overload)
 //	membership   cluster.go, cluster_dial.go, cluster_voters*.go, cluster_first.go (the first voters),
 //	             cluster_siblings.go (data under another name)
 //	keys         keyring*.go (fingerprint keys)
@@ -83,6 +84,7 @@
 //     must not hold a shard of the table for long.
 //   - One goroutine ticks the state machine of replication and closes sessions that have timed out. It must not wait
 //     while it holds the lock of the replicator.
+//   - The fan-out writes new records to the sockets of all client replicas. It must not wait for the network.
 //   - One goroutine reissues merged and repaired records as bulk writes of this node, so that they get a dot.
 //   - One goroutine adopts the fingerprint keys that peers offer: first in the file, then in the table. It must not
 //     hold the lock of the replicator meanwhile.

@@ -56,6 +56,7 @@
 //
 //  1. testdata/traces: five short, commented runs that show the messages of the cases above.
 //  2. types.go, replica.go: the API and the event loop. origin.go and peer.go have the state per writer and session.
+//     peer_lists.go keeps the clients apart from the nodes, so that a step costs the same however many follow.
 //  3. durable.go, log.go, send.go, receive.go: a write and its way through the stream. wire.go lists the frames.
 //  4. gossip_send.go, datagram.go, gossip_receive.go: gossip.
 //  5. pull.go, scan.go, scan_serve.go: catching up.

@@ -1,6 +1,6 @@
 // Package transport connects clients, nodes and commands to the API of a node. It uses HTTP/2, which bidirectional
 // streams need. It uses HTTP/1.1 for protocol upgrades, and for unary calls to a host while an upgraded stream to it is
-// open (see upgrade.go).
+// open (see upgrade.go). A [Budget] limits its dials to addresses that do not answer.
 //
 // It sends each message of a Connect stream in one write. Connect itself writes a message's five-byte prefix
 // separately, which would cost a frame, a TLS record, a packet and a wake-up of the receiver. A Transport may be used

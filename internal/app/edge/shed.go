@@ -16,6 +16,8 @@ const (
 	maxShedPause = 30 * time.Second
 	// settleTime is how long after a pause of the process, or a crowd of new connections, no client is asked to move.
 	settleTime = 2 * time.Second
+	// maxShedDelay is the lag from which that does not hold. Behind a load balancer, clients depend on being asked.
+	maxShedDelay = 10 * time.Second
 )
 
 // shedWhileLagging moves clients away from a node that is behind its cluster. While lagging returns true, it calls shed
@@ -44,7 +46,8 @@ func shedWhileLagging(ctx context.Context, lagging, busy func() bool, shed func(
 			lagged = 0
 			continue
 		}
-		if holdFor <= 0 && sinceShed >= min(max((lagged-sinceShed)/2, minShedPause), maxShedPause) {
+		held := holdFor > 0 && lagged < maxShedDelay
+		if !held && sinceShed >= min(max((lagged-sinceShed)/2, minShedPause), maxShedPause) {
 			shed()
 			sinceShed = 0
 		}

@@ -21,12 +21,17 @@ func shedTimes(t *testing.T, length, busyFor time.Duration, lags func(time.Durat
 	return rounds
 }
 
-// Clients that are asked to move open new connections, so a node that has too many of those already asks nobody.
+// Clients that are asked to move open new connections, so a node that has too many of those already waits. It does not
+// wait for ever, because it may be partitioned.
 func TestShedWaitsWhileBusy(t *testing.T) {
-	const busyFor = 10 * time.Second
-	rounds := shedTimes(t, time.Minute, busyFor, func(time.Duration) bool { return true })
-	if len(rounds) == 0 || rounds[0] <= busyFor || rounds[0] > busyFor+settleTime {
-		t.Errorf("a node that is busy for %v sheds at %v, want one within %v after", busyFor, rounds, settleTime)
+	for busyFor, want := range map[time.Duration]time.Duration{
+		5 * time.Second: 5*time.Second + settleTime,
+		time.Hour:       maxShedDelay,
+	} {
+		rounds := shedTimes(t, time.Minute, busyFor, func(time.Duration) bool { return true })
+		if len(rounds) == 0 || (rounds[0]-want).Abs() > lagPollInterval {
+			t.Errorf("a node that is busy for %v sheds at %v, want it to begin at %v", busyFor, rounds, want)
+		}
 	}
 }
 

@@ -225,8 +225,12 @@ func (c *Client) diagnose(ctx context.Context) []surveyReport {
 	_, outdated := c.outdatedPeer()
 	addr := c.node
 	responsive := c.stream != nil && c.responsive(c.cfg.clock.Mono())
+	allSilent := c.allSilent(c.cfg.clock.Mono())
 	c.mu.Unlock()
 
+	if allSilent { // the nodes may have moved, and while the session is kept nothing else resolves their names
+		return c.survey(ctx, c.resolveAddresses(ctx), true)
+	}
 	if responsive && !outdated {
 		ctx, cancel := context.WithTimeout(ctx, c.failoverAge()/4)
 		defer cancel()

@@ -16,6 +16,8 @@ import (
 const (
 	// maxKeptSilence is how long a client keeps a silent session at most, unless MaxStaleness is shorter.
 	maxKeptSilence = 30 * time.Second
+	// maxPatience is the longest pause between two dials to an address while all are silent.
+	maxPatience = 10 * time.Second
 	// resumeGrace is how long a kept session may stay silent after another node has answered. Nodes that resume
 	// together have thousands of sessions to serve.
 	resumeGrace = 2 * time.Second
@@ -34,14 +36,17 @@ func (c *Client) allSilent(mono time.Duration) bool {
 	return len(addrs) > 1 && c.complete() && !c.isStandIn && !slices.ContainsFunc(addrs, answers)
 }
 
-// patientIfAllSilent returns the context for a call that looks for a node in the background.
+// patientIfAllSilent returns the context for a call that looks for a node in the background. Its patience runs out
+// in time to find one before checks become Unknown.
 func (c *Client) patientIfAllSilent(ctx context.Context) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.allSilent(c.cfg.clock.Mono()) {
-		return transport.WithPatience(ctx, 2*c.cfg.MaxBackoff)
+	if !c.allSilent(c.cfg.clock.Mono()) {
+		return ctx
 	}
-	return ctx
+
+	left := max(c.cfg.MaxStaleness-c.fresh.Load().Age(c.elapsed.Mono(), false), 0)
+	return transport.WithPatience(ctx, min(left-2*surveyTimeout, maxPatience))
 }
 
 // endSilentSession ends the session, or the attempt to begin one, if its node has been silent for too long; mu is held.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -121,5 +122,69 @@ func TestKeptSessionGivesWayToNodeThatAnswers(t *testing.T) {
 		if got := c.Status().Node; got == first {
 			t.Errorf("Status().Node = %s, which is still silent", got)
 		}
+	})
+}
+
+// Behind a proxy, dials succeed during an outage, and the connections stay dead after it. However seldom the replica
+// dials, it is back before it would refuse good tokens.
+func TestPatienceEndsBeforeChecksFail(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServer(t, anyPort)
+		var proxy atomic.Pointer[network]
+		proxy.Store(&network{to: s.addr})
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			return proxy.Load().dial(ctx, network, addr)
+		}
+		c := openReady(t, Config{
+			Addrs: threeNodes, Dial: dial, MaxBackoff: time.Minute, MaxStaleness: 20 * time.Second,
+		})
+
+		for _, addr := range threeNodes {
+			proxy.Load().frozen.Store(addr, true)
+		}
+		time.Sleep(10 * time.Second) // the outage
+		proxy.Store(&network{to: s.addr})
+
+		waitFor(t, c, "a fresh replica", func() bool {
+			wantStatus(t, c, "good", revocation.Active)
+			return !c.needsFailover()
+		})
+	})
+}
+
+// A replica whose addresses have all fallen silent resolves their name again, although it keeps its session. The test
+// runs in real time, because it uses the system's resolver.
+func TestKeptSessionDoesNotHideNewAddresses(t *testing.T) {
+	t.Parallel()
+	const name = "dns+localhost:1"
+	s := newServer(t, anyPort)
+	before, after := &network{to: s.addr}, &network{to: s.addr}
+	var moved atomic.Bool
+	c := openReady(t, Config{
+		Addrs: []string{name}, MaxStaleness: 25 * time.Second,
+		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if moved.Load() {
+				return after.dial(ctx, network, addr)
+			}
+			return before.dial(ctx, network, addr)
+		},
+	})
+
+	// The session dies, and the client knows only addresses that DNS has given up.
+	old := threeNodes[1:]
+	for _, addr := range old {
+		after.frozen.Store(addr, true)
+	}
+	moved.Store(true)
+	before.frozen.Store(c.Status().Node, true)
+	c.mu.Lock()
+	c.nodes.resolved[name] = old
+	c.mu.Unlock()
+
+	s.revoke(t, denyOldTokens(t, 0, 1)...)
+	waitFor(t, c, "the revocation", func() bool {
+		wantStatus(t, c, "good", revocation.Active)
+		return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked
 	})
 }

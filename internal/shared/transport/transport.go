@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/trust"
 )
 
@@ -300,7 +301,7 @@ type trackedConn struct {
 // Read tells the budget when the other side has sent something, or has closed the connection.
 func (c *trackedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if n > 0 || err == io.EOF {
+	if n > 0 || err == io.EOF || errors.Is(err, platform.ErrConnReset) {
 		c.peer.heard()
 	}
 	return n, err

@@ -8,9 +8,8 @@ import (
 
 const canMmap = true
 
-// mapMemory maps size bytes, a multiple of hugePageBytes, at an aligned address, and asks for huge pages: with small
-// pages, TLB misses would cost more than cache misses. whole is the mapping, for unmapMemory, and use is its aligned
-// part.
+// mapMemory maps size bytes, a multiple of hugePageBytes, at an aligned address. whole is the mapping, for
+// unmapMemory, and use is its aligned part.
 func mapMemory(size int) (whole, use []byte, err error) {
 	whole, err = unix.Mmap(-1, 0, size+hugePageBytes, unix.PROT_READ|unix.PROT_WRITE,
 		unix.MAP_ANON|unix.MAP_PRIVATE|unix.MAP_NORESERVE)
@@ -19,10 +18,11 @@ func mapMemory(size int) (whole, use []byte, err error) {
 	}
 
 	skip := -int(uintptr(unsafe.Pointer(unsafe.SliceData(whole)))) & (hugePageBytes - 1)
-	use = whole[skip : skip+size]
-	_ = unix.Madvise(use, unix.MADV_HUGEPAGE) // huge pages are optional
-	return whole, use, nil
+	return whole, whole[skip : skip+size], nil
 }
+
+// preferHugePages asks for huge pages, which are optional. With small ones, TLB misses cost more than cache misses.
+func preferHugePages(use []byte) { _ = unix.Madvise(use, unix.MADV_HUGEPAGE) }
 
 func unmapMemory(whole []byte) error { return unix.Munmap(whole) }
 

@@ -1,6 +1,9 @@
 package ttlstore
 
 import (
+	"fmt"
+	"os"
+	"strings"
 	"testing"
 	"unsafe"
 )
@@ -32,4 +35,42 @@ func TestDropPagesKeepsPartlyUsedPages(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A small store touches no huge page, and each further region asks for them.
+func TestOnlyLargeStoreAsksForHugePages(t *testing.T) {
+	var m memory
+	m.init(1<<30, false)
+	t.Cleanup(func() { _ = m.close() })
+	_, err := os.Stat("/sys/kernel/mm/transparent_hugepage")
+	supported := err == nil
+
+	for i, want := range []bool{false, supported} {
+		if err := m.mapRegion(1, m.limit); err != nil {
+			t.Fatal(err)
+		}
+		if got := wantsHugePages(t, m.regions[i].aligned); got != want {
+			t.Errorf("region %d asks for huge pages: %t, want %t", i, got, want)
+		}
+	}
+}
+
+// wantsHugePages reports whether the kernel has the advice for the mapping in which b begins.
+func wantsHugePages(t *testing.T, b []byte) bool {
+	maps, err := os.ReadFile("/proc/self/smaps")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	at, inside := uintptr(unsafe.Pointer(&b[0])), false
+	for line := range strings.Lines(string(maps)) {
+		var from, to uintptr
+		if n, _ := fmt.Sscanf(line, "%x-%x", &from, &to); n == 2 {
+			inside = from <= at && at < to
+		} else if inside && strings.HasPrefix(line, "VmFlags:") {
+			return strings.Contains(line, " hg")
+		}
+	}
+	t.Fatal("the mapping is not listed")
+	return false
 }

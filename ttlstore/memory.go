@@ -281,6 +281,10 @@ func (m *memory) mapRegion(n, limit int64) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
+	// One region of small pages fits into the TLB, and the first item would wait milliseconds for a huge page.
+	if have+size > minRegionBytes {
+		preferHugePages(b)
+	}
 	m.regions = append(m.regions, region{whole, b})
 	m.addFree(m.regionTail)
 	m.regionTail = unsafe.Slice((*uint64)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/8)

@@ -18,9 +18,11 @@ const (
 	freeDials    = maxHTTP1Calls + 1
 	minDialPause = 250 * time.Millisecond
 	maxDialPause = 2 * time.Second
-	// maxBudgetPoll is the longest time between two looks of a waiting dial at the budget. Polling, with jitter, keeps
-	// the dials that an answer releases from starting together.
-	maxBudgetPoll = 100 * time.Millisecond
+	// maxReleaseJitter keeps the dials that an answer releases from starting together.
+	maxReleaseJitter = 100 * time.Millisecond
+	// maxRefusalDelay is how soon a server must close a new connection for that to be a refusal, as from a proxy
+	// without a backend. A node that evicts it later is overloaded.
+	maxRefusalDelay = 100 * time.Millisecond
 	// budgetAddrs is the number of addresses at which a Budget starts afresh. Those of pods change over the years.
 	budgetAddrs = 1024
 )
@@ -46,14 +48,15 @@ type address struct {
 
 // silence is a series of dials to one address without an answer.
 type silence struct {
-	dials  int     // in progress, or connected; one that has timed out has not reached the node
-	jitter float64 // the part of its pause that the next dial must wait, from 1/2 to 1
+	dials  int           // in progress, or connected; one that has timed out has not reached the node
+	jitter float64       // the part of its pause that the next dial must wait, from 1/2 to 1
+	ended  chan struct{} // closed by the answer
 }
 
 // heard ends the silence. It runs after each read, and so avoids a needless store.
 func (a *address) heard() {
-	if a.silence.Load() != nil {
-		a.silence.Store(nil)
+	if s := a.silence.Load(); s != nil && a.silence.CompareAndSwap(s, nil) {
+		close(s.ended)
 	}
 }
 
@@ -94,15 +97,19 @@ func (b *Budget) dial(
 
 	patience, _ := ctx.Value(patienceKey{}).(time.Duration)
 	needless, _ := ctx.Value(neededKey{}).(chan struct{})
-	a, s := b.take(addr, patience)
-	for poll := time.Millisecond; s == nil; poll = min(2*poll, maxBudgetPoll) {
+	began := time.Now()
+	a, s, wait := b.take(addr, patience)
+	for answer := s.ended; wait > 0; {
 		select {
 		case <-ctx.Done():
 			return nil, nil, ctx.Err()
 		case <-needless:
 			return nil, nil, errNotNeeded
-		case <-time.After(poll/2 + rand.N(poll/2)):
-			a, s = b.take(addr, patience)
+		case <-answer:
+			answer, wait = nil, 1+rand.N(1+min(time.Since(began), maxReleaseJitter))
+		case <-time.After(min(wait, maxDialPause/2)): // a dial that times out meanwhile shortens the wait
+			a, s, wait = b.take(addr, patience)
+			answer = s.ended
 		}
 	}
 
@@ -118,15 +125,15 @@ func (b *Budget) dial(
 	return c, a, err
 }
 
-// take counts a dial to addr, and returns the silence that it is part of. That is nil if the dial must wait.
-func (b *Budget) take(addr string, patience time.Duration) (*address, *silence) {
+// take counts a dial to addr as part of a silence, unless it must wait.
+func (b *Budget) take(addr string, patience time.Duration) (_ *address, _ *silence, wait time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	a := b.address(addr)
 	s := a.silence.Load()
 	if s == nil {
-		s = new(silence)
+		s = &silence{ended: make(chan struct{})}
 		a.silence.Store(s)
 	}
 
@@ -137,14 +144,14 @@ func (b *Budget) take(addr string, patience time.Duration) (*address, *silence) 
 	if s.dials > 0 {
 		pause = max(pause, patience)
 	}
-	if time.Since(a.lastDial) < time.Duration(s.jitter*float64(pause)) {
-		return a, nil
+	if wait = time.Duration(s.jitter*float64(pause)) - time.Since(a.lastDial); wait > 0 {
+		return a, s, wait
 	}
 
 	s.dials++
 	s.jitter = (1 + rand.Float64()) / 2
 	a.lastDial = time.Now()
-	return a, s
+	return a, s, 0
 }
 
 // address returns the entry of addr, and adds one if there is none; mu is held.

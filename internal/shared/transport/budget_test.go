@@ -2,7 +2,9 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"testing"
@@ -64,4 +66,48 @@ func TestBudgetEndsWithAnswer(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A dial that waits goes ahead soon after an answer.
+func TestAnswerReleasesWaitingDial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, patient := new(Budget), WithPatience(t.Context(), time.Hour)
+		dialsWithin(patient, b, "a", time.Second, nil)
+
+		time.AfterFunc(time.Second/2, b.addrs["a"].heard)
+		if got := dialsWithin(patient, b, "a", time.Second/2+2*maxReleaseJitter, nil); got != 1 {
+			t.Errorf("%d dials after the answer, want 1", got)
+		}
+	})
+}
+
+// An overloaded node evicts connections that wait for their handshake. That neither ends the limit, as a proxy's
+// prompt refusal does, nor is it worth another connection to find out why.
+func TestEvictionIsNoAnswer(t *testing.T) {
+	for delay, wantSilent := range map[time.Duration]bool{0: false, time.Second: true} {
+		synctest.Test(t, func(t *testing.T) {
+			dials := 0
+			cfg := &tls.Config{MinVersion: tls.VersionTLS13}
+			tr := New(cfg, func(context.Context, string, string) (net.Conn, error) {
+				dials++
+				client, server := net.Pipe()
+				go func() {
+					_, _ = server.Read(make([]byte, 1<<16)) // the ClientHello
+					time.Sleep(delay)                       // in virtual time
+					server.Close()
+				}()
+				return client, nil
+			})
+			defer tr.Close()
+			tr.Budget = new(Budget)
+
+			_, err := tr.dialTLS(t.Context(), "tcp", "a:1")
+			if !errors.Is(err, io.EOF) || tr.Budget.Silent("a:1") != wantSilent {
+				t.Errorf("closed after %v: error %v, Silent = %t; want EOF, %t", delay, err, !wantSilent, wantSilent)
+			}
+			if alert := tr.Refused(t.Context(), "a:1", err); alert != nil || dials != 1 {
+				t.Errorf("closed after %v: Refused = %v after %d dials, want nil after 1", delay, alert, dials)
+			}
+		})
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -46,6 +47,9 @@ const (
 // errHandshakeTimeout is the error of a TLS handshake that takes too long. It deliberately does not match
 // [context.DeadlineExceeded], from which callers conclude that the request may have reached the node.
 var errHandshakeTimeout = errors.New("TLS handshake timeout")
+
+// errDropped marks the failure of a TLS handshake in which the server has sent nothing.
+var errDropped = errors.New("no answer to the TLS handshake")
 
 // Transport is an [http.Transport] that sends each stream message in one write, and whose Close ends all connections.
 // CloseIdleConnections alone would miss those that are being dialed or have just lost their last stream.
@@ -148,6 +152,9 @@ func (t *Transport) dialTLS(ctx context.Context, network, addr string) (net.Conn
 	c := tls.Client(raw, cfg)
 	if err := c.HandshakeContext(ctx); err != nil {
 		end()
+		if ctx.Err() == nil && !raw.(*trackedConn).answered.Load() {
+			err = fmt.Errorf("%w: %w", errDropped, err)
+		}
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	return c, nil
@@ -206,7 +213,8 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 	op, _ := errors.AsType[*net.OpError](failure)
 	switch {
 	// The failure cannot be a rejected certificate.
-	case t.config == nil || errors.Is(failure, context.DeadlineExceeded) || op != nil && op.Op == "dial":
+	case t.config == nil, op != nil && op.Op == "dial", errors.Is(failure, context.DeadlineExceeded),
+		errors.Is(failure, errDropped), errors.Is(failure, errHandshakeTimeout):
 		return nil
 	case op != nil && op.Op == "remote error":
 		return op
@@ -283,7 +291,7 @@ func (t *Transport) track(c net.Conn, peer *address) (net.Conn, error) {
 		_ = c.Close() // nothing has been sent
 		return nil, net.ErrClosed
 	}
-	held := &trackedConn{Conn: c, owner: t, peer: peer}
+	held := &trackedConn{Conn: c, owner: t, peer: peer, opened: time.Now()}
 	held.ctx, held.cancel = context.WithCancel(context.Background())
 	t.openConns[held] = struct{}{}
 	return held, nil
@@ -296,12 +304,20 @@ type trackedConn struct {
 	peer   *address
 	ctx    context.Context // ends when the connection is closed
 	cancel context.CancelFunc
+
+	opened   time.Time
+	answered atomic.Bool // something has arrived
 }
 
-// Read tells the budget when the other side has sent something, or has closed the connection.
+// Read tells the budget when the other side has sent something, has refused the connection, or has ended its use.
 func (c *trackedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if n > 0 || err == io.EOF || errors.Is(err, platform.ErrConnReset) {
+	switch {
+	case n > 0:
+		c.answered.Store(true)
+		c.peer.heard()
+	case err != io.EOF && !errors.Is(err, platform.ErrConnReset):
+	case c.answered.Load() || time.Since(c.opened) < maxRefusalDelay:
 		c.peer.heard()
 	}
 	return n, err

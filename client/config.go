@@ -114,7 +114,8 @@ type Config struct {
 	firstBalanceInterval time.Duration
 	openLogDelay         time.Duration
 	firstSyncWait        time.Duration
-	assumeBalancer       bool // treats a single node as a cluster behind one address
+	backlog              time.Duration // is added to the process's own: see Client.backlogPause
+	assumeBalancer       bool          // treats a single node as a cluster behind one address
 }
 
 // maxProbeEvery is short enough that neither side times out a healthy session; see idleTimeout.

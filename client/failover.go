@@ -160,6 +160,9 @@ func (c *Client) runSurveys(ctx context.Context) {
 			return
 		case <-s.wake:
 		}
+		if c.skipsSurvey(ctx) {
+			continue
+		}
 
 		// Ask the nodes, without the lock. A stale replica looks for a healthy node, and a fresh one for a nearer node.
 		surveyCtx, stop := context.WithCancel(ctx)
@@ -169,7 +172,7 @@ func (c *Client) runSurveys(ctx context.Context) {
 		c.mu.Unlock()
 		var reports []surveyReport
 		if stale {
-			reports = c.diagnose(c.patientIfAllSilent(surveyCtx))
+			reports = c.diagnose(c.patient(surveyCtx))
 		} else if addrs := c.resolveAddresses(ctx); len(addrs) > 1 && !c.isSettled(addrs) {
 			reports = c.survey(surveyCtx, addrs, false)
 		}

@@ -73,7 +73,7 @@ func (c *Client) follow(ctx context.Context) {
 		untried = c.beginAttempt(v, untried)
 		err := errNoAddress
 		if v.addr != "" {
-			err = c.session(c.patientIfAllSilent(sessionCtx), v)
+			err = c.session(c.patient(sessionCtx), v)
 		}
 
 		took := c.cfg.clock.Mono() - v.began
@@ -170,13 +170,13 @@ func (c *Client) switchTo(addr string) {
 	signal(c.targetSet)
 }
 
-// sleepBackoff sleeps for the backoff between two connection attempts, or until c.targetSet is signaled. It returns
-// false if ctx ends first.
+// sleepBackoff sleeps for the backoff between two connection attempts, longer in a busy process, or until c.targetSet
+// is signaled. It returns false if ctx ends first.
 func (c *Client) sleepBackoff(ctx context.Context, attempt int) bool {
 	select {
 	case <-ctx.Done():
 	case <-c.targetSet:
-	case <-time.After(c.backoff(attempt)):
+	case <-time.After(max(c.backoff(attempt), c.backlogPause())):
 	}
 	return ctx.Err() == nil
 }
@@ -192,7 +192,8 @@ func (c *Client) session(ctx context.Context, v *connAttempt) error {
 	if c.cfg.Mode == Filter { // checks wait for lookups, which must find a connection that is already open
 		dial = exchange.DialGRPC
 	}
-	dialTimer := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
+	// This limits dialing and the first answer. A busy process that gave up too early would have to do it all again.
+	dialTimer := time.AfterFunc(idleTimeout+c.backlogPause(), cancel)
 	request := c.nextPolicyRequest()
 	ex, first, err := dial(ctx, watched, c.url(addr), http.Header{
 		headerClient: {c.cfg.Name}, headerFinds: {"2"}, headerVersion: {version.Module()},

@@ -23,30 +23,36 @@ const (
 	resumeGrace = 2 * time.Second
 )
 
-// allSilent reports whether the replica has several addresses, has tried all, and hears from none; mu is held. A
-// single address may be a load balancer, where only a new connection can tell.
+// canWait reports whether the client has records to answer from, and several addresses. A single one may be a load
+// balancer, where only a new connection can tell how the nodes are.
+func (c *Client) canWait() bool { return c.complete() && !c.isStandIn && len(c.lastAddresses()) > 1 }
+
+// allSilent reports whether a client that can wait has tried all addresses, and hears from none; mu is held.
 func (c *Client) allSilent(mono time.Duration) bool {
-	addrs := c.lastAddresses()
 	answers := func(addr string) bool {
 		if c.stream != nil && addr == c.node {
 			return c.responsive(mono)
 		}
 		return !c.conn.Budget.Silent(addr)
 	}
-	return len(addrs) > 1 && c.complete() && !c.isStandIn && !slices.ContainsFunc(addrs, answers)
+	return c.canWait() && !slices.ContainsFunc(c.lastAddresses(), answers)
 }
 
-// patientIfAllSilent returns the context for a call that looks for a node in the background. Its patience runs out
-// in time to find one before checks become Unknown.
-func (c *Client) patientIfAllSilent(ctx context.Context) context.Context {
+// slack returns how long the search for a node can wait, and still end before checks become Unknown. It is negative
+// if there is no time to lose.
+func (c *Client) slack() time.Duration {
+	return max(c.cfg.MaxStaleness-c.fresh.Load().Age(c.elapsed.Mono(), false), 0) - 2*surveyTimeout
+}
+
+// patient returns the context for a call that looks for a node in the background. Such a call seldom dials an address
+// that has not answered, if the client has a session by which it may recover, or if no address answers.
+func (c *Client) patient(ctx context.Context) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.allSilent(c.cfg.clock.Mono()) {
+	if !c.canWait() || c.stream == nil && !c.allSilent(c.cfg.clock.Mono()) {
 		return ctx
 	}
-
-	left := max(c.cfg.MaxStaleness-c.fresh.Load().Age(c.elapsed.Mono(), false), 0)
-	return transport.WithPatience(ctx, min(left-2*surveyTimeout, maxPatience))
+	return transport.WithPatience(ctx, min(c.slack(), maxPatience))
 }
 
 // endSilentSession ends the session, or the attempt to begin one, if its node has been silent for too long; mu is held.

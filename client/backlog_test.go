@@ -92,9 +92,10 @@ func TestBusyProcessSkipsSurveys(t *testing.T) {
 		c.attempt.cancel()
 		c.mu.Unlock()
 		began, before := time.Now(), dials.Load()
-		time.Sleep(12 * time.Second) // the outage, in which an idle process would survey all nodes several times
-		if got, most := dials.Load()-before, int64(time.Since(began)/(c.cfg.MaxStaleness/8)); got > most {
-			t.Errorf("%d dials without a session, want at most %d", got, most)
+		time.Sleep(12 * time.Second)                                    // the outage, in which an idle process would survey all nodes several times
+		attempts := int64(time.Since(began) / (c.cfg.MaxStaleness / 8)) // the shortest pause
+		if got := dials.Load() - before; got > 2*attempts {             // each tries the upgrade, and then gRPC
+			t.Errorf("%d dials without a session, want at most %d", got, 2*attempts)
 		}
 	})
 }

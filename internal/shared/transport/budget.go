@@ -20,9 +20,6 @@ const (
 	maxDialPause = 2 * time.Second
 	// maxReleaseJitter keeps the dials that an answer releases from starting together.
 	maxReleaseJitter = 100 * time.Millisecond
-	// maxRefusalDelay is how soon a server must close a new connection for that to be a refusal, as from a proxy
-	// without a backend. A node that evicts it later is overloaded.
-	maxRefusalDelay = 100 * time.Millisecond
 	// budgetAddrs is the number of addresses at which a Budget starts afresh. Those of pods change over the years.
 	budgetAddrs = 1024
 )
@@ -144,7 +141,8 @@ func (b *Budget) take(addr string, patience time.Duration) (_ *address, _ *silen
 	if s.dials > 0 {
 		pause = max(pause, patience)
 	}
-	if wait = time.Duration(s.jitter*float64(pause)) - time.Since(a.lastDial); wait > 0 {
+	wait = time.Duration(s.jitter*float64(pause)) - time.Since(a.lastDial)
+	if wait > 0 {
 		return a, s, wait
 	}
 

@@ -81,33 +81,27 @@ func TestAnswerReleasesWaitingDial(t *testing.T) {
 	})
 }
 
-// An overloaded node evicts connections that wait for their handshake. That neither ends the limit, as a proxy's
-// prompt refusal does, nor is it worth another connection to find out why.
-func TestEvictionIsNoAnswer(t *testing.T) {
-	for delay, wantSilent := range map[time.Duration]bool{0: false, time.Second: true} {
-		synctest.Test(t, func(t *testing.T) {
-			dials := 0
-			cfg := &tls.Config{MinVersion: tls.VersionTLS13}
-			tr := New(cfg, func(context.Context, string, string) (net.Conn, error) {
-				dials++
-				client, server := net.Pipe()
-				go func() {
-					_, _ = server.Read(make([]byte, 1<<16)) // the ClientHello
-					time.Sleep(delay)                       // in virtual time
-					server.Close()
-				}()
-				return client, nil
-			})
-			defer tr.Close()
-			tr.Budget = new(Budget)
+// An overloaded node, or a proxy without a backend, closes a connection before its handshake. That ends the limit, and
+// is not worth another connection to find out why.
+func TestDroppedHandshakeIsNotRepeated(t *testing.T) {
+	dials := 0
+	tr := New(&tls.Config{MinVersion: tls.VersionTLS13}, func(context.Context, string, string) (net.Conn, error) {
+		dials++
+		client, server := net.Pipe()
+		go func() {
+			_, _ = server.Read(make([]byte, 1<<16)) // the ClientHello
+			server.Close()
+		}()
+		return client, nil
+	})
+	defer tr.Close()
+	tr.Budget = new(Budget)
 
-			_, err := tr.dialTLS(t.Context(), "tcp", "a:1")
-			if !errors.Is(err, io.EOF) || tr.Budget.Silent("a:1") != wantSilent {
-				t.Errorf("closed after %v: error %v, Silent = %t; want EOF, %t", delay, err, !wantSilent, wantSilent)
-			}
-			if alert := tr.Refused(t.Context(), "a:1", err); alert != nil || dials != 1 {
-				t.Errorf("closed after %v: Refused = %v after %d dials, want nil after 1", delay, alert, dials)
-			}
-		})
+	_, err := tr.dialTLS(t.Context(), "tcp", "a:1")
+	if silent := tr.Budget.Silent("a:1"); !errors.Is(err, io.EOF) || silent {
+		t.Errorf("error %v, and Silent = %t; want EOF and false", err, silent)
+	}
+	if alert := tr.Refused(t.Context(), "a:1", err); alert != nil || dials != 1 {
+		t.Errorf("Refused = %v after %d dials, want nil after 1", alert, dials)
 	}
 }

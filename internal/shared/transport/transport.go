@@ -291,7 +291,7 @@ func (t *Transport) track(c net.Conn, peer *address) (net.Conn, error) {
 		_ = c.Close() // nothing has been sent
 		return nil, net.ErrClosed
 	}
-	held := &trackedConn{Conn: c, owner: t, peer: peer, opened: time.Now()}
+	held := &trackedConn{Conn: c, owner: t, peer: peer}
 	held.ctx, held.cancel = context.WithCancel(context.Background())
 	t.openConns[held] = struct{}{}
 	return held, nil
@@ -305,19 +305,16 @@ type trackedConn struct {
 	ctx    context.Context // ends when the connection is closed
 	cancel context.CancelFunc
 
-	opened   time.Time
 	answered atomic.Bool // something has arrived
 }
 
-// Read tells the budget when the other side has sent something, has refused the connection, or has ended its use.
+// Read tells the budget when the other side has sent something, or has closed the connection.
 func (c *trackedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	switch {
-	case n > 0:
+	if n > 0 {
 		c.answered.Store(true)
-		c.peer.heard()
-	case err != io.EOF && !errors.Is(err, platform.ErrConnReset):
-	case c.answered.Load() || time.Since(c.opened) < maxRefusalDelay:
+	}
+	if n > 0 || err == io.EOF || errors.Is(err, platform.ErrConnReset) {
 		c.peer.heard()
 	}
 	return n, err

@@ -76,3 +76,20 @@ func TestReportAndPolicyTravelInSession(t *testing.T) {
 		}
 	})
 }
+
+// A report does not wait for the next probe, which a short job would not live to send.
+func TestFirstReportIsSentAtOnce(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
+		c := openReady(t, Config{Addrs: []string{s.addr}, ProbeEvery: maxProbeEvery})
+		time.Sleep(maxProbeEvery / 4) // the messages of the start are over, and the next probe is far
+
+		began := time.Now()
+		c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
+		waitFor(t, c, "the report at the node", func() bool { return s.node.Report().Seen != nil })
+		if took := time.Since(began); inBubble() && took > 3*sampleInterval {
+			t.Errorf("the report has taken %v of virtual time, want at most %v", took, 3*sampleInterval)
+		}
+	})
+}

@@ -75,8 +75,18 @@ func (c *Client) drainSamples() {
 	}
 }
 
-// dueReport returns the report for the next message of a session, or nil if the node has it. A report has no message of
-// its own, so the probes spread those of a crowd over a second.
+// promptReport has a report with news sent at once, because the process may end before its next probe.
+func (c *Client) promptReport() {
+	r := &c.reports
+	r.mu.Lock()
+	known := r.seen.Version() == r.streamed.version
+	r.mu.Unlock()
+	if !known {
+		c.promptNode(func() bool { return !c.stream.takesRequests })
+	}
+}
+
+// dueReport returns the report for the next message of a session, or nil if the node has it.
 func (c *Client) dueReport(session uint64) []byte {
 	r := &c.reports
 	id, now := reportID{session, r.seen.Version()}, c.elapsed.Mono()
@@ -151,6 +161,7 @@ func (c *Client) runReports(ctx context.Context) {
 		case <-c.reports.wake:
 		}
 		c.drainSamples()
+		c.promptReport()
 
 		addr, now := "", c.cfg.clock.Mono()
 		c.mu.Lock()

@@ -4,27 +4,42 @@ import (
 	"context"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// A process that is short of CPU time reads its sockets late, so its nodes seem slow or silent. New connections would
-// only add to its backlog, and to that of any node on the same machine.
+// If many clients share a process, their new connections can fill its processors. Then all read their sockets late,
+// take their nodes for slow or silent, and dial again. So such clients hold back while the process has a backlog. A few
+// clients cannot be its cause, and would gain nothing by waiting.
 
 const (
+	// minCrowd is the number of clients in a process from which they hold back.
+	minCrowd = 32
 	// maxHarmlessBacklog is the longest wait for a processor that the client ignores.
 	maxHarmlessBacklog = 50 * time.Millisecond
 	// backlogFactor is how many times as long as a greater wait the client pauses before it dials.
 	backlogFactor = 8
 )
 
+// following is the number of clients in this process that follow a node, or try to.
+var following atomic.Int64
+
+// backlog returns how long a goroutine waits for a processor, or 0 if this process has few clients.
+func (c *Client) backlog() time.Duration {
+	if following.Load() < minCrowd {
+		return 0
+	}
+	began := c.cfg.clock.Mono()
+	runtime.Gosched() // joins the queue in which the readers of sockets wait
+	return c.cfg.clock.Mono() - began
+}
+
 // backlogPause returns how long work in the background should wait before it dials. That is 0 unless the process is
 // busy.
 func (c *Client) backlogPause() time.Duration {
-	began := c.cfg.clock.Mono()
-	runtime.Gosched() // joins the queue in which the readers of sockets wait
-	backlog := c.cfg.clock.Mono() - began + c.cfg.backlog
+	backlog := c.backlog() + c.cfg.backlog
 	if backlog <= maxHarmlessBacklog || !c.canWait() {
 		return 0
 	}

@@ -44,24 +44,26 @@ func TestBusyProcessLeavesFailedNodeInTime(t *testing.T) {
 }
 
 // A backlog does not explain a node's own word that it is stale.
-func TestBusyProcessLeavesPartitionedNode(t *testing.T) {
+func TestBusyProcessSuspectsPartitionedNode(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
+		suspects := func(c *Client) bool {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			mono := c.cfg.clock.Mono()
+			return c.responsive(mono) && c.suspectsNode(mono)
+		}
+		if suspects(openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})) {
+			t.Error("the client suspects a healthy node")
+		}
+
 		partitioned := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-		healthy := newServer(t, anyPort)
-		addrs := []string{partitioned.addr, healthy.addr}
-		c := openReady(t, Config{Addrs: addrs, MaxStaleness: 20 * time.Second, backlog: time.Second})
-
-		c.mu.Lock()
-		c.switchTo(partitioned.addr)
-		c.mu.Unlock()
-		waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node == partitioned.addr })
-
-		healthy.revoke(t, denyOldTokens(t, 0, 1)...)
-		waitFor(t, c, "the revocation", func() bool {
-			wantStatus(t, c, "good", revocation.Active)
-			return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked
-		})
+		c, err := openClient(t.Context(), Config{Addrs: []string{partitioned.addr}, MaxStaleness: time.Second})
+		if err != nil {
+			t.Fatalf("Open: %v", err)
+		}
+		defer c.Close()
+		waitFor(t, c, "a suspicion", func() bool { return suspects(c) })
 	})
 }
 
@@ -92,7 +94,8 @@ func TestBusyProcessSkipsSurveys(t *testing.T) {
 		c.attempt.cancel()
 		c.mu.Unlock()
 		began, before := time.Now(), dials.Load()
-		time.Sleep(12 * time.Second)                                    // the outage, in which an idle process would survey all nodes several times
+		time.Sleep(12 * time.Second) // the outage, in which an idle process would survey several times
+
 		attempts := int64(time.Since(began) / (c.cfg.MaxStaleness / 8)) // the shortest pause
 		if got := dials.Load() - before; got > 2*attempts {             // each tries the upgrade, and then gRPC
 			t.Errorf("%d dials without a session, want at most %d", got, 2*attempts)

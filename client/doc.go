@@ -156,7 +156,7 @@ package client
 //     miss them. write_await.go waits until the replica has the write.
 //   - Replication: session.go (the stream from one node, with its keys), tick.go (time and periodic work), policy.go.
 //   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys), silence.go (when to give up a
-//     session), backlog.go (less dialing in a busy process) and retry.go (hedged calls).
+//     session), backlog.go (many clients in a busy process) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
 //   - Diagnostics: status.go (Status and the log).
 //   - For revokd's own packages only: sidecar.go and verify.go.

@@ -16,14 +16,14 @@ import (
 
 const (
 	// minCrowd is the number of clients in a process from which they hold back.
-	minCrowd = 32
+	minCrowd = 200
 	// maxHarmlessBacklog is the longest wait for a processor that the client ignores.
 	maxHarmlessBacklog = 50 * time.Millisecond
 	// backlogFactor is how many times as long as a greater wait the client pauses before it dials.
 	backlogFactor = 8
 )
 
-// following is the number of clients in this process that follow a node, or try to.
+// following is the number of clients in this process that follow a node, or try to, without stand-ins.
 var following atomic.Int64
 
 // backlog returns how long a goroutine waits for a processor, or 0 if this process has few clients.

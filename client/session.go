@@ -66,8 +66,10 @@ type connAttempt struct {
 
 // follow replicates from one node at a time, and reconnects to the next when a session ends, until ctx ends.
 func (c *Client) follow(ctx context.Context) {
-	following.Add(1)
-	defer following.Add(-1)
+	if !c.isStandIn {
+		following.Add(1)
+		defer following.Add(-1)
+	}
 
 	untried := c.rankedAddresses()
 	for attempt := 0; ; attempt++ {

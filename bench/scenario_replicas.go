@@ -188,15 +188,18 @@ func (r *rig) measureIdle(ctx context.Context, a *audience, empty int) error {
 	read := a.meter()
 	rest(ctx, r.shortened(3*time.Second)) // whole seconds, so that each follower probes equally often
 	used, took := read()
-	a.idle = usage{used.servers / took, used.clients / took}
+	idle := usage{used.servers / took, used.clients / took}
+	if a.size < mostReplicas { // so many fill the cores, and under load do less of what they do when idle
+		a.idle = idle
+	}
 
 	full, err1 := residentSum(a.servers.pids)
 	after, err2 := a.tell(ctx, order{Verb: countVerb})
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	r.add(table, name, serversCPU, a.idle.servers/count)
-	r.add(table, name, clientsCPU, a.idle.clients/count)
+	r.add(table, name, serversCPU, idle.servers/count)
+	r.add(table, name, clientsCPU, idle.clients/count)
 	r.add(table, name, replicaMemory, float64(max(0, full-empty))/count)
 	if name == revokdName { // more than a few show that the replicas were not idle
 		r.add(table, name, dialsOfEach, float64(after.Dials-before.Dials)/took/count)

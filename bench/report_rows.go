@@ -22,8 +22,14 @@ func (w row) what() string {
 var caveats = map[string]string{
 	goApplication.table(false): " (a part of the gain comes from remembered signatures)",
 	goApplication.table(true):  " (the gain comes from remembered signatures, not from the lookup)",
-	stressPropagation:          " (this measures saturated cores, which all servers and clients share)",
+	stressPropagation:          saturatedCores,
+
+	replicasTable(manyReplicas, busyRate): saturatedCores,
+	replicasTable(mostReplicas, calmRate): saturatedCores,
+	replicasTable(mostReplicas, busyRate): saturatedCores,
 }
+
+const saturatedCores = " (this measures saturated cores, which all servers and clients share)"
 
 // pair has both numbers of a row, from one run.
 type pair struct {

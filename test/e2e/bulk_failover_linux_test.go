@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 	"testing"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -34,6 +36,18 @@ func TestListOutlivesItsNode(t *testing.T) {
 	}
 
 	revoke("before")
+	// n3 has a chunk before n1 has confirmed it. A kill in between makes the command say so, and fail.
+	m.Until("n1 has answered the last chunk", func() error {
+		res, err := http.Get("http://" + m.APIAddr("n1") + "/metrics")
+		if err != nil {
+			return err
+		}
+		text, err := harness.ReadBody(res)
+		if err == nil && !strings.Contains(text, "\nrevokd_api_streams 0\n") {
+			return errors.New("its stream is open")
+		}
+		return err
+	})
 	m.Kill("n1")
 	revoke("after")
 	if err := errors.Join(in.Close(), cmd.Wait()); err != nil {

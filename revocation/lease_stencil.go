@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/revokd/revokd/internal/shared/tagfilter"
@@ -17,12 +16,15 @@ const maxStencilTags = 16
 
 // Why a token has no stencil. Libraries show these texts, so they quote no value.
 var (
-	errStencilActors   = errors.New("the token has an act claim")
-	errStencilIssuer   = errors.New("the token's iss is no string of at most 512 bytes")
-	errStencilTimes    = errors.New("the token lacks iat or exp, or has one in an unusual form")
-	errStencilLifetime = errors.New("the issuer backdates its tokens, has sessions that are shorter than its tokens, " +
-		"or has had its lifetime raised lately")
-	errStencilTags = fmt.Errorf("the token needs more than %d lookups", maxStencilTags)
+	errStencilActors    = errors.New("the token has an act claim")
+	errStencilIssuer    = errors.New("the token's iss is no string of at most 512 bytes")
+	errStencilTimes     = errors.New("the token lacks iat or exp, or has one in an unusual form")
+	errStencilBackdated = errors.New("the issuer backdates its tokens, as Microsoft Entra does")
+	errStencilSessions  = errors.New("the token lacks iat, and the issuer's sessions may be shorter than its tokens")
+	errStencilTags      = fmt.Errorf("the token needs more than %d lookups, one for each value that revocations name",
+		maxStencilTags)
+	errStencilNoJTI = errors.New("a token without jti is revoked, and only a node can tell it from these claims, " +
+		"which have none either: check the whole token, or give tokens a jti")
 )
 
 // stencilMaker makes the stencil of one token.
@@ -41,10 +43,17 @@ func (s filterSource) Stencil(payload string, claims any, wall, now int64) (*tag
 
 	// A new snapshot changes the slot Everything, which voids the stencil.
 	v := s.table.snapshot.Load()
-	issued, end, err := m.limitTimes(v.policy.settings(m.claims.Issuer()), min(wall, now), max(wall, now))
+	settings := v.policy.settings(m.claims.Issuer())
+	issued, end, err := m.limitTimes(settings, min(wall, now), max(wall, now))
 	if err != nil {
 		return nil, err
 	}
+	if issued != nil {
+		m.NewestMS = settings.newestIssue(wall)
+	} else if settings.LifetimeWithoutIAT > 0 {
+		m.NewestMS = settings.newestIssue(wall) + settings.LifetimeWithoutIAT.Milliseconds()
+	}
+
 	for i := range v.steps {
 		st := &v.steps[i]
 		sameHash := func(o step) bool { return o.keySlot == st.keySlot && slices.Equal(o.shape.Names, st.shape.Names) }
@@ -100,12 +109,14 @@ func (m *stencilMaker) holeOf(v *Value) *tagfilter.Hole {
 // limitTimes sets limits within which [Settings.checkLifetime] has no objection, and returns the holes that they apply
 // to. issued is nil if the token has no time of issue. The present lies between early and late, in Unix milliseconds.
 func (m *stencilMaker) limitTimes(s *Settings, early, late int64) (issued, end *tagfilter.Hole, err error) {
-	life := s.fastPathLifetime()
-	if life == math.MinInt64 {
-		return nil, nil, errStencilLifetime
+	if s.Backdated != 0 {
+		return nil, nil, errStencilBackdated
 	}
 
+	// A stencil has one lifetime for old and new tokens, so it takes the lowest: that of the oldest possible token.
 	c := m.claims
+	life := s.retention(c, unknownTime)
+
 	issued, exp := m.template.NumberHole(m.marked.iat/1000), m.template.NumberHole(m.marked.exp/1000)
 	if c.hasIAT != (issued != nil) || c.hasExp != (exp != nil) || c.expProblem != "" {
 		return nil, nil, errStencilTimes
@@ -123,10 +134,12 @@ func (m *stencilMaker) limitTimes(s *Settings, early, late int64) (issued, end *
 		return nil, nil, errStencilTimes
 	case c.hasIAT:
 		m.Earliest = max(m.Earliest-life/1000, 0)
-	case c.hasExp && s.MaxTokenLifetime != Unlimited && s.maxUndatedLifetime() <= life:
-		m.Latest = min(m.Latest, (early+s.maxUndatedLifetime()+issuedAtLeeway)/1000-fraction)
-	default:
+	case !c.hasExp || s.MaxTokenLifetime == Unlimited:
 		return nil, nil, errStencilTimes
+	case s.hasSession(c) && s.hasShortSessions(): // such a token counts as older than it is
+		return nil, nil, errStencilSessions
+	default:
+		m.Latest = min(m.Latest, (early+min(life, s.maxUndatedLifetime())+issuedAtLeeway)/1000-fraction)
 	}
 
 	end = cmp.Or(exp, issued)
@@ -147,6 +160,9 @@ func (m *stencilMaker) addStep(st *step) error {
 		}
 		count = elems
 
+		if slices.Contains(st.shape.Names, tokenTimes) || slices.Contains(st.shape.Names, tokenAmbiguousTimes) {
+			return errStencilNoJTI
+		}
 		prefix, parts, ok := m.split(st, elem)
 		if !ok || outcome == KindUnusable {
 			return fmt.Errorf("revocations name the claims %q, and a library can compare only integers and ASCII "+
@@ -173,7 +189,7 @@ func (m *stencilMaker) split(st *step, elem int32) (prefix hashPrefix, parts []a
 	for i, v := range st.shape.values(m.claims, elem, &buf) {
 		place, h := st.names[i].place, m.holeOf(markers[i])
 		switch {
-		case !v.isScalar(), place == placeTimes, place == placeAmbiguousTimes:
+		case !v.isScalar():
 			return prefix, nil, false
 		case place == placeSHA256:
 			parts = append(parts, 0)

@@ -203,6 +203,7 @@ func TestStencilGivesTheTagsThatACheckLooksUp(t *testing.T) {
 		`"iss":"i","sub":"","email":$s,"jti":$s,"sid":null`,
 		`"iss":"i","sub":$s,"aud":[$s,$s],"org":[$n,$s]`,
 		`"iss":"i","jti":$s,"aud":[],"org":-5,"user":{"id":$s},"roles":[$s,$s],"admin":true`,
+		`"iss":"i","sub":$n,"org":[$n,$n],"groups":[$N,$N]`,
 		`"iss":"","aud":$s,"jti":$s,"org":""`,
 	}
 	nameLists := []string{
@@ -307,6 +308,8 @@ func TestStencilLimitsTheTimes(t *testing.T) {
 	oneDate := Settings{MaxTokenLifetime: time.Hour, OneDate: true}
 	agesOut := Settings{MaxTokenLifetime: time.Hour, AgesOut: true}
 	tenMinutes := Settings{MaxTokenLifetime: time.Hour, OneDate: true, LifetimeWithoutIAT: 10 * time.Minute}
+	raised := Settings{OneDate: true, Earlier: []Limit{{t0 - second, time.Hour, 0}, {t0, 2 * time.Hour, 0}}}
+	shortSessions := Settings{MaxSessionLifetime: time.Hour}
 
 	// One clock is 10.5 s ahead of the other. So the earliest end is at+11, and a token without iat may have been
 	// issued at at+60, which is the leeway.
@@ -325,6 +328,11 @@ func TestStencilLimitsTheTimes(t *testing.T) {
 		{oneDate, `{"exp":1800000100}`, limits{0, 1, never, at + 11, at + 60 + 3600}},
 		{oneDate, `{"exp":1800000100.5}`, limits{0, 1, never, at + 11, at + 60 + 3599}},
 		{tenMinutes, `{"exp":1800000100}`, limits{0, 1, never, at + 11, at + 60 + 600}},
+		{raised, `{"iat":1800000000,"exp":1800000100}`, limits{1, 2, 3600, at + 11, latest}},
+		{raised, `{"iat":1800000000}`, limits{1, 1, never, at + 11 - 3600, latest}},
+		{raised, `{"exp":1800000100}`, limits{0, 1, never, at + 11, at + 60 + 3600}},
+		{shortSessions, `{"sid":"s","iat":1800000000,"exp":1800000100}`, limits{1, 2, 3600, at + 11, latest}},
+		{shortSessions, `{"iat":1800000000,"exp":1800000100}`, limits{1, 2, 24 * 3600, at + 11, latest}},
 	} {
 		table := newTable(t, Policy{Default: c.settings})
 		for _, clocks := range [][2]int64{{early, late}, {late, early}} {
@@ -337,6 +345,38 @@ func TestStencilLimitsTheTimes(t *testing.T) {
 	}
 }
 
+// A stencil calls exactly those tokens dated in the future from which the node learns that a clock is fast.
+func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
+	const wall, now = t0, t0 - 5*second
+	for _, c := range []struct {
+		settings Settings
+		layout   string
+		want     int64
+	}{
+		{Settings{}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall + second},
+		{Settings{Skew: 20 * time.Second}, `{"sub":"u","iat":%d,"exp":1800001000}`, wall + 21*second},
+		{Settings{OneDate: true, LifetimeWithoutIAT: time.Minute}, `{"sub":"u","exp":%d}`, wall + 61*second},
+		{Settings{OneDate: true}, `{"sub":"u","exp":%d}`, 0},
+	} {
+		table := newTable(t, Policy{Together: true, Default: c.settings})
+		if got := mustStencil(t, table, fmt.Sprintf(c.layout, t0/1000), wall, now).NewestMS; got != c.want {
+			t.Errorf("Stencil(%s) with %+v has NewestMS %d, want %d", c.layout, c.settings, got, c.want)
+		}
+		if c.want == 0 {
+			continue
+		}
+
+		seen := NewSeen()
+		logout := &Request{Match: must(ParseMatch("sub=u"))}
+		for notes, date := range []int64{c.want / 1000, c.want/1000 + 1} {
+			seen.Add(table.Policy(), claims(t, fmt.Sprintf(c.layout, date)), wall)
+			if got := seen.Survivors(table.Policy(), logout, ClassIssuedBefore, wall); len(got) != notes {
+				t.Errorf("Survivors() after %s = %v, want %d notes", fmt.Sprintf(c.layout, date), got, notes)
+			}
+		}
+	}
+}
+
 // A check accepts all times that a stencil admits, by either of the node's clocks, and also once the stencil has aged.
 // It takes no token to be issued earlier than the stencil says, or a floor would let a revoked token pass.
 func TestCheckAcceptsTheTimesThatAStencilAdmits(t *testing.T) {
@@ -344,14 +384,22 @@ func TestCheckAcceptsTheTimesThatAStencilAdmits(t *testing.T) {
 	layouts := []string{
 		`{"iat":$i,"exp":$e}`, `{"iat":$i.001,"exp":$e.999}`, `{"iat":$i.999,"exp":$e}`, `{"orig_iat":$i,"exp":$e}`,
 		`{"iat":$e}`, `{"iat":$e.001}`, `{"exp":$e}`, `{"exp":$e.999}`, `{"sid":"s","iat":$i,"exp":$e}`,
+		`{"sid":"s","iat":$e}`, `{"sid":"s","exp":$e}`,
 	}
 
-	for seed := range uint64(300) {
+	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		life := time.Duration(2000+r.IntN(1e6)) * time.Millisecond
 		settings := Settings{
 			MaxTokenLifetime: life, LifetimeWithoutIAT: life / 2 * time.Duration(r.IntN(2)),
 			OneDate: r.IntN(2) == 0, AgesOut: r.IntN(2) == 0,
+		}
+		// Lifetimes from before a raise, which apply to some or all of the tokens, and sessions that are shorter.
+		shorter := func() time.Duration { return max(life/4*time.Duration(1+r.IntN(4)), 2*time.Second) }
+		settings.MaxSessionLifetime = []time.Duration{0, shorter()}[r.IntN(2)]
+		for range r.IntN(3) {
+			until := t0 + life.Milliseconds()*(r.Int64N(5)-3)/2
+			settings.Earlier = append(settings.Earlier, Limit{until, shorter(), shorter() * time.Duration(r.IntN(2))})
 		}
 		table := newTable(t, Policy{Default: settings})
 
@@ -362,7 +410,7 @@ func TestCheckAcceptsTheTimesThatAStencilAdmits(t *testing.T) {
 		example := withTimes(t0/1000, t0/1000+1)
 		wall, now := t0+r.Int64N(3*second), t0+r.Int64N(3*second)
 		sent, err := sourceOf(table).Stencil(example, claims(t, example), wall, now)
-		if err != nil { // the token has one date, and the issuer must have both
+		if err != nil { // the token has one date, and the issuer must have both or has short sessions
 			continue
 		}
 		s := receiveStencil(t, sent)
@@ -402,7 +450,8 @@ func TestCheckAcceptsTheTimesThatAStencilAdmits(t *testing.T) {
 func TestNoStencilForUnusualTokensOrSettings(t *testing.T) {
 	const dates = `"iat":1800000000,"exp":1800000100`
 	oneDate := Settings{OneDate: true}
-	raised := Settings{Earlier: []Limit{{IssuedBefore: t0, MaxTokenLifetime: time.Hour}}}
+	shortSessions := Settings{OneDate: true, MaxSessionLifetime: time.Hour}
+	formerlyShort := Settings{OneDate: true, Earlier: []Limit{{t0, 2 * time.Hour, time.Hour}}}
 
 	for _, c := range []struct {
 		settings Settings
@@ -415,9 +464,10 @@ func TestNoStencilForUnusualTokensOrSettings(t *testing.T) {
 		{Settings{}, dates + `,"iss":"` + strings.Repeat("i", MaxValueBytes+1) + `"`, errStencilIssuer},
 		{Settings{}, dates + `,"iss":"` + strings.Repeat("i", MaxValueBytes) + `"`, nil},
 
-		{Settings{Backdated: time.Minute}, dates, errStencilLifetime},
-		{Settings{MaxSessionLifetime: time.Hour}, dates, errStencilLifetime},
-		{raised, dates, errStencilLifetime},
+		{Settings{Backdated: time.Minute}, dates, errStencilBackdated},
+		{shortSessions, `"sid":"s","exp":1800000100`, errStencilSessions},
+		{formerlyShort, `"sid":"s","exp":1800000100`, errStencilSessions},
+		{shortSessions, `"exp":1800000100`, nil},
 
 		{Settings{}, `"iat":1800000000`, errStencilTimes},
 		{Settings{}, `"exp":1800000100`, errStencilTimes},
@@ -458,8 +508,8 @@ func TestNoStencilIfRecordsNameTheTimes(t *testing.T) {
 	payload := datedPayload(`"iss":"i"`)
 	for _, name := range []string{tokenTimes, tokenAmbiguousTimes} {
 		table := tableNaming(t, NewRing(testKey), "iss,"+name)
-		if _, err := sourceOf(table).Stencil(payload, claims(t, payload), t0, t0); err == nil {
-			t.Errorf("Stencil(a token without jti) with a record on %s = no error, want one", name)
+		if _, err := sourceOf(table).Stencil(payload, claims(t, payload), t0, t0); !errors.Is(err, errStencilNoJTI) {
+			t.Errorf("Stencil(a token without jti) with a record on %s = %v, want %v", name, err, errStencilNoJTI)
 		}
 		mustStencil(t, table, payload, t0, t0) // with its hash, the token needs no such lookup
 	}
@@ -480,7 +530,7 @@ func TestStencilHasAtMostSixteenTags(t *testing.T) {
 func TestNoStencilForLongTokens(t *testing.T) {
 	for name, members := range map[string]string{
 		"a long payload": `"a":"` + strings.Repeat("a", 8<<10) + `"`,
-		"a long pattern": `"a":[1` + strings.Repeat(",1", 1000) + `]`,
+		"a long pattern": `"a":[1.5` + strings.Repeat(",1.5", 1000) + `]`,
 	} {
 		payload := datedPayload(members)
 		if _, err := sourceOf(newTable(t, Policy{})).Stencil(payload, claims(t, payload), t0, t0); err == nil {

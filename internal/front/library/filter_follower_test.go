@@ -1,6 +1,7 @@
 package library_test
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
@@ -62,6 +63,7 @@ type stencil struct {
 	}
 	Issued, End            int
 	Life, Earliest, Latest int64
+	NewestMS               int64 `json:"newest_ms"`
 
 	context string
 	pattern *regexp.Regexp
@@ -192,7 +194,7 @@ func (f *follower) ask(q question, now time.Time) string {
 	return a.Verdict
 }
 
-// clears reports whether the token is active without a call, and whether it fits a stencil.
+// clears reports whether the token is active without a call, at least in an outage, and whether it fits a stencil.
 func (f *follower) clears(q question, now time.Time) (active, fits bool) {
 	for _, s := range f.stencils {
 		if r := s.read(q); r != nil {
@@ -236,6 +238,11 @@ func (s *stencil) read(q question) *reading {
 func (s *stencil) admits(r *reading, now time.Time) bool {
 	return r.Issued <= r.End && r.End-r.Issued <= s.Life &&
 		float64(r.End) >= float64(s.Earliest)+now.Sub(s.learnt).Seconds() && r.End <= s.Latest
+}
+
+// isAhead reports whether a token is dated in the future.
+func (s *stencil) isAhead(r *reading, now time.Time) bool {
+	return s.NewestMS > 0 && 1000*cmp.Or(r.Issued, r.End) > s.NewestMS+now.Sub(s.learnt).Milliseconds()
 }
 
 // lists reports whether a record may concern a token.

@@ -171,6 +171,8 @@ func FuzzStencil(f *testing.F) {
 		{`"aud":["x"],`, `"aud":["x","c1"],`},
 		{`"l":["x"],"jti":"x",`, `"l":["x","y"],"jti":"j1",`},
 		{`"user":{"id":"x"},`, `"user":{"id":"u1"},`},
+		{`"name":"😀",`, `"name":"\ud83d\ude00",`},
+		{`"l":[1],"sub":1,`, `"l":[1,2],"sub":5,`},
 	} {
 		f.Add(seed[0], seed[1])
 	}
@@ -205,7 +207,8 @@ func TestNoStencilSaysWhy(t *testing.T) {
 		"an act claim":        l.token(`"act":{"sub":"secret"},`),
 		`["iss" "sub"]`:       l.token(`"sub":"secret-é",`),
 		"more than 16":        l.token(`"aud":[` + strings.Repeat(`"secret",`, 16) + `"x"],`),
-		"too many claims":     l.token(`"list":[` + strings.Repeat(`1,`, 400) + `1],`),
+		"too many claims":     l.token(`"list":[` + strings.Repeat(`1.5,`, 900) + `1],`),
+		"more than 100":       l.token(`"list":[` + strings.Repeat(`1,`, 100) + `1],`),
 		"too long":            l.token(`"text":"` + strings.Repeat("secret", 1500) + `",`),
 		"backdates its token": backdated,
 	} {

@@ -19,6 +19,7 @@ type outcome string
 
 const (
 	cleared outcome = "cleared" // it is active without a call
+	ahead   outcome = "ahead"   // it is dated in the future, and so is cleared only in an outage
 	listed  outcome = "listed"  // one of its tags does not pass
 	limited outcome = "limited" // its times are beyond the limits of the stencil
 	unfit   outcome = "unfit"   // it has another context, or does not match the pattern
@@ -48,6 +49,9 @@ const (
 // leaked is revoked by its hash.
 var leaked = tokenmix.Token{KeyID: keyID, Payload: `{"iss":"a","sub":"ann","jti":"leaked",` + usualTimes + `}`}
 
+// longName has the most characters that a stencil takes with an emoji.
+var longName = `"` + strings.Repeat("я", 128) + `"`
+
 var layouts = []layout{
 	{"strings", `{"iss":"a","sub":"ann","jti":"good",` + usualTimes + `}`, false, append(
 		idsOfAllLengths(),
@@ -63,14 +67,19 @@ var layouts = []layout{
 		variant{"at the issuer's floor", cleared, "1799999990", "1799995000", 0},
 		variant{"the longest life", cleared, "1800000500", "1800007190", 0},
 		variant{"too long a life", limited, "1800000500", "1800007191", 0},
-		variant{"issued at its end", cleared, "1799999990", "1800000500", 0},
+		variant{"issued at its end", ahead, "1799999990", "1800000500", 0},
 		variant{"issued after its end", limited, "1799999990", "1800000501", 0},
 		variant{"the earliest end", cleared, "1800000500", "1800000001", 0},
 		variant{"too early an end", limited, "1800000500", "1800000000", 0},
 		variant{"the earliest end later on", cleared, "1800000500", "1800000031", 30},
 		variant{"too early an end later on", limited, "1800000500", "1800000030", 30},
-		variant{"the latest end", cleared, usualTimes, `"iat":4294967000,"exp":4294967294`, 0},
+		variant{"the latest end", ahead, usualTimes, `"iat":4294967000,"exp":4294967294`, 0},
 		variant{"too late an end", limited, usualTimes, `"iat":4294967000,"exp":4294967295`, 0},
+		variant{"issued in a second", cleared, "1799999990", "1800000001", 0},
+		variant{"issued in two seconds", ahead, "1799999990", "1800000002", 0},
+		variant{"issued in a second later on", cleared, "1799999990", "1800000031", 30},
+		variant{"issued in two seconds later on", ahead, "1799999990", "1800000032", 30},
+		variant{"issued in the future and listed", listed, `good","iat":1799999990`, `added","iat":1800000002`, 0},
 		variant{"another key id", unfit, keyID, "key-2", 0},
 		variant{"no key id", unfit, keyID, "", 0},
 		variant{"another issuer", unfit, `"a"`, `"b"`, 0},
@@ -105,8 +114,38 @@ var layouts = []layout{
 		{"a further audience", unfit, `"app"`, `"app","old"`, 0},
 		{"more roles", cleared, `"read"`, `"read", "write","delete"`, 0},
 		{"a name with escapes", cleared, "Zoë", `J\u00f6rg \"J\" 李`, 0},
+		{"a name in Thai", cleared, "Zoë", "สมชาย", 0},
+		{"a name in Devanagari", cleared, "Zoë", "प्रिया", 0},
+		{"a name in Hangul", cleared, "Zoë", "현우", 0},
+		{"a name with an emoji", cleared, "Zoë", "Ann 😀", 0},
+		{"these names escaped", cleared, "Zoë", `\u0e2a\u092a\ud604\ud83d\uDE00`, 0},
+		{"a name of 512 bytes", cleared, "Zoë", strings.Repeat("😀", 128), 0},
+		{"a longer name", unfit, "Zoë", strings.Repeat("😀", 129), 0},
+		{"a lone surrogate", unfit, "Zoë", `\ud83d`, 0},
+		{"surrogates in the wrong order", unfit, "Zoë", `\ude00\ud83d`, 0},
+		{"an overlong form", unfit, "Zoë", "\xe0\x9f\xbf", 0},
+		{"a surrogate in UTF-8", unfit, "Zoë", "\xed\xa0\x80", 0},
+		{"beyond Unicode", unfit, "Zoë", "\xf4\x90\x80\x80", 0},
 		{"a name that ends early", unfit, "Zoë", `Zoë","jti":"added`, 0},
 		{"another boolean", cleared, "true", "false", 0},
+	}},
+	{"lists of integers", `{"iss":"a","aud":[1,2],"groups":[3,4],` + usualTimes + `}`, false, []variant{
+		{"fewer groups", cleared, "3,4", "0", 0},
+		{"100 groups", cleared, "3,4", "3" + strings.Repeat(", 4", 99), 0},
+		{"a string among them", unfit, "3,4", `3,"4"`, 0},
+		{"a further audience", unfit, "1,2", "1,2,3", 0},
+	}},
+	{
+		"many long names", `{"iss":"a","names":[` + strings.Repeat(`"é",`, 19) + `"é"],` + usualTimes + `}`, false,
+		[]variant{{"of 128 characters", cleared, strings.Repeat(`"é",`, 19), strings.Repeat(longName+",", 19), 0}},
+	},
+	{"a raised lifetime", `{"iss":"raised","sub":"ann",` + usualTimes + `}`, false, []variant{
+		{"the former limit", cleared, "1800000500", "1800000590", 0},
+		{"beyond it", limited, "1800000500", "1800000591", 0},
+	}},
+	{"a known lifetime", `{"iss":"fixed","sub":"ann","exp":1800000500}`, false, []variant{
+		{"issued in a second", cleared, "1800000500", "1800000601", 0},
+		{"issued in two seconds", ahead, "1800000500", "1800000602", 0},
 	}},
 	{"fractions of seconds", `{"iss":"a","sub":"ann","iat":1799999990.25,"exp":1800000500.75}`, false, []variant{
 		{"just below a floor", listed, `"ann","iat":1799999990.25`, `"page-90","iat":1799999989.25`, 0},
@@ -186,7 +225,7 @@ func stencilVectors(t *testing.T) (filter []json.RawMessage, stencils []stencilV
 			s.Tokens = append(s.Tokens, tokenVector{q, v.name, v.age, got, r})
 
 			verdict := l.verdict(q)
-			if got != v.want || got == cleared && verdict != revocation.Active ||
+			if got != v.want || (got == cleared || got == ahead) && verdict != revocation.Active ||
 				got == listed && verdict != revocation.Revoked {
 				t.Errorf("%s, %s: the token is %s and Check says %v, want it %s", y.name, v.name, got, verdict, v.want)
 			}
@@ -262,6 +301,8 @@ func (f *follower) judge(q question, age time.Duration) (outcome, *reading) {
 		return limited, r
 	case f.lists(r):
 		return listed, r
+	case s.isAhead(r, s.learnt.Add(age)):
+		return ahead, r
 	default:
 		return cleared, r
 	}

@@ -61,6 +61,10 @@ type Stencil struct {
 	Earliest int64 `json:"earliest"` // the limits of End in Unix seconds; Earliest advances with time
 	Latest   int64 `json:"latest"`
 
+	// NewestMS is the latest time of issue, or else end, of a token that is not dated in the future. It is in Unix
+	// milliseconds and advances with time. A node must see the later tokens, to warn of the issuer's fast clock.
+	NewestMS int64 `json:"newest_ms,omitzero"`
+
 	KeepMS int64 `json:"keep_ms"`
 }
 

@@ -12,17 +12,27 @@ import (
 // Limits of a [Template]. A library compiles a pattern while a request waits, so it must be short.
 const (
 	maxPayloadBytes = 8 << 10
-	maxPatternBytes = 8 << 10
+	maxPatternBytes = 20 << 10
+	maxListLength   = 100 // Java's engine needs stack for each element
 )
 
-var errTooLong = errors.New("the token is too long, or has too many claims")
+var (
+	errTooLong     = errors.New("the token is too long, or has too many claims")
+	errListTooLong = fmt.Errorf("the token has a list of more than %d values", maxListLength)
+)
 
-// The characters of strings. No two alternatives begin alike and none is a quote, so a match takes linear time.
-// richChar has no surrogate and at most three bytes of UTF-8.
+// The characters of strings, raw and escaped. No text matches two alternatives and none is a quote, so a match takes
+// linear time. Like the parser of claims, they admit neither invalid UTF-8 nor a lone surrogate.
 const (
 	plainChar = `[ !#-\[\]-~]`
-	richChar  = `(?:` + plainChar + `|\\["\\/bfnrt]|\\u[0-9a-cefA-CEF][0-9a-fA-F]{3}|[\xc2-\xdf][\x80-\xbf]|` +
-		`[\xe1-\xec\xee\xef][\x80-\xbf]{2})`
+	hexDigit  = `[0-9a-fA-F]`
+	trailByte = `[\x80-\xbf]`
+
+	// narrowChar has up to three bytes of UTF-8, and wideChar has four.
+	narrowChar = plainChar + `|\\["\\/bfnrt]|\\u(?:[0-9a-cefA-CEF]` + hexDigit + `|[dD][0-7])` + hexDigit + `{2}|` +
+		`(?:[\xc2-\xdf]|\xe0[\xa0-\xbf]|\xed[\x80-\x9f]|[\xe1-\xec\xee\xef]` + trailByte + `)` + trailByte
+	wideChar = `\\u[dD][89abAB]` + hexDigit + `{2}\\u[dD][c-fC-F]` + hexDigit + `{2}|` +
+		`(?:\xf0[\x90-\xbf]|[\xf1-\xf3]` + trailByte + `|\xf4[\x80-\x8f])` + trailByte + `{2}`
 )
 
 // class is a set of JSON values that the parser of claims treats alike. For example, no class has the empty string,
@@ -30,7 +40,7 @@ const (
 type class struct {
 	before, body, after string // the pattern; a group captures body
 	marker              string // makes the value that stands in for hole number %d; empty if it needs none
-	hashable            bool   // body is exactly what a hash of the value takes
+	hashable            bool   // body is exactly what a hash of the value takes: a plain string or an integer
 }
 
 var (
@@ -41,7 +51,8 @@ var (
 	// A value belongs to the first class that has it.
 	classes = []*class{
 		plainString,
-		{`"`, richChar + `{1,170}`, `"`, `"m%d"`, false},
+		{`"`, `(?:` + narrowChar + `|` + wideChar + `){1,128}`, `"`, `"m%d"`, false},
+		{`"`, `(?:` + narrowChar + `){1,170}`, `"`, `"m%d"`, false},
 		{`"`, plainChar + `{513,}`, `"`, ``, false},
 		{``, `0|[1-9][0-9]{0,10}`, ``, `1000%06d`, true}, // the integers that are valid times
 		{``, `[1-9][0-9]{11,17}|[1-8][0-9]{18}`, ``, `1000000000%06d`, true},
@@ -177,18 +188,23 @@ func (h *Hole) MarshalJSON() ([]byte, error) {
 	return []byte(strconv.Itoa(-h.group)), nil
 }
 
-// isFree reports whether h is a plain string that no check reads.
-func (h *Hole) isFree() bool { return h.class == plainString && !h.captured }
+// isFree reports whether h is a plain string or an integer that no check reads.
+func (h *Hole) isFree() bool { return !h.Fixed() && h.Hashable() && !h.captured }
 
 // Pattern returns the regular expression for all payloads that fit the template, and numbers the groups.
 func (t *Template) Pattern() (string, error) {
 	var b strings.Builder
-	groups, inList := 0, false
+	var list *class // that of the list which the previous hole is in, if its length may vary
+	groups, length := 0, 0
 	for _, h := range t.holes {
-		inList = inList && h.isFree() && strings.TrimSpace(h.before) == ","
-		if inList {
+		if h.isFree() && h.class == list && (h.before == "," || h.before == ", ") {
+			length++
+			if length > maxListLength {
+				return "", errListTooLong
+			}
 			continue
 		}
+		list = nil
 
 		b.WriteString(quote(h.before))
 		if h.Fixed() {
@@ -202,9 +218,9 @@ func (t *Template) Pattern() (string, error) {
 		}
 
 		// A list that no check reads, such as of roles, may have any length. Otherwise each would need a stencil.
-		inList = h.isFree() && strings.HasSuffix(h.before, "[")
-		if inList {
-			b.WriteString(`(?:, ?` + h.class.pattern(false) + `){0,99}`)
+		if h.isFree() && strings.HasSuffix(h.before, "[") {
+			list, length = h.class, 1
+			fmt.Fprintf(&b, `(?:, ?%s){0,%d}`, list.pattern(false), maxListLength-1)
 		}
 	}
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode"
+	"unicode/utf16"
 )
 
 func mustTemplate(t *testing.T, payload string) *Template {
@@ -28,8 +30,8 @@ func matcher(t *testing.T, template *Template) func(payload string) []string {
 		t.Fatalf("Pattern() = %v, want no error", err)
 	}
 
-	// Go's engine refuses so many nested repetitions. Drop the inner limit, on the length of a list's later strings.
-	pattern = strings.ReplaceAll(pattern, `{1,512})"){`, `+)"){`)
+	// Go's engine refuses so many nested repetitions. Drop the inner limit, on the length of a list's later values.
+	pattern = strings.NewReplacer(`{1,512})"){`, `+)"){`, `{11,17}|[1-8][0-9]{18})){`, `+)){`).Replace(pattern)
 	compiled, err := regexp.Compile(`^(?:` + pattern + `)$`)
 	if err != nil {
 		t.Fatalf("Pattern() = %s, want a regular expression: %v", pattern, err)
@@ -60,10 +62,15 @@ func repeated(text string, n int) string { return `"` + strings.Repeat(text, n) 
 
 // These are JSON values at the edges of each class, and values that have no class.
 var (
-	plainStrings = []string{`"a"`, `" !#[]~"`, `"true"`, `"7"`, repeated("a", 170), repeated("a", 512)}
-	richStrings  = []string{
-		`"é"`, `"€"`, `"a\"b"`, `"\\"`, `"\/\b\f\n\r\t"`, `"\u00e9"`, `"\uCFFF\uE000"`, repeated("€", 170),
+	plainStrings = []string{
+		`"a"`, `" !#[]~"`, `"true"`, `"7"`, repeated("a", 128), repeated("a", 129), repeated("a", 170),
+		repeated("a", 171), repeated("a", 512),
 	}
+	narrowStrings = []string{
+		`"é"`, `"€"`, `"한"`, `"ก"`, `"a\"b"`, `"\\"`, `"\/\b\f\n\r\t"`, `"\u00e9"`, `"\uD7FF\uE000"`, repeated("€", 128),
+	}
+	wideStrings   = []string{`"\ud83d\ude00"`, `"\uD83D\uDE00"`, `"😀"`, repeated("😀", 128)}
+	longerStrings = []string{repeated("€", 129), repeated("€", 170)}
 	longStrings   = []string{repeated("a", 513), repeated("a", 2000)}
 	smallIntegers = []string{`0`, `7`, `1800000000`, `99999999999`}
 	largeIntegers = []string{`100000000000`, `999999999999999999`, `1000000000000000000`, `8999999999999999999`}
@@ -72,9 +79,8 @@ var (
 
 	classless = []string{
 		`""`, `null`, `[]`, `{}`, // these name nobody
-		repeated("€", 171), repeated("é", 171), // so many characters may have more than 512 bytes
-		`"\ud83d\ude00"`, `"\uD83D\uDE00"`, `"😀"`, `"한"`, `"ก"`, "\"\x7f\"", // surrogates, and rare bytes
-		`-1`, `-0`, `1e3`, `1.5E+3`, `0.5`, `100000000000.5`,
+		repeated("€", 171), repeated("é", 171), repeated("😀", 129), // so many characters may exceed 512 bytes
+		"\"\x7f\"", `-1`, `-0`, `1e3`, `1.5E+3`, `0.5`, `100000000000.5`,
 		`9000000000000000000`, `10000000000000000000`, // so many digits may overflow an int64
 	}
 )
@@ -82,7 +88,10 @@ var (
 // A pattern admits the values of its example's class, and no others. So all payloads that fit mean the same to the
 // parser of claims. A value without a class stands only for itself.
 func TestPatternAdmitsOnlyValuesOfTheSameClass(t *testing.T) {
-	byClass := [][]string{plainStrings, richStrings, longStrings, smallIntegers, largeIntegers, fractions, booleans}
+	byClass := [][]string{
+		plainStrings, slices.Concat(narrowStrings, wideStrings), longerStrings, longStrings,
+		smallIntegers, largeIntegers, fractions, booleans,
+	}
 	for _, value := range classless {
 		byClass = append(byClass, []string{value})
 	}
@@ -95,10 +104,13 @@ func TestPatternAdmitsOnlyValuesOfTheSameClass(t *testing.T) {
 			want[payload(value)] = slices.Contains(class, value)
 		}
 
-		// The rich strings include the plain ones of up to 170 characters.
-		if class[0] == richStrings[0] {
+		// The strings beyond ASCII include the shorter ones with simpler characters.
+		if limit := map[string]int{narrowStrings[0]: 128, longerStrings[0]: 170}[class[0]]; limit > 0 {
 			for _, value := range plainStrings {
-				want[payload(value)] = len(value) <= len(repeated("a", 170))
+				want[payload(value)] = len(value) <= len(repeated("a", limit))
+			}
+			for _, value := range narrowStrings {
+				want[payload(value)] = true
 			}
 		}
 		for _, example := range class {
@@ -107,18 +119,41 @@ func TestPatternAdmitsOnlyValuesOfTheSameClass(t *testing.T) {
 	}
 }
 
+// Every character from U+0080 on has the same class, raw and escaped, so the script of a user's name never decides.
+func TestPatternAdmitsEveryCharacter(t *testing.T) {
+	match := matcher(t, mustTemplate(t, `{"name":"é"}`))
+	for first := rune(0x80); first <= unicode.MaxRune; first += 0x80 {
+		if utf16.IsSurrogate(first) {
+			continue
+		}
+
+		name := []rune{first, first + 0x3f, first + 0x40, first + 0x7f}
+		var escaped string
+		for _, unit := range utf16.Encode(name) {
+			escaped += fmt.Sprintf(`\u%04x`, unit)
+		}
+		for _, text := range []string{string(name), escaped, strings.ReplaceAll(strings.ToUpper(escaped), "U", "u")} {
+			if match(`{"name":"`+text+`"}`) == nil {
+				t.Fatalf("Pattern() of a name with é does not match the name %s, want a match", text)
+			}
+		}
+	}
+}
+
 // No value can end its string early and bring in a claim of its own, or be one that the parser of claims refuses.
 func TestPatternAdmitsNoMalformedValue(t *testing.T) {
 	malformed := map[string]bool{}
 	for _, value := range []string{
-		`"a","sub":"b"`, `"a\\","sub":"b"`, `"a\"`, `"\x"`, `"\u00e"`, `"\ud800"`, "\"a\nb\"",
+		`"a","sub":"b"`, `"a\\","sub":"b"`, `"a\"`, `"\x"`, `"\u00e"`, "\"a\nb\"",
+		`"\ud800"`, `"\udc00"`, `"\udc00\ud800"`, `"\udbff\udbff"`, `"\ud800\ue000"`, `"\ud800a"`, // lone surrogates
+		"\"\xe0\x9f\xbf\"", "\"\xf0\x8f\xbf\xbf\"", "\"\xf4\x90\x80\x80\"", "\"\xf5\x80\x80\x80\"", "\"\xf0\x9f\x98\"",
 		"\"\xc3\"", "\"\x80\"", "\"\xc0\x80\"", "\"\xe0\x80\x80\"", "\"\xed\xa0\x80\"", // invalid UTF-8
 		`01`, `1.`, `1,"sub":2`, `truefalse`,
 	} {
 		malformed[`{"a":`+value+`}`] = false
 	}
 
-	for _, example := range []string{`"a"`, `"é"`, `1`, `1.5`, `true`} {
+	for _, example := range []string{`"a"`, `"é"`, repeated("é", 170), `1`, `1.5`, `true`} {
 		wantFits(t, mustTemplate(t, `{"a":`+example+`}`), malformed)
 	}
 }
@@ -274,6 +309,29 @@ func TestFreeListMayHaveAnotherLength(t *testing.T) {
 	}
 }
 
+// So may a list of integers.
+func TestFreeListOfIntegersMayHaveAnotherLength(t *testing.T) {
+	for _, id := range []string{"7", "100000000000"} {
+		withIDs := func(n int) string { return `{"ids":[` + id + strings.Repeat(", "+id, n-1) + `]}` }
+		wantFits(t, mustTemplate(t, withIDs(3)), map[string]bool{
+			withIDs(1): true, withIDs(100): true, withIDs(101): false, `{"ids":[` + id + `,"a"]}`: false,
+		})
+	}
+}
+
+// A pattern matches its own example, whatever the length and the spacing of a list. Or there is none.
+func TestPatternMatchesTheListOfItsExample(t *testing.T) {
+	for _, separator := range []string{",", ", ", " , ", ",\n  "} {
+		example := `["r"` + strings.Repeat(separator+`"r"`, 99) + `]`
+		wantFits(t, mustTemplate(t, example), map[string]bool{example: true})
+	}
+
+	_, err := mustTemplate(t, `["r"`+strings.Repeat(`,"r"`, 100)+`]`).Pattern()
+	if !errors.Is(err, errListTooLong) {
+		t.Errorf("Pattern() of a list of 101 = %v, want %v", err, errListTooLong)
+	}
+}
+
 // A list that a check reads keeps its length, because an element without a group would never be looked up.
 func TestCapturedListKeepsItsLength(t *testing.T) {
 	template := mustTemplate(t, `{"aud":["a","b"]}`)
@@ -309,10 +367,12 @@ func TestNewTemplateLimitsThePayload(t *testing.T) {
 	}
 }
 
-// A pattern may have 8 KiB, and no more.
+// A pattern may have 20 KiB, and no more.
 func TestPatternIsLimited(t *testing.T) {
-	for size, want := range map[int]error{8 << 10: nil, 8<<10 + 1: errTooLong} {
-		payload := `{` + repeated("a", size-len(`\x7b"":null\x7d`)) + `:null}`
+	for size, want := range map[int]error{20 << 10: nil, 20<<10 + 1: errTooLong} {
+		const dots = 5000 // each takes four bytes
+		name := strings.Repeat(".", dots) + strings.Repeat("a", size-4*dots-len(`\x7b"":null\x7d`))
+		payload := `{"` + name + `":null}`
 		if pattern, err := mustTemplate(t, payload).Pattern(); !errors.Is(err, want) {
 			t.Errorf("Pattern() that needs %d bytes = %d bytes, %v; want %v", size, len(pattern), err, want)
 		}

@@ -17,13 +17,17 @@ import (
 
 // Policy returns the settings of the issuers in the layouts.
 func Policy() revocation.Policy {
-	const life = 2 * time.Hour
+	const life, short = 2 * time.Hour, 10 * time.Minute
+	// The clocks of the tests start at 1800000000, just after this raise.
+	earlier := []revocation.Limit{{IssuedBefore: 1_799_999_900_000, MaxTokenLifetime: short, MaxSessionLifetime: short}}
 	return revocation.Policy{
 		Default: revocation.Settings{MaxTokenLifetime: life, MaxSessionLifetime: life},
 		Issuers: map[string]revocation.Settings{
 			"one-date":  {MaxTokenLifetime: life, MaxSessionLifetime: life, OneDate: true},
+			"fixed":     {MaxTokenLifetime: life, MaxSessionLifetime: life, OneDate: true, LifetimeWithoutIAT: short},
 			"backdated": {MaxTokenLifetime: life, MaxSessionLifetime: life, Backdated: 5 * time.Minute},
-			"short":     {MaxTokenLifetime: 10 * time.Minute, MaxSessionLifetime: 10 * time.Minute},
+			"short":     {MaxTokenLifetime: short, MaxSessionLifetime: short},
+			"raised":    {MaxTokenLifetime: life, MaxSessionLifetime: life, Earlier: earlier},
 		},
 	}
 }
@@ -33,7 +37,8 @@ var layouts = []string{
 	`{"iss":$iss,"sub":$user,"jti":$jti,"sid":$sid,"iat":$iat,"exp":$exp}`,
 	`{"exp":$exp,"iat":$iat,"jti":$jti,"iss":"https://id.example/realms/a","aud":["account",$client],"sub":$user,` +
 		`"azp":$client,"session_state":$sid,"realm_access":{"roles":$roles},"email_verified":$bool,"name":$name}`,
-	`{"token_type": "access", "exp": $exp, "iat": $iat, "jti": $jti, "user_id": $number, "ver": $version}`,
+	`{"token_type": "access", "exp": $exp, "iat": $iat, "jti": $jti, "user_id": $number, "ver": $version, ` +
+		`"groups": $groups}`,
 	`{"iss":"https:\/\/php.example","iat":$iat.25,"exp":$exp.75,"sub":$number,"tenant_id":$tenant,"admin":$bool}`,
 	`{"user":{"id":$user},"org_id":$tenant,"client_id":$client,"scope":$roles,"iat":$iat,"exp":$exp}`,
 	`{"identity":$user,"orig_iat":$iat,"exp":$exp}`,
@@ -49,6 +54,7 @@ var oddValues = []string{
 	`"\u0075\u0031"`, `"U1"`, `"ü1"`, `"😀"`, `"m1"`, `1000000001`, `"a\"b"`, `"u1","sub":"u2"`, `99999999999`,
 	`9007199254740993`, `9223372036854775807`, `9223372036854775808`, `"` + strings.Repeat("x", 512) + `"`,
 	`"` + strings.Repeat("x", 513) + `"`, `"` + strings.Repeat("é", 257) + `"`,
+	`"` + strings.Repeat("😀", 128) + `"`, `"` + strings.Repeat("😀", 129) + `"`,
 }
 
 // Token is a token without a signature.
@@ -121,7 +127,9 @@ func (m *Mix) times(now int64) (iat, exp int64) {
 		return now - 7200 + near, now + near
 	case 2:
 		return now - 5000, now - pick(m, []int64{700, 2000})
-	case 3:
+	case 3, 4:
+		return now - 600 + near, now + 500 // at the age of the limit from before a raise
+	case 5:
 		iat = pick(m, []int64{1<<32 - 2, 1 << 32, 1 << 33}) + near // at and beyond the highest floor
 		return iat, pick(m, []int64{iat + 500, now + 500})
 	}
@@ -132,7 +140,7 @@ func (m *Mix) value(name string) string {
 	n := m.random.IntN
 	switch name {
 	case "$iss":
-		return pick(m, []string{`"a"`, `"a"`, `"a"`, `"a"`, `"b"`, `"short"`, `"backdated"`})
+		return pick(m, []string{`"a"`, `"a"`, `"a"`, `"a"`, `"b"`, `"short"`, `"raised"`, `"backdated"`})
 	case "$user":
 		return fmt.Sprintf(`"u%d%s"`, n(20), strings.Repeat("-", 7*n(3))) // every position in a word of the hash
 	case "$maybe":
@@ -155,8 +163,10 @@ func (m *Mix) value(name string) string {
 		return pick(m, []string{"true", "false"})
 	case "$roles":
 		return `["read"` + strings.Repeat(fmt.Sprintf(`,"role-%d"`, n(8)), n(3)) + `]`
+	case "$groups":
+		return `[0` + strings.Repeat(fmt.Sprint(", ", n(8)), n(3)) + `]`
 	}
-	return pick(m, []string{`"Ann Lee"`, `"Bo"`, `"Zoë"`, `"J\u00f6rg"`})
+	return pick(m, []string{`"Ann Lee"`, `"Bo"`, `"Zoë"`, `"J\u00f6rg"`, `"สมชาย"`, `"\ud604 \ud83d\ude00"`})
 }
 
 func pick[T any](m *Mix, list []T) T { return list[m.random.IntN(len(list))] }

@@ -54,8 +54,9 @@ var filterCases = []struct {
 		return cmp.Or(l.start(nil), l.refuses(l.token(claims{iat: cutoff - 2000, exp: cutoff - 1000})))
 	}},
 	{"a token beyond the highest floor", []string{"filter_latest"}, func(l *filterLab) error {
-		return cmp.Or(l.start(nil), l.revoke("jti=new"), l.catchUp(),
-			l.refuses(l.token(claims{jti: "new", iat: 1 << 32, exp: 1<<32 + 1})))
+		err := cmp.Or(l.start(nil), l.revoke("jti=new"), l.catchUp())
+		l.set(proxyFaults{refuse: true}) // otherwise it needs a call anyway, because it is dated in the future
+		return cmp.Or(err, l.says(l.token(claims{jti: "new", iat: 1 << 32, exp: 1<<32 + 1}), "unknown"))
 	}},
 	{"an answer has changes without their tags", []string{"filter_position"}, func(l *filterLab) error {
 		err := l.start(nil)
@@ -116,6 +117,18 @@ var filterCases = []struct {
 		l.set(proxyFaults{refuse: true})
 		return cmp.Or(err, l.says(l.token(claims{}), "unknown"))
 	}},
+	{"a token from the future needs a call, but not in an outage", nil, func(l *filterLab) error {
+		ahead := func() tokenmix.Token { return l.token(claims{iat: l.clock.Now().Unix() + 3}) }
+		err := l.start(nil)
+		if l.clears(ahead()) == nil {
+			return errors.New("the filter clears a token that is dated in the future")
+		}
+		l.set(proxyFaults{refuse: true})
+		return cmp.Or(err, l.clears(ahead()), l.clears(ahead()))
+	}},
+	{"stencils that clear nothing pause the learning", nil, (*filterLab).pausesLearning},
+	{"the reason follows the tokens", nil, (*filterLab).explainsEachCause},
+	{"the reason follows the revocations", nil, (*filterLab).explainsEachRevocation},
 	{"an older node", nil, func(l *filterLab) error {
 		l.set(proxyFaults{header: func(string) string { return "" }})
 		return cmp.Or(l.create(nil, "unsupported"), l.says(l.token(claims{}), "active"),

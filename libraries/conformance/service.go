@@ -23,7 +23,7 @@ type reply struct {
 	ID                             int
 	Error, Verdict, Message, After string
 	Can, Notes                     []string
-	Filter                         string
+	Filter, Reason                 string
 	Hits, Cleared                  int
 	Following                      bool
 

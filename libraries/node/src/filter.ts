@@ -3,10 +3,11 @@
 import { now, type Time } from './clock.js';
 import { Loader } from './filter/loader.js';
 import { type FilterStatus, warningOf } from './filter/status.js';
-import { type Fit, specimenOf, Stencil } from './filter/stencil.js';
+import type { Fit } from './filter/stencil.js';
 import { isOld, Stencils } from './filter/stencils.js';
 import type { Table } from './filter/table.js';
-import { isObject, list, type Question, type Subject, type Sync, text } from './protocol.js';
+import { AHEAD, BEHIND, LIMITED, LISTED, Tally, UNMATCHED } from './filter/tally.js';
+import { list, type Question, type Subject, type Sync } from './protocol.js';
 import type { Entry, State } from './state.js';
 
 /** What a call asks of the filter. */
@@ -31,14 +32,14 @@ export class Filter {
   private unmatched = 0;
   private loader = new Loader();
   private stencils = new Stencils();
-  /** Why the latest token that had no stencil got none. */
-  private noStencil: string | undefined;
-  private missing = false;
+  private readonly tally: Tally;
   private warned = false;
   /** A mark for each token that was cleared lately. */
   private readonly marks = new Int32Array(1 << 15);
 
-  constructor(private readonly log: (message: string) => void) {}
+  constructor(private readonly log: (message: string) => void) {
+    this.tally = new Tally(log);
+  }
 
   get loaded(): boolean {
     return this.loader.table !== undefined;
@@ -57,7 +58,8 @@ export class Filter {
   /** Reports whether a token is active. `entry` is what the state has about it. */
   clears(state: State, subject: Subject, entry: Entry | undefined, at: Time, terms: Terms): boolean {
     const { table } = this.loader;
-    if (!table || table.position < state.position) return false;
+    if (!table) return false;
+    if (table.position < state.position) return this.miss(BEHIND, terms);
     const { stencils } = this;
     const { voided } = state;
 
@@ -69,13 +71,19 @@ export class Filter {
     }
     if (!fit || !stencil) {
       if (terms.first) this.unmatched++;
-      this.missing = true;
-      return false;
+      stencils.miss();
+      return this.miss(UNMATCHED, terms);
     }
 
-    if (!stencil.allows(fit, at) || !passes(table, fit)) return false;
-    if (terms.first && !terms.outage && stencils.samples(stencil, at)) return false;
+    if (!stencil.allows(fit, at)) return this.miss(LIMITED, terms);
+    if (!passes(table, fit)) return this.miss(LISTED, terms);
+    // A call that only shows a token to the node must not lock its user out.
+    const canAsk = terms.first && !terms.outage;
+    if (canAsk && stencil.isAhead(fit, at)) return this.miss(AHEAD, terms);
+    if (canAsk && stencils.samples(stencil, at)) return false;
+
     stencil.used = at.mono;
+    if (!entry?.fit) this.tally.add('');
     if (fit.stencil !== entry?.fit?.stencil && this.repeats(fit)) state.rememberFit(subject.text, fit);
     return true;
   }
@@ -103,33 +111,25 @@ export class Filter {
       return;
     }
 
-    const specimen = example && specimenOf(example);
-    const answer = specimen && list(sync.body.answers)[stencil];
-    if (!specimen || !isObject(answer)) return;
-    if (answer.stencil === undefined) {
-      this.noStencil = text(answer.no_stencil) || this.noStencil;
-      return;
-    }
-    try {
-      this.stencils.add(new Stencil(answer.stencil, specimen, sync.position, sent), state.voided, now());
-      this.missing = false;
-    } catch {
-      // The error may quote the pattern.
-      this.noStencil = 'the node has sent a stencil that is malformed or too large';
-    }
+    if (example) this.stencils.take(list(sync.body.answers)[stencil], example, sync.position, sent, state.voided);
   }
 
   status(): FilterStatus {
     const { table, refusal } = this.loader;
-    const unfit = this.noStencil ?? (this.missing ? 'some tokens fit no stencil' : undefined);
+    const missed = this.tally.reason(this.stencils.remark);
     return {
       state: refusal?.state ?? (table ? 'on' : 'loading'),
-      reason: refusal?.reason ?? (table ? unfit : 'the follower loads the filter after the first check'),
+      reason: refusal?.reason ?? (table ? missed : 'the follower loads the filter after the first check'),
       cleared: this.cleared,
       unmatched: this.unmatched,
       stencils: this.stencils.size,
       bytes: table?.bytes ?? 0,
     };
+  }
+
+  private miss(cause: string, { first }: Terms): false {
+    if (first) this.tally.miss(cause, this.stencils.remark);
+    return false;
   }
 
   /** Guesses whether a token has been here before. To remember one costs more than to clear it. */

@@ -144,7 +144,7 @@ const commands = {
   },
   status() {
     const { hits, following, filter } = client.status();
-    return { hits, following, filter: filter?.state, cleared: filter?.cleared };
+    return { hits, following, filter: filter?.state, cleared: filter?.cleared, reason: filter?.reason };
   },
   close: () => client?.close(),
 };

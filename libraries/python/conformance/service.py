@@ -16,12 +16,12 @@ BUGS = {
     "slot_zero": (
         "_memory",
         {" and changed[0] <= position:": ":"},
-        "_filter",
+        "_stencils",
         {"self._changed[0] > stencil.position or ": ""},
     ),
     "max_lag": ("_memory", {"if now - heard > max_lag:": "if False:"}),
     "fresh": ("_memory", {"if then >= fresh:": "if False:"}),
-    "end": ("_memory", {"if then < end and": "if"}, "_filter", {" or now >= stencil.until": ""}),
+    "end": ("_memory", {"if then < end and": "if"}, "_stencils", {" or now >= stencil.until": ""}),
     "only_grow": ("_memory", {"max(changed[slot], position)": "position"}),
     "from_sending": (
         "_process",
@@ -42,13 +42,13 @@ BUGS = {
     "filter_cutoffs": ("_tags", {"count = len(cutoffs) // 2": "count = 0"}),
     "filter_floor": ("_tags", {"] > issued:": "] > issued + 1:"}, "_filter", {"] > issued:": "] > issued + 1:"}),
     "filter_tags": ("_stencil", {" + self._tags)": ")"}),
-    "filter_context": ("_filter", {"stencil.context == context and ": ""}),
+    "filter_context": ("_stencils", {"stencil.context == context and ": ""}),
     "filter_life": ("_filter", {"not 0 <= end - issued <= stencil.life or ": ""}),
     "filter_earliest": ("_filter", {" or end < stencil.earliest + age": ""}),
     "filter_latest": ("_filter", {" or end > stencil.latest": ""}),
-    "filter_position": ("_filter", {"if tags.position < position:": "if False:"}),
+    "filter_position": ("_filter", {"if passed.tags.position < position:": "if False:"}),
     "filter_revoked": ("_filter", {"if key not in self.entries:": "if False:"}),
-    "filter_example": ("_stencil", {" or list(reading[2][: len(tags)]) != tags": ""}),
+    "filter_example": ("_stencil", {" or list(reading.tags[: len(tags)]) != tags": ""}),
 }
 SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "grace", "settle_ms": "settle"}
 
@@ -193,7 +193,8 @@ class Service:
 
     def status(self, _):
         status = self.client.status()
-        more = {"filter": status.filter.state, "cleared": status.filter.cleared} if status.filter else {}
+        own = status.filter
+        more = {"filter": own.state, "cleared": own.cleared, "reason": own.reason} if own else {}
         return {"hits": status.hits, "following": status.following, **more}
 
     def close(self, _):

@@ -1,7 +1,7 @@
 export interface FilterStatus {
   /** With `role`, `too_large` and `unsupported` the client asks about each new token, as it does while it loads. */
   readonly state: 'loading' | 'on' | 'role' | 'too_large' | 'unsupported';
-  /** Why the state is not `on`, or else why tokens fit no stencil. */
+  /** Why the state is not `on`, or else why some of the latest new tokens have needed a call. */
   readonly reason: string | undefined;
   /** Checks that the filter has answered. They also count as hits. */
   readonly cleared: number;

@@ -59,6 +59,7 @@ export class Stencil {
   private readonly life: number;
   private readonly earliest: number;
   private readonly latest: number;
+  private readonly newestMs: number;
   private readonly keepMs: number;
   private readonly tags: readonly number[];
   private readonly hashes: readonly Hash[];
@@ -78,6 +79,7 @@ export class Stencil {
     this.life = seconds(json.life);
     this.earliest = seconds(json.earliest);
     this.latest = seconds(json.latest);
+    this.newestMs = json.newest_ms === undefined ? Infinity : count(json.newest_ms);
     this.keepMs = count(json.keep_ms);
     this.tags = list(json.tags).map((tag) => count(tag, 2 ** 32 - 1) | 0);
     this.hashes = list(json.hashes).map((hash) => new Hash(hash));
@@ -90,6 +92,10 @@ export class Stencil {
   /** `voided` is the position at which slot 0 has changed last. */
   isValid(voided: number, at: Time, graceMs: number): boolean {
     return voided <= this.position && since(this.sent, at) < this.keepMs + graceMs;
+  }
+
+  matches({ context, payload }: Specimen): boolean {
+    return context === this.context && this.pattern.test(payload);
   }
 
   fit({ context, payload, signed }: Specimen): Fit | undefined {
@@ -114,6 +120,11 @@ export class Stencil {
   allows({ issued, end }: Fit, at: Time): boolean {
     if (end < issued || end - issued > this.life) return false;
     return end >= this.earliest + since(this.sent, at) / 1000 && end <= this.latest;
+  }
+
+  /** Reports whether a token is dated in the future. */
+  isAhead({ issued, end }: Fit, at: Time): boolean {
+    return 1000 * (issued || end) > this.newestMs + since(this.sent, at);
   }
 }
 

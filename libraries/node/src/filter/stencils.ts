@@ -1,6 +1,7 @@
 import { NEVER, since, type Time } from '../clock.js';
-import type { Question, Subject } from '../protocol.js';
-import { type Fit, specimenOf, type Stencil } from './stencil.js';
+import { isObject, type Question, type Subject, text } from '../protocol.js';
+import { type Fit, specimenOf, Stencil } from './stencil.js';
+import { UNMATCHED } from './tally.js';
 
 const MAX_STENCILS = 32;
 
@@ -10,9 +11,23 @@ const ASK_MS = 250;
 /** The node learns from the tokens that it sees, so it gets one of a stencil that is so old. */
 const RENEW_MS = 60_000;
 
+/** A stencil on trial gets so many tokens, or so much time, to clear one. */
+const TRIAL_MISSES = 200;
+const TRIAL_MS = 60_000;
+
+const CROWDED =
+  `tokens have more than ${MAX_STENCILS} layouts: ` + 'each issuer, header, and set or order of claim names makes one';
+const UNREADABLE = 'the token has more than 8 KiB, or padding in its base64url';
+
 /** Stencils has those of one state, newest first. `voided` is the position at which slot 0 has changed last. */
 export class Stencils {
+  /** Why the latest token without a stencil has none. */
+  remark: string | undefined;
   private all: Stencil[] = [];
+  /** The newest, if there are too many layouts. */
+  private trial: Stencil | undefined;
+  /** The tokens that have fitted none since then. */
+  private misses = 0;
   private asked = NEVER;
   /** Renewals have their own turn, or a flood of odd tokens would let the useful stencils expire. */
   private renewed = NEVER;
@@ -38,6 +53,12 @@ export class Stencils {
     return undefined;
   }
 
+  /** Counts a token that has fitted none. */
+  miss(): void {
+    this.misses++;
+    this.remark ??= UNMATCHED;
+  }
+
   /** Reports whether this check is the one that goes to the node, to renew its stencil. */
   samples(stencil: Stencil, at: Time): boolean {
     if (!isOld(stencil, at) || since(this.renewed, at) < ASK_MS || since(this.sampled, at) < ASK_MS) return false;
@@ -47,14 +68,21 @@ export class Stencils {
 
   /** Returns the index of the question for which a call is to ask for a stencil, or -1. */
   want(questions: readonly Question[], voided: number, at: Time): number {
+    const valid = (stencil: Stencil): boolean => stencil.isValid(voided, at, 0);
+    const learns = since(this.asked, at) >= ASK_MS && !this.isOnTrial(at);
+    const renews = since(this.renewed, at) >= ASK_MS && this.all.some((old) => isOld(old, at) && valid(old));
+    if (!learns && !renews) return -1;
+
     for (const [index, question] of questions.entries()) {
       if (question.watched) continue;
-      const stencil = this.get(this.fit(question, voided, at, 0)?.stencil ?? 0);
-      if (stencil && isOld(stencil, at) && since(this.renewed, at) >= ASK_MS) {
+      const specimen = specimenOf(question);
+      const stencil = specimen && this.all.find((old) => valid(old) && old.matches(specimen));
+      if (!specimen) {
+        if (learns) this.remark = UNREADABLE;
+      } else if (stencil && renews && isOld(stencil, at)) {
         this.renewed = at;
         return index;
-      }
-      if (!stencil && since(this.asked, at) >= ASK_MS && specimenOf(question)) {
+      } else if (!stencil && learns) {
         this.asked = at;
         return index;
       }
@@ -62,17 +90,49 @@ export class Stencils {
     return -1;
   }
 
-  add(stencil: Stencil, voided: number, at: Time): void {
-    const { context, pattern } = stencil;
-    let leaving = this.all.find((old) => old.context === context && old.pattern.source === pattern.source);
-    if (leaving) {
-      stencil.used = leaving.used;
-    } else if (this.all.length === MAX_STENCILS) {
-      // Those that have cleared nothing go first, so odd tokens only push out each other's stencils.
-      leaving = this.all.find((old) => !old.isValid(voided, at, 0));
-      leaving ??= this.all.reduce((least, old) => (old.used <= least.used ? old : least));
+  /** Takes the answer about a token for which a stencil was wanted. */
+  take(answer: unknown, example: Subject, position: number, sent: Time, voided: number): void {
+    const specimen = specimenOf(example);
+    if (!specimen || !isObject(answer)) return;
+    if (answer.stencil === undefined) {
+      this.remark = text(answer.no_stencil) || this.remark;
+      return;
     }
-    this.all = [stencil, ...this.all.filter((old) => old !== leaving)];
+    try {
+      this.add(new Stencil(answer.stencil, specimen, position, sent), voided);
+    } catch {
+      // The error may quote the pattern.
+      this.remark = 'the node has sent a stencil that is malformed or too large';
+    }
+  }
+
+  private isOnTrial(at: Time): boolean {
+    const { trial } = this;
+    return trial?.used === -Infinity && this.misses < TRIAL_MISSES && since(trial.sent, at) < TRIAL_MS;
+  }
+
+  private add(stencil: Stencil, voided: number): void {
+    const { context, pattern } = stencil;
+    const same = this.all.find((old) => old.context === context && old.pattern.source === pattern.source);
+    if (same) stencil.used = same.used;
+    const kept = same ? this.all.filter((old) => old !== same) : this.makeRoom(stencil, voided);
+    if (!same || this.remark === UNMATCHED) this.remark = this.trial && CROWDED;
+    this.all = [stencil, ...kept];
+  }
+
+  /** Returns those that stay. Odd tokens push out each other's stencils, and not those that clear tokens. */
+  private makeRoom(stencil: Stencil, voided: number): Stencil[] {
+    const valid = this.all.filter((old) => old.isValid(voided, stencil.sent, 0));
+    const crowded = valid.length >= MAX_STENCILS || valid.some((old) => old === this.trial && old.used === -Infinity);
+    this.trial = crowded ? stencil : undefined;
+    this.misses = 0;
+
+    // Each that has cleared nothing would slow every search down.
+    const kept = this.all.filter((old) => !crowded || old.used > -Infinity);
+    if (kept.length < MAX_STENCILS) return kept;
+    let leaving = kept.find((old) => !valid.includes(old));
+    leaving ??= kept.reduce((least, old) => (old.used <= least.used ? old : least));
+    return kept.filter((old) => old !== leaving);
   }
 }
 

@@ -179,17 +179,28 @@ test('the node sees one token of a stencil each minute, also beside odd tokens',
   assert.deepEqual([node.asked, revokd.status().filter.stencils], [['odd', 'a'], 2]);
 });
 
-test('a flood of odd tokens gets four stencils a second, and pushes out no useful one', async (t) => {
+test('a flood of odd tokens gets 32 stencils at four a second, and pushes out no useful one', async (t) => {
   const { revokd, node } = await warm(t);
   await revokd.allow(tokenOf('a'));
   for (let i = 0; i < 100; i++) {
     clock += 125;
     await revokd.allow(tokenOf('odd', `h${i}`));
   }
-  assert.equal(node.headers.filter((header) => /stencil/.test(header)).length, 1 + 50);
-  assert.equal(revokd.status().filter.stencils, 32);
-  for (const [jti, header] of [['b'], ['c', 'h99'], ['d', 'h1']]) await revokd.allow(tokenOf(jti, header));
+  assert.equal(node.headers.filter((header) => /stencil/.test(header)).length, 1 + 32);
+  assert.equal(revokd.status().filter.stencils, 2);
+  assert.match(node.log.join('\n'), /^revokd: the filter clears few new tokens: tokens have more than 32 layouts.*$/);
+  for (const [jti, header] of [['b'], ['c', 'h63'], ['d', 'h1']]) await revokd.allow(tokenOf(jti, header));
   assert.deepEqual(node.asked.slice(100), ['d']);
+});
+
+test('each reason is logged once if half of the new tokens need a call', async (t) => {
+  const { revokd, node } = await warm(t);
+  const long = (jti) => `h.${encode(JSON.stringify({ ...claimsOf(jti), iat: 1 }))}.signature`;
+  for (let i = 0; i < 150; i++) await revokd.allow((i % 3 ? tokenOf : long)(`a${i}`));
+  assert.deepEqual([/lifetime/.test(revokd.status().filter.reason), node.log], [true, []]);
+
+  for (let i = 0; i < 150; i++) await revokd.allow(long(`b${i}`));
+  assert.match(node.log.join('\n'), /^revokd: the filter clears few new tokens: .*lifetime.*$/);
 });
 
 test('a bad stencil is dropped, and its verdict counts', async (t) => {

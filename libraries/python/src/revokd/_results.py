@@ -140,7 +140,7 @@ class FilterStatus:
 
     state: FilterState
     reason: str | None
-    """Why the state is not "on", or else why some tokens have no stencil."""
+    """Why the state is not "on", or else why some of the latest new tokens have needed a call."""
     cleared: int
     """Checks that the filter has answered."""
     unmatched: int

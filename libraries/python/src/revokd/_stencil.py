@@ -1,9 +1,11 @@
 """A node's description of all tokens that differ from one example only in their values."""
 
+import itertools
+import math
 import re
 from binascii import a2b_base64, b2a_base64
 from hashlib import sha256
-from typing import Any
+from typing import Any, NamedTuple
 
 from ._memory import MAX_KEY, NEVER, length
 from ._protocol import Key, number
@@ -15,15 +17,23 @@ _TO_STANDARD = bytes.maketrans(b"-_+/=", b"+/!!!")  # What base64url lacks must 
 
 # The header's text, or the key id in a tuple.
 Context = str | tuple[str | None]
-# A token's time of issue, its end, and its tags.
-Reading = tuple[int, int, tuple[int, ...]]
+
+_numbers = itertools.count()
+
+
+class Reading(NamedTuple):
+    """What a stencil finds in a token. Times are in seconds."""
+
+    issued: int
+    end: int
+    tags: tuple[int, ...]
 
 
 class Stencil:
     """One that is malformed, or does not give the tags of its example, raises ValueError."""
 
     def __init__(self, said: Any, example: Key, position: int, sent: float) -> None:
-        self.position, self.sent = position, sent
+        self.number, self.position, self.sent = next(_numbers), position, sent
         self.used = NEVER  # when it has last cleared a token
         self.context, payload = split(example)
         try:
@@ -34,7 +44,7 @@ class Stencil:
 
         groups = self.pattern.fullmatch(payload)
         reading = groups and self.read(example, groups)
-        if not reading or list(reading[2][: len(tags)]) != tags:
+        if not reading or list(reading.tags[: len(tags)]) != tags:
             raise ValueError
 
     def _parse(self, said: Any) -> None:
@@ -44,6 +54,7 @@ class Stencil:
         self.pattern = re.compile(pattern.encode("latin-1"))
         self.until = self.sent + number(said["keep_ms"]) / 1000
         self.life, self.earliest, self.latest = (_integer(said[name]) for name in ("life", "earliest", "latest"))
+        self.newest = _integer(said["newest_ms"]) / 1000 if "newest_ms" in said else math.inf
 
         self._issued, self._end = self._group(said["issued"], 0), self._group(said["end"], 1)
         self._tags = [number(tag, 32) for tag in said["tags"]]
@@ -65,7 +76,7 @@ class Stencil:
             issued, end = self._issued and int(groups[self._issued]), int(groups[self._end])
         except (ValueError, TypeError, OverflowError):
             return None
-        return issued, end, tuple(self._hashes.tags(messages) + self._tags)
+        return Reading(issued, end, tuple(self._hashes.tags(messages) + self._tags))
 
 
 def split(key: Key) -> tuple[Context, bytes]:

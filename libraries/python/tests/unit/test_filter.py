@@ -11,10 +11,11 @@ from rig import sign
 
 from revokd import Revokd, _tags
 from revokd._failures import Outage
-from revokd._filter import FilteredMemory, Tally
+from revokd._filter import FilteredMemory
 from revokd._protocol import Answer
 from revokd._results import ACTIVE, REVOKED
 from revokd._siphash import Hashes
+from revokd._tally import BEHIND, LIMITED, LISTED, Tally
 from revokd.testing import FakeNode
 
 KEY = struct.unpack("<2Q", bytes(range(16)))
@@ -176,8 +177,30 @@ def test_a_filter_above_64_mib_is_not_taken(state):
 def test_a_flood_of_odd_tokens_pushes_no_useful_stencil_out(state):
     for number in range(100):
         state.learn(f"odd{number}")
-    assert (state.status().stencils, state.clears(token("bob"))) == (32, True)
-    assert (state.clears(token("bob", "odd68")), state.clears(token("bob", "odd69"))) == (False, True)
+    assert (state.status().stencils, state.clears(token("bob"))) == (2, True)
+    assert (state.clears(token("bob", "odd30")), state.clears(token("bob", "odd31"))) == (False, True)
+
+
+def test_layouts_that_clear_tokens_replace_the_least_recently_used(state):
+    for number in range(100):
+        state.learn(f"realm{number}")
+        assert state.clears(token("bob", f"realm{number}"))
+    assert (state.clears(token("bob", "realm67")), state.clears(token("bob", "realm68"))) == (False, True)
+    assert (state.status().stencils, "more than 32 layouts" in state.status().reason) == (32, True)
+
+
+def test_each_reason_is_logged_once_if_half_of_the_new_tokens_need_a_call(state, caplog):
+    for number in range(300):
+        assert state.clears(token(f"user{number}", iat=1000 if number % 3 else 3000)) == (number % 3 > 0)
+    assert (state.status().reason, logged(caplog)) == (LIMITED, [])
+
+    state.add(tag("ann"), ALWAYS)
+    for key in (token("bob", "odd"), token("bob", iat=3000), token("ann"), token("bob", iat=3000)):
+        assert not any(state.clears(key) for _ in range(100))
+    state.position += 1
+    state.call({})
+    assert not any(state.clears(token("bob")) for _ in range(100))
+    assert logged(caplog) == [f"the filter clears few new tokens: {why}" for why in (LIMITED, LISTED, BEHIND)]
 
 
 def test_a_stencil_is_asked_for_at_most_four_times_a_second(state):

@@ -7,10 +7,11 @@ from pathlib import Path
 import pytest
 
 from revokd._failures import Outage
-from revokd._filter import FilteredMemory, Tally, Wish
+from revokd._filter import FilteredMemory, Wish
 from revokd._protocol import Answer
 from revokd._stencil import Stencil, split
 from revokd._tags import Tags
+from revokd._tally import Tally
 
 VECTORS = json.loads((Path(__file__).parents[3] / "conformance/filter.json").read_text(encoding="utf-8"))
 ALWAYS = 2**32 - 1  # the floor of a record that is no cutoff
@@ -80,7 +81,8 @@ def test_a_stencil_reads_the_times_and_the_tags_of_the_tokens_that_fit(layout, c
 
 @each_token
 def test_a_token_is_cleared_only_if_it_fits_and_passes(layout, case):
-    memory = FilteredMemory(1 << 20, "r", Tally(), Outage(5))
+    outage = Outage(5)
+    memory = FilteredMemory(1 << 20, "r", Tally(), outage)
     for said in VECTORS["filter"]:
         memory.take(answer_with(said), 0.0)
     taught = answer_with({}, {"verdict": "active", "stencil": layout["stencil"]})
@@ -90,3 +92,5 @@ def test_a_token_is_cleared_only_if_it_fits_and_passes(layout, case):
     for _ in range(2):  # The second check uses the hashes of the first.
         assert memory.clears(key_of(case["token"]), case["age"], 0) == (case["outcome"] == "cleared")
     assert (memory.status().unmatched > 0) == (case["outcome"] == "unfit")
+    outage.fail(False)
+    assert memory.clears(key_of(case["token"]), case["age"], 0) == (case["outcome"] in ("cleared", "ahead"))

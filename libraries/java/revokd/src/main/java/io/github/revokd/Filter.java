@@ -15,20 +15,19 @@ import java.util.concurrent.atomic.LongAdder;
 final class Filter {
     private static final long RETRY = 60_000; // milliseconds without a header, unless the node says how many
     private static final long MAX_RETRY = 86_400_000;
-    private static final String UNMATCHED = "tokens fit no stencil";
 
     private final Memory memory;
     private final Shared shared;
     private final Stencils stencils;
     private volatile Tags tags;
     private volatile Refusal refusal;
-    private volatile String noStencil;
     private Tags download;
 
     /** What outlasts the run of a node. The lock of {@link State} guards warned. */
     static final class Shared {
         final LongAdder cleared = new LongAdder();
         final LongAdder unmatched = new LongAdder();
+        final Tally tally = new Tally();
         final State state;
         boolean warned;
 
@@ -59,8 +58,11 @@ final class Filter {
     Stencil.Fit clear(Key key, Stencil.Fit known, long now, long time, boolean unanswered) {
         long position = memory.position; // A writer raises that of the tags first.
         Tags listed = tags;
-        if (listed == null || listed.position < position) {
+        if (listed == null) {
             return null;
+        }
+        if (listed.position < position) {
+            return miss(Tally.BEHIND, unanswered);
         }
 
         Stencil.Fit fit = known;
@@ -71,20 +73,26 @@ final class Filter {
         }
         if (stencil == null) {
             shared.unmatched.add(unanswered ? 0 : 1);
-            if (noStencil == null) {
-                noStencil = UNMATCHED;
-            }
+            stencils.miss();
+            return miss(Tally.UNMATCHED, unanswered);
+        }
+
+        if (!stencil.admits(fit, now)) {
+            return miss(Tally.LIMITED, unanswered);
+        }
+        if (!listed.pass(fit)) {
+            return miss(Tally.LISTED, unanswered);
+        }
+        if (stencil.isAhead(fit, now) && canAsk(unanswered)) {
+            return miss(Tally.AHEAD, unanswered);
+        }
+        if (Stencils.isOld(stencil, now) && canAsk(unanswered) && stencils.takeSample(key, now)) {
             return null;
         }
 
-        if (!stencil.admits(fit, now) || !listed.pass(fit)) {
-            return null;
+        if (known == null) {
+            shared.tally.add(null);
         }
-        if (Stencils.isOld(stencil, now) && !unanswered && !shared.state.outage.lasts()
-                && stencils.takeSample(key, now)) {
-            return null;
-        }
-
         if (stencil.used != now) { // Threads that all wrote here would slow each other down.
             stencil.used = now;
         }
@@ -141,7 +149,7 @@ final class Filter {
         boolean usable = answer.holds() && now < sent + answer.fresh() && !isPaused(now);
         if (usable && request.example >= 0 && answer.verdict(request.example) == Verdict.ACTIVE) {
             Map<?, ?> item = Json.map(Json.list(answer.body().get("answers")).get(request.example));
-            takeStencil(item, keys.get(request.example), answer.position(), sent);
+            stencils.take(item, keys.get(request.example), answer.position(), sent);
         }
     }
 
@@ -149,13 +157,27 @@ final class Filter {
         Tags listed = tags;
         Refusal refused = refusal;
         FilterStatus.State state = FilterStatus.State.ON;
-        String reason = noStencil;
+        String reason = shared.tally.reason(stencils.remark);
         if (listed == null) {
             state = refused == null ? FilterStatus.State.LOADING : refused.state;
             reason = refused == null ? "the filter has not been loaded yet" : refused.reason;
         }
         return new FilterStatus(state, Optional.ofNullable(reason), shared.cleared.sum(), shared.unmatched.sum(),
                 stencils.count(now), listed == null ? 0 : listed.bytes());
+    }
+
+    /** A call that only shows a token to the node must not lock its user out. */
+    private boolean canAsk(boolean unanswered) {
+        return !unanswered && !shared.state.outage.lasts();
+    }
+
+    /** Returns null, as {@link #clear} does for a token that needs a call. */
+    private Stencil.Fit miss(String cause, boolean unanswered) {
+        String reason = unanswered ? null : shared.tally.miss(cause, stencils.remark);
+        if (reason != null) {
+            shared.state.log.warn("the filter clears few new tokens: " + reason);
+        }
+        return null;
     }
 
     private boolean isPaused(long now) {
@@ -218,19 +240,6 @@ final class Filter {
         }
         if (lost && from == listed.position || listed.overflows()) {
             tags = null;
-        }
-    }
-
-    private void takeStencil(Map<?, ?> item, Key example, long position, long sent) {
-        if (item.get("no_stencil") instanceof String why) {
-            noStencil = why;
-        } else if (item.get("stencil") != null) {
-            try {
-                stencils.add(new Stencil(Json.map(item.get("stencil")), example, position, sent), sent);
-                noStencil = UNMATCHED.equals(noStencil) ? null : noStencil;
-            } catch (IllegalArgumentException unusable) { // Its message may quote the pattern.
-                noStencil = "a stencil of the node is malformed, or does not fit its example";
-            }
         }
     }
 

@@ -6,9 +6,9 @@ import java.util.Optional;
  * What the filter of {@link Revokd.Builder#filter} has done in this process.
  *
  * @param state whether it is in use
- * @param reason why it is not, or else why tokens fit no stencil. A stencil is a node's description of similar tokens
+ * @param reason why it is not, or else why some of the latest new tokens have needed a call
  * @param cleared checks that it has answered. They also count as hits
- * @param unmatched checks whose token fitted no stencil
+ * @param unmatched checks whose token fitted no stencil. A stencil is a node's description of similar tokens
  * @param stencils stencils in memory
  * @param bytes the size of the filter
  */

@@ -75,7 +75,8 @@ final class Json {
             out.append(value);
         } else if (value instanceof Double number) {
             require(Math.abs(number) < EXACT, "a number may have been rounded");
-            out.append(number % 1 == 0 ? Long.toString(number.longValue()) : number.toString());
+            out.append(number % 1 == 0 ? Long.toString(number.longValue())
+                    : BigDecimal.valueOf(number).toPlainString()); // No stencil reads a time with an exponent.
         } else if (value instanceof Instant time) {
             out.append(time.getEpochSecond());
         } else if (value instanceof Date time) {

@@ -21,6 +21,9 @@ final class Stencil {
     private static final String PLAIN = "[ !#-\\[\\]-~]";
     private static final String PLAIN_LISTED = IntStream.rangeClosed(' ', '~').filter(c -> c != '"' && c != '\\')
             .mapToObj(c -> "\\x" + Integer.toHexString(c)).collect(Collectors.joining("", "[", "]"));
+    // It needs stack for each character of a string beyond ASCII, unless the repetition is possessive. No match gives a
+    // character back, because none is a quote.
+    private static final Pattern CHARACTERS = Pattern.compile("\\)\\{1,[0-9]+}(?=\\)\")");
 
     final Object mark = new Object();
     final long position;
@@ -36,6 +39,7 @@ final class Stencil {
     private final long life;
     private final long earliest;
     private final long latest;
+    private final long newest; // in milliseconds
     private final int[] common;
     private final Hash[] hashes;
 
@@ -59,13 +63,14 @@ final class Stencil {
 
         String text = Json.text(said.get("pattern"));
         require(text.length() <= MAX_PATTERN, "too long a pattern");
-        pattern = Pattern.compile(text.replace(PLAIN, PLAIN_LISTED));
+        pattern = Pattern.compile(CHARACTERS.matcher(text).replaceAll("$0+").replace(PLAIN, PLAIN_LISTED));
         int groups = pattern.matcher("").groupCount();
         issuedGroup = (int) Json.number(said.get("issued"), 0, groups);
         endGroup = (int) Json.number(said.get("end"), 1, groups);
         life = Json.number(said.get("life"), -MAX_NUMBER, MAX_NUMBER);
         earliest = Json.number(said.get("earliest"), -MAX_NUMBER, MAX_NUMBER);
         latest = Json.number(said.get("latest"), -MAX_NUMBER, Tags.MAX_UNSIGNED - 1); // Later, no floor would hold.
+        newest = said.get("newest_ms") == null ? MAX_NUMBER : Json.number(said.get("newest_ms"), 0, MAX_NUMBER);
 
         List<?> tags = list(said.get("tags"));
         List<?> begun = list(said.get("hashes"));
@@ -116,6 +121,11 @@ final class Stencil {
         long age = (now - sent + 999) / 1000;
         return fit.issued >= 0 && fit.end >= fit.issued && fit.end - fit.issued <= life
                 && fit.end >= earliest + age && fit.end <= latest;
+    }
+
+    /** Reports whether a token that the stencil admits is dated in the future. */
+    boolean isAhead(Fit fit, long now) {
+        return 1000 * (fit.issued > 0 ? fit.issued : fit.end) > newest + now - sent;
     }
 
     /** A list that is missing could hide a revocation, so it does not count as empty. */

@@ -4,6 +4,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
+import java.util.Map;
 
 /** The stencils of one {@link Memory}, and the choice of tokens for which the node is asked for another. */
 final class Stencils {
@@ -11,12 +12,20 @@ final class Stencils {
 
     private static final long PAUSE = 250; // milliseconds between two requests, because a pattern takes time to compile
     private static final long RENEW = 60_000; // The node sees a token of each stencil so often, and learns from it.
+    private static final int TRIAL_MISSES = 200; // A stencil on trial gets so many tokens, or this time, to clear one.
+    private static final long TRIAL = 60_000;
+    private static final String CROWDED =
+            "tokens have more than " + MAX + " layouts: each issuer, header, and set or order of claim names makes one";
+
+    volatile String remark; // about the latest token without a stencil
 
     private final Memory memory;
     private volatile Stencil[] all = {}; // newest first
     private long asked = Clock.NEVER;
     private long sampled = Clock.NEVER;
     private Key sample;
+    private Stencil trial; // the newest, if there are too many layouts
+    private long misses; // since then
 
     Stencils(Memory memory) {
         this.memory = memory;
@@ -51,6 +60,12 @@ final class Stencils {
         return now - stencil.sent >= RENEW;
     }
 
+    /** Counts a token that has fitted none. */
+    synchronized void miss() {
+        misses++;
+        remark = remark == null ? Tally.UNMATCHED : remark;
+    }
+
     /** Reports whether this token of an old stencil is to be asked about. A flood of odd tokens cannot prevent that. */
     synchronized boolean takeSample(Key key, long now) {
         if (now - sampled < PAUSE) {
@@ -70,10 +85,12 @@ final class Stencils {
             return index;
         }
 
-        for (int i = 0; i < keys.size() && now - asked >= PAUSE; i++) {
-            Stencil.Fit fit = fit(keys.get(i), now);
-            Stencil stencil = of(fit, now);
-            if (stencil == null ? keys.get(i).payload() != null : isOld(stencil, now) || !stencil.admits(fit, now)) {
+        boolean onTrial = trial != null && isUnused(trial) && misses < TRIAL_MISSES && now - trial.sent < TRIAL;
+        for (int i = 0; i < keys.size() && now - asked >= PAUSE && !onTrial; i++) {
+            Stencil stencil = of(fit(keys.get(i), now), now);
+            if (stencil == null && keys.get(i).payload() == null) {
+                remark = "the token has more than 8 KiB, or padding in its base64url";
+            } else if (stencil == null || isOld(stencil, now)) {
                 asked = now;
                 return i;
             }
@@ -81,20 +98,17 @@ final class Stencils {
         return -1;
     }
 
-    synchronized void add(Stencil stencil, long now) {
-        List<Stencil> kept = new ArrayList<>(List.of(all));
-        Stencil same = kept.stream().filter(stencil::sameAs).findFirst().orElse(null);
-        if (same != null) {
-            stencil.used = same.used;
-            kept.remove(same);
-        } else if (kept.size() == MAX) { // Those that have never cleared a token have the earliest time of use.
-            Comparator<Stencil> voidFirst = Comparator.comparing(one -> counts(one, now));
-            kept.remove(Collections.min(
-                    kept, voidFirst.thenComparingLong(one -> one.used).thenComparingLong(one -> one.sent)));
+    /** Takes the answer about a token for which a stencil was wanted. */
+    void take(Map<?, ?> item, Key example, long position, long sent) {
+        if (item.get("no_stencil") instanceof String why) {
+            remark = why;
+        } else if (item.get("stencil") != null) {
+            try {
+                add(new Stencil(Json.map(item.get("stencil")), example, position, sent));
+            } catch (IllegalArgumentException unusable) { // Its message may quote the pattern.
+                remark = "a stencil of the node is malformed, or does not fit its example";
+            }
         }
-
-        kept.add(0, stencil);
-        all = kept.toArray(Stencil[]::new);
     }
 
     synchronized void clear() {
@@ -103,6 +117,42 @@ final class Stencils {
 
     int count(long now) {
         return (int) List.of(all).stream().filter(stencil -> counts(stencil, now)).count();
+    }
+
+    private synchronized void add(Stencil stencil) {
+        List<Stencil> kept = new ArrayList<>(List.of(all));
+        Stencil same = kept.stream().filter(stencil::sameAs).findFirst().orElse(null);
+        if (same != null) {
+            stencil.used = same.used;
+            kept.remove(same);
+        } else {
+            makeRoom(kept, stencil);
+        }
+        if (same == null || Tally.UNMATCHED.equals(remark)) {
+            remark = trial == null ? null : CROWDED;
+        }
+
+        kept.add(0, stencil);
+        all = kept.toArray(Stencil[]::new);
+    }
+
+    /** Tokens with odd layouts replace each other's stencils, and not those that clear tokens. */
+    private void makeRoom(List<Stencil> kept, Stencil stencil) {
+        long now = stencil.sent;
+        boolean crowded = count(now) >= MAX || kept.contains(trial) && counts(trial, now) && isUnused(trial);
+        trial = crowded ? stencil : null;
+        misses = 0;
+        kept.removeIf(old -> crowded && isUnused(old)); // Each would slow every search down.
+
+        if (kept.size() == MAX) {
+            Comparator<Stencil> voidFirst = Comparator.comparing(one -> counts(one, now));
+            kept.remove(Collections.min(
+                    kept, voidFirst.thenComparingLong(one -> one.used).thenComparingLong(one -> one.sent)));
+        }
+    }
+
+    private static boolean isUnused(Stencil stencil) {
+        return stencil.used == Clock.NEVER;
     }
 
     private boolean counts(Stencil stencil, long time) {

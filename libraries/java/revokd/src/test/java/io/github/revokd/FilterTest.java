@@ -240,12 +240,27 @@ class FilterTest {
         for (int i = 0; i < 240; i++) {
             learn(token("ann 1000 2000 " + i), stencil(PATTERN + " " + i));
         }
-        assertEquals(Stencils.MAX, status().stencils());
+        assertEquals(2, status().stencils());
         assertEquals("position=0", header(token("odd")));
 
         assertFalse(clears(BOB));
         assertTrue(clears(ANN));
         assertEquals("position=0&stencil=1", header(token("odd"), BOB));
+    }
+
+    @Test
+    void eachReasonIsLoggedOnceIfHalfOfTheNewTokensNeedACall() {
+        for (int i = 0; i < 300; i++) {
+            assertEquals(i % 3 > 0, clears(token("bob " + (1000 + i) + (i % 3 > 0 ? " 2000" : " 9000"))));
+        }
+        assertEquals(List.of(Optional.of(Tally.LIMITED), List.of()), List.of(status().reason(), warnings));
+
+        add(ANN_TAG, NO_CUTOFF);
+        for (String payload : List.of("odd", "bob 1 9000", "ann 1000 2000", "bob 1 9000")) {
+            IntStream.range(0, 100).forEach(i -> assertFalse(clears(token(payload))));
+        }
+        assertEquals(List.of(Tally.LIMITED, Tally.LISTED),
+                warnings.stream().map(line -> line.replace("the filter clears few new tokens: ", "")).toList());
     }
 
     @Test

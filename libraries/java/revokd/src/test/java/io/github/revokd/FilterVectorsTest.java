@@ -59,7 +59,7 @@ class FilterVectorsTest {
     @Test
     void aTokenIsClearedOnlyIfItFitsAndPasses() throws IOException {
         for (Map<?, ?> layout : items(vectors, "stencils")) {
-            Filter filter = new Memory(1 << 20, "r", new Filter.Shared(null)).filter;
+            Filter filter = new Memory(1 << 20, "r", new Filter.Shared(state())).filter;
             for (Map<?, ?> said : items(vectors, "filter")) {
                 filter.take(answer(said, List.of()), new Filter.Request("", -1), List.of(), 0, 0);
             }
@@ -69,10 +69,16 @@ class FilterVectorsTest {
             for (Map<?, ?> one : items(layout, "tokens")) {
                 long now = 1000 * (Long) one.get("age");
                 Stencil.Fit fit = filter.clear(key(one.get("token")), null, now, now, false);
-                assertEquals(one.get("outcome").equals("cleared"), fit != null,
-                        layout.get("name") + ": " + one.get("name"));
+                String name = layout.get("name") + ": " + one.get("name");
+                assertEquals(one.get("outcome").equals("cleared"), fit != null, name);
+                assertEquals(List.of("cleared", "ahead").contains(one.get("outcome")),
+                        filter.clear(key(one.get("token")), null, now, now, true) != null, name + " in an outage");
             }
         }
+    }
+
+    private static State state() {
+        return new State(Settings.withoutUrl(), write -> { });
     }
 
     private static List<? extends Map<?, ?>> items(Map<?, ?> object, String name) {

@@ -92,6 +92,7 @@ class InputTest {
     @Test
     void claimsAreSentExactlyOrNotAtAll() {
         assertEquals("[9007199254740993,42,5]", Json.write(List.of(9007199254740993L, 42.0, Instant.ofEpochSecond(5))));
+        assertEquals("1800000000.25", Json.write(1_800_000_000.25));
         Map<String, Object> endless = new HashMap<>();
         endless.put("a", endless);
         for (Object value : List.of(0x1p53, Double.NaN, 1f, new Object(), endless)) {

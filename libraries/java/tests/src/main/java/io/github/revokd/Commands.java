@@ -92,6 +92,7 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
         revokd.filterStatus().ifPresent(filter -> {
             answer.put("filter", filter.state().name().toLowerCase(Locale.ROOT));
             answer.put("cleared", filter.cleared());
+            answer.put("reason", filter.reason().orElse(""));
         });
         return answer;
     }

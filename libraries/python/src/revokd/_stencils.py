@@ -1,0 +1,110 @@
+"""The stencils of one run of a node, and the choice of tokens for which it is asked for another."""
+
+import re
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from ._memory import NEVER
+from ._protocol import Key
+from ._stencil import Stencil, split
+from ._tally import UNMATCHED
+
+RENEW = 60.0  # seconds after which a node gets to see another token of a stencil
+
+_MAX = 32
+_GAP = 0.25  # seconds between two requests for a stencil, because a pattern takes time to compile
+_TRIAL_MISSES = 200  # A stencil on trial gets so many tokens, or so many seconds, to clear one.
+_TRIAL = 60.0
+
+_CROWDED = f"tokens have more than {_MAX} layouts: each issuer, header, and set or order of claim names makes one"
+_UNREADABLE = "the token has more than 8 KiB, or padding in its base64url"
+_MALFORMED = "a stencil of the node is malformed, or does not give the tags of its example"
+
+
+class Fit(NamedTuple):
+    stencil: Stencil
+    groups: re.Match[bytes]
+
+
+class Stencils:
+    """Checks take no lock, so writers replace what they change. changed is the table of the slots."""
+
+    def __init__(self, changed: Sequence[int]) -> None:
+        self.by_number: dict[int, Stencil] = {}  # oldest first
+        self.remark: str | None = None  # about the latest token without a stencil
+        self.renew_at = NEVER
+        self._changed = changed
+        self._learn_at = NEVER
+        self._trial: Stencil | None = None  # the newest, if there are too many layouts
+        self._misses = 0  # since then
+
+    def is_void(self, stencil: Stencil, now: float) -> bool:
+        return self._changed[0] > stencil.position or now >= stencil.until
+
+    def fit(self, key: Key, now: float) -> Fit | None:
+        """Returns the match of the newest stencil. An older one may fit too, and be due."""
+        context, payload = split(key)
+        for stencil in reversed(self.by_number.values()):
+            groups = stencil.context == context and payload and stencil.pattern.fullmatch(payload)
+            if groups and not self.is_void(stencil, now):
+                return Fit(stencil, groups)
+        return None
+
+    def miss(self) -> None:
+        """Counts a token that has fitted none."""
+        self._misses += 1
+        self.remark = self.remark or UNMATCHED
+
+    def choose_example(self, keys: list[Key], now: float) -> int | None:
+        """Renewals have turns of their own, so that a flood of odd tokens cannot make a useful stencil end."""
+        learns = now >= self._learn_at and not self._is_on_trial(now)
+        renews = now >= self.renew_at and any(one.sent + RENEW <= now < one.until for one in self.by_number.values())
+        for index, key in enumerate(keys if learns or renews else ()):
+            fit = self.fit(key, now)
+            if fit and renews and now - fit.stencil.sent >= RENEW:
+                self.renew_at = now + _GAP
+                return index
+            if not fit and learns:
+                if split(key)[1]:
+                    self._learn_at = now + _GAP
+                    return index
+                self.remark = _UNREADABLE
+        return None
+
+    def _is_on_trial(self, now: float) -> bool:
+        trial = self._trial
+        return trial is not None and trial.used == NEVER and self._misses < _TRIAL_MISSES and now < trial.sent + _TRIAL
+
+    def take(self, said: dict[str, Any], example: Key, position: int, sent: float) -> None:
+        """Takes the answer about a token for which a stencil was wanted."""
+        if "no_stencil" in said:
+            self.remark = str(said["no_stencil"])
+        elif "stencil" in said:
+            try:
+                self._keep(Stencil(said["stencil"], example, position, sent))
+            except ValueError:
+                self.remark = _MALFORMED
+
+    def _keep(self, new: Stencil) -> None:
+        kept = [*self.by_number.values()]
+        same = next((old for old in kept if (old.context, old.pattern) == (new.context, new.pattern)), None)
+        if same:
+            new.used = same.used
+            kept.remove(same)
+        else:
+            kept = self._make_room(kept, new)
+        if not same or self.remark is UNMATCHED:
+            self.remark = _CROWDED if self._trial else None
+        self.by_number = {one.number: one for one in (*kept, new)}
+
+    def _make_room(self, kept: list[Stencil], new: Stencil) -> list[Stencil]:
+        """Tokens with odd layouts replace each other's stencils, and not those that clear tokens."""
+        valid = [old for old in kept if not self.is_void(old, new.sent)]
+        crowded = len(valid) >= _MAX or any(old is self._trial and old.used == NEVER for old in valid)
+        self._trial, self._misses = new if crowded else None, 0
+        if crowded:  # Each would slow every search down.
+            kept = [old for old in kept if old.used != NEVER]
+
+        if len(kept) >= _MAX:
+            kept.remove(min(kept, key=lambda old: (old in valid, old.used)))  # Among equals, the first is the oldest.
+        return kept

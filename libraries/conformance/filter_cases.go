@@ -127,6 +127,7 @@ var filterCases = []struct {
 		return cmp.Or(err, l.clears(ahead()), l.clears(ahead()))
 	}},
 	{"stencils that clear nothing pause the learning", nil, (*filterLab).pausesLearning},
+	{"a filter that clears nothing is seldom tried, but always in an outage", nil, (*filterLab).restsWhileUseless},
 	{"the reason follows the tokens", nil, (*filterLab).explainsEachCause},
 	{"the reason follows the revocations", nil, (*filterLab).explainsEachRevocation},
 	{"an older node", nil, func(l *filterLab) error {

@@ -29,7 +29,7 @@ func (l *filterLab) oddLayout() tokenmix.Token {
 // explains has the library check a series of tokens, or of their claims. It fails unless the reason then has the words
 // want, or is empty as they are.
 func (l *filterLab) explains(want string, asClaims bool, next func() tokenmix.Token) error {
-	const learning = 40 // tokens that may each get a stencil
+	const learning = 50 // tokens that may each get a stencil
 	for i := range learning + recentTokens + 1 {
 		var err error
 		if i < learning {
@@ -89,6 +89,31 @@ func (l *filterLab) explainsEachRevocation() error {
 		l.explains("minimum version", false, with(`"ver":2`)))
 }
 
+// restsWhileUseless sends a good token after each series of tokens that the filter does not clear.
+func (l *filterLab) restsWhileUseless() error {
+	series := func() (err error) {
+		for i := 0; i < recentTokens && err == nil; i++ {
+			err = l.says(l.token(claims{iat: l.clock.Now().Unix() + 20}), "active")
+		}
+		return err
+	}
+	if err := cmp.Or(l.start(nil), series()); err != nil {
+		return err
+	}
+
+	asked := 0
+	for asked < 16 && l.clears(l.token(claims{})) != nil {
+		asked++
+	}
+	if asked == 0 || asked == 16 {
+		return fmt.Errorf("%d good tokens have needed a call before the filter cleared one, want 1 to 15", asked)
+	}
+
+	err := cmp.Or(l.clears(l.token(claims{})), series())
+	l.set(proxyFaults{refuse: true})
+	return cmp.Or(err, l.clears(l.token(claims{})))
+}
+
 // pausesLearning sends tokens of ever new layouts, and counts the requests for stencils.
 func (l *filterLab) pausesLearning() error {
 	err := l.start(nil)
@@ -99,7 +124,7 @@ func (l *filterLab) pausesLearning() error {
 	}})
 
 	// 31 fill the library's table, the next is on trial for 200 tokens, and another takes its place.
-	for i := 0; i < 260 && err == nil; i++ {
+	for i := 0; i < 290 && err == nil; i++ {
 		if i < 40 || i > 230 {
 			err = l.pass(learnGap)
 		}

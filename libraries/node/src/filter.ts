@@ -60,6 +60,9 @@ export class Filter {
     const { table } = this.loader;
     if (!table) return false;
     if (table.position < state.position) return this.miss(BEHIND, terms);
+    // A call that the filter could spare a token must not lock its user out.
+    const canAsk = terms.first && !terms.outage;
+    if (canAsk && !entry?.fit && this.tally.skips()) return this.miss(this.tally.cause, terms);
     const { stencils } = this;
     const { voided } = state;
 
@@ -69,21 +72,15 @@ export class Filter {
       fit = stencils.fit(subject, voided, at, terms.graceMs);
       stencil = fit && stencils.get(fit.stencil);
     }
-    if (!fit || !stencil) {
-      if (terms.first) this.unmatched++;
-      stencils.miss();
-      return this.miss(UNMATCHED, terms);
-    }
+    if (!fit || !stencil) return this.miss(UNMATCHED, terms);
 
     if (!stencil.allows(fit, at)) return this.miss(LIMITED, terms);
     if (!passes(table, fit)) return this.miss(LISTED, terms);
-    // A call that only shows a token to the node must not lock its user out.
-    const canAsk = terms.first && !terms.outage;
     if (canAsk && stencil.isAhead(fit, at)) return this.miss(AHEAD, terms);
     if (canAsk && stencils.samples(stencil, at)) return false;
 
     stencil.used = at.mono;
-    if (!entry?.fit) this.tally.add('');
+    if (!entry?.fit) this.tally.hit();
     if (fit.stencil !== entry?.fit?.stencil && this.repeats(fit)) state.rememberFit(subject.text, fit);
     return true;
   }
@@ -93,7 +90,8 @@ export class Filter {
     const at = now();
     if (this.loader.rests(at)) return undefined;
     const parameters = this.loader.parameters(loads, at);
-    const stencil = this.stencils.want(questions, state.voided, at);
+    const skips = questions.length === 0 || this.tally.skipsCall();
+    const stencil = skips ? -1 : this.stencils.want(questions, state.voided, at);
     if (stencil >= 0) parameters.push(`stencil=${stencil}`);
     return parameters.length > 0 ? { header: parameters.join('&'), stencil } : undefined;
   }
@@ -111,7 +109,9 @@ export class Filter {
       return;
     }
 
-    if (example) this.stencils.take(list(sync.body.answers)[stencil], example, sync.position, sent, state.voided);
+    if (!example) return;
+    this.stencils.take(list(sync.body.answers)[stencil], example, sync.position, sent, state.voided);
+    this.tally.streak = 0;
   }
 
   status(): FilterStatus {
@@ -128,7 +128,12 @@ export class Filter {
   }
 
   private miss(cause: string, { first }: Terms): false {
-    if (first) this.tally.miss(cause, this.stencils.remark);
+    if (!first) return false;
+    if (cause === UNMATCHED) {
+      this.unmatched++;
+      this.stencils.miss();
+    }
+    this.tally.miss(cause, this.stencils.remark);
     return false;
   }
 

@@ -58,14 +58,14 @@ class FilteredMemory(Memory):
         stencil = known and stencils.by_number.get(known.stencil)
         if known and stencil and not stencils.is_void(stencil, now - grace):
             reading = known.reading
+        elif self._tally.skips() and self._can_ask():
+            return self._miss(self._tally.cause)
         elif (fit := stencils.fit(key, now - grace)) and (read := fit.stencil.read(key, fit.groups)):
             stencil, reading = fit.stencil, read
             if not passed.tags.loaded_pass(reading.tags, reading.issued):
                 return self._miss(LISTED)
             self._save(passed, key, _Known(stencil.number, reading))
         else:
-            self._tally.unmatched += 1
-            stencils.miss()
             return self._miss(UNMATCHED)
 
         if cause := self._objection(stencil, reading, passed.tags, now):
@@ -76,7 +76,7 @@ class FilteredMemory(Memory):
         stencil.used = now
         self._tally.cleared += 1
         if not known:
-            self._tally.recent.append(None)
+            self._tally.hit()
         return True
 
     def _objection(self, stencil: Stencil, reading: Reading, tags: Tags, now: float) -> str | None:
@@ -92,10 +92,13 @@ class FilteredMemory(Memory):
         return AHEAD if (issued or end) > stencil.newest + age and self._can_ask() else None
 
     def _can_ask(self) -> bool:
-        """A call that only shows a token to the node must not lock its user out."""
+        """A call that the filter could spare a token must not lock its user out."""
         return self._outage.began is None
 
     def _miss(self, cause: str) -> bool:
+        if cause is UNMATCHED:
+            self._tally.unmatched += 1
+            self._stencils.miss()
         self._tally.miss(cause, self._stencils.remark)
         return False
 
@@ -125,7 +128,7 @@ class FilteredMemory(Memory):
             return None
         # On a slow link, a page that times out would prolong the outage.
         parameters = self._loader.parameters(following and self._outage.began is None, now)
-        example = self._stencils.choose_example(keys, now)
+        example = None if not keys or self._tally.skips_call() else self._stencils.choose_example(keys, now)
         if example is not None:
             parameters.append(f"stencil={example}")
         return Wish(b"Revokd-Filter: " + "&".join(parameters).encode(), example) if parameters else None
@@ -151,6 +154,7 @@ class FilteredMemory(Memory):
                 log.warning("every new token needs a call, because the filter is unavailable: %s", refusal.reason)
         elif wish.example is not None and answer.verdicts[wish.example] is ACTIVE:
             self._stencils.take(answer.body["answers"][wish.example], keys[wish.example], answer.position, sent)
+            self._tally.streak = 0
 
     def is_used(self) -> bool:
         return self._passed is not None or super().is_used()

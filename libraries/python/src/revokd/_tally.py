@@ -17,6 +17,7 @@ BEHIND = "the filter is catching up with many revocations"
 _RECENT = 100  # new tokens
 _SOME = 10  # of them. Fewer may be revoked, or hit the filter by chance.
 _MANY = 50
+_TRY = 16  # While none of them is cleared, one token in so many tries the filter.
 
 
 class Tally:
@@ -25,26 +26,44 @@ class Tally:
     def __init__(self) -> None:
         self.cleared = self.unmatched = 0
         self.warned = False  # that the filter is unavailable
-        self.recent: deque[str | None] = deque(maxlen=_RECENT)  # The cause is None for a cleared token.
-        self._misses = 0
+        self.streak = 0  # of new tokens that were not cleared
+        self.cause = UNMATCHED  # for the latest of them
+        self._recent: deque[str | None] = deque(maxlen=_RECENT)  # The cause is None for a cleared token.
+        self._misses = self._calls = 0
         self._logged: set[str] = set()
 
-    def miss(self, cause: str, unmatched: str | None) -> None:
-        """Counts a new token that needs a call. unmatched is the latest reason for a token without a stencil."""
-        self.recent.append(cause)
+    def skips(self) -> bool:
+        """Reports whether a new token is taken to miss like the latest. A try can cost as much as the call."""
+        return self.streak >= _RECENT and self.streak % _TRY != 0
+
+    def skips_call(self) -> bool:
+        """Is skips for a call's search for an example. Calls have a count of their own, because checks share them."""
+        self._calls += 1
+        return self.streak >= _RECENT and self._calls % _TRY != 0
+
+    def hit(self) -> None:
+        """Counts a new token that is cleared."""
+        self._recent.append(None)
+        self.streak = 0
+
+    def miss(self, cause: str, remark: str | None) -> None:
+        """Counts a new token that needs a call. remark is the reason for the latest token without a stencil."""
+        self._recent.append(cause)
+        self.cause = cause
+        self.streak += 1
         self._misses += 1
-        if self._misses % _SOME or len(self.recent) - self.recent.copy().count(None) < _MANY:
+        if self._misses % _MANY or len(self._recent) - self._recent.copy().count(None) < _MANY:
             return
 
-        reason = self.reason(unmatched)
+        reason = self.reason(remark)
         if reason and reason is not UNMATCHED and reason not in self._logged:  # Stencils are still being learned.
             self._logged.add(reason)
             log.warning("the filter clears few new tokens: %s", reason)
 
-    def reason(self, unmatched: str | None) -> str | None:
+    def reason(self, remark: str | None) -> str | None:
         """Returns the most frequent cause among the recent tokens."""
-        causes = Counter(filter(None, self.recent.copy()))
+        causes = Counter(filter(None, self._recent.copy()))
         for cause, count in causes.most_common(1):
             if cause is not UNMATCHED and count >= _SOME:
                 return cause
-        return unmatched if UNMATCHED in causes else None
+        return remark if UNMATCHED in causes else None

@@ -64,6 +64,9 @@ final class Filter {
         if (listed.position < position) {
             return miss(Tally.BEHIND, unanswered);
         }
+        if (known == null && shared.tally.skips() && canAsk(unanswered)) {
+            return miss(shared.tally.latest, false);
+        }
 
         Stencil.Fit fit = known;
         Stencil stencil = stencils.of(fit, time);
@@ -72,8 +75,6 @@ final class Filter {
             stencil = stencils.of(fit, time);
         }
         if (stencil == null) {
-            shared.unmatched.add(unanswered ? 0 : 1);
-            stencils.miss();
             return miss(Tally.UNMATCHED, unanswered);
         }
 
@@ -91,7 +92,7 @@ final class Filter {
         }
 
         if (known == null) {
-            shared.tally.add(null);
+            shared.tally.hit();
         }
         if (stencil.used != now) { // Threads that all wrote here would slow each other down.
             stencil.used = now;
@@ -119,7 +120,8 @@ final class Filter {
             query.add(nextPage());
         }
         // A call with a request's Revokd-After does not show that the node has the latest write of this process.
-        int example = question.after().isEmpty() ? stencils.wanted(question.keys(), now) : -1;
+        boolean learns = question.after().isEmpty() && !question.keys().isEmpty() && !shared.tally.skipsCall();
+        int example = learns ? stencils.wanted(question.keys(), now) : -1;
         if (example >= 0) {
             query.add("stencil=" + example);
         }
@@ -150,6 +152,7 @@ final class Filter {
         if (usable && request.example >= 0 && answer.verdict(request.example) == Verdict.ACTIVE) {
             Map<?, ?> item = Json.map(Json.list(answer.body().get("answers")).get(request.example));
             stencils.take(item, keys.get(request.example), answer.position(), sent);
+            shared.tally.streak = 0;
         }
     }
 
@@ -166,14 +169,22 @@ final class Filter {
                 stencils.count(now), listed == null ? 0 : listed.bytes());
     }
 
-    /** A call that only shows a token to the node must not lock its user out. */
+    /** A call that the filter could spare a token must not lock its user out. */
     private boolean canAsk(boolean unanswered) {
         return !unanswered && !shared.state.outage.lasts();
     }
 
     /** Returns null, as {@link #clear} does for a token that needs a call. */
     private Stencil.Fit miss(String cause, boolean unanswered) {
-        String reason = unanswered ? null : shared.tally.miss(cause, stencils.remark);
+        if (unanswered) {
+            return null;
+        }
+        if (cause.equals(Tally.UNMATCHED)) {
+            shared.unmatched.increment();
+            stencils.miss();
+        }
+
+        String reason = shared.tally.miss(cause, stencils.remark);
         if (reason != null) {
             shared.state.log.warn("the filter clears few new tokens: " + reason);
         }

@@ -21,21 +21,38 @@ final class Tally {
 
     private static final int SOME = 10; // Fewer of the recent tokens may be revoked, or hit the filter by chance.
     private static final int MANY = 50;
+    private static final int TRY = 16; // While none of them is cleared, one token in so many tries the filter.
+
+    volatile long streak; // of new tokens that were not cleared
+    volatile String latest = UNMATCHED; // the cause for the last of them
 
     private final String[] recent = new String[100]; // The cause is null for a cleared token.
     private final Set<String> logged = new HashSet<>();
     private int next;
     private long misses;
+    private long calls;
 
-    synchronized void add(String cause) {
-        recent[next] = cause;
-        next = (next + 1) % recent.length;
+    /** Reports whether a new token is taken to miss like the latest, because a try would only cost time. */
+    boolean skips() {
+        return streak >= recent.length && streak % TRY != 0;
+    }
+
+    /** Is skips for a call's search for an example. Calls have a count of their own, because checks share them. */
+    synchronized boolean skipsCall() {
+        return streak >= recent.length && ++calls % TRY != 0;
+    }
+
+    synchronized void hit() {
+        add(null);
+        streak = 0;
     }
 
     /** Counts a token that needs a call. Returns a reason that is to be logged, or null. */
     synchronized String miss(String cause, String remark) {
         add(cause);
-        if (++misses % SOME != 0 || Arrays.stream(recent).filter(Objects::nonNull).count() < MANY) {
+        latest = cause;
+        streak++;
+        if (++misses % MANY != 0 || Arrays.stream(recent).filter(Objects::nonNull).count() < MANY) {
             return null;
         }
         String reason = reason(remark);
@@ -52,5 +69,10 @@ final class Tally {
             return cause;
         }
         return causes.contains(UNMATCHED) ? remark : null;
+    }
+
+    private void add(String cause) {
+        recent[next] = cause;
+        next = (next + 1) % recent.length;
     }
 }

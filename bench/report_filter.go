@@ -19,7 +19,7 @@ func libraryRows(all results) (rows []row) {
 		}
 		fleet := l.filterFleetTable(largeFleet)
 		rows = append(rows, filterRow(l.filterFarTable(), p50), filterRow(l.filterNewTable(), cpu),
-			filterRow(fleet, uncached), filterRow(fleet, cpu))
+			filterRow(l.unclearedTable(unclearedKinds[0]), cpu), filterRow(fleet, uncached), filterRow(fleet, cpu))
 		if l.name == nodeLibrary.name {
 			rows = append(rows, row{fleet, cpu, filterName, nodeRedisName})
 		}
@@ -91,6 +91,9 @@ func filterGoals(all results) (list []goal) {
 				goal{{filterRow(c.filterFarTable(), p50), 0.3, 0.1}},
 				goal{{filterRow(c.filterNewTable(), cpu), c.required, c.aim}},
 				goal{{filterRow(c.filterFleetTable(largeFleet), cpu), 1.1, 0.6}})
+			for _, u := range unclearedKinds {
+				list = append(list, goal{{row{c.unclearedTable(u), cpu, filterName, revokdName}, 1.3, 1.1}})
+			}
 		}
 		if len(all["herd"]) > 0 {
 			// A library counts from the start of its last answered long poll, up to 2 s before the loss.

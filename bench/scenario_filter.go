@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"time"
@@ -22,6 +23,34 @@ func (l library) filterNewTable() string {
 
 func (l library) filterFarTable() string {
 	return fmt.Sprintf("A new token in %s, 1 M revocations%s", l.language, farSuffix)
+}
+
+// uncleared is a kind of good token for which the filter works in vain.
+type uncleared struct {
+	name    string
+	payload func(login) []byte
+}
+
+var unclearedKinds = []uncleared{
+	// The last claim differs, so that a search reads the whole token with each stencil.
+	{"a new layout each", func(l login) []byte {
+		return fmt.Appendf(bytes.TrimSuffix(l.payload(), []byte("}")), `,"%s":true}`, l[tokenShape])
+	}},
+	// It fits a stencil, and all its hashes are computed.
+	{"dated in the future", func(l login) []byte { return l.payloadAt(time.Now().Add(30 * time.Second)) }},
+}
+
+func (u uncleared) logins(count int) []string {
+	logins := make([]string, count)
+	for i := range logins {
+		l := newLogin()
+		logins[i] = l[tokenShape] + " " + sign(u.payload(l))
+	}
+	return logins
+}
+
+func (l library) unclearedTable(u uncleared) string {
+	return fmt.Sprintf("A token in %s that the filter never clears: %s", l.language, u.name)
 }
 
 // measureFilter compares the library with and without its filter, and Redis. Each contender has a server of its own,
@@ -66,7 +95,31 @@ func (l library) measureFilter(ctx context.Context, r *rig) error {
 	}); err != nil {
 		return err
 	}
+	if err := l.measureUncleared(ctx, r, peer, plain, filtered); err != nil {
+		return err
+	}
 	return r.compareFar(ctx, l.filterFarTable(), peer, plain, filtered)
+}
+
+// measureUncleared compares the fleets' first workers with tokens that all need a call.
+func (l library) measureUncleared(ctx context.Context, r *rig, peer, plain, filtered *fleet) error {
+	// A library needs 8 s to fill its table of stencils, and the calls of a worker with a filter are not compiled yet.
+	warmUp := time.Duration(r.scaled(9000)) * time.Millisecond
+	for _, u := range unclearedKinds {
+		table, run := l.unclearedTable(u), tokensFrom(u.logins, l.inFlight[0])
+		for _, f := range []*fleet{plain, filtered} {
+			if _, err := run(f, warmUp, false); err != nil {
+				return err
+			}
+		}
+		if err := r.countCalls(table, peer, []*fleet{plain, filtered}, func() error {
+			return r.compareFleets(ctx, table, newTokenSpan, run, peer, plain, filtered)
+		}); err != nil {
+			return err
+		}
+		warmUp /= 4
+	}
+	return nil
 }
 
 // largeFleetServer starts a contender's server with 1 M revocations, and returns its fleet without workers.

@@ -56,14 +56,17 @@ func spreadChecks(f *fleet, span time.Duration, dry bool) (int, error) {
 }
 
 // newTokens keeps the callers of one worker busy with tokens that it has not seen.
-func newTokens(callers int) load {
+func newTokens(callers int) load { return tokensFrom(newLogins, callers) }
+
+// tokensFrom keeps the callers of one worker busy with the logins that next makes.
+func tokensFrom(next func(count int) []string, callers int) load {
 	const perLine = 128
 	return func(f *fleet, span time.Duration, dry bool) (tokens int, err error) {
 		for began := time.Now(); err == nil && time.Since(began) < span; tokens += perLine {
 			if dry {
-				err = f.workers[0].check(0, 0, newLogins(perLine)...)
+				err = f.workers[0].check(0, 0, next(perLine)...)
 			} else {
-				err = f.workers[0].check(callers, perLine, newLogins(perLine)...)
+				err = f.workers[0].check(callers, perLine, next(perLine)...)
 			}
 		}
 		f.checks += tokens

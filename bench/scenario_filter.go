@@ -113,7 +113,7 @@ func (l library) measureUncleared(ctx context.Context, r *rig, peer, plain, filt
 			}
 		}
 		if err := r.countCalls(table, peer, []*fleet{plain, filtered}, func() error {
-			return r.compareFleets(ctx, table, newTokenSpan, run, peer, plain, filtered)
+			return r.compareFleets(ctx, table, 2*newTokenSpan, run, peer, plain, filtered)
 		}); err != nil {
 			return err
 		}

@@ -123,9 +123,9 @@ func (l *filterLab) pausesLearning() error {
 		return h
 	}})
 
-	// 31 fill the library's table, the next is on trial for 200 tokens, and another takes its place.
-	for i := 0; i < 290 && err == nil; i++ {
-		if i < 40 || i > 230 {
+	// 31 fill the library's table, the next is on trial for 500 tokens, and another takes its place.
+	for i := 0; i < 590 && err == nil; i++ {
+		if i < 40 || i > 530 {
 			err = l.pass(learnGap)
 		}
 		err = cmp.Or(err, l.says(l.oddLayout(), "active"))

@@ -12,7 +12,7 @@ const ASK_MS = 250;
 const RENEW_MS = 60_000;
 
 /** A stencil on trial gets so many tokens, or so much time, to clear one. */
-const TRIAL_MISSES = 200;
+const TRIAL_MISSES = 500;
 const TRIAL_MS = 60_000;
 
 const CROWDED =

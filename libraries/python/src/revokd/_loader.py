@@ -68,6 +68,8 @@ class Loader:
         tags = self.tags
         if tags is None or "from" not in said:
             return
+        if said["from"] == said.get("to") == tags.position and said["added"] == []:  # as in nearly every answer
+            return
         start = number(said["from"])
         if "to" in said and start <= tags.position:
             tags.add(said["added"], number(said["to"]))

@@ -13,7 +13,7 @@ RENEW = 60.0  # seconds after which a node gets to see another token of a stenci
 
 _MAX = 32
 _GAP = 0.25  # seconds between two requests for a stencil, because a pattern takes time to compile
-_TRIAL_MISSES = 200  # A stencil on trial gets so many tokens, or so many seconds, to clear one.
+_TRIAL_MISSES = 500  # A stencil on trial gets so many tokens, or so many seconds, to clear one.
 _TRIAL = 60.0
 
 _CROWDED = f"tokens have more than {_MAX} layouts: each issuer, header, and set or order of claim names makes one"

@@ -12,7 +12,7 @@ final class Stencils {
 
     private static final long PAUSE = 250; // milliseconds between two requests, because a pattern takes time to compile
     private static final long RENEW = 60_000; // The node sees a token of each stencil so often, and learns from it.
-    private static final int TRIAL_MISSES = 200; // A stencil on trial gets so many tokens, or this time, to clear one.
+    private static final int TRIAL_MISSES = 500; // A stencil on trial gets so many tokens, or this time, to clear one.
     private static final long TRIAL = 60_000;
     private static final String CROWDED =
             "tokens have more than " + MAX + " layouts: each issuer, header, and set or order of claim names makes one";

@@ -90,13 +90,19 @@ func provenance(all results) string { return provenanceOf(all, gaps(all, true)) 
 
 // pageFigures returns the rows below their provenance, which leaves out the scenarios that give the page no figure.
 func pageFigures(rows []row, all results) string {
+	shown := resultsOf(rows, all)
+	return provenanceOf(shown, gaps(shown, false)) + "\n" + rowsMarkdown(rows, shown)
+}
+
+// resultsOf returns the scenarios that have figures for these rows.
+func resultsOf(rows []row, all results) results {
 	shown := results{}
 	for name, runs := range all {
 		if slices.ContainsFunc(rows, func(w row) bool { return len(w.pairs(results{name: runs})) > 0 }) {
 			shown[name] = runs
 		}
 	}
-	return provenanceOf(shown, gaps(shown, false)) + "\n" + rowsMarkdown(rows, shown)
+	return shown
 }
 
 func provenanceOf(all results, gaps []string) string {

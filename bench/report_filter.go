@@ -1,9 +1,6 @@
 package main
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 // hasFilter says whether the library was measured with its filter.
 func (all results) hasFilter(l library) bool { return len(all[l.name+filterSuffix]) > 0 }
@@ -27,20 +24,16 @@ func libraryRows(all results) (rows []row) {
 	return rows
 }
 
-// leastFilterGain has the latency of a new token in the language that gains least, or no row without figures.
-func leastFilterGain(all results) []row {
-	var rows []row
+// leastFilterGain returns the library whose filter gains least in the latency of a new token. ok is false without
+// figures.
+func leastFilterGain(all results) (least library, ok bool) {
+	most := 0.0
 	for _, l := range libraries {
-		if all.hasFilter(l) {
-			rows = append(rows, filterRow(l.filterFarTable(), p50))
+		if p, measured := filterRow(l.filterFarTable(), p50).shown(all); measured && p.ratio() > most {
+			least, most, ok = l, p.ratio(), true
 		}
 	}
-	slices.SortStableFunc(rows, func(a, b row) int {
-		p, _ := a.shown(all)
-		q, _ := b.shown(all)
-		return cmp.Compare(q.ratio(), p.ratio())
-	})
-	return rows[:min(len(rows), 1)]
+	return least, ok
 }
 
 // rowsMarkdown returns the table of the rows. Several rows about the filter get a second one.
@@ -58,8 +51,11 @@ func filterTable(rows []row, all results) table {
 	t := table{firstNumber: 2}
 	t.add("The libraries", "Compared with", "Peer", "Without the filter", "With the filter")
 	var runs []result
-	for _, w := range rows {
+	for i, w := range rows {
 		p, ok := w.shown(all)
+		if i > 0 && rows[i-1].table == w.table && rows[i-1].metric == w.metric { // a second peer, in the same run
+			p, ok = w.in(runs[i-1])
+		}
 		runs = append(runs, p.run)
 		w.own = revokdName
 		plain, plainOK := w.in(p.run)

@@ -27,7 +27,9 @@ var lossKinds = []lossKind{
 // withLosses adds the worst loss of each kind to rows. The results choose them, so that no new loss goes unpublished.
 func withLosses(rows []row, all results) []row {
 	for _, k := range lossKinds {
-		if w, ok := k.worstLoss(all); ok && !slices.Contains(rows, w) {
+		w, ok := k.worstLoss(all)
+		filtered := row{w.table, w.metric, filterName, w.other} // such a row also shows the library without its filter
+		if ok && !slices.Contains(rows, w) && !slices.Contains(rows, filtered) {
 			rows = append(rows, w)
 		}
 	}

@@ -14,7 +14,10 @@ const (
 )
 
 // pages are those of the manual with generated figures.
-var pages = map[string]func(results) []row{"README.md": readmeRows, "docs/performance.md": pageRows}
+var pages = map[string]func(results) string{
+	"README.md":           readmeFigures,
+	"docs/performance.md": func(all results) string { return pageFigures(pageRows(all), all) },
+}
 
 // publishFigures writes the report anew from the published results, and copies its rows into the manual.
 func publishFigures(root string) error {
@@ -22,13 +25,13 @@ func publishFigures(root string) error {
 	if err != nil {
 		return err
 	}
-	for name, rows := range pages {
+	for name, figures := range pages {
 		path := filepath.Join(root, name)
 		old, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		text, err := withFigures(string(old), rows(all), all)
+		text, err := withFigures(string(old), figures(all))
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
@@ -40,11 +43,11 @@ func publishFigures(root string) error {
 	return nil
 }
 
-func withFigures(page string, rows []row, all results) (string, error) {
+func withFigures(page, figures string) (string, error) {
 	before, rest, ok1 := strings.Cut(page, figuresBegin)
 	_, after, ok2 := strings.Cut(rest, figuresEnd)
 	if !ok1 || !ok2 {
 		return "", fmt.Errorf("the lines %s and %s are missing", figuresBegin, figuresEnd)
 	}
-	return before + figuresBegin + "\n\n" + pageFigures(rows, all) + "\n" + figuresEnd + after, nil
+	return before + figuresBegin + "\n\n" + figures + "\n" + figuresEnd + after, nil
 }

@@ -20,8 +20,8 @@ func (w row) what() string {
 
 // caveats end the names of rows that would mislead without them, by table.
 var caveats = map[string]string{
-	goApplication.table(false): " (a part of the gain comes from remembered signatures)",
-	goApplication.table(true):  " (the gain comes from remembered signatures, not from the lookup)",
+	goApplication.table(false): cachedSignatures,
+	goApplication.table(true):  cachedSignatures,
 	stressPropagation:          saturatedCores,
 
 	replicasTable(manyReplicas, busyRate): saturatedCores,
@@ -29,7 +29,10 @@ var caveats = map[string]string{
 	replicasTable(mostReplicas, busyRate): saturatedCores,
 }
 
-const saturatedCores = " (this measures saturated cores, which all servers and clients share)"
+const (
+	cachedSignatures = " (only revokd caches verified signatures)"
+	saturatedCores   = " (this measures saturated cores, which all servers and clients share)"
+)
 
 // pair has both numbers of a row, from one run.
 type pair struct {
@@ -132,19 +135,6 @@ var (
 	rotationRow       = row{rotationTable, cpu, rotateByClient, rotateByLua}
 	packetLossRow     = besideRedis(lossTable(5), p99)
 )
-
-// readmeRows are the table of the README.
-func readmeRows(all results) []row {
-	cached := cachedRow(all)
-	return slices.Concat([]row{
-		cached,
-		activeRow(pubSubName),
-		{goApplication.table(true), p50, revokdName, cached.other},
-	}, leastFilterGain(all), []row{
-		packetLossRow,
-		{outageTable(refused), passes, revokdName, cached.other},
-	})
-}
 
 // pageRows are the tables of docs/performance.md.
 func pageRows(all results) []row {

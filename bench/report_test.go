@@ -30,12 +30,14 @@ func publishedResults(t *testing.T) results {
 	return all
 }
 
+var rowsOfPages = map[string]func(results) []row{"README.md": readmeRows, "docs/performance.md": pageRows}
+
 // The committed pages, report and plots show the figures of the committed results.
 func TestPublishedFiguresAgree(t *testing.T) {
 	all := publishedResults(t)
-	for name, rows := range pages {
+	for name, figures := range pages {
 		page := readFile(t, "..", name)
-		want, err := withFigures(page, rows(all), all)
+		want, err := withFigures(page, figures(all))
 		if err != nil || page != want {
 			t.Errorf("withFigures(%s) changes the page or fails (%v), want neither: run make readme-figures", name, err)
 		}
@@ -55,7 +57,12 @@ func TestPublishedFiguresAgree(t *testing.T) {
 // Each row of the pages and goals has published figures. This catches a row with a name that no scenario reports.
 func TestEveryRowHasFigures(t *testing.T) {
 	all := publishedResults(t)
-	rows := append(pageRows(all), readmeRows(all)...)
+	rows := pageRows(all)
+	for _, w := range readmeRows(all) {
+		if !slices.Contains(rows, w) {
+			t.Errorf("the README has %q, want it on the performance page too", w.what())
+		}
+	}
 	for _, b := range slices.Concat(slices.Concat(goals, filterGoals(all), replicaGoals)...) {
 		rows = append(rows, b.row)
 	}
@@ -69,7 +76,7 @@ func TestEveryRowHasFigures(t *testing.T) {
 // The pages show only comparisons that ran three times, and no later loss can come from a scenario with one run.
 func TestPublishedRowsHaveThreeRuns(t *testing.T) {
 	all := publishedResults(t)
-	for name, rows := range pages {
+	for name, rows := range rowsOfPages {
 		for _, w := range rows(all) {
 			if got := len(w.pairs(all)); got < wholeRuns {
 				t.Errorf("%s has %q from %d runs, want %d", name, w.what(), got, wholeRuns)
@@ -88,7 +95,7 @@ func TestPublishedRowsHaveThreeRuns(t *testing.T) {
 // A row that would mislead says in itself what it measures.
 func TestRowsHaveCaveats(t *testing.T) {
 	for w, want := range map[row]string{
-		requestRow(goApplication, true):     "remembered signatures",
+		requestRow(goApplication, true):     "caches verified signatures",
 		besideRedis(stressPropagation, p50): "saturated cores",
 	} {
 		if got := rowsTable([]row{w}, runsOf(w, 1, 2)).lines[1][0]; !strings.Contains(got, want) {
@@ -144,7 +151,7 @@ func TestPlotAndTableAreOfOneRun(t *testing.T) {
 	}
 
 	plot := textsOf(t, plotOf("lookup", all))
-	for name, rows := range pages {
+	for name, rows := range rowsOfPages {
 		var cells []string
 		for _, line := range rowsTable(rows(all), all).lines[1:] {
 			if line[4] != notMeasured {

@@ -3,9 +3,6 @@ package docs
 import (
 	"bytes"
 	"context"
-	"flag"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,7 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
-// TestFirstRevocation runs the examples of the README against a real agent, without a shell or curl. TestDocs, which
+// TestFirstRevocation runs the examples of the README against a real agent, without a shell. TestDocs, which
 // has the tag long, runs them and those of all other pages in bash.
 func TestFirstRevocation(t *testing.T) {
 	t.Parallel()
@@ -56,6 +53,42 @@ func TestFirstRevocation(t *testing.T) {
 
 	if !revoked {
 		t.Error("no example of the README shows a revoked token")
+	}
+}
+
+// The README stays short, and its first screen says what revokd is before it sends the reader elsewhere.
+func TestReadmeIsShort(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join("..", "..", "README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	prose := regexp.MustCompile("(?s)```.*?```|<!--.*?-->").ReplaceAllString(string(text), "")
+	if words := len(strings.Fields(prose)); words > 850 {
+		t.Errorf("the README has %d words outside code, want at most 850", words)
+	}
+	if first, _, _ := strings.Cut(prose, "\n## "); strings.Count(first, "](") > 6 {
+		t.Errorf("the README's first screen has %d links, want at most 6", strings.Count(first, "]("))
+	}
+}
+
+// The README's lines for a Go service are those of the guide's program, which a test runs.
+func TestReadmeQuotesGoGuide(t *testing.T) {
+	root := filepath.Join("..", "..")
+	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	guide, guideErr := os.ReadFile(filepath.Join(root, "docs", "guide", "go.md"))
+	if err != nil || guideErr != nil {
+		t.Fatal(err, guideErr)
+	}
+
+	_, block, _ := strings.Cut(string(readme), "```go\n")
+	block, _, _ = strings.Cut(block, "```")
+	if block == "" {
+		t.Fatal("the README has no block of Go")
+	}
+	for line := range strings.Lines(block) {
+		if code, _, _ := strings.Cut(line, "//"); !strings.Contains(string(guide), strings.TrimSpace(code)) {
+			t.Errorf("the Go guide lacks the README's line %s", line)
+		}
 	}
 }
 
@@ -109,8 +142,6 @@ func (term *terminal) run(ctx context.Context, line string) (code int, out strin
 		term.t.Fatalf("%q comes before the start of an agent", line)
 	case words[0] == "revokd":
 		return term.revokd(ctx, words[1:])
-	case len(words) > 2 && words[0] == "curl" && words[1] == "-sS":
-		return 0, term.curl(ctx, words[2], words[3:])
 	default:
 		term.t.Fatalf("the test does not know what %q is", line)
 	}
@@ -147,28 +178,6 @@ func (term *terminal) revokd(ctx context.Context, args []string) (code int, out 
 		term.t.Fatalf("starting revokd %q: %v", args, err)
 	}
 	return cmd.ProcessState.ExitCode(), stdout.String()
-}
-
-// curl sends the agent a POST request that was meant for the default port, and returns the body of the response.
-func (term *terminal) curl(ctx context.Context, url string, args []string) string {
-	path, ok := strings.CutPrefix(url, "http://127.0.0.1:7950/")
-	if !ok {
-		term.t.Fatalf("%s is not at the default address", url)
-	}
-	flags := flag.NewFlagSet("curl", flag.ContinueOnError)
-	header, data := flags.String("H", "", "header"), flags.String("d", "", "body")
-	term.check(flags.Parse(args))
-
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, term.url+"/"+path, strings.NewReader(*data))
-	term.check(err)
-	name, value, _ := strings.Cut(*header, ": ")
-	req.Header.Set(name, value)
-	res, err := http.DefaultClient.Do(req)
-	term.check(err)
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	term.check(err)
-	return string(body)
 }
 
 func (term *terminal) check(err error) {

@@ -20,7 +20,7 @@ import (
 var savedFile = regexp.MustCompile("(?s)<!-- save (\\S+) -->\n```go\n(.*?)```")
 
 // TestTutorial follows the tutorial in an empty folder, with the caller's Go caches. The same application prints the
-// same on nodes without a key.
+// same on nodes with a key.
 func TestTutorial(t *testing.T) { harness.WithAndWithoutKey(t, followTutorial) }
 
 func followTutorial(t *testing.T, keyless bool) {
@@ -37,11 +37,11 @@ func followTutorial(t *testing.T, keyless bool) {
 	// The page has fixed ports. On a loopback address of their own they cannot be those of another program.
 	host := fmt.Sprintf("127.%d.%d.1", 1+rand.N(254), rand.N(256))
 	page := strings.ReplaceAll(string(text), "127.0.0.1", host)
-	if keyless {
+	if !keyless {
 		page = harness.Rewrite(t, page,
-			`echo "$SECRET" >secret.txt`, "",
-			"--jwt-secret-file secret.txt", "--no-issuer",
-			"revokd check ", "revokd check --verified ")
+			"REVOKD_URL=http://"+host+":7950", "REVOKD_URL=http://"+host+`:7950; echo "$SECRET" >secret.txt`,
+			"--no-issuer", "--jwt-secret-file secret.txt",
+			"revokd check --verified ", "revokd check ")
 	}
 	blocks, err := examples(page)
 	if err != nil || len(blocks) == 0 {

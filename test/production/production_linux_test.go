@@ -25,12 +25,8 @@ var productionAddrs = map[string]string{
 	"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "n4": "10.0.0.4", "lb": "10.0.0.10", "caddy": "10.0.0.11",
 }
 
-// keylessEdits has what the page tells a reader without a key to change, as pairs of old and new text.
-var keylessEdits = []string{
-	"jwt-secret-file: secret.txt", "no-issuer: true",
-	"--jwt-secret-file node/secret.txt", "--no-issuer",
-	` "$TOKEN"`, ` "$TOKEN" --verified`,
-}
+// keyEdits has what the page tells a reader with a key to change, as pairs of old and new text.
+var keyEdits = []string{"no-issuer: true", "jwt-secret-file: secret.txt"}
 
 // The page has at most 35 commands. Those in its script count, and so does each call of the script.
 func TestProductionIsShort(t *testing.T) {
@@ -59,9 +55,9 @@ func goToProduction(t *testing.T, keyless bool) {
 
 	var steps []pageStep
 	if keyless {
-		steps = stepsOf(t, productionPage, keylessEdits...)
-	} else {
 		steps = stepsOf(t, productionPage)
+	} else {
+		steps = stepsOf(t, productionPage, keyEdits...)
 		term.save("node/secret.txt", harness.ShopSecret+"\n")
 	}
 

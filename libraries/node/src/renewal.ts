@@ -17,7 +17,10 @@ export interface NowOptions {
 }
 
 export interface RotateOptions extends NowOptions {
-  /** How long a spent token gets the same answer, unless its successor is spent. 1 s to 400 days. Default: 30 s. */
+  /**
+   * The rotation's grace: how long a spent token gets the same answer, unless its successor is spent. Pass the same
+   * value in every call. 1 s to 400 days. Default: 30 s.
+   */
   graceMs?: number | undefined;
 }
 

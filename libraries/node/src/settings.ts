@@ -3,7 +3,12 @@ export interface Options {
   url?: string | undefined;
   /** How long after the last answer of a node remembered verdicts count. 0 asks every time. Default: 2500. */
   maxLagMs?: number | undefined;
-  /** How much longer remembered Active verdicts count while no node answers. Default: 0. */
+  /**
+   * How much longer remembered Active verdicts count while no node answers. Revocations are missed meanwhile. It has
+   * no effect on `rotate`, which takes the rotation's grace as an option. Default: 0.
+   */
+  outageGraceMs?: number | undefined;
+  /** The older name of `outageGraceMs`. */
   graceMs?: number | undefined;
   /** How long a check may take in all. Default: 1000 for each attempt, and up to 5 s while a node restarts. */
   timeoutMs?: number | undefined;
@@ -22,7 +27,7 @@ export interface Options {
 
 export interface Settings {
   readonly maxLagMs: number;
-  readonly graceMs: number;
+  readonly outageGraceMs: number;
   readonly timeoutMs: number;
   /** `timeoutMs`, if the application has set it. */
   readonly deadlineMs: number | undefined;
@@ -37,7 +42,8 @@ export interface Settings {
 export const DAY = 86_400_000;
 
 export function settingsOf(options: Options, more: readonly string[]): Settings {
-  refuseOthers(options, ['url', 'maxLagMs', 'graceMs', 'timeoutMs', 'settleMs', 'memory', 'filter', 'log', ...more]);
+  const names = ['url', 'maxLagMs', 'outageGraceMs', 'timeoutMs', 'settleMs', 'memory', 'filter', 'log', ...more];
+  refuseOthers(options, names, ['graceMs']);
   // The text "false" of an environment variable must not turn it on.
   const filter: unknown = options.filter ?? false;
   if (typeof filter !== 'boolean') throw new TypeError('revokd: filter must be true or false');
@@ -53,7 +59,7 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
   const logged = new Map<string, number>();
   return {
     maxLagMs: inRange('maxLagMs', options.maxLagMs ?? 2500, 0, DAY),
-    graceMs: inRange('graceMs', options.graceMs ?? 0, 0, DAY),
+    outageGraceMs: outageGraceOf(options),
     timeoutMs: inRange('timeoutMs', options.timeoutMs ?? 1000, 1, DAY),
     deadlineMs: options.timeoutMs ?? undefined,
     settleMs: inRange('settleMs', options.settleMs ?? 20, 0, DAY),
@@ -70,14 +76,24 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
   };
 }
 
+function outageGraceOf({ outageGraceMs, graceMs }: Options): number {
+  const older = inRange('graceMs', graceMs ?? 0, 0, DAY);
+  const ms = inRange('outageGraceMs', outageGraceMs ?? older, 0, DAY);
+  if (ms === (graceMs ?? ms)) return ms;
+  throw new TypeError(
+    `revokd: outageGraceMs is ${ms}, but its older name graceMs is ${older}: pass only outageGraceMs. ` +
+      "The rotation's grace is an option of rotate",
+  );
+}
+
 export function inRange(name: string, value: number, least: number, most: number): number {
   if (Number.isFinite(value) && value >= least && value <= most) return value;
   throw new RangeError(`revokd: ${name} must be a number from ${least} to ${most}`);
 }
 
-/** A misspelled option must not do less than was meant. */
-export function refuseOthers(options: unknown, names: readonly string[]): void {
+/** A misspelled option must not do less than was meant. The `older` names are accepted, but not suggested. */
+export function refuseOthers(options: unknown, names: readonly string[], older: readonly string[] = []): void {
   if (typeof options !== 'object' || options === null) throw new TypeError('revokd: want the options as an object');
-  const other = Object.keys(options).find((name) => !names.includes(name));
+  const other = Object.keys(options).find((name) => !names.includes(name) && !older.includes(name));
   if (other !== undefined) throw new TypeError(`revokd: there is no option ${other}, only ${names.join(', ')}`);
 }

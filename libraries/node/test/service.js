@@ -106,7 +106,7 @@ const commands = {
       url: c.url,
       timeoutMs: c.timeout_ms,
       maxLagMs: c.max_lag_ms,
-      graceMs: c.grace_ms,
+      outageGraceMs: c.grace_ms,
       settleMs: c.settle_ms,
       memory: c.memory,
       filter: c.filter,

@@ -25,7 +25,7 @@ import * as forPassport from 'revokd/passport';
 import * as forSockets from 'revokd/socket.io';
 import { Server } from 'socket.io';
 
-const [revokd, secret] = [new Revokd(), 'secret'];
+const [revokd, secret] = [new Revokd({ outageGraceMs: 1000 }), 'secret'];
 
 express()
   .use(forExpress.protect(revokd, expressjwt, { secret, algorithms: ['HS256'], verifyOnceMs: 1 }).unless({ path: [] }))

@@ -442,6 +442,50 @@ test('bad options are refused at once', () => {
   assert.throws(() => verifyOnce(String, 300_001), RangeError);
 });
 
+for (const [variant, Class] of Object.entries({ revokd: Revokd, 'revokd/edge': Edge })) {
+  test(`${variant}: the outage grace works under both names, and logs neither`, async (t) => {
+    const warning = t.mock.method(process, 'emitWarning');
+    let elapsed = 0;
+    t.mock.method(performance, 'now', () => elapsed);
+    for (const [options, want] of [
+      [{}, 'unknown'],
+      [{ outageGraceMs: 600_000 }, 'active'],
+      [{ graceMs: 600_000 }, 'active'],
+      [{ outageGraceMs: 600_000, graceMs: 600_000 }, 'active'],
+      [{ outageGraceMs: undefined, graceMs: 600_000 }, 'active'],
+      [{ outageGraceMs: 600_000, graceMs: undefined }, 'active'],
+    ]) {
+      let down = false;
+      const { url } = await setUp(t, () => (down ? [503, { code: 'unavailable' }] : undefined));
+      const log = [];
+      const common = { url, timeoutMs: 600_000, log: (line) => log.push(line) };
+      const revokd = withoutWaiting(new Class({ ...common, ...(Class === Revokd && { follower: false }), ...options }));
+      await revokd.allow('a.active.sig');
+
+      down = true;
+      elapsed += 60_000;
+      assert.equal((await revokd.check('a.active.sig')).verdict, want, JSON.stringify(options));
+      assert.doesNotMatch(log.join(), /grace/i);
+    }
+    assert.equal(warning.mock.callCount(), 0);
+  });
+
+  test(`${variant}: a wrong outage grace is refused by its name`, async (t) => {
+    const { url } = await setUp(t);
+    for (const [options, error] of [
+      [{ outageGraceMs: 1, graceMs: 2 }, /^TypeError: .* is 1, but its older name graceMs is 2: pass only outageGrace/],
+      [{ outageGraceMs: 0, graceMs: 2 }, /older name/],
+      [{ outageGraceMs: 1, graceMs: 0 }, /older name/],
+      [{ outageGraceMs: -1 }, /^RangeError: revokd: outageGraceMs must/],
+      [{ graceMs: '5' }, /^RangeError: revokd: graceMs must/],
+      [{ grace: 5 }, /no option grace, only url, maxLagMs, outageGraceMs, (?!.*graceMs)/],
+    ]) {
+      assert.throws(() => new Class({ url, ...options }), error);
+    }
+    await assert.rejects(new Class({ url }).rotate('a.b.c', { outageGraceMs: 5000 }), /no option outageGraceMs/);
+  });
+}
+
 test('verifyOnce ends with its time and with exp, and remembers no failure', async (t) => {
   let [clock, runs] = [frozen, 0];
   t.mock.method(Date, 'now', () => clock);

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"html/template"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/shared/admission"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -38,6 +40,10 @@ var refusalExplanations = map[string]string{
 	"rate":        "too many changes in a second",
 	"quota":       "the credential has too many revocations in force",
 	"signature":   "the token could not be verified",
+	"disk":        "the disk has failed; a write may be in force all the same",
+	"disk_full":   "the disk is full; a write may be in force all the same",
+	"timeout":     "it took too long; a write may be in force all the same",
+	"canceled":    "the caller has disconnected; a write may be in force all the same",
 }
 
 func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
@@ -59,7 +65,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	d.Error = cmp.Or(refusalExplanations[l.Error], strings.ReplaceAll(l.Error, "_", " "))
 	var match revocation.Match
 	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
-		d.Whom = v.subjectOf(match).Whom()
+		d.Whom = v.auditedWhom(match)
 	}
 	if l.Rule == "block" {
 		d.Expires = l.Expires
@@ -76,7 +82,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	case "unconfirmed":
 		d.Outcome, d.Class = "done, but not confirmed by enough nodes", "doubt"
 	case "refused", "failed", "":
-		d.FirstStep = l.Error == "confirm" || l.Error == "withdrawal" || l.Error == "lockout"
+		d.FirstStep = l.Error == "confirm" || l.Error == "withdrawal"
 		d.Class = "bad"
 		if d.FirstStep {
 			d.Outcome, d.Class = "nothing was changed", ""
@@ -88,18 +94,37 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	return d
 }
 
+// auditedWhom describes the claim values of an audit log entry. It leaves out the claims that the node itself derives
+// from a token, such as token.times, which mean nothing to a reader.
+func (v *request) auditedWhom(match revocation.Match) template.HTML {
+	values := claimValuesOf(match)
+	maps.DeleteFunc(values, func(name string, _ revocation.Value) bool { return strings.HasPrefix(name, "token.") })
+	jti, hasJTI := values["jti"]
+	stated, _ := revocation.NewMatch(values) // a subset of a valid match is valid
+	s := v.subjectOf(stated)
+
+	switch {
+	case s.Kind != kindEverybody:
+	case hasJTI:
+		s = subject{Kind: kindToken, Text: admission.Text(jti), Issuer: s.Issuer}
+	case len(values) < len(match.Names()): // a token without an id
+		return ""
+	}
+	return s.Whom()
+}
+
 // describeAuditLine puts an audit log entry into words, such as "Blocked a user" or "Tried to sign in".
 func describeAuditLine(l *audit.Line) string {
 	switch {
 	case l.Event == "lost":
 		return formatCount(l.Count) + " lines could not be written"
 	case l.Event == "receipt":
-		return "Confirmed " + formatCount(l.Count) + " revocations of a list"
+		return "Ended a list of " + formatCount(l.Count) + " revocations"
 	case l.Event == "unchanged":
 		return formatCount(l.Count) + " requests to " + l.Method + " that changed nothing"
 	case l.Event == "access" && l.Count > 0:
-		return formatCount(l.Count) + " more attempts without a credential in force"
-	case l.Event == "access":
+		return formatCount(l.Count) + " more requests that were refused"
+	case l.Event == "access", l.Event == "cluster" && l.Change == "": // the latter asked for no change
 		return "Tried to " + cmp.Or(map[string]string{
 			"sign-in": "sign in", "Revoke": "log somebody out", "Block": "block somebody", "Unblock": "lift a block",
 			"Withdraw": "take a revocation back", "Rehearse": "ask what an act would do",
@@ -124,13 +149,27 @@ func auditVerbForms(l *audit.Line) (done, wanted, rest string) {
 	if len(l.Claims) == 0 && l.Expires.IsZero() && l.Error != "confirm" {
 		whom = " tokens"
 	}
+	// Further claims narrow the match, so "a tenant by role" is not the whole tenant.
+	if owner, claims, narrowed := strings.Cut(whom, " by "); narrowed && owner != " tokens" {
+		whom = " some tokens of" + owner + ", by " + claims
+	}
 
 	switch {
+	case l.Change == "backup":
+		return "Made", "make", " a backup"
 	case l.Event == "cluster":
-		change := strings.TrimSpace(l.Method + " " + strings.ReplaceAll(l.Change, "_", " ") + " " + l.Name)
+		change := l.Method
+		if !strings.EqualFold(l.Change, l.Method) {
+			change += " " + strings.ReplaceAll(l.Change, "_", " ")
+		}
+		change = strings.TrimSpace(change + " " + l.Name)
 		return "Changed", "change", " the cluster: " + change
 	case l.Method == signOutMethod:
 		return "Signed", "sign", " out of the console"
+	case l.Outcome == "withdrawn" && l.Rule == "below":
+		return "Lowered or removed", "lower or remove", " the minimum of the claim " + l.Compared + " for" + whom
+	case l.Outcome == "withdrawn" && l.Rule == "issued_before": // the logout stays in force for all other tokens
+		return "Let", "let", " in tokens without iat for" + whom
 	case l.Rule == "withdraw" || l.Method == "Withdraw" || l.Outcome == "withdrawn":
 		return "Took", "take", " back the revocation for" + whom
 	case l.Rule == "block":
@@ -141,8 +180,8 @@ func auditVerbForms(l *audit.Line) (done, wanted, rest string) {
 		return "Set", "set", " a minimum of the claim " + l.Compared + " for" + whom
 	case l.Target == "session":
 		return "Ended", "end", " the session of a token"
-	case l.Target == "subject":
-		return "Logged", "log", " the user of a token out everywhere"
+	case l.Target == "subject": // the audit log does not record exemptions
+		return "Logged", "log", " the user of a token out on all or all other devices"
 	case l.Target == "token":
 		return "Revoked", "revoke", " a token"
 	case l.Rule == "deny" || slices.Contains(l.Claims, revocation.HeaderKID):

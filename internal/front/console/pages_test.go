@@ -396,6 +396,25 @@ func TestFormatDurationPicksSuitableUnit(t *testing.T) {
 	}
 }
 
+// The History page says of each entry only what the entry shows.
+func TestHistoryPageWordsRareEntries(t *testing.T) {
+	for members, want := range map[string]string{
+		`"event":"cluster","method":"backup","change":"backup","outcome":"done"`:        "Made a backup",
+		`"event":"cluster","method":"Forget","change":"forget","name":"n2"`:             "cluster: Forget n2",
+		`"event":"cluster","method":"GossipKeys","outcome":"refused"`:                   "Tried to call GossipKeys",
+		`"event":"receipt","count":2,"outcome":"unconfirmed","error":"ack"`:             "Ended a list of 2",
+		`"event":"access","count":7,"outcome":"refused"`:                                "7 more requests that were",
+		`"event":"write","claims":["sub"],"outcome":"failed","error":"disk"`:            "may be in force",
+		`"event":"write","claims":["sub"],"rule":"issued_before","outcome":"withdrawn"`: "without iat for a user",
+		`"event":"write","target":"subject","outcome":"refused","error":"lockout"`:      `class="bad">refused`,
+	} {
+		line := &revokdv1.AuditLine{Node: "n1", Time: timestamppb.New(noon), Line: "{" + members + "}"}
+		a := &fakeAPI{audit: &revokdv1.AuditResponse{Lines: []*revokdv1.AuditLine{line}}}
+		_, page, _ := a.startConsole(t)("/console/history", nil)
+		wantInPage(t, page, want)
+	}
+}
+
 // The History page puts audit entries into words, and passes a valid search on to the API. It refuses invalid searches,
 // skips empty result pages, and is closed to people who may not read the log.
 func TestHistoryPageShowsAndSearchesAuditLog(t *testing.T) {
@@ -419,7 +438,7 @@ func TestHistoryPageShowsAndSearchesAuditLog(t *testing.T) {
 	get := a.startConsole(t)
 	_, page, _ := get("/console/history", nil)
 	wantInPage(t, page, "Logged out a user", "Blocked a user until <time", "1 Dec 2026, 00:00:00 UTC",
-		"Asked what it would do to log the user of a token out everywhere", "Tried to log out all tokens of an issuer",
+		"Asked what it would do to log the user of a token out on all", "Tried to log out all tokens of an issuer",
 		"a second confirmation was asked for",
 		"ChangeVoters accept loss n3", "1,200 lines could not be written", "cannot be read", "&lt;script&gt;alert(1)&lt;/script&gt;", "What n3 has recorded is missing here", "Type the whole id", "Search on")
 	if strings.Contains(page, "<script>alert") {

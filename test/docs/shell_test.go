@@ -26,8 +26,9 @@ import (
 // Documents start these agents in a separate terminal, and the test runs them in the background. The dev agent always
 // runs. Commands go to the agent that the document has started last.
 const (
-	devAgent    = "revokd agent --dev"
-	secretAgent = "revokd agent --jwt-secret-file secret.txt"
+	devAgent     = "revokd agent --dev"
+	secretAgent  = "revokd agent --jwt-secret-file secret.txt"
+	keylessAgent = "revokd agent --no-issuer"
 )
 
 // startSecretAgent starts secretAgent outside of the shell's job table and waits until it is ready. The agent picks a
@@ -183,9 +184,9 @@ func runExamples(t *testing.T, root string, blocks []example) (found []string, p
 			case devAgent:
 				at = dev
 				line = "REVOKD_ADDR=http://" + at
-			case secretAgent:
+			case secretAgent, keylessAgent:
 				at = "${REVOKD_ADDR#http://}"
-				line = startSecretAgent
+				line = strings.Replace(startSecretAgent, secretAgent, strings.TrimSpace(line), 1)
 			}
 			b.lines[i] = strings.NewReplacer("127.0.0.1:7950", at, "localhost:7950", at).Replace(line)
 		}

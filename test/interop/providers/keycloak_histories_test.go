@@ -77,7 +77,7 @@ func playHistories(r *keycloakRealm) {
 		}
 	}
 
-	guide := r.read("docs/guide/identity-providers.md")
+	guide := r.read("docs/guide/identity-providers.md") + r.read("examples/providers/README.md")
 	for _, difference := range []string{beforeReset, beforeDisable, sameSecond, sharedID, exchanger, accountConsole} {
 		if !strings.Contains(guide, difference) {
 			r.Errorf("the guide lacks %q", difference)

@@ -179,7 +179,7 @@ func TestRedisOracle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, details, _ = bytes.Cut(details, []byte("\n## Redis keys\n"))
+	_, details, _ = bytes.Cut(details, []byte("\n## The Redis protocol\n"))
 	guide = append(guide, details...)
 
 	_, port := startNode(t, t.TempDir())

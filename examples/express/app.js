@@ -61,7 +61,7 @@ app.post('/logout-everywhere', answer(async (req) => {
   await revokd.logoutEverywhere(verified(bearer(req)));
 }));
 
-app.post('/password', answer(async (req) => {
+app.post('/password', answer(async (req) => { // a real application also verifies the current password first
   const id = await userOf(bearer(req));
   const password = req.body.password || refuse(400, 'there is no password');
   await revokd.logoutOtherDevices(verified(bearer(req))); // first: if this fails, the password has not changed

@@ -28,6 +28,9 @@ function writeApplications() {
   const rows = guide.matchAll(/^\| (.+) \| `(await .+)` \|$/gm);
   const blocks = guide.matchAll(/<!-- code (\S+) -->\n```js\n(.*?)```/gs);
   const code = new Map([...rows, ...blocks].map(([, name, text]) => [name, text]));
+  const [, first] = /<!-- program -->\n```js\n(.*?)```/s.exec(guide);
+  code.set('client', first.match(/^import .* 'revokd';$|^const revokd = .*$/gm).join('\n'));
+  code.set('renew', /To renew, verify the token, `(.+?)`/.exec(guide)[1]);
   mkdirSync('run', { recursive: true });
   for (const file of readdirSync('test/apps')) {
     const text = readFileSync(`test/apps/${file}`, 'utf8').replace(/\/\* guide: (.+?) \*\/( 0)?/g, (_, name) => {
@@ -38,7 +41,6 @@ function writeApplications() {
     });
     writeFileSync(`run/${file}`, text);
   }
-  const [, first] = /<!-- program -->\n```js\n(.*?)```/s.exec(guide);
   writeFileSync('run/first.js', patient(first).replace('process.env.PORT', "$&, '127.0.0.1'"));
   writeFileSync('run/double.js', /<!-- double -->\n```js\n(.*?)```/s.exec(guide)[1]);
   assert.deepEqual([...code.keys()], [], 'code of the guide that no application runs');

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import jwt from 'jsonwebtoken';
 /* guide: client */
 
-/* global revokd, claims */
+/* global revokd */
 /* eslint no-unused-vars: off */
 
 const client = revokd;
@@ -20,6 +20,7 @@ export const open = {
     return { access: issue({ sub: user, sid }, SECRET), refresh: issue({ sub: user, sid }, REFRESH_SECRET) };
   },
   async refresh({ refresh }) {
+    const claims = jwt.verify(refresh, REFRESH_SECRET);
     /* guide: renew */
     return { access: issue({ sub: claims.sub, sid: claims.sid }, SECRET), refresh };
   },

@@ -1,4 +1,4 @@
-// Prints the table of docs/guide/serverless.md. The clients take turns, and all have TLS and a credential.
+// Prints the table of "Cold starts" in README.md. The clients take turns, and all have TLS and a credential.
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';

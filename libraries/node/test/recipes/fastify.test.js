@@ -6,11 +6,13 @@ import { recipe, serve } from './pages.js';
 const cookies = "await app.register(import('@fastify/cookie'));";
 const options = "{ secret: process.env.SECRET, cookie: { cookieName: 'access' } }";
 const adapter = recipe('node.md', 'fastify', 'code').replace('{ secret: SECRET }', options);
-const plain = `await app.register(import('@fastify/jwt'), ${options}); ${recipe('node.md', 'fastify.js')}`;
+const hook = recipe('../../libraries/node/README.md', 'fastify.js');
+const plain = `await app.register(import('@fastify/jwt'), ${options}); ${hook}`;
 
 const program = (hooks) => `
   import fastify from 'fastify';
-  ${recipe('node.md', 'client', 'code')}
+  import { Revokd, verified } from 'revokd';
+  const revokd = new Revokd();
   const app = fastify();
   ${hooks}
   app.post('/me', async (request) => request.user);

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
+import jwt from 'jsonwebtoken';
 import { Revokd, verified } from 'revokd';
 import { setUpCluster, sign, singleNode, stop, until } from '../cluster.js';
 import { startWorker } from '../workerd.js';
@@ -78,6 +79,10 @@ for (const [name, provider] of Object.entries(providers)) {
       await clientOf(node.url).logoutEverywhere(flag === '--no-issuer' ? verified(tokens[2]) : tokens[2]);
       assert.deepEqual(await statuses(), [401, 401, 401, 200]);
       assert.equal(await app.status('/me', issue(ann, phone, 0)), 200, 'a token that the provider renews afterwards');
+
+      const options = flag === '--no-issuer' ? {} : { issuer: jwt.decode(tokens[3]).iss };
+      await clientOf(node.url).logoutUser(bob, options);
+      await until('the logout by id', async () => (await app.status('/me', tokens[3])) === 401);
     });
   }
 }

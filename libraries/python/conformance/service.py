@@ -50,7 +50,7 @@ BUGS = {
     "filter_revoked": ("_filter", {"if key not in self.entries:": "if False:"}),
     "filter_example": ("_stencil", {" or list(reading.tags[: len(tags)]) != tags": ""}),
 }
-SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "grace", "settle_ms": "settle"}
+SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "outage_grace", "settle_ms": "settle"}
 
 
 def load(bug):

@@ -28,7 +28,7 @@ class Settings:
     cert_file: File | None
     key_file: File | None
     max_lag: float
-    grace: float
+    outage_grace: float
     memory: int
     given_timeout: float | None
     settle: float
@@ -36,7 +36,7 @@ class Settings:
     filter: bool = False
 
     def __post_init__(self) -> None:
-        for name, most in (("max_lag", 300), ("grace", 86400), ("timeout", 300), ("settle", 60)):
+        for name, most in (("max_lag", 300), ("outage_grace", 86400), ("timeout", 300), ("settle", 60)):
             if not 0 <= getattr(self, name) <= most:
                 raise ValueError(f"{name}: out of range: 0 to {most} seconds")
         if self.timeout == 0:

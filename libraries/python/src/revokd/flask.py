@@ -45,7 +45,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
 
     Args:
         revokd: the client. The default takes each argument of Revokd from app.config, as in REVOKD_URL and
-            REVOKD_MAX_LAG. Without a URL there, it reads the environment.
+            REVOKD_OUTAGE_GRACE. Without a URL there, it reads the environment.
         remember: seconds for which a verified token is not verified again. REVOKD_REMEMBER in app.config overrides it.
     """
 
@@ -89,7 +89,8 @@ class JWTManager(flask_jwt_extended.JWTManager):
     ) -> tuple[str, str]:
         """Spends the refresh token of this request, and returns the next access token and refresh token.
 
-        identity is what your loaders get. The default is that of the token. grace is that of Revokd.rotate.
+        identity is what your loaders get. The default is that of the token. grace is the rotation's grace,
+        in seconds, as in Revokd.rotate.
         """
         if flask_jwt_extended.get_jwt().get("type") != "refresh":
             raise RuntimeError("the request has no refresh token: use jwt_required(refresh=True)")

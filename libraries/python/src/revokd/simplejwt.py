@@ -3,9 +3,10 @@
 "revokd.django" in INSTALLED_APPS turns it on. The classes here are for projects that name them in SIMPLE_JWT instead,
 and for serializers of your own.
 
-The setting REVOKD may hold the arguments of Revokd, and four more. "remember" is the seconds for which a verified
-token is not verified again. "rotation_grace" is the grace of Revokd.rotate. "logout_on_password_change" needs the app,
-and so does "share_sid", which gives one sid to the tokens of a login that calls for_user for each.
+The setting REVOKD may hold the arguments of Revokd, such as "outage_grace", and four more. "remember" is the seconds
+for which a verified token is not verified again. "rotation_grace" is the rotation's grace, as in Revokd.rotate.
+"logout_on_password_change" needs the app, and so does "share_sid", which gives one sid to the tokens of a login that
+calls for_user for each.
 """
 
 import contextlib

@@ -44,6 +44,19 @@ def crowd(request, fake, clock):
     loop.close()
 
 
+@pytest.mark.filterwarnings("error::DeprecationWarning")
+@pytest.mark.parametrize("names", [(), ("outage_grace",), ("grace",), ("outage_grace", "grace")])
+def test_the_outage_grace_prolongs_a_verdict_under_either_name(fake, clock, names):
+    fake.fresh_ms = 30000
+    with Revokd(fake.url, follow=False, timeout=0.2, **dict.fromkeys(names, 60)) as client:
+        until(lambda: client.check("a.b.c").kind == "active")
+        fake.status = 503
+        clock[0] += 80
+        assert client.check("a.b.c").kind == ("active" if names else "unknown")
+        clock[0] += 20
+        assert client.check("a.b.c").kind == "unknown"
+
+
 def test_waiting_calls_do_not_each_poll(crowd, fake):
     now, readings = crowd.driver.clock.now, []
     crowd.driver.clock.now = lambda: readings.append(None) or now()

@@ -24,6 +24,16 @@ type afterKey struct{}
 // WithAfter returns a context that carries consistency tokens, so that [Client.CheckContext] does not miss the writes
 // that they name. The tokens come from [Receipt.After], or from the header [HeaderAfter] of a request. The middleware
 // of packages revokdhttp and revokdgrpc calls WithAfter for each request that has the header.
+//
+// The replica of another service may be a few milliseconds behind. To call that service right after a logout:
+//
+//	receipt, err := revokdauth.Logout(ctx)
+//	...
+//	ctx = client.WithAfter(ctx, receipt.After)
+//
+// Requests through revokdhttp.Transport, revokdgrpc.PassOnUnary or revokdgrpc.PassOnStream then carry the consistency
+// token. That service waits until its replica has the logout. If the logout does not arrive, the service responds with
+// 503, even if it normally fails open.
 func WithAfter(ctx context.Context, texts ...string) context.Context {
 	known, _ := ctx.Value(afterKey{}).([]string)
 	all, size := slices.Clip(known), 0
@@ -113,6 +123,9 @@ func (c *Client) checkAfter(
 
 // AllowContext is the usual check of verified claims. It applies [Config.OnUnknown] to the verdict of
 // [Client.CheckContext], and returns nil, or an error that matches [ErrRevoked] or [ErrUnknown].
+//
+// Without middleware, pass all claims of a verified token, from token.ParseUnverified. The check misses revocations
+// that are based on a claim which you omit.
 func (c *Client) AllowContext(ctx context.Context, claims *revocation.Claims) error {
 	return c.decide(claims, c.CheckContext(ctx, claims))
 }

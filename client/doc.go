@@ -2,15 +2,15 @@
 // the service's memory, so a check needs no network.
 //
 //	Task                                      Call
-//	verify and check every request            revokdhttp.Protect, revokdgrpc.Protect
 //	check behind your own JWT middleware      revokdhttp.Check, revokdgrpc.Check
+//	verify and check every request            revokdhttp.Protect, revokdgrpc.Protect
 //	check verified claims                     Client.AllowContext
 //	check before you issue a new token        Client.AllowNow
-//	exchange a single-use refresh token       Client.Rotate
+//	exchange a single-use refresh token       Client.Rotate with Verified
 //	close a WebSocket on revocation           Client.OnRevoked
-//	log out this device                       Client.Logout
-//	log out all devices                       Client.LogoutEverywhere
-//	log out all devices but this one          Client.LogoutOtherDevices
+//	log out this device                       revokdauth.Logout, or Client.Logout with Verified
+//	log out all devices                       the same with LogoutEverywhere
+//	log out all devices but this one          the same with LogoutOtherDevices
 //	log out a user whose token you lack       Client.LogoutUser
 //	suspend a user, and lift that             Client.BlockWho, Client.UnblockWho
 //	revoke a long list                        Client.RevokeAll
@@ -41,6 +41,15 @@
 //	_, err = revoked.LogoutUser(ctx, client.User(42))
 //
 // revokdhttp.LogoutHandler makes a whole route of each of the first three.
+//
+// A node without a key (revokd agent --no-issuer) cannot verify a token. The logouts of revokdauth need nothing more
+// for the request's token. For any other, verify its signature yourself, and then mark it with [Verified]:
+//
+//	_, err = revoked.Logout(ctx, refresh, client.Verified(refresh))
+//	rotation, err := revoked.Rotate(ctx, refresh, client.Verified(refresh))
+//
+// Give a logout a deadline of about 10 s. It takes up to a second, or about 5 s if one node of three hangs. If all
+// nodes hang, a logout without a deadline blocks for about 30 s.
 //
 // # Errors
 //
@@ -133,10 +142,9 @@
 //
 // All methods of [Client] may be called concurrently. The zero Client is not usable.
 //
-// Nil claims, as of a request without a token, count as revoked. In [Client.CheckBatch] they may panic, as may a nil
-// context in any call, but only in the caller: the replica goes on. A panic in [Config.Dial] or in a callback of
-// [Client.OnRevoked] is logged. Loggers, connections, transports and the callbacks of a tls.Config also run in the
-// background, and must not panic.
+// Nil claims, as of a request without a token, count as revoked in every check. A nil context may panic, but only in
+// the caller: the replica goes on. A panic in [Config.Dial] or in a callback of [Client.OnRevoked] is logged. Loggers,
+// connections, transports and the callbacks of a tls.Config also run in the background, and must not panic.
 package client
 
 // The rest is for contributors, so go doc does not show it.

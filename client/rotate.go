@@ -46,8 +46,9 @@ type Rotation struct {
 // rotations are not batched, and take more CPU time.
 func Grace(d time.Duration) Option { return func(w *writeOptions) { w.grace = durationpb.New(d) } }
 
-// Rotate is called instead of a check when a refresh token is exchanged. The node verifies the token and marks it as
-// spent. The caller must make sure that it is a refresh token. Only the options [Grace] and [Verified] count.
+// Rotate is called instead of a check when a refresh token is exchanged. The node marks the token as spent. It verifies
+// the token first, which needs the key, unless the caller has done so and says it with [Verified]. The caller must make
+// sure that it is a refresh token. Only the options [Grace] and [Verified] count.
 //
 // If the error is nil, issue new tokens with the claims in Next. Concurrent calls for one token all get the same Next.
 // Answer 401 only if the error matches [ErrRevoked] or [ErrInvalid]. [Config.OnUnknown] does not apply.

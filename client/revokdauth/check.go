@@ -17,7 +17,7 @@ var checkCache = sync.OnceValue(func() token.Summaries { return token.NewSummari
 
 // Check is [Verifier.Verify] for a service whose own middleware has verified the token. It does not look at the
 // signature, the issuer or the audience, so raw must be exactly the string that was verified. In golang-jwt that is
-// Token.Raw.
+// Token.Raw. With "Bearer " in front of it, the token counts as invalid.
 //
 // The middleware must also require exp, refuse refresh tokens, and verify that the token's kid is the id of the key
 // that signed it. Check finds revoked keys by the kid, so whoever has stolen such a key could otherwise evade its

@@ -12,6 +12,9 @@
 // A handler logs out with [Logout], [LogoutEverywhere] or [LogoutOtherDevices], and reads the claims with [Claims] or
 // [Decode]. [Token] returns the token itself. All of them need only the request's context.
 //
+// In gin, that is c.Request.Context(). The *gin.Context c works too, but only until its handler returns, because gin
+// then reuses it for another user's request. Never pass c to a goroutine.
+//
 // For a request without a token, which revokdhttp.Optional lets pass, User and Token are empty and Claims is nil.
 // Decode and the logouts return [ErrNoToken], and the client's checks treat nil claims as revoked.
 //

@@ -275,7 +275,7 @@ func TestBackgroundRefusalDeletesCookieThatNothingReplaces(t *testing.T) {
 	}
 }
 
-// The login page of docs/guide/go.md redirects only a user who is logged in. Every other browser gets the form.
+// The login page in the comment of Cookie redirects only a user who is logged in. Every other browser gets the form.
 func TestLoginPageShowsTheFormWhateverTheCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := revokdtest.New(t)

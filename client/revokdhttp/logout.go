@@ -17,6 +17,9 @@ import (
 //
 // With the option [Cookie], the 204 response deletes the cookie if the logout has revoked its token. LogoutOtherDevices
 // leaves that token valid, so the cookie stays.
+//
+// The handler waits for as long as the request's context lasts. Give it about 10 s, as with [http.TimeoutHandler]. To
+// pass options to the logout, wrap the function.
 func LogoutHandler(logout func(context.Context, ...client.Option) (client.Receipt, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost && r.Method != http.MethodDelete {

@@ -56,10 +56,20 @@ func tokenFrom(find func(*http.Request) string, cookie string) Option {
 // HTML. A refusal always clears the cookie after a block or a logout of the other devices, and for a minimum version,
 // which has no time.
 //
-// Only a cookie with Path=/ and no Domain is cleared. Clear any other yourself, in [OnError] and your own logout
-// handler. To clear nothing, read the cookie with [TokenFrom].
+// Only a cookie with Path=/, and neither Domain nor Partitioned, is cleared. Clear any other yourself, with the
+// attributes that you set it with, in [OnError] and your own logout handler. A cookie that OnError sets replaces the
+// cleared one. To clear nothing, read the cookie with [TokenFrom].
 //
-// A cookie that OnError sets replaces the cleared one.
+// If a login page redirects users who are logged in, put it behind [Optional], or the browser can loop between the two
+// pages. Show the form also in OnError, because Optional rejects an expired or invalid token:
+//
+//	optional, err := revokdhttp.Protect(revoked, cfg, revokdhttp.Cookie("session"), revokdhttp.Optional(),
+//		revokdhttp.OnError(func(w http.ResponseWriter, r *http.Request, _ revokdhttp.Refusal, _ error) {
+//			showForm(w, r)
+//		}))
+//	...
+//	mux.Handle("GET /login", optional(loginPage)) // it redirects if revokdauth.Claims is not nil, or shows the form
+//	mux.HandleFunc("POST /login", logIn)
 func Cookie(name string) Option {
 	return tokenFrom(func(r *http.Request) string {
 		c, err := r.Cookie(name)
@@ -148,4 +158,6 @@ func Check(w http.ResponseWriter, r *http.Request, c *client.Client, raw string)
 // RefusalOf returns the HTTP response for an error of package client or its subpackages, such as that of a logout. The
 // status is 503, with Retry-After, only if a retry may help or the error is unknown. The documentation of package
 // client lists the status for each error.
+//
+// The errors of a JWT library are unknown here, so even that for an expired token gives 503. Answer those yourself.
 func RefusalOf(err error) Refusal { return new(Config).Refusal(err) }

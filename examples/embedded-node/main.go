@@ -24,8 +24,8 @@ func config() embedded.Config {
 		ClusterSecretFile: "cluster.secret",
 		DataDir:           "data",
 		Join:              strings.Split(os.Getenv("INSTANCES"), ","), // the same three hosts everywhere
-		JWTSecret:         []byte(os.Getenv("JWT_SECRET")),
-		TokenLifetime:     7 * 24 * time.Hour, // of the longest-lived tokens, refresh tokens included
+		NoIssuer:          true,                                       // the service verifies its tokens
+		TokenLifetime:     7 * 24 * time.Hour,                         // of the longest-lived (refresh) tokens
 	}
 }
 
@@ -45,13 +45,12 @@ func newService(node *embedded.Node, secret []byte) (http.Handler, error) {
 func run() (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	cfg := config()
-	node, err := embedded.Start(ctx, cfg)
+	node, err := embedded.Start(ctx, config())
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.Close()) }() // Close also returns the error of a node that has failed
-	service, err := newService(node, cfg.JWTSecret)
+	service, err := newService(node, []byte(os.Getenv("JWT_SECRET")))
 	if err != nil {
 		return err
 	}

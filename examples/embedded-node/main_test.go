@@ -17,7 +17,6 @@ import (
 func TestEmbedded(t *testing.T) {
 	t.Chdir(t.TempDir())
 	issuer := revokdtest.New(t, revokdtest.WithTokenLifetime(72*time.Hour)) // only signs
-	t.Setenv("JWT_SECRET", string(issuer.Secret))
 	cfg := config()
 	cfg.Join, cfg.Alone, cfg.APIAddr = nil, true, "127.0.0.1:0"
 	if err := os.WriteFile(cfg.ClusterSecretFile, []byte(clustersecret.New([16]byte{})), 0o600); err != nil {
@@ -40,7 +39,7 @@ func TestEmbedded(t *testing.T) {
 		if err := node.Ready(ctx); err != nil {
 			t.Fatal(err)
 		}
-		service, err := newService(node, cfg.JWTSecret)
+		service, err := newService(node, issuer.Secret)
 		if err != nil {
 			t.Fatal(err)
 		}

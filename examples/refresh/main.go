@@ -162,7 +162,7 @@ func run(addr string) error {
 	if err := revoked.Ready(ctx); err != nil {
 		return err
 	}
-	key := cmp.Or(os.Getenv("JWT_SECRET"), rand.Text()+rand.Text()) // for the logout, the node needs it too
+	key := cmp.Or(os.Getenv("JWT_SECRET"), rand.Text()+rand.Text())
 	s := &site{revoked: revoked, key: []byte(key)}
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {

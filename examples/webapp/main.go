@@ -180,7 +180,7 @@ func run() error {
 		return err
 	}
 	defer c.Close()
-	key, err := os.ReadFile("secret.txt") // the node reads it too, to verify the tokens of logouts
+	key, err := os.ReadFile("secret.txt")
 	if err != nil {
 		return err
 	}

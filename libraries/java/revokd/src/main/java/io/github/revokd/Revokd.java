@@ -125,7 +125,7 @@ public final class Revokd implements AutoCloseable {
         return rotate(token, GRACE);
     }
 
-    /** Is rotate with a grace period from 1 second to 400 days. */
+    /** Is rotate with the rotation's grace, from 1 second to 400 days, in place of the 30 seconds. */
     public Next rotate(String token, Duration grace) {
         return spend(Key.ofToken(token), false, grace);
     }
@@ -197,7 +197,10 @@ public final class Revokd implements AutoCloseable {
         return logoutOtherDevicesAsync(token, null);
     }
 
-    /** Is logoutEverywhere for a caller without a token, such as a password reset. */
+    /**
+     * Is logoutEverywhere for a caller without a token, such as a password reset. The user is the value of the tokens'
+     * user claim, by default sub. If that holds the user's name, the id of the user's row revokes nothing.
+     */
     public Receipt logoutUser(String user) {
         return write(Write.logoutUser(Who.user(user)));
     }
@@ -374,7 +377,7 @@ public final class Revokd implements AutoCloseable {
         private Path caFile;
         private KeyManager[] keys;
         private long maxLag = 2500;
-        private long grace;
+        private long outageGrace;
         private long memory = 16 << 20;
         private long timeout = 1000;
         private long patience = Outage.YOUNG;
@@ -414,9 +417,19 @@ public final class Revokd implements AutoCloseable {
             return this;
         }
 
-        /** Sets how much longer than otherwise remembered active verdicts count while no node answers. */
+        /**
+         * Sets how much longer than otherwise remembered active verdicts count while no node answers, up to a day.
+         * Revocations are missed meanwhile. The rotation's grace is no setting, but an argument of
+         * {@link Revokd#rotate(String, Duration)}.
+         */
+        public Builder outageGrace(Duration time) {
+            outageGrace = millis("outageGrace", time, 0, 86_400);
+            return this;
+        }
+
+        /** Is the older name of {@link #outageGrace}. The later call counts. */
         public Builder grace(Duration time) {
-            grace = millis("grace", time, 0, 86_400);
+            outageGrace = millis("grace", time, 0, 86_400);
             return this;
         }
 
@@ -492,7 +505,7 @@ public final class Revokd implements AutoCloseable {
             String text = given ? url : System.getenv(name);
             String file = given ? urlFile : System.getenv(name + "_FILE");
             Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
-            return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout,
+            return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, outageGrace, memory, timeout,
                     waits ? patience : 0, settle, follow, filter && follow && maxLag > 0, clock, null);
         }
 

@@ -45,6 +45,7 @@ public final class VerifiedToken {
         return rotate(Revokd.GRACE);
     }
 
+    /** Is rotate with the rotation's grace, from 1 second to 400 days. */
     public Next rotate(Duration grace) {
         return revokd.spend(Key.ofToken(token), true, grace);
     }

@@ -60,7 +60,7 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
         builder.filter(Boolean.TRUE.equals(command.get("filter")));
         time(command, "timeout_ms", builder::timeout);
         time(command, "max_lag_ms", builder::maxLag);
-        time(command, "grace_ms", builder::grace);
+        time(command, "grace_ms", builder::outageGrace);
         time(command, "settle_ms", builder::settle);
         if (command.get("memory") instanceof Long bytes) {
             builder.memory(bytes);

@@ -186,7 +186,7 @@ class ExamplesTest {
                 "-jar", Path.of(System.getProperty("examples"), name, "target", "app.jar").toString(),
                 "--server.address=127.0.0.1", "--server.port=" + port,
                 "--spring.threads.virtual.enabled=" + (virtual != null),
-                "--revokd.timeout=120", "--revokd.grace=600", "--revokd.remember=10"); // for a slow machine
+                "--revokd.timeout=120", "--revokd.outage-grace=600", "--revokd.remember=10"); // for a slow machine
         return new Program(directory, port, command, Map.of("REVOKD_URL", url, "JWT_SECRET", Node.SECRET));
     }
 }

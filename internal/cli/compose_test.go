@@ -127,6 +127,22 @@ func TestComposeWithoutKey(t *testing.T) {
 	v.wantSetup("generated for trials", "REVOKD_NO_ISSUER=false")
 }
 
+// A volume with both a key and no-issuer is refused, and each variable that the error names is a way out.
+func TestComposeWithKeyAndNoIssuer(t *testing.T) {
+	for env, want := range map[string]string{
+		"REVOKD_NO_ISSUER=true":         "keys     none",
+		"JWT_KEY=" + composePublicKey:   "1 Ed25519 public key",
+		"JWT_ISSUER=https://id.example": "those of https://id.example",
+	} {
+		v := composeVolume{t, t.TempDir()}
+		v.wantSetup("generated for trials")
+		v.write("agent.yaml", v.files()["agent.yaml"]+"no-issuer: true\n")
+
+		v.wantRefusal("Set REVOKD_NO_ISSUER=true to go on without a key, or give the right one in JWT_KEY")
+		v.wantSetup(want, env)
+	}
+}
+
 // A setting whose variable is not set keeps its stored value, and so does a line that an operator has added.
 func TestComposeKeepsUnsetSettings(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}

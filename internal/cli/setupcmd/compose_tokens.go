@@ -76,6 +76,10 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 		s = tokenSettings{Signer: given, Rest: s.Rest}
 	case given != keySource{} || key != "":
 		s.Signer = given
+	case s.Signer.NoIssuer && s.Signer != keySource{NoIssuer: true}: // the setup of release 0.7 adds a key
+		err = errors.New(composeConfigFile + ": conflict: the volume has both a key and no-issuer: true. " +
+			"Set REVOKD_NO_ISSUER=true to go on without a key, " +
+			"or give the right one in JWT_KEY, JWT_ISSUER, JWT_JWKS_URL or REVOKD_ISSUERS")
 	case s.Signer != keySource{}:
 	case exists(v.path(legacyNodesDir)):
 		s.Signer.Issuers, err = v.legacyIssuers()

@@ -68,12 +68,18 @@ The node reloads these within 5 s of a change: --issuers, --jwt-secret-file, --c
 its former content stays in use and "revokd health" warns. SIGHUP reloads all at once, or none.
 
 On SIGINT or SIGTERM the node stops being ready, finishes the requests that it has accepted, writes
-everything to disk and leaves the cluster. A second signal ends it at once.
+everything to disk and leaves the cluster. It keeps serving for --shutdown-delay, gives running calls
+6 s to finish, and remains a voter. A second signal ends it at once.
 
 With a cluster secret, a node that listens on all interfaces advertises its own address among those of
 --join, or else the one with the route to them. Its ports stay closed while it waits for one of the
 names to resolve. After 15 s it may guess, so set an IP address in --gossip-advertise if the network
-interface can come up later. Do the same with dnssrv+ on a machine with several addresses.` + jsonLogsHelp,
+interface can come up later. Do the same with dnssrv+ on a machine with several addresses.
+
+If a request has a W3C traceparent header, the header decides whether it is traced. Exporting spans
+never blocks a write. Besides OTEL_EXPORTER_OTLP_ENDPOINT, a node reads OTEL_EXPORTER_OTLP_HEADERS,
+OTEL_EXPORTER_OTLP_CERTIFICATE, OTEL_TRACES_SAMPLER, OTEL_BSP_*, OTEL_RESOURCE_ATTRIBUTES,
+OTEL_SERVICE_NAME, OTEL_TRACES_EXPORTER=none and OTEL_SDK_DISABLED. Flags override them.` + jsonLogsHelp,
 		Example: `  revokd agent --dev
   revokd agent --no-issuer
   revokd agent --jwt-secret-file secret.txt

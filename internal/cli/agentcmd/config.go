@@ -140,7 +140,11 @@ func validateCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Check the files of an agent without starting it",
 		Long: `Read the files that "revokd agent" would use, and list all errors. The command starts nothing, talks
 to nobody and writes nothing. It cannot tell whether the keys of an issuer can be loaded. The exit
-code is 1 if there is an error.`,
+code is 1 if there is an error.
+
+A secret may have been given in place of its file's name. So an error, here or from the agent, names
+a missing key file only if the name exists in the working directory, is almost that of a file beside
+it, or leads through an existing directory and ends in .pem, .txt, .json, .crt or .token.`,
 		Example: `  revokd validate --issuers issuers.json --key-file fingerprint.key`,
 		Args:    cmdutil.NoArguments,
 		RunE: func(*cobra.Command, []string) error {

@@ -113,7 +113,15 @@ func sidecarCommand(c *cmdutil.Env) *cobra.Command {
 a replica of all revocations and answers checks from it. It forwards writes to a healthy node, with
 the permissions of its own credential, which needs the roles subscriber and writer. Give it the same
 issuers and keys as the nodes, or --no-issuer. It reloads them when they change. It takes claim names
-and lifetimes from the nodes, and warns if its own flags say otherwise.` + replicaHelp,
+and lifetimes from the nodes, and warns if its own flags say otherwise.
+
+Nodes that have a key verify the logouts of adapters, even if the sidecar has --no-issuer. So they
+must have the key of this application.
+
+The sidecar forwards Explain and Status too. Commands such as check, logout and block work through
+it. Commands for administration, such as members, blocks and backup, need the nodes. The error no_node
+(503) means that no node answered, the credential was refused, or the replica does not have the write
+yet. Retry then.` + replicaHelp,
 		Example: `  export REVOKD_URL_FILE=cluster/app/revokd.url
   revokd sidecar --no-issuer
   revokd sidecar --jwt-secret-file secret.txt`,

@@ -30,7 +30,8 @@ The exit code is 1 if a node could not report its replicas.
 Investigate a STALENESS above 4 s, or a CONNECTED time that keeps resetting. A replica that reaches
 no node is not listed: see its own log.`,
 		Example: `  revokd followers
-  revokd followers --output json | jq -r '.followers[].version' | sort | uniq -c`,
+  revokd followers --output json | jq -r '.followers[].version' | sort | uniq -c
+  revokd followers --output json | jq -r '.followers[].node' | sort | uniq -c`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			svc, err := c.ClusterService()

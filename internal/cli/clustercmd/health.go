@@ -31,7 +31,8 @@ func healthCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for
 containers and in scripts. Whatever else is wrong goes to stderr as a warning or a note, and changes
 the exit code only with --fail-on. "revokd status" has the same list, with details that need a
-credential.
+credential, such as issuers and file names. Without a credential, this command also leaves out the
+conditions key_file and key_url, which point to a weak key.
 
 Beside a sidecar or gateway the command reports that, and not the nodes of REVOKD_URL. It looks for
 one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:7950.`,

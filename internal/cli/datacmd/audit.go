@@ -41,6 +41,11 @@ The fields are:
 To prevent flooding, unauthenticated requests that change nothing share one unchanged line a minute,
 and refusals beyond 10 a second are only counted.
 
+A file is called audit-N.jsonl, where N is the number of its first line. The node logs the last hash
+every hour, for "revokd audit verify --head". A power cut can lose the log's last second, but no
+revocation. If the log becomes unwritable while a write is in progress, the write is applied but
+returns an error. Retry it.
+
 "revokd audit verify" does not cover lines before the oldest file that is left, or a directory that
 was deleted and made anew. Changes that bypass the API are not logged: direct edits of the journal,
 and records that someone with a node's certificate replicates.`,

@@ -54,6 +54,11 @@ its name.
 Nodes that have lost all disks form another cluster. --keep neither counts nor removes a backup with
 unexpired revocations of another cluster, and warns of it. A restored cluster counts as the same.
 
+The command needs the cluster secret or an admin's credential. It also needs room for one more file,
+because --keep removes the oldest only afterwards. For the alert RevokdBackupOld, the command has
+succeeded once its file is on disk, and a plain POST /backup once the response has been sent. The
+alert ignores a backup that was forced from a stale node.
+
 ` + keepKeyHelp + ` The file contains no names.`,
 		Example: `  revokd backup /backup/n1-$(date +%F)
   revokd backup /backup --keep 7
@@ -141,7 +146,8 @@ after the loss of all disks, the command refuses to choose. Name the file then.
 
 The fingerprint key comes from --key-file, from --cluster-secret-file, or from the directory of the
 node, which must then contain fingerprint.key, or identity.json for a dev node. Any secret that the
-cluster has ever had will do.
+cluster has ever had will do. If you have rotated the fingerprint key, first put fingerprint.ring
+back into the directory of the node.
 
 Revocations that were made after the backup are missing. Tokens that only they reject are active
 again. The journal gets a new incarnation, so a cluster does not count the node's vote until the

@@ -34,7 +34,14 @@ the old one. A running node uses it within seconds.
 
 To rotate the CA, make a new one in another directory. Join both ` + pki.AuthorityCert + `
 files with cat, and copy the result to all nodes and clients. Then renew all certificates with --ca,
-and finally remove the old CA from the joined files.`,
+and finally remove the old CA from the joined files.
+
+Any other CA works if each certificate has exactly one revokd:// URI, and a node's allows both server
+and client authentication. With cert-manager (untested), set uris: ["revokd://prod/node/NAME"],
+dnsNames, and usages: [digital signature, server auth, client auth]. NAME is the --node-name. Set
+renewBefore above 30 days, because warnings begin 30 days before expiry. Mount the Secret as a
+directory, because a subPath is never updated. Nodes still need --key-file and --gossip-key-file.
+Anyone who can request certificates from that issuer can become an admin.`,
 		Example: `  revokd ca init --cluster prod
   revokd ca issue node n1 --host 10.0.0.1 --host n1.example
   revokd ca issue client login --role writer
@@ -270,7 +277,9 @@ only need to copy the .crt files to the places where the old ones are used. A ru
 new certificate within seconds, and a Go client from its next connection on.
 
 The token in app/revokd.url gets another year too, in the credentials.yaml of each node. Copy that
-file as well. The URL does not change, so applications need nothing.`,
+file as well. The URL does not change, so applications need nothing.
+
+For a new key of a node, run "revokd ca issue node NAME --force".`,
 		Example: `  revokd ca renew
   revokd ca renew /secure/cluster
   scp cluster/nodes/n1/n1.crt cluster/nodes/n1/credentials.yaml n1:/etc/revokd/`,

@@ -42,8 +42,13 @@ A revocation must contain all claims of one of the writer's grants. A writer wit
 revoke for every issuer. The node takes a changed file within 5 s. If the file has an error,
 nothing changes.
 
-To replace a token, add the new one under the same name. Then give it to the callers, and remove
-the old one.`,
+A file that looks half written is not taken: one that is empty, or in which a caller has lost all its
+grants or actions. Losing the grants above, for example, would let login revoke tokens of every
+issuer. To apply such a change, send SIGHUP.
+
+To replace a token, add the new one under the same name on every node. Both are then valid. Replace
+the caller's token file, wait 5 s, and remove the old entry. If the token has leaked, remove it
+first.`,
 		Example: `  revokd credentials new --name login --role subscriber,writer --actions logout,block,unblock --out login.token >>credentials.yaml`,
 		Args:    cmdutil.NoArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

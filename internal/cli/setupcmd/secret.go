@@ -21,7 +21,15 @@ func secretCommand(c *cmdutil.Env) *cobra.Command {
 TLS, the gossip key and the bearer tokens of callers from it, and nothing expires. Whoever reads the
 file is an administrator. Only "init" and "rotate" change the file, and no command talks to a node.
 
-Nodes take a changed file within 5 s. To lock a caller out, delete its line on every node.`,
+Nodes take a changed file within 5 s. To lock a caller out, delete its line on every node.
+
+If you redirect a credential into a new file, as in "revokd url --nodes a >revokd.url", the command
+sets the file's mode to 0600.
+
+A command that rewrites one of your files, such as "secret rotate" or "ca renew", keeps its mode,
+owner, group and, on Linux, its ACL. A new private key of "revokd ca" is never open to all users.
+Only root can keep an owner other than itself, or a group of which it is no member. In a directory
+where all users may write, a file of a third user becomes yours, with mode 0600.`,
 		Example: `  revokd secret new >cluster.secret
   export REVOKD_CLUSTER_SECRET_FILE=cluster.secret
   revokd secret add prometheus --role reader >>cluster.secret
@@ -100,7 +108,22 @@ gets mode 0600. Keep a copy in a safe place: the secret contains the fingerprint
 all revocations and backups are useless.
 
 If there are revocations already, pass their fingerprint key with --key-file. A single node keeps it
-in its data directory, and "revokd setup" in the directory of each node.`,
+in its data directory, and "revokd setup" in the directory of each node. If new nodes have already run
+with a secret that lacked this key, delete their data directories first.
+
+A cluster moves from certificates to a secret in three rolling restarts. They fail no request if you
+wait for each node to be ready.
+
+  1. Run this command with --key-file cluster/nodes/n1/fingerprint.key, and copy its output to every
+     node.
+  2. Add cluster-secret-file and restart. Nodes now accept the secret, but still present tls-cert.
+  3. Restart applications with the output of "revokd url --nodes a,b,c --tls-ca cluster/ca/ca.crt",
+     which trusts both CAs. Move certificate clients and Prometheus to tokens ("revokd secret add").
+     Prometheus and a load balancer must trust both CAs too: add the output of "revokd secret ca" to
+     their file.
+  4. Remove tls-cert and tls-key, and restart. The old CA is still accepted if its organization (O) is
+     the cluster's name, as with "revokd ca init".
+  5. Remove tls-ca, gossip-key-file, key-file and, unless you need it, credentials. Restart.`,
 		Example: `  revokd secret new >cluster.secret
   revokd secret new --key-file ~/.local/state/revokd/n1/fingerprint.key >cluster.secret`,
 		Args: cmdutil.NoArguments,
@@ -203,7 +226,16 @@ programs send it only to loopback.
 
 There are 1 to 64 host names, IPv4 addresses or bracketed IPv6 addresses. The default port is 7950,
 and one slash may follow. With https, ca has the only trusted roots: DER certificates in unpadded
-base64url, several during a rotation. The URL has at most 32 KiB, and no other parameters.`,
+base64url, several during a rotation. The URL has at most 32 KiB, and no other parameters.
+
+For commands, the URL overrides REVOKD_CONFIG and REVOKD_CLUSTER_SECRET_FILE. Explicit addresses
+(--addr, --follow, Addrs in Go), TLS files and token files override those parts of the URL.
+
+A command uses the first ready node of the URL, or of api-addr and other-nodes in REVOKD_CONFIG.
+REVOKD_ADDR picks one of the URL's nodes. A write goes on to the next node only if it certainly has
+not begun, as when the connection is refused. After a timeout the command fails, and you decide. If
+you repeat it with an idempotency key, name the same node in --addr, because only that node knows
+the key.`,
 		Example: `  revokd url --nodes a,b,c --cluster-secret-file cluster.secret
   revokd url shop --nodes a,b,c --cluster-secret-file cluster.secret >shop.url`,
 		Args: cmdutil.Arguments(0, 1, "the name of a caller"),

@@ -109,7 +109,8 @@ pass its key with --key-file, and the node brings its revocations into the clust
 say who signs the tokens, the command configures an example issuer for trials.
 
 If OUT exists already, the command adds nodes to that cluster. They join it, and can vote after
-"revokd voters add". Existing files are not overwritten.`,
+"revokd voters add". Existing files are not overwritten. If you have rotated the gossip key, put the
+current one into the new node's gossip.key.`,
 		Example: `  revokd setup --node n1=10.0.0.1 --node n2=10.0.0.2 --node n3=10.0.0.3 --jwt-secret-file secret.txt
   revokd agent --config cluster/nodes/n1/config.yaml
   revokd setup --node n4=10.0.0.4`,

@@ -20,7 +20,10 @@ import (
 
 const mib = 1 << 20
 
-// TestNightlyFootprint measures the resident memory of whole processes, for docs/operations/sizing.md.
+// TestNightlyFootprint measures the resident memory of whole processes. The figures in
+// docs/reference/node-details.md are from 2026-12-31:
+//
+//	go test -tags long,nightly -run TestNightlyFootprint -v ./test/clients
 func TestNightlyFootprint(t *testing.T) {
 	const records = 1_000_000
 	s := harness.NewSecured(t, 3)

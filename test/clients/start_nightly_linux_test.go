@@ -13,7 +13,9 @@ import (
 )
 
 // TestNightlyStartingCrowd starts 50 services at once beside two million records, as a million logouts everywhere
-// leave them. It measures what that costs the nodes, for docs/operations/sizing.md.
+// leave them. It measures what that costs the nodes. The figures in docs/reference/node-details.md are from 2027-01-01:
+//
+//	go test -tags long,nightly -timeout 30m -run TestNightlyStartingCrowd -v ./test/clients
 func TestNightlyStartingCrowd(t *testing.T) {
 	// sizing.md gives that many records a machine of 528 MiB, a fifth of which is for the heap.
 	const machine = 528 * mib

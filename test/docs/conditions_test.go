@@ -73,15 +73,16 @@ func TestConditionsInTheManual(t *testing.T) {
 		if name := cmp.Or(k.Alert, generalAlerts[k.Severity]); name != "" {
 			alert = "`" + name + "`"
 		}
-		tables[k.Severity] += placeholders.Replace(fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n",
-			k.Name, k.Severity, cmp.Or(k.Meaning, k.Message), k.Remedy, alert))
+		tables[k.Severity] += placeholders.Replace(fmt.Sprintf("| `%s` | %s | %s | %s |\n",
+			k.Name, cmp.Or(k.Meaning, k.Message), k.Remedy, alert))
 	}
 
 	// Such a node exits, so this is no condition.
 	notReady += "| `a node called n2 runs at` | Two nodes have the same name. This one has exited | " +
 		"Restart this node with a unique `--node-name` | none |\n"
-	wantGenerated(t, manual, `\| Kind \| Severity .*`+rows,
-		tables[health.Page]+tables[health.Ticket]+tables[health.Info])
+	for severity, table := range tables {
+		wantGenerated(t, manual, "### Severity `"+string(severity)+"`"+`\n\n.*\n\n\| Kind .*`+rows, table)
+	}
 	wantGenerated(t, manual, `\| Message \| Cause .*`+rows, notReady)
 }
 

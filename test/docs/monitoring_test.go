@@ -112,7 +112,8 @@ func TestMonitoring(t *testing.T) {
 		if !strings.Contains(strings.ToLower(string(handbook)), "\n## "+section+"\n") {
 			t.Errorf("%s: runbook_url is %q, want a section of monitor.md", name, link)
 		}
-		row := fmt.Sprintf("\\| `%s` \\| %s \\||\\| %[2]s \\|.*\\| `%[1]s` \\|",
+		// The row names the severity, or is in the table under that severity's heading.
+		row := fmt.Sprintf("\\| `%s` \\| %s \\||### Severity `%[2]s`\n\n.*\n\n(\\|.*\n)*\\|.*\\| `%[1]s` \\|",
 			name, manifest.At(t, rule, "labels", "severity"))
 		if !regexp.MustCompile(row).Match(handbook) {
 			t.Errorf("docs/operations/monitor.md has no row with %s and its severity", name)

@@ -200,7 +200,7 @@ func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int
 		laptop, phone := login(), login()
 		args := []string{"doctor", laptop.Access, phone.Access, "--url", a.url + "/me"}
 		if f.keyless {
-			args = append(args, "--verified") // as deploy.md says for any command that takes a token
+			args = append(args, "--verified") // it has no effect, but a reader may add it
 		}
 		logout, body := "/logout", ""
 		if everywhere {

@@ -33,9 +33,10 @@ func outliveNodes(t *testing.T, keyless bool) {
 		t.Fatal(err)
 	}
 
-	// words splits a command of the manual, with the flag that deploy.md gives to a reader without a key.
+	// words splits a command of the manual, with the flag for a node with or without a key, as deploy.md says.
 	words := func(command string) []string {
 		t.Helper()
+		command = strings.Replace(command, "--no-issuer", "--jwt-secret-file secret.txt", 1)
 		if keyless {
 			command = harness.Rewrite(t, command, "--jwt-secret-file secret.txt", "--no-issuer")
 		}

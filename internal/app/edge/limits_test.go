@@ -210,6 +210,8 @@ func TestPublishedLimits(t *testing.T) {
 		"[long lifetime](../guide/unusual-tokens.md#tokens-that-never-expire)), "+
 		"and not before the token's `exp` or a cutoff's natural expiry",
 		span(revocation.MaxCeiling), revocation.Unlimited/revocation.Year)
+	field("`keeps`", "%d sessions or tokens", revocation.MaxKeeps)
+	field("`grace` of a rotation", "%s to %s", span(service.MinGrace), span(service.MaxGrace))
 	field("`ackTimeout`", "above 0, at most %s", span(constantInSource(t, request, "maxAckTimeout")))
 	field("`maxStaleness`", "%s", span(constantInSource(t, request, "maxMaxStaleness")))
 

@@ -36,7 +36,7 @@ func defineLogoutFailure(cause, message, remedy string) *Kind {
 // LogoutsFail begins the message of each kind that has a Cause.
 const LogoutsFail = "logouts fail: "
 
-const crashLoopAdvice = "upgrade any node of release 0.5, and see Crash loops in docs/operations/monitor.md"
+const crashLoopAdvice = "and see Crash loops in docs/operations/monitor.md"
 
 const memoryAdvice = "raise that limit, or remove `--max-memory`, so that the node fits its records to the limit. " +
 	"With the Helm chart, set `maxMemory: auto`"
@@ -402,8 +402,9 @@ var (
 	})
 	UpgradeNeeded = define(Kind{
 		Name: "upgrade_needed", Severity: Page, Note: "lifetime",
-		Message: "lifetimes above 400 days need release 0.5, so revocations fail and older replicas stop answering",
-		Remedy:  "upgrade NAMES",
+		Message: "some nodes or replicas are too old for lifetimes above 400 days, so revocations fail and those " +
+			"replicas stop answering",
+		Remedy: "upgrade NAMES",
 	})
 	EarlierClient = define(Kind{
 		Name: "earlier_client", Severity: Ticket, Level: hclog.Off,

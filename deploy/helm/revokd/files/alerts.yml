@@ -288,7 +288,7 @@ groups:
         # A refresh token was reused after its grace period, and its session revoked. It was stolen, or a client
         # lost a response.
         # Remedy: See `token-reused` in the audit log. If frequent, look for a client that retains old tokens, or
-        # raise `grace`.
+        # raise the rotation's grace.
         expr: sum(increase(revokd_rotations_total{outcome="reused"}[15m])) > 0
         labels: {severity: ticket}
         annotations:

@@ -12,27 +12,26 @@ import (
 // Limits of a [Template]. A library compiles a pattern while a request waits, so it must be short.
 const (
 	maxPayloadBytes = 8 << 10
-	maxPatternBytes = 20 << 10
-	maxListLength   = 100 // Java's engine needs stack for each element
+	maxPatternBytes = 24 << 10
+	maxListLength   = 100 // of a list that may have another length. Java's engine needs stack for each element.
 )
 
-var (
-	errTooLong     = errors.New("the token is too long, or has too many claims")
-	errListTooLong = fmt.Errorf("the token has a list of more than %d values", maxListLength)
-)
+var errTooLong = errors.New("the token is too long, or has too many claims")
 
 // The characters of strings, raw and escaped. No text matches two alternatives and none is a quote, so a match takes
-// linear time. Like the parser of claims, they admit neither invalid UTF-8 nor a lone surrogate.
+// linear time. Like the parser of claims, they admit neither invalid UTF-8 nor a lone surrogate. They have no inner
+// groups, for which Java's engine would need stack too.
 const (
 	plainChar = `[ !#-\[\]-~]`
 	hexDigit  = `[0-9a-fA-F]`
 	trailByte = `[\x80-\xbf]`
 
 	// narrowChar has up to three bytes of UTF-8, and wideChar has four.
-	narrowChar = plainChar + `|\\["\\/bfnrt]|\\u(?:[0-9a-cefA-CEF]` + hexDigit + `|[dD][0-7])` + hexDigit + `{2}|` +
-		`(?:[\xc2-\xdf]|\xe0[\xa0-\xbf]|\xed[\x80-\x9f]|[\xe1-\xec\xee\xef]` + trailByte + `)` + trailByte
+	narrowChar = plainChar + `|\\["\\/bfnrt]|\\u[0-9a-cefA-CEF]` + hexDigit + `{3}|\\u[dD][0-7]` + hexDigit + `{2}|` +
+		`[\xc2-\xdf]` + trailByte + `|[\xe1-\xec\xee\xef]` + trailByte + `{2}|` +
+		`\xe0[\xa0-\xbf]` + trailByte + `|\xed[\x80-\x9f]` + trailByte
 	wideChar = `\\u[dD][89abAB]` + hexDigit + `{2}\\u[dD][c-fC-F]` + hexDigit + `{2}|` +
-		`(?:\xf0[\x90-\xbf]|[\xf1-\xf3]` + trailByte + `|\xf4[\x80-\x8f])` + trailByte + `{2}`
+		`\xf0[\x90-\xbf]` + trailByte + `{2}|[\xf1-\xf3]` + trailByte + `{3}|\xf4[\x80-\x8f]` + trailByte + `{2}`
 )
 
 // class is a set of JSON values that the parser of claims treats alike. For example, no class has the empty string,
@@ -191,21 +190,27 @@ func (h *Hole) MarshalJSON() ([]byte, error) {
 // isFree reports whether h is a plain string or an integer that no check reads.
 func (h *Hole) isFree() bool { return !h.Fixed() && h.Hashable() && !h.captured }
 
+// freeListLength returns the number of free values of one class at the start of a list, or 0 if holes begin with none.
+func freeListLength(holes []*Hole) int {
+	if !holes[0].isFree() || !strings.HasSuffix(holes[0].before, "[") {
+		return 0
+	}
+	n := 1
+	for _, h := range holes[1:] {
+		if !h.isFree() || h.class != holes[0].class || h.before != "," && h.before != ", " {
+			break
+		}
+		n++
+	}
+	return n
+}
+
 // Pattern returns the regular expression for all payloads that fit the template, and numbers the groups.
 func (t *Template) Pattern() (string, error) {
 	var b strings.Builder
-	var list *class // that of the list which the previous hole is in, if its length may vary
-	groups, length := 0, 0
-	for _, h := range t.holes {
-		if h.isFree() && h.class == list && (h.before == "," || h.before == ", ") {
-			length++
-			if length > maxListLength {
-				return "", errListTooLong
-			}
-			continue
-		}
-		list = nil
-
+	groups := 0
+	for i := 0; i < len(t.holes); i++ {
+		h := t.holes[i]
 		b.WriteString(quote(h.before))
 		if h.Fixed() {
 			b.WriteString(quote(h.text))
@@ -218,9 +223,9 @@ func (t *Template) Pattern() (string, error) {
 		}
 
 		// A list that no check reads, such as of roles, may have any length. Otherwise each would need a stencil.
-		if h.isFree() && strings.HasSuffix(h.before, "[") {
-			list, length = h.class, 1
-			fmt.Fprintf(&b, `(?:, ?%s){0,%d}`, list.pattern(false), maxListLength-1)
+		if n := freeListLength(t.holes[i:]); n > 0 && n <= maxListLength {
+			fmt.Fprintf(&b, `(?:, ?%s){0,%d}`, h.class.pattern(false), maxListLength-1)
+			i += n - 1
 		}
 	}
 

@@ -319,16 +319,15 @@ func TestFreeListOfIntegersMayHaveAnotherLength(t *testing.T) {
 	}
 }
 
-// A pattern matches its own example, whatever the length and the spacing of a list. Or there is none.
+// A pattern matches its own example, whatever the length and the spacing of a list.
 func TestPatternMatchesTheListOfItsExample(t *testing.T) {
 	for _, separator := range []string{",", ", ", " , ", ",\n  "} {
-		example := `["r"` + strings.Repeat(separator+`"r"`, 99) + `]`
-		wantFits(t, mustTemplate(t, example), map[string]bool{example: true})
-	}
-
-	_, err := mustTemplate(t, `["r"`+strings.Repeat(`,"r"`, 100)+`]`).Pattern()
-	if !errors.Is(err, errListTooLong) {
-		t.Errorf("Pattern() of a list of 101 = %v, want %v", err, errListTooLong)
+		for _, value := range []string{`"r"`, `7`} {
+			for _, length := range []int{100, 101, 300} {
+				example := "[" + value + strings.Repeat(separator+value, length-1) + "]"
+				wantFits(t, mustTemplate(t, example), map[string]bool{example: true})
+			}
+		}
 	}
 }
 
@@ -367,10 +366,10 @@ func TestNewTemplateLimitsThePayload(t *testing.T) {
 	}
 }
 
-// A pattern may have 20 KiB, and no more.
+// A pattern may have 24 KiB, and no more.
 func TestPatternIsLimited(t *testing.T) {
-	for size, want := range map[int]error{20 << 10: nil, 20<<10 + 1: errTooLong} {
-		const dots = 5000 // each takes four bytes
+	for size, want := range map[int]error{24 << 10: nil, 24<<10 + 1: errTooLong} {
+		const dots = 6000 // each takes four bytes
 		name := strings.Repeat(".", dots) + strings.Repeat("a", size-4*dots-len(`\x7b"":null\x7d`))
 		payload := `{"` + name + `":null}`
 		if pattern, err := mustTemplate(t, payload).Pattern(); !errors.Is(err, want) {

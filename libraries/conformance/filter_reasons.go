@@ -56,11 +56,12 @@ func (l *filterLab) explainsEachCause() error {
 		l.explains("8 KiB", false, func() tokenmix.Token { return l.token(claims{sid: strings.Repeat("x", 9000)}) }),
 		l.explains("", false, good),
 		l.explains("future", false, func() tokenmix.Token { return l.token(claims{iat: later(20)}) }),
-		l.explains("lifetime", false, func() tokenmix.Token {
+		l.explains("lately had", false, func() tokenmix.Token {
 			t := l.token(claims{exp: later(3600)})
 			t.Payload = strings.Replace(t.Payload, `"a"`, `"raised"`, 1)
 			return t
 		}),
+		l.explains("lowest lifetime", false, func() tokenmix.Token { return l.token(claims{exp: later(9000)}) }),
 		l.explains("more than 32 layouts", false, l.oddLayout))
 }
 
@@ -89,29 +90,33 @@ func (l *filterLab) explainsEachRevocation() error {
 		l.explains("minimum version", false, with(`"ver":2`)))
 }
 
-// restsWhileUseless sends a good token after each series of tokens that the filter does not clear.
+// restsWhileUseless sends good tokens after series of tokens that the filter does not clear.
 func (l *filterLab) restsWhileUseless() error {
-	series := func() (err error) {
-		for i := 0; i < recentTokens && err == nil; i++ {
+	series := func(tokens int) (err error) {
+		for i := 0; i < tokens && err == nil; i++ {
 			err = l.says(l.token(claims{iat: l.clock.Now().Unix() + 20}), "active")
 		}
 		return err
 	}
-	if err := cmp.Or(l.start(nil), series()); err != nil {
-		return err
+	err := l.start(nil)
+
+	// Each request has a good token and another. Whichever comes first, the filter soon clears the good ones again.
+	for _, length := range []int{recentTokens, recentTokens + 1} {
+		err = cmp.Or(err, series(length))
+		asked := 0
+		for err == nil && asked < 40 && l.clears(l.token(claims{})) != nil {
+			asked, err = asked+1, series(1)
+		}
+		if err == nil && (asked == 0 || asked == 40) {
+			return fmt.Errorf("%d good tokens have needed a call before the filter cleared one, want 1 to 39", asked)
+		}
 	}
 
-	asked := 0
-	for asked < 16 && l.clears(l.token(claims{})) != nil {
-		asked++
-	}
-	if asked == 0 || asked == 16 {
-		return fmt.Errorf("%d good tokens have needed a call before the filter cleared one, want 1 to 15", asked)
-	}
-
-	err := cmp.Or(l.clears(l.token(claims{})), series())
+	// Meanwhile a rare layout gets its stencil at once, and every token tries the filter in an outage.
+	err = cmp.Or(err, series(2*recentTokens), l.pass(learnGap), l.says(l.token(claims{kid: "k2"}), "active"),
+		series(recentTokens))
 	l.set(proxyFaults{refuse: true})
-	return cmp.Or(err, l.clears(l.token(claims{})))
+	return cmp.Or(err, l.clears(l.token(claims{})), l.clears(l.token(claims{kid: "k2"})))
 }
 
 // pausesLearning sends tokens of ever new layouts, and counts the requests for stencils.
@@ -123,15 +128,12 @@ func (l *filterLab) pausesLearning() error {
 		return h
 	}})
 
-	// 31 fill the library's table, the next is on trial for 500 tokens, and another takes its place.
-	for i := 0; i < 590 && err == nil; i++ {
-		if i < 40 || i > 530 {
-			err = l.pass(learnGap)
-		}
-		err = cmp.Or(err, l.says(l.oddLayout(), "active"))
+	// 31 fill the library's table. The next eight are on trial for 1, 2, 4 and at last 128 tokens.
+	for i := 0; i < 200 && err == nil; i++ {
+		err = cmp.Or(l.pass(learnGap), l.says(l.oddLayout(), "active"))
 	}
-	if n := requests.Load(); err == nil && n != 33 {
-		return fmt.Errorf("the library has asked for %d stencils that clear nothing, want 33", n)
+	if n := requests.Load(); err == nil && n != 39 {
+		return fmt.Errorf("the library has asked for %d stencils that clear nothing, want 39", n)
 	}
 
 	// A new signing key gets its stencil after a minute at the latest, and the next one at once.

@@ -3,10 +3,10 @@
 import { now, type Time } from './clock.js';
 import { Loader } from './filter/loader.js';
 import { type FilterStatus, warningOf } from './filter/status.js';
-import type { Fit } from './filter/stencil.js';
+import { type Fit, specimenOf } from './filter/stencil.js';
 import { isOld, Stencils } from './filter/stencils.js';
 import type { Table } from './filter/table.js';
-import { AHEAD, BEHIND, LIMITED, LISTED, Tally, UNMATCHED } from './filter/tally.js';
+import { AHEAD, BEHIND, LIMITED, LISTED, Tally, UNMATCHED, UNREADABLE } from './filter/tally.js';
 import { list, type Question, type Subject, type Sync } from './protocol.js';
 import type { Entry, State } from './state.js';
 
@@ -72,7 +72,7 @@ export class Filter {
       fit = stencils.fit(subject, voided, at, terms.graceMs);
       stencil = fit && stencils.get(fit.stencil);
     }
-    if (!fit || !stencil) return this.miss(UNMATCHED, terms);
+    if (!fit || !stencil) return this.miss(specimenOf(subject) ? UNMATCHED : UNREADABLE, terms);
 
     if (!stencil.allows(fit, at)) return this.miss(LIMITED, terms);
     if (!passes(table, fit)) return this.miss(LISTED, terms);
@@ -90,8 +90,8 @@ export class Filter {
     const at = now();
     if (this.loader.rests(at)) return undefined;
     const parameters = this.loader.parameters(loads, at);
-    const skips = questions.length === 0 || this.tally.skipsCall();
-    const stencil = skips ? -1 : this.stencils.want(questions, state.voided, at);
+    const searches = questions.length > 0 && this.tally.searches(at);
+    const stencil = searches ? this.stencils.want(questions, state.voided, at) : -1;
     if (stencil >= 0) parameters.push(`stencil=${stencil}`);
     return parameters.length > 0 ? { header: parameters.join('&'), stencil } : undefined;
   }
@@ -129,10 +129,8 @@ export class Filter {
 
   private miss(cause: string, { first }: Terms): false {
     if (!first) return false;
-    if (cause === UNMATCHED) {
-      this.unmatched++;
-      this.stencils.miss();
-    }
+    if (cause === UNMATCHED || cause === UNREADABLE) this.unmatched++;
+    if (cause === UNMATCHED) this.stencils.miss();
     this.tally.miss(cause, this.stencils.remark);
     return false;
   }

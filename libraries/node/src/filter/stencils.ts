@@ -11,13 +11,12 @@ const ASK_MS = 250;
 /** The node learns from the tokens that it sees, so it gets one of a stencil that is so old. */
 const RENEW_MS = 60_000;
 
-/** A stencil on trial gets so many tokens, or so much time, to clear one. */
-const TRIAL_MISSES = 500;
+/** A stencil on trial gets at most so many tokens, or so much time, to clear one. */
+const TRIAL_MISSES = 512;
 const TRIAL_MS = 60_000;
 
 const CROWDED =
   `tokens have more than ${MAX_STENCILS} layouts: ` + 'each issuer, header, and set or order of claim names makes one';
-const UNREADABLE = 'the token has more than 8 KiB, or padding in its base64url';
 
 /** Stencils has those of one state, newest first. `voided` is the position at which slot 0 has changed last. */
 export class Stencils {
@@ -28,6 +27,8 @@ export class Stencils {
   private trial: Stencil | undefined;
   /** The tokens that have fitted none since then. */
   private misses = 0;
+  /** The misses that a trial lasts. */
+  private patience = 1;
   private asked = NEVER;
   /** Renewals have their own turn, or a flood of odd tokens would let the useful stencils expire. */
   private renewed = NEVER;
@@ -74,15 +75,14 @@ export class Stencils {
     if (!learns && !renews) return -1;
 
     for (const [index, question] of questions.entries()) {
-      if (question.watched) continue;
-      const specimen = specimenOf(question);
-      const stencil = specimen && this.all.find((old) => valid(old) && old.matches(specimen));
-      if (!specimen) {
-        if (learns) this.remark = UNREADABLE;
-      } else if (stencil && renews && isOld(stencil, at)) {
+      const specimen = !question.watched && specimenOf(question);
+      if (!specimen) continue;
+      const stencil = this.all.find((old) => valid(old) && old.matches(specimen));
+      if (stencil && renews && isOld(stencil, at)) {
         this.renewed = at;
         return index;
-      } else if (!stencil && learns) {
+      }
+      if (!stencil && learns) {
         this.asked = at;
         return index;
       }
@@ -108,7 +108,7 @@ export class Stencils {
 
   private isOnTrial(at: Time): boolean {
     const { trial } = this;
-    return trial?.used === -Infinity && this.misses < TRIAL_MISSES && since(trial.sent, at) < TRIAL_MS;
+    return trial?.used === -Infinity && this.misses < this.patience && since(trial.sent, at) < TRIAL_MS;
   }
 
   private add(stencil: Stencil, voided: number): void {
@@ -123,12 +123,16 @@ export class Stencils {
   /** Returns those that stay. Odd tokens push out each other's stencils, and not those that clear tokens. */
   private makeRoom(stencil: Stencil, voided: number): Stencil[] {
     const valid = this.all.filter((old) => old.isValid(voided, stencil.sent, 0));
-    const crowded = valid.length >= MAX_STENCILS || valid.some((old) => old === this.trial && old.used === -Infinity);
+    const useful = this.all.filter((old) => old.used > -Infinity);
+    const failed = valid.some((old) => old === this.trial && old.used === -Infinity);
+    const wasted = this.size >= MAX_STENCILS && useful.length < MAX_STENCILS / 2;
+    const crowded = failed || wasted || valid.length >= MAX_STENCILS;
+    this.patience = failed ? Math.min(2 * this.patience, TRIAL_MISSES) : Math.max(this.patience / 2, 1);
     this.trial = crowded ? stencil : undefined;
     this.misses = 0;
 
     // Each that has cleared nothing would slow every search down.
-    const kept = this.all.filter((old) => !crowded || old.used > -Infinity);
+    const kept = crowded ? useful : this.all;
     if (kept.length < MAX_STENCILS) return kept;
     let leaving = kept.find((old) => !valid.includes(old));
     leaving ??= kept.reduce((least, old) => (old.used <= least.used ? old : least));

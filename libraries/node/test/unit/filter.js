@@ -179,17 +179,18 @@ test('the node sees one token of a stencil each minute, also beside odd tokens',
   assert.deepEqual([node.asked, revokd.status().filter.stencils], [['odd', 'a'], 2]);
 });
 
-test('a flood of odd tokens gets 32 stencils at four a second, and pushes out no useful one', async (t) => {
+test('a flood of odd tokens gets four stencils a second, then ever fewer, and pushes out no useful one', async (t) => {
   const { revokd, node } = await warm(t);
   await revokd.allow(tokenOf('a'));
   for (let i = 0; i < 100; i++) {
     clock += 125;
     await revokd.allow(tokenOf('odd', `h${i}`));
   }
-  assert.equal(node.headers.filter((header) => /stencil/.test(header)).length, 1 + 32);
+  // 31 fill the table. Of the six on trial, that of h95 is the last.
+  assert.equal(node.headers.filter((header) => /stencil/.test(header)).length, 1 + 31 + 6);
   assert.equal(revokd.status().filter.stencils, 2);
   assert.match(node.log.join('\n'), /^revokd: the filter clears few new tokens: tokens have more than 32 layouts.*$/);
-  for (const [jti, header] of [['b'], ['c', 'h63'], ['d', 'h1']]) await revokd.allow(tokenOf(jti, header));
+  for (const [jti, header] of [['b'], ['c', 'h95'], ['d', 'h1']]) await revokd.allow(tokenOf(jti, header));
   assert.deepEqual(node.asked.slice(100), ['d']);
 });
 

@@ -7,10 +7,10 @@ from ._loader import Loader
 from ._memory import NEVER, Memory, length
 from ._protocol import Answer, Key
 from ._results import ACTIVE, REVOKED, FilterStatus, log
-from ._stencil import Reading, Stencil
+from ._stencil import Reading, Stencil, split
 from ._stencils import RENEW, Stencils
 from ._tags import Tags
-from ._tally import AHEAD, BEHIND, LIMITED, LISTED, UNMATCHED, Tally
+from ._tally import AHEAD, BEHIND, LIMITED, LISTED, UNMATCHED, UNREADABLE, Tally
 
 _NO_FOLLOWER = "the filter needs the follower, which does not run with follow=False, max_lag=0 or a test double"
 _LOADING = "the follower, which starts with the first check, has not loaded the filter yet"
@@ -66,7 +66,7 @@ class FilteredMemory(Memory):
                 return self._miss(LISTED)
             self._save(passed, key, _Known(stencil.number, reading))
         else:
-            return self._miss(UNMATCHED)
+            return self._miss(UNMATCHED if split(key)[1] else UNREADABLE)
 
         if cause := self._objection(stencil, reading, passed.tags, now):
             return self._miss(cause)
@@ -96,8 +96,8 @@ class FilteredMemory(Memory):
         return self._outage.began is None
 
     def _miss(self, cause: str) -> bool:
+        self._tally.unmatched += cause in (UNMATCHED, UNREADABLE)
         if cause is UNMATCHED:
-            self._tally.unmatched += 1
             self._stencils.miss()
         self._tally.miss(cause, self._stencils.remark)
         return False
@@ -128,7 +128,7 @@ class FilteredMemory(Memory):
             return None
         # On a slow link, a page that times out would prolong the outage.
         parameters = self._loader.parameters(following and self._outage.began is None, now)
-        example = None if not keys or self._tally.skips_call() else self._stencils.choose_example(keys, now)
+        example = self._stencils.choose_example(keys, now) if keys and self._tally.searches(now) else None
         if example is not None:
             parameters.append(f"stencil={example}")
         return Wish(b"Revokd-Filter: " + "&".join(parameters).encode(), example) if parameters else None

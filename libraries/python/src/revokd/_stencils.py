@@ -13,11 +13,10 @@ RENEW = 60.0  # seconds after which a node gets to see another token of a stenci
 
 _MAX = 32
 _GAP = 0.25  # seconds between two requests for a stencil, because a pattern takes time to compile
-_TRIAL_MISSES = 500  # A stencil on trial gets so many tokens, or so many seconds, to clear one.
+_TRIAL_MISSES = 512  # A stencil on trial gets at most so many tokens, or so many seconds, to clear one.
 _TRIAL = 60.0
 
 _CROWDED = f"tokens have more than {_MAX} layouts: each issuer, header, and set or order of claim names makes one"
-_UNREADABLE = "the token has more than 8 KiB, or padding in its base64url"
 _MALFORMED = "a stencil of the node is malformed, or does not give the tags of its example"
 
 
@@ -37,6 +36,7 @@ class Stencils:
         self._learn_at = NEVER
         self._trial: Stencil | None = None  # the newest, if there are too many layouts
         self._misses = 0  # since then
+        self._patience = 1  # the misses that a trial lasts
 
     def is_void(self, stencil: Stencil, now: float) -> bool:
         return self._changed[0] > stencil.position or now >= stencil.until
@@ -64,16 +64,16 @@ class Stencils:
             if fit and renews and now - fit.stencil.sent >= RENEW:
                 self.renew_at = now + _GAP
                 return index
-            if not fit and learns:
-                if split(key)[1]:
-                    self._learn_at = now + _GAP
-                    return index
-                self.remark = _UNREADABLE
+            if not fit and learns and split(key)[1]:
+                self._learn_at = now + _GAP
+                return index
         return None
 
     def _is_on_trial(self, now: float) -> bool:
         trial = self._trial
-        return trial is not None and trial.used == NEVER and self._misses < _TRIAL_MISSES and now < trial.sent + _TRIAL
+        if trial is None or trial.used != NEVER:
+            return False
+        return self._misses < self._patience and now < trial.sent + _TRIAL
 
     def take(self, said: dict[str, Any], example: Key, position: int, sent: float) -> None:
         """Takes the answer about a token for which a stencil was wanted."""
@@ -100,10 +100,13 @@ class Stencils:
     def _make_room(self, kept: list[Stencil], new: Stencil) -> list[Stencil]:
         """Tokens with odd layouts replace each other's stencils, and not those that clear tokens."""
         valid = [old for old in kept if not self.is_void(old, new.sent)]
-        crowded = len(valid) >= _MAX or any(old is self._trial and old.used == NEVER for old in valid)
+        useful = [old for old in kept if old.used != NEVER]
+        failed = self._trial in valid and self._trial not in useful
+        crowded = failed or len(valid) >= _MAX or (len(kept) >= _MAX and len(useful) < _MAX / 2)
+        self._patience = min(2 * self._patience, _TRIAL_MISSES) if failed else max(self._patience // 2, 1)
         self._trial, self._misses = new if crowded else None, 0
-        if crowded:  # Each would slow every search down.
-            kept = [old for old in kept if old.used != NEVER]
+        if crowded:  # Each of the others would slow every search down.
+            kept = useful
 
         if len(kept) >= _MAX:
             kept.remove(min(kept, key=lambda old: (old in valid, old.used)))  # Among equals, the first is the oldest.

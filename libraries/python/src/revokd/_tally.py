@@ -2,22 +2,26 @@
 
 from collections import Counter, deque
 
+from ._memory import NEVER
 from ._results import log
 
 # Why a new token needs a call. docs/contributing/sync.md has the rules.
 UNMATCHED = "some tokens have fitted no stencil"
-LIMITED = "tokens have expired, or live longer than the lowest lifetime that their issuer has or lately had"
+UNREADABLE = "tokens have more than 8 KiB, or padding in their base64url"
+LIMITED = "tokens have expired, or seem to outlive the lowest lifetime that their issuer has or lately had"
 LISTED = (
-    "revocations may concern many tokens: a minimum version or a block for a value that they share, "
-    "or a cutoff if they lack iat"
+    "revocations may concern many tokens: they are revoked, or share a value that a minimum version or a block names, "
+    "or lack iat"
 )
-AHEAD = "tokens are dated in the future: correct the clocks, or set skew for their issuer"
+AHEAD = "tokens are dated in the future: correct the clocks, or set skew in an issuers file"
 BEHIND = "the filter is catching up with many revocations"
 
 _RECENT = 100  # new tokens
 _SOME = 10  # of them. Fewer may be revoked, or hit the filter by chance.
 _MANY = 50
-_TRY = 16  # While none of them is cleared, one token in so many tries the filter.
+_TRY = 1 / 16  # While none of them is cleared, this share of the tokens tries the filter.
+_GOLDEN = 0.618034  # Its multiples have no short period, which could always skip the second token of a request.
+_SEARCH = 0.002  # seconds between two searches for an example at such a time
 
 
 class Tally:
@@ -29,17 +33,20 @@ class Tally:
         self.streak = 0  # of new tokens that were not cleared
         self.cause = UNMATCHED  # for the latest of them
         self._recent: deque[str | None] = deque(maxlen=_RECENT)  # The cause is None for a cleared token.
-        self._misses = self._calls = 0
+        self._misses = 0
+        self._search_at = NEVER
         self._logged: set[str] = set()
 
     def skips(self) -> bool:
         """Reports whether a new token is taken to miss like the latest. A try can cost as much as the call."""
-        return self.streak >= _RECENT and self.streak % _TRY != 0
+        return self.streak >= _RECENT and self.streak * _GOLDEN % 1 >= _TRY
 
-    def skips_call(self) -> bool:
-        """Is skips for a call's search for an example. Calls have a count of their own, because checks share them."""
-        self._calls += 1
-        return self.streak >= _RECENT and self._calls % _TRY != 0
+    def searches(self, now: float) -> bool:
+        """Reports whether a call may look for a token that needs a stencil. Only a busy process omits any."""
+        if self.streak >= _RECENT and now < self._search_at:
+            return False
+        self._search_at = now + _SEARCH
+        return True
 
     def hit(self) -> None:
         """Counts a new token that is cleared."""
@@ -64,6 +71,6 @@ class Tally:
         """Returns the most frequent cause among the recent tokens."""
         causes = Counter(filter(None, self._recent.copy()))
         for cause, count in causes.most_common(1):
-            if cause is not UNMATCHED and count >= _SOME:
-                return cause
+            if count >= _SOME:
+                return remark if remark and cause is UNMATCHED else cause
         return remark if UNMATCHED in causes else None

@@ -181,6 +181,25 @@ def test_a_flood_of_odd_tokens_pushes_no_useful_stencil_out(state):
     assert (state.clears(token("bob", "odd30")), state.clears(token("bob", "odd31"))) == (False, True)
 
 
+def test_one_rare_layout_does_not_delay_the_next_in_a_full_table(state):
+    for number in range(31):
+        state.learn(f"realm{number}")
+        assert state.clears(token("bob", f"realm{number}"))
+    state.learn("rare")
+    assert not state.clears(token("bob", "new key"))
+    state.learn("new key")
+    assert state.clears(token("bob", "new key"))
+
+
+def test_a_slow_process_says_that_it_has_too_many_layouts(state):
+    for number in range(40):
+        state.now += 20
+        state.call({})
+        assert not state.clears(token("bob", f"odd{number}"))
+        state.learn(f"odd{number}")
+    assert "more than 32 layouts" in state.status().reason
+
+
 def test_layouts_that_clear_tokens_replace_the_least_recently_used(state):
     for number in range(100):
         state.learn(f"realm{number}")

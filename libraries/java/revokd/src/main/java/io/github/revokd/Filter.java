@@ -75,7 +75,7 @@ final class Filter {
             stencil = stencils.of(fit, time);
         }
         if (stencil == null) {
-            return miss(Tally.UNMATCHED, unanswered);
+            return miss(key.payload() == null ? Tally.UNREADABLE : Tally.UNMATCHED, unanswered);
         }
 
         if (!stencil.admits(fit, now)) {
@@ -120,7 +120,7 @@ final class Filter {
             query.add(nextPage());
         }
         // A call with a request's Revokd-After does not show that the node has the latest write of this process.
-        boolean learns = question.after().isEmpty() && !question.keys().isEmpty() && !shared.tally.skipsCall();
+        boolean learns = question.after().isEmpty() && !question.keys().isEmpty() && shared.tally.searches(now);
         int example = learns ? stencils.wanted(question.keys(), now) : -1;
         if (example >= 0) {
             query.add("stencil=" + example);
@@ -179,8 +179,8 @@ final class Filter {
         if (unanswered) {
             return null;
         }
+        shared.unmatched.add(cause.equals(Tally.UNMATCHED) || cause.equals(Tally.UNREADABLE) ? 1 : 0);
         if (cause.equals(Tally.UNMATCHED)) {
-            shared.unmatched.increment();
             stencils.miss();
         }
 

@@ -29,6 +29,7 @@ final class Stencil {
     final long position;
     final long sent;
     final long end;
+    final long latest; // of the end of a token. It does not advance, so a newer stencil may admit more.
     volatile long used = Clock.NEVER; // when it has last cleared a token
 
     private final boolean claims;
@@ -38,7 +39,6 @@ final class Stencil {
     private final int endGroup;
     private final long life;
     private final long earliest;
-    private final long latest;
     private final long newest; // in milliseconds
     private final int[] common;
     private final Hash[] hashes;

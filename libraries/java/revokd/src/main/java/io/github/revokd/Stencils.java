@@ -12,7 +12,7 @@ final class Stencils {
 
     private static final long PAUSE = 250; // milliseconds between two requests, because a pattern takes time to compile
     private static final long RENEW = 60_000; // The node sees a token of each stencil so often, and learns from it.
-    private static final int TRIAL_MISSES = 500; // A stencil on trial gets so many tokens, or this time, to clear one.
+    private static final int TRIAL_MISSES = 512; // A trial lasts at most so many tokens, or this time.
     private static final long TRIAL = 60_000;
     private static final String CROWDED =
             "tokens have more than " + MAX + " layouts: each issuer, header, and set or order of claim names makes one";
@@ -26,6 +26,7 @@ final class Stencils {
     private Key sample;
     private Stencil trial; // the newest, if there are too many layouts
     private long misses; // since then
+    private long patience = 1; // the misses that a trial lasts
 
     Stencils(Memory memory) {
         this.memory = memory;
@@ -85,12 +86,11 @@ final class Stencils {
             return index;
         }
 
-        boolean onTrial = trial != null && isUnused(trial) && misses < TRIAL_MISSES && now - trial.sent < TRIAL;
+        boolean onTrial = trial != null && isUnused(trial) && misses < patience && now - trial.sent < TRIAL;
         for (int i = 0; i < keys.size() && now - asked >= PAUSE && !onTrial; i++) {
-            Stencil stencil = of(fit(keys.get(i), now), now);
-            if (stencil == null && keys.get(i).payload() == null) {
-                remark = "the token has more than 8 KiB, or padding in its base64url";
-            } else if (stencil == null || isOld(stencil, now)) {
+            Stencil.Fit fit = fit(keys.get(i), now);
+            Stencil stencil = of(fit, now);
+            if (stencil == null ? keys.get(i).payload() != null : isOld(stencil, now) || fit.end() > stencil.latest) {
                 asked = now;
                 return i;
             }
@@ -139,7 +139,10 @@ final class Stencils {
     /** Tokens with odd layouts replace each other's stencils, and not those that clear tokens. */
     private void makeRoom(List<Stencil> kept, Stencil stencil) {
         long now = stencil.sent;
-        boolean crowded = count(now) >= MAX || kept.contains(trial) && counts(trial, now) && isUnused(trial);
+        boolean failed = kept.contains(trial) && counts(trial, now) && isUnused(trial);
+        boolean wasted = kept.size() == MAX && kept.stream().filter(Stencils::isUnused).count() > MAX / 2;
+        boolean crowded = failed || wasted || count(now) >= MAX;
+        patience = failed ? Math.min(2 * patience, TRIAL_MISSES) : Math.max(patience / 2, 1);
         trial = crowded ? stencil : null;
         misses = 0;
         kept.removeIf(old -> crowded && isUnused(old)); // Each would slow every search down.

@@ -12,16 +12,20 @@ import java.util.stream.Stream;
 /** Why the latest new tokens have needed a call. A remark is the reason for the latest token without a stencil. */
 final class Tally {
     static final String UNMATCHED = "tokens fit no stencil";
+    static final String UNREADABLE = "tokens have more than 8 KiB, or padding in their base64url";
     static final String LIMITED =
-            "tokens have expired, or live longer than the lowest lifetime that their issuer has or lately had";
-    static final String LISTED = "revocations may concern many tokens: a minimum version or a block for a value that "
-            + "they share, or a cutoff if they lack iat";
-    static final String AHEAD = "tokens are dated in the future: correct the clocks, or set skew for their issuer";
+            "tokens have expired, or seem to outlive the lowest lifetime that their issuer has or lately had";
+    static final String LISTED = "revocations may concern many tokens: they are revoked, or share a value that "
+            + "a minimum version or a block names, or lack iat";
+    static final String AHEAD = "tokens are dated in the future: correct the clocks, or set skew in an issuers file";
     static final String BEHIND = "the filter is catching up with many revocations";
 
     private static final int SOME = 10; // Fewer of the recent tokens may be revoked, or hit the filter by chance.
     private static final int MANY = 50;
-    private static final int TRY = 16; // While none of them is cleared, one token in so many tries the filter.
+    private static final double TRY = 1 / 16.0; // While none of them is cleared, this share tries the filter.
+    // Its multiples have no short period, which could always skip the second token of a request.
+    private static final double GOLDEN = 0.618034;
+    private static final long SEARCH = 2; // milliseconds between two searches for an example at such a time
 
     volatile long streak; // of new tokens that were not cleared
     volatile String latest = UNMATCHED; // the cause for the last of them
@@ -30,16 +34,20 @@ final class Tally {
     private final Set<String> logged = new HashSet<>();
     private int next;
     private long misses;
-    private long calls;
+    private long searched = Clock.NEVER;
 
     /** Reports whether a new token is taken to miss like the latest, because a try would only cost time. */
     boolean skips() {
-        return streak >= recent.length && streak % TRY != 0;
+        return streak >= recent.length && streak * GOLDEN % 1 >= TRY;
     }
 
-    /** Is skips for a call's search for an example. Calls have a count of their own, because checks share them. */
-    synchronized boolean skipsCall() {
-        return streak >= recent.length && ++calls % TRY != 0;
+    /** Reports whether a call may look for a token that needs a stencil. Only a busy process omits any. */
+    synchronized boolean searches(long now) {
+        if (streak >= recent.length && now - searched < SEARCH) {
+            return false;
+        }
+        searched = now;
+        return true;
     }
 
     synchronized void hit() {
@@ -63,10 +71,10 @@ final class Tally {
     /** Returns the most frequent cause among the recent tokens, or null. */
     synchronized String reason(String remark) {
         List<String> causes = Arrays.asList(recent);
-        String cause = Stream.of(UNMATCHED, LIMITED, LISTED, AHEAD, BEHIND)
+        String cause = Stream.of(UNMATCHED, UNREADABLE, LIMITED, LISTED, AHEAD, BEHIND)
                 .max(Comparator.comparingInt(one -> Collections.frequency(causes, one))).orElseThrow();
-        if (!cause.equals(UNMATCHED) && Collections.frequency(causes, cause) >= SOME) {
-            return cause;
+        if (Collections.frequency(causes, cause) >= SOME) {
+            return cause.equals(UNMATCHED) && remark != null ? remark : cause;
         }
         return causes.contains(UNMATCHED) ? remark : null;
     }

@@ -264,6 +264,13 @@ class FilterTest {
     }
 
     @Test
+    void aTokenThatEndsAfterTheLatestAsksForANewerStencil() {
+        now += 250;
+        assertEquals("position=0", header(token("bob 1 2000")));
+        assertEquals("position=0&stencil=0", header(token("bob 2500 3001")));
+    }
+
+    @Test
     void anOutageAsksForNoRenewal() {
         now += 60_000;
         poll(Map.of());

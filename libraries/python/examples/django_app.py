@@ -13,9 +13,8 @@ from users import PASSWORDS, SECRET
 
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"]
 INSTALLED_APPS += ["revokd.django"]
-REVOKD = {"share_sid": True}
+REVOKD = {"share_sid": True, "logout_on_password_change": False}
 REVOKD["remember"] = 10
-REVOKD["logout_on_password_change"] = False  # change_password keeps its own device logged in
 
 settings.configure(
     SIMPLE_JWT={"ROTATE_REFRESH_TOKENS": True},
@@ -42,7 +41,7 @@ from rest_framework.decorators import api_view, authentication_classes, permissi
 from rest_framework.response import Response
 from rest_framework_simplejwt import views
 
-from revokd import simplejwt
+from revokd import Refused, simplejwt
 
 
 @api_view(["GET", "DELETE"])
@@ -56,7 +55,12 @@ def me(request):
 @authentication_classes([])  # an expired access token must not prevent the logout
 @permission_classes([])
 def logout(request):
-    receipt = simplejwt.end_session(request, request.data.get("refresh"))
+    try:
+        receipt = simplejwt.end_session(request, request.data.get("refresh"))
+    except Refused as error:
+        if error.kind != "unknown_issuer":
+            raise
+        receipt = None  # forged, or signed with a former secret
     return Response({}, headers={"Revokd-After": receipt.after}) if receipt else Response({}, status=401)
 
 
@@ -69,7 +73,9 @@ def logout_everywhere(request):
 @api_view(["POST"])
 def change_password(request):
     user, password = request.user, request.data["password"]
-    simplejwt.logout_other_devices(request)  # for a new password
+    if not user.check_password(request.data["current"]):
+        return Response({}, status=403)
+    simplejwt.logout_other_devices(request)
     user.set_password(password)
     user.save()
     simplejwt.logout_other_devices(request)  # for logins with the old password meanwhile

@@ -56,9 +56,13 @@ async def me(claims: Claims):
     return {"user": claims["sub"]}
 
 
-@private.post("/logout")
-async def logout(token: Token, response: Response):
-    receipt = await revokd.aio.logout(token)
+@app.post("/logout")
+async def logout(token: Annotated[str, Depends(bearer_token)], response: Response):
+    try:  # An expired token still ends its session.
+        jwt.decode(token, SECRET, ["HS256"], audience=["access", "refresh"], options={"verify_exp": False})
+    except jwt.InvalidTokenError:
+        raise HTTPException(401) from None
+    receipt = await revokd.aio.logout(verified(token))
     response.headers["Revokd-After"] = receipt.after
     return {}
 
@@ -70,8 +74,10 @@ async def logout_everywhere(token: Token):
 
 
 @private.post("/password")
-async def change_password(claims: Claims, token: Token, password: Field):
-    await revokd.aio.logout_other_devices(token)  # for a new password
+async def change_password(claims: Claims, token: Token, current: Field, password: Field):
+    if PASSWORDS[claims["sub"]] != current:
+        raise HTTPException(403)
+    await revokd.aio.logout_other_devices(token)
     PASSWORDS[claims["sub"]] = password
     await revokd.aio.logout_other_devices(token)  # for logins with the old password meanwhile
     return {}

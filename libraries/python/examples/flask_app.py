@@ -16,14 +16,14 @@ def login():
     user = request.json["username"]
     if user not in PASSWORDS or PASSWORDS[user] != request.json["password"]:
         abort(401)
-    access, refresh = jwt.create_tokens(user)  # in the login
+    access, refresh = jwt.create_tokens(user)
     return {"access": access, "refresh": refresh}
 
 
 @app.post("/refresh")
 @jwt_required(refresh=True)
 def renew():
-    access, refresh = jwt.rotate()  # behind @jwt_required(refresh=True)
+    access, refresh = jwt.rotate()
     return {"access": access, "refresh": refresh}
 
 
@@ -34,7 +34,7 @@ def me():
 
 
 @app.post("/logout")
-@jwt_required()
+@jwt_required(verify_type=False)  # send the refresh token, because the access token may have expired
 def logout():
     receipt = jwt.logout()
     return {}, {"Revokd-After": receipt.after}
@@ -51,7 +51,9 @@ def logout_everywhere():
 @jwt_required()
 def change_password():
     user, password = get_jwt_identity(), request.json["password"]
-    jwt.logout_other_devices()  # for a new password
+    if PASSWORDS[user] != request.json["current"]:
+        abort(403)
+    jwt.logout_other_devices()
     PASSWORDS[user] = password
     jwt.logout_other_devices()  # for logins with the old password meanwhile
     return {}

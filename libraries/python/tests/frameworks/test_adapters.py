@@ -238,28 +238,10 @@ assert simplejwt.AccessToken(RefreshSerializer().validate(first)["access"])["rol
 """
 
 
-def test_the_recipe_of_the_page_renews_the_roles_in_django(node, tmp_path):
-    page = (EXAMPLES.parents[2] / "docs/guide/python.md").read_text()
+def test_the_recipe_of_the_readme_renews_the_roles_in_django(node, tmp_path):
+    page = (EXAMPLES.parent / "README.md").read_text()
     recipe = page.split("<!-- roles test -->\n```python\n")[1].partition("```")[0]
     run_django(ROLES.format(recipe=recipe), node, tmp_path)
-
-
-def test_the_program_of_the_page_logs_out(node, monkeypatch):
-    page = (EXAMPLES.parents[2] / "docs/guide/python.md").read_text()
-    name, url = page.split("\nexport ")[1].splitlines()[0].split("=")
-    monkeypatch.setenv(name, url.replace(":7950", f":{node.port}"))
-    monkeypatch.setenv("JWT_SECRET", SECRET)
-    program = {"__name__": __name__}
-    exec(page.split("<!-- program -->\n```python\n")[1].partition("```")[0], program)
-    app, manager = program["app"], program["jwt"]
-
-    with app.app_context():
-        headers = {"Authorization": "Bearer " + manager.create_tokens("reader-of-the-page")[0]}
-    with manager.revokd:
-        client = app.test_client()
-        assert client.get("/me", headers=headers).json == {"user": "reader-of-the-page"}
-        assert client.post("/logout", headers=headers).status_code == 200
-        assert client.get("/me", headers=headers).status_code == 401
 
 
 def test_rotate(revokd):

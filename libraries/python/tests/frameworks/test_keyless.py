@@ -52,17 +52,16 @@ def strangers_change_nothing(app, framework, key):
     forged = copy(victim)
     forged.access, forged.refresh = forge(victim.access), forge(victim.refresh)
     paths = ["/logout", "/logout-everywhere", "/password", *(["/blacklist"] if framework == "django" else [])]
-    undecided = (framework, key) == ("django", "no key")  # end_session cannot tell that the token is forged.
+    undecided = (framework, key) == ("django", "no key")  # end_session raises, and the view answers 401.
     for path in paths:
-        want = (400,) if undecided and path == "/logout" else (401, 422)
-        assert forged.post(path, password="rose").status in want, path
+        assert forged.post(path, current="tulip", password="rose").status in (401, 422), path
     assert forged.renew() in (401, 422)
 
     stranger.refresh = forged.refresh
     if key_decides(framework, key):
         assert (stranger.post("/logout").status, stranger.me(), victim.me()) == (400, 200, 200)
         return
-    assert (stranger.post("/logout").status, stranger.me()) == (400 if undecided else 200, 401)
+    assert (stranger.post("/logout").status, stranger.me()) == (401 if undecided else 200, 401)
     assert (victim.me(), victim.renew(), victim.me()) == (200, 200, 200)
     assert jwt.decode(victim.refresh, options={"verify_signature": False})["gen"] == 1
 
@@ -78,7 +77,8 @@ def logouts_and_renewals_work(app):
     assert (phone.renew(), phone.post("/logout").status, phone.me(), phone.renew()) == (200, 200, 401, 401)
     thief = copy(owner)
     assert (owner.renew(), owner.renew(), thief.renew(), owner.me(), tablet.me()) == (200, 200, 401, 401, 200)
-    assert (laptop.post("/password", password="tulip").status, tablet.me(), laptop.renew()) == (200, 401, 200)
+    changed = laptop.post("/password", current="tulip", password="tulip")
+    assert (changed.status, tablet.me(), laptop.renew()) == (200, 401, 200)
     assert (laptop.post("/logout-everywhere").status, laptop.me(), laptop.renew()) == (200, 401, 401)
 
 

@@ -93,7 +93,8 @@ def test_life_of_a_login(framework, tmp_path):
                 admin.revoke(other.access)
             until(lambda: other.me() == 401)
 
-            assert laptop.post("/password", password="rose").status == 200
+            assert (laptop.post("/password", current="guess", password="rose").status, tablet.me()) == (403, 200)
+            assert laptop.post("/password", current="tulip", password="rose").status == 200
             assert (laptop.me(), tablet.me(), tablet.renew(), bob.me()) == (200, 401, 401, 200)
             again = Login(app, password="rose")
             assert (again.me(), laptop.renew(), laptop.me()) == (200, 200, 200)

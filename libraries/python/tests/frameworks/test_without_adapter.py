@@ -1,4 +1,4 @@
-"""The guide's subclasses of SimpleJWT, in a project without revokd.django."""
+"""The README's subclasses of SimpleJWT, in a project without revokd.django."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ HERE = Path(__file__).parent
 
 
 def test_a_revoked_token_gets_401_and_an_outage_503(tmp_path):
-    page = (HERE.parents[3] / "docs/guide/python.md").read_text()
+    page = (HERE.parents[1] / "README.md").read_text()
     (tmp_path / "recipe.py").write_text(page.split("<!-- plain test -->\n```python\n")[1].partition("```")[0])
     command = "without_adapter", "runserver", "--noreload", "127.0.0.1:{port}"
 

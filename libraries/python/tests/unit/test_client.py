@@ -214,7 +214,7 @@ def test_a_verified_token_is_remembered_briefly_and_never_beyond_its_exp(clock, 
 def test_the_page_shows_the_code_that_the_framework_tests_run():
     page = (Path(__file__).parents[4] / "docs/guide/python.md").read_text()
     excerpts = re.findall(r"<!-- from (\S+) -->\n```python\n(.*?)```", page, re.DOTALL)
-    assert len({name for name, _ in excerpts}) == 4
+    assert {name for name, _ in excerpts} == {"django_app.py", "flask_app.py", "mcp_app.py"}
     for name, code in excerpts:
         lines = {line.strip().replace(", remember=10", "") for line in (EXAMPLES / name).read_text().splitlines()}
         assert {line.strip() for line in code.splitlines()} <= lines, name

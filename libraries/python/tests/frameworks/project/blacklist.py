@@ -236,7 +236,7 @@ class Rows(WithUser):
         self.assertRaisesRegex(TokenError, "blacklisted", tokens.RefreshToken, spent)
 
     def test_the_refresh_view_of_the_guide_rotates_and_leaves_both_rows(self):
-        page = (Path(__file__).parents[5] / "docs/guide/python.md").read_text()
+        page = (Path(__file__).parents[3] / "README.md").read_text()
         body = page.split("<!-- renewal test -->\n```python\n")[1].partition("```")[0]
         names, spent = {"simplejwt": simplejwt, "Response": dict}, str(tokens.RefreshToken.for_user(self.user))
         exec("def view(request):\n" + textwrap.indent(body, "    "), names)

@@ -3,6 +3,7 @@ package edge_test
 import (
 	"bytes"
 	"encoding/base64"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -14,6 +15,12 @@ import (
 	"github.com/revokd/revokd/internal/front/library"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
+
+// chunked returns a request that the fast path leaves to net/http.
+func chunked(path, body string) string {
+	return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"+
+		"Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", path, len(body), body)
+}
 
 // BenchmarkFastPath measures checks on the fast path. Its client writes raw bytes, so that a profile shows mostly the
 // node.
@@ -28,6 +35,8 @@ func BenchmarkFastPath(b *testing.B) {
 			`{"payload":"`+base64.StdEncoding.EncodeToString(payload)+`"}`),
 		"sync":    rawPost(library.Path, "", `{"run":"a","position":0`+apitest.SyncTokens(token)+`}`),
 		"gateway": "GET " + gateway.CheckPath + " HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer " + token + "\r\n\r\n",
+
+		"token without the fast path": chunked(apitest.RevocationPath+"Check", `{"token":"`+token+`"}`),
 	} {
 		b.Run(name, func(b *testing.B) {
 			c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))

@@ -71,7 +71,7 @@ func receiveStencil(t *testing.T, sent *tagfilter.Stencil) *libraryStencil {
 	compiled, ok := compiledPatterns.Load(s.Pattern)
 	if !ok {
 		// Go's engine refuses so many nested repetitions, so lists get no limit.
-		compiled = regexp.MustCompile(`^(?:` + strings.ReplaceAll(s.Pattern, "{0,99}", "*") + `)$`)
+		compiled = regexp.MustCompile(`^(?:` + strings.ReplaceAll(s.Pattern, "{0,999}", "*") + `)$`)
 		compiledPatterns.Store(s.Pattern, compiled)
 	}
 	s.pattern = compiled.(*regexp.Regexp)

@@ -178,7 +178,7 @@ func (f *follower) ask(q question, now time.Time) string {
 	}
 
 	// Go's engine refuses so many nested repetitions, and needs no limit to be fast.
-	s.pattern = regexp.MustCompile(`^(?:` + strings.ReplaceAll(s.Pattern, "{0,99}", "*") + `)$`)
+	s.pattern = regexp.MustCompile(`^(?:` + strings.ReplaceAll(s.Pattern, "{0,999}", "*") + `)$`)
 	context, payload := q.split()
 	s.context, s.learnt = context, now
 	groups := s.pattern.FindStringSubmatch(payload)

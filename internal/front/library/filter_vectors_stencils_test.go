@@ -131,7 +131,7 @@ var layouts = []layout{
 	}},
 	{"lists of integers", `{"iss":"a","aud":[1,2],"groups":[3,4],` + usualTimes + `}`, false, []variant{
 		{"fewer groups", cleared, "3,4", "0", 0},
-		{"100 groups", cleared, "3,4", "3" + strings.Repeat(", 4", 99), 0},
+		{"300 groups", cleared, "3,4", "3" + strings.Repeat(", 4", 299), 0},
 		{"a string among them", unfit, "3,4", `3,"4"`, 0},
 		{"a further audience", unfit, "1,2", "1,2,3", 0},
 	}},

@@ -13,7 +13,7 @@ import (
 const (
 	maxPayloadBytes = 8 << 10
 	maxPatternBytes = 24 << 10
-	maxListLength   = 100 // of a list that may have another length. Java's engine needs stack for each element.
+	maxListLength   = 1000 // of a list that may have another length. Java's engine needs stack for each element.
 )
 
 var errTooLong = errors.New("the token is too long, or has too many claims")

@@ -31,7 +31,8 @@ func matcher(t *testing.T, template *Template) func(payload string) []string {
 	}
 
 	// Go's engine refuses so many nested repetitions. Drop the inner limit, on the length of a list's later values.
-	pattern = strings.NewReplacer(`{1,512})"){`, `+)"){`, `{11,17}|[1-8][0-9]{18})){`, `+)){`).Replace(pattern)
+	pattern = strings.NewReplacer(
+		`{1,512})"){`, `+)"){`, `{0,10})){`, `*)){`, `{11,17}|[1-8][0-9]{18})){`, `+)){`).Replace(pattern)
 	compiled, err := regexp.Compile(`^(?:` + pattern + `)$`)
 	if err != nil {
 		t.Fatalf("Pattern() = %s, want a regular expression: %v", pattern, err)
@@ -291,16 +292,16 @@ func TestHashPartsTellStringsFromIntegers(t *testing.T) {
 	}
 }
 
-// A list of plain strings that no check reads may have 1 to 100 of them.
+// A list of plain strings that no check reads may have 1 to 1000 of them.
 func TestFreeListMayHaveAnotherLength(t *testing.T) {
 	withRoles := func(n int) string { return `{"roles":["r"` + strings.Repeat(`,"r"`, n-1) + `],"sub":"u"}` }
 	for _, example := range []string{withRoles(1), withRoles(3), `{"roles":["a", "b"],"sub":"u"}`} {
 		wantFits(t, mustTemplate(t, example), map[string]bool{
 			withRoles(1):                     true,
-			withRoles(100):                   true,
+			withRoles(1000):                  true,
 			`{"roles":["a", "b"],"sub":"u"}`: true,
 
-			withRoles(101):                  false,
+			withRoles(1001):                 false,
 			`{"roles":[],"sub":"u"}`:        false,
 			`{"roles":["a",1],"sub":"u"}`:   false,
 			`{"roles":["a"],"sub":"u","v"}`: false,
@@ -314,7 +315,7 @@ func TestFreeListOfIntegersMayHaveAnotherLength(t *testing.T) {
 	for _, id := range []string{"7", "100000000000"} {
 		withIDs := func(n int) string { return `{"ids":[` + id + strings.Repeat(", "+id, n-1) + `]}` }
 		wantFits(t, mustTemplate(t, withIDs(3)), map[string]bool{
-			withIDs(1): true, withIDs(100): true, withIDs(101): false, `{"ids":[` + id + `,"a"]}`: false,
+			withIDs(1): true, withIDs(1000): true, withIDs(1001): false, `{"ids":[` + id + `,"a"]}`: false,
 		})
 	}
 }
@@ -323,7 +324,7 @@ func TestFreeListOfIntegersMayHaveAnotherLength(t *testing.T) {
 func TestPatternMatchesTheListOfItsExample(t *testing.T) {
 	for _, separator := range []string{",", ", ", " , ", ",\n  "} {
 		for _, value := range []string{`"r"`, `7`} {
-			for _, length := range []int{100, 101, 300} {
+			for _, length := range []int{2, 101, 300} {
 				example := "[" + value + strings.Repeat(separator+value, length-1) + "]"
 				wantFits(t, mustTemplate(t, example), map[string]bool{example: true})
 			}

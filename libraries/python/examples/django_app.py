@@ -13,7 +13,8 @@ from users import PASSWORDS, SECRET
 
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"]
 INSTALLED_APPS += ["revokd.django"]
-REVOKD = {"share_sid": True, "logout_on_password_change": False}
+REVOKD = {"share_sid": True}
+REVOKD["logout_on_password_change"] = False  # only change_password saves passwords here, and it logs out itself
 REVOKD["remember"] = 10
 
 settings.configure(

@@ -38,6 +38,7 @@ func TestAddresses(t *testing.T) {
 				"127.0.0.", subnet, "10.0.0.", subnet, "a,b,c", subnet+"1,"+subnet+"2,"+subnet+"3",
 				"--addr a", "--addr "+subnet+"1", " :7951", ` "$HOST:7951"`, "$CLONE", shellQuote(root),
 				"--issuer https://id.example", "--jwt-secret-file secret.txt",
+				"--no-issuer", "--jwt-secret-file secret.txt", // the scripts also have a gateway and a provider
 			).Replace(text)
 
 			// Each paragraph is a block, so that "# ->" sees only the output of that paragraph.

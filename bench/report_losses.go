@@ -15,7 +15,7 @@ type lossKind struct {
 var lossKinds = []lossKind{
 	{p50, []string{"lookup"}},
 	{p50, []string{"go", "python", "node", "java", "gateway", "python-filter", "node-filter", "java-filter"}},
-	{cpu, []string{"python-filter", "node-filter", "java-filter"}}, // these also measure each library without its filter
+	{cpu, []string{"python-filter", "node-filter", "java-filter"}}, // they also measure without the filter
 	{p50, []string{"remote"}},
 	{p50, []string{"propagation", "stress", "loss", "slowdisk"}},
 	{p50, []string{"replicas"}},

@@ -68,7 +68,8 @@ var (
 		repeated("a", 171), repeated("a", 512),
 	}
 	narrowStrings = []string{
-		`"é"`, `"€"`, `"한"`, `"ก"`, `"a\"b"`, `"\\"`, `"\/\b\f\n\r\t"`, `"\u00e9"`, `"\uD7FF\uE000"`, repeated("€", 128),
+		`"é"`, `"€"`, `"한"`, `"ก"`, `"a\"b"`, `"\\"`, `"\/\b\f\n\r\t"`, `"\u00e9"`, `"\uD7FF\uE000"`,
+		repeated("€", 128),
 	}
 	wideStrings   = []string{`"\ud83d\ude00"`, `"\uD83D\uDE00"`, `"😀"`, repeated("😀", 128)}
 	longerStrings = []string{repeated("€", 129), repeated("€", 170)}

@@ -154,8 +154,8 @@ func expectBrokenFilesNotCopied(term *terminal) {
 // newProduction prepares what the page asks for before its first command, except for the signing key.
 func newProduction(t *testing.T) *terminal {
 	t.Helper()
-	program, first := debianPackage(t, "0.9.0")
-	_, second := debianPackage(t, "0.9.1")
+	program, first := debianPackage(t, "0.10.0")
+	_, second := debianPackage(t, "0.10.1")
 
 	d := newDatacenter(t, productionAddrs)
 	for _, name := range []string{"n1", "n2", "n3", "n4"} {
@@ -330,7 +330,7 @@ func expectFinalState(term *terminal, keyless bool) {
 	}
 
 	for _, c := range []struct{ command, want string }{
-		{"revokd members | grep -c 'alive.*v0.9.1'", "3"},
+		{"revokd members | grep -c 'alive.*v0.10.1'", "3"},
 		{"revokd members | grep -c drill", "0"},
 		{check + " --addr 10.0.0.4 | cut -c 1-7", "revoked"}, // the certificate has the address
 		{"ssh n4 ps -o user= -C revokd", "revokd"},

@@ -22,8 +22,7 @@ import (
 // headerClient carries the name of the replica; see ReplicationService.Exchange.
 const headerClient = "Revokd-Client"
 
-// headerFinds tells the node that this replica also looks for the user id in fallback claims other than sub. Replicas
-// of earlier releases do not, and nodes warn about them. The value 2 adds the rules for ids that are not unique.
+// headerFinds is sent with the value 2 for nodes of 0.9, which fall back to weaker logouts beside a replica without it.
 const headerFinds = "Revokd-Finds"
 
 const (

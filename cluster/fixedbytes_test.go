@@ -16,22 +16,21 @@ import (
 // and are tested against an unmodified memberlist.
 const formatsFile = "testdata/formats.txt"
 
-// metaExamples have each state, and each flag alone.
+// metaExamples have each state.
 var metaExamples = map[string]Meta{
 	"meta/starting":  {State: Starting, Joins: true},
-	"meta/replaying": {State: Replaying, Withdraws: true},
-	"meta/syncing":   {State: Syncing, RepeatedIDs: true},
+	"meta/replaying": {State: Replaying},
+	"meta/syncing":   {State: Syncing},
 	"meta/leaving":   {State: Leaving},
 	"meta/ready": {
-		State:          Ready,
-		Epoch:          0x0102030405060708,
-		Incarnation:    [16]byte([]byte("incarnation 0123")),
-		Cluster:        [16]byte([]byte("cluster id 45678")),
-		Voters:         0x1112131415161718,
-		Certificate:    [32]byte([]byte("the hash of a certificate 9abcde")),
-		APIAddr:        "192.0.2.1:7950",
-		Version:        "0.8.0",
-		EarlierClients: true,
+		State:       Ready,
+		Epoch:       0x0102030405060708,
+		Incarnation: [16]byte([]byte("incarnation 0123")),
+		Cluster:     [16]byte([]byte("cluster id 45678")),
+		Voters:      0x1112131415161718,
+		Certificate: [32]byte([]byte("the hash of a certificate 9abcde")),
+		APIAddr:     "192.0.2.1:7950",
+		Version:     "0.8.0",
 	},
 }
 

@@ -50,15 +50,7 @@ type Meta struct {
 	// Certificate is the SHA-256 hash of the node's API certificate.
 	Certificate [32]byte
 	// Joins is true if the node joins an existing cluster and takes no part in bootstrapping the first voter list.
-	// Earlier releases do not send it.
 	Joins bool
-	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation.
-	Withdraws bool
-	// RepeatedIDs is true if the node's release can apply and withdraw revocations of sid or jti values that occur more
-	// than once.
-	RepeatedIDs bool
-	// EarlierClients is true while the node has a client that is too old to support the feature RepeatedIDs.
-	EarlierClients bool
 }
 
 // Maximum lengths of the strings in a [Meta], in bytes.
@@ -77,6 +69,12 @@ const metaFormat = 1
 // metaFixedSize is the size in bytes of the fixed fields: format, state, epoch, incarnation, cluster, voters,
 // certificate.
 const metaFixedSize = 1 + 1 + 8 + 16 + 16 + 8 + 32
+
+// The bits of the last byte of an encoded [Meta].
+const (
+	flagJoins      = 1
+	flagsAlwaysSet = 2 | 4 // a node of 0.9 refuses withdrawals and weakens logouts beside a member without them
+)
 
 // encode returns the wire form of m: the fixed fields, two strings with a length byte each, and a byte of flags.
 func (m *Meta) encode() ([]byte, error) {
@@ -99,18 +97,9 @@ func (m *Meta) encode() ([]byte, error) {
 	b = append(append(b, byte(len(m.APIAddr))), m.APIAddr...)
 	b = append(append(b, byte(len(m.Version))), m.Version...)
 
-	var flags byte
+	flags := byte(flagsAlwaysSet)
 	if m.Joins {
-		flags |= 1
-	}
-	if m.Withdraws {
-		flags |= 2
-	}
-	if m.RepeatedIDs {
-		flags |= 4
-	}
-	if m.EarlierClients {
-		flags |= 8
+		flags |= flagJoins
 	}
 	return append(b, flags), nil
 }
@@ -147,11 +136,10 @@ func decodeMeta(b []byte) (Meta, error) {
 		}
 	}
 
-	// Earlier releases send no flags.
-	m.Joins = len(b) > 0 && b[0]&1 != 0
-	m.Withdraws = len(b) > 0 && b[0]&2 != 0
-	m.RepeatedIDs = len(b) > 0 && b[0]&4 != 0
-	m.EarlierClients = len(b) > 0 && b[0]&8 != 0
+	if len(b) == 0 {
+		return Meta{}, fmt.Errorf("%w: cut short", ErrMeta)
+	}
+	m.Joins = b[0]&flagJoins != 0
 	return m, nil
 }
 

@@ -16,7 +16,7 @@ var sampleMetas = []Meta{
 	{
 		State: Leaving, APIAddr: strings.Repeat("a", MaxAPIAddr), Version: strings.Repeat("v", MaxVersion),
 		Epoch: 1<<64 - 1, Incarnation: [16]byte{1, 15: 2}, Cluster: [16]byte{3, 15: 4}, Voters: 1<<64 - 2,
-		Certificate: [32]byte{5, 31: 6}, Joins: true, Withdraws: true, RepeatedIDs: true, EarlierClients: true,
+		Certificate: [32]byte{5, 31: 6}, Joins: true,
 	},
 }
 
@@ -40,23 +40,10 @@ func TestMetaFitsMemberlistsLimit(t *testing.T) {
 	}
 }
 
-// Earlier releases do not send the last byte, which has the flags. All flags are then false.
-func TestMetaWithoutFlagsIsAccepted(t *testing.T) {
-	for _, m := range sampleMetas {
-		b := metaBytes(t, m)
-		want := m
-		want.Joins, want.Withdraws, want.RepeatedIDs, want.EarlierClients = false, false, false, false
-		if got, err := decodeMeta(b[:len(b)-1]); err != nil || got != want {
-			t.Errorf("decodeMeta() = %+v, %v; want %+v", got, err, want)
-		}
-	}
-}
-
-// Metadata that lacks more than its last byte is invalid.
 func TestTruncatedMetaIsRefused(t *testing.T) {
 	for _, m := range sampleMetas {
 		b := metaBytes(t, m)
-		for i := range len(b) - 1 {
+		for i := range len(b) {
 			if _, err := decodeMeta(b[:i]); !errors.Is(err, ErrMeta) {
 				t.Errorf("decodeMeta(%d of %d bytes) = %v, want %v", i, len(b), err, ErrMeta)
 			}

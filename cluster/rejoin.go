@@ -375,7 +375,7 @@ func (m *Members) savePeers() {
 	for _, p := range next {
 		fmt.Fprintln(&b, strings.TrimSpace(p.addr.String()+" "+p.name))
 	}
-	b.WriteString(counts) // earlier releases ignore these lines
+	b.WriteString(counts)
 	if err := atomicfile.Write(m.cfg.PeersFile, b.Bytes()); err != nil {
 		m.log.Warn("the list of peers cannot be written; after a restart this node needs its seeds", "error", err)
 	}

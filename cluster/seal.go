@@ -28,7 +28,7 @@ func (r *keyring) seal(dst, plain, data []byte) []byte {
 }
 
 // sealSalted is like seal, but encrypts with a one-time key derived from the primary key, so the message does not count
-// towards that key's limit of 2^32. Releases without broadcasts cannot decrypt this format.
+// towards that key's limit of 2^32.
 func (r *keyring) sealSalted(plain, data []byte) []byte {
 	b := make([]byte, 1+saltSize, saltSize+sealedOverhead+len(plain))
 	b[0] = saltedVersion

@@ -177,8 +177,7 @@ func (n *Node) gossipMeta() cluster.Meta {
 		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version,
 		Epoch: n.replicator.runID, Incarnation: n.replicator.incarnation,
 		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
-		Joins: n.members.cfg.BootstrapExpect == 0, Withdraws: true, RepeatedIDs: true,
-		EarlierClients: n.replicator.uniqueIDsOnlyClients.Load() > 0,
+		Joins: n.members.cfg.BootstrapExpect == 0,
 	}
 	id := sha256.Sum256(append([]byte("revokd cluster\x00"), n.cfg.Key[:]...))
 	copy(m.Cluster[:], id[:])

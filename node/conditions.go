@@ -122,7 +122,6 @@ func (m *membership) countMembers() int {
 // peerConditions reports the sessions with other replicas that do not work as they should.
 func (n *Node) peerConditions(l *health.List) {
 	l.AddIf(n.Draining() && n.available(), health.Lagging.New())
-	l.AddIf(n.replicator.oldReleaseClients.Load() > 0, health.EarlierClient.New())
 
 	for _, p := range n.nodePeers() {
 		p.conditions(l)
@@ -140,8 +139,6 @@ func (n *Node) lifetimeConditions(l *health.List) {
 	texts := n.tokenStats.all.CutShort(n.Policy(), n.Now())
 	if n.table.Long() {
 		texts = append(texts, n.Policy().Revivals(n.Now())...)
-		older := slices.Concat(n.earlierReleases())
-		l.AddIf(len(older) > 0, health.UpgradeNeeded.New().For(strings.Join(older, ", ")))
 	}
 	for _, text := range texts {
 		l.Add(health.Lifetime.New().Detailed(text))

@@ -19,8 +19,7 @@
 //	writes       write.go (the steps), write_plan.go, write_commit.go (sequence numbers, merge, fsync),
 //	             write_ack.go (quorum), write_options.go, write_result.go, write_buffers.go, write_progress.go and
 //	             write_idempotency.go (retries), write_dryrun.go and write_sandbox.go (dry runs),
-//	             write_safeguards.go (warnings), write_releases.go (what must wait for a rolling upgrade),
-//	             token_stats.go (what tokens look like)
+//	             write_safeguards.go (warnings), token_stats.go (what tokens look like)
 //	rotation     refresh.go (refresh tokens)
 //	disk         journal.go, journal_meta.go, journal_replay.go (startup), journal_records.go (batches),
 //	             journal_backfill.go (after a disk failure), journal_origins*.go, journal_maintenance.go,

@@ -68,11 +68,8 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 		wantWarning := func(want bool) {
 			t.Helper()
 			for name, n := range m.nodes {
-				for _, list := range [][]string{n.Warnings(), n.LifetimeWarnings()} {
-					if strings.Contains(fmt.Sprint(list), "many restarts") != want {
-						t.Errorf("warnings of %s after %d runs = %q, want \"many restarts\": %t",
-							name, runs, list, want)
-					}
+				if list := n.health.List().Lines(); strings.Contains(fmt.Sprint(list), "many restarts") != want {
+					t.Errorf("conditions of %s after %d runs = %q, want \"many restarts\": %t", name, runs, list, want)
 				}
 			}
 		}

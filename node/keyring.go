@@ -152,7 +152,7 @@ func (n *Node) adoptRingLocked(ring revocation.Ring) error {
 // announceRing sends the ring in force to the peers.
 func (n *Node) announceRing() {
 	announced := view.KeysOf(n.table)
-	n.replicator.step(replication.SetKeys{Keys: announced.Append(nil), Several: !announced.Ring.Single()})
+	n.replicator.step(replication.SetKeys{Keys: announced.Append(nil)})
 	n.ring.notifyChange()
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )
@@ -55,8 +56,9 @@ func TestNodeReportsItsLimitOnlyWhileFull(t *testing.T) {
 				n.replicator.step(replication.Tick{})
 			}
 			// The full node names the flag.
-			if got := n.Obstacles()["full"]; !strings.Contains(got, setting) {
-				t.Errorf("the obstacle of a full node is %q, want it to name %s", got, setting)
+			full := func() string { return strings.Join(n.health.List().Of(health.LogoutsFull).Lines(), "") }
+			if got := full(); !strings.Contains(got, setting) {
+				t.Errorf("the condition of a full node is %q, want it to name %s", got, setting)
 			}
 			if st := n.Status().Table; cfg.NodeRecords == 0 && st.Items != st.Limit {
 				t.Errorf("Status().Table.Limit of a full node = %d, want its %d records", st.Limit, st.Items)
@@ -67,8 +69,8 @@ func TestNodeReportsItsLimitOnlyWhileFull(t *testing.T) {
 			n.tick()
 			n.table.Sweep(n.Now())
 			n.replicator.step(replication.Tick{})
-			if got := n.Obstacles()["full"]; got != "" {
-				t.Errorf("the obstacle after the eviction is %q, want none", got)
+			if got := full(); got != "" {
+				t.Errorf("the condition after the eviction is %q, want none", got)
 			}
 			mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
 		})

@@ -124,11 +124,6 @@ func (n *Node) PolicyJSON() ([]byte, error) {
 	unused := n.Unused() // read before the policy, which may still change until the first record is written
 	inForce := *n.Policy()
 	inForce.Unused = inForce.Unused || unused
-	if inForce.Ceiling > revocation.MaxCeiling {
-		// Leave out a ceiling that releases before 0.5 would refuse, so that they accept a policy with a lowered
-		// lifetime at once. Later releases compute the ceiling from the lifetimes.
-		inForce.Ceiling = 0
-	}
 	return json.Marshal(inForce)
 }
 

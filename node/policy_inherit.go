@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/revokd/revokd/revocation"
@@ -24,8 +23,7 @@ func (n *Node) inheritLifetimes(configured revocation.Policy, old *revocation.Po
 }
 
 // applyLoweredLifetimes makes new revocations use a lowered token lifetime, once the week is over in which they are
-// still kept for the former one. It does so at once if the former lifetime needs records that a node or replica of an
-// earlier release cannot hold, because lowering the lifetime is the remedy for that.
+// still kept for the former one.
 func (n *Node) applyLoweredLifetimes(ctx context.Context) {
 	n.policyMu.Lock()
 	defer n.policyMu.Unlock()
@@ -34,9 +32,6 @@ func (n *Node) applyLoweredLifetimes(ctx context.Context) {
 	// lower lifetime as a limit before this node writes the first revocation with it.
 	at := n.Now()
 	current := n.Policy()
-	if n.table.Long() && !n.Upgraded() {
-		at = math.MaxInt64 / 2 // after every deadline, with room to add to it
-	}
 
 	isOver := func(s revocation.Settings) bool { return s.Lowered.IssuedBefore != 0 && s.Lowered.IssuedBefore <= at }
 	if slices.ContainsFunc(append(slices.Collect(maps.Values(current.Issuers)), current.Default), isOver) {

@@ -246,38 +246,3 @@ func wantOldTokenStatus(t *testing.T, n *Node, want revocation.Status) {
 		t.Fatalf("%s: Check(200-day-old token) = %s (%s), want %s", n.cfg.Name, v.Status, v.Cause, want)
 	}
 }
-
-// Once a lifetime of ten years is lowered, the policy that replicas get is one that release 0.4 accepts. That release
-// refuses a ceiling above 400 days, which the node itself keeps for another week.
-func TestLoweredLifetimeGivesPolicyThatEarlierReleaseAccepts(t *testing.T) {
-	t.Parallel()
-	n, stop := runNode(t, Config{Policy: withLifetime(tenYears)})
-	defer stop()
-
-	if err := n.SetPolicy(t.Context(), withLifetime(time.Hour)); err != nil {
-		t.Fatalf("SetPolicy: %v", err)
-	}
-	if b, _ := n.PolicyJSON(); !strings.Contains(string(b), `"Ceiling":0,`) {
-		t.Errorf("PolicyJSON = %s, want no ceiling that release 0.4 refuses", b)
-	}
-}
-
-// A lowered lifetime takes effect at once, and not after a week, while a replica of an earlier release is connected.
-// Such a replica cannot hold long records, and lowering the lifetime is the remedy for that.
-func TestLoweredLifetimeAppliesAtOnceWithEarlierRelease(t *testing.T) {
-	t.Parallel()
-	n, stop := runNode(t, Config{Policy: withLifetime(tenYears)})
-	defer stop()
-	if err := n.SetPolicy(t.Context(), withLifetime(time.Hour)); err != nil {
-		t.Fatalf("SetPolicy: %v", err)
-	}
-
-	// Pretend that a replica of an earlier release has connected, and do the work of the background goroutine.
-	n.replicator.uniqueIDsOnlyClients.Add(1)
-	n.applyLoweredLifetimes(t.Context())
-
-	// Retained has the lifetime for which new revocations are kept. It would otherwise stay ten years for a week.
-	if got := n.Policy().Default.Retained().MaxTokenLifetime; got != time.Hour {
-		t.Errorf("revocations are kept for %s, want 1h", got)
-	}
-}

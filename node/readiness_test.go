@@ -36,9 +36,10 @@ func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 			if got := len(m.nodes["a"].health.List().Of(health.VoterMissing)) > 0; got != (c.voters == 5) {
 				t.Errorf("voter_missing with %d of %d voters down = %t, want %t", c.down, c.voters, got, !got)
 			}
-			got := strings.Join(m.nodes["a"].Warnings(), "; ")
+			risks := m.nodes["a"].health.List().Of(health.OneVoter, health.TwoVoters, health.QuorumAtRisk)
+			got := strings.Join(risks.Lines(), "; ")
 			if !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
-				t.Errorf("Warnings() with %d of %d voters down = %q, want %q", c.down, c.voters, got, c.want)
+				t.Errorf("conditions with %d of %d voters down = %q, want %q", c.down, c.voters, got, c.want)
 			}
 		})
 	}

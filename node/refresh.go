@@ -170,10 +170,6 @@ func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 // stageMark stages the plan's only record, the [revocation.Mark] of a session, unless a quota refuses it. isFirst says
 // that the session has no mark yet.
 func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, isFirst bool) error {
-	if err := w.node.checkLongExpiry(&plan, w.now()); err != nil {
-		return err
-	}
-
 	rev := &plan.Revocations[0]
 	record := w.node.table.Record(*rev)
 	err := w.ticket.AdmitMark(rev, record, r.Claims, isFirst, w.now())

@@ -19,11 +19,6 @@ import (
 // replicator drives the replication state machine: it feeds it events and carries out its outputs on the sessions, the
 // journal and the waiting calls.
 type replicator struct {
-	// These count the connected clients of earlier releases, which lack some rules: those with [SessionPeer.Earlier],
-	// and those with [SessionPeer.UniqueIDsOnly].
-	oldReleaseClients    atomic.Int32
-	uniqueIDsOnlyClients atomic.Int32
-
 	n           *Node
 	incarnation replication.Incarnation // identifies the data directory; a wiped or restored one gets another
 	runID       uint64                  // identifies this run; random, so a copied directory gets another

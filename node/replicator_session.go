@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
@@ -30,13 +29,7 @@ type Stream interface {
 type SessionPeer struct {
 	Name   string // from its certificate; on a loopback address it is not verified
 	Client bool   // the peer is a client replica, not a node
-	// Earlier is set for a client of an earlier release, which matches tokens only by sub, sid, client_id, tenant_id
-	// and jti.
-	Earlier bool
-	// UniqueIDsOnly is set for a client of a release that assumes that no two tokens share an id. It lacks the rules
-	// for ids that repeat, which [Node.Upgraded] reports on.
-	UniqueIDsOnly bool
-	Dialed        bool // this node opened the connection
+	Dialed bool   // this node opened the connection
 	// Version, Address and Credential are the release of a client, its network address and the name of its
 	// credential. They serve only to describe it in [Node.Followers].
 	Version, Address, Credential string
@@ -159,14 +152,6 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 	if !peer.Client {
 		r.nodeSessions[peer.Name] = s
 	}
-	if peer.UniqueIDsOnly {
-		r.countUniqueIDsOnlyClient(1)
-	}
-	if peer.Earlier && r.oldReleaseClients.Add(1) == 1 {
-		r.n.log.Warn("a client of an earlier release is connected: "+
-			"it may accept revoked tokens that have no sub, no jti or no iss; upgrade it",
-			"client", peer.Name, "condition", health.EarlierClient.Name)
-	}
 
 	r.stepLocked(replication.Connected{Peer: s.id, Name: peer.Name, Client: peer.Client})
 	return s, nil
@@ -186,12 +171,6 @@ func (r *replicator) unregister(s *session) {
 	}
 
 	delete(r.sessions, s.id)
-	if s.peer.UniqueIDsOnly {
-		r.countUniqueIDsOnlyClient(-1)
-	}
-	if s.peer.Earlier {
-		r.oldReleaseClients.Add(-1)
-	}
 	if r.nodeSessions[s.peer.Name] == s {
 		delete(r.nodeSessions, s.peer.Name)
 	}

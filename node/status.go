@@ -16,30 +16,28 @@ const MaxNodeStats = 64
 
 // Status describes a node.
 type Status struct {
-	Name, Version string                // from Config
-	Epoch         uint64                // identifies this run of the node; each start has another
-	Ready         bool                  // the node is ready, so WaitingFor is empty
-	WaitingFor    []string              // the reasons why it is not ready, from [Node.Ready]
-	Durability    Durability            // from Config
-	Wall, Guarded time.Time             // the wall clock, and the jump-filtered clock of [Node.Now]
-	Clock         string                // "ok", or a description of the problem
-	Table         revocation.TableStats // its Limit is the number of records at which the node is full
-	Uptime        time.Duration         // the time since New
-	KeyID         revocation.KeyID      // id of the first fingerprint key, even after its removal
-	Keys          []KeyStatus           // the fingerprint keys, from [Node.Keys]
-	Writes        WriteStats            // the requests of this run, by their results
-	// EarlierClients is the number of connected clients of earlier releases, which do not recognise all revoked tokens.
-	EarlierClients int
-	Census         revocation.Census       // counts from the last scan of the table; at most ten minutes old
-	Journal        *journal.Stats          // nil with DurabilityMemory
-	JournalDir     string                  // Config.Dir; empty with DurabilityMemory
-	Replication    replication.Stats       // the counters of replication
-	Nodes          []replication.NodeStats // the nodes that have written most records, at most MaxNodeStats
-	Voters         []string                // names of the voters in force
-	VotersNumber   uint64                  // version of the list of voters
-	Votes          bool                    // this node is a voter
-	QuorumAge      time.Duration           // staleness relative to a quorum; the largest Duration if unknown
-	AllAge         time.Duration           // likewise, relative to all voters
+	Name, Version string                  // from Config
+	Epoch         uint64                  // identifies this run of the node; each start has another
+	Ready         bool                    // the node is ready, so WaitingFor is empty
+	WaitingFor    []string                // the reasons why it is not ready, from [Node.Ready]
+	Durability    Durability              // from Config
+	Wall, Guarded time.Time               // the wall clock, and the jump-filtered clock of [Node.Now]
+	Clock         string                  // "ok", or a description of the problem
+	Table         revocation.TableStats   // its Limit is the number of records at which the node is full
+	Uptime        time.Duration           // the time since New
+	KeyID         revocation.KeyID        // id of the first fingerprint key, even after its removal
+	Keys          []KeyStatus             // the fingerprint keys, from [Node.Keys]
+	Writes        WriteStats              // the requests of this run, by their results
+	Census        revocation.Census       // counts from the last scan of the table; at most ten minutes old
+	Journal       *journal.Stats          // nil with DurabilityMemory
+	JournalDir    string                  // Config.Dir; empty with DurabilityMemory
+	Replication   replication.Stats       // the counters of replication
+	Nodes         []replication.NodeStats // the nodes that have written most records, at most MaxNodeStats
+	Voters        []string                // names of the voters in force
+	VotersNumber  uint64                  // version of the list of voters
+	Votes         bool                    // this node is a voter
+	QuorumAge     time.Duration           // staleness relative to a quorum; the largest Duration if unknown
+	AllAge        time.Duration           // likewise, relative to all voters
 }
 
 // Status returns the state of the node and its counters.
@@ -49,21 +47,20 @@ func (n *Node) Status() Status {
 	reading := n.clockReading
 	n.mu.Unlock()
 	s := Status{
-		Name:           n.cfg.Name,
-		Version:        n.cfg.Version,
-		Epoch:          n.replicator.runID,
-		Ready:          len(waiting) == 0,
-		WaitingFor:     waiting,
-		Durability:     n.cfg.Durability,
-		Wall:           n.cfg.Clock.Now(),
-		Guarded:        reading.Guarded,
-		Clock:          n.clockProblem(reading),
-		Table:          n.table.Stats(n.Now()),
-		Uptime:         n.cfg.Clock.Mono() - n.startedAt,
-		KeyID:          n.cfg.Key.ID(),
-		Keys:           n.Keys(),
-		Writes:         n.writeCounts.stats(),
-		EarlierClients: int(n.replicator.oldReleaseClients.Load()),
+		Name:       n.cfg.Name,
+		Version:    n.cfg.Version,
+		Epoch:      n.replicator.runID,
+		Ready:      len(waiting) == 0,
+		WaitingFor: waiting,
+		Durability: n.cfg.Durability,
+		Wall:       n.cfg.Clock.Now(),
+		Guarded:    reading.Guarded,
+		Clock:      n.clockProblem(reading),
+		Table:      n.table.Stats(n.Now()),
+		Uptime:     n.cfg.Clock.Mono() - n.startedAt,
+		KeyID:      n.cfg.Key.ID(),
+		Keys:       n.Keys(),
+		Writes:     n.writeCounts.stats(),
 	}
 
 	s.Table.Limit = n.recordLimit

@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// plan turns a request into revocations, with notes for the writer. It refuses a request that is invalid, that needs
-// the wall clock while that is not trusted, or that a node of an earlier release would not apply. by may be nil.
+// plan turns a request into revocations, with notes for the writer. It refuses a request that is invalid, or that needs
+// the wall clock while that is not trusted. by may be nil.
 func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
 	wall := reading.Wall
 	switch {
@@ -26,11 +26,9 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
-	if err := n.checkLongExpiry(&plan, wall.UnixMilli()); err != nil {
-		return plan, err
-	}
 	if r.Action == revocation.Withdraw {
-		return plan, n.checkWithdrawal(&r, &plan)
+		n.addWithdrawalAdvice(&r, &plan)
+		return plan, nil
 	}
 
 	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
@@ -56,13 +54,6 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	}
 	plan.Notes = append(plan.Notes, n.noMatchNotes(&r, by)...)
 
-	if n.replicator.oldReleaseClients.Load() > 0 {
-		plan.Notes = append(plan.Notes, revocation.Note{
-			Kind: revocation.NoteEarlierClient,
-			Message: "a Go service with a client of an earlier release is connected, " +
-				"which may not apply this revocation",
-		})
-	}
 	if n.members.peerDifferences().haveOtherClaimNames() {
 		plan.Notes = append(plan.Notes, revocation.Note{
 			Kind: health.ClaimNames.Name,

@@ -2,33 +2,13 @@ package node
 
 import (
 	"errors"
-	"time"
 
 	"github.com/revokd/revokd/revocation"
 )
 
 // ErrLockout: the revocation would also refuse the next login, because the token of the request does not say when it
 // was issued. Nothing was written.
-var ErrLockout = errors.New("the next login would be refused too")
-
-// LockoutError says why the next login would be refused. It matches [ErrLockout].
-type LockoutError struct {
-	// Left is always 0. It remains for compatibility.
-	//
-	// Deprecated: If tokens other than that of the request suggest a lockout, the write is carried out with the note
-	// [revocation.NoteNeedsIAT] instead of this error.
-	Left time.Duration
-	// Code is always empty. It remains for compatibility.
-	//
-	// Deprecated: The writes that needed this confirmation code are now carried out without one.
-	Code string
-}
-
-func (e *LockoutError) Error() string { return ErrLockout.Error() + ": " + e.Advice() }
-func (e *LockoutError) Unwrap() error { return ErrLockout }
-
-// Advice returns the cause, and what the operator can do.
-func (e *LockoutError) Advice() string { return revocation.UndatedAdvice(e.Left) }
+var ErrLockout = errors.New("the next login would be refused too: " + revocation.UndatedAdvice(0))
 
 // noMatchNotes returns warnings if the tokens seen so far show that a request matches none: they lack the claim that it
 // names, or its id has lost digits. by may be nil.
@@ -89,6 +69,17 @@ func (n *Node) addAdvice(r *revocation.Request, plan *revocation.Plan, by *Write
 
 	// Raise or clear UsableAfter if another rule, such as a block, would reject the next login.
 	n.table.Passes(plan, now)
+}
+
+// addWithdrawalAdvice adds a note to the plan of a withdrawal if it leaves a cutoff that may reject the next login.
+func (n *Node) addWithdrawalAdvice(r *revocation.Request, plan *revocation.Plan) {
+	if plan.UsableAfter == 0 || r.Token != nil { // only the withdrawal of a session or jti leaves a cutoff
+		return
+	}
+	cutoff := revocation.Revocation{Match: plan.Main().Match, Class: revocation.ClassIssuedBefore}
+	if nextLogin := n.tokenStats.all.Outlook(n.Policy(), cutoff, n.Now()); nextLogin.Note.Kind != "" {
+		plan.Notes = append(plan.Notes, nextLogin.Note)
+	}
 }
 
 // warnIfLockedOut logs a warning, once per run, if a cutoff has rejected a token without an issue time. Such a token

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/revocation"
@@ -412,44 +411,6 @@ func TestImportWarnsOfUnverifiedOrUnusualIDs(t *testing.T) {
 				}
 			}
 		}
-	}
-}
-
-// A withdrawal is refused unless every voter and every live member is known to support it, and the error names the
-// others. A node of an earlier release would keep enforcing the withdrawn rule.
-func TestWithdrawalNeedsSupportOfAllNodes(t *testing.T) {
-	member := func(name string, status cluster.Status, withdraws bool) cluster.Member {
-		return cluster.Member{Name: name, Status: status, Meta: cluster.Meta{Withdraws: withdraws}}
-	}
-
-	// The names describe the nodes: "new" ones support withdrawals, and "old" ones do not. An old node counts if it
-	// votes or is alive, and so does a voter that gossip has never seen.
-	voters := []string{"new", "new and dead", "old", "old and dead", "never seen"}
-	err := checkWithdrawalSupport(voters, []cluster.Member{
-		member("this", cluster.Alive, true), member("new", cluster.Alive, true),
-		member("new and dead", cluster.Dead, true), member("old", cluster.Alive, false),
-		member("old and dead", cluster.Dead, false), member("old without a vote", cluster.Suspect, false),
-		member("old and gone", cluster.Left, false),
-	}, false /* not the withdrawal of a session or jti */)
-	want := []string{"old", "old and dead", "never seen", "old without a vote"}
-	e, ok := errors.AsType[*EarlierNodeError](err)
-	if !errors.Is(err, ErrEarlierNode) || !ok {
-		t.Errorf("checkWithdrawalSupport(mixed releases) = %v, want an EarlierNodeError", err)
-	} else if !slices.Equal(e.Names, want) {
-		t.Errorf("EarlierNodeError.Names = %q, want %q", e.Names, want)
-	}
-
-	// The last announcement of a dead voter counts.
-	dead := []cluster.Member{member("new", cluster.Dead, true)}
-	if err := checkWithdrawalSupport([]string{"new"}, dead, false); err != nil {
-		t.Errorf("checkWithdrawalSupport(a dead voter with support) = %v, want no error", err)
-	}
-
-	// Release 0.4 supports withdrawals, but not those of a session.
-	const ofSession = true
-	earlier := []cluster.Member{member("0.4", cluster.Alive, true)}
-	if err := checkWithdrawalSupport(nil, earlier, ofSession); !errors.Is(err, ErrEarlierNode) {
-		t.Errorf("checkWithdrawalSupport(a session, with a node of 0.4) = %v, want ErrEarlierNode", err)
 	}
 }
 

@@ -83,8 +83,6 @@ const (
 	NoteNeedsIAT = "needs_iat"
 	// NoteNeedsVersion: a minimum-version rule may also refuse later logins, if their tokens lack the version claim.
 	NoteNeedsVersion = "needs_version"
-	// NoteEarlierClient: a connected client replica is of an earlier release and may not find all these tokens.
-	NoteEarlierClient = "earlier_client"
 	// NoteKeepIgnored: an exemption matches no valid token, for example because the token has expired. The logout still
 	// happened.
 	NoteKeepIgnored = "keep_ignored"

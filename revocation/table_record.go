@@ -77,8 +77,7 @@ func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	return s.record(r, e, v.ring.keys[otherSlot].number), true
 }
 
-// Long reports whether the table may hold records that last longer than [MaxCeiling], which releases before 0.5 refuse.
-// For revokd's own packages only.
+// Long reports whether the table may hold records that last longer than [MaxCeiling]. For revokd's own packages only.
 func (t *Table) Long() bool { return t.hasLongRecords.Load() || t.Policy().Ceiling > MaxCeiling }
 
 // newRecordFlags returns the flags that all new records of the table have.

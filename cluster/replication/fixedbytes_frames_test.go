@@ -13,7 +13,7 @@ type frameExample struct {
 	kind  frameType
 	route route
 
-	// write makes the result of newSender send the frame. It is nil for a form that only earlier releases write.
+	// write makes the result of newSender send the frame.
 	write func(s *sessionEnd)
 	// read lets the result of newReceiver hear the frame, and checks its effect.
 	read func(s *sessionEnd, name string)
@@ -26,14 +26,13 @@ var sessionExamples = []frameExample{
 	{
 		name: "hello/node", kind: frameHello,
 		write: func(*sessionEnd) {}, // every session begins with it
-		read:  readHello(false, true),
+		read:  readHello(false),
 	},
 	{
 		name: "hello/client", kind: frameHello, route: clientToNode,
 		write: func(*sessionEnd) {},
-		read:  readHello(true, true),
+		read:  readHello(true),
 	},
-	{name: "hello/without-keys", kind: frameHello, read: readHello(false, false)},
 	{
 		name: "keys", kind: frameKeys,
 		write: func(s *sessionEnd) { s.Step(s.now, SetKeys{Keys: bytes.Repeat([]byte("k"), 130)}) },
@@ -77,7 +76,7 @@ var sessionExamples = []frameExample{
 	},
 }
 
-func readHello(client, supportsKeys bool) func(*sessionEnd, string) {
+func readHello(client bool) func(*sessionEnd, string) {
 	return func(s *sessionEnd, name string) {
 		s.hear(name)
 		s.want("gotHello", s.peer.gotHello, true)
@@ -87,7 +86,7 @@ func readHello(client, supportsKeys bool) func(*sessionEnd, string) {
 		_, content, _ := in.next()
 		s.want("hello()", content.hello(), hello{
 			version: 2, keyID: exampleKeyID, name: "sender", incarnation: exampleIncarnation, boot: exampleBoot,
-			client: client, supportsKeys: supportsKeys,
+			client: client,
 		})
 	}
 }
@@ -107,7 +106,6 @@ func writePace(batched bool) func(*sessionEnd) {
 func readPace(batched bool) func(*sessionEnd, string) {
 	return func(s *sessionEnd, name string) {
 		s.hear(name)
-		s.want("batching.supported", s.peer.batching.supported, true)
 		s.want("batching.acceptsBatched", s.peer.batching.acceptsBatched, batched)
 	}
 }
@@ -117,9 +115,8 @@ var streamExamples = []frameExample{
 	{
 		name: "origin/writing", kind: frameOrigin,
 		write: func(s *sessionEnd) { s.queueOrigin(s.peer, s.writing) },
-		read:  readOwnOrigin(pairSession),
+		read:  readOwnOrigin,
 	},
-	{name: "origin/without-flag", kind: frameOrigin, read: readOwnOrigin(0)},
 	{
 		name: "origin/ended", kind: frameOrigin,
 		write: func(s *sessionEnd) { s.queueOrigin(s.peer, s.ended) },
@@ -200,12 +197,10 @@ var streamExamples = []frameExample{
 	},
 }
 
-func readOwnOrigin(writerSession PeerID) func(*sessionEnd, string) {
-	return func(s *sessionEnd, name string) {
-		s.hear(name)
-		s.want("the local index", entryAt(s.peer.localIndex, senderWriting), receiverWriting)
-		s.want("writerSession", s.writing.writerSession, writerSession)
-	}
+func readOwnOrigin(s *sessionEnd, name string) {
+	s.hear(name)
+	s.want("the local index", entryAt(s.peer.localIndex, senderWriting), receiverWriting)
+	s.want("writerSession", s.writing.writerSession, PeerID(pairSession))
 }
 
 // scanExamples are the frames of a scan.
@@ -318,7 +313,6 @@ var freshnessExamples = []frameExample{
 		},
 		read: readAnswer(200),
 	},
-	{name: "answer/without-count", kind: frameAnswer, read: readAnswer(0)},
 	{
 		name: "want-read", kind: frameWantRead, route: clientToNode,
 		write: func(s *sessionEnd) {
@@ -357,7 +351,6 @@ func readAnswer(records uint64) func(*sessionEnd, string) {
 		s.want("the staleness relative to the sender", s.now.Mono-s.View("sender"), time.Duration(0))
 		s.want("the staleness relative to the third node", s.now.Mono-s.View("third"), 250*time.Millisecond)
 		s.want("recordCount", s.peer.recordCount, records)
-		s.want("hasRecordCount", s.peer.hasRecordCount, records > 0)
 	}
 }
 

@@ -121,12 +121,7 @@ func (r *Replica) receiveProbeAnswer(p *peer, f *reader) {
 	for i := range ages {
 		ages[i] = f.uint()
 	}
-	// Older releases omit the record count.
-	records := uint64(0)
-	counted := len(f.b) > 0
-	if counted {
-		records = f.uintUpTo(1 << 62)
-	}
+	records := f.uintUpTo(1 << 62)
 
 	// The answer refers to the version vector that the peer has sent just before it.
 	i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id && !q.answered })
@@ -155,7 +150,6 @@ func (r *Replica) receiveProbeAnswer(p *peer, f *reader) {
 	p.expiryClock = int64(guarded)
 	p.expiryClockAt = r.now.Mono
 	p.recordCount = records
-	p.hasRecordCount = counted
 	if !p.hasRTT || p.rtt < time.Second {
 		p.hasRTT = true
 		p.clockOffset = int64(wall) - (r.now.Wall - p.rtt.Milliseconds()/2)

@@ -60,7 +60,7 @@ func sampleMessages() [][]byte {
 		one(frameRepair, func(w *writer) { w.uint(1); w.uint(1); w.records(r[:]); w.fixed64(1) }),
 		one(frameWindow, func(w *writer) { w.uint(1) }),
 		one(frameVoters, func(w *writer) { w.fixed64(1); w.flag(true); w.uint(1); w.uint(1); w.string("a") }),
-		buildMessage(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1, supportsKeys: true}) }),
+		buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) }),
 	}
 }
 

@@ -35,19 +35,9 @@ var mutants = map[string]struct {
 		"a node with another fingerprint key is let in", "TestIncompatiblePeerIsRejected",
 		func(t *testing.T, mutant string) []bool {
 			message := buildMessage(func(w *writer) {
-				w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, supportsKeys: true})
+				w.hello(hello{version: 2, keyID: 99, name: "b", boot: 1})
 			})
 			return []bool{newReplica(t, mutant).rejectsPeer(message)}
-		},
-	},
-	"one-key-peers": {
-		"a version that knows of one fingerprint key is let in when there are several",
-		"TestSecondKeyRejectsSingleKeyPeers",
-		func(t *testing.T, mutant string) []bool {
-			r := newReplica(t, mutant)
-			r.Step(Now{}, SetKeys{Keys: []byte("two"), Several: true})
-			message := buildMessage(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1}) })
-			return []bool{r.rejectsPeer(message)}
 		},
 	},
 	"non-voters": {

@@ -208,7 +208,7 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	ref := f.uintUpTo(1<<24 - 1)
 	in := Origin{ID: OriginID(f.fixed64()), Sealed: f.uintUpTo(MaxNumber), Expires: uint32(f.uintUpTo(1<<32 - 1))}
 	node := f.take(int(f.uintUpTo(maxNameBytes)))
-	live := len(f.b) > 0 && f.flag() && p.name == string(node) && in.Sealed == 0 // older versions leave out this flag
+	live := f.flag() && p.name == string(node) && in.Sealed == 0
 	if f.err != nil || ref == 0 || in.ID < lanes || len(node) == 0 {
 		return fmt.Errorf("%w: origin", ErrProtocol)
 	}

@@ -10,7 +10,6 @@ import (
 //   - It waits for an acknowledgement: see await.go.
 //   - It waits for its flow-control window to open.
 //   - It cannot get all records from their writers, and needs vectors to know which to pull.
-//   - It runs an earlier release, which does not say when it waits.
 //
 // All other nodes get the vector within maxVectorDelay. Between a node and a client that has caught up, vectors travel
 // with the probes and their answers, so that a record costs one message for each client.
@@ -44,7 +43,6 @@ type vectorBatching struct {
 
 // peerBatching is the state of the batching of version vectors in one session.
 type peerBatching struct {
-	supported                    bool // the peer has sent a framePace, which older releases never do
 	acceptsBatched               bool // the peer accepts batched vectors
 	modeSent, sentAcceptsBatched bool // whether we have sent a framePace, and whether the last one allowed batching
 	unackedRecords               int  // records that the peer has sent since it last got a vector
@@ -162,7 +160,6 @@ func (r *Replica) fillBatchingMode(w *writer, p *peer) {
 
 func (r *Replica) receiveBatchingMode(p *peer, f *reader) {
 	if batched := f.flag(); f.err == nil && !p.client {
-		p.batching.supported = true
 		p.batching.acceptsBatched = batched
 	}
 }

@@ -48,7 +48,6 @@ type pacedMesh struct {
 	pending     []uint64        // by node: sequence number of the last journal write that awaits an fsync
 	tickAt      []time.Duration
 	diskStalled map[int]bool   // nodes whose disk does not answer
-	oldRelease  map[int]bool   // nodes that neither send nor read the frames of pace.go and await.go
 	syncs       []int          // by node: number of fsyncs
 	vectors     map[[2]int]int // by (from, to): number of version vectors sent
 }
@@ -59,7 +58,7 @@ func newPacedMesh(t *testing.T, n int, prepare ...func(*pacedMesh)) *pacedMesh {
 	f := &pacedMesh{
 		mesh: newMesh(t, n, noMutant), woken: map[[2]int]bool{},
 		pending: make([]uint64, n), tickAt: make([]time.Duration, n),
-		diskStalled: map[int]bool{}, oldRelease: map[int]bool{}, syncs: make([]int, n), vectors: map[[2]int]int{},
+		diskStalled: map[int]bool{}, syncs: make([]int, n), vectors: map[[2]int]int{},
 	}
 	for _, fn := range prepare {
 		fn(f)
@@ -94,7 +93,7 @@ func (f *pacedMesh) step(i int, e Event) {
 		f.pending[i] = w.Token
 	}
 	f.tickAt[i] = min(f.tickAt[i], f.replicas[i].Deadline())
-	if seq := f.pending[i]; seq != 0 && (out.Sync || f.oldRelease[i]) && !f.diskStalled[i] {
+	if seq := f.pending[i]; seq != 0 && out.Sync && !f.diskStalled[i] {
 		f.pending[i] = 0
 		f.syncs[i]++
 		f.step(i, Journaled{seq})
@@ -124,7 +123,8 @@ func (f *pacedMesh) deliverAll() {
 					b := f.replicas[i].Fill(f.now, peerID(j), nil)
 					f.woken[way], again = len(b) > 0, true
 					if len(b) > 0 && !f.cut(i, j) {
-						f.step(j, Received{peerID(i), f.countAndFilter(way, b)})
+						f.countVectors(way, b)
+						f.step(j, Received{peerID(i), b})
 					}
 				}
 			}
@@ -132,24 +132,12 @@ func (f *pacedMesh) deliverAll() {
 	}
 }
 
-// countAndFilter counts the version vectors in a message, and returns the message. If either end runs an old release,
-// it removes the frames that such a release does not know.
-func (f *pacedMesh) countAndFilter(way [2]int, message []byte) []byte {
-	var w writer
-	for in := (reader{b: message}); ; {
-		t, content, ok := in.next()
-		if !ok {
-			return w.b
-		}
+// countVectors counts the version vectors in a message.
+func (f *pacedMesh) countVectors(way [2]int, message []byte) {
+	in := reader{b: message}
+	for t, _, ok := in.next(); ok; t, _, ok = in.next() {
 		if t == frameVector {
 			f.vectors[way]++
-		}
-		isNewFrame := t == frameAwait || t == framePace
-		hasOldEnd := f.oldRelease[way[0]] || f.oldRelease[way[1]]
-		if !isNewFrame || !hasOldEnd {
-			w.beginFrame(t)
-			w.records(content.b)
-			w.endFrame()
 		}
 	}
 }
@@ -335,14 +323,6 @@ func TestWriteAsksNearestVoter(t *testing.T) {
 			t.Errorf("with round trips %v, Confirmed() = %v, want %v", tt.rtt, got, tt.want)
 		}
 	}
-}
-
-// An old release does not say when a write waits, so its peers fsync and acknowledge all its records promptly.
-func TestOldReleaseIsAcknowledgedPromptly(t *testing.T) {
-	f := newPacedMesh(t, 3, func(f *pacedMesh) { f.oldRelease[nodeA] = true })
-	d := f.write(nodeA, WaitMajority)
-	f.run(f.replicas[nodeA].cfg.VectorEvery) // the least time between vectors, far below the batching delay
-	f.wantConfirmed(nodeA, d, 2, "a write of the old release")
 }
 
 // A receiver acknowledges bulk records before the flow-control window is full, so batched vectors never stall them.

@@ -9,7 +9,6 @@ type peer struct {
 	authenticated bool // the transport has authenticated name
 	client        bool
 	gotHello      bool        // the peer's hello frame has arrived
-	protocol      uint64      // protocol version from the peer's hello frame
 	incarnation   Incarnation // identifies the peer's data directory
 	helloSent     bool        // our hello frame has been sent
 	vectorSent    bool        // our first version vector has been sent
@@ -59,7 +58,6 @@ type peer struct {
 	voters         Voters // the peer's full voter list; only a client stores it
 
 	sentKeysVersion uint64 // Replica.keysVersion as last sent
-	supportsKeys    bool   // the peer understands frameKeys
 
 	hasBacklog bool // the last message from the peer was full, so more is likely to follow
 	// drainedAt is a time at which the peer had nothing more to send us. It is when we sent the latest probe that the
@@ -97,12 +95,11 @@ type peer struct {
 	rtt         time.Duration // round-trip time of the last probe
 	clockOffset int64         // the peer's wall clock minus ours, in milliseconds
 	// The peer's expiry clock ([Now.Guarded]) in Unix milliseconds, and when the peer reported it.
-	expiryClock    int64
-	expiryClockAt  time.Duration
-	hasRTT         bool   // the round-trip time and the clock offset have been measured
-	recordCount    uint64 // number of records that the peer holds
-	hasRecordCount bool   // the peer has reported its record count
-	lag            Lag
+	expiryClock   int64
+	expiryClockAt time.Duration
+	hasRTT        bool   // the round-trip time and the clock offset have been measured
+	recordCount   uint64 // number of records that the peer holds
+	lag           Lag
 }
 
 func (r *Replica) connect(e Connected) {

@@ -39,15 +39,8 @@ func (r *Replica) receivePull(p *peer, f *reader) {
 		return
 	}
 
-	// A client that needs a first scan is not pushed any records (see needsFirstScan). Clients up to release 0.6 react
-	// by pulling them. Once such a client has one record, pushing starts and would duplicate the rest of the pull. So
-	// answer with just one record.
-	to := o.applied
-	if p.client && r.needsFirstScan(p) {
-		to = from
-	}
 	p.pulls = slices.DeleteFunc(p.pulls, func(q pullRequest) bool { return q.index == o.Index })
-	p.pulls = append(p.pulls, pullRequest{o.Index, from, to})
+	p.pulls = append(p.pulls, pullRequest{o.Index, from, o.applied})
 	r.wake(p)
 }
 

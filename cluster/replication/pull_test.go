@@ -175,27 +175,3 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 			2*pullTimeout, l.client.Stats().Pulls)
 	}
 }
-
-// Up to release 0.6, a client pulls during its first scan. The node must not send those records twice from its log.
-func TestPullDuringFirstScanIsNotPushedToo(t *testing.T) {
-	l := newSlowLink(t, 150_000)                   // bytes a second, so the scan is still running when the pull arrives
-	l.node.log.forget(l.addOrigin(Urgent, 10_000)) // records that only a scan can deliver
-	current := l.addOrigin(Urgent, 5000)           // records that are in the log
-	l.connect()
-	for l.client.scan == nil {
-		l.tick()
-	}
-
-	// Pull the logged origin from sequence number 1, as such a client would.
-	node, o := l.client.peers[1], l.client.origins.byID[current.ID]
-	l.client.queueOrigin(node, o)
-	l.client.queueUintFrame(node, framePull, uint64(o.Index), 1)
-	l.runUntilCaughtUp(time.Minute)
-	for range 100 { // give any duplicates another second to be sent
-		l.tick()
-	}
-
-	if sent := l.node.Stats().Sent; sent == 0 || sent > 5000 {
-		t.Errorf("the node has sent %d records from its log, want 1 to 5000", sent)
-	}
-}

@@ -218,13 +218,8 @@ func (r *Replica) WritePause() time.Duration {
 	const parts, first, full = 64, 48, 63
 
 	limit := MaxOrigins
-	if len(r.voters.Names) > 1 {
-		limit = maxNodeOrigins
-	}
-	for _, p := range r.nodePeers {
-		if p.gotHello {
-			limit = min(limit, p.maxNodeOrigins())
-		}
+	if len(r.voters.Names) > 1 || slices.ContainsFunc(r.nodePeers, func(p *peer) bool { return p.gotHello }) {
+		limit = maxNodeOrigins // only peers enforce this limit
 	}
 
 	used := parts * r.origins.countByNode[r.cfg.Name] / limit
@@ -240,14 +235,6 @@ func (r *Replica) WritePause() time.Duration {
 		return 0
 	}
 	return time.Minute << (used - first)
-}
-
-// maxNodeOrigins returns how many origins of one node the peer accepts.
-func (p *peer) maxNodeOrigins() int {
-	if p.protocol < 2 {
-		return MaxOrigins / 4
-	}
-	return maxNodeOrigins
 }
 
 // Held returns an upper bound on the number of live records that this node has written.

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// newReplicaWithOrigins returns a replica that starts with the given numbers of own and foreign origins. Unless
-// protocol is 0, it has a session with a node of that protocol version.
-func newReplicaWithOrigins(t *testing.T, own, others int, protocol uint64) (*Replica, Now) {
+// newReplicaWithOrigins returns a replica that starts with the given numbers of own and foreign origins. If
+// connected is set, it has a session with a node.
+func newReplicaWithOrigins(t *testing.T, own, others int, connected bool) (*Replica, Now) {
 	origins := make([]Origin, own+others)
 	for i := range origins {
 		origins[i] = Origin{Index: uint32(i + 1), ID: OriginID(1000 + 2*i), Node: "a"}
@@ -24,9 +24,9 @@ func newReplicaWithOrigins(t *testing.T, own, others int, protocol uint64) (*Rep
 
 	now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 	r.Step(now, Tick{})
-	if protocol != 0 {
+	if connected {
 		r.Step(now, Connected{Peer: 1, Name: "b"})
-		h := hello{version: protocol, name: "b", boot: 1, supportsKeys: true}
+		h := hello{version: 2, name: "b", boot: 1}
 		r.Step(now, Received{1, buildMessage(func(w *writer) { w.hello(h) })})
 	}
 	return r, now
@@ -38,28 +38,22 @@ func newReplicaWithOrigins(t *testing.T, own, others int, protocol uint64) (*Rep
 func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 	const forever = math.MaxInt64
 	for _, c := range []struct {
-		own, others int    // how many origins of this node, and of other nodes, the replica starts with
-		protocol    uint64 // protocol version of the connected peer, or 0 if there is no peer
+		own, others int // how many origins of this node, and of other nodes, the replica starts with
+		connected   bool
 		want        time.Duration
 	}{
-		// A peer of version 2 accepts 4096 origins of one node, so a 64th is 64 origins.
-		{own: 4096*3/4 - 1, protocol: 2, want: 0},
-		{own: 4096 * 3 / 4, protocol: 2, want: time.Minute},
-		{own: 4096*3/4 + 3*64, protocol: 2, want: 8 * time.Minute},
-		{own: 4096 * 63 / 64, protocol: 2, want: forever},
-		// A peer of version 1 accepts 2048.
-		{own: 2048*3/4 - 1, protocol: 1, want: 0},
-		{own: 2048 * 3 / 4, protocol: 1, want: time.Minute},
-		{own: 2048 * 63 / 64, protocol: 1, want: forever},
-		{own: 2100, protocol: 1, want: forever},
-		{own: 2100, protocol: 2, want: 0}, // the peer was upgraded
+		// A peer accepts 4096 origins of one node, so a 64th is 64 origins.
+		{own: 4096*3/4 - 1, connected: true, want: 0},
+		{own: 4096 * 3 / 4, connected: true, want: time.Minute},
+		{own: 4096*3/4 + 3*64, connected: true, want: 8 * time.Minute},
+		{own: 4096 * 63 / 64, connected: true, want: forever},
 		// All nodes together may have 8192.
 		{own: 8192*3/4 - 1, want: 0},
 		{own: 8192 * 3 / 4, want: time.Minute},
-		{own: 1, others: 8192*3/4 - 1, protocol: 2, want: time.Minute},
-		{own: 1, others: 8192*63/64 - 1, protocol: 2, want: forever},
+		{own: 1, others: 8192*3/4 - 1, connected: true, want: time.Minute},
+		{own: 1, others: 8192*63/64 - 1, connected: true, want: forever},
 	} {
-		r, now := newReplicaWithOrigins(t, c.own, c.others, c.protocol)
+		r, now := newReplicaWithOrigins(t, c.own, c.others, c.connected)
 		if got := r.WritePause(); got != c.want {
 			t.Errorf("%+v: WritePause() = %s, want %s", c, got, c.want)
 		}
@@ -84,11 +78,10 @@ func TestWritePauseGrowsNearOriginLimit(t *testing.T) {
 // together have three quarters of MaxOrigins. Once it has begun to write, neither threshold makes it wait.
 func TestWritingNodeIsNotPaused(t *testing.T) {
 	const (
-		own      = maxNodeOrigins*3/4 - 1 // one origin below the threshold for one node
-		others   = 5000                   // brings the total close to MaxOrigins
-		protocol = 2                      // a peer of this version accepts maxNodeOrigins origins of one node
+		own    = maxNodeOrigins*3/4 - 1 // one origin below the threshold for one node
+		others = 5000                   // brings the total close to MaxOrigins
 	)
-	r, now := newReplicaWithOrigins(t, own, others, protocol)
+	r, now := newReplicaWithOrigins(t, own, others, true)
 
 	// Cross the threshold by writing to a new origin in each lane. The shift only makes the origin ids unused ones.
 	for lane := range Lane(lanes) {

@@ -123,6 +123,9 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	return nil
 }
 
+// minProtocolVersion is the oldest version that a peer may have. Older ones lack rules, and would accept revoked tokens.
+const minProtocolVersion = 2
+
 // receiveHello checks that the peer is compatible and is who it claims to be, and records its identity.
 func (r *Replica) receiveHello(p *peer, f *reader) error {
 	h := f.hello()
@@ -131,8 +134,8 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 		return f.err
 	case p.gotHello:
 		return fmt.Errorf("%w: a second hello", ErrProtocol)
-	case h.version == 0:
-		return fmt.Errorf("%w: protocol version 0", ErrIncompatible)
+	case h.version < minProtocolVersion:
+		return fmt.Errorf("%w: its release is too old (protocol version %d): upgrade it", ErrIncompatible, h.version)
 	case h.keyID != r.cfg.KeyID && !r.without("other-key"):
 		return fmt.Errorf("%w: it has fingerprint key %016x, not %016x", ErrIncompatible, h.keyID, r.cfg.KeyID)
 	case p.authenticated && p.name != h.name:
@@ -141,12 +144,8 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 		return fmt.Errorf("%w: it has this node's name", ErrIncompatible)
 	case p.client && !h.client:
 		return fmt.Errorf("%w: a client that says it is a node", ErrIncompatible)
-	case r.severalKeys && !h.supportsKeys && !r.without("one-key-peers"):
-		return errSingleKeyPeer
 	}
 
-	p.supportsKeys = h.supportsKeys
-	p.protocol = h.version
 	p.gotHello = true
 	p.name = h.name
 	p.incarnation = h.incarnation
@@ -235,10 +234,6 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 
 	last := first + n - 1
 	r.countReceived(p, int(n))
-	if !p.batching.supported {
-		// Older releases do not say when a write waits for an fsync, so assume that every write does.
-		r.out.Sync = true
-	}
 	p.applied = raiseEntry(p.applied, o.Index, last) // a peer holds what it sends
 
 	// Skip the records that the version vector already covers.

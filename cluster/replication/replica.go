@@ -94,7 +94,6 @@ type Replica struct {
 
 	keyDescription []byte // description of the fingerprint keys: see [SetKeys]
 	keysVersion    uint64 // number of changes of keyDescription; 0: there are no keys to send
-	severalKeys    bool
 
 	voters          Voters
 	isVoter         bool
@@ -252,27 +251,17 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	return &r.out
 }
 
-// setKeys schedules the new fingerprint keys for all peers, and disconnects those that cannot handle them.
+// setKeys schedules the new fingerprint keys for all peers.
 func (r *Replica) setKeys(e SetKeys) {
 	r.keyDescription = e.Keys
-	r.severalKeys = e.Several
 	r.keysVersion++
 
 	for _, p := range r.allPeers() {
-		switch {
-		case p.gotHello && r.severalKeys && !p.supportsKeys:
-			r.out.Close = append(r.out.Close, Closing{p.id, errSingleKeyPeer})
-			r.disconnect(p.id)
-		case p.gotHello:
+		if p.gotHello {
 			r.wake(p)
 		}
 	}
 }
-
-// errSingleKeyPeer rejects a peer that supports only one fingerprint (hash) key while the cluster uses several. Such a
-// peer would overlook the records that were hashed with the other keys.
-var errSingleKeyPeer = fmt.Errorf("%w: its version knows of one fingerprint key, and there are several",
-	ErrIncompatible)
 
 // without reports whether a mutation test has disabled the named safety rule. It is always false without the build tag
 // faults.

@@ -211,18 +211,17 @@ func TestIncompatiblePeerIsRejected(t *testing.T) {
 	// The replica is named a and has the key id 0. The transport has authenticated the peer as b.
 	for name, message := range map[string][]byte{
 		"another key": buildMessage(func(w *writer) {
-			w.hello(hello{version: 1, keyID: 99, name: "b", boot: 1, supportsKeys: true})
+			w.hello(hello{version: 2, keyID: 99, name: "b", boot: 1})
 		}),
 		"another name": buildMessage(func(w *writer) {
-			w.hello(hello{version: 1, name: "c", boot: 1, supportsKeys: true})
+			w.hello(hello{version: 2, name: "c", boot: 1})
 		}),
 		"this name": buildMessage(func(w *writer) {
-			w.hello(hello{version: 1, name: "a", boot: 1, supportsKeys: true})
+			w.hello(hello{version: 2, name: "a", boot: 1})
 		}),
-		"version 0": buildMessage(func(w *writer) {
-			w.hello(hello{version: 0, name: "b", boot: 1, supportsKeys: true})
-		}),
-		"no hello": buildMessage(func(w *writer) { w.beginFrame(frameProbe); w.uint(1); w.endFrame() }),
+		"version 0": buildMessage(func(w *writer) { w.hello(hello{version: 0, name: "b", boot: 1}) }),
+		"version 1": buildMessage(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1}) }),
+		"no hello":  buildMessage(func(w *writer) { w.beginFrame(frameProbe); w.uint(1); w.endFrame() }),
 	} {
 		if !newReplica(t, noMutant).rejectsPeer(message) {
 			t.Errorf("%s: the peer was not rejected, want ErrIncompatible or ErrProtocol", name)
@@ -249,54 +248,20 @@ func (r *Replica) rejectsPeer(message []byte) bool {
 		(errors.Is(out.Close[0].Err, ErrIncompatible) || errors.Is(out.Close[0].Err, ErrProtocol))
 }
 
-// connectWithHello connects a node to r. multiKey says whether the node's release supports several fingerprint keys.
-func connectWithHello(r *Replica, id PeerID, name string, multiKey bool) *Outputs {
-	r.Step(Now{}, Connected{Peer: id, Name: name})
-	h := hello{version: 1, name: name, boot: 1, supportsKeys: multiKey}
-	return r.Step(Now{}, Received{id, buildMessage(func(w *writer) { w.hello(h) })})
-}
-
-// addSecondKey connects peer 1 to a replica with one fingerprint key, and then gives the replica the keys "two". It
-// returns the sessions that this change closes.
-func addSecondKey(t *testing.T, multiKey bool) (*Replica, []Closing) {
-	t.Helper()
+// When the fingerprint keys change, the next message to a connected peer begins with the new ones.
+func TestNewKeysAreSentFirst(t *testing.T) {
 	r := newReplica(t, noMutant)
 	r.Step(Now{}, SetKeys{Keys: []byte("one")})
-	if out := connectWithHello(r, 1, "b", multiKey); len(out.Close) != 0 {
-		t.Fatalf("with one key, the hello closed %v, want no session", out.Close)
+	if r.rejectsPeer(buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) })) {
+		t.Fatal("the peer was rejected, want a session")
 	}
 	for len(r.Fill(Now{}, 1, nil)) > 0 {
 		continue
 	}
-
-	return r, r.Step(Now{}, SetKeys{Keys: []byte("two"), Several: true}).Close
-}
-
-// Once there are several fingerprint keys, a release that supports only one is disconnected and cannot connect again.
-func TestSecondKeyRejectsSingleKeyPeers(t *testing.T) {
-	const multiKey = false // the peers support only one key
-	r, closed := addSecondKey(t, multiKey)
-	if len(closed) != 1 || !errors.Is(closed[0].Err, ErrIncompatible) {
-		t.Errorf("SetKeys closed %v, want one session with ErrIncompatible", closed)
-	}
-	if out := connectWithHello(r, 2, "c", multiKey); len(out.Close) == 0 {
-		t.Error("the hello of a new single-key peer was accepted, want the session closed")
-	}
-}
-
-// When a second fingerprint key is added, peers that support several keys stay connected and can still connect. The
-// next message to a connected peer begins with the new keys.
-func TestNewKeysAreSentFirst(t *testing.T) {
-	const multiKey = true // the peers support several keys
-	r, closed := addSecondKey(t, multiKey)
-	if len(closed) != 0 {
+	if closed := r.Step(Now{}, SetKeys{Keys: []byte("two")}).Close; len(closed) != 0 {
 		t.Errorf("SetKeys closed %v, want no session", closed)
 	}
-	if out := connectWithHello(r, 2, "c", multiKey); len(out.Close) != 0 {
-		t.Errorf("the hello of a new peer closed %v, want no session", out.Close)
-	}
 
-	// Peer 1 was connected before addSecondKey set the keys "two".
 	in := reader{b: r.Fill(Now{}, 1, nil)}
 	frame, f, ok := in.next()
 	if keys := f.string(maxKeysBytes); !ok || frame != frameKeys || keys != "two" {
@@ -341,24 +306,23 @@ func TestProbeAnswerReportsRecordCount(t *testing.T) {
 	p.exchange(3 * time.Second) // long enough for a to get the records, and for both to probe afterwards
 
 	for side := range 2 {
-		if s := p.replicas[side].Peers()[0]; s.Records != 3 || !s.Counted {
-			t.Errorf("side %d: Peers() has Records = %d, Counted = %v; want 3, true", side, s.Records, s.Counted)
+		if s := p.replicas[side].Peers()[0]; s.Records != 3 || !s.Timed {
+			t.Errorf("side %d: Peers() has Records = %d, Timed = %v; want 3, true", side, s.Records, s.Timed)
 		}
 	}
 }
 
-// The record count in a probe's answer may be absent or followed by unknown fields. A malformed one ends the session.
-func TestRecordCountInAnswerIsOptional(t *testing.T) {
+// The record count in a probe's answer may be followed by unknown fields. A malformed one ends the session.
+func TestRecordCountInAnswer(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		rest    []byte // the answer's bytes from the record count on
 		records uint64
-		counted bool
 		ended   error
 	}{
-		{name: "no count, as from an earlier version"},
-		{name: "a count of zero", rest: []byte{0}, counted: true},
-		{name: "a later version", rest: []byte{7, 'm', 'o', 'r', 'e'}, records: 7, counted: true},
+		{name: "no count", ended: ErrProtocol},
+		{name: "a count of zero", rest: []byte{0}},
+		{name: "a later version", rest: []byte{7, 'm', 'o', 'r', 'e'}, records: 7},
 		{name: "more than there can be", rest: binary.AppendUvarint(nil, 1<<62+1), ended: ErrProtocol},
 		{name: "cut short", rest: []byte{0x80}, ended: ErrProtocol},
 	} {
@@ -384,9 +348,9 @@ func TestRecordCountInAnswerIsOptional(t *testing.T) {
 
 		// GuardedAt is when the peer last reported its clock, so it shows that the answer was accepted.
 		s := p.replicas[nodeA].Peers()[0]
-		if p.sessionErr != nil || s.Records != c.records || s.Counted != c.counted || s.GuardedAt != p.now.Mono {
-			t.Errorf("%s: session error %v, Records = %d, Counted = %v, GuardedAt = %v; want nil, %d, %v, %v",
-				c.name, p.sessionErr, s.Records, s.Counted, s.GuardedAt, c.records, c.counted, p.now.Mono)
+		if p.sessionErr != nil || s.Records != c.records || s.GuardedAt != p.now.Mono {
+			t.Errorf("%s: session error %v, Records = %d, GuardedAt = %v; want nil, %d, %v",
+				c.name, p.sessionErr, s.Records, s.GuardedAt, c.records, p.now.Mono)
 		}
 	}
 }

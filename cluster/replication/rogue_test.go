@@ -44,7 +44,7 @@ func (x *rogueTest) connect() {
 	x.rogueErr = nil
 	x.stepNodeA(Connected{Peer: roguePeer, Name: "r"})
 	x.rogueSends(func(w *writer) {
-		w.hello(hello{version: 1, name: "r", incarnation: Incarnation{9}, boot: 1, supportsKeys: true})
+		w.hello(hello{version: 2, name: "r", incarnation: Incarnation{9}, boot: 1})
 	})
 }
 
@@ -735,8 +735,7 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 		r.Step(now, Connected{Peer: peer, Name: names[peer]})
 		r.Step(now, Received{peer, buildMessage(func(w *writer) {
 			w.hello(hello{
-				version: 1, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1,
-				supportsKeys: true,
+				version: 2, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1,
 			})
 			w.relayedOrigin(rogueRef, id, "c")
 			w.vectorEntry(rogueRef, holds)
@@ -799,7 +798,7 @@ func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
 	connectAndSend := func(peer PeerID, name string, fn func(w *writer)) {
 		a.Step(now, Connected{Peer: peer, Name: name})
 		a.Step(now, Received{peer, buildMessage(func(w *writer) {
-			w.hello(hello{version: 1, name: name, incarnation: Incarnation{byte(peer)}, boot: 1, supportsKeys: true})
+			w.hello(hello{version: 2, name: name, incarnation: Incarnation{byte(peer)}, boot: 1})
 			fn(w)
 		})})
 	}

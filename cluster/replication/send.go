@@ -18,7 +18,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	// Nothing else is sent until both sides have introduced themselves.
 	if !p.helloSent {
 		p.helloSent = true
-		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client, true})
+		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client})
 	}
 	if !p.gotHello {
 		p.fillPending = len(w.b) > len(b)

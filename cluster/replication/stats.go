@@ -40,9 +40,8 @@ type PeerStats struct {
 	Timed  bool          // RTT and Offset have been measured
 	Behind uint64        // number of records that the peer lacks and this replica holds
 	Ahead  uint64        // number of records that the peer holds and this replica lacks
-	// Records is the peer's last reported record count, including expired ones not yet freed. It is valid if Counted.
+	// Records is the peer's last reported record count, including expired ones not yet freed. It is valid if Timed.
 	Records uint64
-	Counted bool
 	View    time.Duration // this replica holds all that the peer held at this monotonic time
 	Votes   bool
 	// Guarded is the peer's expiry clock ([Now.Guarded]) in Unix milliseconds, as reported at GuardedAt; 0 if unknown.
@@ -96,7 +95,6 @@ func (r *Replica) describePeers(peers []*peer) []PeerStats {
 			Lag:         p.lag,
 			Incarnation: p.incarnation,
 			Records:     p.recordCount,
-			Counted:     p.hasRecordCount,
 		}
 
 		for i, o := range r.origins.byIndex {

@@ -296,11 +296,9 @@ type (
 		Message []byte
 	}
 	// SetKeys: the secret keys with which the host computes fingerprints have changed. The replica forwards the
-	// description in Keys to all peers before any later record. Several is true if more than one key may be in use.
-	// Peers whose release supports only one key are then disconnected.
+	// description in Keys to all peers before any later record.
 	SetKeys struct {
-		Keys    []byte // description of the keys, at most 1 KiB; the replica retains the slice
-		Several bool
+		Keys []byte // description of the keys, at most 1 KiB; the replica retains the slice
 	}
 	// Tick: time has passed, and nothing else has happened. See [Replica.Deadline].
 	Tick struct{}

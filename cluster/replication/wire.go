@@ -16,7 +16,7 @@ type frameType byte
 
 const (
 	frameHello      frameType = 1  // the fields of the struct hello, in order
-	frameOrigin     frameType = 2  // ref, id (8), Origin.Sealed, Origin.Expires, node name, writing (1, optional)
+	frameOrigin     frameType = 2  // ref, id (8), Origin.Sealed, Origin.Expires, node name, writing (1)
 	frameVector     frameType = 3  // n, then n × (ref, applied, durable)
 	frameRecords    frameType = 4  // ref, first sequence number, records
 	frameDefine     frameType = 5  // a record schema, as returned by Store.Definition
@@ -27,7 +27,7 @@ const (
 	frameScanned    frameType = 10 // scan id, records: see writer.scannedRecords
 	frameScanEnd    frameType = 11 // scan id
 	frameProbe      frameType = 12 // probe id
-	frameAnswer     frameType = 13 // probe id, Now.Wall, Now.Guarded, n, n × staleness, record count (optional)
+	frameAnswer     frameType = 13 // probe id, Now.Wall, Now.Guarded, n, n × staleness, record count
 	frameControl    frameType = 14 // the opaque message of a SendControl event
 	frameCompare    frameType = 15 // comparison id, expiry horizon, n, then n × (origin id (8), last number)
 	frameHashes     frameType = 16 // comparison id, branch, 256 × hash (8)
@@ -44,7 +44,7 @@ const (
 	frameWantRead   frameType = 27 // quorum read number; only from clients
 	frameRead       frameType = 28 // quorum read number; to a client, after the node's version vector
 	frameAwait      frameType = 29 // ref, sequence number to fsync and acknowledge; 0: just send the version vector
-	framePace       frameType = 30 // flag (1); set if the sender accepts batched vectors; not in older versions
+	framePace       frameType = 30 // flag (1); set if the sender accepts batched vectors
 	frameSigner     frameType = 31 // public key for datagrams (32), last datagram serial; only between nodes
 	frameUnknown    frameType = 32 // this type and all higher ones belong to later versions and are skipped
 )
@@ -62,13 +62,12 @@ const (
 
 // hello is the content of the first frame of a session.
 type hello struct {
-	version      uint64
-	keyID        uint64
-	name         string
-	incarnation  Incarnation
-	boot         uint64
-	client       bool
-	supportsKeys bool // the sender understands frameKeys; versions that know only one key omit it
+	version     uint64
+	keyID       uint64
+	name        string
+	incarnation Incarnation
+	boot        uint64
+	client      bool
 }
 
 // writer appends frames to a message.
@@ -206,7 +205,7 @@ func (w *writer) hello(h hello) {
 	w.bytes(h.incarnation[:]...)
 	w.fixed64(h.boot)
 	w.flag(h.client)
-	w.flag(h.supportsKeys)
+	w.flag(true) // a peer of 0.9 takes its absence to mean that the sender knows only one fingerprint key
 	w.endFrame()
 }
 
@@ -218,7 +217,6 @@ func (r *reader) hello() (h hello) {
 	copy(h.incarnation[:], r.take(len(h.incarnation)))
 	h.boot = r.fixed64()
 	h.client = r.flag()
-	h.supportsKeys = len(r.b) > 0 && r.flag()
 	return h
 }
 

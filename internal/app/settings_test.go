@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/settings"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -257,13 +258,15 @@ func TestRestartRefusesOrWarnsOfChangedSettings(t *testing.T) {
 
 			// Restart with the changed settings.
 			var warnings string
-			read := func(n *node.Node) { warnings = strings.Join(n.Warnings(), "; ") }
+			read := func(n *node.Node) {
+				warnings = strings.Join(n.Health().List().Of(health.SettingsChanged, health.SettingsDiffer).Lines(), "; ")
+			}
 			err = runNodeIn(t, dir, c.after, true, read)
 			if !isWantedError(err, c.wantErr) {
 				t.Fatalf("the restart returns %v, want %q", err, c.wantErr)
 			}
 			if !isWantedWarning(warnings, c.warns) {
-				t.Errorf("Warnings() = %q, want %q", warnings, c.warns)
+				t.Errorf("the conditions = %q, want %q", warnings, c.warns)
 			}
 
 			// In two cases, a third start shows which settings are stored now.

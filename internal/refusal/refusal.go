@@ -134,12 +134,6 @@ func (r *Refusal) addDetails(err error) {
 	if e, ok := errors.AsType[*node.KeysError](err); ok {
 		r.Limit = e.Why
 	}
-	if e, ok := errors.AsType[*node.EarlierNodeError](err); ok {
-		r.Limit = "upgrade and start " + strings.Join(e.Names, ", ")
-	}
-	if e, ok := errors.AsType[*node.LockoutError](err); ok {
-		r.Limit = e.Advice()
-	}
 	if e, ok := errors.AsType[*explainedError](err); ok {
 		r.Limit = e.why
 	}

@@ -75,7 +75,6 @@ var reachable = map[string]error{
 	"node.ErrQuota":                node.ErrQuota,
 	"node.ErrLockout":              node.ErrLockout,
 	"revocation.ErrNoRule":         revocation.ErrNoRule,
-	"node.ErrEarlierNode":          node.ErrEarlierNode,
 	"node.ErrNoMajority":           node.ErrNoMajority,
 	"node.ErrNoVoters":             node.ErrNoVoters,
 	"journal.ErrDisk":              journal.ErrDisk,

@@ -115,7 +115,7 @@ var table = []row{
 	is(node.ErrQuota, ResourceExhausted, "quota", "match",
 		"the quota of live revocations of this issuer, or of this grant, is used up; nothing was dropped").retry(30),
 	is(node.ErrLockout, FailedPrecondition, "lockout", "match",
-		"nothing was revoked, because the next login would be refused too"),
+		"nothing was revoked, because the next login would be refused too").limit(revocation.UndatedAdvice(0)),
 	is(ErrVoid, FailedPrecondition, "void", "who", "the logout was stored, but matches no token"),
 	is(ErrIncomplete, FailedPrecondition, "incomplete", "token", "the logout was stored, but may miss tokens"),
 	is(ErrNextLogin, FailedPrecondition, "next_login", "",
@@ -231,8 +231,6 @@ var table = []row{
 		"this node knows several issuers: say whose tokens are meant").limit("an issuer"),
 	is(revocation.ErrNoRule, FailedPrecondition, "no_rule", "match", "nothing was taken back: no such rule is in force").
 		limit("the match that the rule was made with, and the threshold that is to remain, not the wrong one"),
-	is(node.ErrEarlierNode, FailedPrecondition, "earlier_node", "",
-		"nothing was written: not every node is known to run a release with withdrawals and lifetimes above 400 days"),
 	is(ErrTooLarge, InvalidArgument, "too_large", "body", "the request's message is too large"),
 	is(ErrSlow, DeadlineExceeded, "timeout", "body", "the request did not arrive in time"),
 	is(ErrBody, Canceled, "canceled", "body", "the request could not be read to its end"),

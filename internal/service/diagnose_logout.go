@@ -131,8 +131,7 @@ func (w *Writer) tryLogout(
 		}
 		// NoteSeveralClaims is normal for a logout by id. With a token it means that sub looks like a constant.
 		// A wrong clock is no fault of the tokens or settings.
-		if n.MayMiss() && n.Kind != health.ClockWrong.Name ||
-			n.Kind == revocation.NoteOutlived || n.Kind == revocation.NoteEarlierClient ||
+		if n.MayMiss() && n.Kind != health.ClockWrong.Name || n.Kind == revocation.NoteOutlived ||
 			n.Kind == revocation.NoteSeveralClaims && !kind.byUserID {
 			d.addProblemFromText(n.Kind, kind.phrase+" would warn: ", n.Message)
 		} else if !out.Fails && n.Kind != revocation.NoteSeveralClaims { // out.Claims names the claim anyway

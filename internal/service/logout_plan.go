@@ -165,7 +165,7 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 	// is unknown, because a cutoff would then reject all later logins too.
 	for _, c := range tokens {
 		if _, dated := p.policy.IssuedAt(c); !dated {
-			return &node.LockoutError{}
+			return node.ErrLockout
 		}
 		extendToExpiryOf(&p.requests[0].Request, c)
 		if logout.Scope == LogoutOtherDevices {

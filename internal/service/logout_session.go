@@ -32,13 +32,6 @@ func (p *logoutPlan) endSession(t *requestToken) {
 	ends := p.policy.LogoutSession(c, t.refresh)
 	_, noUserErr := p.policy.User(c)
 	switch {
-	case !p.writer.node.Upgraded():
-		// A node or replica runs an earlier release. With the proposed requests it would miss the session's tokens that
-		// name no user, so deny the session id alone instead.
-		ends = []revocation.Request{{Match: session}}
-		if p.policy.SessionRepeats(c) {
-			p.noteRepeatedSession("later logins may be rejected too, because a node or replica runs an earlier release")
-		}
 	case noUserErr != nil && len(p.lastSessionRequests) > 0 && sameMatch(session, p.lastSession):
 		// This token names no user, so on its own it could only have the bare session id revoked. But the logout's
 		// other token has the same session, and has shown whose it is. Reuse that token's requests.
@@ -102,13 +95,12 @@ func (p *logoutPlan) endToken(c *revocation.Claims) {
 	req := WriteRequest{Target: ByPrepared, Scope: ScopeToken, Request: revocation.Request{Token: c}}
 	req.Err = p.writer.resolveSingleToken(c, &req, &req.Request)
 	if p.policy.TokenRepeats(c) {
-		req.Err = refusal.Because(&node.LockoutError{}, "the token has no iat, exp or unique jti, so the next login "+
+		req.Err = refusal.Because(node.ErrLockout, "the token has no iat, exp or unique jti, so the next login "+
 			"may get the same one: add iat to the tokens. To reject this token for good, revoke it")
 	}
 
-	// LogoutToken narrows the matches, so that they leave out other tokens with the same jti. Do that only if no node
-	// or replica runs an earlier release, which would miss the revocation in a lookup by jti.
-	if req.Err == nil && p.writer.node.Upgraded() {
+	// LogoutToken narrows the matches, so that they leave out other tokens with the same jti.
+	if req.Err == nil {
 		place := p.policy.LogoutToken(c, revocation.Place{Match: req.Match, Also: req.Also})
 		req.Match, req.Also = place.Match, place.Also
 	}

@@ -171,7 +171,7 @@ func (w *Writer) resolveToken(
 		}
 	case ScopeUser:
 		if _, dated := policy.IssuedAt(claims); !dated && resolved.Below == nil {
-			return &node.LockoutError{}
+			return node.ErrLockout
 		}
 		resolved.Match, err = policy.User(claims)
 		resolved.Cutoff = resolved.Below == nil

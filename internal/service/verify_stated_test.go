@@ -247,8 +247,8 @@ func TestUserOfAnUndatedTokenNeedsAThreshold(t *testing.T) {
 	w := startWriterAt(t, withKey)
 
 	err := writeOne(t, w, nil, req)
-	if _, ok := errors.AsType[*node.LockoutError](err); !ok {
-		t.Errorf("Write(user of a token without iat) = %v, want a LockoutError", err)
+	if !errors.Is(err, node.ErrLockout) {
+		t.Errorf("Write(user of a token without iat) = %v, want ErrLockout", err)
 	}
 
 	req.Below = &revocation.Below{Claim: "ver", Value: 2}

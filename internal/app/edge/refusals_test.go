@@ -294,7 +294,6 @@ func (p *scriptRunner) node(name string) *apitest.Fixture {
 			if name == "broken" {
 				disk.Err = syscall.EIO
 			}
-		case "watched":
 		default:
 			p.Fatalf("there is no node %s", name)
 		}
@@ -310,14 +309,5 @@ func (p *scriptRunner) node(name string) *apitest.Fixture {
 	}
 	disk.On.Store(true)
 	p.Cleanup(func() { disk.On.Store(false) })
-	if name == "watched" { // by a client of an earlier release
-		stream, other := apitest.NewPipe()
-		ended := make(chan error, 1)
-		go func() {
-			ended <- f.Node.Session(p.Context(), stream, node.SessionPeer{Name: "c", Client: true, Earlier: true})
-		}()
-		p.Cleanup(func() { other.Close(); <-ended })
-		apitest.Eventually(p, "the client is connected", func() bool { return f.Node.Status().EarlierClients == 1 })
-	}
 	return f
 }

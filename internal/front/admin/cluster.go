@@ -68,10 +68,8 @@ func (f *Front) describeMembers(g *cluster.Members) *pb.MembersResponse {
 			q := peers[i]
 			member.Connected = true
 			member.Behind, member.Ahead = q.Behind, q.Ahead
-			if q.Counted {
-				member.Records = &q.Records
-			}
 			if q.Timed {
+				member.Records = &q.Records
 				member.Rtt = durationpb.New(q.RTT)
 				member.ClockOffset = durationpb.New(q.Offset)
 			}

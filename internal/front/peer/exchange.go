@@ -36,9 +36,6 @@ import (
 const (
 	HeaderNode   = "Revokd-Node"
 	HeaderClient = "Revokd-Client"
-	// headerClaimSupport has the version of the rules by which a client finds users and sessions in claims. Clients of
-	// earlier releases, which know only standard claims such as sub and sid, omit it.
-	headerClaimSupport = "Revokd-Finds"
 )
 
 // sendTimeout is how long a peer may take to accept a message.

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	headerVersion   = "Revokd-Version" // a client's version; earlier releases do not send it
+	headerVersion   = "Revokd-Version" // a client's version
 	maxVersionBytes = 64               // longer versions are truncated
 	// maxViewAge caps the staleness that a client reports, to prevent an overflow.
 	maxViewAge = 100 * 365 * 24 * time.Hour
@@ -20,9 +20,7 @@ const (
 func clientPeer(name string, call *server.Request) node.SessionPeer {
 	version := call.Header.Get(headerVersion)
 	peer := node.SessionPeer{
-		Name: name, Client: true, Earlier: call.Header.Get(headerClaimSupport) == "",
-		Version: version[:min(len(version), maxVersionBytes)], Address: call.From,
-		UniqueIDsOnly: call.Header.Get(headerClaimSupport) < "2",
+		Name: name, Client: true, Version: version[:min(len(version), maxVersionBytes)], Address: call.From,
 	}
 	if call.Caller != nil {
 		peer.Credential = call.Caller.Name

@@ -182,7 +182,7 @@ func TestBackchannelStatusSaysWhetherToRetry(t *testing.T) {
 			status: 400,
 			body:   `{"error":"invalid_request","error_description":"events: malformed"}`,
 		},
-		{err: &node.LockoutError{}, status: 400},
+		{err: node.ErrLockout, status: 400},
 		{err: token.ErrKeysUnavailable, status: 503, retryAfter: "1", body: `{"error":"temporarily_unavailable"}`},
 		{err: node.ErrAck, status: 503, retryAfter: "1"},
 		{err: node.ErrNotReady, status: 503, retryAfter: "1"},

@@ -163,7 +163,7 @@ func TestUniversalLogoutMapsErrorsToStatuses(t *testing.T) {
 		{token.ErrSignature, 401},
 		{errWrongAudience, 403},
 		{errUnusableSubject, 422},
-		{&node.LockoutError{}, 422},
+		{node.ErrLockout, 422},
 		{token.ErrKeysUnavailable, 503},
 		{node.ErrAck, 503},
 		{errors.New("unforeseen"), 503},

@@ -29,12 +29,9 @@ func defineNotReady(k Kind) *Kind {
 func defineLogoutFailure(cause, message, remedy string) *Kind {
 	return define(Kind{
 		Name: "logouts_" + cause, Severity: Page, Alert: "RevokdLogoutsFailing", Note: "logouts_failing", Cause: cause,
-		Message: LogoutsFail + message, Remedy: remedy, Passing: cause == "quorum" || cause == "clock",
+		Message: "logouts fail: " + message, Remedy: remedy, Passing: cause == "quorum" || cause == "clock",
 	})
 }
-
-// LogoutsFail begins the message of each kind that has a Cause.
-const LogoutsFail = "logouts fail: "
 
 const crashLoopAdvice = "and see Crash loops in docs/operations/monitor.md"
 
@@ -399,18 +396,6 @@ var (
 		Message: "since the start, anti-entropy has found records that this node claimed to have, but lacked",
 		Remedy: "run `revokd journal verify` and report it, because the cause is a lost fsync, a flipped bit or a " +
 			"bug",
-	})
-	UpgradeNeeded = define(Kind{
-		Name: "upgrade_needed", Severity: Page, Note: "lifetime",
-		Message: "some nodes or replicas are too old for lifetimes above 400 days, so revocations fail and those " +
-			"replicas stop answering",
-		Remedy: "upgrade NAMES",
-	})
-	EarlierClient = define(Kind{
-		Name: "earlier_client", Severity: Ticket, Level: hclog.Off,
-		Message: "a client of an earlier release is connected, and may accept revoked tokens that have no sub, no " +
-			"jti or no iss",
-		Remedy: "upgrade it",
 	})
 )
 

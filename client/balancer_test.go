@@ -84,8 +84,8 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 				c := openReady(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
 
 				// The first write leaves a connection in the pool, which then freezes.
-				if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
-					t.Fatalf("RevokeSubject: %v", err)
+				if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "bob"}); err != nil {
+					t.Fatalf("Revoke: %v", err)
 				}
 				var working int32 // no connection has the number 0
 				if test.lives {
@@ -99,8 +99,8 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 					ctx, cancel = context.WithTimeout(ctx, test.deadline)
 					defer cancel()
 				}
-				if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
-					t.Fatalf("RevokeSubject after the freeze = %v, want success", err)
+				if _, err := c.Revoke(ctx, Match{"iss": "i", "sub": "alice"}); err != nil {
+					t.Fatalf("Revoke after the freeze = %v, want success", err)
 				}
 				wantStatus(t, c, "t", revocation.Revoked)
 				if sessions := c.Status().Sessions; test.lives && sessions != 1 {
@@ -159,8 +159,8 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 		c.conn.Reconnect()
 		// Reconnect spares a connection that a background call is using, and the write could reuse it.
 		healthy.freeze(healthy.stream.Load())
-		if _, err := c.RevokeSubject(t.Context(), "i", "alice"); err != nil || redialed.Load() <= maxAttempts {
-			t.Errorf("RevokeSubject = %v after %d connections, want success at the healthy node", err, redialed.Load())
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil || redialed.Load() <= maxAttempts {
+			t.Errorf("Revoke = %v after %d connections, want success at the healthy node", err, redialed.Load())
 		}
 	})
 }
@@ -171,9 +171,9 @@ func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		lacks, has := newServer(t, anyPort), newServer(t, anyPort)
-		r, err := openReady(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
+		r, err := openReady(t, Config{Addrs: []string{has.addr}}).Revoke(t.Context(), Match{"iss": "i", "sub": "alice"})
 		if err != nil {
-			t.Fatalf("RevokeSubject: %v", err)
+			t.Fatalf("Revoke: %v", err)
 		}
 
 		// The first eight connections lead to the node without the write.
@@ -241,8 +241,8 @@ func TestClientAvoidsStrayNode(t *testing.T) {
 		}
 
 		member.stop()
-		if _, err := c.RevokeSubject(t.Context(), "i", "alice"); !errors.Is(err, transport.ErrAlone) {
-			t.Errorf("RevokeSubject while only the stray node is up = %v, want ErrAlone", err)
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}); !errors.Is(err, transport.ErrAlone) {
+			t.Errorf("Revoke while only the stray node is up = %v, want ErrAlone", err)
 		}
 		if n := len(stray.node.Followers()); n > 0 {
 			t.Errorf("%d clients follow the stray node, want 0", n)
@@ -268,8 +268,8 @@ func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 		}
 		// The periodic rebalancing is an hour away, so it cannot be what moves the client.
 		c := openReady(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, firstBalanceInterval: time.Hour})
-		if _, err := c.RevokeSubject(t.Context(), "i", "bob"); err != nil {
-			t.Fatalf("RevokeSubject: %v", err)
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "bob"}); err != nil {
+			t.Fatalf("Revoke: %v", err)
 		}
 
 		up.Store(true)

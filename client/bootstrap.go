@@ -58,15 +58,10 @@ func (c *Client) start(ctx context.Context) error {
 		return c.bootstrap(ctx)
 	}
 
-	// Only the first contact is brief. Nodes up to release 0.6 then take their time over a filter, and send only a few
-	// at once, but that is no outage.
+	// Only the first contact is brief. A node that has responded and then takes its time is no outage.
 	patient, cancel := clock.Within(ctx, filterTimeout)
 	defer cancel()
-	contact := c.timeShare(ctx, failOpenTimeout, 2)
-	err := c.tryBootstrap(patient, contact)
-	for errors.Is(err, errFilterBusy) && c.sleepBackoff(patient, 0) {
-		err = c.tryBootstrap(patient, contact)
-	}
+	err := c.tryBootstrap(patient, c.timeShare(ctx, failOpenTimeout, 2))
 
 	c.mu.Lock()
 	refused := len(c.logged.refusals) > 0

@@ -63,8 +63,8 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 				if err := c.AllowContext(WithAfter(t.Context(), after), revoked); !errors.Is(err, ErrUnknown) {
 					t.Errorf("AllowContext with a consistency token = %v, want ErrUnknown", err)
 				}
-				if _, err := c.RevokeSubject(t.Context(), "i", "bob"); !errors.Is(err, ErrUnavailable) {
-					t.Errorf("RevokeSubject without a node = %v, want ErrUnavailable", err)
+				if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "bob"}); !errors.Is(err, ErrUnavailable) {
+					t.Errorf("Revoke without a node = %v, want ErrUnavailable", err)
 				}
 				if st := c.Status(); st.Ready {
 					t.Errorf("Status() without a node = %+v, want not ready", st)

@@ -41,7 +41,7 @@ func TestRevokeAllRevokesListOfSeveralChunks(t *testing.T) {
 		const n = 2*maxChunkItems + 100
 		var steps []int64
 		recordProgress := func(b Bulk) { steps = append(steps, b.Acknowledged) }
-		got, err := c.RevokeAll(t.Context(), tokenItems(0, n), recordProgress, Reason("logout"))
+		got, err := c.RevokeAll(t.Context(), tokenItems(0, n), recordProgress, Because(revocation.ReasonLogout))
 		if err != nil {
 			t.Fatalf("RevokeAll: %v", err)
 		}
@@ -151,7 +151,7 @@ func TestRevokeAllRejectsUnsuitableOptions(t *testing.T) {
 			"ExpiresAt":         ExpiresAt(time.Now()),
 			"IssuedBefore":      IssuedBefore(time.Now()),
 			"IdempotencyKey":    IdempotencyKey("k"),
-			"an unknown reason": Reason("none"),
+			"an unknown reason": Because(99),
 		} {
 			if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil, o); !errors.Is(err, ErrConfig) {
 				t.Errorf("RevokeAll with %s = %v, want ErrConfig", name, err)
@@ -258,7 +258,7 @@ func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		subject := func(o ...Option) func(*Client) error {
 			return func(c *Client) error {
-				_, err := c.RevokeSubject(t.Context(), "i", "alice", o...)
+				_, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}, o...)
 				return err
 			}
 		}

@@ -232,7 +232,7 @@ func newClient(cfg Config) *Client {
 		lookupSlots: make(chan struct{}, maxConcurrentLookups),
 	}
 	c.members = &transport.Members{Base: conn, Addrs: c.lastAddresses, Mono: cfg.clock.Mono}
-	c.bareTransport = &transport.Deadlines{Base: c.members, Hedged: true}
+	c.bareTransport = &transport.Deadlines{Base: c.members}
 	c.http.Transport = cfg.withToken(c.bareTransport)
 
 	c.stateChanged.L = &c.mu

@@ -23,15 +23,15 @@ func TestClientSeesOwnRevocationsAtOnce(t *testing.T) {
 		wantStatus(t, a, "t1", revocation.Active)
 
 		receipt, err := a.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"},
-			Reason("logout"), ExpiresAt(time.Now().Add(time.Hour)))
+			Because(revocation.ReasonLogout), ExpiresAt(time.Now().Add(time.Hour)))
 		if err != nil || receipt.Outcome != "revoked" {
 			t.Fatalf("Revoke(t1) = %+v, %v, want the outcome revoked", receipt, err)
 		}
 		wantStatus(t, a, "t1", revocation.Revoked)
 
 		// Revoking the user covers her other tokens too.
-		if _, err := a.RevokeSubject(t.Context(), "i", "alice"); err != nil {
-			t.Fatalf("RevokeSubject: %v", err)
+		if _, err := a.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
+			t.Fatalf("Revoke: %v", err)
 		}
 		wantStatus(t, a, "t2", revocation.Revoked)
 	})

@@ -21,7 +21,6 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/slogbridge"
-	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/revocation"
@@ -332,7 +331,7 @@ func (c *Config) localWithoutTLS() bool {
 
 // withToken returns a transport that sends the bearer token of TokenFile, or else that of the URL.
 func (c *Config) withToken(base http.RoundTripper) http.RoundTripper {
-	u, base := c.url, transport.MissingMethods{RoundTripper: base}
+	u := c.url
 	switch {
 	case c.TokenFile != "":
 		return &bearer.Transport{Base: base, File: c.TokenFile, Mono: c.clock.Mono}

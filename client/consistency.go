@@ -152,8 +152,7 @@ const readTimeout = 2500 * time.Millisecond
 // trips.
 //
 // CheckNow waits 2.5 s, or half of the time that ctx has left if that is less. After that a token that would be Active
-// is Unknown with the cause [revocation.CauseStale]. The same happens with a node of an older release that does not
-// support fresh reads.
+// is Unknown with the cause [revocation.CauseStale].
 func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
 	if claims == nil {
 		return c.Check(nil)

@@ -182,7 +182,7 @@ package client
 //   - renewPolicy asks for the policy about once a minute, so that checks do not use outdated token lifetimes. Each
 //     session also begins with that.
 //   - runReports describes a sample of the checked tokens to the node: the names of their claims, never the values.
-//     Like the policy, that travels in the session, or in a call of its own to a node of 0.8 or earlier.
+//     Like the policy, that travels in the session, or in a call of its own if the policy is too large.
 //   - With TLS, the transport's Watch closes the connections to nodes whose CA has been removed.
 //   - In [Filter] mode, refreshFilter fetches the next filter.
 //   - In [Full] mode, runStandIn owns the stand-in during a long first sync, and a second goroutine tells it of the

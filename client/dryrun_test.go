@@ -45,7 +45,7 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 	run("revoking a token would refuse one check", func(t *testing.T, c *Client) {
 		// ShapeLive and ShapeRecords are about other revocations by the same claims (see [revocation.Shape]).
 		one, err := c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "a"},
-			ExpiresAt(ends), Reason("logout"), Comment("a drill"))
+			ExpiresAt(ends), Because(revocation.ReasonLogout), Comment("a drill"))
 		if err != nil || one.Outcome != "revoked" || !one.ExpiresAt.Equal(ends) {
 			t.Errorf("RehearseRevoke(token) = %+v, %v, want revoked until %s", one, err, ends)
 		}
@@ -134,10 +134,10 @@ func TestDryRunFailsForInvalidWrite(t *testing.T) {
 				return c.RehearseBlock(t.Context(), Match{"sub": 1.5})
 			}, connect.CodeUnknown},
 			"a revocation with an unknown reason": {func() (Rehearsal, error) {
-				return c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
+				return c.RehearseRevoke(t.Context(), Match{"iss": "i", "jti": "x"}, Because(99))
 			}, connect.CodeUnknown},
 			"a block with an unknown reason": {func() (Rehearsal, error) {
-				return c.RehearseBlock(t.Context(), Match{"iss": "i", "jti": "x"}, Reason("whim"))
+				return c.RehearseBlock(t.Context(), Match{"iss": "i", "jti": "x"}, Because(99))
 			}, connect.CodeUnknown},
 		} {
 			if r, err := call.fn(); err == nil || connect.CodeOf(err) != call.code || r != (Rehearsal{}) {

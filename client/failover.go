@@ -294,8 +294,7 @@ func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []surve
 	return reports
 }
 
-// probe asks one node for its staleness. It sends a dummy lookup, because nodes of all releases include their staleness
-// in the response.
+// probe asks one node for its staleness. It sends a dummy lookup, whose response includes that.
 func (c *Client) probe(ctx context.Context, addr string) surveyReport {
 	req := &revokdv1.LookupRequest{KeyId: uint64(c.ringID), Fingerprints: make([]byte, 16)}
 	began := c.cfg.clock.Mono()

@@ -30,8 +30,8 @@ func TestWriteLeavesFrozenNode(t *testing.T) {
 		n.frozen.Store(first, true)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		if _, err := c.RevokeSubject(ctx, "i", "alice"); err != nil {
-			t.Fatalf("RevokeSubject with a frozen node = %v, want success; status: %+v", err, c.Status())
+		if _, err := c.Revoke(ctx, Match{"iss": "i", "sub": "alice"}); err != nil {
+			t.Fatalf("Revoke with a frozen node = %v, want success; status: %+v", err, c.Status())
 		}
 		if c.Status().Node == first {
 			t.Fatalf("the client still follows the frozen node, want another one; status: %+v", c.Status())
@@ -69,8 +69,8 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 			if i == 9 {
 				n.frozen.Store(order[0], true)
 			}
-			if _, err := c.RevokeSubject(t.Context(), "i", fmt.Sprint("user", i)); err != nil {
-				t.Fatalf("RevokeSubject: %v", err)
+			if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": fmt.Sprint("user", i)}); err != nil {
+				t.Fatalf("Revoke: %v", err)
 			}
 		}
 

@@ -71,9 +71,6 @@ func (c *Client) fetchFilter(ctx context.Context, maxAge time.Duration) (*view.F
 	return nil, fmt.Errorf("%w: %w", ErrUnavailable, errs)
 }
 
-// errFilterBusy means that a node is sending its filter to as many clients as it will at once.
-var errFilterBusy = errors.New("the node is busy with other requests for its filter")
-
 // fetchFilterFrom downloads a filter from the node at addr.
 func (c *Client) fetchFilterFrom(ctx context.Context, addr string, maxAge time.Duration) (*view.Filtered, error) {
 	ctx, cancel := context.WithTimeout(ctx, filterTimeout)
@@ -102,21 +99,12 @@ func (c *Client) fetchFilterFrom(ctx context.Context, addr string, maxAge time.D
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
 		_, _ = io.CopyN(io.Discard, res.Body, 4<<10)
-		if res.StatusCode == http.StatusTooManyRequests {
-			return nil, errFilterBusy
-		}
 		return nil, fmt.Errorf("%w: %s", ErrUnavailable, res.Status)
 	}
-	if maxAge != view.Brief {
-		return view.ReadFiltered(res.Body, maxFilterBytes)
+	if maxAge == view.Brief {
+		return view.ReadBrief(res.Body)
 	}
-
-	f, unread, err := view.ReadBrief(res.Body)
-	if unread { // much of it is on its way already, and lookups would queue behind that
-		_ = res.Body.Close()
-		c.conn.Reconnect()
-	}
-	return f, err
+	return view.ReadFiltered(res.Body, maxFilterBytes)
 }
 
 // newFilterData pairs a new filter with an empty table for recent records. The table is small, so it is on the Go heap,

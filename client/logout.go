@@ -11,7 +11,6 @@ import (
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/transport"
-	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -74,12 +73,12 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	ifKeyless := w.stateLogout(req, clientapi.LoginOf(ctx))
 	req.Comment = w.comment
 	req.Options = opts
-	req.Reason = revokdv1.Reason(wire.LogoutReason(w.reason))
+	req.Reason = revokdv1.Reason(w.reason)
 
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
 			o := callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
-				return callStating(ctx, c.service(addr).Logout, req, ifKeyless...)
+				return c.service(addr).Logout(ctx, logoutRequest(req, ifKeyless))
 			})
 			return c.finishWrite(ctx, o)
 		})
@@ -87,7 +86,7 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 }
 
 // callLogout is [callNodes] for a logout. A node answers only once a new login works, so a hedged attempt on another
-// node, which would move the cutoff, is delayed by that long. A node without the Logout method is skipped.
+// node, which would move the cutoff, is delayed by that long.
 func callLogout[T any](ctx context.Context, c *Client, call func(context.Context, string) (T, error)) outcome[T] {
 	wait := c.loginDelay()
 	turn := make(chan struct{}, 1) // held by the attempt that is calling its node
@@ -107,11 +106,7 @@ func callLogout[T any](ctx context.Context, c *Client, call func(context.Context
 			return value, ctx.Err()
 		}
 
-		value, err = call(ctx, addr)
-		if connect.CodeOf(err) == connect.CodeUnimplemented {
-			err = connect.NewError(connect.CodeUnavailable, clientapi.ErrNoLogout)
-		}
-		return value, err
+		return call(ctx, addr)
 	})
 
 	if refused, ok := errors.AsType[*connect.Error](o.err); ok && o.addr != "" && isPartial(refused) {

@@ -3,19 +3,14 @@ package client
 import (
 	"context"
 	"errors"
-	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
-	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/revokd/revokd/internal/shared/clientapi"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -35,7 +30,7 @@ func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 			revoked string // the letters of the tokens that must be revoked
 		}{
 			"session": {func(a, r, _ string) (Receipt, error) {
-				return c.Logout(ctx, a, RefreshToken(r), Reason("typo"))
+				return c.Logout(ctx, a, RefreshToken(r), Because(99))
 			}, "AR"},
 			"everywhere": {func(a, _, _ string) (Receipt, error) {
 				return c.LogoutEverywhere(ctx, a, Because(revocation.ReasonPasswordChanged))
@@ -133,74 +128,6 @@ func TestOptionThatCallWouldIgnoreIsRefused(t *testing.T) {
 		}
 		if _, err := c.RevokeToken(ctx, "a.b.c", RefreshToken("a.b.c")); !errors.Is(err, ErrConfig) {
 			t.Errorf("RevokeToken with RefreshToken = %v, want ErrConfig", err)
-		}
-	})
-}
-
-// With TLS or credentials, a node of an earlier release answers the unknown method Logout with PermissionDenied, as it
-// answers a wrong role. The client tells the two apart by the detail "no role", and reports ErrNoLogout for it.
-func TestLogoutTellsMissingMethodFromWrongRole(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-
-		// Each key is the Limit in the refusal's detail, which names the roles that may call the method.
-		for limit, lacksMethod := range map[string]bool{
-			"no role": true, "one of the roles writer, admin, node": false,
-		} {
-			earlier := serveHTTP2(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				cause := errors.New("the caller's role may not do this")
-				refused := connect.NewError(connect.CodePermissionDenied, cause)
-				detail, _ := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: "not_allowed", Limit: limit})
-				refused.AddDetail(detail)
-				_ = connect.NewErrorWriter().Write(w, r, refused)
-			}))
-
-			c := openReady(t, Config{
-				Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond,
-			})
-			o := callLogout(t.Context(), c, func(ctx context.Context, _ string) (any, error) {
-				api := c.service(earlier)
-				return api.Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
-			})
-			if got := errors.Is(o.err, clientapi.ErrNoLogout); got != lacksMethod {
-				t.Errorf("detail %q: callLogout = %v, want ErrNoLogout: %t", limit, o.err, lacksMethod)
-			}
-			if got := kindOf(o.err) == "not_allowed"; got == lacksMethod {
-				t.Errorf("detail %q: callLogout = %v, want the kind not_allowed: %t", limit, o.err, !lacksMethod)
-			}
-		}
-	})
-}
-
-// A logout skips a node of an earlier release that lacks the method Logout. If all nodes lack it, the error says to
-// upgrade.
-func TestLogoutSkipsNodesWithoutTheMethod(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		a, b := newServer(t, anyPort), newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{a.addr, b.addr}})
-
-		// earlier is the number of calls that reach a node of an earlier release: only the first one, or all.
-		for _, earlier := range []int32{1, 1000} {
-			var calls atomic.Int32
-			o := callLogout(t.Context(), c, func(ctx context.Context, addr string) (any, error) {
-				if calls.Add(1) > earlier {
-					return nil, nil
-				}
-				// Call a method that does not exist, to get the answer that an earlier release gives to Logout.
-				return connect.NewClient[emptypb.Empty, emptypb.Empty](c.http,
-					c.url(addr)+"/revokd.v1.RevocationService/Later").
-					CallUnary(ctx, connect.NewRequest(new(emptypb.Empty)))
-			})
-
-			askedToUpgrade := errors.Is(o.err, ErrUnavailable) && strings.Contains(o.err.Error(), "upgrade")
-			if earlier > 1 && !askedToUpgrade {
-				t.Errorf("callLogout with only earlier nodes = %v, want ErrUnavailable with advice to upgrade", o.err)
-			}
-			if earlier == 1 && o.err != nil {
-				t.Errorf("callLogout with one earlier node = %v, want success", o.err)
-			}
 		}
 	})
 }

@@ -58,7 +58,7 @@ func TestOnlyNewerPolicyOfOwnClusterApplies(t *testing.T) {
 	}
 }
 
-// emptyGreeting is a transport that empties the first message of each session over gRPC, as an older node sends it.
+// emptyGreeting is a transport that empties the first message of each session over gRPC, as for a large policy.
 type emptyGreeting struct{ http.RoundTripper }
 
 func (g emptyGreeting) RoundTrip(r *http.Request) (*http.Response, error) {

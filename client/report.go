@@ -135,7 +135,7 @@ func (c *Client) sendReport(ctx context.Context, addr string, force bool) (done 
 	defer cancel()
 	service := revokdv1connect.NewReplicationServiceClient(c.http, c.url(addr))
 	_, err := service.Report(ctx, connect.NewRequest(&revokdv1.ReportRequest{Seen: r.seen.Report()}))
-	if err != nil { // nodes of earlier releases do not have the method
+	if err != nil {
 		c.log.Debug("the node has not taken the report on tokens", "node", addr, "error", err)
 	}
 

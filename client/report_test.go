@@ -132,8 +132,7 @@ func TestReconnectRepeatsReport(t *testing.T) {
 	})
 }
 
-// withoutReport is a transport that makes a node look like an earlier release without the method Report. It counts the
-// calls of that method.
+// withoutReport is a transport that answers 404 for the method Report, as a proxy may. It counts the calls.
 type withoutReport struct {
 	http.RoundTripper
 	calls *atomic.Int32
@@ -148,7 +147,7 @@ func (w withoutReport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.RoundTripper.RoundTrip(r)
 }
 
-// Writes work with a node of an earlier release that takes no reports of the tokens' claim names. The client tries an
+// Writes work if the node gets no reports of the tokens' claim names. The client tries an
 // unchanged report only once, so that later writes do not pay for it.
 //
 // The test is not parallel: in real time, other tests can delay a report, which is then rightly sent again.

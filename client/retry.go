@@ -287,11 +287,9 @@ func (t *retryState) pause() time.Duration {
 	return t.client.backoff(min(max(t.attempts-t.firstRound, 0), maxBackoffDoublings))
 }
 
-// allRefused reports whether each node has answered with an error that only a change of settings or an upgrade ends.
+// allRefused reports whether each node has answered with an error that only a change of settings ends.
 func (t *retryState) allRefused() bool {
-	return len(t.errs) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(t.errs)), func(err error) bool {
-		return retriable(err) && !errors.Is(err, clientapi.ErrNoLogout)
-	})
+	return len(t.errs) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(t.errs)), retriable)
 }
 
 // causes returns an error that lists why each node failed.

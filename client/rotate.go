@@ -121,7 +121,7 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 func (c *Client) rotateAlone(
 	ctx context.Context, addr string, req *revokdv1.RotateRequest,
 ) (*revokdv1.RotateResponse, error) {
-	res, err := callStating(ctx, c.service(addr).Rotate, req)
+	res, err := c.service(addr).Rotate(ctx, connect.NewRequest(req))
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,6 @@ type heldStart struct {
 	released   chan struct{}
 	once       sync.Once
 	slots      atomic.Int64 // how many of the node's slots for sending filters are taken
-	oldNode    bool         // the node sends the whole filter in place of an outline, as up to release 0.6
 	noOutline  atomic.Bool  // requests for an outline fail
 	noLookups  atomic.Bool  // lookups fail, except the probes by which the client sees that the node is healthy
 	allLookups atomic.Int64
@@ -158,9 +157,6 @@ func (c heldCalls) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 	case c.h.beforeSession != nil && r.Header.Get(headerClient) != "":
 		c.h.beforeSession()
-	case brief && c.h.oldNode:
-		r = r.Clone(r.Context())
-		r.URL.RawQuery = ""
 	}
 	return c.RoundTripper.RoundTrip(r)
 }
@@ -250,16 +246,6 @@ func (h *heldStart) wantRightVerdicts(t *testing.T, mode Mode) {
 // During a long start beside a healthy node, every kind of check gets the right verdict.
 func TestChecksAreRightDuringLongStart(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) { newHeldStart(t).wantRightVerdicts(t, mode) })
-}
-
-// A node that knows no outline sends its whole filter, whose beginning serves as well.
-func TestStartBesideNodeWithoutOutline(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		h := newHeldStart(t)
-		h.oldNode = true
-		h.wantRightVerdicts(t, Full)
-	})
 }
 
 // Checks during the start see what is written meanwhile, by this client or another, even if it is of a kind that the
@@ -432,18 +418,6 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 			})
 		})
 	}
-}
-
-// A node up to release 0.6 sends few filters at once. A service that fails open waits for its turn.
-func TestFailOpenClientWaitsForBusyNode(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		h := newHeldStart(t)
-		h.oldNode = true
-		time.AfterFunc(failOpenTimeout+500*time.Millisecond, h.release) // later than Open gives up on a silent node
-		h.open(t, Config{Mode: Filter})
-		wantStatus(t, h.Client, "old7999", revocation.Revoked)
-	})
 }
 
 // Until the replica takes over, it may lack a revocation that the stand-in has. No kind of check asks it meanwhile,

@@ -1,12 +1,10 @@
 package client
 
 import (
-	"context"
 	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/keyless"
@@ -16,7 +14,7 @@ import (
 
 // Verified marks these tokens as verified by the caller, so that the node needs no key for them. It applies where the
 // same call passes one of them: as its token, or in [RefreshToken] or [Keep]. The node verifies the call's other tokens
-// itself, and so do nodes before 0.8. [Client.RevokeAll] ignores it, and has [Item.Verified] instead.
+// itself. [Client.RevokeAll] ignores it, and has [Item.Verified] instead.
 //
 // Never pass a token that your verifier has not accepted, such as a refresh token straight from a cookie: anybody could
 // then log anybody out. An expired token with a valid signature may be passed.
@@ -43,21 +41,13 @@ func (w *writeOptions) stateLogout(req *revokdv1.LogoutRequest, login clientapi.
 	return ifKeyless
 }
 
-// callStating sends req, which may state that its tokens are verified. A node before 0.8 gets it again without that.
-func callStating[Q, A any](
-	ctx context.Context, call func(context.Context, *connect.Request[Q]) (*connect.Response[A], error), req *Q,
-	ifKeyless ...string,
-) (*connect.Response[A], error) {
-	stated := connect.NewRequest(req)
+// logoutRequest wraps req, with the fields that [writeOptions.stateLogout] has returned.
+func logoutRequest(req *revokdv1.LogoutRequest, ifKeyless []string) *connect.Request[revokdv1.LogoutRequest] {
+	r := connect.NewRequest(req)
 	if len(ifKeyless) > 0 {
-		stated.Header().Set(wire.HeaderVerifiedIfKeyless, strings.Join(ifKeyless, ","))
+		r.Header().Set(wire.HeaderVerifiedIfKeyless, strings.Join(ifKeyless, ","))
 	}
-
-	res, err := call(ctx, stated)
-	if plain, ok := any(wire.WithoutStatements(any(req).(proto.Message), err)).(*Q); ok {
-		return call(ctx, connect.NewRequest(plain))
-	}
-	return res, err
+	return r
 }
 
 // unmarkedError is the refusal of a token by a node without a key, with the advice for a caller of this package.

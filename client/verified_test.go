@@ -1,20 +1,14 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/wire"
@@ -107,63 +101,6 @@ func TestVerifiedCoversNoOtherToken(t *testing.T) {
 	})
 }
 
-// beforeStatements makes a node act like one of 0.7, by adding a field that it does not know to each request with a
-// statement.
-type beforeStatements struct {
-	next    http.RoundTripper
-	refused *atomic.Int32
-}
-
-func (b beforeStatements) RoundTrip(r *http.Request) (*http.Response, error) {
-	m, ok := map[string]proto.Message{
-		"Logout": new(revokdv1.LogoutRequest), "Revoke": new(revokdv1.RevokeRequest),
-		"Rotate": new(revokdv1.RotateRequest),
-	}[r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]]
-	if !ok {
-		return b.next.RoundTrip(r)
-	}
-
-	body, err := io.ReadAll(r.Body)
-	if err = errors.Join(err, proto.Unmarshal(body, m)); err != nil {
-		return nil, err
-	}
-	if strings.Contains(strings.ToLower(fmt.Sprint(m)), "verified") {
-		b.refused.Add(1)
-		body = append(body, 0xf8, 0x07, 1) // field 127
-	}
-
-	r = r.Clone(r.Context())
-	r.Body, r.ContentLength, r.GetBody = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
-	return b.next.RoundTrip(r)
-}
-
-// A node of 0.7 gets the call again without the statement, and verifies the tokens itself.
-func TestVerifiedTokensBesideAnOlderNode(t *testing.T) {
-	t.Parallel()
-	var refused atomic.Int32
-	testCallsWithTokens(t, issuerSecret, func(next http.RoundTripper) http.RoundTripper {
-		return beforeStatements{next, &refused}
-	})
-	if got := int(refused.Load()); got < len(callsWithTokens) {
-		t.Errorf("the node has refused %d statements, want one for each of the %d calls", got, len(callsWithTokens))
-	}
-}
-
-// The logout of a service that states nothing itself costs no second request beside a node of 0.7.
-func TestMiddlewareLogoutBesideAnOlderNode(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
-		var refused atomic.Int32
-		older := func(next http.RoundTripper) http.RoundTripper { return beforeStatements{next, &refused} }
-		c := openWrapped(t, Config{Addrs: []string{newServer(t, anyPort).addr}}, older)
-		raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": "7c9e6679742540de"})
-
-		ctx := clientapi.WithLogin(t.Context(), func(string) bool { return true })
-		if _, err := c.Logout(ctx, raw, RefreshToken(raw)); err != nil || refused.Load() != 0 {
-			t.Errorf("Logout = %v after %d refusals, want nil after none", err, refused.Load())
-		}
-	})
-}
-
 // A token that only the middleware has verified is listed for a node without a key, and is not stated outright. A token
 // that nobody has verified is neither.
 func TestLogoutStatesEachTokenAsItWasVerified(t *testing.T) {
@@ -200,22 +137,16 @@ func TestLogoutStatesEachTokenAsItWasVerified(t *testing.T) {
 }
 
 // The header for a node without a key lists the given fields, and is left out if there are none.
-func TestCallStatingListsTheFieldsInAHeader(t *testing.T) {
+func TestLogoutRequestListsTheFieldsInAHeader(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ fields, want []string }{
 		{nil, nil},
 		{[]string{"token"}, []string{"token"}},
 		{[]string{"token", "refreshToken"}, []string{"token,refreshToken"}},
 	} {
-		var got []string
-		logout := func(_ context.Context, req *connect.Request[revokdv1.LogoutRequest]) (*writeResponse, error) {
-			got = req.Header().Values(wire.HeaderVerifiedIfKeyless)
-			return nil, nil
-		}
-
-		_, err := callStating(t.Context(), logout, new(revokdv1.LogoutRequest), c.fields...)
-		if err != nil || !slices.Equal(got, c.want) {
-			t.Errorf("callStating(%q) = %v and sends the header %q, want nil and %q", c.fields, err, got, c.want)
+		got := logoutRequest(new(revokdv1.LogoutRequest), c.fields).Header().Values(wire.HeaderVerifiedIfKeyless)
+		if !slices.Equal(got, c.want) {
+			t.Errorf("logoutRequest(%q) has the header %q, want %q", c.fields, got, c.want)
 		}
 	}
 }

@@ -23,29 +23,6 @@ func (c *Client) RevokeSession(ctx context.Context, token string, o ...Option) (
 	}, o)
 }
 
-// RevokeSubject revokes the tokens of a subject that were issued before now, or before [IssuedBefore].
-//
-// Deprecated: Use [Client.LogoutUser], or [Client.RevokeWho] for a cutoff of your own. They also find users whose id is
-// not in sub.
-func (c *Client) RevokeSubject(ctx context.Context, issuer, subject string, o ...Option) (Receipt, error) {
-	return c.Revoke(ctx, Match{"iss": issuer, "sub": subject}, o...)
-}
-
-// LogoutOthers logs the subject of a signed token out on all other devices. It exempts the token's session, or the
-// token alone if it names no session.
-//
-// Deprecated: Use [Client.LogoutOtherDevices], which finds the user itself.
-func (c *Client) LogoutOthers(ctx context.Context, issuer, subject, keepToken string, o ...Option) (Receipt, error) {
-	m, err := Match{"iss": issuer, "sub": subject}.proto()
-	if err != nil {
-		return Receipt{}, err
-	}
-	return c.revoke(ctx, &revokdv1.RevokeRequest{
-		Target: &revokdv1.RevokeRequest_Match{Match: m},
-		Keep:   &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: keepToken}},
-	}, o)
-}
-
 // Revoke is for tokens that you know only by claims, such as a jti, a role or a signing key: it revokes those that have
 // the claims of m. If m names a token, a session or a signing key, that is denied for good. Otherwise the tokens issued
 // before now are revoked.
@@ -110,7 +87,7 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 			alone := func() (Receipt, error) {
 				req.Options = opts // an item of a batch has none
 				return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
-					return callStating(ctx, c.service(addr).Revoke, req)
+					return c.service(addr).Revoke(ctx, connect.NewRequest(req))
 				})
 			}
 			if opts.Confirmation != "" || !c.mayCoalesce(ctx, &w) {

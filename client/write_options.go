@@ -5,11 +5,12 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Option changes a write.
@@ -17,7 +18,7 @@ type Option func(*writeOptions)
 
 // writeOptions collects what the options of one call have set.
 type writeOptions struct {
-	reason         string
+	reason         revocation.Reason
 	comment        string
 	ack            Ack
 	ackTimeout     time.Duration
@@ -32,13 +33,7 @@ type writeOptions struct {
 }
 
 // Because gives the reason by a constant, such as [revocation.ReasonPasswordChanged].
-func Because(reason revocation.Reason) Option { return Reason(reason.String()) }
-
-// Reason gives the reason by its name: one of [revocation.Reasons], such as "logout". With an unknown name,
-// [Client.Logout] and its variants succeed with a note, and other calls fail.
-//
-// Deprecated: Use [Because], whose argument the compiler checks. [revocation.ParseReason] converts a name.
-func Reason(name string) Option { return func(w *writeOptions) { w.reason = name } }
+func Because(reason revocation.Reason) Option { return func(w *writeOptions) { w.reason = reason } }
 
 // Comment adds free text to the node's audit log, at most 256 bytes.
 func Comment(text string) Option { return func(w *writeOptions) { w.comment = text } }
@@ -133,10 +128,8 @@ func parseOptions(list []Option) (w writeOptions, o *revokdv1.WriteOptions, reas
 	if w.refreshToken != "" {
 		return w, nil, 0, fmt.Errorf("%w: RefreshToken is only for Logout and its variants", ErrConfig)
 	}
-	if w.reason != "" {
-		if reason, err = reasonOf(w.reason); err != nil {
-			return w, nil, 0, err
-		}
+	if reason, err = reasonOf(w.reason.String()); err != nil {
+		return w, nil, 0, err
 	}
 	return w, o, reason, nil
 }

@@ -151,7 +151,7 @@ func (m *membership) exchangeReports(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, reportExchangeTimeout)
 	defer cancel()
 	theirs, err := m.cfg.Share(ctx, name, m.addrOf(name), m.n.Report())
-	if err != nil { // nodes of earlier releases do not have the method
+	if err != nil {
 		m.n.log.Debug("another node has not taken the report on tokens", "node", name, "error", err)
 		return
 	}

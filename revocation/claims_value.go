@@ -19,14 +19,6 @@ const (
 	WriterShapes    = 16       // number of live shapes of one writer who is not an admin
 )
 
-// The limits that earlier releases had on the length of an array claim and on the number of lookups in one check.
-//
-// Deprecated: A check compares lists of any length, with any number of shapes.
-const (
-	MaxArrayElements = 16 // former limit on the elements of an array claim
-	MaxProbes        = 64 // former limit on the table lookups of one check
-)
-
 // Kind is the JSON type of a claim's value, as far as a match needs it.
 type Kind uint8
 

@@ -257,13 +257,11 @@ func TestGrowthLosesNoItem(t *testing.T) {
 	}
 	s.HasBatch(keys, 100, out)
 	for i, k := range keys {
-		p := []Probe{{Key: k}}
-		s.Prepare(p)
-		it, ok := s.LookupProbe(&p[0], 100)
+		it, ok := s.Lookup(k, 100)
 		want := i < n
 		wrongData := ok && it.Data[0] != uint64(i)
 		if out[i] != want || ok != want || wrongData {
-			t.Fatalf("key %d: HasBatch = %t, LookupProbe = %v, %t; want %t, with its data", i, out[i], it, ok, want)
+			t.Fatalf("key %d: HasBatch = %t, Lookup = %v, %t; want %t, with its data", i, out[i], it, ok, want)
 		}
 		if s.Has(k, 101) {
 			t.Fatalf("Has(key %d) after the deadline = true, want false", i)
@@ -757,7 +755,6 @@ func TestCommonOperationsDoNotAllocate(t *testing.T) {
 		"Has":      func() { s.Has(keys[0], 1); s.Has(keys[100], 1) },
 		"Lookup":   func() { s.Lookup(keys[0], 1) },
 		"HasBatch": func() { s.HasBatch(keys, 1, out) },
-		"Probes":   func() { p := [2]Probe{{Key: keys[0]}, {Key: keys[1]}}; s.Prepare(p[:]); s.LookupProbe(&p[1], 1) },
 		"Update":   func() { _ = put(s, keys[0], putArgs{deadline: 10, now: 1, data: 1}) },
 		"Sweep":    func() { s.Sweep(1) },
 		"Ahead":    func() { s.Ahead(keys[:MaxRun]) },

@@ -55,8 +55,6 @@ var functions = map[string]any{
 	"client.NewRows": client.NewRows[string], "client.Open": client.Open,
 	"client.RefreshToken": client.RefreshToken, "client.User": client.User[string],
 	"client.Verified": client.Verified, "client.WithAfter": client.WithAfter,
-	//lint:ignore SA1019 programs still call it
-	"client.Reason": client.Reason,
 
 	"revokdauth.Check": revokdauth.Check, "revokdauth.Claims": revokdauth.Claims,
 	"revokdauth.Decode": revokdauth.Decode, "revokdauth.Logout": revokdauth.Logout,
@@ -64,14 +62,13 @@ var functions = map[string]any{
 	"revokdauth.LogoutOtherDevices": revokdauth.LogoutOtherDevices, "revokdauth.User": revokdauth.User,
 	"revokdauth.Token": revokdauth.Token,
 
-	"revokdgrpc.Bearer": revokdgrpc.Bearer, "revokdgrpc.FromContext": revokdgrpc.FromContext,
-	"revokdgrpc.New": revokdgrpc.New, "revokdgrpc.NewContext": revokdgrpc.NewContext,
+	"revokdgrpc.FromContext": revokdgrpc.FromContext,
+	"revokdgrpc.New":         revokdgrpc.New, "revokdgrpc.NewContext": revokdgrpc.NewContext,
 	"revokdgrpc.PassOnStream": revokdgrpc.PassOnStream, "revokdgrpc.PassOnUnary": revokdgrpc.PassOnUnary,
 	"revokdgrpc.Protect": revokdgrpc.Protect, "revokdgrpc.RefusalOf": revokdgrpc.RefusalOf,
 	"revokdgrpc.Check": revokdgrpc.Check, "revokdgrpc.CheckStream": revokdgrpc.CheckStream,
 
-	//lint:ignore SA1019 programs still call it
-	"revokdhttp.Bearer": revokdhttp.Bearer, "revokdhttp.Check": revokdhttp.Check,
+	"revokdhttp.Check":  revokdhttp.Check,
 	"revokdhttp.Cookie": revokdhttp.Cookie, "revokdhttp.FromContext": revokdhttp.FromContext,
 	"revokdhttp.New": revokdhttp.New, "revokdhttp.NewContext": revokdhttp.NewContext,
 	"revokdhttp.OnError": revokdhttp.OnError, "revokdhttp.Protect": revokdhttp.Protect,

@@ -205,7 +205,6 @@ func TestWriteErrorsSayWhetherRetryHelps(t *testing.T) {
 
 	// All declared refusals, and then some bare codes. Those that look alike to the client are tried once.
 	all := append(refusal.All(), refusal.Of(refusal.ErrNoNode), refusal.Of(refusal.ErrNotHere),
-		refusal.Of(refusal.ErrNoLogout),
 		refusal.Refusal{Code: "not_found"}, refusal.Refusal{Code: refusal.FailedPrecondition},
 		refusal.Refusal{Code: refusal.Unimplemented}, refusal.Refusal{Code: refusal.Unavailable, RetryAfter: 1})
 	seen := map[string]bool{}
@@ -228,12 +227,10 @@ func TestWriteErrorsSayWhetherRetryHelps(t *testing.T) {
 		answers <- answer
 
 		for name, call := range calls {
-			want, wantCode, wantHTTP := []error{client.ErrRefused}, code, 500
+			want, wantHTTP := []error{client.ErrRefused}, 500
 			switch {
 			case !r.Final() || r.Code == refusal.Aborted: // a write that was late or overtaken may win the next time
 				want, wantHTTP = []error{client.ErrUnavailable}, 503
-			case name == "Logout" && r.Code == refusal.Unimplemented: // as a node before 0.4 answers
-				want, wantCode = append(want, client.ErrUnavailable), connect.CodeUnavailable
 			case name == "Rotate" && r.Kind == "expired":
 				want, wantHTTP = []error{client.ErrExpired}, 401
 			case name == "Rotate" && (r.Code == refusal.InvalidArgument || r.Kind == "not_yet_valid"):
@@ -242,8 +239,8 @@ func TestWriteErrorsSayWhetherRetryHelps(t *testing.T) {
 
 			err := call()
 			got := slices.DeleteFunc(slices.Clone(sentinels), func(s error) bool { return !errors.Is(err, s) })
-			if !slices.Equal(got, want) || connect.CodeOf(err) != wantCode {
-				t.Errorf("%s, %s: %v matches %q, want %q and the code %v", what, name, err, got, want, wantCode)
+			if !slices.Equal(got, want) || connect.CodeOf(err) != code {
+				t.Errorf("%s, %s: %v matches %q, want %q and the code %v", what, name, err, got, want, code)
 			}
 			wantStatus(t, what+", "+name, err, wantHTTP)
 		}

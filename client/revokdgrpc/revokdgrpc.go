@@ -263,21 +263,6 @@ func (i *Interceptors) checkRevocation(ctx context.Context, claims *revocation.C
 
 func (i *Interceptors) toStatusError(err error) error { return toStatusError(err, i.cfg.RetryAfter) }
 
-// Bearer makes a Config.Claims from a function that verifies the token in the metadata "authorization: Bearer ...".
-//
-// Deprecated: Use [Protect].
-func Bearer(
-	verify func(ctx context.Context, token string) (*revocation.Claims, error),
-) func(context.Context) (*revocation.Claims, error) {
-	return func(ctx context.Context) (*revocation.Claims, error) {
-		raw, err := bearerToken(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return verify(ctx, raw)
-	}
-}
-
 // bearerToken returns the bearer token in the incoming metadata, or [ErrNoToken] unless there is exactly one.
 func bearerToken(ctx context.Context) (string, error) {
 	values := metadata.ValueFromIncomingContext(ctx, "authorization")

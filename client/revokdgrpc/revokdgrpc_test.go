@@ -73,7 +73,11 @@ func newEnv() *env {
 	e.cfg = Config{
 		RetryAfter: 3 * time.Second,
 		Skip:       func(method string) bool { return strings.HasSuffix(method, "/List") },
-		Claims: Bearer(func(_ context.Context, token string) (*revocation.Claims, error) {
+		Claims: func(ctx context.Context) (*revocation.Claims, error) {
+			token, err := bearerToken(ctx)
+			if err != nil {
+				return nil, err
+			}
 			switch token {
 			case "bad":
 				return nil, errBad
@@ -84,7 +88,7 @@ func newEnv() *env {
 			}
 			c := new(revocation.Claims)
 			return c, c.Set("jti", revocation.String(token))
-		}),
+		},
 
 		Allow: func(c *revocation.Claims) error {
 			jti, _ := c.Lookup("jti").AsString()

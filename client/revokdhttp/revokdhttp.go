@@ -244,22 +244,6 @@ func (r Refusal) Write(w http.ResponseWriter) {
 	_, _ = w.Write(body) // an error only means that the caller has disconnected
 }
 
-// Bearer makes a Config.Claims from a function that verifies the token in the Authorization header.
-//
-// Deprecated: Use [Protect], or [Check] behind other JWT middleware. For other credentials, call [Token] in
-// Config.Claims.
-func Bearer(
-	verify func(ctx context.Context, token string) (*revocation.Claims, error),
-) func(*http.Request) (*revocation.Claims, error) {
-	return func(r *http.Request) (*revocation.Claims, error) {
-		token, err := Token(r)
-		if err != nil {
-			return nil, err
-		}
-		return verify(r.Context(), token)
-	}
-}
-
 // Token returns the bearer token in the Authorization header. Errors match [ErrNoToken], also if the header has another
 // scheme, or [ErrRequest].
 //

@@ -1,7 +1,6 @@
 package revokdhttp
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -26,7 +25,11 @@ var errBad = errors.New("secret detail")
 // claims. "revoked", "expired", "unknown" and "odd" fail the check. Any other word passes.
 func fakeConfig() Config {
 	return Config{
-		Claims: Bearer(func(_ context.Context, token string) (*revocation.Claims, error) {
+		Claims: func(r *http.Request) (*revocation.Claims, error) {
+			token, err := Token(r)
+			if err != nil {
+				return nil, err
+			}
 			switch token {
 			case "bad":
 				return nil, errBad
@@ -37,7 +40,7 @@ func fakeConfig() Config {
 			}
 			c := new(revocation.Claims)
 			return c, c.Set("jti", revocation.String(token))
-		}),
+		},
 		Allow: func(c *revocation.Claims) error {
 			switch jti, _ := c.Lookup("jti").AsString(); jti {
 			case "revoked":

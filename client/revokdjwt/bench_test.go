@@ -42,7 +42,7 @@ func BenchmarkClaims(b *testing.B) {
 			v := must(New(Config{Allow: allow, Keys: keys, Algorithms: []string{"HS256"}, Issuer: issuer}))
 			ctx := b.Context()
 			for i := 0; b.Loop(); i++ {
-				must(v.Claims(ctx, tokens[i%use.tokens]))
+				must(v.Verify(ctx, tokens[i%use.tokens]))
 			}
 		})
 	}

@@ -60,15 +60,12 @@ func (m *tokenCache) copyKey(signer any) *keyCopy {
 	return k
 }
 
-// cacheEntry is a parsed token. Once it is in the cache, only its atomic fields change.
+// cacheEntry is a parsed token. Once it is in the cache, only key changes.
 type cacheEntry struct {
-	raw string
-	key atomic.Pointer[keyCopy] // the key that verified the signature; nil until it has been verified
-	// reusableToken is a jwt.Token from an earlier request, kept for reuse because building its maps would take most of
-	// a request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
-	reusableToken atomic.Pointer[jwt.Token]
-	method        jwt.SigningMethod
-	validity      validityPeriod // zero if the claims must be validated for each request
+	raw      string
+	key      atomic.Pointer[keyCopy] // the key that verified the signature; nil until it has been verified
+	method   jwt.SigningMethod
+	validity validityPeriod // zero if the claims must be validated for each request
 	token.Unverified
 }
 
@@ -106,21 +103,16 @@ func (e *cacheEntry) signatureUnchanged(t *jwt.Token) bool {
 	return false
 }
 
-// claimsUnchanged reports whether Config.Keys has left the claims of t unchanged. reused says that t comes from
-// e.reusableToken, and so has passed a full comparison in an earlier request. In that case only the number of claims is
-// compared, because a full comparison would make a request 50% slower.
-func (e *cacheEntry) claimsUnchanged(t *jwt.Token, reused bool) bool {
+// claimsUnchanged reports whether Config.Keys has left the claims of t unchanged.
+func (e *cacheEntry) claimsUnchanged(t *jwt.Token) bool {
 	m, _ := t.Claims.(jwt.MapClaims)
-	if reused {
-		return m != nil && len(m) == len(e.Members)
-	}
 	return e.Members.Equal(m)
 }
 
 // Upper bounds in bytes on the memory of an entry's parts, without their strings. TestMemoryIsBounded compares them
 // with the heap.
 const (
-	entrySize   = 1100 // includes the revocation.Claims, the reusable token and the cache's own overhead
+	entrySize   = 1100 // includes the revocation.Claims and the cache's own overhead
 	actorSize   = 800  // for each actor in the claim "act" (RFC 8693)
 	objectSize  = 400  // for each JSON object
 	memberSize  = 150  // for each member of a JSON object

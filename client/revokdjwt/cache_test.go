@@ -33,19 +33,18 @@ func (p keyPair) mint(more string) string {
 		fmt.Sprintf(`{"iss":%q,"exp":%d%s}`, issuer, now.Unix()+60, more))
 }
 
-// wantClaimsErr ends the test unless the error of Claims matches want three times: for a new token, for a cached one,
-// and for one whose cache entry has a spare jwt.Token to reuse.
-func wantClaimsErr(t *testing.T, what string, v *Verifier, raw string, want error) {
+// wantVerifyErr ends the test unless the error of Verify matches want twice: for a new token, and for a cached one.
+func wantVerifyErr(t *testing.T, what string, v *Verifier, raw string, want error) {
 	t.Helper()
-	for attempt := range 3 {
-		if _, err := v.Claims(t.Context(), raw); !errors.Is(err, want) {
-			t.Fatalf("%s: call %d of Claims = %v, want %v", what, attempt+1, err, want)
+	for attempt := range 2 {
+		if _, err := v.Verify(t.Context(), raw); !errors.Is(err, want) {
+			t.Fatalf("%s: call %d of Verify = %v, want %v", what, attempt+1, err, want)
 		}
 	}
 }
 
 // A cached token is neither parsed nor verified again, even if Keys returns another copy of the key each time.
-// Allocations show that: those steps take many, and copying the cached claims takes one.
+// Allocations show that: those steps take many, and a cached token takes only those of its result.
 func TestCachedTokenIsNotVerifiedAgain(t *testing.T) {
 	for _, p := range keyPairs() {
 		for _, remember := range []int64{0, -1} { // the default cache, and none
@@ -57,16 +56,18 @@ func TestCachedTokenIsNotVerifiedAgain(t *testing.T) {
 			cfg := configFor(p)
 			cfg.Remember, cfg.Keys = remember, func(*jwt.Token) (any, error) { calls++; return copies[calls%2], nil }
 			v, raw, ctx := must(New(cfg)), p.mint(""), t.Context()
-			wantClaimsErr(t, p.method.Alg(), v, raw, nil)
+			wantVerifyErr(t, p.method.Alg(), v, raw, nil)
 
-			// Keys is called for every request: 3 in wantClaimsErr, and the runs of AllocsPerRun with its warm-up.
+			// Keys is called for every request: 2 in wantVerifyErr, and the runs of AllocsPerRun with its warm-up.
 			const runs = 10
-			const wantCalls = 3 + runs + 1
-			n := testing.AllocsPerRun(runs, func() { must(v.Claims(ctx, raw)) })
-			fromCache, cacheOn := n == 1, remember == 0
+			const wantCalls = 2 + runs + 1
+			n := testing.AllocsPerRun(runs, func() { must(v.Verify(ctx, raw)) })
+			e := must(v.parse(raw))
+			result := 2 + testing.AllocsPerRun(runs, func() { must(e.newToken(nil)) }) // with the Token and its claims
+			fromCache, cacheOn := n <= result, remember == 0
 			if fromCache != cacheOn || calls != wantCalls {
-				t.Errorf("%s, Remember %d: %v allocations, %d calls of Keys; want 1 only with a cache, and %d",
-					p.method.Alg(), remember, n, calls, wantCalls)
+				t.Errorf("%s, Remember %d: %v allocations, %d calls of Keys; want %v only with a cache, and %d",
+					p.method.Alg(), remember, n, calls, result, wantCalls)
 			}
 		}
 	}
@@ -79,11 +80,11 @@ func TestCachedTokenIsRefusedAfterKeyIsOverwritten(t *testing.T) {
 		cfg, key := configFor(p), p.clonePublic()
 		cfg.Keys = func(*jwt.Token) (any, error) { return key, nil }
 		v, raw := must(New(cfg)), p.mint("")
-		wantClaimsErr(t, "before", v, raw, nil)
+		wantVerifyErr(t, "before", v, raw, nil)
 		keyPairs()[n^1].overwrite(key) // the other key of the same type
-		wantClaimsErr(t, p.method.Alg(), v, raw, jwt.ErrTokenSignatureInvalid)
+		wantVerifyErr(t, p.method.Alg(), v, raw, jwt.ErrTokenSignatureInvalid)
 		p.overwrite(key)
-		wantClaimsErr(t, "changed back", v, raw, nil)
+		wantVerifyErr(t, "changed back", v, raw, nil)
 	}
 }
 
@@ -105,11 +106,11 @@ func TestCachedTokenIsRefusedAfterKeyIsRemoved(t *testing.T) {
 	}
 	v, raw := must(New(cfg)), p.mint("")
 	publish(p)
-	wantClaimsErr(t, "published", v, raw, nil)
+	wantVerifyErr(t, "published", v, raw, nil)
 	must(store.KeyDelete(ctx, "k"))
-	wantClaimsErr(t, "deleted", v, raw, jwkset.ErrKeyNotFound)
+	wantVerifyErr(t, "deleted", v, raw, jwkset.ErrKeyNotFound)
 	publish(keyPairs()[3]) // another ECDSA key, under the same id
-	wantClaimsErr(t, "replaced", v, raw, jwt.ErrTokenSignatureInvalid)
+	wantVerifyErr(t, "replaced", v, raw, jwt.ErrTokenSignatureInvalid)
 }
 
 // The exp and nbf of a cached token are checked at each request, to the nanosecond. The token has nbf = now and exp =
@@ -130,7 +131,7 @@ func TestTimesOfCachedTokenAreChecked(t *testing.T) {
 		{at: -token.MaxEarly - 1, want: jwt.ErrTokenNotValidYet},
 	} {
 		clock = now.Add(c.at)
-		wantClaimsErr(t, c.at.String(), v, raw, c.want)
+		wantVerifyErr(t, c.at.String(), v, raw, c.want)
 	}
 }
 
@@ -151,9 +152,9 @@ func TestCustomSigningMethodVerifiesEachRequest(t *testing.T) {
 	p.method = remote{p.method, &answer}
 	jwt.RegisterSigningMethod("remote", func() jwt.SigningMethod { return p.method })
 	v, raw := must(New(configFor(p))), p.mint("")
-	wantClaimsErr(t, "accepted", v, raw, nil)
+	wantVerifyErr(t, "accepted", v, raw, nil)
 	answer = errors.New("the key is disabled")
-	wantClaimsErr(t, "disabled", v, raw, answer)
+	wantVerifyErr(t, "disabled", v, raw, answer)
 }
 
 // The revocation check gets each claim exactly as the token has it. A name in another case, JSON escapes or a number
@@ -192,7 +193,7 @@ func TestCacheMatchesOnlyExactToken(t *testing.T) {
 	v, raw := must(New(configFor(p))), p.mint(`,"jti":"a"`)
 	buffer := []byte(raw)
 	text := unsafe.String(&buffer[0], len(buffer)) // as fasthttp has its headers
-	wantClaimsErr(t, "genuine", v, text, nil)
+	wantVerifyErr(t, "genuine", v, text, nil)
 
 	// Change each byte in turn, and fake a hash collision by storing the genuine entry under the new hash.
 	_, e := v.cache.find(raw)
@@ -200,8 +201,8 @@ func TestCacheMatchesOnlyExactToken(t *testing.T) {
 		buffer[i] ^= 1
 		hash, _ := v.cache.find(text)
 		v.cache.add(hash, e)
-		if _, err := v.Claims(t.Context(), text); err == nil {
-			t.Errorf("Claims with byte %d changed = nil, want an error", i)
+		if _, err := v.Verify(t.Context(), text); err == nil {
+			t.Errorf("Verify with byte %d changed = nil, want an error", i)
 		}
 		buffer[i] ^= 1
 	}
@@ -211,8 +212,8 @@ func TestCacheMatchesOnlyExactToken(t *testing.T) {
 func TestRefusedTokenIsNotCached(t *testing.T) {
 	// The verifier knows the first key. The forged token is signed with the second.
 	v := must(New(configFor(keyPairs()[0])))
-	wantClaimsErr(t, "forged", v, keyPairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
-	wantClaimsErr(t, "early", v, keyPairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
+	wantVerifyErr(t, "forged", v, keyPairs()[1].mint(""), jwt.ErrTokenSignatureInvalid)
+	wantVerifyErr(t, "early", v, keyPairs()[0].mint(`,"nbf":9999999999`), jwt.ErrTokenNotValidYet)
 	if n := v.cache.entries.Size(); n != 0 {
 		t.Errorf("the cache holds %d bytes, want 0", n)
 	}
@@ -236,13 +237,8 @@ func TestConcurrentRequestsShareNoMutableState(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			for i := range 500 {
-				got, err := new(Token), error(nil)
-				if i%5 == 0 {
-					got, err = v.Verify(t.Context(), raw)
-				} else {
-					got.Revocation, err = v.Claims(t.Context(), raw)
-				}
+			for range 500 {
+				got, err := v.Verify(t.Context(), raw)
 				if err != nil || got.Revocation.Lookup("jti") != revocation.String("a") ||
 					got.Revocation.Lookup(revocation.HeaderKID) != revocation.String("found") {
 					t.Errorf("request = %+v, %v; want the jti a and the kid that Keys has set", got, err)
@@ -292,8 +288,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		// Add about enough tokens to fill the cache. The divisor is a rough size of one entry.
 		for i := range room / (2000 + 10*len(more)) {
 			raw := p.mint(fmt.Sprintf(`,"jti":"%d"%s`, i, more))
-			must(v.Claims(t.Context(), raw))
-			must(v.Claims(t.Context(), raw)) // the second call adds a reusable jwt.Token to the entry
+			must(v.Verify(t.Context(), raw))
 		}
 
 		used, counted := heap()-before, v.cache.entries.Size()

@@ -266,16 +266,11 @@ func TestSameAsGolangJWT(t *testing.T) {
 			raw := pick(r, tokens...)
 			saw = nil
 			want, wantErr := reference(cfg, raw)
-			wantSaw, got := saw, new(Token)
+			wantSaw := saw
 			saw = nil
-			var err error
-			if r.IntN(4) > 0 {
-				got.Revocation, err = v.Claims(t.Context(), raw)
-			} else {
-				got, err = v.Verify(t.Context(), raw)
-				if wantErr == nil {
-					wantErr = cfg.Allow(want.Revocation)
-				}
+			got, err := v.Verify(t.Context(), raw)
+			if wantErr == nil {
+				wantErr = cfg.Allow(want.Revocation)
 			}
 
 			where := fmt.Sprintf("seed %d, step %d", seed, step)
@@ -288,7 +283,7 @@ func TestSameAsGolangJWT(t *testing.T) {
 			}
 			passed++
 			sameClaims := reflect.DeepEqual(got.Revocation.Copy(), want.Revocation.Copy())
-			sameToken := got.Token == nil || reflect.DeepEqual(got.Token, want.Token) // Claims returns no token
+			sameToken := reflect.DeepEqual(got.Token, want.Token)
 			if !sameClaims || !sameToken {
 				t.Fatalf("%s: the verifier returns the token %+v and the claims %+v, want %+v and %+v",
 					where, got.Token, got.Revocation, want.Token, want.Revocation)

@@ -78,8 +78,7 @@ type Config struct {
 	// Keys returns the verification key for a token, usually by its kid. If the token has no kid, Keys may put the
 	// key's id into the header, so that the revocation check knows it. If the keys are unavailable, the error should
 	// match client.ErrUnknown, so that the answer is 503 and not 401. Keys is called for each request. It should not
-	// change the claims, and must not keep the *jwt.Token, which may be reused for a later request with the same JWT.
-	// A []byte is an HMAC secret, and verifies nothing if it holds a public key. Required.
+	// change the claims. A []byte is an HMAC secret, and verifies nothing if it holds a public key. Required.
 	Keys jwt.Keyfunc
 	// Algorithms lists the accepted algorithms, such as ES256. Required.
 	Algorithms []string
@@ -230,7 +229,7 @@ type Token struct {
 
 // Verify verifies a token and checks that it is not revoked. It blocks only if Config.Keys or Config.AllowContext does.
 func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
-	t, claims, err := v.verify(ctx, raw, true)
+	t, claims, err := v.verify(ctx, raw)
 	if err != nil {
 		return nil, markInvalid(err)
 	}
@@ -239,15 +238,6 @@ func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
 	}
 	t.Valid = true
 	return &Token{Token: t, Revocation: claims}, nil
-}
-
-// Claims verifies a token and leaves the revocation check to the caller. It is for Config.Claims of packages revokdhttp
-// and revokdgrpc, which make the check themselves.
-//
-// Deprecated: Use revokdhttp.Protect or revokdgrpc.Protect, which are faster and give handlers the logouts.
-func (v *Verifier) Claims(ctx context.Context, raw string) (*revocation.Claims, error) {
-	_, claims, err := v.verify(ctx, raw, false)
-	return claims, markInvalid(err)
 }
 
 // markInvalid makes an error of verify match client.ErrInvalid. It leaves errors alone that have another meaning, such
@@ -263,9 +253,7 @@ func markInvalid(err error) error {
 }
 
 // verify performs the steps of jwt.ParseWithClaims, with the same errors, but skips those whose results are cached.
-// keep says that the caller will use the returned jwt.Token. If keep is false, the caller must ignore that token,
-// because other requests may reuse it.
-func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Token, *revocation.Claims, error) {
+func (v *Verifier) verify(ctx context.Context, raw string) (*jwt.Token, *revocation.Claims, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
@@ -279,26 +267,18 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 		}
 	}
 
-	// If the caller does not keep the jwt.Token, borrow the one that an earlier call has left in the entry.
-	var t *jwt.Token
-	if !keep {
-		t = e.reusableToken.Swap(nil)
+	t, err := e.newToken(v.cfg.NewClaims)
+	if err != nil {
+		return nil, nil, err
 	}
-	reused := t != nil
-	if !reused {
-		if t, err = e.newToken(v.cfg.NewClaims); err != nil {
-			return nil, nil, err
-		}
-	}
-
 	keys, err := v.cfg.Keys(t)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: error while executing keyfunc: %w", jwt.ErrTokenUnverifiable, err)
 	}
 
-	// Keys may have changed the token. Cached results do not apply to a changed token, and it is not reused.
+	// Keys may have changed the token. Cached results do not apply to a changed token.
 	sameSignature := e.signatureUnchanged(t)
-	sameClaims := v.cfg.NewClaims == nil && e.claimsUnchanged(t, reused)
+	sameClaims := v.cfg.NewClaims == nil && e.claimsUnchanged(t)
 
 	// Verify the signature, unless the key that verified it earlier is still among those that Config.Keys returns.
 	if !sameSignature || !e.key.Load().matchesAny(keys) {
@@ -331,19 +311,10 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 
 	// The caller gets its own copy of the claims, with the kid that Config.Keys may have put into the header.
 	claims := e.Claims.Copy()
-	sameHeader := e.Header.Equal(t.Header)
-	if !sameHeader {
+	if !e.Header.Equal(t.Header) {
 		if kid, _ := t.Header["kid"].(string); kid != "" {
 			claims.SetHeaderKID(kid)
 		}
-	}
-
-	// Leave the jwt.Token for the next request to reuse, with its header restored.
-	if cached && !keep && sameSignature && sameClaims {
-		if !sameHeader {
-			t.Header = e.Header.Map()
-		}
-		e.reusableToken.Store(t)
 	}
 	return t, claims, nil
 }

@@ -128,11 +128,6 @@ func TestVerifyReturnsCheckedClaims(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, s, want)
 		}
 	}
-
-	// Claims skips the revocation check, so it accepts a token that Allow would refuse.
-	if _, err := i.verifier(t).Claims(t.Context(), i.mint(t, jwt.MapClaims{"jti": "revoked"})); err != nil {
-		t.Errorf("Claims(a revoked token) = %v, want nil", err)
-	}
 }
 
 // Verify refuses each kind of bad token with its own error. Only a token that is otherwise valid reaches the revocation

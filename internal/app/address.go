@@ -22,9 +22,6 @@ import (
 const (
 	gossipPort         = "7956"
 	seedResolveTimeout = 3 * time.Second // for resolving all names of --join
-	portProbeTimeout   = time.Second     // for the test connection that peerURL makes
-	// quickProbeTimeout is for calls that have only a second. It leaves them time if a firewall drops the test.
-	quickProbeTimeout = portProbeTimeout / 2
 )
 
 // setSecretDefaults applies the defaults of a node that has a cluster secret: the API listens on all interfaces, the
@@ -48,8 +45,7 @@ func (c *AgentConfig) setSecretDefaults() {
 	c.Cluster.SeedsVote = true
 }
 
-// normalizeGossipAdvertise adds the default port to --gossip-advertise if it has none, and validates the address. It
-// leaves --api-advertise unchanged, because [peerURL] chooses a missing API port at the time of each connection.
+// normalizeGossipAdvertise adds the default port to --gossip-advertise if it has none, and validates the address.
 func (c *AgentConfig) normalizeGossipAdvertise() error {
 	g := &c.Cluster.Gossip
 	g.Advertise = withoutIPv4Brackets(withPort(g.Advertise, gossipPort))
@@ -57,20 +53,6 @@ func (c *AgentConfig) normalizeGossipAdvertise() error {
 		return errors.New("--gossip-advertise: malformed: want an IP address, with or without a port, and no host name")
 	}
 	return nil
-}
-
-// peerURL returns the base URL for addr, the API address that another node advertises. If addr has no port, peerURL
-// tests whether defaultPort accepts a connection, and uses it if so. Otherwise the URL has no port, which suits a node
-// that is published on the standard port 443.
-func peerURL(scheme, addr, defaultPort string, probeTimeout time.Duration) string {
-	if full := withPort(addr, defaultPort); full != addr {
-		conn, err := net.DialTimeout("tcp", full, probeTimeout)
-		if err == nil {
-			_ = conn.Close() // the connection was only a test
-			addr = full
-		}
-	}
-	return scheme + "://" + addr
 }
 
 // withPort adds port to an address that is only an IP address or a host name.

@@ -1,7 +1,6 @@
 package app
 
 import (
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -31,28 +30,6 @@ func TestGossipAdvertiseGetsDefaultPort(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("normalizeGossipAdvertise() of %q gives %q, want %q", given, got, want)
-		}
-	}
-}
-
-// An advertised API host without a port gets the default port if the node listens there. Otherwise its URL has no port,
-// which means 443, as in 0.5.
-func TestPeerURLUsesDefaultPortOnlyIfOpen(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	_, openPort, _ := net.SplitHostPort(ln.Addr().String())
-
-	for _, c := range []struct{ addr, defaultPort, want string }{
-		{addr: "127.0.0.1", defaultPort: openPort, want: "https://127.0.0.1:" + openPort},
-		{addr: "localhost", defaultPort: openPort, want: "https://localhost:" + openPort},
-		{addr: "127.0.0.1:8000", defaultPort: openPort, want: "https://127.0.0.1:8000"},
-		{addr: "127.0.0.1", defaultPort: "0", want: "https://127.0.0.1"}, // nothing can listen on port 0
-	} {
-		if got := peerURL("https", c.addr, c.defaultPort, portProbeTimeout); got != c.want {
-			t.Errorf("peerURL(%q) with the default port %s = %q, want %q", c.addr, c.defaultPort, got, c.want)
 		}
 	}
 }

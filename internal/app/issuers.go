@@ -117,7 +117,7 @@ func readIssuers(path string) ([]token.Issuer, error) {
 }
 
 // fetchDigests fetches the hashes of another node's issuer settings and signing keys, so that the two nodes'
-// configurations can be compared. Nodes of older releases return no hashes.
+// configurations can be compared.
 func (a *agent) fetchDigests(ctx context.Context, name, addr string) (map[string]string, error) {
 	peer := a.peerClient(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}})
 	res, err := peer.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))

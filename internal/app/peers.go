@@ -20,7 +20,6 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/front/peer"
 	"github.com/revokd/revokd/internal/shared/textfile"
-	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/journal"
@@ -161,14 +160,14 @@ func readGossipKeys(path string) ([][]byte, error) {
 
 // peerEndpoint returns the client and the base URL for the node that advertises the API address addr. Every call to
 // another member starts here, because addr may lack its port.
-func (a *agent) peerEndpoint(name, addr string, probeTimeout time.Duration) (client *http.Client, url string) {
+func (a *agent) peerEndpoint(name, addr string) (client *http.Client, url string) {
 	client, scheme := a.peerTransport(name)
-	return client, peerURL(scheme, addr, nodeurl.DefaultPort, probeTimeout)
+	return client, scheme + "://" + withPort(addr, nodeurl.DefaultPort)
 }
 
 // dialReplicationStream opens a replication stream to another node.
 func (a *agent) dialReplicationStream(ctx context.Context, name, addr string) (node.Stream, error) {
-	client, url := a.peerEndpoint(name, addr, portProbeTimeout)
+	client, url := a.peerEndpoint(name, addr)
 
 	// ctx bounds only the dial. The stream must outlive it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -213,8 +212,7 @@ func (d *clientStream) Close() { d.cancel() }
 
 // peerClient returns a client for the cluster API of another member.
 func (a *agent) peerClient(m cluster.Member) revokdv1connect.ClusterServiceClient {
-	client, url := a.peerEndpoint(m.Name, m.Meta.APIAddr, portProbeTimeout)
-	client = &http.Client{Transport: transport.MissingMethods{RoundTripper: client.Transport}}
+	client, url := a.peerEndpoint(m.Name, m.Meta.APIAddr)
 	return revokdv1connect.NewClusterServiceClient(client, url)
 }
 
@@ -231,7 +229,7 @@ func (a *agent) fetchPolicy(ctx context.Context, name, addr string) (revocation.
 // exchangeReports sends another node our summary of the claim names and formats seen in tokens, and returns that node's
 // summary.
 func (a *agent) exchangeReports(ctx context.Context, name, addr string, ours node.Report) (node.Report, error) {
-	client, url := a.peerEndpoint(name, addr, quickProbeTimeout)
+	client, url := a.peerEndpoint(name, addr)
 	m := &revokdv1.ReportRequest{Seen: ours.Seen, Hearsay: ours.Hearsay, Mutual: true}
 	res, err := revokdv1connect.NewReplicationServiceClient(client, url).Report(ctx, connect.NewRequest(m))
 	if err != nil {

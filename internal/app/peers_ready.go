@@ -21,7 +21,7 @@ func (a *agent) anyPeerReady(ctx context.Context) bool {
 	defer cancel()
 
 	return slices.ContainsFunc(a.liveMembers(), func(m cluster.Member) bool {
-		client, url := a.peerEndpoint(m.Name, m.Meta.APIAddr, quickProbeTimeout)
+		client, url := a.peerEndpoint(m.Name, m.Meta.APIAddr)
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/readyz", nil)
 		if err != nil {
 			return false

@@ -47,7 +47,7 @@ func pollVerifiedKeys(
 }
 
 // fetchVerifiedKeys sends a node the ids of the signing keys that have not verified a token in v yet, and tells v which
-// of them have done so on that node. If the call fails or the node runs release 0.6, v learns nothing.
+// of them have done so on that node. If the call fails, v learns nothing.
 func fetchVerifiedKeys(ctx context.Context, v *token.Verifier, node revokdv1connect.ClusterServiceClient) {
 	ctx, cancel := context.WithTimeout(ctx, verifiedKeysTimeout)
 	defer cancel()

@@ -1,18 +1,14 @@
 package cli
 
 import (
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/clustersecret"
@@ -20,12 +16,11 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// startOldNode starts a TLS server that answers every call with PermissionDenied, as release 0.4 does for a method that
-// it lacks. It stores the request's bearer token in caller, or else the name in the client certificate.
-func startOldNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr string) {
+// startEmptyNode starts a TLS server that answers every call with 404. It stores the request's bearer token in caller, or
+// else the name in the client certificate.
+func startEmptyNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr string) {
 	cfg.Clock = clock.System()
 	source, err := pki.Load(cfg)
 	if err != nil {
@@ -38,10 +33,7 @@ func startOldNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr stri
 			name = id.Name
 		}
 		caller.Store(name)
-		refused := connect.NewError(connect.CodePermissionDenied, errors.New("the caller's role may not do this"))
-		detail, _ := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: "not_allowed", Limit: "no role"})
-		refused.AddDetail(detail)
-		_ = connect.NewErrorWriter().Write(w, r, refused)
+		http.NotFound(w, r)
 	}))
 
 	s.TLS, s.EnableHTTP2 = source.ServerConfig(), true
@@ -50,8 +42,7 @@ func startOldNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr stri
 	return s.Listener.Addr().String()
 }
 
-// Every command that calls a node presents each kind of credential that flags can give. If an older node lacks the
-// method, the error does not blame the caller's role.
+// Every command that calls a node presents each kind of credential that flags can give.
 func TestEveryCommandSendsItsCredential(t *testing.T) {
 	t.Parallel()
 	// "revokd import" needs a Redis to read from.
@@ -98,10 +89,10 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 
 	// Start two nodes that record who calls: one with the secret, and one with the CA.
 	var caller atomic.Value
-	withSecret := startOldNode(t, pki.Config{Derived: secret.Authorities(), Self: func() pki.Request {
+	withSecret := startEmptyNode(t, pki.Config{Derived: secret.Authorities(), Self: func() pki.Request {
 		return pki.Request{Role: pki.RoleNode, Name: "n1", Hosts: []string{"127.0.0.1"}, Lifetime: time.Hour}
 	}}, &caller)
-	withCA := startOldNode(t, pki.Config{
+	withCA := startEmptyNode(t, pki.Config{
 		CA: filepath.Join(dir, "ca", "ca.crt"), Cert: filepath.Join(dir, "n1.crt"), Key: filepath.Join(dir, "n1.key"),
 	}, &caller)
 	flagsFor := map[string]string{ // keyed by the identity that the node should see
@@ -124,7 +115,6 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 		"keys fingerprint use": {"1"}, "keys fingerprint drop": {"1"},
 		"voters add": {"n2"}, "voters remove": {"n2"}, "voters accept-loss": {"n2 --yes"},
 	}
-	nonRPCCommands := []string{"backup", "health"} // they use plain HTTP, not RPC methods
 	for path, cmd := range commandsByPath(NewRoot(&cmdutil.Env{})) {
 		if cmd.Flags().Lookup("addr") == nil || path == "credentials new" {
 			continue
@@ -139,8 +129,6 @@ func TestEveryCommandSendsItsCredential(t *testing.T) {
 				if caller.Load() != want {
 					t.Errorf("revokd %s %s %s: the node saw %q, want %q: %s",
 						path, args, flags, caller.Load(), want, stderr)
-				} else if strings.Contains(stderr, "role") && !slices.Contains(nonRPCCommands, path) {
-					t.Errorf("revokd %s %s printed %q, want it not to blame the role", path, args, stderr)
 				}
 			}
 		}

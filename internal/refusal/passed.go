@@ -12,10 +12,6 @@ var (
 		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
 		Message: "the nodes do not accept the credential of this sidecar",
 	})
-	ErrNoLogout = Passed(Refusal{
-		Code: Unimplemented, Kind: "earlier_node",
-		Message: "the nodes that this sidecar reaches run a release without the method Logout: upgrade them",
-	})
 	ErrNotHere = Passed(Refusal{
 		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
 		Message: "the write was carried out, but the checks of this sidecar do not see it yet",

@@ -15,12 +15,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/shared/transport"
 )
 
 // A call that revokes is detached: it continues after its caller disconnects, until shutdown cancels it. The disconnect
-// does cancel a call that opts out with HeaderHedged, and one beyond the limit of detached calls. That limit is
-// Limits.Connections, here 1.
+// does cancel a call beyond the limit of detached calls. That limit is Limits.Connections, here 1.
 func TestRevocationContinuesAfterDisconnect(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
@@ -43,16 +41,15 @@ func TestRevocationContinuesAfterDisconnect(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Make three calls whose caller has already gone. The first is hedged, the second takes the only slot for detached
-	// calls, and the third finds none.
+	// Make two calls whose caller has already gone. The first takes the only slot for detached calls.
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	for i, header := range []http.Header{{transport.HeaderHedged: {"1"}}, {}, {}} {
+	for i := range 2 {
 		r := httptest.NewRequestWithContext(canceled, http.MethodPost, "http://localhost/out", nil)
-		r.Header, r.RemoteAddr = header, "127.0.0.1:1"
+		r.RemoteAddr = "127.0.0.1:1"
 		go s.rootHandler(httptest.NewRecorder(), r)
-		if got := <-alive; got != (i == 1) {
-			t.Errorf("call %d continues without its caller: %v, want %v", i, got, i == 1)
+		if got := <-alive; got != (i == 0) {
+			t.Errorf("call %d continues without its caller: %v, want %v", i, got, i == 0)
 		}
 	}
 

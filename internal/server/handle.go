@@ -12,7 +12,6 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
@@ -226,10 +225,9 @@ func (s *Server) runHandler(w http.ResponseWriter, r *http.Request, req *Request
 		return
 	}
 
-	// A revocation continues if its caller disconnects. The exception is a hedged request (HeaderHedged), which the
-	// caller may also send to another node and then cancel here on purpose.
+	// A revocation continues if its caller disconnects.
 	route := req.route
-	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detachedSlots.Take()
+	detach := route.Revokes && s.detachedSlots.Take()
 	if detach {
 		defer s.detachedSlots.Free()
 		req.callerCtx = ctx

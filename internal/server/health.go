@@ -27,8 +27,7 @@ func healthz(w http.ResponseWriter, _ *http.Request) {
 }
 
 // readyz answers the readiness probe. With ?fallback=true, a node that can still check but not write stays ready unless
-// another node is ready. That is for load balancers that send no traffic at all when every node is unready. It is a
-// parameter rather than a route so that the same probe works with earlier releases, which ignore it.
+// another node is ready. That is for load balancers that send no traffic at all when every node is unready.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	sender := RequestOf(r.Context()).Sender
 	if s.Guard.Open() && sender.Zone == access.Usual {

@@ -457,11 +457,11 @@ func useGoClient(t *testing.T, out *pages, s *harness.Secured, token func(jti st
 		out.addResult(where, receipt, err, false)
 		receipt, err = c.RevokeSession(t.Context(), token(jti+"-3")+"canary", remark)
 		out.addResult(where, receipt, err, true)
-		//lint:ignore SA1019 programs still call it
-		receipt, err = c.LogoutOthers(t.Context(), harness.Issuer, "canary-sub", "canary", remark)
+		receipt, err = c.Revoke(t.Context(), replica.Match{"iss": harness.Issuer, "sub": "canary-sub"},
+			replica.Keep("canary"), remark)
 		out.addResult(where, receipt, err, false) // with a note about the keep
-		//lint:ignore SA1019 programs still call it
-		receipt, err = c.RevokeSubject(t.Context(), harness.Issuer, strings.Repeat("canary", 200), remark)
+		tooLong := replica.Match{"iss": harness.Issuer, "sub": strings.Repeat("canary", 200)}
+		receipt, err = c.Revoke(t.Context(), tooLong, remark)
 		out.addResult(where, receipt, err, true)
 		receipt, err = c.Block(t.Context(), replica.Match{"iss": harness.Issuer, "sub": "canary-blocked"}, remark)
 		out.addResult(where, receipt, err, false)

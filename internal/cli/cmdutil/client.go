@@ -97,7 +97,7 @@ func (e *probedCertError) Unwrap() error { return e.error }
 type certDiagnoser struct{ *transport.Transport }
 
 func (t certDiagnoser) RoundTrip(r *http.Request) (*http.Response, error) {
-	res, err := transport.MissingMethods{RoundTripper: t.Transport}.RoundTrip(r)
+	res, err := t.Transport.RoundTrip(r)
 	if err != nil && r.Context().Err() == nil && !isHandshakeError(err) {
 		if refused := t.Refused(r.Context(), r.URL.Host, err); refused != nil {
 			return nil, &probedCertError{refused}

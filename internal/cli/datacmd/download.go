@@ -12,14 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
-	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // errUnavailable means that a node is stale or not ready, so the backup should be tried on another node.
@@ -69,14 +64,6 @@ func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) er
 		return backupResponseError(base, res)
 	}
 
-	// A node of release 0.5 sends a backup even if it is stale, and does not set this header. Check its staleness here
-	// instead.
-	if !b.Stale && res.Header.Get("Revokd-Complete") == "" {
-		if err := b.checkStaleness(ctx, base); err != nil {
-			return err
-		}
-	}
-
 	info, err := node.CheckBackup(io.TeeReader(&idleTimeoutReader{res.Body, timer, b.env.Timeout}, w))
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
@@ -89,23 +76,8 @@ func (b *backupDownload) fetch(ctx context.Context, base string, w io.Writer) er
 	return nil
 }
 
-// checkStaleness returns an error unless the node has heard from a quorum within [view.MaxHealthyStaleness].
-func (b *backupDownload) checkStaleness(ctx context.Context, base string) error {
-	res, err := revokdv1connect.NewRevocationServiceClient(b.client, base).
-		Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))
-	if err != nil {
-		return b.env.ExplainFailure(err)
-	}
-	age := res.Msg.GetReplication().GetQuorumAge()
-	if age == nil || age.AsDuration() > view.MaxHealthyStaleness {
-		return fmt.Errorf("%w from %s: the node reaches no quorum, so a backup may lack revocations: "+
-			"back up another node, or use --force", errUnavailable, base)
-	}
-	return nil
-}
-
 // reportStored tells the node that the backup is stored, so that it updates its backup metric. Errors are ignored: the
-// backup is good all the same, and a node of 0.5 has no such metric.
+// backup is good all the same.
 func (b *backupDownload) reportStored(ctx context.Context, base string) {
 	if b.Stale {
 		return

@@ -17,7 +17,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
@@ -118,9 +117,6 @@ func (r *report) fetchDiagnosis(ctx context.Context, c *cmdutil.Env) error {
 	}
 	req := &revokdv1.DiagnoseRequest{Tokens: r.rawTokens(false), RefreshToken: strings.Join(r.rawTokens(true), "")}
 	res, err := cmdutil.Call(ctx, c, svc.Diagnose, req)
-	if errors.Is(err, cmdutil.ErrNoMethod) || connect.CodeOf(err) == connect.CodeUnimplemented {
-		return fmt.Errorf("doctor needs nodes and sidecars of release 0.5 or later: %w", err)
-	}
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/internal/access"
@@ -55,11 +54,7 @@ func unaryRoute[Q, A any](f *Front, procedure string, choose nodeSelector) serve
 	handle := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
 		var itemErrs []error
 		if connectapi.Revokes[procedure] {
-			defer func() {
-				if wire.WithoutStatements(any(r.Msg).(proto.Message), err) == nil { // or else the caller repeats it
-					f.recordWriteOutcome(procedure, err, itemErrs...)
-				}
-			}()
+			defer func() { f.recordWriteOutcome(procedure, err, itemErrs...) }()
 		}
 
 		o := f.forward(ctx, choose, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {

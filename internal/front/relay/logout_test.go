@@ -10,7 +10,7 @@ import (
 )
 
 // A logout through the sidecar, as JSON or as a Redis command, revokes the tokens of its scope at the node. It fails if
-// it is malformed, if the sidecar's replica does not get it, or if the node is too old.
+// it is malformed, or if the sidecar's replica does not get it.
 func TestForwardsLogouts(t *testing.T) {
 	t.Parallel()
 	s := startSidecar(t, "writer")
@@ -66,14 +66,10 @@ func TestForwardsLogouts(t *testing.T) {
 		}
 	}
 
-	// A logout fails if the sidecar's replica does not get it, or if the node is too old to have the method.
+	// A logout fails if the sidecar's replica does not get it.
 	body := `{"token":"` + s.Mint(devissuer.Params{Sub: "canary"}) + `"}`
 	s.up.lagging.Store(true)
 	if r := s.Post("Logout", body); r.Detail.GetKind() != "no_node" {
 		t.Errorf("Logout while the replica lags = %+v, want the error kind no_node", r)
-	}
-	s.up.noLogout.Store(true)
-	if r := s.Post("Logout", body); r.Detail.GetKind() != "earlier_node" {
-		t.Errorf("Logout while the node lacks the method = %+v, want the error kind earlier_node", r)
 	}
 }

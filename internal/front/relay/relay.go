@@ -95,8 +95,6 @@ func (f *Front) forward(ctx context.Context, choose nodeSelector, call clientapi
 	// No node took the call, but one gave a reason, such as a rate limit or a full disk. Pass that on.
 	case lastRefusal.Load() != nil:
 		o.Err = errorForCaller(lastRefusal.Load())
-	case errors.Is(o.Err, clientapi.ErrNoLogout):
-		o.Err = refusal.ErrNoLogout
 	default:
 		o.Err = refusal.ErrNoNode
 	}

@@ -45,7 +45,6 @@ type upstream struct {
 	base http.RoundTripper
 
 	down         atomic.Bool  // requests fail before they reach the node
-	noLogout     atomic.Bool  // the node lacks the method Logout
 	lagging      atomic.Bool  // the sidecar's replica does not catch up with a write
 	noQuorum     atomic.Bool  // the node has the write, but too few others confirm it
 	later        atomic.Int64 // a time.Duration by which a second node's cutoff may be later, for Outcome.Later
@@ -102,9 +101,6 @@ func (u *upstream) Write(ctx context.Context, call clientapi.Call) clientapi.Out
 }
 
 func (u *upstream) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	if u.noLogout.Load() {
-		return clientapi.Outcome{Err: clientapi.ErrNoLogout}
-	}
 	return u.Write(ctx, call)
 }
 

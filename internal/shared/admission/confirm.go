@@ -86,21 +86,10 @@ func (c *codeSigner) verify(code, caller string, r *revocation.Request, now int6
 // checkConfirmation refuses a request that denies every token, or every token of an issuer, unless code is a valid
 // confirmation code for it. A typing error must not log out everybody.
 func (g *Gate) checkConfirmation(by *Caller, r *revocation.Request, code string) error {
-	if narrowerThanIssuer(r) || r.Reported || r.Action == revocation.Unblock ||
-		g.isValidCode(code, by.ID, r) || g.isValidCode(code, legacyLockoutCallerID(by), r) {
+	if narrowerThanIssuer(r) || r.Reported || r.Action == revocation.Unblock || g.isValidCode(code, by.ID, r) {
 		return nil
 	}
 	return g.fillConfirmError(by.ID, r, &ConfirmError{Effect: describeEffect(r)})
-}
-
-// legacyLockoutCallerID returns the caller id that nodes of release 0.5 sign into the confirmation code for a lockout,
-// a request that also denies future logins. In a cluster of mixed releases, a caller may get such a code from an old
-// node and send it to this one.
-func legacyLockoutCallerID(by *Caller) string {
-	if by == nil {
-		return "lockout\x00"
-	}
-	return "lockout\x00" + by.ID
 }
 
 func (g *Gate) isValidCode(code, id string, r *revocation.Request) bool {

@@ -52,22 +52,6 @@ func TestConfirmationCodeNeedsTheClustersKey(t *testing.T) {
 	}
 }
 
-// The code that a node of 0.5 gives for a lockout works here too, and only for the caller that got it.
-func TestLockoutCodeOfOlderNodeIsAccepted(t *testing.T) {
-	g := testGate(t, Config{})
-	all := revocation.Request{}
-	code, err := g.codes.sign("lockout\x00root", &all, noon.Add(ConfirmTime).UnixMilli())
-	if err != nil {
-		t.Fatalf("sign: %v", err)
-	}
-
-	for id, want := range map[string]error{"root": nil, "toor": ErrConfirm} {
-		if err := enter(t, g, &Caller{ID: id, Remote: true}, all, code); !errors.Is(err, want) {
-			t.Errorf("Enter(with root's code) by %s = %v, want %v", id, err, want)
-		}
-	}
-}
-
 // The caller decides by the description whether to confirm.
 func TestConfirmationDescribesTheEffect(t *testing.T) {
 	g := testGate(t, Config{})

@@ -5,7 +5,6 @@ package clientapi
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -41,8 +40,7 @@ type Nodes interface {
 	// Write calls nodes until one succeeds, or returns a Connect error that a retry on another node cannot fix.
 	Write(ctx context.Context, call Call) Outcome
 	// Logout is like Write, for calls of the RPC Logout. A node delays its answer to that RPC until a newly issued
-	// token would no longer be revoked by it. If a node is too old to have the RPC and no other node succeeds, the
-	// error matches [ErrNoLogout].
+	// token would no longer be revoked by it.
 	Logout(ctx context.Context, call Call) Outcome
 	// Read is Write with one attempt for each node.
 	Read(ctx context.Context, call Call) Outcome
@@ -52,9 +50,6 @@ type Nodes interface {
 	// log positions in at or, if at is empty, by the consistency tokens in after.
 	Await(ctx context.Context, from Node, at []*pb.Position, after []string) error
 }
-
-// ErrNoLogout is the error of a node that does not know the method Logout.
-var ErrNoLogout = errors.New("the node runs a release without the method Logout: upgrade it")
 
 // Node holds the address of one node and the HTTP clients to call it.
 type Node struct {

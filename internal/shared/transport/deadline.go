@@ -16,9 +16,6 @@ const (
 	// HeaderTime has the node's current time in Unix milliseconds. A node sends it when it refuses a write whose
 	// deadline has passed, so it also means that nothing was written.
 	HeaderTime = "Revokd-Time"
-	// HeaderHedged tells a node that the caller also tries other nodes, so the node may drop the write if the caller
-	// cancels it. It is for nodes of release 0.5, which do not know HeaderDeadline.
-	HeaderHedged = "Revokd-Hedged"
 
 	// WriteWindow is the time from sending a write until its deadline. A write that a slow node has refused as late is
 	// sent again with a longer window.
@@ -41,8 +38,6 @@ var errLate = errors.New("the node is too slow: it keeps refusing the write as l
 // refuses a write as late, and the write is then sent again.
 type Deadlines struct {
 	Base http.RoundTripper
-	// Hedged says that the caller retries its writes until they succeed: see [HeaderHedged].
-	Hedged bool
 
 	clocks sync.Map // a nodeClock for each host
 }
@@ -119,8 +114,6 @@ func (d *Deadlines) withDeadline(r *http.Request, body io.ReadCloser, window tim
 	stored, _ := d.clocks.Load(r.URL.Host)
 	if c, ok := stored.(nodeClock); ok && time.Since(c.arrived) < nodeClockTTL {
 		deadline = c.ms + (time.Since(c.arrived) + window).Milliseconds()
-	} else if d.Hedged {
-		r.Header.Set(HeaderHedged, "1")
 	}
 	r.Header.Set(HeaderDeadline, strconv.FormatInt(deadline, 10))
 	return r

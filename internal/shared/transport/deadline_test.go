@@ -17,22 +17,19 @@ import (
 type timedNode struct {
 	offset time.Duration // how far the node's clock is ahead
 	delay  time.Duration // how long a request takes to arrive
-	old    bool          // the node ignores deadlines, like release 0.5
 
-	sends  int           // the number of requests so far
-	hedged bool          // the last request had HeaderHedged
-	left   time.Duration // from sending the last request until its deadline
+	sends int           // the number of requests so far
+	left  time.Duration // from sending the last request until its deadline
 }
 
 func (n *timedNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	deadline, err := strconv.ParseInt(r.Header.Get(HeaderDeadline), 10, 64)
 	n.sends++
-	n.hedged = r.Header[HeaderHedged] != nil
 	n.left = time.UnixMilli(deadline).Sub(time.Now().Add(n.offset))
 	time.Sleep(n.delay) // the network delay, in virtual time
 
 	res := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: r.Body}
-	if now := time.Now().Add(n.offset).UnixMilli(); err == nil && !n.old && now > deadline {
+	if now := time.Now().Add(n.offset).UnixMilli(); err == nil && now > deadline {
 		res.StatusCode = http.StatusConflict
 		res.Header.Set(HeaderTime, strconv.FormatInt(now, 10))
 	}
@@ -55,7 +52,7 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		n := new(timedNode)
-		d := &Deadlines{Base: n, Hedged: true}
+		d := &Deadlines{Base: n}
 		for _, c := range []step{
 			{name: "the first write learns the time", offset: -time.Hour, sends: 2, left: s},
 			{name: "the next one knows it", idle: 30 * s, offset: -time.Hour, sends: 1, left: s},
@@ -78,17 +75,10 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 				ctx, cancel = context.WithTimeout(ctx, c.timeout)
 				defer cancel()
 			}
-			if err := echo(ctx, d); err != nil || n.sends != c.sends || n.left != c.left || n.hedged {
-				t.Errorf("%s: RoundTrip() = %v with node %+v, want nil, %d sends, %s left and not hedged",
+			if err := echo(ctx, d); err != nil || n.sends != c.sends || n.left != c.left {
+				t.Errorf("%s: RoundTrip() = %v with node %+v, want nil, %d sends and %s left",
 					c.name, err, n, c.sends, c.left)
 			}
-		}
-
-		// A node of release 0.5 ignores deadlines and never reports its time. Writes to it carry HeaderHedged instead,
-		// which lets it drop a write that the caller has canceled.
-		*n = timedNode{old: true}
-		if err := echo(WithWrite(t.Context()), &Deadlines{Base: n, Hedged: true}); err != nil || !n.hedged {
-			t.Errorf("write to a node of 0.5 = %v with hedged %t, want nil and true", err, n.hedged)
 		}
 
 		// A request without WithWrite gets no deadline, so it is never refused.

@@ -80,8 +80,7 @@ func (t *Transport) roundTripUpgrade(r *http.Request) (*http.Response, error) {
 
 // askUpgrade sends the upgrade request r, which has no body, in two steps. A proxy that speaks HTTP/2 to the node
 // cannot forward an upgrade, and Caddy counts the attempt as a failure of the node. So askUpgrade first sends r without
-// its Upgrade header. It sends the real request only if the status shows that the node was reached over HTTP/1.1: 426,
-// or 505 from releases up to 0.4.
+// its Upgrade header. It sends the real request only if the status shows that the node was reached over HTTP/1.1: 426.
 func (u *upgradedConn) askUpgrade(r *http.Request) (*http.Response, error) {
 	plain := r.Clone(r.Context())
 	plain.Header.Del("Connection")
@@ -90,7 +89,7 @@ func (u *upgradedConn) askUpgrade(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s := res.StatusCode; s != http.StatusUpgradeRequired && s != http.StatusHTTPVersionNotSupported {
+	if res.StatusCode != http.StatusUpgradeRequired {
 		return res, nil
 	}
 	_ = res.Body.Close() // it is empty, so the connection is used again

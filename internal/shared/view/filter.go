@@ -186,23 +186,17 @@ func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 	return f.readFilter(in, limit)
 }
 
-// ReadBrief reads the answer to a request with [Brief]: the metadata, and the Bloom filter only if it is small. Nodes
-// up to release 0.6 send a large filter anyway. ReadBrief then returns only the metadata, and sets unread to say that r
-// has data left.
-func ReadBrief(r io.Reader) (f *Filtered, unread bool, err error) {
+// ReadBrief reads the answer to a request with [Brief]: the metadata, and the Bloom filter only if it is small.
+func ReadBrief(r io.Reader) (*Filtered, error) {
 	in := bufio.NewReader(r)
-	if f, err = readFilterHeader(in); err != nil {
-		return nil, false, err
+	f, err := readFilterHeader(in)
+	if err != nil {
+		return nil, err
 	}
 	if _, err := in.Peek(1); err == io.EOF {
-		return f, false, nil
+		return f, nil
 	}
-
-	whole, err := f.readFilter(in, smallFilterBytes)
-	if errors.Is(err, bloom.ErrTooLarge) {
-		return f, true, nil
-	}
-	return whole, false, err
+	return f.readFilter(in, smallFilterBytes)
 }
 
 // readFilterHeader reads and validates the JSON header, and returns it as a Filtered without a Bloom filter.

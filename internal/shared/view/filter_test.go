@@ -116,16 +116,15 @@ func TestFilteredRoundTrip(t *testing.T) {
 	}
 }
 
-// ReadBrief always returns the metadata, and the Bloom filter only if it is small. If a node has sent a large filter
-// anyway, ReadBrief reports it as unread.
-func TestReadBriefSkipsLargeFilter(t *testing.T) {
+// ReadBrief always returns the metadata, and the Bloom filter only if it is small. It refuses a large one.
+func TestReadBrief(t *testing.T) {
 	for name, tt := range map[string]struct {
-		bits                   uint64 // the size of the filter that is sent; 0: none
-		wantFilter, wantUnread bool
+		bits    uint64 // the size of the filter that is sent; 0: none
+		wantErr error
 	}{
 		"only metadata":  {},
-		"a small filter": {bits: minFilterBits, wantFilter: true},
-		"a large filter": {bits: 1 << 20, wantUnread: true},
+		"a small filter": {bits: minFilterBits},
+		"a large filter": {bits: 1 << 20, wantErr: bloom.ErrTooLarge},
 	} {
 		f := Outline(filledTable(t), testKeyID, nil, nil, now)
 		if tt.bits > 0 {
@@ -137,11 +136,12 @@ func TestReadBriefSkipsLargeFilter(t *testing.T) {
 			t.Fatalf("WriteTo(%s): %v", name, err)
 		}
 
-		got, unread, err := ReadBrief(&b)
-		if err != nil || unread != tt.wantUnread || (got.Filter != nil) != tt.wantFilter ||
-			!reflect.DeepEqual(got.Live, f.Live) {
-			t.Errorf("ReadBrief(%s) = %+v, %t, %v; want the classes, a filter: %t, and %t",
-				name, got, unread, err, tt.wantFilter, tt.wantUnread)
+		got, err := ReadBrief(&b)
+		if !errors.Is(err, tt.wantErr) {
+			t.Errorf("ReadBrief(%s) = %v, want %v", name, err, tt.wantErr)
+		}
+		if err == nil && ((got.Filter != nil) != (tt.bits > 0) || !reflect.DeepEqual(got.Live, f.Live)) {
+			t.Errorf("ReadBrief(%s) = %+v, want the classes, and a filter: %t", name, got, tt.bits > 0)
 		}
 	}
 }
@@ -159,7 +159,7 @@ func TestFilterStopsWhenCanceled(t *testing.T) {
 func FuzzReadFiltered(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 2, '{', '}'})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		alloctest.AtMost(t, 10*len(b)+256<<10, func() { _, _, _ = ReadBrief(bytes.NewReader(b)) })
+		alloctest.AtMost(t, 10*len(b)+256<<10, func() { _, _ = ReadBrief(bytes.NewReader(b)) })
 		var got *Filtered
 		var err error
 		alloctest.AtMost(t, 10*len(b)+256<<10, func() { got, err = ReadFiltered(bytes.NewReader(b), 1<<16) })

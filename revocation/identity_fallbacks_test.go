@@ -99,27 +99,16 @@ func TestLateFallbacksKeepRevocationByTimesInForce(t *testing.T) {
 	}
 }
 
-// withoutLateFallbacks changes c to what a replica of 0.2 would have parsed, and returns it.
-func withoutLateFallbacks(c *Claims) *Claims {
-	for _, place := range rolePlaces {
-		if isLateFallback(place, c.fallbackRanks[place]) {
-			c.known[place], c.fallbackRanks[place] = missingValue, 0
-		}
-	}
-	return c
-}
-
-// If the tokens seen use late fallback claims, such as userID, a plan has extra records with those claim names. A
-// replica that does not know the fallbacks then gives the same verdicts as a current one.
-func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
+// Tokens with late fallback claims, such as userID, are revoked by the same records as others, without copies.
+func TestLateFallbacksNeedNoFurtherRecords(t *testing.T) {
 	// phone, laptop and bare are tokens of user 1; bare has a tenant, but no session and no jti. other is a token of
 	// user 2.
 	const phone, laptop = `"userID":1,"sessionId":"p","jti":"1"`, `"userID":1,"sessionId":"l","jti":"2"`
 	const other, bare = `"userID":2,"sessionId":"o","jti":"3"`, `"userID":1,"orgId":"a"`
 	policy := newTable(t, oneDomainPolicy).Policy()
 	keep, err := policy.Keep(datedClaims(t, laptop))
-	if err != nil {
-		t.Fatalf("Keep: %v", err)
+	if err != nil || len(keep) != 1 {
+		t.Fatalf("Keep = %+v, %v; want only the session", keep, err)
 	}
 	token, err := policy.Token(datedClaims(t, bare))
 	if err != nil {
@@ -157,61 +146,20 @@ func TestEarlierReplicasMatchTokensWithLateFallbacks(t *testing.T) {
 		if err != nil {
 			t.Fatalf("SpellFor: %v", err)
 		}
-		if !plan.Main().Match.Contains(c.request.Match) {
-			t.Errorf("%s: Main().Match = %+v, want it to contain %+v", name, plan.Main().Match, c.request.Match)
+		if plain, _ := table.Spell(c.request, t0, t0); len(plan.Revocations) != len(plain.Revocations) {
+			t.Errorf("%s: the plan has %d records, want %d as for other tokens",
+				name, len(plan.Revocations), len(plain.Revocations))
 		}
 		for _, r := range plan.Revocations {
 			putRevocation(t, table, r, t0)
 		}
 
-		// Check each token as a current replica reads it, and as an earlier one does.
 		for _, claims := range all {
 			want := Active
 			if slices.Contains(c.revoked, claims) {
 				want = Revoked
 			}
 			wantStatus(t, name+": "+claims, table.Check(datedClaims(t, claims), t0), want)
-			earlier := withoutLateFallbacks(datedClaims(t, claims))
-			wantStatus(t, name+", earlier: "+claims, table.Check(earlier, t0), want)
-		}
-	}
-}
-
-// Replicas of earlier releases do not know late fallback claims such as userID, so a plan may repeat a revocation under
-// such a claim. It must not if they need no copy, if the rule can be lifted later, or if the copy could match another
-// user.
-func TestPlanAddsNoNeedlessFallbackCopies(t *testing.T) {
-	user := match(t, "sub=ann")
-	for name, c := range map[string]struct {
-		request Request
-		tokens  []string // the claims of the tokens that the node has seen
-	}{
-		"no copy for user_id, which all releases know": {
-			request: Request{Match: user}, tokens: []string{`"user_id":1`},
-		},
-		"no copy of a block, which can be lifted": {
-			request: Request{Match: user, Action: Block}, tokens: []string{`"userID":1`},
-		},
-		"no copy of a below rule, which can be withdrawn": {
-			request: Request{Match: user, Below: &Below{"ver", 1}}, tokens: []string{`"userID":1`},
-		},
-		"no copy if userID also occurs beside sub, where it is not the user": {
-			request: Request{Match: user}, tokens: []string{`"userID":1`, `"sub":"bob","userID":2`},
-		},
-		"no copy of a match that names no user, session, client or tenant": {
-			request: Request{Match: match(t, "role=x")}, tokens: []string{`"userID":1`},
-		},
-	} {
-		table, seen := newTable(t, oneDomainPolicy), NewSeen()
-		for _, claims := range c.tokens {
-			seen.Add(table.Policy(), datedClaims(t, claims), t0)
-		}
-
-		// Apart from parts, which are auxiliary records, the plan must have only the requested revocation.
-		plan, err := table.SpellFor(seen, c.request, t0, t0)
-		rules := slices.DeleteFunc(plan.Revocations, func(r Revocation) bool { return r.IsPart() })
-		if err != nil || len(rules) != 1 {
-			t.Errorf("%s: SpellFor gives %d revocations besides parts, %v, want 1", name, len(rules), err)
 		}
 	}
 }

@@ -5,8 +5,7 @@ import "slices"
 // Some tokens and checks lack the claim by which a revocation would name them. For these, records name reserved claims,
 // which no payload has. This file defines those claims and computes their values for a check.
 
-// The names of reserved claims. Only nodes write revocations with them. Earlier releases treat them as claims that no
-// token has.
+// The names of reserved claims. Only nodes write revocations with them.
 const (
 	// tokenTimes identifies a token without jti by its times. Its value is t<<packedLifetimeBits | (exp-t), in seconds,
 	// where t is iat, or exp if there is no iat. Many tokens have the same times, so a match also names the user or
@@ -59,9 +58,9 @@ func (c *Claims) impliedValue(place int8) *Value {
 			return c.timesValue()
 		}
 	case placeAmbiguousTimes:
-		// An id from a late fallback claim does not count here. Earlier releases do not know that claim, so they may
-		// have revoked this token as one without a user or session.
-		if !c.hasJTIOrHash() && !c.hasBackwardCompatibleID(placeUser) && !c.hasBackwardCompatibleID(placeSession) {
+		// An id from a late fallback claim does not count here. A record stored by 0.2 may have revoked this token
+		// as one without a user or session.
+		if !c.hasJTIOrHash() && !c.hasEarlyID(placeUser) && !c.hasEarlyID(placeSession) {
 			return c.timesValue()
 		}
 	case placeNoKID:

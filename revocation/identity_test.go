@@ -584,8 +584,7 @@ func TestCutoffUsesEstimatedTimeOfIssue(t *testing.T) {
 	}
 }
 
-// A policy keeps its settings when it is marshaled and parsed again. That is how it reaches clients, including those of
-// earlier releases.
+// A policy keeps its settings when it is marshaled and parsed again. That is how it reaches clients.
 func TestPolicySurvivesJSONRoundTrip(t *testing.T) {
 	// entraPolicy sets Together, the user claim oid and a backdating of five minutes.
 	b, err := json.Marshal(validPolicy(t, entraPolicy))

@@ -20,7 +20,6 @@ var (
 	errStencilIssuer    = errors.New("the token's iss is no string of at most 512 bytes")
 	errStencilTimes     = errors.New("the token lacks iat or exp, or has one in an unusual form")
 	errStencilBackdated = errors.New("the issuer backdates its tokens, as Microsoft Entra does")
-	errStencilLifetime  = errors.New("the token outlives its session, or a lifetime that its issuer lately had")
 	errStencilSessions  = errors.New("the token lacks iat, and the issuer's sessions may be shorter than its tokens")
 	errStencilTags      = fmt.Errorf("the token needs more than %d lookups, one for each value that revocations name",
 		maxStencilTags)
@@ -117,9 +116,6 @@ func (m *stencilMaker) limitTimes(s *Settings, early, late int64) (issued, end *
 	// A stencil has one lifetime for old and new tokens, so it takes the lowest: that of the oldest possible token.
 	c := m.claims
 	life := s.retention(c, unknownTime)
-	if c.hasIAT && c.hasExp && c.exp-c.iat > life && life < s.MaxTokenLifetime.Milliseconds() {
-		return nil, nil, errStencilLifetime // libraries of 0.8 give no reason of their own
-	}
 
 	issued, exp := m.template.NumberHole(m.marked.iat/1000), m.template.NumberHole(m.marked.exp/1000)
 	if c.hasIAT != (issued != nil) || c.hasExp != (exp != nil) || c.expProblem != "" {

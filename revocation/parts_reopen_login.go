@@ -130,7 +130,7 @@ func (l *rejectedLogin) claimValues(n *claimName) []Value {
 		return slices.Clone(c.elements(v))
 	case v.kind == KindUnusable:
 		return c.readings(n, l.settings).certain
-	case v.kind == KindMissing && isLateFallback(place, rank): // a copy for older replicas has the id under this name
+	case v.kind == KindMissing && isLateFallback(place, rank): // up to 0.9, a copy was stored under this name
 		return []Value{c.known[place]}
 	}
 	return []Value{*v}

@@ -2,6 +2,7 @@ package revocation
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -314,15 +315,54 @@ func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 	}
 }
 
-// A cutoff for an issuer that matches a pattern is kept for the default token lifetime, even if the pattern has a
-// shorter one. Released clients check the tokens of such an issuer by the default. In mixedIssuers the default is 7
-// days, and the pattern for login.example has one hour.
-func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
-	const defaultLifetime = 7 * day / second
-	plan := applyRequest(t, newTable(t, mixedIssuers),
-		Request{Match: match(t, "iss=https://login.example/a/v2.0,sub=x")}, t0)
-	if left := int64(plan.Main().ExpiresAt) - t0/1000; left < defaultLifetime {
-		t.Errorf("the cutoff is kept for %d s, want at least %d s", left, defaultLifetime)
+// A cutoff for an issuer that matches a pattern is kept for the pattern's lifetime, here an hour. The token that it has
+// revoked stays rejected if the issuer later gets a longer lifetime, by whatever entry.
+func TestCutoffForIssuerPatternLastsItsLifetime(t *testing.T) {
+	const iss, pattern = "https://login.example/tenant/v2.0", "https://login.example/*/v2.0"
+	short, long := Settings{MaxTokenLifetime: time.Hour}, Settings{MaxTokenLifetime: 24 * time.Hour}
+	revoked := token(t, t0-second, map[string]any{"iss": iss, "sub": "x", "exp": (t0 + 10*hour) / 1000})
+
+	for name, next := range map[string]map[string]Settings{
+		"the default":            {"other": short},
+		"the same pattern":       {pattern: long},
+		"its own name":           {pattern: short, iss: long},
+		"a narrower pattern":     {pattern: short, "https://login.example/t*/v2.0": long},
+		"a wider pattern":        {"https://*.example/*/v2.0": long},
+		"a pattern that crosses": {pattern: short, "https://login.example/tenant/v*": long},
+	} {
+		table := newTable(t, Policy{Default: long, Issuers: map[string]Settings{pattern: short}})
+		plan := applyRequest(t, table, Request{Match: match(t, "iss="+iss+",sub=x")}, t0)
+		if left := int64(plan.Main().ExpiresAt)*1000 - t0; left < hour || left > 2*hour {
+			t.Fatalf("the cutoff is kept for %d ms, want about an hour", left)
+		}
+
+		at := t0 + 3*hour
+		table.Sweep(at)
+		succeedPolicy(t, table, Policy{Default: long, Issuers: next}, at)
+		wantUnknown(t, "under "+name, table.Check(revoked, at), CauseExpired)
+	}
+}
+
+// A new pattern takes over the limits only of patterns whose issuers it takes over. Others would end good tokens early.
+func TestNewPatternInheritsOnlyFromDisplacedPatterns(t *testing.T) {
+	short, long := Settings{MaxTokenLifetime: time.Hour}, Settings{MaxTokenLifetime: 24 * time.Hour}
+	old := map[string]Settings{"a/*/v2": short, "b/x*/*": short, "a/tenant-*/*": long}
+	for added, want := range map[string]bool{
+		"a/main/*":       true,
+		"b/*y/main":      true,
+		"a/main/v3*":     false, // they share no issuer
+		"b/y*/main":      false,
+		"a/main/*/v2":    false,
+		"a/*/*":          false, // it is shorter, so the old pattern keeps its issuers
+		"a/tenant-one/*": false, // its issuers had the long lifetime
+	} {
+		issuers := maps.Clone(old)
+		issuers[added] = long
+		next := validPolicy(t, Policy{Default: long, Issuers: issuers})
+		next.Succeed(validPolicy(t, Policy{Default: long, Issuers: old}), t0)
+		if got := len(next.Issuers[added].Earlier) > 0; got != want {
+			t.Errorf("the new pattern %s has a former limit: %t, want %t", added, got, want)
+		}
 	}
 }
 
@@ -505,8 +545,8 @@ func TestRecordWithIssuerAppliesWhenIssuersBelongTogether(t *testing.T) {
 	wantStatus(t, "a record of an earlier release", checkAllWays(t, table, c, t0), Revoked)
 }
 
-// An exemption is refused if it has more than six claims together with its cutoff, because nodes of an earlier release
-// cannot read such a shape. Here the cutoff has four claims and the exemption three.
+// An exemption is refused if it has more than six claims together with its cutoff, because no shape has room for
+// them. Here the cutoff has four claims and the exemption three.
 func TestSpellRefusesExemptionWithTooManyClaims(t *testing.T) {
 	r := Request{Match: match(t, "a=1,b=1,c=1,d=1"), Keep: []Match{match(t, "iss=i,sub=1,token.times:=1")}}
 	_, err := newTable(t, mixedIssuers).Spell(r, t0, t0)

@@ -84,9 +84,6 @@ func (p *Policy) longestAcrossIssuerNames(m Match, lifetime func(Settings) time.
 	var d time.Duration
 	for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
 		d = max(d, lifetime(p.Settings(name)))
-		if _, listed := p.Issuers[name]; !listed { // clients of earlier releases use the default, not patterns
-			d = max(d, lifetime(p.Default))
-		}
 	}
 	return d
 }

@@ -208,7 +208,6 @@ func TestNoStencilSaysWhy(t *testing.T) {
 		`["iss" "sub"]`:       l.token(`"sub":"secret-é",`),
 		"more than 16":        l.token(`"aud":[` + strings.Repeat(`"secret",`, 16) + `"x"],`),
 		"too many claims":     l.token(`"list":[` + strings.Repeat(`1.5,`, 900) + `1],`),
-		"lately had":          {Payload: `{"iss":"raised","iat":1799999990,"exp":1800003600}`},
 		"too long":            l.token(`"text":"` + strings.Repeat("secret", 1500) + `",`),
 		"backdates its token": backdated,
 	} {

@@ -15,7 +15,7 @@ import (
 // A broadcast of the largest size reaches the recipients, directly or by relay, and no other member.
 func TestBroadcastReachesOnlyRecipients(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		// n1 and n2 are recipients. n3 has no OnMessage, like a node of an earlier release.
+		// n1 and n2 are recipients. n3 has no OnMessage.
 		var got [3]atomic.Int32 // size of the last message that each node has received
 		for i := range 4 {
 			n := s.start(fmt.Sprint("n", i), simAddr(i), []string{simAddr(0)}, func(c *Config) {

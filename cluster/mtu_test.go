@@ -116,29 +116,3 @@ func TestPacketsFitTheMTU(t *testing.T) {
 		})
 	}
 }
-
-// A node accepts packets of 1400 bytes plus headers, which releases up to 0.5 send.
-func TestLargerPacketsOfOlderReleasesAreAccepted(t *testing.T) {
-	t.Parallel()
-	key, socket := newKey(t), listenMeasured(t)
-	var received atomic.Int32
-	both := func(c *Config) { c.Keys, c.OnMessage = [][]byte{key}, func([]byte) { received.Add(1) } }
-	old := startNode(t, "old", nil, both, func(c *Config) { c.Transport = socket })
-	today := startNode(t, "today", nil, both)
-	old.SetRecipients([]string{"today"})
-
-	// Build the packet by hand from two broadcasts, sized so that it has 1400 bytes after framing and encryption.
-	message := append([]byte{msgUser}, make([]byte, 674)...)
-	to := memberlist.Address{Name: "today", Addr: addr(today)}
-	packet := encodeCompound([][]byte{message, message[:len(message)-1]})
-	if _, err := old.transport.WriteToAddress(packet, to); err != nil {
-		t.Fatal(err)
-	}
-	if size := socket.largestWithHeaders(); size != 1400+48 { // the IPv6 and UDP headers take 48 bytes
-		t.Fatalf("the test's packet has %d bytes, want 1448", size)
-	}
-	eventually(t, "both messages have arrived", func() error {
-		n := received.Load()
-		return errorUnless(n == 2, "OnMessage was called %d times, want 2", n)
-	})
-}

@@ -93,7 +93,6 @@ func encodePolicy(p *revocation.Policy) ([]byte, error) {
 }
 
 // putLargeValue adds a value that may exceed [journal.MaxMetaValue] to b, in pieces under key, key/1, key/2 and so on.
-// Releases up to 0.5 read only the first piece, so they fail to start with a policy that has several.
 func (n *Node) putLargeValue(b *journal.Batch, key string, value []byte) {
 	for _, former := range n.journal.Keys(key + "/") {
 		b.Put(former, nil)

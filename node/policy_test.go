@@ -426,16 +426,6 @@ func TestLargePolicySurvivesRestarts(t *testing.T) {
 		}
 		stored = n.Policy()
 
-		// Release 0.5 reads only the first value. It must find the whole policy or fail, and never mistake a piece for
-		// the whole. Only the policy of 3 issuers fits into one value.
-		first, _ := n.journal.Get(metaPolicy)
-		read, err := revocation.ParsePolicy(first)
-		gotWhole := err == nil && equalPolicies(&read, stored)
-		if wantWhole := len(p.Issuers) == 3; gotWhole != wantWhole {
-			t.Errorf("run %d: the first value is the whole policy = %v (error %v), want %v",
-				run, gotWhole, err, wantWhole)
-		}
-
 		// No values of a longer policy are left behind.
 		wantKeys := len(n.onDisk.policy)/journal.MaxMetaValue + 1
 		if keys := n.journal.Keys(metaPolicy); len(keys) != wantKeys {

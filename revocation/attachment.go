@@ -19,8 +19,8 @@ const MaxAttachment = 4<<10 + 8
 // maxSharedValueBytes is the largest size of a value that is stored once for many names.
 const maxSharedValueBytes = 256
 
-// classAttachment is the class of the records that store attachments. Older releases replicate them correctly, because
-// for an unknown class they accept any 64-bit Value and keep the larger one in a merge.
+// classAttachment is the class of the records that store attachments. It merges like an unknown class: any 64-bit
+// Value is accepted, and the larger one is kept.
 const classAttachment Class = 128
 
 // HoldsValue reports whether r stores a piece of an [Attachment] whose value belongs to one name alone. It is false for

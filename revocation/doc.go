@@ -26,8 +26,8 @@
 // Most applications need only [Claims], [Match], [Request] and [Verdict], and get verdicts from package client or node.
 // Names that are marked "For revokd's own packages only" are exported because those packages need them.
 //
-// A node is a revokd server. A replica is a client's own copy of the table, and may run an earlier release. The actors
-// of a token are the parties that act for its user, as listed in its act claim.
+// A node is a revokd server. A replica is a client's own copy of the table. The actors of a token
+// are the parties that act for its user, as listed in its act claim.
 //
 // # Guarantees
 //

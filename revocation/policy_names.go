@@ -7,7 +7,7 @@ import (
 )
 
 // One issuer may have several names, that is, values of iss. A write stores a record for each, so that checks need not
-// know about them, and replicas of earlier releases reach the same verdicts.
+// know about them.
 
 // issuerAliases lists well-known issuers that use several values of iss. Each row has the values of one issuer, and
 // within a row * stands for the same tenant or project.

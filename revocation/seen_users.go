@@ -14,7 +14,7 @@ import (
 // sent as JSON.
 type userFormats struct {
 	// Any has the formats that at least one user had. A format that is in Any but not in Many belongs to a single user.
-	// Reports from releases before 0.6 leave Any empty, so their formats are never taken for a single user's.
+	// Statistics stored before 0.6 leave Any empty, so their formats are never taken for a single user's.
 	Any      idFormat
 	Many     idFormat // the formats that more than one user had
 	Switched idFormat // the formats between which the user id changed within one session

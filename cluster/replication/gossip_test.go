@@ -360,11 +360,11 @@ func TestForgetSignersDropsKeyOnDisconnect(t *testing.T) {
 	p.wantRecords("after a second datagram, without a session", 1)
 }
 
-// No datagrams are sent to a release without gossip, for bulk records, or for a write too large for a round or the log.
+// No datagrams are sent to a node without a signing key, for bulk records, or for a write too large for a round or the log.
 func TestGossipSkipsOldPeersAndBulkOrHugeWrites(t *testing.T) {
-	older := newGossipPair(t, func(side int, c *Config) {
+	keyless := newGossipPair(t, func(side int, c *Config) {
 		if side == nodeB {
-			c.Signer = nil // like a release without gossip, b announces no signing key
+			c.Signer = nil
 		}
 	})
 	bulk := newGossipPair(t)
@@ -372,7 +372,7 @@ func TestGossipSkipsOldPeersAndBulkOrHugeWrites(t *testing.T) {
 	short := newGossipPair(t, func(_ int, c *Config) { c.LogBytes = 600 }) // far too small for 600 records
 
 	for name, signed := range map[string][][]byte{
-		"to an older release": older.gossip(1), "bulk": bulk.gossip(1),
+		"without a key": keyless.gossip(1), "bulk": bulk.gossip(1),
 		"a huge write": newGossipPair(t).gossip(5000), "a write that has left the log": short.gossip(600),
 	} {
 		if len(signed) > 0 {

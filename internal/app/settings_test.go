@@ -125,7 +125,7 @@ func TestCompareNamesDifferingSettings(t *testing.T) {
 			t.Errorf("Compare() of %+v = %+v, and reversed %+v, want %q", c, got, back, c.want)
 		}
 
-		// A node of an earlier release sends no digests, which must not count as a difference.
+		// An old data directory has no digests, which must not count as a difference.
 		theirs.Digests = nil
 		wantEqual := c.onlyInDigests || c.want == ""
 		if got := settings.Compare(ours, theirs); (len(got) == 0) != wantEqual {

@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// mixedCluster reports three nodes: a current one, an unreachable one, and one of an earlier release.
+// mixedCluster reports a node with two replicas, and an unreachable one.
 type mixedCluster struct {
 	revokdv1connect.UnimplementedClusterServiceHandler
 }
@@ -31,10 +31,9 @@ func (mixedCluster) Nodes(
 	return connect.NewResponse(&revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
 		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: []*revokdv1.Follower{
 			{Name: "shop", Version: "v1", ViewAge: durationpb.New(time.Second), Connected: minute, Address: "a:1"},
-			{Name: "old", Connected: minute, Address: "b:1", Credential: "web"},
+			{Name: "new", Version: "v2", Connected: minute, Address: "b:1", Credential: "web"},
 		}}},
 		{Name: "n2", Error: "it cannot be reached"},
-		{Name: "n3", Status: &revokdv1.StatusResponse{Replication: &revokdv1.ReplicationStatus{Clients: 7}}},
 	}}), nil
 }
 
@@ -56,17 +55,17 @@ func serveCluster(t *testing.T) string {
 
 // If some nodes cannot list their replicas, followers prints the rest, names those nodes, and exits with 1.
 func TestFollowersReportsIncompleteList(t *testing.T) {
-	// In this cluster n1 lists the replicas "old" and "shop", n2 is unreachable, and n3 can only count its 7 replicas.
+	// In this cluster n1 lists the replicas "new" and "shop", and n2 is unreachable.
 	// The output is compared with runs of white space collapsed.
 	addr := serveCluster(t)
 	for format, parts := range map[string][]string{
 		"text": {
-			"old earlier - n1 1m0s b:1 web shop v1 1s n1 1m0s a:1 -",
-			"n2 are missing: it cannot be reached", "n3 are missing: it runs an earlier release, which only counts them: 7",
+			"new v2 - n1 1m0s b:1 web shop v1 1s n1 1m0s a:1 -",
+			"n2 are missing: it cannot be reached",
 		},
 		"json": {
 			`{"name":"shop","version":"v1","viewAgeSeconds":1,"node":"n1","connectedSeconds":60,"address":"a:1"}`,
-			`"missing":[{"node":"n2","reason":"it cannot be reached"},{"node":"n3"`,
+			`"missing":[{"node":"n2","reason":"it cannot be reached"}]`,
 		},
 	} {
 		code, out, _ := runLine("followers", "--addr", addr, "--output", format)

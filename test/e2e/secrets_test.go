@@ -195,7 +195,7 @@ func TestSecrets(t *testing.T) {
 		{"explain", "--token", token("canary-cli")},
 		{"revoke", "--token", token("canary-cli")},
 		{"revoke", "--token", "canary"},
-		{"revoke", "--issuer", harness.Issuer, "--subject", "canary-sub", "--dry-run"},
+		{"revoke", "--issuer", harness.Issuer, "--user", "canary-sub", "--dry-run"},
 	}
 	for _, args := range commands {
 		for who, flags := range map[string][]string{"certificate": admin, "bearer": {"--addr", n.Host(), "--tls-ca", s.Path("admin/ca.crt"), "--token-file", s.Path("login.token")}} {

@@ -33,7 +33,7 @@ func applyLogFormat(c *cmdutil.Env, format string, logger hclog.Logger) io.Write
 }
 
 // jsonBannerWriter turns the start-up banner into one JSON log line, with a field for each row of the banner's table.
-// The message holds the whole text, because scripts written for earlier releases search it for the address.
+// The message holds the whole text, so that one search for the address works in both formats.
 type jsonBannerWriter struct{ out hclog.Logger }
 
 // bannerRow matches a row of the start-up banner's table, and captures its name and value.

@@ -54,8 +54,7 @@ shown.`,
 		Use:   "add",
 		Short: "Give a new key to all nodes and clients",
 		Long: `Give a new key to all nodes and clients. The node that is asked makes it. No revocation is made with
-it until "revokd keys fingerprint use". Releases that support only one key are disconnected, so
-upgrade all nodes and clients first.`,
+it until "revokd keys fingerprint use".`,
 		Example: `  revokd keys fingerprint add`,
 		Args:    cmdutil.NoArguments,
 	}

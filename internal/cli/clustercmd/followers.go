@@ -19,7 +19,7 @@ func followersCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "List the replicas: Go services, gateways and sidecars",
 		Long: `List the replicas that are connected to any node of the cluster: Go services, gateways and sidecars.
 
-  VERSION     of revokd in the replica. An earlier release reports neither version nor staleness.
+  VERSION     of revokd in the replica.
   STALENESS   the time since it heard from a quorum. At its limit, checks answer unknown.
   NODE        the node that it replicates from.
   CONNECTED   the age of its replication stream from that node.
@@ -76,7 +76,7 @@ type listedFollower struct {
 	staleness, connected *durationpb.Duration
 }
 
-// nonReportingNode is a node that did not list its replicas, because it is unreachable or runs an earlier release.
+// nonReportingNode is a node that did not list its replicas, because it is unreachable.
 type nonReportingNode struct {
 	Node   string `json:"node"`
 	Reason string `json:"reason"`
@@ -86,16 +86,13 @@ type nonReportingNode struct {
 func listFollowers(res *revokdv1.NodesResponse) followerList {
 	list := followerList{Followers: []listedFollower{}}
 	for _, n := range res.GetNodes() {
-		if count := n.GetStatus().GetReplication().GetClients(); n.GetStatus() == nil {
+		if n.GetFollowers() == nil {
 			list.Missing = append(list.Missing, nonReportingNode{n.GetName(), n.GetError()})
-		} else if n.GetFollowers() == nil {
-			reason := fmt.Sprintf("it runs an earlier release, which only counts them: %d", count)
-			list.Missing = append(list.Missing, nonReportingNode{n.GetName(), reason})
 		}
 
 		for _, f := range n.GetFollowers().GetList() {
 			one := listedFollower{
-				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), Node: n.GetName(),
+				Name: f.GetName(), Version: f.GetVersion(), Node: n.GetName(),
 				Connected: f.GetConnected().AsDuration().Seconds(), Address: f.GetAddress(), Credential: f.GetCredential(),
 				staleness: f.GetViewAge(), connected: f.GetConnected(),
 			}

@@ -109,7 +109,7 @@ func detailRows(s *revokdv1.StatusResponse) [][]string {
 	rows := slices.Concat([][]string{
 		{"version", s.GetVersion()},
 		{"uptime", cmdutil.AgeText(s.GetUptime().AsDuration())},
-		{"epoch", cmdutil.OrDash(s.GetEpoch())},
+		{"epoch", s.GetEpoch()},
 		{"now", cmdutil.FormatTime(s.GetNow())},
 		{"expiry clock", cmdutil.FormatTime(s.GetGuarded())},
 		{"durability", cmdutil.EnumName(s.GetDurability().String(), "DURABILITY_")},
@@ -135,13 +135,9 @@ func detailRows(s *revokdv1.StatusResponse) [][]string {
 	return rows
 }
 
-// storeRows describes the Bloom filter and eviction. A node of an earlier release reports neither.
+// storeRows describes the Bloom filter and eviction.
 func storeRows(s *revokdv1.StatusResponse) [][]string {
 	store := s.GetStore()
-	if store == nil {
-		return nil
-	}
-
 	next := "none"
 	if at := store.GetNextEviction(); at != nil {
 		next = "due"
@@ -188,10 +184,7 @@ func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string
 		{"behind", behind},
 		{"from peers", fmt.Sprintf("%s refused, %d repaired by anti-entropy",
 			cmdutil.Count(r.GetRefused(), "record"), r.GetRepaired())},
-	}
-	if r.Gossiped != nil {
-		first := cmdutil.Count(r.GetGossiped(), "record") + " arrived sooner by gossip than over TCP"
-		details = append(details, []string{"gossip", first})
+		{"gossip", cmdutil.Count(r.GetGossiped(), "record") + " arrived sooner by gossip than over TCP"},
 	}
 
 	return [][]string{

@@ -34,7 +34,6 @@ var claimFlags = []struct{ flag, claim, usage string }{
 // roleFlags select tokens by user, session, client or tenant. The node decides which claims hold these ids.
 var roleFlags = []struct{ flag, claim, usage string }{
 	{"user", "sub", "tokens of this user, in any of the usual claims: sub, user_id, id, username, email and others"},
-	{"subject", "sub", "an older name for --user"},
 	{"session", "sid", "tokens of this session: sid, session_id and others"},
 	{"client", "client_id", "tokens of this client application: client_id, azp and others"},
 	{"tenant", "tenant_id", "tokens of this tenant: tenant_id, tid, org_id and others"},
@@ -117,12 +116,10 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 
 // parseWho returns the values of --user, --session, --client and --tenant as a Who message.
 func (f *matchFlags) parseWho(cmd *cobra.Command) (*revokdv1.Who, error) {
-	if err := cmdutil.Exclusive(cmd, "user", "subject"); err != nil {
-		return nil, err
-	}
-
 	who := &revokdv1.Who{}
-	for flag, to := range map[string]*string{"user": &who.User, "subject": &who.User, "session": &who.Session, "client": &who.Client, "tenant": &who.Tenant} {
+	for flag, to := range map[string]*string{
+		"user": &who.User, "session": &who.Session, "client": &who.Client, "tenant": &who.Tenant,
+	} {
 		if !cmd.Flags().Changed(flag) {
 			continue
 		}

@@ -176,12 +176,7 @@ func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.Rev
 		}
 	}
 
-	keeps, err := f.exemptions(c, cmd)
-	if len(keeps) == 1 {
-		req.Keep = keeps[0] // the singular field, which earlier releases understand too
-	} else {
-		req.Keeps = keeps
-	}
+	req.Keeps, err = f.exemptions(c, cmd)
 	return req, err
 }
 

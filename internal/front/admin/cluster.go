@@ -89,14 +89,8 @@ func (f *Front) describeMembers(g *cluster.Members) *pb.MembersResponse {
 	return m
 }
 
-// formatEpoch formats an epoch, the id of one run of a node, in hex. It returns "" for 0, which means that the node
-// runs an earlier release that reports no epoch.
-func formatEpoch(epoch uint64) string {
-	if epoch == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%016x", epoch)
-}
+// formatEpoch formats an epoch, the id of one run of a node, in hex.
+func formatEpoch(epoch uint64) string { return fmt.Sprintf("%016x", epoch) }
 
 // ageProto converts the time since a replica was last in sync. It returns nil for math.MaxInt64, which means never.
 func ageProto(d time.Duration) *durationpb.Duration {

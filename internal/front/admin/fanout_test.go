@@ -47,12 +47,12 @@ func TestNodesListsFollowersOfAllNodes(t *testing.T) {
 		}
 		t.Cleanup(func() { _, _ = ex.CloseRequest(), ex.CloseResponse() })
 	}
-	follow(n2, "earlier", "")
+	follow(n2, "bare", "")
 	follow(n2, "go", "v1")
 	follow(n2, "latin-\xe4\t1", strings.Repeat("v", 63)+"ä")
 
 	// Ask n1. Each replica is formatted as its name, its version and its staleness, which none has reported.
-	want := "n1:; n2: earlier  none, go v1 none, latin-\ufffd\ufffd1 " + strings.Repeat("v", 63) + "\ufffd none"
+	want := "n1:; n2: bare  none, go v1 none, latin-\ufffd\ufffd1 " + strings.Repeat("v", 63) + "\ufffd none"
 	wait.ForSuccess(t, 20*time.Second, "all replicas are listed", func() error {
 		res, err := clusterClient(n1).Nodes(ctx, connect.NewRequest(&revokdv1.NodesRequest{Followers: true}))
 		if err != nil {

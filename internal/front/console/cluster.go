@@ -173,7 +173,7 @@ func (c *clusterState) page() clusterPage {
 			voters++
 		}
 		p.Rows = append(p.Rows, c.row(m))
-		if m.Status.GetStore() != nil { // nil if the node is down or runs an earlier release
+		if m.Status.GetStore() != nil { // nil if the node is down
 			p.Stores = append(p.Stores, storeRowOf(m.Status))
 		}
 

@@ -46,25 +46,18 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 	p := followersPage{Every: int(peerCacheTTL / time.Second)}
 	for _, n := range nodes.GetNodes() {
 		if n.GetFollowers() == nil {
-			why := n.GetError()
-			if st := n.GetStatus(); st != nil {
-				why = fmt.Sprint("it runs an earlier release, which only counts them: ", st.GetReplication().GetClients())
-			}
-			p.Missing = append(p.Missing, fmt.Sprintf("The replicas of %s are missing: %s.", n.GetName(), why))
+			p.Missing = append(p.Missing, fmt.Sprintf("The replicas of %s are missing: %s.", n.GetName(), n.GetError()))
 		}
 
 		for _, f := range n.GetFollowers().GetList() {
 			r := followerRow{
-				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), View: "-", Node: n.GetName(),
+				Name: f.GetName(), Version: f.GetVersion(), View: "none yet", Node: n.GetName(),
 				Connected: formatDuration(f.GetConnected().AsDuration()), Address: f.GetAddress(),
-				Credential: cmp.Or(f.GetCredential(), "-"), staleness: healthyStaleness,
+				Credential: cmp.Or(f.GetCredential(), "-"), staleness: math.MaxInt64,
 			}
 			if age := f.GetViewAge(); age != nil {
 				r.View = formatDuration(age.AsDuration())
 				r.staleness = max(age.AsDuration(), healthyStaleness)
-			} else if f.GetVersion() != "" {
-				r.View = "none yet"
-				r.staleness = math.MaxInt64
 			}
 			p.Rows = append(p.Rows, r)
 		}

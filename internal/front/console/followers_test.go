@@ -14,10 +14,10 @@ import (
 
 // The Replicas page lists the replicas of all nodes, stalest first, and names the nodes whose replicas are unknown.
 func TestReplicasPageListsStalestFirst(t *testing.T) {
-	// ViewAge is a replica's staleness. n1 has a full page of fresh replicas, and "<old>", which reports neither
-	// version nor staleness. n2 has the stalest one. n3 is down, and n4 only counts its replicas.
+	// ViewAge is a replica's staleness. n1 has a full page of fresh replicas, and "<new>", which has never been in
+	// sync. n2 has a stale one, and n3 is down.
 	second := durationpb.New(time.Second)
-	own := []*revokdv1.Follower{{Name: "<old>", Address: "10.0.0.9", Connected: second}}
+	own := []*revokdv1.Follower{{Name: "<new>", Version: "v3", Address: "10.0.0.9", Connected: second}}
 	for i := range maxFollowerRows {
 		own = append(own, &revokdv1.Follower{Name: fmt.Sprint("app-", i), Version: "v1", ViewAge: second})
 	}
@@ -29,16 +29,15 @@ func TestReplicasPageListsStalestFirst(t *testing.T) {
 		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: own}},
 		{Name: "n2", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: other}},
 		{Name: "n3", Error: "it cannot be reached"},
-		{Name: "n4", Status: &revokdv1.StatusResponse{Replication: &revokdv1.ReplicationStatus{Clients: 7}}},
 	}}}
 
-	// With "<old>" and "shop", there are two replicas more than the page has rows.
+	// With "<new>" and "shop", there are two replicas more than the page has rows.
 	status, text, _ := a.startConsole(t)(Path+"/followers", nil)
-	want := regexp.MustCompile(`(?s)n3 are missing: it cannot be reached.*n4 are missing: [^<]* counts them: 7.*` +
+	want := regexp.MustCompile(`(?s)n3 are missing: it cannot be reached.*` +
+		`&lt;new&gt;</th><td data-label="Version">v3</td><td data-label="Staleness">none yet</td>` +
+		`<td data-label="Node">n1</td><td data-label="Connected">1 s</td><td data-label="Address">10.0.0.9<.*` +
 		`shop</th><td data-label="Version">v2</td><td data-label="Staleness">60 s</td>` +
 		`<td data-label="Node">n2</td><td data-label="Connected">1 s<.*` +
-		`&lt;old&gt;</th><td data-label="Version">earlier</td><td data-label="Staleness">-</td>` +
-		`<td data-label="Node">n1</td><td data-label="Connected">1 s</td><td data-label="Address">10.0.0.9<.*` +
 		`app-0<.*There are 2 more`)
 	if status != http.StatusOK || !want.MatchString(text) {
 		t.Errorf("GET /followers = %d %.3000s, want 200 and a match for %s", status, text, want)

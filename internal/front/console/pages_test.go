@@ -194,7 +194,7 @@ func wantInPage(t *testing.T, page string, texts ...string) {
 func TestClusterPageShowsEviction(t *testing.T) {
 	a := &fakeAPI{}
 	a.nodes, a.members = threeNodes(noon)
-	s := a.nodes.Nodes[0].Status // the others report nothing, like nodes of an earlier release
+	s := a.nodes.Nodes[0].Status // the others report nothing
 
 	// Guarded is the node's time, from which "in 7 minutes" is computed. The 1,200 records come from threeNodes.
 	s.Guarded, s.MemoryBytes = timestamppb.New(noon), 11<<20

@@ -48,36 +48,11 @@ func (m *nodeState) isVoterWithUnreachableAPI() bool {
 
 // conditions returns the health conditions that the node reports about itself.
 func (m *nodeState) conditions() (l health.List) {
-	s := m.Status
-	for _, c := range s.GetConditions() {
+	for _, c := range m.Status.GetConditions() {
 		later := &health.Kind{Severity: health.Severity(c.GetSeverity()), Remedy: c.GetRemedy()}
 		kind := cmp.Or(health.Named(c.GetKind()), later)
 		l.Add(health.Condition{Kind: kind, Public: c.GetMessage(), Names: c.GetNames()})
 	}
-	if len(l) > 0 {
-		return l
-	}
-
-	// The node is either healthy, or runs a release before 0.7, which reports no conditions. Derive them from the rest
-	// of its status.
-	coded := map[string]*revokdv1.NotReadyReason{}
-	for _, r := range s.GetNotReadyReasons() {
-		coded[r.GetMessage()] = r
-	}
-	for _, why := range s.GetWaitingFor() {
-		kind := cmp.Or(health.Named(coded[why].GetCode()), health.NotReady)
-		l.Add(health.Condition{Kind: kind, Public: why, Names: coded[why].GetNames()})
-	}
-
-	f := health.Figures{
-		Clock: s.GetClock(), Records: int(s.GetRecords()), RecordsLimit: int(s.GetRecordsLimit()),
-		Shapes: int(s.GetLiveShapes()), ShapesLimit: int(s.GetLiveShapesLimit()),
-		BlocksEnding: int(s.GetBlocksEndingSoon()), Repaired: s.GetReplication().GetRepaired(),
-	}
-	if s.GetReady() {
-		f.Staleness = s.GetReplication().GetQuorumAge().AsDuration()
-	}
-	f.Conditions(&l)
 	return l
 }
 

@@ -41,14 +41,19 @@ func threeNodes(now time.Time) (*revokdv1.NodesResponse, *revokdv1.MembersRespon
 }
 
 // setNotReady marks a node's status as not ready, for one reason.
-func setNotReady(n *revokdv1.NodeStatus, code, message string, names ...string) {
-	n.Status.Ready, n.Status.WaitingFor = false, []string{message}
-	n.Status.NotReadyReasons = []*revokdv1.NotReadyReason{{Message: message, Code: code, Names: names}}
+func setNotReady(n *revokdv1.NodeStatus, kind *health.Kind, message string, names ...string) {
+	connectapi.AddCondition(n.Status, health.Condition{Kind: kind, Public: message, Names: names}, "")
 }
 
-// For nodes that report no conditions, as in release 0.6, the console derives the problems from their status, and puts
-// the most urgent one first.
-func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
+// report adds the conditions of a node with these figures to its status.
+func report(n *revokdv1.NodeStatus, f health.Figures) {
+	for _, c := range health.Gather(f.Conditions) {
+		connectapi.AddCondition(n.Status, c, "")
+	}
+}
+
+// The console joins what the nodes report with what follows from comparing them, and puts the most urgent problem first.
+func TestProblemsOfTheCluster(t *testing.T) {
 	now := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		change                               func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse)
@@ -99,8 +104,7 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
 				m.Members[1].Status, m.Members[2].Status = "dead", "dead"
 				n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
-				setNotReady(n.Nodes[0], health.NoQuorum.Name,
-					"no view of a majority of the voters: n2 is dead, n3 is dead")
+				setNotReady(n.Nodes[0], health.NoQuorum, "no view of a majority of the voters: n2 is dead, n3 is dead")
 			},
 			wantHeading: "No majority of the voters is there. No answer from n2 and n3",
 			wantMeaning: "too many voters are unreachable",
@@ -108,8 +112,7 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 		},
 		"a wrong address": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				setNotReady(n.Nodes[1], health.NoGossip.Name,
-					"no other node is connected", "192.0.2.9")
+				setNotReady(n.Nodes[1], health.NoGossip, "no other node is connected", "192.0.2.9")
 			},
 			wantHeading: "n2 is not ready: no other node",
 			wantMeaning: "names another port",
@@ -117,34 +120,15 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 		},
 		"lost data": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				setNotReady(n.Nodes[0], health.DataLost.Name,
-					"in any words", "b", "c")
+				setNotReady(n.Nodes[0], health.DataLost, "in any words", "b", "c")
 			},
 			wantHeading: "n1 is not ready",
 			wantMeaning: "the others have lost theirs",
 			wantAdvice:  "`revokd voters accept-loss b c`",
 		},
-		"a node of 0.4 sends no codes": {
-			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.Ready = false
-				n.Nodes[1].Status.WaitingFor = []string{"nobody gossips at 192.0.2.9:7957"}
-			},
-			wantHeading: "n2 is not ready: nobody gossips at 192.0.2.9:7957",
-			wantMeaning: "waiting for a peer",
-			wantAdvice:  "Peers: check",
-		},
-		"a code of a later release": {
-			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				setNotReady(n.Nodes[1], "new", "something new")
-			},
-			wantHeading: "n2 is not ready: something new",
-			wantMeaning: "waiting for a peer",
-			wantAdvice:  "Peers: check",
-		},
 		"it reads its journal": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.Ready = false
-				n.Nodes[1].Status.WaitingFor = []string{"the journal is being read: 12 %"}
+				setNotReady(n.Nodes[1], health.NotReady, "the journal is being read: 12 %")
 			},
 			wantHeading: "n2 is not ready: the journal is being read: 12 %",
 			wantMeaning: "replaying its journal",
@@ -152,22 +136,21 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 		},
 		"the clock has jumped": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.Clock = "has jumped"
+				report(n.Nodes[1], health.Figures{Clock: "has jumped"})
 			},
 			wantHeading: "n2: the wall clock may be wrong (has jumped)",
 			wantAdvice:  "check NTP",
 		},
 		"records near their limit": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.Records = 9600
+				report(n.Nodes[1], health.Figures{Records: 9600, RecordsLimit: 10_000})
 			},
 			wantHeading: "n2: records are above 95 %",
 			wantAdvice:  "--max-memory",
 		},
-		"filling up, after an eviction": {
+		"filling up": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.Records = 8100
-				n.Nodes[1].Status.MemoryBytes, n.Nodes[1].Status.MemoryLimitBytes = 96, 100
+				report(n.Nodes[1], health.Figures{Records: 8100, RecordsLimit: 10_000})
 			},
 			wantHeading: "n2: records are above 80 %",
 		},
@@ -179,26 +162,27 @@ func TestProblemsAreDerivedFromNodeStatus(t *testing.T) {
 		},
 		"no recent quorum": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.Replication.QuorumAge = durationpb.New(20 * time.Second)
+				report(n.Nodes[1], health.Figures{Staleness: 20 * time.Second})
 			},
 			wantHeading: "n2: no quorum has answered",
 		},
 		"many claim combinations": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.LiveShapes = 60
+				report(n.Nodes[1], health.Figures{Shapes: 60, ShapesLimit: 64})
 			},
 			wantHeading: "n2: 80 % of the 64 combinations",
 		},
 		"records were repaired": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[1].Status.Replication.Repaired = 1
+				report(n.Nodes[1], health.Figures{Repaired: 1})
 			},
 			wantHeading: "n2: since the start, anti-entropy",
 			wantAdvice:  "revokd journal verify",
 		},
 		"urgent first": {
 			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-				n.Nodes[0].Status.LiveShapes, n.Nodes[2].Status.Clock = 60, "is behind"
+				report(n.Nodes[0], health.Figures{Shapes: 60, ShapesLimit: 64})
+				report(n.Nodes[2], health.Figures{Clock: "is behind"})
 			},
 			wantHeading: "n3: the wall clock may be wrong (is behind)",
 		},

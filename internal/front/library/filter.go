@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/tagfilter"
 )
 
-// headerFilter has the requests of a library with a filter. Unlike a member of the body, it is ignored by older nodes.
+// headerFilter has the requests of a library with a filter.
 const headerFilter = "Revokd-Filter"
 
 // The most changes whose listings one answer has, at about 22 bytes each. An answer that times out on a slow link would

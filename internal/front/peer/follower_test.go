@@ -16,7 +16,7 @@ func TestReportedAgeIsClamped(t *testing.T) {
 		want time.Duration
 		ok   bool
 	}{
-		{ms: nil, want: 0, ok: false}, // clients of earlier releases report nothing
+		{ms: nil, want: 0, ok: false},
 		{ms: new(int64(-1)), want: 0, ok: false},
 		{ms: new(int64(math.MinInt64)), want: 0, ok: false},
 		{ms: new(int64(0)), want: 0, ok: true},

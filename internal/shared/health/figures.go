@@ -2,8 +2,7 @@ package health
 
 import "time"
 
-// Figures are the values of a node's status that have thresholds. The console also uses them to derive the conditions
-// of a node before release 0.7, which does not report any itself.
+// Figures are the values of a node's status that have thresholds.
 type Figures struct {
 	Clock                 string        // "ok", or what is wrong with it
 	Staleness             time.Duration // how long ago the node was last in sync with a quorum; 0 if it never was

@@ -17,7 +17,7 @@ import (
 type Set struct {
 	Policy revocation.Policy
 	// Digests has keyed hashes of the issuers, the JWT keys and other settings, by the setting's name (see
-	// token.Verifier.Digests). Earlier releases have none, so a digest is compared only if both sets have it.
+	// token.Verifier.Digests). Old data directories have none, so a digest is compared only if both sets have it.
 	Digests map[string]string
 }
 

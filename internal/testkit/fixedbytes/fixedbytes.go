@@ -8,8 +8,8 @@
 //		02 6869  # white space only groups the bytes
 //		00*14    # fourteen zeros
 //
-// Released programs keep writing these bytes, so an example is never changed, and nothing here writes to a file. A new
-// form of a message gets a new example, and the old one stays for the reader.
+// The last release writes these bytes, so an example is never changed, and nothing here writes to a file. A new form
+// gets a new example. The old one stays while the last release sends it, and for good if any release has stored it.
 package fixedbytes
 
 import (

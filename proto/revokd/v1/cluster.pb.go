@@ -143,13 +143,13 @@ type ExchangeMessage struct {
 	// From a client replica: the age of its view of a majority, in milliseconds; -1: it has none. Only lists show it.
 	ViewAgeMs *int64 `protobuf:"zigzag64,2,opt,name=view_age_ms,json=viewAgeMs,proto3,oneof" json:"view_age_ms,omitempty"`
 	// In a node's first message to a client replica: its policy as in IdentityResponse, and the id of the first
-	// fingerprint key. Nodes before release 0.5 send neither.
+	// fingerprint key. Both are absent if the policy is larger than a message.
 	Policy []byte `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
 	KeyId  uint64 `protobuf:"varint,4,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	// From a client replica: its first sync still lacks records that the node has. Clients before 0.8 never say so.
+	// From a client replica: its first sync still lacks records that the node has.
 	Copying bool `protobuf:"varint,5,opt,name=copying,proto3" json:"copying,omitempty"`
 	// In a node's first message to a client replica: it reads the next two fields. They replace calls of Report and
-	// Identity, which need a second connection. Nodes before 0.9 never say so.
+	// Identity, which need a second connection. False if the policy is too large to repeat.
 	TakesRequests bool   `protobuf:"varint,6,opt,name=takes_requests,json=takesRequests,proto3" json:"takes_requests,omitempty"`
 	Seen          []byte `protobuf:"bytes,7,opt,name=seen,proto3" json:"seen,omitempty"`                                   // from a client replica: as in ReportRequest
 	WantsPolicy   bool   `protobuf:"varint,8,opt,name=wants_policy,json=wantsPolicy,proto3" json:"wants_policy,omitempty"` // from a client replica: the node sends policy and key_id again, with a later message
@@ -309,7 +309,7 @@ type LookupResponse struct {
 	// How old the view is that answered, of a majority of the voters and of all; absent: there is none.
 	QuorumAge     *durationpb.Duration `protobuf:"bytes,2,opt,name=quorum_age,json=quorumAge,proto3" json:"quorum_age,omitempty"`
 	AllAge        *durationpb.Duration `protobuf:"bytes,3,opt,name=all_age,json=allAge,proto3" json:"all_age,omitempty"`
-	Holds         bool                 `protobuf:"varint,4,opt,name=holds,proto3" json:"holds,omitempty"` // the node had the writes of after when it looked; earlier releases do not say so
+	Holds         bool                 `protobuf:"varint,4,opt,name=holds,proto3" json:"holds,omitempty"` // the node had the writes of after when it looked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1810,7 +1810,7 @@ type NodeStatus struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Status        *StatusResponse        `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`       // absent: it has not answered
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`         // why not
-	Followers     *Followers             `protobuf:"bytes,4,opt,name=followers,proto3" json:"followers,omitempty"` // absent: they were not asked for, or the node runs an earlier release
+	Followers     *Followers             `protobuf:"bytes,4,opt,name=followers,proto3" json:"followers,omitempty"` // absent: they were not asked for, or the node has not responded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1922,7 +1922,7 @@ func (x *Followers) GetList() []*Follower {
 type Follower struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Version    string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`       // empty: an earlier release, which states neither its version nor the age of its view
+	Version    string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`       // of revokd in the replica
 	Address    string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`       // from which it has connected
 	Credential string                 `protobuf:"bytes,4,opt,name=credential,proto3" json:"credential,omitempty"` // name of its certificate or bearer token; empty: it needs none
 	Connected  *durationpb.Duration   `protobuf:"bytes,5,opt,name=connected,proto3" json:"connected,omitempty"`   // age of the session

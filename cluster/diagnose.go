@@ -64,14 +64,11 @@ func (m *Members) speaksHTTP(at netip.AddrPort) bool {
 	return err == nil && string(answer) == "HTTP/"
 }
 
-// maxJoinFailuresShown is the most reasons that [Members.Trouble] returns.
+// maxJoinFailuresShown is the most reasons that [Members.Conditions] returns.
 const maxJoinFailuresShown = 3
 
-// Trouble returns the reasons why this node has not joined any other. It returns nil if it has joined one or has not
-// tried yet.
-func (m *Members) Trouble() []string { return m.Conditions().Lines() }
-
-// Conditions is like [Members.Trouble], but returns structured values instead of text. For revokd's own packages only.
+// Conditions returns the reasons why this node has not joined any other. It returns nil if it has joined one or has not
+// tried yet. For revokd's own packages only.
 func (m *Members) Conditions() health.List {
 	if t := m.joinFailures.Load(); t != nil {
 		return *t

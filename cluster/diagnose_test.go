@@ -40,9 +40,9 @@ func TestSilentSeedIsNotReportedAsWrongKey(t *testing.T) {
 	at := paused.Addr().String()
 	m := startNode(t, "a", []string{at}, func(c *Config) { c.Keys = [][]byte{newKey(t)} })
 	eventually(t, "the join has failed", func() error {
-		return errorUnless(len(m.Trouble()) > 0, "Trouble() is empty, want a reason")
+		return errorUnless(len(m.Conditions()) > 0, "Conditions() is empty, want a reason")
 	})
-	if got, want := m.Trouble()[0], at+" does not answer"; got != want {
-		t.Errorf("Trouble()[0] = %q, want %q", got, want)
+	if got, want := m.Conditions().Lines()[0], at+" does not answer"; got != want {
+		t.Errorf("Conditions()[0] = %q, want %q", got, want)
 	}
 }

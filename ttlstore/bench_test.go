@@ -141,21 +141,6 @@ func BenchmarkPositive(b *testing.B) {
 	})
 }
 
-func BenchmarkBatch128(b *testing.B) {
-	eachSize(b, func(b *testing.B, n int) {
-		s := filledStore(b, n)
-		keys := misses()
-		var out [128]bool
-		i := 0
-		b.ReportAllocs()
-		for b.Loop() {
-			s.HasBatch(keys[i:i+128], 1, out[:])
-			i = (i + 128) & (probes - 1)
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/128, "ns/key")
-	})
-}
-
 // BenchmarkUnderWrites measures the median and the 99th percentile of single lookups. Meanwhile items are written at a
 // fixed rate, expire and are swept, and tables are rebuilt without a pause.
 func BenchmarkUnderWrites(b *testing.B) {

@@ -62,9 +62,10 @@ func TestFilterRebuildHidesNoKey(t *testing.T) {
 						return
 					}
 
-					// HasHi, which looks up only the upper half of a key, stays exact too.
-					if stored, absent := s.HasHi(earlier.Hi), s.HasHi(earlier.Hi+1); !stored || absent {
-						t.Errorf("%d shards: HasHi(stored) = %t, HasHi(absent) = %t; want true, false",
+					// HasHiFunc, which looks up only the upper half of a key, stays exact too.
+					hasHi := func(hi uint64) bool { return s.HasHiFunc(hi, func([3]uint64) bool { return true }) }
+					if stored, absent := hasHi(earlier.Hi), hasHi(earlier.Hi+1); !stored || absent {
+						t.Errorf("%d shards: hasHi(stored) = %t, hasHi(absent) = %t; want true, false",
 							shards, stored, absent)
 						return
 					}

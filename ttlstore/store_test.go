@@ -251,17 +251,13 @@ func TestGrowthLosesNoItem(t *testing.T) {
 	s := grownStore(t, n)
 
 	// Look up the n stored keys, and n absent ones.
-	keys, out := make([]Key, 2*n), make([]bool, 2*n)
-	for i := range keys {
-		keys[i] = key(i)
-	}
-	s.HasBatch(keys, 100, out)
-	for i, k := range keys {
+	for i := range 2 * n {
+		k := key(i)
 		it, ok := s.Lookup(k, 100)
 		want := i < n
 		wrongData := ok && it.Data[0] != uint64(i)
-		if out[i] != want || ok != want || wrongData {
-			t.Fatalf("key %d: HasBatch = %t, Lookup = %v, %t; want %t, with its data", i, out[i], it, ok, want)
+		if has := s.Has(k, 100); has != want || ok != want || wrongData {
+			t.Fatalf("key %d: Has = %t, Lookup = %v, %t; want %t, with its data", i, has, it, ok, want)
 		}
 		if s.Has(k, 101) {
 			t.Fatalf("Has(key %d) after the deadline = true, want false", i)
@@ -746,18 +742,17 @@ func TestCommonOperationsDoNotAllocate(t *testing.T) {
 	for i := range 1000 {
 		mustPut(t, s, key(i), putArgs{deadline: 10, now: 1})
 	}
-	keys, out := make([]Key, 128), make([]bool, 128)
+	keys := make([]Key, 128)
 	for i := range keys {
 		keys[i] = key(i * 20) // the first 50 are stored, and the rest are absent
 	}
 
 	for name, f := range map[string]func(){
-		"Has":      func() { s.Has(keys[0], 1); s.Has(keys[100], 1) },
-		"Lookup":   func() { s.Lookup(keys[0], 1) },
-		"HasBatch": func() { s.HasBatch(keys, 1, out) },
-		"Update":   func() { _ = put(s, keys[0], putArgs{deadline: 10, now: 1, data: 1}) },
-		"Sweep":    func() { s.Sweep(1) },
-		"Ahead":    func() { s.Ahead(keys[:MaxRun]) },
+		"Has":    func() { s.Has(keys[0], 1); s.Has(keys[100], 1) },
+		"Lookup": func() { s.Lookup(keys[0], 1) },
+		"Update": func() { _ = put(s, keys[0], putArgs{deadline: 10, now: 1, data: 1}) },
+		"Sweep":  func() { s.Sweep(1) },
+		"Ahead":  func() { s.Ahead(keys[:MaxRun]) },
 	} {
 		if n := testing.AllocsPerRun(100, f); n != 0 {
 			t.Errorf("%s allocates %v times, want 0", name, n)

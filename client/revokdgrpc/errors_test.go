@@ -206,7 +206,7 @@ func TestWriteErrorsSayWhetherRetryHelps(t *testing.T) {
 	// All declared refusals, and then some bare codes. Those that look alike to the client are tried once.
 	all := append(refusal.All(), refusal.Of(refusal.ErrNoNode), refusal.Of(refusal.ErrNotHere),
 		refusal.Refusal{Code: "not_found"}, refusal.Refusal{Code: refusal.FailedPrecondition},
-		refusal.Refusal{Code: refusal.Unimplemented}, refusal.Refusal{Code: refusal.Unavailable, RetryAfter: 1})
+		refusal.Refusal{Code: "unimplemented"}, refusal.Refusal{Code: refusal.Unavailable, RetryAfter: 1})
 	seen := map[string]bool{}
 	for _, r := range all {
 		what := fmt.Sprint(r.Code, " ", r.Kind, " ", r.Final())

@@ -38,7 +38,6 @@ const (
 	ResourceExhausted  Code = "resource_exhausted"
 	Unauthenticated    Code = "unauthenticated"
 	Unavailable        Code = "unavailable"
-	Unimplemented      Code = "unimplemented"
 )
 
 // Refusal is the part of an error that a caller may see.

@@ -8,28 +8,13 @@ import (
 	"testing"
 )
 
-// A public package exports some names only because revokd's other packages need them, and their comments say so. Each
-// release freezes them, as it does every exported name. A new one belongs in a package under internal instead.
+// maxOwnNames is how many names the public packages export only for revokd's other packages, as their comments say.
+// Lower it when they become fewer.
+const maxOwnNames = 185
 
-// maxOwnNames is the number of such names in release 0.5.
-const maxOwnNames = 183
-
-// laterOwnNames were exported after 0.5 and before there was a limit. Add none.
-var laterOwnNames = []string{
-	"node.Node.DiskFailed", "revocation.Policy.Inherit", "revocation.Settings.Lowered", "revocation.Settings.Omitted",
-	"revocation.Settings.Retained",
-}
-
-// The public packages export no more names for revokd's own packages than they did in 0.5.
+// The public packages export no further names for revokd's own packages.
 func TestOwnNamesDoNotGrow(t *testing.T) {
-	names := ownNames(module(t))
-	for _, name := range laterOwnNames {
-		if !slices.Contains(names, name) {
-			t.Errorf("%s is in laterOwnNames, but is not exported for revokd's own packages: remove it there", name)
-		}
-	}
-
-	if got := len(names) - len(laterOwnNames); got > maxOwnNames {
+	if got := len(ownNames(module(t))); got > maxOwnNames {
 		t.Errorf("%d names are exported for revokd's own packages, want at most %d: put new ones under internal",
 			got, maxOwnNames)
 	}

@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // helm upgrade --reuse-values, which takes the defaults of the old chart, and so lacks all new values. Repeated
 // upgrades of that kind keep the values of 0.7, the first release with a chart.
 func TestChartKeepsInstallations(t *testing.T) {
-	for _, commit := range []string{harness.PromisedCommit(t), harness.SeventhRelease} {
+	for _, commit := range []string{harness.PromisedCommit(t), harness.CommitOf(t, "0.7")} {
 		t.Run(commit[:7], func(t *testing.T) { keepsInstallationsOf(t, harness.TreeOf(t, commit)) })
 	}
 }

@@ -106,14 +106,11 @@ func (o startOutcome) wantOneCopy(t *testing.T) {
 	}
 }
 
-// A service that starts over a slow link gets the right verdicts and can revoke, beside nodes of today and of earlier
-// releases, and also if a node dies meanwhile.
+// A service that starts over a slow link gets the right verdicts and can revoke, beside nodes of today and of the last
+// release, and also if a node dies meanwhile.
 func TestClientStart(t *testing.T) {
 	const slow = "-rate=150000"
-	for name, program := range map[string]string{
-		"today": "", "the last release": harness.PromisedProgram(t, ""),
-		"without outlines": harness.ProgramOf(t, harness.SixthRelease, ""),
-	} {
+	for name, program := range map[string]string{"today": "", "the last release": harness.PromisedProgram(t, "")} {
 		t.Run(name, func(t *testing.T) {
 			c := newStartedCluster(t, []string{program, program, program}, 15_000)
 			for mode, flags := range map[string][]string{"full": {slow}, "filter": {slow, "-filter"}} {

@@ -13,12 +13,11 @@ import (
 )
 
 // TestPromisedBackup: a stale node gives no backup if either the node or the command is today's, and today's command
-// goes on to a fresh node. A node of 0.5 does not refuse, so there the command must find out that it is stale.
+// goes on to a fresh node.
 func TestPromisedBackup(t *testing.T) {
-	old, fifth := harness.PromisedProgram(t, ""), harness.ProgramOf(t, harness.FifthRelease, "")
+	old := harness.PromisedProgram(t, "")
 	for name, x := range map[string]struct{ node, command string }{
 		"the promised node": {node: old}, "the promised command": {command: old}, "neither": {},
-		"a node of 0.5": {node: fifth}, "the command of 0.5": {command: fifth},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

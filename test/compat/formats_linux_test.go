@@ -39,24 +39,24 @@ const (
 // storingNode is a single node whose program and issuers change between its starts.
 type storingNode struct {
 	*harness.Node
-	t      *testing.T
-	proc   *agentproc.Process
-	commit string // the release that storedBy has given it
+	t       *testing.T
+	proc    *agentproc.Process
+	version string // the release that storedBy has given it
 }
 
-// storedBy runs a parallel subtest for each commit, with a node that has that commit's program.
-func storedBy(t *testing.T, test func(t *testing.T, old *storingNode), commits ...string) {
+// storedBy runs a parallel subtest for each release, with a node that has that release's program.
+func storedBy(t *testing.T, test func(t *testing.T, old *storingNode), versions ...string) {
 	programs := map[string]string{}
-	for _, commit := range commits { // before t.Parallel, because harness.TreeOf is not safe for concurrent use
-		programs[commit] = harness.ProgramOf(t, commit, "")
+	for _, version := range versions { // before t.Parallel, because harness.TreeOf is not safe for concurrent use
+		programs[version] = harness.ReleaseProgram(t, version, "")
 	}
 	t.Parallel()
-	forEachRelease(t, func(t *testing.T, commit string) {
+	forEachRelease(t, func(t *testing.T, version string) {
 		t.Parallel()
-		old := &storingNode{Node: harness.NewNode(t, ""), t: t, commit: commit}
-		old.Program = programs[commit]
+		old := &storingNode{Node: harness.NewNode(t, ""), t: t, version: version}
+		old.Program = programs[version]
 		test(t, old)
-	}, commits...)
+	}, versions...)
 }
 
 // start starts or restarts the node with these issuers. An empty lifetime is omitted from the settings.
@@ -200,6 +200,10 @@ func agedToken(issuer string, age time.Duration, claims string) string {
 		fmt.Sprintf(`{"iss":%q,"iat":%d,"exp":%d,%s}`, issuer, now.Add(-age).Unix(), now.Add(oneDay).Unix(), claims))
 }
 
+// nextLogin returns a token that is dated ahead, as clocks may be, so that a test need not wait for the cutoff of a
+// withdrawal to pass.
+func nextLogin(claims string) string { return agedToken(storedIssuer, -20*time.Second, claims) }
+
 // TestPromisedDataLongLifetimes: an unlimited lifetime that a release has stored stays in force, and its revocations
 // outlast the 400 days that records were limited to before 0.5.
 func TestPromisedDataLongLifetimes(t *testing.T) {
@@ -231,7 +235,7 @@ func TestPromisedDataLongLifetimes(t *testing.T) {
 				}
 			}
 		})
-	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease)
+	}, harness.ReleasesSince(t, "0.5")...)
 }
 
 // TestPromisedDataWithdrawnIDs: after a release has withdrawn a session id or a jti, the tokens from before stay
@@ -245,8 +249,7 @@ func TestPromisedDataWithdrawnIDs(t *testing.T) {
 			earlier[scope] = agedToken(storedIssuer, time.Minute, claims[scope])
 			old.run("revoke", earlier[scope], "--scope", scope)
 			old.withdraw(earlier[scope])
-			// Dated ahead, as clocks may be, so that the test need not wait for the withdrawal's cutoff to pass.
-			later[scope] = agedToken(storedIssuer, -20*time.Second, claims[scope])
+			later[scope] = nextLogin(claims[scope])
 		}
 
 		old.handOver(func(today *storingNode) {
@@ -256,7 +259,7 @@ func TestPromisedDataWithdrawnIDs(t *testing.T) {
 				today.expect("a later "+scope+" with that id", later[scope], harness.ExitActive)
 			}
 		})
-	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease)
+	}, harness.ReleasesSince(t, "0.5")...)
 }
 
 // TestPromisedDataWithdrawnLogout: a logout everywhere that a release has withdrawn for tokens without iat admits
@@ -274,7 +277,7 @@ func TestPromisedDataWithdrawnLogout(t *testing.T) {
 			today.expect("a token without iat", key, harness.ExitActive)
 			today.expect("an old token with iat", dated, harness.ExitRevoked)
 		})
-	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
+	}, harness.ReleasesSince(t, "0.6")...)
 }
 
 // TestPromisedDataLoweredLifetime: today's program can undo the lowering of a lifetime under a release. If it missed
@@ -295,7 +298,7 @@ func TestPromisedDataLoweredLifetime(t *testing.T) {
 			today.expect("a token revoked before the lowering", tokenOf("ann"), harness.ExitRevoked)
 			today.expect("a token revoked under the lower lifetime", tokenOf("bob"), harness.ExitRevoked)
 		})
-	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
+	}, harness.ReleasesSince(t, "0.6")...)
 }
 
 // TestPromisedDataManyIssuers: today's program reads the settings of so many issuers that a release has stored them in
@@ -322,7 +325,7 @@ func TestPromisedDataManyIssuers(t *testing.T) {
 				today.expect("another token of the "+which+" issuer", tokenOf("bob"), harness.ExitActive)
 			}
 		})
-	}, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
+	}, harness.ReleasesSince(t, "0.6")...)
 }
 
 // TestPromisedDataJournalID: by the id that a release has given a journal, today's program tells the backups of that
@@ -361,7 +364,7 @@ func TestPromisedDataJournalID(t *testing.T) {
 				today.t.Errorf("backup --keep=1: %s, want %q", out, want)
 			}
 		})
-	}, harness.PromisedCommit(t), harness.SeventhRelease)
+	}, harness.ReleasesSince(t, "0.7")...)
 }
 
 // TestPromisedDataVerifiedKeys: today's program does not take bad tokens for a fault of the keys and audiences that
@@ -450,5 +453,5 @@ func TestPromisedDataVerifiedKeys(t *testing.T) {
 			t.Errorf("after logouts for another audience, foreign_tokens = %q and %s = %q, want only the first",
 				foreign, health.LogoutsRefused.Name, refused)
 		}
-	}, harness.PromisedCommit(t), harness.SeventhRelease)
+	}, harness.ReleasesSince(t, "0.7")...)
 }

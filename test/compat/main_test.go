@@ -1,7 +1,7 @@
 //go:build long && unix
 
-// Package compat_test runs the nodes, clients and data of earlier releases with those of today. It needs the git
-// history and network namespaces.
+// Package compat_test opens the data of every release with today's program, and runs the nodes, Go clients and commands
+// of the last release beside today's nodes. It needs the git history and network namespaces.
 package compat_test
 
 import (

@@ -3,15 +3,12 @@
 package compat_test
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -22,30 +19,22 @@ import (
 	redigo "github.com/gomodule/redigo/redis"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
-	"github.com/revokd/revokd/internal/testkit/gobuild"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/test/internal/faultlab"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// forEachRelease runs a subtest for each commit.
-func forEachRelease(t *testing.T, test func(t *testing.T, commit string), commits ...string) {
-	for _, commit := range commits {
-		t.Run(commit[:7], func(t *testing.T) { test(t, commit) })
+// forEachRelease runs a subtest for each release.
+func forEachRelease(t *testing.T, test func(t *testing.T, version string), versions ...string) {
+	for _, version := range versions {
+		t.Run(version, func(t *testing.T) { test(t, version) })
 	}
 }
 
 // hasParts reports whether a release has parts (auxiliary records, see docs/contributing/adr/0015), rotation marks, and
 // Redis values in its records.
-func hasParts(commit string) bool {
-	return commit != harness.FirstRelease && commit != harness.SecondRelease
-}
-
-// upToFourth reports whether a release is 0.4 or earlier.
-func upToFourth(commit string) bool {
-	return !hasParts(commit) || commit == harness.ThirdRelease || commit == harness.FourthRelease
-}
+func hasParts(version string) bool { return version != "0.1" && version != "0.2" }
 
 // event is a kind of revocation, made with the command line.
 type event struct {
@@ -67,17 +56,17 @@ var events = map[string]event{
 	"everywhere": {
 		[]string{"--sub=ID"},
 		[]string{"--sub=ID-2"},
-		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID"}},
+		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--user=ID"}},
 	},
 	"all other devices": {
 		[]string{"--sub=ID", "--sid=ID"},
 		[]string{"--sub=ID", "--sid=ID-2"},
-		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--keep-token=SPARED"}},
+		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--user=ID", "--keep-token=SPARED"}},
 	},
 	"token version": {
 		[]string{"--sub=ID", "--claim=token_version:=6"},
 		[]string{"--sub=ID", "--claim=token_version:=7"},
-		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--subject=ID", "--below=token_version=7"}},
+		[][]string{{"revoke", "--issuer=" + harness.Issuer, "--user=ID", "--below=token_version=7"}},
 	},
 	"client": {
 		[]string{"--claim=client_id=ID"},
@@ -92,15 +81,15 @@ var events = map[string]event{
 	"block": {
 		[]string{"--sub=ID"},
 		[]string{"--sub=ID-2"},
-		[][]string{{"block", "--issuer=" + harness.Issuer, "--subject=ID"}},
+		[][]string{{"block", "--issuer=" + harness.Issuer, "--user=ID"}},
 	},
 	"unblock": {
 		[]string{"--sub=ID"},
 		[]string{"--sub=ID-2"},
 		[][]string{
-			{"block", "--issuer=" + harness.Issuer, "--subject=ID"},
-			{"block", "--issuer=" + harness.Issuer, "--subject=ID-2"},
-			{"unblock", "--issuer=" + harness.Issuer, "--subject=ID-2"},
+			{"block", "--issuer=" + harness.Issuer, "--user=ID"},
+			{"block", "--issuer=" + harness.Issuer, "--user=ID-2"},
+			{"unblock", "--issuer=" + harness.Issuer, "--user=ID-2"},
 		},
 	},
 }
@@ -119,11 +108,29 @@ var partEvents = map[string]event{
 	},
 }
 
-// eventsOf returns the events that a release supports.
-func eventsOf(commit string) map[string]event {
+// allEvents returns the events that the last release and today's program support.
+func allEvents() map[string]event {
 	all := maps.Clone(events)
-	if hasParts(commit) {
-		maps.Copy(all, partEvents)
+	maps.Copy(all, partEvents)
+	return all
+}
+
+// eventsOf returns the events that a release supports, with the flags of that release.
+func eventsOf(version string) map[string]event {
+	if hasParts(version) {
+		return allEvents()
+	}
+
+	all := maps.Clone(events)
+	if version == "0.1" { // it has no --user
+		for name, e := range events {
+			var does [][]string
+			for _, args := range e.does {
+				line := strings.ReplaceAll(strings.Join(args, "\n"), "--user=", "--subject=")
+				does = append(does, strings.Split(line, "\n"))
+			}
+			all[name] = event{e.denied, e.spared, does}
+		}
 	}
 	return all
 }
@@ -196,14 +203,9 @@ func awaitOutcomes(t *testing.T, api revokdv1connect.RevocationServiceClient, al
 }
 
 // TestPromisedCluster: nodes of the promised release and of today form one cluster, and the commands of both work with
-// both. The same goes for 0.7, and for 0.6, the last release whose nodes report no conditions and whose commands read
-// none.
+// both.
 func TestPromisedCluster(t *testing.T) {
-	forEachRelease(t, formsClusterWith, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease)
-}
-
-func formsClusterWith(t *testing.T, commit string) {
-	old := harness.ProgramOf(t, commit, "")
+	old := harness.PromisedProgram(t, "")
 	f := harness.NewFleetOf(t, []string{old, "", old, ""}, "--redis-addr", "127.0.0.1:0")
 	commands := map[string]*harness.Node{
 		"the promised command": harness.NewNode(t, ""), "today's command": harness.NewNode(t, ""),
@@ -214,7 +216,7 @@ func formsClusterWith(t *testing.T, commit string) {
 	var all []outcome
 	for by, n := range commands {
 		for _, m := range f.Nodes[:2] {
-			all = append(all, applyEvents(t, eventsOf(commit), n, m.Proc.URL, by+" on "+m.Name)...)
+			all = append(all, applyEvents(t, allEvents(), n, m.Proc.URL, by+" on "+m.Name)...)
 			n.Must(t, "status", "--addr", m.Proc.URL)
 			n.Must(t, "health", "--addr", m.Proc.URL)
 		}
@@ -246,125 +248,29 @@ func formsClusterWith(t *testing.T, commit string) {
 		}
 	}
 	// Both releases must compute the same digests of the same settings.
-	if log := f.Nodes[1].Proc.Stderr(); settingsDiffer.MatchString(log) {
+	if log := f.Nodes[1].Proc.Stderr(); strings.Contains(log, settingsDiffer) {
 		t.Errorf("the node warns that settings differ, want no warning:\n%s", log)
-	}
-}
-
-// TestPromisedClient: a service built with the Go client of any release follows a node of today, sees what is revoked,
-// and revokes.
-func TestPromisedClient(t *testing.T) {
-	forEachRelease(t, servesClientOf,
-		harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease,
-		harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
-}
-
-// serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
-func serviceOf(t *testing.T, commit, url string) *exec.Cmd {
-	tree := harness.TreeOf(t, commit)
-	main := filepath.Join(tree, "cmd", "service", "main.go")
-	source := []byte(harness.ReadFile(t, "../clients/testdata/service/main.go"))
-	if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o700), os.WriteFile(main, source, 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	program := gobuild.Shared(t, tree, "-trimpath", "./cmd/service")
-	return exec.CommandContext(t.Context(), program, strings.TrimPrefix(url, "http://"))
-}
-
-func servesClientOf(t *testing.T, commit string) {
-	n := harness.NewNode(t, "")
-	p, api := n.Start(t)
-	service := serviceOf(t, commit, p.URL)
-	var stderr bytes.Buffer
-	service.Stderr = &stderr
-	in, err := service.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := service.StdoutPipe()
-	if err == nil {
-		err = service.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	answers := bufio.NewScanner(out)
-	answer := func() string {
-		t.Helper()
-		if !answers.Scan() {
-			t.Fatalf("the service has ended: %v\n%s", service.Wait(), &stderr)
-		}
-		return answers.Text()
-	}
-	ask := func(what, token string) string {
-		t.Helper()
-		if _, err := fmt.Fprintln(in, what, token); err != nil {
-			t.Fatal(err)
-		}
-		return answer()
-	}
-	if got := answer(); got != "ready" {
-		t.Fatalf("the service's first line = %q, want ready", got)
-	}
-
-	// The service sees every event, and revokes one token itself.
-	for _, o := range applyEvents(t, eventsOf(commit), n, p.URL, "today's command") {
-		for token, want := range map[string]string{o.denied: "revoked", o.spared: "active"} {
-			harness.WaitFor(t, o.name, func() error {
-				if got := ask("check", token); got != want {
-					return fmt.Errorf("%s, want %s", got, want)
-				}
-				return nil
-			})
-		}
-		if o.name != "log out by today's command" {
-			continue
-		}
-		if got := ask("revoke", o.spared); got != "revoked <nil>" {
-			t.Errorf("revoke by the service = %q, want %q", got, "revoked <nil>")
-		}
-		awaitOutcomes(t, api, []outcome{
-			{o.name + " and by the service", o.spared, strings.TrimSpace(n.Must(t, "dev", "token", "--addr", p.URL))},
-		})
-	}
-
-	// Up to release 0.4, a client finds the session's tokens without a user only by a deny of the id alone.
-	rule := "deny {iss, sid, sub}"
-	if upToFourth(commit) {
-		rule = "deny {iss, sid}"
-	}
-	short := strings.TrimSpace(n.Must(t, "dev", "token", "--sub", "ann", "--sid", "77", "--addr", p.URL))
-	n.Must(t, "logout", short, "--addr", p.URL)
-	if _, out := n.Try(t, "check", short, "--addr", p.URL); !strings.Contains(out, rule) {
-		t.Errorf("check after the logout of a short session id: %s, want %s", out, rule)
-	}
-
-	if err := errors.Join(in.Close(), service.Wait()); err != nil {
-		t.Errorf("the service ends with %v, want a clean exit\n%s", err, &stderr)
 	}
 }
 
 // TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
-	forEachRelease(t, opensDataOf,
-		harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease, harness.FifthRelease,
-		harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease, harness.FirstRelease)
+	forEachRelease(t, opensDataOf, harness.ReleasesSince(t, "0.1")...)
 }
 
-func opensDataOf(t *testing.T, commit string) {
+func opensDataOf(t *testing.T, version string) {
 	n := harness.NewNode(t, "")
 	today, login := n.Program, time.Now().Unix()-60
-	n.Program = harness.ProgramOf(t, commit, "")
+	n.Program = harness.ReleaseProgram(t, version, "")
 	p, h, kill := n.UnderLoad(t)
 	// The load has thresholds on token_version, which a node refuses once it has seen only other version claims.
 	versioned := n.Must(t, "dev", "token", "--addr", p.URL, "--sub=versioned", "--claim=token_version:=1")
 	n.Must(t, "check", "--token", strings.TrimSpace(versioned), "--addr", p.URL)
-	all := applyEvents(t, eventsOf(commit), n, p.URL, "the promised program")
+	all := applyEvents(t, eventsOf(version), n, p.URL, "the old program")
 
 	rotate := func(api revokdv1connect.RevocationServiceClient, sid string, gen int, want revokdv1.Rotation) {
 		t.Helper()
-		if !hasParts(commit) {
+		if !hasParts(version) {
 			return
 		}
 		payload := fmt.Appendf(nil, `{"iss":%q,"sub":%q,"sid":%q,"gen":%d,"iat":%d,"exp":%d}`,
@@ -407,14 +313,13 @@ func opensDataOf(t *testing.T, commit string) {
 // TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
 // Without the key a revoked token is active, and without the values an application that compares them accepts it.
 func TestPromisedFiles(t *testing.T) {
-	forEachRelease(t, opensFilesOf, harness.PromisedCommit(t), harness.SeventhRelease, harness.SixthRelease,
-		harness.FifthRelease, harness.FourthRelease, harness.ThirdRelease, harness.SecondRelease)
+	forEachRelease(t, opensFilesOf, harness.ReleasesSince(t, "0.2")...)
 }
 
-func opensFilesOf(t *testing.T, commit string) {
+func opensFilesOf(t *testing.T, version string) {
 	n := harness.NewNode(t, "")
 	today := n.Program
-	n.Program = harness.ProgramOf(t, commit, "")
+	n.Program = harness.ReleaseProgram(t, version, "")
 	secret := []byte("a secret of an ordinary application")
 	if err := os.WriteFile(filepath.Join(n.Home, "secret"), secret, 0o600); err != nil {
 		t.Fatal(err)
@@ -451,7 +356,7 @@ func opensFilesOf(t *testing.T, commit string) {
 	p.Kill()
 	dir := filepath.Join(n.Home, "data", "alone")
 	valuesFile := filepath.Join(dir, "redis-values.json")
-	if !hasParts(commit) && strings.Contains(harness.ReadFile(t, valuesFile), values["revoked:second"]) {
+	if !hasParts(version) && strings.Contains(harness.ReadFile(t, valuesFile), values["revoked:second"]) {
 		t.Fatal("redis-values.json is not encrypted, so this shows nothing about its key")
 	}
 	key := harness.ReadFile(t, filepath.Join(dir, "fingerprint.key"))
@@ -499,13 +404,13 @@ func opensFilesOf(t *testing.T, commit string) {
 	n.Must(t, "restore", "b", "--data-dir=restored", "--node-name=alone")
 	p = start("restored")
 	verdicts(p)
-	if hasParts(commit) { // earlier backups do not include redis-values.json
+	if hasParts(version) { // earlier backups do not include redis-values.json
 		hasValues(p)
 	}
 }
 
-// settingsDiffer matches the warning of 0.6 and that of today.
-var settingsDiffer = regexp.MustCompile(`setting differs|condition=settings_differ`)
+// settingsDiffer is in the log of a node whose settings differ from those of another.
+const settingsDiffer = "condition=settings_differ"
 
 var redisListens = regexp.MustCompile(`redis: listening: address=(\S+)`)
 

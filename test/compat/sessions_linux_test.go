@@ -5,6 +5,7 @@ package compat_test
 import (
 	"crypto/rand"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/revokd/revokd/internal/shared/health"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/internal/harness"
 )
@@ -62,7 +64,47 @@ func TestPromisedDataKeylessLogouts(t *testing.T) {
 				today.expect(what, token, harness.ExitActive)
 			}
 		})
-	}, harness.PromisedCommit(t))
+	}, harness.ReleasesSince(t, "0.8")...)
+}
+
+// TestPromisedDataKeylessProof: under a release, an application has logged out a token that it marked as verified. So
+// today's program takes unmarked tokens for a visitor's, and not for a fault. A backup does not have that knowledge.
+func TestPromisedDataKeylessProof(t *testing.T) {
+	const unmarkedTokens = 25 // enough for the warning
+	logOut := func(n *storingNode, verified bool) error {
+		token := agedToken(storedIssuer, time.Minute, fmt.Sprintf(`"sub":"ann","jti":%q`, rand.Text()))
+		req := &revokdv1.LogoutRequest{Target: &revokdv1.LogoutRequest_Token{Token: token}, Verified: verified}
+		_, err := harness.Client(n.t, n.proc.URL).Logout(n.t.Context(), connect.NewRequest(req))
+		return err
+	}
+
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		old.Keyless = true
+		old.restart()
+		if err := logOut(old, true); err != nil {
+			t.Fatal(err)
+		}
+		harness.WaitFor(t, "the node has saved the proof", func() error {
+			_, err := os.Stat(filepath.Join(old.Dir(), "issuers", "no-issuer.verified"))
+			return err
+		})
+
+		old.handOver(func(today *storingNode) {
+			today.restart()
+			for range unmarkedTokens {
+				if logOut(today, false) == nil {
+					today.t.Fatal("Logout of an unmarked token succeeds, want an error")
+				}
+			}
+			want, other := health.ForeignTokens, health.LogoutsRefused
+			if today.Home != old.Home { // the restored backup
+				want, other = other, want
+			}
+			if a, b := today.conditions(want), today.conditions(other); len(a) != 1 || len(b) != 0 {
+				today.t.Errorf("%s = %q and %s = %q, want only the first", want.Name, a, other.Name, b)
+			}
+		})
+	}, harness.ReleasesSince(t, "0.9")...)
 }
 
 // loginOfRotations is the auth_time of the refresh tokens, which a rotation passes on.
@@ -87,7 +129,7 @@ func (n *storingNode) rotate(sid string, gen int, grace time.Duration, want revo
 func TestPromisedDataLongGrace(t *testing.T) {
 	const grace = 400 * oneDay
 	storedBy(t, func(t *testing.T, old *storingNode) {
-		old.Program = harness.ProgramOf(t, old.commit, "faults")
+		old.Program = harness.ReleaseProgram(t, old.version, "faults")
 		old.Control = filepath.Join(old.Home, "faults")
 		old.Env = append(old.Env, "REVOKD_FAULTS="+old.Control)
 		old.Fault(t, "clock=-2h")
@@ -107,5 +149,5 @@ func TestPromisedDataLongGrace(t *testing.T) {
 			today.rotate("late", 0, time.Hour, revokdv1.Rotation_ROTATION_REUSED)
 			today.rotate("stolen", 0, grace, revokdv1.Rotation_ROTATION_REUSED)
 		})
-	}, harness.PromisedCommit(t))
+	}, harness.ReleasesSince(t, "0.8")...)
 }

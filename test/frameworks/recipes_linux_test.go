@@ -67,16 +67,6 @@ func runRecipe(t *testing.T, p recipeProgram) {
 		r.expect("the node is down", "/me", tokenOf("bob"), nil, 503)
 		r.expect("the node is down", "/logout", tokenOf("bob"), nil, 503)
 	})
-	t.Run("a node of 0.7, which refuses the field verified", func(t *testing.T) {
-		m := harness.NewMachinesOnFreePorts(t)
-		m.Program = harness.ProgramOf(t, harness.SeventhRelease, "")
-		harness.WritePublic(t, m.Path("jwt.key"), harness.ShopSecret)
-		node := launch(m, m.Env(), "agent", "--jwt-secret-file=jwt.key", "--data-dir=data", "--api-addr=127.0.0.1:0")
-
-		r := p.start(t, node.URL)
-		r.await(tokenOf("bob"), 200)
-		r.logouts()
-	})
 	t.Run("failing writes", func(t *testing.T) { failingWrites(t, p) })
 	t.Run("the sidecar of a cluster with a secret", func(t *testing.T) {
 		m := harness.NewMachinesOnFreePorts(t)

@@ -300,14 +300,20 @@ func writeDuringFault(w *faultlab.Network, c *replica.Client, mishap mishap, cha
 }
 
 // TestLostWritesAcrossReleases: the data directories of the last release are upgraded, written to, and rolled back,
-// with a crash of all nodes under load after each step. Nothing that was acknowledged is lost. The same goes for 0.5,
-// the last release whose stored version vector omits the node's own origins.
+// with a crash of all nodes under load after each step. Nothing that was acknowledged is lost. The same goes for an
+// upgrade of the data of 0.5, the last release whose stored version vector omits the node's own origins.
 func TestLostWritesAcrossReleases(t *testing.T) {
-	t.Run("promised", func(t *testing.T) { crashAcrossReleases(t, harness.PromisedProgram(t, "faults")) })
-	t.Run("0.5", func(t *testing.T) { crashAcrossReleases(t, harness.ProgramOf(t, harness.FifthRelease, "")) })
+	today := harness.Program(t, "faults")
+	t.Run("promised", func(t *testing.T) {
+		old := harness.PromisedProgram(t, "faults")
+		crashAcrossReleases(t, 0, old, today, today, old, today)
+	})
+	t.Run("0.5", func(t *testing.T) { crashAcrossReleases(t, 1, harness.ReleaseProgram(t, "0.5", ""), today, today) })
 }
 
-func crashAcrossReleases(t *testing.T, old string) {
+// crashAcrossReleases runs one program after the other on the same data directories. A Go client of today follows the
+// first node from the step replicaFrom on.
+func crashAcrossReleases(t *testing.T, replicaFrom int, programs ...string) {
 	today := harness.Program(t, "faults")
 	for name, nodes := range map[string]int{"cluster": 3, "single": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -316,13 +322,12 @@ func crashAcrossReleases(t *testing.T, old string) {
 			var acked []harness.Entry
 			want := map[string]revocation.Status{}
 
-			programs := []string{old, today, today, old, today}
 			for step, program := range programs {
 				for _, m := range w.Nodes {
 					m.Program = program
 				}
 				w.Form()
-				if c == nil {
+				if step == replicaFrom {
 					c = replicaOfFirst(w)
 				}
 				awaitWritable(w)

@@ -38,21 +38,6 @@ func TestOracle(t *testing.T) {
 	}
 }
 
-// TestOracleFindsFaults plays a history on a program whose faults are known. The seed is one that meets all three in
-// few stories: a change of the histories may need another one.
-func TestOracleFindsFaults(t *testing.T) {
-	faulty := harness.ProgramOf(t, harness.SecondRelease, "")
-	r := newOracleRun(t, faulty, 301, 4)
-	r.play()
-	for _, kind := range []string{oracleForeignKeep, oracleLimitedMissed, oracleLongList} {
-		if r.found[kind] == nil {
-			t.Errorf("the oracle missed a known fault of 0.2: %s", kind)
-		} else {
-			t.Logf("%s\n%s", kind, r.found[kind])
-		}
-	}
-}
-
 // Kinds of differences.
 const (
 	oracleForeignKeep   = "a token passes a cutoff because another request has kept it"

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/testkit/gobuild"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/internal/harness"
 	"github.com/revokd/revokd/test/internal/netlab"
@@ -59,15 +61,14 @@ func TestPartitionRecovery(t *testing.T) {
 // The short retransmission timeout does no harm on a link with 100 ms of round trip and jitter, even if only one end
 // has it.
 func TestPartitionTuningOnLongLink(t *testing.T) {
-	const untunedRelease = "6e5ca4b2274b5ed5107fe80bc2e972310c46c53f" // 0.4
-	old, tuned := harness.ProgramOf(t, untunedRelease, ""), harness.Program(t, "")
+	untuned, tuned := untunedProgram(t), harness.Program(t, "")
 	link := netlab.Impairment{Delay: 45 * time.Millisecond, Jitter: 10 * time.Millisecond, InOrder: true}
 	var before linkFigures
-	if !t.Run("untuned", func(t *testing.T) { before = measureLink(t, link, old, old) }) {
+	if !t.Run("untuned", func(t *testing.T) { before = measureLink(t, link, untuned, untuned) }) {
 		return
 	}
 
-	for name, receiver := range map[string]string{"tuned": tuned, "mixed": old} {
+	for name, receiver := range map[string]string{"tuned": tuned, "mixed": untuned} {
 		t.Run(name, func(t *testing.T) {
 			got := measureLink(t, link, tuned, receiver)
 			if got.write > before.write*5/4 || got.bulk > 2*before.bulk || got.retransmitted > 0.05 {
@@ -76,6 +77,15 @@ func TestPartitionTuningOnLongLink(t *testing.T) {
 			}
 		})
 	}
+}
+
+// untunedProgram builds revokd as for a system on which the retransmission timeout cannot be lowered.
+func untunedProgram(t *testing.T) string {
+	stub, overlay := filepath.Join(t.TempDir(), "rto.go"), filepath.Join(t.TempDir(), "overlay.json")
+	harness.WritePublic(t, stub, `package rawsock; import "net"; func LowerRTO(net.Conn) {}`)
+	const file = "internal/shared/transport/rawsock/rto_linux.go"
+	harness.WritePublic(t, overlay, fmt.Sprintf(`{"Replace":{%q:%q}}`, file, stub))
+	return gobuild.Shared(t, gobuild.Root(t), "-overlay", overlay, "./cmd/revokd")
 }
 
 type linkFigures struct {

@@ -82,7 +82,7 @@ func growWithSecret(t *testing.T, libraries []string) {
 func growEarlierRelease(t *testing.T) {
 	l := newSecretLab(t)
 	n1 := l.nodes[0]
-	n1.program = harness.ProgramOf(t, harness.SecondRelease, "")
+	n1.program = harness.ReleaseProgram(t, "0.2", "")
 	l.start(n1, "--jwt-secret-file jwt.txt --redis-addr 127.0.0.1:6379")
 	l.until("a token is revoked", func() error { _, err := l.try(n1.Host, "revoke "+signedToken("early")); return err })
 	c, err := redigo.DialContext(t.Context(), "tcp", "127.0.0.1:6379", redigo.DialContextFunc(n1.Dial))

@@ -1,6 +1,6 @@
 //go:build long && unix
 
-// Package compose_test runs what Docker Compose makes of the compose files, in Linux namespaces. It needs root, Docker
+// Package compose_test runs what Docker Compose makes of the compose file, in Linux namespaces. It needs root, Docker
 // Compose and Prometheus, but no Docker Engine.
 package compose_test
 

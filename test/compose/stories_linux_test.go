@@ -21,7 +21,7 @@ import (
 )
 
 // withAndWithoutKey runs a story on two projects at once, because the stories mostly wait. The stories of an identity
-// provider and of release 0.4 need a key by design, and that of the rotation has Prometheus watch nodes without one.
+// provider and of an upgrade need a key by design, and that of the rotation has Prometheus watch nodes without one.
 func withAndWithoutKey(t *testing.T, story func(*composelab.Project)) {
 	harness.WithAndWithoutKey(t, func(t *testing.T, keyless bool) {
 		t.Parallel()
@@ -34,15 +34,12 @@ func withAndWithoutKey(t *testing.T, story func(*composelab.Project)) {
 // The cluster loses no revocation when containers are paused, killed, disconnected or replaced.
 func TestComposeInNamespaces(t *testing.T) { withAndWithoutKey(t, composelab.ClusterStory) }
 
-// A real Prometheus scrapes the nodes of both files, with the user, volumes and command of the profile.
+// A real Prometheus scrapes the nodes, with the user, volumes and command of the profile.
 func TestComposeMonitoringInNamespaces(t *testing.T) {
 	c := composelab.NewProject(t, newNamespaceEngine)
 	c.Build()
-	for _, flags := range [][]string{composelab.CertificateFlags, nil} {
-		c.CLI.Flags = flags
-		c.UpWith("COMPOSE_PROFILES=monitoring")
-		awaitScrapes(c)
-	}
+	c.UpWith("COMPOSE_PROFILES=monitoring")
+	awaitScrapes(c)
 }
 
 // awaitScrapes waits until Prometheus has seen three ready nodes since the call.
@@ -113,10 +110,8 @@ func TestComposeProviderInNamespaces(t *testing.T) {
 	c.AwaitVerdicts(harness.ExitRevoked, token)
 }
 
-// The volumes of release 0.4 keep their revocations under both of today's compose files.
-func TestComposeUpgradeInNamespaces(t *testing.T) {
-	composelab.UpgradeStory(composelab.NewProject(t, newNamespaceEngine))
-}
+// The volumes of a cluster with certificates keep their revocations under today's compose file.
+func TestComposeUpgradeInNamespaces(t *testing.T) { composelab.UpgradeStories(t, newNamespaceEngine) }
 
 // An application in another container can use a single node, as the manual describes.
 func TestComposeBesideApplicationInNamespaces(t *testing.T) { withAndWithoutKey(t, libraryStory) }

@@ -1,6 +1,6 @@
 //go:build long && unix
 
-// Package docker_test runs the compose files on a Docker Engine.
+// Package docker_test runs the compose file on a Docker Engine.
 package docker_test
 
 import (

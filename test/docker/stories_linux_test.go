@@ -24,10 +24,8 @@ func TestCompose(t *testing.T) { withAndWithoutKey(t, composelab.ClusterStory) }
 // The commands at the top of docker-compose.yml work with a trial token and with the keys of an application.
 func TestComposeOwnTokens(t *testing.T) { withAndWithoutKey(t, composelab.OwnTokensStory) }
 
-// The volumes of release 0.4 keep their revocations under both of today's compose files. That release needs a key.
-func TestComposeUpgrade(t *testing.T) {
-	composelab.UpgradeStory(composelab.NewProject(t, newDockerEngine))
-}
+// The volumes of a cluster with certificates keep their revocations under today's compose file.
+func TestComposeUpgrade(t *testing.T) { composelab.UpgradeStories(t, newDockerEngine) }
 
 // An application in another container can use a single node, as the manual describes.
 func TestComposeBesideApplication(t *testing.T) { withAndWithoutKey(t, composelab.ApplicationStory) }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/test/internal/manifest"
@@ -195,27 +194,6 @@ func TestKubernetes(t *testing.T) {
 		get := manifest.At(t, container, probe, "httpGet")
 		if manifest.At(t, get, "path") != want || manifest.At(t, get, "scheme") != "HTTPS" {
 			t.Errorf("%s gets %v, want %s over HTTPS", probe, get, want)
-		}
-	}
-}
-
-// In the compose file with certificates, each node has valid flags and uses only its own files.
-func TestComposeFile(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(manifest.DeployDir, "compose", "certificates.yml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defaults := regexp.MustCompile(`\$\{[A-Z_]+:?-([^}]*)\}`)
-	var file manifest.Object
-	if err := yaml.Unmarshal(defaults.ReplaceAll(text, []byte("$1")), &file); err != nil {
-		t.Fatal(err)
-	}
-
-	for _, node := range []string{"n1", "n2", "n3"} {
-		for _, f := range agentFiles(t, node, manifest.Texts(manifest.At(t, file, "services", node, "command"))) {
-			if !strings.HasPrefix(f, "/secrets/all/nodes/"+node+"/") && f != "/data" {
-				t.Errorf("%s uses %s, want only /data and its own secrets", node, f)
-			}
 		}
 	}
 }

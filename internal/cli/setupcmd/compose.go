@@ -21,8 +21,8 @@ const (
 	composeConfigFile   = "agent.yaml"
 	composeJWTKeyFile   = "jwt.key"
 	prometheusTokenFile = "prometheus.token"
-	// legacyNodesDir exists if the cluster has run with certificates (deploy/compose/certificates.yml) instead of a
-	// cluster secret. Its files are never modified, so that the cluster can switch back.
+	// legacyNodesDir exists if the cluster has run with certificates instead of a cluster secret, as that of release
+	// 0.4 did. It is only read.
 	legacyNodesDir = "all/nodes"
 )
 

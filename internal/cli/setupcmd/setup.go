@@ -89,7 +89,7 @@ type nodeConfig struct {
 func setupCommand(c *cmdutil.Env) *cobra.Command {
 	var n clusterSpec
 	var out string
-	var ifMissing, addApp bool
+	var ifMissing bool
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Make all files of a new cluster, or of another node",
@@ -121,16 +121,7 @@ current one into the new node's gossip.key.`,
 			}
 
 			outExists := exists(out)
-			switch {
-			case addApp && !ifMissing:
-				return cmdutil.Usagef("--add-app: conflict: it needs --if-missing")
-			case outExists && addApp && !exists(filepath.Join(out, appName)):
-				if err := n.addAppCredentials(out, time.Now()); err != nil {
-					return explainPKIError(err)
-				}
-				return c.Write(fmt.Appendf(nil, "%s was added: start each node with --credentials and the %s in its directory\n",
-					filepath.Join(out, appName, urlFile), credentialsFile))
-			case outExists && ifMissing:
+			if outExists && ifMissing {
 				return c.Write([]byte(out + " exists already: nothing was made\n"))
 			}
 
@@ -189,8 +180,6 @@ current one into the new node's gossip.key.`,
 	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
 	cmdutil.FileVar(cmd.Flags(), &out, "out", defaultOutDir, "directory for the files")
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the directory exists")
-	cmd.Flags().BoolVar(&addApp, "add-app", false,
-		"with --if-missing: add OUT/app and the credentials of the nodes, if an earlier release has made the directory")
 	c.AddOutputFlag(cmd)
 	cmd.AddCommand(composeCommand(c))
 	return cmd

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -44,47 +43,6 @@ func newAppCredentials(authorityDir string, addrs []string, now time.Time) (url,
 	entry, err := e.YAML()
 	const head = "# The same on every node. To add a token: revokd credentials new ... >>FILE\ntokens:\n"
 	return []byte(u.Secret() + "\n"), append([]byte(head), entry...), err
-}
-
-// addAppCredentials adds the applications' URL, and the nodes' credentials files that accept it, to a directory from an
-// earlier release of setup. The URL is written last, so that an interrupted run can be repeated.
-func (n *clusterSpec) addAppCredentials(out string, now time.Time) error {
-	app := filepath.Join(out, appName)
-	staging := app + ".tmp"
-	var addrs, files []string
-	for _, text := range n.nodes {
-		name, hosts := nameAndHosts(text)
-		dir := filepath.Join(out, nodesDir, name)
-		file := filepath.Join(dir, credentialsFile)
-		switch {
-		case !exists(dir):
-			return fmt.Errorf("--add-app: --node %s: missing: there is no %s", name, dir)
-		case exists(file) && !exists(staging):
-			return fmt.Errorf("--add-app: conflict: %s exists already: add an entry with revokd credentials new --url", file)
-		}
-		addrs = append(addrs, net.JoinHostPort(hosts[0], nodeurl.DefaultPort))
-		files = append(files, file)
-	}
-
-	url, credentials, err := newAppCredentials(filepath.Join(out, caDir), addrs, now)
-	if err != nil {
-		return err
-	}
-
-	// The staging directory marks the run as unfinished. If it is interrupted, the check above lets the next run
-	// overwrite the credentials files.
-	if err := atomicfile.MkdirAll(staging); err != nil {
-		return err
-	}
-	for _, file := range files {
-		if err := atomicfile.Rewrite(file, credentials); err != nil {
-			return err
-		}
-	}
-	if err := atomicfile.Write(filepath.Join(staging, urlFile), url); err != nil {
-		return err
-	}
-	return os.Rename(staging, app)
 }
 
 // writeAppCredentials writes the URL for applications, and gives each node the credentials that accept it.

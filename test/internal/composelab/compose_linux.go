@@ -1,6 +1,6 @@
 //go:build long
 
-// Package composelab has the scenarios that the compose files go through. Each runs on an [Engine]: Docker in
+// Package composelab has the scenarios that the compose file goes through. Each runs on an [Engine]: Docker in
 // test/docker, and Linux namespaces in test/compose.
 //
 // Its relative paths assume that the test runs in a directory directly below test.

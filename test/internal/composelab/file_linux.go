@@ -25,9 +25,6 @@ type CLI struct {
 	Flags   []string // come before the subcommand
 }
 
-// CertificateFlags select the compose file of earlier releases.
-var CertificateFlags = []string{"--project-directory", ".", "-f", "deploy/compose/certificates.yml"}
-
 // NewCLI returns a CLI for the project in dir. It skips the test if Compose is not installed.
 func NewCLI(t *testing.T, dir string) *CLI {
 	t.Helper()

@@ -130,7 +130,7 @@ var filterCases = []struct {
 	{"a filter that clears nothing is seldom tried, but always in an outage", nil, (*filterLab).restsWhileUseless},
 	{"the reason follows the tokens", nil, (*filterLab).explainsEachCause},
 	{"the reason follows the revocations", nil, (*filterLab).explainsEachRevocation},
-	{"an older node", nil, func(l *filterLab) error {
+	{"a proxy that drops the header", nil, func(l *filterLab) error {
 		l.set(proxyFaults{header: func(string) string { return "" }})
 		return cmp.Or(l.create(nil, "unsupported"), l.says(l.token(claims{}), "active"),
 			l.refuses(l.token(claims{jti: "old"})))

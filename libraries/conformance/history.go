@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -170,9 +169,9 @@ func (h *history) carryOut(step *oracle.Step) error {
 		return h.write(nodes[h.random.IntN(len(nodes))], as, step.Request)
 	})
 
-	// A withdrawal may have nothing to take back, or wait for a node that is down. Nothing is written then.
+	// A withdrawal may have nothing to take back. Nothing is written then.
 	if refused, ok := errors.AsType[*refusal](err); ok && len(refused.Details) > 0 &&
-		slices.Contains([]string{"no_rule", "earlier_node"}, refused.Details[0].Debug.Kind) {
+		refused.Details[0].Debug.Kind == "no_rule" {
 		return nil
 	}
 	return err

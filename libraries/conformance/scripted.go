@@ -286,7 +286,7 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 			answer[name] = true
 		}
 	}
-	if n.settings["syncs_time"] == 1 {
+	if n.settings["tells_time"] == 1 {
 		answer["time_ms"] = n.now()
 	}
 	return answer, hold

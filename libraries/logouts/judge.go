@@ -38,10 +38,9 @@ func newJudge() *judge {
 	return j
 }
 
-// compare compares the outcomes under the last release, which is today's library, with those under the earlier ones.
-func (j *judge) compare(releases []release) {
-	earlier, today := releases[:len(releases)-1], releases[len(releases)-1]
-	for r, now := range today.outcomes {
+// compare judges today's outcomes, by themselves and beside those of the last release.
+func (j *judge) compare(released, today outcomes) {
+	for r, now := range today {
 		j.requests++
 		if !slices.Contains(j.applications, r.application) {
 			j.applications = append(j.applications, r.application)
@@ -49,14 +48,15 @@ func (j *judge) compare(releases []release) {
 
 		j.findFalseSuccess(r, now)
 		j.findFailedRenewal(r, now)
-		var before []outcome
-		for _, release := range earlier {
-			if then, ok := release.outcomes[r]; ok {
-				j.findWeaker(r, now, then, release.name)
-				before = append(before, then)
-			}
+		if r.gateway && !now.works[gatewayToken] {
+			j.find(r, "%s is revoked", gatewayToken)
 		}
-		j.findLockouts(r, now, before)
+		if then, ok := released[r]; ok {
+			j.findWeaker(r, now, then)
+			j.findLockouts(r, now, then)
+		} else if !now.succeeded() || !now.works[otherDevice] { // only today's library can serve this route
+			j.find(r, "status %d, and %s works: %t", now.status, otherDevice, now.works[otherDevice])
+		}
 	}
 }
 
@@ -72,46 +72,32 @@ func (j *judge) findFalseSuccess(r request, now outcome) {
 }
 
 // findFailedRenewal reports a renewal that fails although it has a good refresh token, and whatever else it needs.
-// findLockouts would miss it as soon as one release has had that fault.
+// findLockouts would miss it if the release had that fault too.
 func (j *judge) findFailedRenewal(r request, now outcome) {
 	if r.route == "renew-both" && r.access != absent && r.refresh == fresh && !now.succeeded() {
 		j.find(r, "status %d beside a good refresh token", now.status)
 	}
 }
 
-// findWeaker reports a request or token that an earlier release rejected, and that today's library does not.
-func (j *judge) findWeaker(r request, now, then outcome, release string) {
+// findWeaker reports a request or token that the release rejected, and that today's library does not.
+func (j *judge) findWeaker(r request, now, then outcome) {
 	if then.status == http.StatusUnauthorized && now.status != then.status {
-		j.find(r, "status %d, but 401 in %s", now.status, release)
+		j.find(r, "status %d, but 401 before", now.status)
 	}
 	for token, works := range now.works {
 		if works && !then.works[token] {
-			j.find(r, "%s works, but not in %s", token, release)
+			j.find(r, "%s works, but not before", token)
 		}
 	}
 }
 
-// findLockouts reports a request or token that fails today, but worked under the earlier releases. before has their
-// outcomes, and is empty for a route that only today's library can serve.
-func (j *judge) findLockouts(r request, now outcome, before []outcome) {
-	if r.gateway && !now.works[gatewayToken] {
-		j.find(r, "%s is revoked", gatewayToken)
-	}
-	if len(before) == 0 {
-		if !now.succeeded() || !now.works[otherDevice] {
-			j.find(r, "status %d, and %s works: %t", now.status, otherDevice, now.works[otherDevice])
-		}
-		return
-	}
-
-	if !now.succeeded() && !slices.ContainsFunc(before, func(then outcome) bool { return !then.succeeded() }) {
+// findLockouts reports a request or token that fails today, but worked with the release.
+func (j *judge) findLockouts(r request, now, then outcome) {
+	if !now.succeeded() && then.succeeded() {
 		j.find(r, "status %d, but a success before", now.status)
 	}
-	if !r.isLogout() {
-		before = before[len(before)-1:] // a token that the last release left valid must stay valid
-	}
 	for token, works := range now.works {
-		if !works && !slices.ContainsFunc(before, func(then outcome) bool { return !then.works[token] }) {
+		if !works && then.works[token] {
 			j.find(r, "%s is newly revoked", token)
 		}
 	}

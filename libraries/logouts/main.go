@@ -1,5 +1,5 @@
-// Command logouts sends the same requests to the same applications under several releases of a library, and compares
-// which tokens work afterwards. README.md describes the applications and the findings.
+// Command logouts sends the same requests to the same applications with the last release of a library and with today's,
+// and compares which tokens work afterwards. README.md describes the applications and the findings.
 package main
 
 import (
@@ -29,18 +29,18 @@ var (
 
 func main() {
 	flag.Parse()
-	if flag.NArg() < 2 {
-		fmt.Fprintln(os.Stderr, "usage: logouts [flags] 'RELEASE COMMAND'... (the oldest first, today's last)")
+	if flag.NArg() != 2 {
+		fmt.Fprintln(os.Stderr, "usage: logouts [flags] 'COMMAND OF THE RELEASE' 'COMMAND OF TODAY'")
 		os.Exit(2)
 	}
-	if err := run(flag.Args()); err != nil {
+	if err := run(flag.Arg(0), flag.Arg(1)); err != nil {
 		fmt.Fprintf(os.Stderr, "FAIL\n%v\n", err)
 		os.Exit(1)
 	}
 }
 
-// run starts a node, runs the command of each release against it, and returns the findings as an error.
-func run(commands []string) error {
+// run starts a node, runs both commands against it, and returns the findings as an error.
+func run(released, today string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	home, err := os.MkdirTemp("", "logouts")
@@ -67,17 +67,16 @@ func run(commands []string) error {
 
 	began, j := time.Now(), newJudge()
 	for _, place := range places {
-		releases := make([]release, len(commands))
-		errs := make([]error, len(commands))
-		var all sync.WaitGroup
-		for i, command := range commands {
-			all.Go(func() { releases[i], errs[i] = play(ctx, strings.Fields(command), node.URL, place) })
-		}
-		all.Wait()
-		if err := errors.Join(errs...); err != nil {
+		var then, now outcomes
+		var thenErr, nowErr error
+		var both sync.WaitGroup
+		both.Go(func() { then, thenErr = play(ctx, "the release", released, node.URL, place) })
+		both.Go(func() { now, nowErr = play(ctx, "today", today, node.URL, place) })
+		both.Wait()
+		if err := errors.Join(thenErr, nowErr); err != nil {
 			return err
 		}
-		j.compare(releases)
+		j.compare(then, now)
 	}
 
 	// Only a run of the whole table shows that a permit is unused.
@@ -91,7 +90,7 @@ func run(commands []string) error {
 		slices.Sort(j.findings)
 		return errors.New(strings.Join(j.findings, "\n"))
 	}
-	fmt.Printf("ok  logouts: %d requests to %d applications under %d releases, %d permitted findings (%.1f s)\n",
-		j.requests, len(j.applications), len(commands), j.permitted, time.Since(began).Seconds())
+	fmt.Printf("ok  logouts: %d requests to %d applications, %d permitted findings (%.1f s)\n",
+		j.requests, len(j.applications), j.permitted, time.Since(began).Seconds())
 	return nil
 }

@@ -35,11 +35,8 @@ var (
 	users atomic.Int64 // the latest user id; each request gets new users, so that requests cannot affect each other
 )
 
-// release has the outcomes under one release of the library.
-type release struct {
-	name     string
-	outcomes map[request]outcome
-}
+// outcomes has the effects of all requests with one version of the library.
+type outcomes map[request]outcome
 
 // outcome is the effect of one request.
 type outcome struct {
@@ -60,44 +57,47 @@ type application struct {
 // tokens are those of a login, a renewal or a request. Any may be empty.
 type tokens struct{ Access, Refresh, gateway string }
 
-// play starts the applications of a release, and sends each the requests from table. words are the name of the
-// release, followed by its command.
-func play(ctx context.Context, words []string, node, place string) (r release, err error) {
-	r = release{words[0], map[request]outcome{}}
+// play starts the applications with a command, and sends each the requests from table. Errors have the name.
+func play(ctx context.Context, name, command, node, place string) (_ outcomes, err error) {
 	var log bytes.Buffer
-	cmd := exec.CommandContext(ctx, words[1], words[2:]...)
+	words := strings.Fields(command)
+	if len(words) == 0 {
+		return nil, fmt.Errorf("%s: the command is empty", name)
+	}
+	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Env = append(os.Environ(), "REVOKD_URL="+node, "JWT_SECRET="+secret, "LOGIN="+place)
 	cmd.Stderr = &log
 	out, err := cmd.StdoutPipe()
 	if err = cmp.Or(err, cmd.Start()); err != nil {
-		return r, err
+		return nil, err
 	}
 	defer func() {
 		_ = cmd.Process.Kill() // it may have ended
 		_ = cmd.Wait()
 		if err != nil {
-			err = fmt.Errorf("%s\n%s: %w", log.Bytes()[max(0, log.Len()-4000):], r.name, err)
+			err = fmt.Errorf("%s\n%s: %w", log.Bytes()[max(0, log.Len()-4000):], name, err)
 		}
 	}()
 
 	var apps []*application
 	if err := json.NewDecoder(out).Decode(&apps); err != nil {
-		return r, fmt.Errorf("the list of applications: %w", err)
+		return nil, fmt.Errorf("the list of applications: %w", err)
 	}
 
+	all := outcomes{}
 	for _, app := range apps {
 		app.node, app.place = node, place
 		if login := app.logIn(users.Add(1), request{}); !app.accepts(login.Access) || !app.renews(login.Refresh) {
-			return r, cmp.Or(app.err, fmt.Errorf("%s rejects a fresh token", app.Name))
+			return nil, cmp.Or(app.err, fmt.Errorf("%s rejects a fresh token", app.Name))
 		}
 		for _, req := range table(app) {
-			r.outcomes[req] = app.try(req)
+			all[req] = app.try(req)
 			if app.err != nil {
-				return r, fmt.Errorf("%v: %w", req, app.err)
+				return nil, fmt.Errorf("%v: %w", req, app.err)
 			}
 		}
 	}
-	return r, nil
+	return all, nil
 }
 
 // try sends a request, and then finds out which tokens work.

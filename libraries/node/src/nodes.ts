@@ -1,6 +1,6 @@
 import { now, since, type Time } from './clock.js';
 import type { Cluster } from './cluster.js';
-import { forEarlierNode, isObject, text, withKeylessHeader } from './protocol.js';
+import { isObject, text, withKeylessHeader } from './protocol.js';
 import { isNotImitated } from './stand-in.js';
 import { type Cancel, timeout } from './timers.js';
 import type { Post, Reply, Transport } from './transport.js';
@@ -110,6 +110,7 @@ export class Nodes {
       const { waitMs = 0, withinMs = Infinity, background } = tour;
       const timeoutMs = waitMs + tour.timeoutMs;
       const first = only ? 0 : this.current;
+      const stated = withKeylessHeader(tour.body);
       const began = now();
       const running = new Map<Address, Cancel>();
       const failures = new Set<string>();
@@ -135,22 +136,17 @@ export class Nodes {
         end(resume === 'next' ? first + 1 : resume ? addresses.indexOf(resume) : first + begun);
       };
       const mayCall = (at: Time): boolean => !this.closed && since(began, at) < withinMs;
-      const post = (address: Address, index: number, sent: Time, wasLate = false, body = tour.body): void => {
+      const post = (address: Address, index: number, sent: Time, wasLate = false): void => {
         const note = (failure: string): void => void failures.add(`${address.text}: ${failure}`);
         const isLast = (index + 1) % addresses.length === first;
         const leftMs = (): number => (isLast ? timeoutMs - since(began, now()) : tour.patienceMs - since(sent, now()));
         const due = (): number => this.deadline(address, Math.min(leftMs(), wasLate ? Infinity : WINDOW_MS));
-        const request = { ...tour, ...withKeylessHeader(body), deadline: tour.deadline === 0 ? due() : tour.deadline };
+        const request = { ...tour, ...stated, deadline: tour.deadline === 0 ? due() : tour.deadline };
         const cancel = this.cluster.post(address, request, note, (reply) => {
           if (!running.delete(address)) return;
           if (!(reply instanceof Error) && tour.deadline === 0 && !wasLate && Number(reply.time) > 0) {
             this.noteTime(address, Number(reply.time));
-            post(address, index, sent, true, body);
-            return;
-          }
-          const plain = reply instanceof Error ? undefined : forEarlierNode(body, reply);
-          if (plain && mayCall(now())) {
-            post(address, index, sent, wasLate, plain);
+            post(address, index, sent, true);
             return;
           }
           if (reply instanceof Error && since(sent, now()) > timeoutMs && mayCall(now())) {

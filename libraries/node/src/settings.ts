@@ -8,8 +8,6 @@ export interface Options {
    * no effect on `rotate`, which takes the rotation's grace as an option. Default: 0.
    */
   outageGraceMs?: number | undefined;
-  /** The older name of `outageGraceMs`. */
-  graceMs?: number | undefined;
   /** How long a check may take in all. Default: 1000 for each attempt, and up to 5 s while a node restarts. */
   timeoutMs?: number | undefined;
   /** How long a write waits before it returns, so that other workers learn of it. Default: 20. */
@@ -43,7 +41,7 @@ export const DAY = 86_400_000;
 
 export function settingsOf(options: Options, more: readonly string[]): Settings {
   const names = ['url', 'maxLagMs', 'outageGraceMs', 'timeoutMs', 'settleMs', 'memory', 'filter', 'log', ...more];
-  refuseOthers(options, names, ['graceMs']);
+  refuseOthers(options, names);
   // The text "false" of an environment variable must not turn it on.
   const filter: unknown = options.filter ?? false;
   if (typeof filter !== 'boolean') throw new TypeError('revokd: filter must be true or false');
@@ -59,7 +57,7 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
   const logged = new Map<string, number>();
   return {
     maxLagMs: inRange('maxLagMs', options.maxLagMs ?? 2500, 0, DAY),
-    outageGraceMs: outageGraceOf(options),
+    outageGraceMs: inRange('outageGraceMs', options.outageGraceMs ?? 0, 0, DAY),
     timeoutMs: inRange('timeoutMs', options.timeoutMs ?? 1000, 1, DAY),
     deadlineMs: options.timeoutMs ?? undefined,
     settleMs: inRange('settleMs', options.settleMs ?? 20, 0, DAY),
@@ -76,24 +74,14 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
   };
 }
 
-function outageGraceOf({ outageGraceMs, graceMs }: Options): number {
-  const older = inRange('graceMs', graceMs ?? 0, 0, DAY);
-  const ms = inRange('outageGraceMs', outageGraceMs ?? older, 0, DAY);
-  if (ms === (graceMs ?? ms)) return ms;
-  throw new TypeError(
-    `revokd: outageGraceMs is ${ms}, but its older name graceMs is ${older}: pass only outageGraceMs. ` +
-      "The rotation's grace is an option of rotate",
-  );
-}
-
 export function inRange(name: string, value: number, least: number, most: number): number {
   if (Number.isFinite(value) && value >= least && value <= most) return value;
   throw new RangeError(`revokd: ${name} must be a number from ${least} to ${most}`);
 }
 
-/** A misspelled option must not do less than was meant. The `older` names are accepted, but not suggested. */
-export function refuseOthers(options: unknown, names: readonly string[], older: readonly string[] = []): void {
+/** A misspelled or removed option must not do less than was meant. One that is undefined counts as absent. */
+export function refuseOthers(options: unknown, names: readonly string[]): void {
   if (typeof options !== 'object' || options === null) throw new TypeError('revokd: want the options as an object');
-  const other = Object.keys(options).find((name) => !names.includes(name) && !older.includes(name));
+  const other = Object.keys(options).find((name) => !names.includes(name) && Reflect.get(options, name) !== undefined);
   if (other !== undefined) throw new TypeError(`revokd: there is no option ${other}, only ${names.join(', ')}`);
 }

@@ -35,7 +35,7 @@ export function unwrap<T>(value: T | VerifiedToken): T | string {
   return (typeof value === 'object' && (value as Record<symbol, string> | null)?.[TEXT]) || (value as T);
 }
 
-/** Returns that member of a request. It is never false, which nodes before 0.8 would refuse too. */
+/** Returns that member of a request. It is undefined rather than false, so that the JSON leaves it out. */
 export function statement(token: unknown, kind: Statement = 'verified'): true | undefined {
   const marked = kind === 'verified' && unwrap(token) !== token;
   return marked || (running.call?.kind === kind && running.call.token === token) || undefined;

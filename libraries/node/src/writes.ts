@@ -156,7 +156,6 @@ export async function write(
   // A node that would have to wait longer says so at once, and the logout is not repeated.
   const limitMs = alone ? Math.ceil(patienceMs) : undefined;
   const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs, deadline: 0 };
-  const earlier = new Set<string>(); // nodes of a release without Logout
   let held = false; // a node has the write, so this is no outage
   let rounds = ROUNDS;
   let kind = 'unanswered';
@@ -167,14 +166,6 @@ export async function write(
     kind = refusal.kind;
     if (reply.after) stored(reply.after);
     held ||= reply.after !== '' || kind === 'ack';
-    // With TLS or credentials, releases up to 0.4 answer that no role may call a method that they lack.
-    const lacks = reply.status === 403 ? reply.body.includes('"no role"') : [404, 501].includes(reply.status);
-    if (method === 'Logout' && (lacks || kind === 'earlier_node')) {
-      kind = 'earlier_node';
-      earlier.add(address.text);
-      if (earlier.size < nodes.addresses().length) throw new Error(`no method Logout: ${refusal.message}`);
-      return new WriteError(503, kind, `no node has the method Logout, so update them: ${refusal.message}`);
-    }
     if (kind === 'not_ready') rounds = START_ROUNDS;
     if (kind === 'ack') rounds = 1; // this node has the write, and only another node can do better
     if (reply.status >= 500 || reply.time || kind === 'busy' || kind === 'rate') throw new Error(refusal.message);

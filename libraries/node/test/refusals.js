@@ -76,7 +76,7 @@ const frameworks = {
 const optional = {
   async fastify(revokd, settings, decoratorName = 'user') {
     const app = await fastify().register(fastifyJwt, { secret: SECRET, decoratorName });
-    const guard = forFastify.protect(revokd, { ...settings, ...(settings.verifyOnceMs && { decoratorName }) });
+    const guard = forFastify.protect(revokd, settings);
     app.addHook('onRequest', async (request) => guard(request).catch(() => {}));
     app.get('/', async (request) => request[decoratorName]?.sub ?? 'nobody');
     return async (headers) => (await app.inject({ url: '/', headers })).body;

@@ -11,8 +11,6 @@ export interface Options extends OnceOptions, UnknownOptions {
   except?: readonly string[] | undefined;
   /** With false no route needs a token, and routes call `jwtVerify` themselves. Default: true. */
   required?: boolean | undefined;
-  /** Has no effect: the hook reads the name from @fastify/jwt. */
-  decoratorName?: string | undefined;
 }
 
 /**
@@ -28,7 +26,7 @@ export interface Options extends OnceOptions, UnknownOptions {
  * logged. So await a check before you change data, write to `reply.raw` or accept a WebSocket.
  */
 export function protect(revokd: Checks, options: Options = {}): (request: Request, reply?: Reply) => Promise<void> {
-  refuseOthers(options, ['verifyOnceMs', 'except', 'required', 'decoratorName', 'throwUnknown']);
+  refuseOthers(options, ['verifyOnceMs', 'except', 'required', 'throwUnknown']);
   const verified = Verified.for<unknown>(options.verifyOnceMs);
   const open = new Set<string | undefined>(options.except);
   const { required = true, throwUnknown } = options;

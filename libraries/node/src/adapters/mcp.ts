@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { accept, SIGNED } from '../accepted.js';
 import type { Client } from '../client.js';
 import { aboutToken } from '../protocol.js';
+import { refuseOthers } from '../settings.js';
 import { stating } from '../statement.js';
 import { isTransient, type WriteError } from '../verdict.js';
 import { checkRequest, publicMessage, warn, type Watches } from './request.js';
@@ -18,8 +19,11 @@ export interface Options {
  */
 export function protect(
   revokd: Watches,
-  { resourceMetadataUrl }: Options = {},
+  options: Options = {},
 ): (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void) => void {
+  refuseOthers(options, ['resourceMetadataUrl']);
+  const { resourceMetadataUrl } = options;
+
   return (request, response, next) => {
     const token = (request as { auth?: { token?: string } }).auth?.token;
     if (token === undefined) {

@@ -2,6 +2,8 @@ import { add, since, type Time } from '../clock.js';
 import { count, isObject, malformed, text } from '../protocol.js';
 import { MAX_BYTES, Table } from './table.js';
 
+const NO_FILTER = 'the answer has no filter: let the proxy before the node pass the header Revokd-Filter on';
+
 /** The pause after a node has sent no filter, or a malformed one. */
 const RETRY_MS = 60_000;
 
@@ -46,7 +48,7 @@ export class Loader {
   }
 
   private read(json: unknown, sent: Time): Refusal | undefined {
-    if (json === undefined) return refusal('unsupported', 'the node has no filter: update it', sent);
+    if (json === undefined) return refusal('unsupported', NO_FILTER, sent);
     if (!isObject(json)) malformed();
     const { unavailable, page } = json;
     if (unavailable !== undefined) {

@@ -250,19 +250,12 @@ test('each reason of the API is sent, and a misspelled one stops no write', asyn
   }
 });
 
-test('a logout passes over a node that lacks the method, and fails if all do', async (t) => {
-  const sidecar = { code: 'failed_precondition', details: [{ debug: { kind: 'earlier_node' } }] };
-  for (const [Variant, answer] of [
-    [Revokd, [404, {}]],
-    [Edge, [501, { code: 'unimplemented' }]],
-    [Revokd, [400, sidecar]],
-    [Revokd, [403, { code: 'permission_denied', details: [{ debug: { kind: 'not_allowed', limit: 'no role' } }] }]],
-  ]) {
-    const [old, older, current] = [await setUp(t, () => answer), await setUp(t, () => answer), await setUp(t)];
-    const client = (a, b) => new Variant({ url: `${a.url},${b.url.slice(7)}`, timeoutMs: 600_000, log() {} });
-    assert.equal((await client(old, current).logout('a.b.c')).outcome, 'revoked');
-    await assert.rejects(client(old, older).logout('a.b.c'), { kind: 'earlier_node', status: 503 });
-    assert.deepEqual([old.calls.length, older.calls.length], [2, 1]);
+test('a logout at an address that answers 404 fails, and is not taken for a bad token', async (t) => {
+  for (const Variant of [Revokd, Edge]) {
+    const { url, calls } = await setUp(t, () => [404, {}]);
+    const revokd = new Variant({ url, timeoutMs: 600_000, log() {} });
+    await assert.rejects(revokd.logout('a.b.c'), { status: 503, message: /status 404/ });
+    assert.equal(calls.length, 1);
   }
 });
 
@@ -443,42 +436,30 @@ test('bad options are refused at once', () => {
 });
 
 for (const [variant, Class] of Object.entries({ revokd: Revokd, 'revokd/edge': Edge })) {
-  test(`${variant}: the outage grace works under both names, and logs neither`, async (t) => {
-    const warning = t.mock.method(process, 'emitWarning');
+  test(`${variant}: the outage grace prolongs a verdict`, async (t) => {
     let elapsed = 0;
     t.mock.method(performance, 'now', () => elapsed);
     for (const [options, want] of [
       [{}, 'unknown'],
       [{ outageGraceMs: 600_000 }, 'active'],
-      [{ graceMs: 600_000 }, 'active'],
-      [{ outageGraceMs: 600_000, graceMs: 600_000 }, 'active'],
-      [{ outageGraceMs: undefined, graceMs: 600_000 }, 'active'],
-      [{ outageGraceMs: 600_000, graceMs: undefined }, 'active'],
     ]) {
       let down = false;
       const { url } = await setUp(t, () => (down ? [503, { code: 'unavailable' }] : undefined));
-      const log = [];
-      const common = { url, timeoutMs: 600_000, log: (line) => log.push(line) };
+      const common = { url, timeoutMs: 600_000, log() {} };
       const revokd = withoutWaiting(new Class({ ...common, ...(Class === Revokd && { follower: false }), ...options }));
       await revokd.allow('a.active.sig');
 
       down = true;
       elapsed += 60_000;
       assert.equal((await revokd.check('a.active.sig')).verdict, want, JSON.stringify(options));
-      assert.doesNotMatch(log.join(), /grace/i);
     }
-    assert.equal(warning.mock.callCount(), 0);
   });
 
   test(`${variant}: a wrong outage grace is refused by its name`, async (t) => {
     const { url } = await setUp(t);
     for (const [options, error] of [
-      [{ outageGraceMs: 1, graceMs: 2 }, /^TypeError: .* is 1, but its older name graceMs is 2: pass only outageGrace/],
-      [{ outageGraceMs: 0, graceMs: 2 }, /older name/],
-      [{ outageGraceMs: 1, graceMs: 0 }, /older name/],
       [{ outageGraceMs: -1 }, /^RangeError: revokd: outageGraceMs must/],
-      [{ graceMs: '5' }, /^RangeError: revokd: graceMs must/],
-      [{ grace: 5 }, /no option grace, only url, maxLagMs, outageGraceMs, (?!.*graceMs)/],
+      [{ graceMs: 5 }, /^TypeError: revokd: there is no option graceMs, only url, maxLagMs, outageGraceMs, /],
     ]) {
       assert.throws(() => new Class({ url, ...options }), error);
     }

@@ -154,7 +154,7 @@ test('a revoked verdict wins over a filter that lacks its record, and a watch as
 });
 
 test('in an outage new tokens pass as long as remembered ones', async (t) => {
-  const { revokd, node } = await warm(t, { graceMs: 600_000, timeoutMs: 60_000 });
+  const { revokd, node } = await warm(t, { outageGraceMs: 600_000, timeoutMs: 60_000 });
   node.down = true;
   for (const [ms, verdict] of [
     [3000, 'active'],
@@ -227,7 +227,7 @@ test('a bad stencil is dropped, and its verdict counts', async (t) => {
 });
 
 for (const [state, filter, reason] of [
-  ['unsupported', undefined, /update/],
+  ['unsupported', undefined, /Revokd-Filter/],
   ['unsupported', { page: {} }, /malformed/],
   ['role', { unavailable: 'role', message: 'be an app', retry_ms: 60_000 }, /be an app/],
   ['too_large', { page: pageOf(Buffer.alloc(8), { size: (64 << 20) + 8 }) }, /64 MiB/],

@@ -1,4 +1,4 @@
-// What travels for a verified token, also to a node that does not know the statement.
+// What travels for a verified token.
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
@@ -8,7 +8,6 @@ import { protect } from 'revokd/express';
 const [token, refresh] = ['a.b.c', 'd.e.f'];
 const refusal = (kind, field) =>
   Response.json({ code: 'invalid_argument', message: kind, details: [{ debug: { kind, field } }] }, { status: 400 });
-const asEarlierNode = ({ body }) => (/verified\w*"/i.test(body) ? refusal('malformed', 'body') : undefined);
 
 /** Returns a client of scripted nodes. `calls` has all requests but those of /v1/sync. */
 function setUp(answer = () => undefined) {
@@ -41,53 +40,39 @@ const uses = [
   [(revokd, mark) => revokd.revokeUser('ann', { keep: [refresh, mark(token), { session: 's' }] }), ['verified']],
 ];
 
-test('a statement is for one token, and an earlier node gets the plain call at once', async () => {
-  const { revokd, calls, log } = setUp(asEarlierNode);
+test('a statement is for one token', async () => {
+  const { revokd, calls, log } = setUp();
   for (const [use, want] of uses) {
     await use(revokd, createRequire(import.meta.url)('revokd').verified);
     await use(revokd, String);
-    const [stated, repeated, plain, ...more] = calls.splice(0);
+    const [stated, plain, ...more] = calls.splice(0);
     assert.deepEqual(stated.body.match(/\w*verified(?=":true)/gi), want, String(use));
     assert.equal(stated.body.replace(/,"\w*verified":true/gi, ''), plain.body);
-    assert.deepEqual([repeated, stated.url, more], [plain, plain.url, []]);
+    assert.deepEqual([stated.url, more], [plain.url, []]);
   }
   assert.deepEqual(log, []);
 });
 
-test('the repeat keeps the protocol for late writes, in either order', async () => {
+test('the repeat of a late write has the statement', async () => {
   const late = () => new Response('{}', { status: 400, headers: { 'Revokd-Time': '5000000' } });
-  const asLate = ({ deadline }) => (deadline === '0' ? late() : undefined);
-  for (const [answer, second] of [
-    [(call) => asLate(call) ?? asEarlierNode(call), [true, true]],
-    [(call) => asEarlierNode(call) ?? asLate(call), [false, false]],
-  ]) {
-    const { revokd, calls } = setUp(answer);
-    await revokd.logout(verified(token));
-    const got = calls.map(({ body, deadline }) => [body.includes('verified'), deadline > 5_000_000]);
-    assert.deepEqual(got, [[true, false], second, [false, true]]);
-  }
+  const { revokd, calls } = setUp(({ deadline }) => (deadline === '0' ? late() : undefined));
+  await revokd.logout(verified(token));
+  const got = calls.map(({ body, deadline }) => [body.includes('verified'), deadline > 5_000_000]);
+  assert.deepEqual(got, [[true, false], [true, true]]);
 });
 
-test('only that refusal of a statement is repeated, and the second error counts', async () => {
-  for (const [answer, subject, kind, count] of [
-    [(call) => asEarlierNode(call) ?? refusal('signature', 'token'), verified(token), 'signature', 2],
-    [() => refusal('malformed', 'body'), verified(token), 'malformed', 2],
-    [() => refusal('malformed', 'body'), token, 'malformed', 1],
-    [() => refusal('malformed', 'token'), verified(token), 'malformed', 1],
-    [() => refusal('too_large', 'body'), verified(token), 'too_large', 1],
-  ]) {
-    for (const method of ['logout', 'rotate', 'allowNow']) {
-      const { revokd, calls } = setUp(answer);
-      await assert.rejects(revokd[method](subject), { kind });
-      assert.equal(calls.length, count, `${method} with ${answer}`);
-    }
+test('a refused request is not repeated without its statement', async () => {
+  for (const method of ['logout', 'rotate', 'allowNow']) {
+    const { revokd, calls } = setUp(() => refusal('malformed', 'body'));
+    await assert.rejects(revokd[method](verified(token)), { kind: 'malformed' });
+    assert.equal(calls.length, 1, method);
   }
 });
 
 test('the write that is kept for a repeat after a loss has the statement', async (t) => {
   const reused = Response.json({ outcome: 'ROTATION_REUSED', receipt: { after: 'x' } });
   const done = Response.json({ outcome: 'OUTCOME_REVOKED', receipt: { after: 'y' } });
-  const { revokd } = setUp((call) => asEarlierNode(call) ?? (call.url.endsWith('Rotate') ? reused : done));
+  const { revokd } = setUp((call) => (call.url.endsWith('Rotate') ? reused : done));
   const wrote = t.mock.method(revokd.real.checker, 'wrote');
   await assert.rejects(revokd.rotate(verified(token)), { name: 'ReusedError' });
   await revokd.logout(verified(token));
@@ -109,8 +94,8 @@ test('no JSON is a statement, and a statement is no claims', async () => {
   revokd.onRevoked(verified(token), assert.fail)();
 });
 
-test('close waits for a logout by a request, which an earlier node takes at once', async () => {
-  const { revokd, calls } = setUp(asEarlierNode);
+test('close waits for a logout by a request', async () => {
+  const { revokd, calls } = setUp();
   const expressjwt = (params) => async (request, _, next) => {
     await params.isRevoked?.(request, {});
     setImmediate(() => ((request.auth = {}), next()));

@@ -116,7 +116,7 @@ def with_header(request: bytes, line: bytes) -> bytes:
 def refusal(response: Response) -> str:
     """Says in words why an answer does not have the status 200."""
     if response.status == 404:
-        return "status 404: update the node, or name the address of its API"
+        return "status 404: name the address of a node's API"
     message = response.json().get("message")
     if not isinstance(message, str):
         message = response.body[:200].decode(errors="replace").strip()

@@ -9,7 +9,7 @@ from ._tags import MANY_ADDED, MAX_BYTES, Tags
 
 _RETRY = 60.0  # seconds without the header after a node has not understood it
 
-_UNSUPPORTED = "the node has no filter: update it, or let the proxy before it pass the header Revokd-Filter on"
+_UNSUPPORTED = "the answer has no filter: let the proxy before the node pass the header Revokd-Filter on"
 _STATES: dict[str, FilterState] = {"role": "role", "too_large": "too_large"}
 
 

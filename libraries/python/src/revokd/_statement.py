@@ -2,8 +2,6 @@
 
 from typing import Any
 
-MEMBERS = ("verified", "refreshTokenVerified")
-
 
 # Only the type differs from the plain token. No parser makes it, and no text that is derived from the token has it.
 class _Text(str):
@@ -48,7 +46,7 @@ def stated(token: object, text: str, member: str = "token", stating: str = "veri
 
 
 def keyless_header(body: Any) -> bytes:
-    """Returns the header that lists the tokens which an adapter has marked, if any. Nodes before 0.8 ignore it."""
+    """Returns the header that lists the tokens which an adapter has marked, if any."""
     if not isinstance(body, dict):  # Revokd.write takes any JSON.
         return b""
     tokens = {name: body.get(name) for name in ("token", "refreshToken")}
@@ -57,12 +55,3 @@ def keyless_header(body: Any) -> bytes:
 
     names = ",".join(name for name, token in tokens.items() if isinstance(token, _KeylessText))
     return f"Revokd-Verified-If-Keyless: {names}".encode() if names else b""
-
-
-def without_statements(body: Any) -> Any:
-    if not isinstance(body, dict):  # Revokd.write takes any JSON.
-        return body
-    plain = {name: value for name, value in body.items() if name not in MEMBERS}
-    if isinstance(plain.get("keeps"), list):
-        plain["keeps"] = [without_statements(keep) for keep in plain["keeps"]]
-    return plain

@@ -18,7 +18,7 @@ from ._http import Response, refusal, with_header
 from ._outage import Retries
 from ._process import Process
 from ._results import PERMANENT, Note, Receipt, Refused, Unavailable, log
-from ._statement import keyless_header, stated, without_statements
+from ._statement import keyless_header, stated
 from ._threads import run
 
 Id = str | int | uuid.UUID
@@ -265,7 +265,6 @@ async def _try_nodes(
     deadline = driver.clock.now() + TIMEOUTS * process.settings.timeout
     wait = _LOGOUT_WAIT if method == "Logout" else 0
     errors: dict[int, str] = {}
-    earlier: set[int] = set()  # nodes of a release without Logout
     retries, permanent = Attempts(process, driver, deadline), True
     attempt, attempts = 0, max(len(tour), _ATTEMPTS)
     while attempt < attempts and (left := deadline - driver.clock.now()) > 0:
@@ -291,13 +290,9 @@ async def _try_nodes(
             refused = refusal_of(response, f"{nodes.addresses[node]}: ")
             if (after := after_of(response)) or refused.kind == "ack":  # The write is in force on this node.
                 stored.append((node, after))
-            if method == "Logout" and (_lacks_method(response) or refused.kind == "earlier_node"):
-                earlier.add(node)
-                if len(earlier) == len(tour):
-                    raise Refused(f"no node has the method Logout: {refused}", "unimplemented", "earlier_node")
-            elif refused.code not in _RETRY and 400 <= response.status < 500 and response.status not in (408, 429):
+            if refused.code not in _RETRY and 400 <= response.status < 500 and response.status not in (408, 429):
                 raise refused
-            elif refused.kind == "not_ready":
+            if refused.kind == "not_ready":
                 attempts = max(attempts, _START_ATTEMPTS)
             elif refused.kind == "ack":  # Only another node can do better.
                 attempts = len(tour)
@@ -320,42 +315,19 @@ async def _try_nodes(
 
 
 async def call(driver: Driver, node: int, method: str, body: Body, timeout: float, first: float) -> Response:
-    """Is one attempt at one node, with the times of Driver.write. A check has only the time for the first answer.
-
-    A node before 0.8 refuses a statement before it does anything, and gets the request again without statements.
-    """
-    writes = method != "Check"
-    end = driver.clock.now() + (timeout if writes else first)
+    """Is one attempt at one node, with the times of Driver.write. A check has only the time for the first answer."""
     # A node that would have to wait longer says so at once, and the logout is not repeated.
     patience = timeout if method == "Logout" else 0
     request = driver.nodes.request(node, _SERVICE + method.encode(), json.dumps(body).encode(), patience)
     if header := keyless_header(body):
         request = with_header(request, header)
-    response = await (driver.write(node, request, timeout, first) if writes else driver.post(node, request, first))
-    if not _cannot_parse(response) or (plain := without_statements(body)) == body:
-        return response
-
-    left = end - driver.clock.now()
-    if left <= 0:
-        raise TimeoutError
-    return await call(driver, node, method, plain, left, left)
-
-
-def _cannot_parse(response: Response) -> bool:
-    if response.status != 400:
-        return False
-    refused = refusal_of(response)
-    malformed = refused.code == "invalid_argument" and refused.kind == "malformed"
-    return malformed and refused.details[0].get("field") == "body"
+    if method == "Check":
+        return await driver.post(node, request, first)
+    return await driver.write(node, request, timeout, first)
 
 
 def after_of(response: Response) -> str:
     return response.header(b"revokd-after").decode("ascii", "ignore")
-
-
-def _lacks_method(response: Response) -> bool:
-    """With TLS or credentials, releases up to 0.4 answer that no role may call a method that they lack."""
-    return response.status in (404, 501) or (response.status == 403 and b'"no role"' in response.body)
 
 
 def _receipt(answer: Body, response: Response) -> Receipt:

@@ -2,6 +2,7 @@
 
 import contextlib
 import inspect
+import os
 import uuid
 from collections.abc import Callable
 from datetime import datetime
@@ -25,6 +26,8 @@ __all__ = ["JWTManager"]
 
 _Claims = dict[str, Any]
 
+_ARGUMENTS = tuple(inspect.signature(Revokd).parameters)
+
 # Each of these fails the import if the framework no longer has it.
 _OVERRIDDEN = flask_jwt_extended.JWTManager._decode_jwt_from_config
 _DECODE_TOKEN = inspect.unwrap(flask_jwt_extended.decode_token).__code__
@@ -45,7 +48,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
 
     Args:
         revokd: the client. The default takes each argument of Revokd from app.config, as in REVOKD_URL and
-            REVOKD_OUTAGE_GRACE. Without a URL there, it reads the environment.
+            REVOKD_OUTAGE_GRACE. Without a URL there, it reads the environment. It refuses unknown REVOKD_ names.
         remember: seconds for which a verified token is not verified again. REVOKD_REMEMBER in app.config overrides it.
     """
 
@@ -156,7 +159,8 @@ class JWTManager(flask_jwt_extended.JWTManager):
             self._verified = Verified(config["remember"])
         if not self._configurable:
             return
-        arguments = {name: config[name] for name in inspect.signature(Revokd).parameters if name in config}
+        _refuse_unknown(config)
+        arguments = {name: config[name] for name in _ARGUMENTS if name in config}
         if self._arguments is None:
             if arguments:
                 self.revokd._configure(**arguments)
@@ -239,3 +243,13 @@ def _warn_if_replaced() -> None:
 
 def _answer(error: RevokdError) -> tuple[Response, int]:
     return jsonify({current_app.config["JWT_ERROR_MESSAGE_KEY"]: error.public}), error.status
+
+
+def _refuse_unknown(config: dict[str, Any]) -> None:
+    known = [f"REVOKD_{name.upper()}" for name in (*_ARGUMENTS, "remember")]
+    # app.config may be a copy of the environment, where the command, a sidecar and Kubernetes have the same prefix.
+    # None of them reads REVOKD_GRACE, so it can only be meant as the outage grace.
+    foreign = os.environ.keys() - {"REVOKD_GRACE"}
+    for name in (f"REVOKD_{name.upper()}" for name in config):
+        if name not in known and name not in foreign:
+            raise ValueError(f"{name}: unknown setting: want one of {', '.join(known)}")

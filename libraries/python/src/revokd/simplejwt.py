@@ -12,6 +12,7 @@ calls for_user for each.
 import contextlib
 import functools
 import gzip
+import inspect
 import uuid
 from collections.abc import Callable, Iterator
 from datetime import datetime
@@ -64,6 +65,7 @@ _OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change", "sha
 @functools.cache
 def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
+    _refuse_unknown_settings()
     made = _Client(**{name: value for name, value in _settings().items() if name not in _OWN_SETTINGS})
     made._user_claim = lambda: _token_setting("USER_ID_CLAIM")
     if apps.apps_ready and not apps.is_installed("revokd.django"):
@@ -182,6 +184,13 @@ def _token_setting(name: str) -> str:
 
 def _settings() -> dict[str, Any]:
     return getattr(settings, "REVOKD", {})
+
+
+def _refuse_unknown_settings() -> None:
+    known = (*inspect.signature(Revokd).parameters, *_OWN_SETTINGS)
+    for name in _settings():
+        if name not in known:
+            raise ImproperlyConfigured(f'REVOKD["{name}"]: unknown setting: want one of {", ".join(known)}')
 
 
 def _rotates() -> bool:

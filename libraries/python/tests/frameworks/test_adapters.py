@@ -75,7 +75,7 @@ def test_flask_takes_its_settings_from_the_config(node, monkeypatch):
 
     def app(**config):
         made = flask.Flask(__name__)
-        made.config.update(REVOKD_URL=node.url, REVOKD_TIMEOUT=60, REVOKD_URL_FILE=None, REVOKD_MINE=1, **config)
+        made.config.update(REVOKD_URL=node.url, REVOKD_TIMEOUT=60, REVOKD_URL_FILE=None, **config)
         manager.init_app(made)
 
     for _ in range(2):

@@ -167,18 +167,10 @@ def test_flask_deletes_the_cookies_also_after_a_new_secret(manager):
     assert active(manager.revokd, access, refresh) == [False, False]
 
 
-@pytest.mark.parametrize("name", ["outage_grace", "grace"])
-def test_the_adapters_take_the_outage_grace_under_both_names(name, node, tmp_path):
+def test_the_adapters_take_the_outage_grace(node, tmp_path):
     app = flask.Flask(__name__)
-    app.config.update({"REVOKD_URL": node.url, f"REVOKD_{name.upper()}": 60})
+    app.config.update(REVOKD_URL=node.url, REVOKD_OUTAGE_GRACE=60)
     assert JWTManager(app).revokd._settings.outage_grace == 60
 
-    program = f"import django_app as app; app.settings.REVOKD['{name}'] = 60\n"
+    program = "import django_app as app; app.settings.REVOKD['outage_grace'] = 60\n"
     run_django(program + "assert app.simplejwt.client()._settings.outage_grace == 60", node, tmp_path)
-
-
-def test_flask_refuses_two_values_for_the_outage_grace():
-    app = flask.Flask(__name__)
-    app.config.update(REVOKD_URL="http://127.0.0.1:1", REVOKD_OUTAGE_GRACE=0, REVOKD_GRACE=60)
-    with pytest.raises(ValueError, match="give only outage_grace"):
-        JWTManager(app)

@@ -140,9 +140,8 @@ VIEWS = {
     "logout-blacklist-serializer": view(by_serializer),
     "logout-blacklist-row": view(by_row),
     "logout-blacklist-rows": view(all_rows),
+    "logout-stated": view(simplejwt.end_session, login=False),
 }
-if hasattr(simplejwt, "end_session"):
-    VIEWS["logout-stated"] = view(simplejwt.end_session, login=False)
 ROUTES = list(VIEWS)
 VIEWS.update(me=view(lambda *_: None), rows=view(make_rows, login=False))
 urlpatterns = [path(name, one) for name, one in VIEWS.items()]

@@ -1,4 +1,4 @@
-"""Serves the applications that libraries/logouts compares under several releases."""
+"""Serves the applications that libraries/logouts compares with the last release's library and with today's."""
 
 import json
 import socket

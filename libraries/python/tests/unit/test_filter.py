@@ -304,13 +304,13 @@ def test_a_malformed_stencil_is_not_kept(state, changes):
 def test_one_warning_comes_until_the_filter_has_been_on(state, caplog):
     for said in 2 * [{"unavailable": "role", "message": "use app", "retry_ms": 0}] + [page(), None]:
         state.call(said)
-    assert [line.rpartition("unavailable: ")[2][:12] for line in logged(caplog)] == ["use app", "the node has"]
+    assert [line.rpartition("unavailable: ")[2][:12] for line in logged(caplog)] == ["use app", "the answer h"]
 
 
-def test_beside_an_older_node_checks_ask_and_the_status_says_why(fake, clock):
+def test_behind_a_proxy_that_drops_the_header_checks_ask_and_the_status_says_why(fake, clock):
     with Revokd(fake.url, filter=True, timeout=60) as client:
         assert [client.check(text).kind for text in ("a.e30.s", "r.e30.s")] == ["active", "revoked"]
-        assert (client.status().filter.state, "update" in client.status().filter.reason) == ("unsupported", True)
+        assert (client.status().filter.state, "proxy" in client.status().filter.reason) == ("unsupported", True)
     assert [head["Revokd-Filter"] for head, question in fake.requests if question["tokens"]] == ["stencil=0", None]
 
 

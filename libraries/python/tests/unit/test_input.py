@@ -57,18 +57,15 @@ def test_url_from_the_environment(encoding, tmp_path, monkeypatch):
         Revokd()
 
 
-@pytest.mark.parametrize(
-    "setting", [{"max_lag": 2500}, {"outage_grace": -1}, {"grace": -1}, {"timeout": 0}, {"settle": float("nan")}]
-)
+@pytest.mark.parametrize("setting", [{"max_lag": 2500}, {"outage_grace": -1}, {"timeout": 0}, {"settle": float("nan")}])
 def test_a_setting_out_of_range_is_refused(setting):
     with pytest.raises(ValueError, match=f"{next(iter(setting))}: out of range"):
         Revokd("http://127.0.0.1:1", **setting)
 
 
-@pytest.mark.parametrize(("outage_grace", "grace"), [(60, 30), (0, 60), (60, 0)])
-def test_two_values_for_the_outage_grace_are_refused(outage_grace, grace):
-    with pytest.raises(ValueError, match="give only outage_grace"):
-        Revokd("http://127.0.0.1:1", outage_grace=outage_grace, grace=grace)
+def test_an_unknown_setting_is_refused_by_its_name():
+    with pytest.raises(TypeError, match="'grace'"):
+        Revokd("http://127.0.0.1:1", grace=60)
 
 
 @pytest.mark.parametrize("grace", [0.9, 400 * 86400 + 1, float("inf"), float("nan")])

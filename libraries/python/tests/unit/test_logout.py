@@ -28,22 +28,11 @@ def test_a_misspelled_reason_stops_no_write(fake, caplog, method):
     assert "'pasword' is left out" in caplog.text
 
 
-@pytest.mark.parametrize(
-    "answer",
-    [
-        (404, {}),
-        (501, {"code": "unimplemented"}),
-        (400, {"details": [{"debug": {"kind": "earlier_node"}}]}),
-        (403, {"code": "permission_denied", "details": [{"debug": {"kind": "not_allowed", "limit": "no role"}}]}),
-    ],
-)
-def test_a_node_without_logout_is_passed_over(fake, second, answer):
-    fake.write = answer
-    assert client(fake, second).logout("a.b.c").outcome == "revoked"
-    second.write = answer
-    with pytest.raises(Refused, match="no node has the method Logout") as refusal:
-        client(fake, second).logout("a.b.c")
-    assert (refusal.value.kind, len(fake.writes), len(second.writes)) == ("earlier_node", 2, 2)
+def test_a_logout_at_an_address_that_answers_404_fails_and_is_not_taken_for_a_bad_token(fake):
+    fake.write = (404, {})
+    with pytest.raises(Refused, match="status 404") as refusal:
+        client(fake).logout("a.b.c")
+    assert (refusal.value.status, len(fake.writes)) == (503, 1)
 
 
 def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):

@@ -44,15 +44,14 @@ def crowd(request, fake, clock):
     loop.close()
 
 
-@pytest.mark.filterwarnings("error::DeprecationWarning")
-@pytest.mark.parametrize("names", [(), ("outage_grace",), ("grace",), ("outage_grace", "grace")])
-def test_the_outage_grace_prolongs_a_verdict_under_either_name(fake, clock, names):
+@pytest.mark.parametrize("outage_grace", [None, 60])
+def test_the_outage_grace_prolongs_a_verdict(fake, clock, outage_grace):
     fake.fresh_ms = 30000
-    with Revokd(fake.url, follow=False, timeout=0.2, **dict.fromkeys(names, 60)) as client:
+    with Revokd(fake.url, follow=False, timeout=0.2, outage_grace=outage_grace) as client:
         until(lambda: client.check("a.b.c").kind == "active")
         fake.status = 503
         clock[0] += 80
-        assert client.check("a.b.c").kind == ("active" if names else "unknown")
+        assert client.check("a.b.c").kind == ("active" if outage_grace else "unknown")
         clock[0] += 20
         assert client.check("a.b.c").kind == "unknown"
 

@@ -1,4 +1,4 @@
-"""What the marker verified sends, also to a node before 0.8."""
+"""What the marker verified sends."""
 
 import asyncio
 import json
@@ -31,10 +31,6 @@ STATEMENTS = {
 }
 
 
-def refusal(kind="malformed", field="body", code="invalid_argument"):
-    return 400, b"", {"code": code, "details": [{"debug": {"kind": kind, "field": field}}]}
-
-
 @pytest.fixture
 def revokd(fake, second):
     fake.syncs = True
@@ -51,7 +47,7 @@ def bodies(fake):
 
 @pytest.mark.parametrize("style", ["threads", "asyncio"])
 @pytest.mark.parametrize("name", CALLS)
-def test_each_token_has_its_statement_and_an_old_node_gets_the_plain_call(revokd, fake, caplog, name, style):
+def test_each_token_has_its_statement(revokd, fake, caplog, name, style):
     def call(mark):
         if style == "threads":
             CALLS[name](revokd, mark)
@@ -59,17 +55,15 @@ def test_each_token_has_its_statement_and_an_old_node_gets_the_plain_call(revokd
             asyncio.run(CALLS[name](revokd.aio, mark))
 
     call(lambda token: token)
-    fake.script = [refusal()]
     call(verified)
-    call(verified)  # The node may have been upgraded.
     plain, *others = bodies(fake)
     stated = {**plain, **STATEMENTS.get(name, {"verified": True})}
     assert "erified" not in json.dumps(plain)
-    assert (others, caplog.text, revokd.status().last_error) == ([stated, plain, stated], "", None)
+    assert (others, caplog.text, revokd.status().last_error) == ([stated], "", None)
 
 
 @pytest.mark.parametrize("name", CALLS)
-def test_an_adapter_states_only_in_a_header_which_an_old_node_ignores(revokd, fake, name):
+def test_an_adapter_states_only_in_a_header(revokd, fake, name):
     CALLS[name](revokd, verified_if_keyless)
     CALLS[name](revokd, lambda token: token)
     fields = {"logout": "token,refreshToken", "logout_other_devices": "refreshToken", "revoke_user": "keeps.1"}
@@ -83,44 +77,28 @@ def test_an_adapter_keeps_the_statement_of_the_application(revokd, fake):
     assert [name for name in bodies(fake)[0] if "erified" in name] == ["refreshTokenVerified"]
 
 
-def test_the_error_is_that_of_the_second_request(revokd, fake):
-    fake.script = [refusal(), refusal("signature", "token"), refusal(), refusal()]
+def test_a_refused_request_is_not_repeated_without_its_statement(revokd, fake):
+    detail = {"debug": {"kind": "malformed", "field": "body"}}
+    fake.script = 2 * [(400, b"", {"code": "invalid_argument", "details": [detail]})]
     with pytest.raises(Refused) as refused:
         revokd.logout(verified(A))
     with pytest.raises(Unknown) as unknown:
         revokd.rotate(verified(A))
-    assert (refused.value.kind, unknown.value.cause, len(fake.writes)) == ("signature", "malformed", 4)
+    assert (refused.value.kind, unknown.value.cause, len(fake.writes)) == ("malformed", "malformed", 2)
 
 
-@pytest.mark.parametrize(
-    ("token", "answer"),
-    [
-        (A, refusal()),
-        (verified(A), refusal(field="token")),
-        (verified(A), refusal(kind="too_large")),
-        (verified(A), refusal(code="failed_precondition")),
-    ],
-)
-def test_no_other_refusal_is_repeated(revokd, fake, token, answer):
-    fake.script = [answer]
-    with pytest.raises(Refused):
-        revokd.logout(token)
-    assert len(fake.writes) == 1
-
-
-def test_the_repeat_has_a_deadline_and_may_be_refused_as_late(revokd, fake):
+def test_the_repeat_of_a_late_write_has_the_statement(revokd, fake):
     now = int(time.time() * 1000)
-    late = (504, b"Revokd-Time: %d\r\n" % now, {})
-    fake.script = [late, refusal(), late]
+    fake.script = [(504, b"Revokd-Time: %d\r\n" % now, {})]
     revokd.logout(verified(A))
     sent = [("verified" in body, int(headers["Revokd-Deadline"]) > now) for headers, body in fake.writes]
-    assert sent == [(True, False), (True, True), (False, True), (False, True)]
+    assert sent == [(True, False), (True, True)]
 
 
 def test_a_lost_write_is_repeated_with_its_statement(revokd, fake, monkeypatch):
     repeats = []
     monkeypatch.setattr(Process, "wrote", lambda _, node, after, repeat, *more: repeats.append(repeat))
-    fake.script = [refusal(), (200, b"", {"outcome": "OUTCOME_REVOKED"}), (200, b"", {"outcome": "ROTATION_REUSED"})]
+    fake.script = [(200, b"", {"outcome": "OUTCOME_REVOKED"}), (200, b"", {"outcome": "ROTATION_REUSED"})]
     revokd.logout(verified(A))
     with pytest.raises(Exception, match="used before"):
         revokd.rotate(verified(B))

@@ -10,8 +10,11 @@ class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
     label = "revokd"
 
     def ready(self) -> None:
-        from . import _blacklist, _checks, _passwords, _simplejwt  # late, because SimpleJWT needs the loaded models
+        # These imports are late, because SimpleJWT needs the loaded models.
+        from .. import simplejwt
+        from . import _blacklist, _checks, _passwords, _simplejwt
 
+        simplejwt._refuse_unknown_settings()
         _simplejwt.install()
         _passwords.install()
         if apps.is_installed("rest_framework_simplejwt.token_blacklist"):

@@ -6,7 +6,6 @@ from datetime import datetime, timezone
 from typing import Any
 
 from .._renewal import derived_session
-from .._statement import MEMBERS as _STATEMENTS
 from . import _claims
 from ._claims import Claims, Match, NotImitated, Refusal
 from ._table import DAY, SLACK, Cutoff, Table
@@ -17,7 +16,17 @@ _MEMBERS = {
     "sync": {"run", "position", "wait_ms", "after", "tokens"},
     "Check": {"token", "verified", "payload", "keyId", "freshness"},
     "Rotate": {"token", "verified", "payload", "keyId", "grace"},
-    "Logout": {"token", "who", "scope", "refreshToken", "userClaim", "reason", "comment", *_STATEMENTS},
+    "Logout": {
+        "token",
+        "verified",
+        "who",
+        "scope",
+        "refreshToken",
+        "refreshTokenVerified",
+        "userClaim",
+        "reason",
+        "comment",
+    },
     "Revoke": {"token", "verified", "who", "match", "scope", "keeps", "reason", "comment"},
     "Block": {"who", "match", "expiresAt", "reason", "comment"},
     "Unblock": {"who", "match", "reason", "comment"},

@@ -7,9 +7,8 @@ import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.support.GenericApplicationContext;
-import org.springframework.util.ClassUtils;
 
-/** Serves the applications that libraries/logouts compares under several releases. Each is a filter chain. */
+/** Serves the applications that libraries/logouts plays. Each is a filter chain. */
 public final class Main {
     private Main() { }
 
@@ -17,15 +16,9 @@ public final class Main {
         PrintStream out = System.out;
         System.setOut(System.err);
 
-        List<String> servlet = new ArrayList<>(List.of("unnamed", "credentials", "accepts", "server"));
-        List<String> webFlux = new ArrayList<>(List.of("unnamed", "credentials", "converter", "repository", "server"));
-        if (ClassUtils.hasAtLeastOneMethodWithName(io.github.revokd.spring.RevokdWebFilter.class, "accepts")) {
-            webFlux.add("accepts");
-        }
-        if (ClassUtils.isPresent("io.github.revokd.spring.RevokdLogoutHandler", null)) {
-            servlet.add("stated");
-            webFlux.add("stated");
-        }
+        List<String> servlet = List.of("unnamed", "credentials", "accepts", "server", "stated");
+        List<String> webFlux =
+                List.of("unnamed", "credentials", "converter", "repository", "server", "accepts", "stated");
 
         List<String> listed = new ArrayList<>();
         String first = start(OnServlets.class, WebApplicationType.SERVLET, app -> OnServlets.register(app, servlet));

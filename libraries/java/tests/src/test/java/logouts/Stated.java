@@ -6,7 +6,7 @@ import io.github.revokd.spring.RevokdServerLogoutHandler;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
 
-/** The handlers are in a class of their own, which is not loaded under the releases that lack them. */
+/** Adds the starter's logout handlers, which are told where the tokens are. */
 final class Stated {
     private Stated() { }
 

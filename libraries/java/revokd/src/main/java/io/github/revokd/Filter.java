@@ -13,6 +13,8 @@ import java.util.concurrent.atomic.LongAdder;
  * {@link Memory}, which decides whether anything counts now. Checks take no lock.
  */
 final class Filter {
+    private static final String NO_FILTER =
+            "the answer has no filter: let the proxy before the node pass the header Revokd-Filter on";
     private static final long RETRY = 60_000; // milliseconds without a header, unless the node says how many
     private static final long MAX_RETRY = 86_400_000;
 
@@ -136,7 +138,7 @@ final class Filter {
         try {
             Map<?, ?> said = Json.map(answer.body().get("filter"));
             if (!(answer.body().get("filter") instanceof Map)) {
-                refuse(FilterStatus.State.UNSUPPORTED, "the node offers no filter: update it", now + RETRY);
+                refuse(FilterStatus.State.UNSUPPORTED, NO_FILTER, now + RETRY);
             } else if (said.get("unavailable") != null) {
                 takeRefusal(said, now);
             } else {

@@ -123,16 +123,12 @@ final class Nodes {
         /** Sends JSON that has only ASCII. Each of the headers begins with its line break. */
         Response post(String path, String headers, String json, Deadline deadline) throws IOException {
             Statements.Sent sent = Statements.toSend(json);
-            Response response = postOnce(path, headers + sent.header(), sent.json(), deadline);
-            String plain = Statements.forEarlierNode(sent.json(), response); // That node has done nothing.
-            return plain == null ? response : postOnce(path, headers, plain, deadline);
-        }
-
-        private Response postOnce(String path, String headers, String json, Deadline deadline) throws IOException {
+            String all = headers + sent.header();
             if (settings.standIn() != null) {
-                return settings.standIn().post(path, headers, json);
+                return settings.standIn().post(path, all, sent.json());
             }
-            return single ? send(path, headers, json, deadline) : cluster.post(this, path, headers, json, deadline);
+            return single ? send(path, all, sent.json(), deadline)
+                    : cluster.post(this, path, all, sent.json(), deadline);
         }
 
         /**

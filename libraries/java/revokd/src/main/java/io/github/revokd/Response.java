@@ -13,11 +13,6 @@ record Response(int status, String after, String time, String body) {
         return Json.object(body);
     }
 
-    /** With TLS or credentials, releases up to 0.4 answer that no role may call a method that they lack. */
-    boolean lacksMethod() {
-        return status == 404 || status == 501 || (status == 403 && body.contains("\"no role\""));
-    }
-
     boolean unauthorized() {
         return status == 401 || status == 403;
     }
@@ -25,7 +20,7 @@ record Response(int status, String after, String time, String body) {
     /** Says in words why the status is not 200. */
     String refusal() {
         if (status == 404) {
-            return "status 404: update the node, or name the address of its API";
+            return "status 404: name the address of a node's API";
         }
         String start = body.substring(0, Math.min(body.length(), 200)).replaceAll("\\p{Cntrl}+", " ").strip();
         return "status " + status + ": " + (json().get("message") instanceof String message ? message : start);
@@ -34,12 +29,6 @@ record Response(int status, String after, String time, String body) {
     RevokdException.Refused refused(Nodes.Node node) {
         return new RevokdException.Refused(
                 node + ": " + refusal(), Json.text(json().get("code")), detail("kind"), detail("valueKind"));
-    }
-
-    /** Reports whether the node could not read the request, as with a member that it does not know. */
-    boolean refusesBody() {
-        return status == 400 && RevokdException.Refused.INVALID.equals(json().get("code"))
-                && detail("kind").equals("malformed") && detail("field").equals("body");
     }
 
     /** Returns the text of Revokd-After for a write. */

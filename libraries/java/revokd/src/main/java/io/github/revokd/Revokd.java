@@ -427,12 +427,6 @@ public final class Revokd implements AutoCloseable {
             return this;
         }
 
-        /** Is the older name of {@link #outageGrace}. The later call counts. */
-        public Builder grace(Duration time) {
-            outageGrace = millis("grace", time, 0, 86_400);
-            return this;
-        }
-
         /** Sets the bytes for remembered verdicts. */
         public Builder memory(long bytes) {
             Settings.require(bytes >= 0, "memory: out of range: want a number of bytes");

@@ -26,8 +26,8 @@ final class Statements {
     record Sent(String header, String json) { }
 
     /**
-     * Moves the statements of adapters, such as verifiedIfKeyless, to their header, which nodes before 0.8 ignore. Up
-     * to here they are members, so that each repeat of a write has them.
+     * Moves the statements of adapters, such as verifiedIfKeyless, to their header. Up to here they are members, so
+     * that each repeat of a write has them.
      */
     static Sent toSend(String json) {
         if (!json.contains("IfKeyless\":true")) {
@@ -42,16 +42,6 @@ final class Statements {
             }
         });
         return new Sent(header.toString(), Json.write(request));
-    }
-
-    /** Returns what to send instead if a node before 0.8 has refused the statements of a request, or else null. */
-    static String forEarlierNode(String json, Response response) {
-        if (!response.refusesBody()) {
-            return null;
-        }
-        Map<?, ?> request = Json.object(json);
-        Map<String, ?> plain = only(request, Set.of());
-        return plain.equals(request) ? null : Json.write(plain);
     }
 
     private static Map<String, ?> only(Map<?, ?> request, Set<String> verified) {

@@ -3,7 +3,6 @@ package io.github.revokd;
 import java.io.IOException;
 import java.time.Instant;
 import java.util.ArrayList;
-import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -150,7 +149,6 @@ final class Writes {
         boolean revokes = !method.equals("Unblock");
         List<Nodes.Node> tour = state.nodes.tour();
         Map<Nodes.Node, String> errors = new LinkedHashMap<>();
-        Set<Nodes.Node> earlier = new HashSet<>(); // of a release without Logout
         boolean logout = method.equals("Logout");
         long wait = logout ? LOGOUT_WAIT : 0;
         Deadline deadline = Deadline.in(TIMEOUTS * state.settings.timeout());
@@ -183,13 +181,7 @@ final class Writes {
                 if (!response.receiptAfter().isEmpty() || refused.kind().equals("ack")) { // The write is in force here.
                     unconfirmed.add(response.receiptAfter());
                 }
-                if (logout && (response.lacksMethod() || refused.kind().equals("earlier_node"))) {
-                    earlier.add(node);
-                    if (earlier.size() == tour.size()) {
-                        String message = "no node has the method Logout: " + refused.getMessage();
-                        throw new RevokdException.Refused(message, "unimplemented", "earlier_node");
-                    }
-                } else if (!RETRY.contains(refused.code()) && status / 100 == 4 && status != 408 && !busy) {
+                if (!RETRY.contains(refused.code()) && status / 100 == 4 && status != 408 && !busy) {
                     throw refused;
                 } else if (refused.kind().equals("not_ready")) {
                     attempts = Math.max(attempts, START_ATTEMPTS);

@@ -306,8 +306,8 @@ class FilterTest {
 
     @Test
     void theStatusSaysWhyThereIsNoFilter() throws IOException {
-        try (FakeNode older = new FakeNode()) {
-            Revokd.Builder builder = Revokd.builder().url("http://" + older.address()).timeout(Duration.ofSeconds(60));
+        try (FakeNode plain = new FakeNode()) {
+            Revokd.Builder builder = Revokd.builder().url("http://" + plain.address()).timeout(Duration.ofSeconds(60));
             try (Revokd without = builder.build(); Revokd filtered = builder.filter(true).build();
                     Revokd alone = builder.follow(false).build()) {
                 List.of(without, filtered, alone).forEach(revokd -> revokd.allow(BOB.text()));

@@ -37,16 +37,13 @@ class LogoutTest {
         stubs.forEach(stub -> stub.stop(0));
     }
 
-    @ParameterizedTest
-    @CsvSource({"404,,", "501,unimplemented,", "400,earlier_node,", "403,not_allowed,no role"})
-    void aNodeWithoutLogoutIsPassedOver(int status, String kind, String limit) throws IOException {
-        Map<String, String> detail = Map.of("kind", "" + kind, "limit", "" + limit);
-        String refusal = Json.write(Map.of("details", List.of(Map.of("debug", detail))));
-        String old = stub(status, refusal, 0);
-        assertEquals("revoked", client(120_000, old, stub(200, DONE, 0)).logout("a.b.c").outcome());
-        Revokd revokd = client(120_000, old, stub(status, refusal, 0));
-        assertEquals("earlier_node", assertThrows(RevokdException.Refused.class, () -> revokd.logoutUser("7")).kind());
-        assertEquals(4, requests.size());
+    @Test
+    void anAddressThatAnswers404FailsTheLogout() throws IOException {
+        Revokd revokd = client(120_000, stub(404, "{}", 0));
+        var refused = assertThrows(RevokdException.Refused.class, () -> revokd.logout("a.b.c"));
+        assertTrue(refused.getMessage().contains("status 404"), refused.getMessage());
+        assertEquals(503, refused.status());
+        assertEquals(1, requests.size());
     }
 
     /** Any other write would leave the first node after 300 ms. */
@@ -70,33 +67,21 @@ class LogoutTest {
                 Write.revoke(Who.user("ann")).verified("a.b.c").keep("a.b.c", "d.e.f").requests().get(0).get("keeps"));
     }
 
-    /** The call is then the plain one, with its result, and the next call makes its statement again. */
     @Test
-    void anEarlierNodeGetsTheRequestWithoutStatements() throws IOException {
-        Revokd revokd = client(120_000, earlier("body"), stub(500, "{}", 0));
-        Unchecked.noteCheck();
-        Write logout = Write.logout("a.b.c", "d.e.f");
-        Write revoke = Write.revoke(Who.user("ann")).keep("a.b.c");
-        assertRepeats(() -> revokd.write(logout), () -> revokd.write(logout.verified("a.b.c", "d.e.f")));
-        assertRepeats(() -> revokd.write(revoke), () -> revokd.write(revoke.verified("a.b.c")));
-        assertRepeats(() -> revokd.allowNow("a.b.c"), revokd.verified("a.b.c")::allowNow);
-        assertRepeats(() -> revokd.rotate("a.b.c"), revokd.verified("a.b.c")::rotate);
-    }
-
-    @Test
-    void anEarlierNodeTakesTheLogoutOfAnAdapterAtOnce() throws IOException {
+    void anAdapterStatesOnlyInAHeader() throws IOException {
         Map<String, ?> stated = Map.of("token", "a.b.c", "verifiedIfKeyless", true, "refreshToken", "d.e.f");
-        client(120_000, earlier("body")).write(Write.of("Logout", stated));
+        client(120_000, stub(200, DONE, 0)).write(Write.of("Logout", stated));
         assertEquals(List.of(Map.of("token", "a.b.c", "refreshToken", "d.e.f")), requests);
         assertEquals("\r\nRevokd-Verified-If-Keyless: token", Statements.toSend(Json.write(stated)).header());
     }
 
     @Test
-    void noOtherRefusalDropsAStatement() throws IOException {
-        assertThrows(RevokdException.Refused.class, client(120_000, earlier("token")).verified("a.b.c")::logout);
-        Revokd revokd = client(120_000, stub(400, malformed("body"), 0));
-        assertThrows(RevokdException.Refused.class, () -> revokd.logout("a.b.c"));
-        assertEquals(2, requests.size());
+    void aRefusedRequestIsNotRepeatedWithoutItsStatement() throws IOException {
+        String malformed = Json.write(Map.of("code", "invalid_argument",
+                "details", List.of(Map.of("debug", Map.of("kind", "malformed", "field", "body")))));
+        Revokd revokd = client(120_000, stub(400, malformed, 0));
+        assertThrows(RevokdException.Refused.class, revokd.verified("a.b.c")::logout);
+        assertEquals(List.of(true), requests.stream().map(request -> request.get("verified")).toList());
     }
 
     @Test
@@ -161,37 +146,6 @@ class LogoutTest {
             revokd.writeAsync(Write.logout("a.b.c", null)).cancel(true);
         }
         assertEquals(2, requests.size());
-    }
-
-    private void assertRepeats(Runnable plain, Runnable stated) {
-        requests.clear();
-        plain.run();
-        assertEquals("", log(stated));
-        assertEquals(3, requests.size());
-        assertEquals(requests.get(0), requests.get(2));
-    }
-
-    /** Returns a node that refuses statements as malformed, in this field. */
-    private String earlier(String field) throws IOException {
-        String address = stub(200, DONE, 0);
-        HttpServer stub = stubs.get(stubs.size() - 1);
-        stub.removeContext(Writes.SERVICE);
-        stub.createContext(Writes.SERVICE, call -> {
-            String body = new String(call.getRequestBody().readAllBytes(), UTF_8);
-            requests.add(Json.object(body));
-            boolean stated = body.contains("erified");
-            String answer = stated ? malformed(field) : Json.write(Map.of("verdict", "VERDICT_ACTIVE",
-                    "outcome", "ROTATION_ROTATED", "next", Map.of("sid", "s", "gen", 1)));
-            call.sendResponseHeaders(stated ? 400 : 200, answer.length());
-            call.getResponseBody().write(answer.getBytes(UTF_8));
-            call.close();
-        });
-        return address;
-    }
-
-    private static String malformed(String field) {
-        return Json.write(Map.of("code", "invalid_argument",
-                "details", List.of(Map.of("debug", Map.of("kind", "malformed", "field", field)))));
     }
 
     private static String log(Runnable call) {

@@ -11,11 +11,12 @@ import org.springframework.util.Assert;
  * a route relies on the refresh token alone, or also trusts the claims of the old access token.
  */
 final class BothTokens {
+    static final String PROPERTY = "revokd.both-tokens";
+
     private BothTokens() { }
 
     static Set<String> paths(Environment environment) {
-        Set<String> paths = Binder.get(environment).bind("revokd.both-tokens", Bindable.setOf(String.class))
-                .orElse(Set.of());
+        Set<String> paths = Binder.get(environment).bind(PROPERTY, Bindable.setOf(String.class)).orElse(Set.of());
         paths.forEach(path -> Assert.isTrue(path.matches("/[^*{]*"),
                 "revokd.both-tokens: malformed: want whole paths without patterns, as in /auth/refresh"));
         return paths;

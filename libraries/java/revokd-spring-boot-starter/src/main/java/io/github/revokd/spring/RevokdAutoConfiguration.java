@@ -1,6 +1,7 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
+import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -8,7 +9,6 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication.Type;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
-import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
@@ -25,8 +25,14 @@ import org.springframework.security.web.authentication.logout.LogoutHandler;
 public class RevokdAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
-    Revokd revokd(RevokdProperties properties, Environment environment) {
-        return properties.build(Binder.get(environment).bind("revokd.filter", Boolean.class).orElse(false));
+    Revokd revokd(RevokdProperties properties) {
+        return properties.build();
+    }
+
+    /** A post-processor also runs if beans are lazy, or if the application makes its own client. */
+    @Bean
+    static BeanFactoryPostProcessor revokdUnknownProperties(Environment environment) {
+        return beans -> UnknownProperties.refuse(environment);
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -6,42 +6,20 @@ import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Optional;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.convert.DurationUnit;
 import org.springframework.util.StringUtils;
 import org.springframework.util.unit.DataSize;
 
-/**
- * The properties below revokd. {@link Revokd.Builder} describes them. A time without a unit is in seconds. The
- * component grace holds revokd.outage-grace, whose older name is revokd.grace.
- */
+/** The properties below revokd. {@link Revokd.Builder} describes them. A time without a unit is in seconds. */
 @ConfigurationProperties("revokd")
 public record RevokdProperties(
-        String url, String urlFile, String caFile, DataSize memory, Boolean follow,
+        String url, String urlFile, String caFile, DataSize memory, Boolean follow, Boolean filter,
         @DurationUnit(ChronoUnit.SECONDS) Duration maxLag,
-        @DurationUnit(ChronoUnit.SECONDS) Duration grace,
+        @DurationUnit(ChronoUnit.SECONDS) Duration outageGrace,
         @DurationUnit(ChronoUnit.SECONDS) Duration timeout,
         @DurationUnit(ChronoUnit.SECONDS) Duration settle,
         @DurationUnit(ChronoUnit.SECONDS) @DefaultValue("0") Duration remember) {
-
-    /** Binds both names of the outage grace. A further component would break the record patterns of applications. */
-    @ConstructorBinding
-    RevokdProperties(
-            String url, String urlFile, String caFile, DataSize memory, Boolean follow,
-            @DurationUnit(ChronoUnit.SECONDS) Duration maxLag,
-            @DurationUnit(ChronoUnit.SECONDS) Duration outageGrace,
-            @DurationUnit(ChronoUnit.SECONDS) Duration grace,
-            @DurationUnit(ChronoUnit.SECONDS) Duration timeout,
-            @DurationUnit(ChronoUnit.SECONDS) Duration settle,
-            @DurationUnit(ChronoUnit.SECONDS) @DefaultValue("0") Duration remember) {
-        this(url, urlFile, caFile, memory, follow, maxLag, either(outageGrace, grace), timeout, settle, remember);
-    }
-
-    /** Returns the property revokd.outage-grace, or null. */
-    public Duration outageGrace() {
-        return grace;
-    }
 
     /** Returns a builder with these properties, for a bean of your own that adds a client certificate. */
     public Revokd.Builder builder() {
@@ -51,19 +29,17 @@ public record RevokdProperties(
         Optional.ofNullable(caFile).filter(StringUtils::hasText).map(Path::of).ifPresent(builder::caFile);
         Optional.ofNullable(memory).map(DataSize::toBytes).ifPresent(builder::memory);
         Optional.ofNullable(follow).ifPresent(builder::follow);
+        Optional.ofNullable(filter).ifPresent(builder::filter);
         Optional.ofNullable(maxLag).ifPresent(builder::maxLag);
-        Optional.ofNullable(grace).ifPresent(builder::outageGrace);
+        Optional.ofNullable(outageGrace).ifPresent(builder::outageGrace);
         Optional.ofNullable(timeout).ifPresent(builder::timeout);
         Optional.ofNullable(settle).ifPresent(builder::settle);
         return builder;
     }
 
-    /**
-     * Returns the client. Only its builder knows whether a URL is needed: the test double needs none. The property
-     * revokd.filter is no component, because a further one would break the record patterns of applications.
-     */
-    Revokd build(boolean filter) {
-        Revokd.Builder builder = builder().filter(filter);
+    /** Returns the client. Only its builder knows whether a URL is needed: the test double needs none. */
+    Revokd build() {
+        Revokd.Builder builder = builder();
         try {
             return builder.build();
         } catch (IllegalArgumentException error) {
@@ -73,14 +49,6 @@ public record RevokdProperties(
             throw new IllegalArgumentException("revokd.url: missing: set it or REVOKD_URL, as in http://127.0.0.1:7950,"
                     + " or set revokd.url-file. Tests can use @WithFakeRevokd of revokd-test instead");
         }
-    }
-
-    private static Duration either(Duration outageGrace, Duration grace) {
-        if (outageGrace != null && grace != null && !outageGrace.equals(grace)) {
-            throw new IllegalArgumentException(
-                    "revokd.outage-grace: differs from revokd.grace, which is its older name: remove revokd.grace");
-        }
-        return outageGrace != null ? outageGrace : grace;
     }
 
     /** The URL is a secret. */

@@ -1,7 +1,7 @@
 //go:build long && unix
 
 // Package oracle_test plays seeded histories on real nodes and on a model of the manual, and compares the answers.
-// It needs Linux, and the git history to build release 0.2.
+// It needs Linux.
 package oracle_test
 
 import (

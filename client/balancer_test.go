@@ -159,7 +159,8 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 		c.conn.Reconnect()
 		// Reconnect spares a connection that a background call is using, and the write could reuse it.
 		healthy.freeze(healthy.stream.Load())
-		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil || redialed.Load() <= maxAttempts {
+		_, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"})
+		if err != nil || redialed.Load() <= maxAttempts {
 			t.Errorf("Revoke = %v after %d connections, want success at the healthy node", err, redialed.Load())
 		}
 	})

@@ -102,7 +102,7 @@ func (c *Client) fetchFilterFrom(ctx context.Context, addr string, maxAge time.D
 		return nil, fmt.Errorf("%w: %s", ErrUnavailable, res.Status)
 	}
 	if maxAge == view.Brief {
-		return view.ReadBrief(res.Body)
+		return view.ReadBrief(res.Body, maxFilterBytes)
 	}
 	return view.ReadFiltered(res.Body, maxFilterBytes)
 }

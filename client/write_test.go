@@ -44,7 +44,8 @@ func TestWhoFindsUserOutsideSub(t *testing.T) {
 		}
 
 		// The tokens have no iss, hence NoIssuer. No setting names user_id: it is one of the default user claims.
-		receipt, err := c.RevokeWho(t.Context(), Who{Issuer: NoIssuer, User: "7"}, Because(revocation.ReasonPasswordChanged))
+		receipt, err := c.RevokeWho(t.Context(), Who{Issuer: NoIssuer, User: "7"},
+			Because(revocation.ReasonPasswordChanged))
 		if err != nil || receipt.Outcome != "revoked" || receipt.UsableAfter.IsZero() {
 			t.Fatalf("RevokeWho = %+v, %v, want the outcome revoked and a UsableAfter", receipt, err)
 		}

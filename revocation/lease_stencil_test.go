@@ -468,7 +468,7 @@ func TestNoStencilForUnusualTokensOrSettings(t *testing.T) {
 		{shortSessions, `"sid":"s","exp":1800000100`, errStencilSessions},
 		{formerlyShort, `"sid":"s","exp":1800000100`, errStencilSessions},
 		{shortSessions, `"exp":1800000100`, nil},
-		{formerlyShort, `"iat":1800000000,"exp":1800007201`, nil}, // the library sees that it outlives the stencil's limit
+		{formerlyShort, `"iat":1800000000,"exp":1800007201`, nil}, // the stencil's limit leaves it to the node
 		{formerlyShort, `"iat":1800000000,"exp":1800007200`, nil},
 
 		{Settings{}, `"iat":1800000000`, errStencilTimes},

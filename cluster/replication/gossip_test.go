@@ -360,7 +360,8 @@ func TestForgetSignersDropsKeyOnDisconnect(t *testing.T) {
 	p.wantRecords("after a second datagram, without a session", 1)
 }
 
-// No datagrams are sent to a node without a signing key, for bulk records, or for a write too large for a round or the log.
+// No datagrams are sent to a node without a signing key, for bulk records, or for a write too large for a round or
+// the log.
 func TestGossipSkipsOldPeersAndBulkOrHugeWrites(t *testing.T) {
 	keyless := newGossipPair(t, func(side int, c *Config) {
 		if side == nodeB {

@@ -123,7 +123,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	return nil
 }
 
-// minProtocolVersion is the oldest version that a peer may have. Older ones lack rules, and would accept revoked tokens.
+// minProtocolVersion is the oldest version that a peer may have. Older ones lack rules, and accept revoked tokens.
 const minProtocolVersion = 2
 
 // receiveHello checks that the peer is compatible and is who it claims to be, and records its identity.

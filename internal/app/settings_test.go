@@ -259,7 +259,8 @@ func TestRestartRefusesOrWarnsOfChangedSettings(t *testing.T) {
 			// Restart with the changed settings.
 			var warnings string
 			read := func(n *node.Node) {
-				warnings = strings.Join(n.Health().List().Of(health.SettingsChanged, health.SettingsDiffer).Lines(), "; ")
+				found := n.Health().List().Of(health.SettingsChanged, health.SettingsDiffer)
+				warnings = strings.Join(found.Lines(), "; ")
 			}
 			err = runNodeIn(t, dir, c.after, true, read)
 			if !isWantedError(err, c.wantErr) {

@@ -18,8 +18,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
-// startEmptyNode starts a TLS server that answers every call with 404. It stores the request's bearer token in caller, or
-// else the name in the client certificate.
+// startEmptyNode starts a TLS server that answers every call with 404. It stores the request's bearer token in caller,
+// or else the name in the client certificate.
 func startEmptyNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr string) {
 	cfg.Clock = clock.System()
 	source, err := pki.Load(cfg)

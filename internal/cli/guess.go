@@ -73,6 +73,9 @@ func checkUnknownCommand(root *cobra.Command, args []string) error {
 		}
 		if takesValue(cmd, word) {
 			i++
+			if i < len(args) && strings.HasPrefix(args[i], "--") {
+				return nil // the flag is unknown or lacks its value, which cobra reports
+			}
 		}
 	}
 	return nil

@@ -38,6 +38,16 @@ func TestOracle(t *testing.T) {
 	}
 }
 
+// TestOracleFindsFaults plays a history on a program with a known bug. The seed is one that meets it in few stories: a
+// change of the histories may need another one.
+func TestOracleFindsFaults(t *testing.T) {
+	r := newOracleRun(t, harness.Mutant(t, "wide-keep", ""), 301, 4)
+	r.play()
+	if r.found[oracleForeignKeep] == nil {
+		t.Errorf("the oracle missed the known bug wide-keep: %s", oracleForeignKeep)
+	}
+}
+
 // Kinds of differences.
 const (
 	oracleForeignKeep   = "a token passes a cutoff because another request has kept it"

@@ -52,7 +52,7 @@ func report(n *revokdv1.NodeStatus, f health.Figures) {
 	}
 }
 
-// The console joins what the nodes report with what follows from comparing them, and puts the most urgent problem first.
+// The console joins what the nodes report with what follows from comparing them, and puts the most urgent first.
 func TestProblemsOfTheCluster(t *testing.T) {
 	now := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {

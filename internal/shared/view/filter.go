@@ -186,8 +186,9 @@ func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 	return f.readFilter(in, limit)
 }
 
-// ReadBrief reads the answer to a request with [Brief]: the metadata, and the Bloom filter only if it is small.
-func ReadBrief(r io.Reader) (*Filtered, error) {
+// ReadBrief reads the answer to a request with [Brief]: the metadata, and the Bloom filter if the node has sent one.
+// That can exceed smallFilterBytes, because the node may reuse a filter from before an eviction.
+func ReadBrief(r io.Reader, limit int64) (*Filtered, error) {
 	in := bufio.NewReader(r)
 	f, err := readFilterHeader(in)
 	if err != nil {
@@ -196,7 +197,7 @@ func ReadBrief(r io.Reader) (*Filtered, error) {
 	if _, err := in.Peek(1); err == io.EOF {
 		return f, nil
 	}
-	return f.readFilter(in, smallFilterBytes)
+	return f.readFilter(in, limit)
 }
 
 // readFilterHeader reads and validates the JSON header, and returns it as a Filtered without a Bloom filter.

@@ -116,15 +116,17 @@ func TestFilteredRoundTrip(t *testing.T) {
 	}
 }
 
-// ReadBrief always returns the metadata, and the Bloom filter only if it is small. It refuses a large one.
+// ReadBrief always returns the metadata, and the Bloom filter if there is one within the limit.
 func TestReadBrief(t *testing.T) {
 	for name, tt := range map[string]struct {
 		bits    uint64 // the size of the filter that is sent; 0: none
 		wantErr error
 	}{
-		"only metadata":  {},
-		"a small filter": {bits: minFilterBits},
-		"a large filter": {bits: 1 << 20, wantErr: bloom.ErrTooLarge},
+		"only metadata":               {},
+		"a small filter":              {bits: minFilterBits},
+		"the largest small filter":    {bits: 8 * smallFilterBytes},
+		"one from before an eviction": {bits: 1 << 20},
+		"one beyond the limit":        {bits: 8 << 20, wantErr: bloom.ErrTooLarge},
 	} {
 		f := Outline(filledTable(t), testKeyID, nil, nil, now)
 		if tt.bits > 0 {
@@ -136,7 +138,7 @@ func TestReadBrief(t *testing.T) {
 			t.Fatalf("WriteTo(%s): %v", name, err)
 		}
 
-		got, err := ReadBrief(&b)
+		got, err := ReadBrief(&b, 1<<20)
 		if !errors.Is(err, tt.wantErr) {
 			t.Errorf("ReadBrief(%s) = %v, want %v", name, err, tt.wantErr)
 		}
@@ -159,7 +161,7 @@ func TestFilterStopsWhenCanceled(t *testing.T) {
 func FuzzReadFiltered(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 2, '{', '}'})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		alloctest.AtMost(t, 10*len(b)+256<<10, func() { _, _ = ReadBrief(bytes.NewReader(b)) })
+		alloctest.AtMost(t, 10*len(b)+256<<10, func() { _, _ = ReadBrief(bytes.NewReader(b), 1<<20) })
 		var got *Filtered
 		var err error
 		alloctest.AtMost(t, 10*len(b)+256<<10, func() { got, err = ReadFiltered(bytes.NewReader(b), 1<<16) })

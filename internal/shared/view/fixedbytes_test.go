@@ -56,7 +56,7 @@ func TestOutlineHasFixedBytes(t *testing.T) {
 	}
 	file.Check(t, "outline", written.Bytes())
 
-	got, err := ReadBrief(bytes.NewReader(file.Bytes(t, "outline")))
+	got, err := ReadBrief(bytes.NewReader(file.Bytes(t, "outline")), 1<<20)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("ReadBrief(outline) = %+v, %v; want %+v", got, err, want)
 	}

@@ -133,6 +133,7 @@ func (w *writer) claimFreshViews() {
 		w.uint(2) // number of voters
 		w.uint(1) // no staleness relative to a
 		w.uint(1) // no staleness relative to b
+		w.uint(0) // number of records
 		w.endFrame()
 	}
 }
@@ -734,9 +735,7 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 	for peer := PeerID(1); peer <= 2; peer++ {
 		r.Step(now, Connected{Peer: peer, Name: names[peer]})
 		r.Step(now, Received{peer, buildMessage(func(w *writer) {
-			w.hello(hello{
-				version: 2, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1,
-			})
+			w.hello(hello{version: 2, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1})
 			w.relayedOrigin(rogueRef, id, "c")
 			w.vectorEntry(rogueRef, holds)
 			w.logFloor(&origin{Origin: Origin{ID: id}, logFloor: holds})

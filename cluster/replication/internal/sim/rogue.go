@@ -221,7 +221,7 @@ func (h *host) forgeMessage(s *session) []byte {
 			for range w.nodes {
 				ages = append(ages, 1)
 			}
-			f.add(13, ages)
+			f.add(13, ages, uvarints(0)) // and its number of records
 		}
 	case 10: // flood with definitions
 		for range 20 {

@@ -2,7 +2,6 @@ package revocation
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -315,9 +314,9 @@ func TestTokenThatCouldOutliveItsRevocationIsUnknown(t *testing.T) {
 	}
 }
 
-// A cutoff for an issuer that matches a pattern is kept for the pattern's lifetime, here an hour. The token that it has
-// revoked stays rejected if the issuer later gets a longer lifetime, by whatever entry.
-func TestCutoffForIssuerPatternLastsItsLifetime(t *testing.T) {
+// A cutoff for an issuer that matches a pattern lasts for the default lifetime, even if the pattern has a shorter one.
+// So its token stays rejected if the issuer later gets a longer lifetime, also by a pattern that only crosses the old.
+func TestCutoffForIssuerPatternLastsDefaultLifetime(t *testing.T) {
 	const iss, pattern = "https://login.example/tenant/v2.0", "https://login.example/*/v2.0"
 	short, long := Settings{MaxTokenLifetime: time.Hour}, Settings{MaxTokenLifetime: 24 * time.Hour}
 	revoked := token(t, t0-second, map[string]any{"iss": iss, "sub": "x", "exp": (t0 + 10*hour) / 1000})
@@ -331,38 +330,12 @@ func TestCutoffForIssuerPatternLastsItsLifetime(t *testing.T) {
 		"a pattern that crosses": {pattern: short, "https://login.example/tenant/v*": long},
 	} {
 		table := newTable(t, Policy{Default: long, Issuers: map[string]Settings{pattern: short}})
-		plan := applyRequest(t, table, Request{Match: match(t, "iss="+iss+",sub=x")}, t0)
-		if left := int64(plan.Main().ExpiresAt)*1000 - t0; left < hour || left > 2*hour {
-			t.Fatalf("the cutoff is kept for %d ms, want about an hour", left)
-		}
+		applyRequest(t, table, Request{Match: match(t, "iss="+iss+",sub=x")}, t0)
 
 		at := t0 + 3*hour
 		table.Sweep(at)
 		succeedPolicy(t, table, Policy{Default: long, Issuers: next}, at)
-		wantUnknown(t, "under "+name, table.Check(revoked, at), CauseExpired)
-	}
-}
-
-// A new pattern takes over the limits only of patterns whose issuers it takes over. Others would end good tokens early.
-func TestNewPatternInheritsOnlyFromDisplacedPatterns(t *testing.T) {
-	short, long := Settings{MaxTokenLifetime: time.Hour}, Settings{MaxTokenLifetime: 24 * time.Hour}
-	old := map[string]Settings{"a/*/v2": short, "b/x*/*": short, "a/tenant-*/*": long}
-	for added, want := range map[string]bool{
-		"a/main/*":       true,
-		"b/*y/main":      true,
-		"a/main/v3*":     false, // they share no issuer
-		"b/y*/main":      false,
-		"a/main/*/v2":    false,
-		"a/*/*":          false, // it is shorter, so the old pattern keeps its issuers
-		"a/tenant-one/*": false, // its issuers had the long lifetime
-	} {
-		issuers := maps.Clone(old)
-		issuers[added] = long
-		next := validPolicy(t, Policy{Default: long, Issuers: issuers})
-		next.Succeed(validPolicy(t, Policy{Default: long, Issuers: old}), t0)
-		if got := len(next.Issuers[added].Earlier) > 0; got != want {
-			t.Errorf("the new pattern %s has a former limit: %t, want %t", added, got, want)
-		}
+		wantStatus(t, "under "+name, table.Check(revoked, at), Revoked)
 	}
 }
 

@@ -84,6 +84,10 @@ func (p *Policy) longestAcrossIssuerNames(m Match, lifetime func(Settings) time.
 	var d time.Duration
 	for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
 		d = max(d, lifetime(p.Settings(name)))
+		// An issuer that only matches a pattern may later fall under another one, which inherits the default's limit.
+		if _, listed := p.Issuers[name]; !listed {
+			d = max(d, lifetime(p.Default))
+		}
 	}
 	return d
 }

@@ -1,9 +1,6 @@
 package revocation
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Succeed makes p the successor of the policy old: it records in [Settings.Earlier] the limits of old that still apply
 // to existing tokens. at is the time of the change in Unix milliseconds, the later of the wall clock and jump-filtered
@@ -32,44 +29,12 @@ func (p *Policy) Succeed(old *Policy, at int64) {
 		}
 	}
 	for iss, s := range p.Issuers {
-		for _, pattern := range old.displacedBy(iss) {
-			s, _ = withEarlierLimits(old.Issuers[pattern], s, at)
-		}
 		issuers[iss], _ = withEarlierLimits(old.Settings(iss), s, at)
 	}
 	p.Default, _ = withEarlierLimits(old.Default, p.Default, at)
 
 	p.Issuers = issuers
 	p.indexIssuers()
-}
-
-// displacedBy returns the patterns of p that would lose issuers to the new pattern added, although it is not simply a
-// narrower one. For example, a/*/v2 loses a/main/v2 to a/main/*.
-func (p *Policy) displacedBy(added string) (patterns []string) {
-	if _, listed := p.Issuers[added]; listed || !strings.Contains(added, "*") {
-		return nil
-	}
-	for _, pattern := range p.issuerPatterns {
-		if MatchIssuer(pattern, added) { // the remaining patterns have applied to none of its issuers
-			break
-		}
-		if len(pattern) <= len(added) &&
-			slices.EqualFunc(strings.Split(pattern, "/"), strings.Split(added, "/"), segmentsOverlap) {
-			patterns = append(patterns, pattern)
-		}
-	}
-	return patterns
-}
-
-// segmentsOverlap reports whether some text matches both a and b, which are segments of patterns.
-func segmentsOverlap(a, b string) bool {
-	x, y := strings.Split(a, "*"), strings.Split(b, "*")
-	if len(x) == 1 || len(y) == 1 {
-		return matchSegment(a, b) || matchSegment(b, a)
-	}
-	endX, endY := x[len(x)-1], y[len(y)-1]
-	return (strings.HasPrefix(x[0], y[0]) || strings.HasPrefix(y[0], x[0])) &&
-		(strings.HasSuffix(endX, endY) || strings.HasSuffix(endY, endX))
 }
 
 // maxEarlierLimits is the largest length of Settings.Earlier. Beyond it the oldest two limits are merged into one that

@@ -107,6 +107,11 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 			return nil, errors.New("--api-advertise: missing: the API listens on all interfaces, and other nodes need one address")
 		}
 	}
+	_, port, _ := net.SplitHostPort(a.apiAddr)
+	if port != nodeurl.DefaultPort && withPort(c.APIAddr, port) != c.APIAddr {
+		return nil, fmt.Errorf("--api-advertise: missing: add the port that other nodes dial, "+
+			"because the API does not listen on %s", nodeurl.DefaultPort)
+	}
 	return &c, nil
 }
 

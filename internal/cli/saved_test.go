@@ -184,6 +184,7 @@ func TestValidateRejectsWhatAgentRejects(t *testing.T) {
 		"--api-addr 0.0.0.0:0: not allowed": {"--api-addr", "0.0.0.0:0"},
 		"--api-addr 127.0.0.1: malformed":   {"--api-addr", "127.0.0.1"},
 		"--api-advertise: missing":          {"--api-addr", "0.0.0.0:0", "--insecure", "--bootstrap-expect", "1"},
+		"add the port":                      {"--api-advertise", "127.0.0.1", "--bootstrap-expect", "1"},
 		"must be ip:port":                   {"--gossip-addr", "localhost"},
 		"gossip at 10.0.0.1:7956":           {"--gossip-addr", "10.0.0.1:7956"},
 		"seed":                              {"--join", "127.0.0.1:70000"},

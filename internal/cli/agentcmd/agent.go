@@ -182,9 +182,9 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		"ip[:port] at which other nodes reach --gossip-addr, if it differs. Without a port they dial 7956, whatever "+
 			"port --gossip-addr has")
 	flags.StringVar(&a.cfg.Cluster.APIAddr, "api-advertise", "",
-		"host[:port] at which other nodes reach the API, if it differs from --api-addr. Without a port they dial "+
-			"7950. If the address is wrong, a new node never becomes ready, and \"revokd health\" on the others "+
-			"names the address")
+		"host[:port] at which other nodes reach the API, if it differs from --api-addr. The port may be left out "+
+			"if it is 7950 in both. If the address is wrong, a new node never becomes ready, and \"revokd health\" "+
+			"on the others names the address")
 	cmdutil.FileVar(flags, &a.cfg.Cluster.GossipKeyFile, "gossip-key-file", "",
 		"file with the gossip keys in base64, one on each line (\"revokd keys generate\"); required for gossip beyond "+
 			"loopback. It applies only to the first start. After that, the node uses gossip.keys in its data "+

@@ -7,7 +7,7 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// AddCondition adds the health condition c to m.Conditions, and its text to m.WaitingFor or m.Notes.
+// AddCondition adds the health condition c to m.Conditions, and to the fields for notes or for readiness.
 // prefix is prepended to its message. It must be empty for a condition of the node itself, and only such a condition
 // can set m.Ready to false.
 func AddCondition(m *pb.StatusResponse, c health.Condition, prefix string) {
@@ -20,6 +20,11 @@ func AddCondition(m *pb.StatusResponse, c health.Condition, prefix string) {
 		return
 	}
 
+	reason := &pb.NotReadyReason{Message: c.Line(message), Names: c.Names}
+	if c.Example != "" {
+		reason.Code = c.Name
+	}
 	m.Ready = false
-	m.WaitingFor = append(m.WaitingFor, c.Line(message))
+	m.WaitingFor = append(m.WaitingFor, reason.Message)
+	m.NotReadyReasons = append(m.NotReadyReasons, reason)
 }

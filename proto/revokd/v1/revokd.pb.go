@@ -3778,6 +3778,8 @@ type StatusResponse struct {
 	Store            *StoreStatus           `protobuf:"bytes,26,opt,name=store,proto3" json:"store,omitempty"`
 	// The kinds of the keys that verify tokens, for people: one line for each issuer.
 	SigningKeys []string `protobuf:"bytes,27,rep,name=signing_keys,json=signingKeys,proto3" json:"signing_keys,omitempty"`
+	// Codes for the messages in waiting_for. A message may have no entry.
+	NotReadyReasons []*NotReadyReason `protobuf:"bytes,28,rep,name=not_ready_reasons,json=notReadyReasons,proto3" json:"not_ready_reasons,omitempty"`
 	// Everything that is wrong, causes first. Each is also in waiting_for or in notes.
 	Conditions    []*Condition `protobuf:"bytes,29,rep,name=conditions,proto3" json:"conditions,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3999,6 +4001,13 @@ func (x *StatusResponse) GetStore() *StoreStatus {
 func (x *StatusResponse) GetSigningKeys() []string {
 	if x != nil {
 		return x.SigningKeys
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetNotReadyReasons() []*NotReadyReason {
+	if x != nil {
+		return x.NotReadyReasons
 	}
 	return nil
 }
@@ -4928,6 +4937,67 @@ func (x *Problem) GetFix() string {
 	return ""
 }
 
+// NotReadyReason tells programs what a message in StatusResponse.waiting_for means.
+type NotReadyReason struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Message       string                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`   // such as no_quorum; empty if the reason has no remedy of its own
+	Names         []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"` // the hosts or nodes that the remedy applies to
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotReadyReason) Reset() {
+	*x = NotReadyReason{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotReadyReason) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotReadyReason) ProtoMessage() {}
+
+func (x *NotReadyReason) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotReadyReason.ProtoReflect.Descriptor instead.
+func (*NotReadyReason) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *NotReadyReason) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *NotReadyReason) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *NotReadyReason) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // One thing that was tried.
 type ExplainResponse_Step struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -4949,7 +5019,7 @@ type ExplainResponse_Step struct {
 
 func (x *ExplainResponse_Step) Reset() {
 	*x = ExplainResponse_Step{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[56]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4961,7 +5031,7 @@ func (x *ExplainResponse_Step) String() string {
 func (*ExplainResponse_Step) ProtoMessage() {}
 
 func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[56]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5362,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0ecompared_claim\x18\x06 \x01(\tR\rcomparedClaim\x12\x14\n" +
 	"\x05actor\x18\a \x01(\x05R\x05actor\x12&\n" +
 	"\x04held\x18\b \x01(\v2\x12.revokd.v1.ReceiptR\x04held\"\x0f\n" +
-	"\rStatusRequest\"\xd7\b\n" +
+	"\rStatusRequest\"\x98\t\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x14\n" +
@@ -5325,10 +5395,11 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x10certificate_ends\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\x0fcertificateEnds\x12,\n" +
 	"\x12memory_limit_bytes\x18\x19 \x01(\x03R\x10memoryLimitBytes\x12,\n" +
 	"\x05store\x18\x1a \x01(\v2\x16.revokd.v1.StoreStatusR\x05store\x12!\n" +
-	"\fsigning_keys\x18\x1b \x03(\tR\vsigningKeys\x124\n" +
+	"\fsigning_keys\x18\x1b \x03(\tR\vsigningKeys\x12E\n" +
+	"\x11not_ready_reasons\x18\x1c \x03(\v2\x19.revokd.v1.NotReadyReasonR\x0fnotReadyReasons\x124\n" +
 	"\n" +
 	"conditions\x18\x1d \x03(\v2\x14.revokd.v1.ConditionR\n" +
-	"conditionsJ\x04\b\x1c\x10\x1d\"\x83\x01\n" +
+	"conditions\"\x83\x01\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
@@ -5407,7 +5478,11 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
-	"\x03fix\x18\x03 \x01(\tR\x03fix*U\n" +
+	"\x03fix\x18\x03 \x01(\tR\x03fix\"T\n" +
+	"\x0eNotReadyReason\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\tR\amessage\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +
+	"\x05names\x18\x03 \x03(\tR\x05names*U\n" +
 	"\x05Scope\x12\x15\n" +
 	"\x11SCOPE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vSCOPE_TOKEN\x10\x01\x12\x11\n" +
@@ -5511,7 +5586,7 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 }
 
 var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Scope)(0),                    // 0: revokd.v1.Scope
 	(Reason)(0),                   // 1: revokd.v1.Reason
@@ -5576,18 +5651,19 @@ var file_revokd_v1_revokd_proto_goTypes = []any{
 	(*DiagnosedToken)(nil),        // 60: revokd.v1.DiagnosedToken
 	(*DiagnosedLogout)(nil),       // 61: revokd.v1.DiagnosedLogout
 	(*Problem)(nil),               // 62: revokd.v1.Problem
-	nil,                           // 63: revokd.v1.Match.ClaimsEntry
-	nil,                           // 64: revokd.v1.Match.IntegersEntry
-	nil,                           // 65: revokd.v1.Match.BooleansEntry
-	(*ExplainResponse_Step)(nil),  // 66: revokd.v1.ExplainResponse.Step
-	(*timestamppb.Timestamp)(nil), // 67: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 68: google.protobuf.Duration
-	(*structpb.Struct)(nil),       // 69: google.protobuf.Struct
+	(*NotReadyReason)(nil),        // 63: revokd.v1.NotReadyReason
+	nil,                           // 64: revokd.v1.Match.ClaimsEntry
+	nil,                           // 65: revokd.v1.Match.IntegersEntry
+	nil,                           // 66: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 67: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 69: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 70: google.protobuf.Struct
 }
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
-	63,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
-	64,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
-	65,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
+	64,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
+	65,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
+	66,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
 	10,  // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
 	11,  // 4: revokd.v1.LogoutRequest.who:type_name -> revokd.v1.Who
 	4,   // 5: revokd.v1.LogoutRequest.scope:type_name -> revokd.v1.LogoutScope
@@ -5597,20 +5673,20 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	11,  // 9: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
 	0,   // 10: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
 	13,  // 11: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
-	67,  // 12: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
-	67,  // 13: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	68,  // 12: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
+	68,  // 13: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	14,  // 14: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
 	1,   // 15: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
 	18,  // 16: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
 	14,  // 17: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
 	17,  // 18: revokd.v1.RevokeRequest.attachment:type_name -> revokd.v1.Attachment
-	67,  // 19: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
+	68,  // 19: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
 	2,   // 20: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
-	68,  // 21: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
-	67,  // 22: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
+	69,  // 21: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
+	68,  // 22: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
 	5,   // 23: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
 	47,  // 24: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
-	67,  // 25: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
+	68,  // 25: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
 	23,  // 26: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
 	12,  // 27: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
 	16,  // 28: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
@@ -5618,12 +5694,12 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	26,  // 30: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
 	27,  // 31: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
 	20,  // 32: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
-	67,  // 33: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
+	68,  // 33: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
 	6,   // 34: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
 	2,   // 35: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
 	24,  // 36: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
 	10,  // 37: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
-	67,  // 38: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
+	68,  // 38: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
 	1,   // 39: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
 	18,  // 40: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
 	11,  // 41: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
@@ -5649,8 +5725,8 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	34,  // 61: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
 	12,  // 62: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
 	31,  // 63: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
-	69,  // 64: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
-	68,  // 65: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
+	70,  // 64: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
+	69,  // 65: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
 	7,   // 66: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
 	37,  // 67: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
 	47,  // 68: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
@@ -5660,84 +5736,85 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	23,  // 72: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
 	38,  // 73: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
 	31,  // 74: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
-	69,  // 75: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
+	70,  // 75: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
 	3,   // 76: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
-	68,  // 77: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
+	69,  // 77: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
 	42,  // 78: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
 	45,  // 79: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
 	46,  // 80: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
 	31,  // 81: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
 	8,   // 82: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
 	47,  // 83: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
-	68,  // 84: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
+	69,  // 84: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
 	9,   // 85: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
-	67,  // 86: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
-	67,  // 87: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
-	67,  // 88: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
+	68,  // 86: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
+	68,  // 87: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
+	68,  // 88: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
 	1,   // 89: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
 	46,  // 90: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
-	66,  // 91: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
+	67,  // 91: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
 	6,   // 92: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
-	67,  // 93: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	67,  // 94: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
-	68,  // 95: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
+	68,  // 93: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	68,  // 94: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
+	69,  // 95: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
 	54,  // 96: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
 	53,  // 97: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
 	12,  // 98: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
-	67,  // 99: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
+	68,  // 99: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
 	52,  // 100: revokd.v1.StatusResponse.store:type_name -> revokd.v1.StoreStatus
-	51,  // 101: revokd.v1.StatusResponse.conditions:type_name -> revokd.v1.Condition
-	67,  // 102: revokd.v1.StoreStatus.next_eviction:type_name -> google.protobuf.Timestamp
-	68,  // 103: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
-	68,  // 104: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
-	68,  // 105: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
-	67,  // 106: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
-	69,  // 107: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
-	60,  // 108: revokd.v1.DiagnoseResponse.tokens:type_name -> revokd.v1.DiagnosedToken
-	61,  // 109: revokd.v1.DiagnoseResponse.logouts:type_name -> revokd.v1.DiagnosedLogout
-	62,  // 110: revokd.v1.DiagnoseResponse.problems:type_name -> revokd.v1.Problem
-	12,  // 111: revokd.v1.DiagnoseResponse.notes:type_name -> revokd.v1.Note
-	67,  // 112: revokd.v1.DiagnosedToken.ends_at:type_name -> google.protobuf.Timestamp
-	9,   // 113: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
-	47,  // 114: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
-	23,  // 115: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
-	15,  // 116: revokd.v1.RevocationService.Logout:input_type -> revokd.v1.LogoutRequest
-	16,  // 117: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
-	28,  // 118: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
-	32,  // 119: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
-	25,  // 120: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
-	26,  // 121: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
-	27,  // 122: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
-	21,  // 123: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
-	58,  // 124: revokd.v1.RevocationService.Diagnose:input_type -> revokd.v1.DiagnoseRequest
-	36,  // 125: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
-	39,  // 126: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
-	42,  // 127: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
-	43,  // 128: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
-	42,  // 129: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
-	49,  // 130: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
-	55,  // 131: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
-	20,  // 132: revokd.v1.RevocationService.Logout:output_type -> revokd.v1.RevokeResponse
-	20,  // 133: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
-	29,  // 134: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
-	33,  // 135: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
-	20,  // 136: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
-	20,  // 137: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
-	20,  // 138: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
-	22,  // 139: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
-	59,  // 140: revokd.v1.RevocationService.Diagnose:output_type -> revokd.v1.DiagnoseResponse
-	38,  // 141: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
-	40,  // 142: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
-	46,  // 143: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
-	44,  // 144: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
-	48,  // 145: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
-	50,  // 146: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
-	56,  // 147: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
-	132, // [132:148] is the sub-list for method output_type
-	116, // [116:132] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	63,  // 101: revokd.v1.StatusResponse.not_ready_reasons:type_name -> revokd.v1.NotReadyReason
+	51,  // 102: revokd.v1.StatusResponse.conditions:type_name -> revokd.v1.Condition
+	68,  // 103: revokd.v1.StoreStatus.next_eviction:type_name -> google.protobuf.Timestamp
+	69,  // 104: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
+	69,  // 105: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
+	69,  // 106: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
+	68,  // 107: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
+	70,  // 108: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
+	60,  // 109: revokd.v1.DiagnoseResponse.tokens:type_name -> revokd.v1.DiagnosedToken
+	61,  // 110: revokd.v1.DiagnoseResponse.logouts:type_name -> revokd.v1.DiagnosedLogout
+	62,  // 111: revokd.v1.DiagnoseResponse.problems:type_name -> revokd.v1.Problem
+	12,  // 112: revokd.v1.DiagnoseResponse.notes:type_name -> revokd.v1.Note
+	68,  // 113: revokd.v1.DiagnosedToken.ends_at:type_name -> google.protobuf.Timestamp
+	9,   // 114: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
+	47,  // 115: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
+	23,  // 116: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
+	15,  // 117: revokd.v1.RevocationService.Logout:input_type -> revokd.v1.LogoutRequest
+	16,  // 118: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
+	28,  // 119: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
+	32,  // 120: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
+	25,  // 121: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
+	26,  // 122: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
+	27,  // 123: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
+	21,  // 124: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
+	58,  // 125: revokd.v1.RevocationService.Diagnose:input_type -> revokd.v1.DiagnoseRequest
+	36,  // 126: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
+	39,  // 127: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
+	42,  // 128: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
+	43,  // 129: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
+	42,  // 130: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
+	49,  // 131: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
+	55,  // 132: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
+	20,  // 133: revokd.v1.RevocationService.Logout:output_type -> revokd.v1.RevokeResponse
+	20,  // 134: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
+	29,  // 135: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
+	33,  // 136: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
+	20,  // 137: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
+	20,  // 138: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
+	20,  // 139: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
+	22,  // 140: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
+	59,  // 141: revokd.v1.RevocationService.Diagnose:output_type -> revokd.v1.DiagnoseResponse
+	38,  // 142: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
+	40,  // 143: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
+	46,  // 144: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
+	44,  // 145: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
+	48,  // 146: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
+	50,  // 147: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
+	56,  // 148: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
+	133, // [133:149] is the sub-list for method output_type
+	117, // [117:133] is the sub-list for method input_type
+	117, // [117:117] is the sub-list for extension type_name
+	117, // [117:117] is the sub-list for extension extendee
+	0,   // [0:117] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_revokd_proto_init() }
@@ -5787,7 +5864,7 @@ func file_revokd_v1_revokd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_revokd_proto_rawDesc), len(file_revokd_v1_revokd_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -158,7 +158,7 @@ var table = []row{
 	is(node.ErrSession, Aborted, "session", "",
 		"the session was rejected: there is one already, or the node is not ready"),
 	is(replication.ErrIncompatible, PermissionDenied, "incompatible", "",
-		"the peer belongs to another cluster, has another fingerprint key or speaks another version"),
+		"the peer belongs to another cluster, has another fingerprint key or needs an upgrade"),
 	is(replication.ErrProtocol, InvalidArgument, "malformed", "frames", "the message is malformed"),
 	is(replication.ErrRefused, InvalidArgument, "refused", "frames", "a record was refused"),
 	is(replication.ErrQuota, ResourceExhausted, "quota", "frames", "the node has written more than one node may").

@@ -18,7 +18,7 @@ spec:
   containers:
     - name: health
       {{- include "revokd.jobContainer" $ | nindent 6 }}
-        # As after a rollback to fewer pods than voters. It is no flag, because the image may be of release 0.7.
+        # As after a rollback to fewer pods than voters.
         - {name: REVOKD_FAIL_ON, value: quorum_at_risk}
       args: [health, "--addr=https://{{ $node }}{{ include "revokd.domain" $ }}:7950"]
       volumeMounts:

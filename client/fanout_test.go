@@ -11,8 +11,10 @@ import (
 
 // A replica that does not read delays neither the writes nor another replica, and misses nothing. The test uses
 // sockets, because only to those does a node write without waiting.
+//
+// It is not parallel: under the race detector its two copies need both cores of a small machine, and beside the other
+// tests they take four times as long.
 func TestReplicaThatDoesNotReadDelaysNobody(t *testing.T) {
-	t.Parallel()
 	s := newServer(t, anyPort)
 	reading := openReady(t, Config{Addrs: []string{s.addr}})
 

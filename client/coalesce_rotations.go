@@ -2,27 +2,20 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Concurrent rotations share one RotateBatch call. Unlike a revocation, a rotation is not safe to repeat at will: a
-// token that reaches a node late counts as stolen. So a batch stands only for the first attempt of each caller, and is
-// canceled as soon as one of those is. Deadlines, hedging and retries stay the caller's own, as without batching.
+// Concurrent rotations share one RotateBatch call. A batch stands only for the first attempt of each caller, and is
+// canceled as soon as one of those is, so that it confirms no reuse for a caller that has left. Deadlines, hedging and
+// retries stay the caller's own, as without batching.
 
-const (
-	// minBatchedGrace is the shortest grace period of a batched rotation. The callers of a canceled batch repeat tokens
-	// that it may have spent, so the grace period must outlast a slow call.
-	minBatchedGrace = 30 * time.Second
-	// maxBatchedBytes keeps a huge token from making the batch too large for a node or a proxy.
-	maxBatchedBytes = 8 << 10
-)
+// maxBatchedBytes keeps a huge token from making the batch too large for a node or a proxy.
+const maxBatchedBytes = 8 << 10
 
 // pendingRotation is an attempt in a batch. Its context ends when the caller has returned, at the latest.
 type pendingRotation struct {
@@ -38,8 +31,7 @@ type rotationResult struct {
 
 // mayCoalesceRotation reports whether a rotation may wait for a batch.
 func (c *Client) mayCoalesceRotation(ctx context.Context, req *revokdv1.RotateRequest) bool {
-	return (req.Grace == nil || req.Grace.AsDuration() >= minBatchedGrace) &&
-		proto.Size(req) <= maxBatchedBytes && c.hasTimeForBatch(ctx)
+	return proto.Size(req) <= maxBatchedBytes && c.hasTimeForBatch(ctx)
 }
 
 // coalesceRotation is [Client.rotateAlone] as part of a batch, if other rotations are in flight.
@@ -51,10 +43,6 @@ func (c *Client) coalesceRotation(
 		defer func() { <-c.rotations.inFlight }()
 		return c.rotateAlone(ctx, addr, req)
 	}
-
-	// If the batch is canceled, its node may be stalled, and a hedge about to spend the token elsewhere. With a new
-	// deadline, the call that replaces the batch could still be carried out after the session's next renewals.
-	again := transport.AsOfNow(ctx)
 
 	if index == 0 { // in a goroutine, so that this caller can leave while the batch waits
 		go c.sendRotations(context.WithoutCancel(ctx), addr, b)
@@ -68,7 +56,7 @@ func (c *Client) coalesceRotation(
 	if r := b.results[index]; r.response != nil || r.err != nil {
 		return r.response, r.err
 	}
-	return c.rotateAlone(again, addr, req)
+	return c.rotateAlone(ctx, addr, req)
 }
 
 // sendRotations sends b when it is due, and sets its results.

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"path"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,7 +18,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
 
-	"github.com/revokd/revokd/internal/shared/transport"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -126,8 +124,12 @@ func (b *busyRotator) enqueue(ctx context.Context, t *testing.T, token string) <
 // send lets the batch go.
 func (b *busyRotator) send() { <-b.rotations.inFlight }
 
-// unbatched has a rotation make its own call.
-var unbatched = Grace(minBatchedGrace - time.Second)
+// rotateUnbatched has a rotation make its own call. No batch may be open.
+func (b *busyRotator) rotateUnbatched(ctx context.Context, token string) (Rotation, error) {
+	<-b.rotations.inFlight
+	defer func() { b.rotations.inFlight <- struct{}{} }()
+	return b.Rotate(ctx, token)
+}
 
 // refreshToken returns a generation of a session.
 func refreshToken(t *testing.T, sid string, gen int) string {
@@ -155,7 +157,7 @@ func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 		after := func(generations ...int) string {
 			sid := rand.Text()
 			for _, gen := range generations {
-				_, err := b.Rotate(t.Context(), refreshToken(t, sid, gen), unbatched)
+				_, err := b.rotateUnbatched(t.Context(), refreshToken(t, sid, gen))
 				if errors.Is(err, ErrUnavailable) {
 					t.Fatalf("Rotate(generation %d) = %v, want an outcome", gen, err)
 				}
@@ -178,7 +180,7 @@ func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 		}
 		want := map[string]string{}
 		for kind, token := range tokens() {
-			want[kind] = describe(b.Rotate(t.Context(), token, unbatched))
+			want[kind] = describe(b.rotateUnbatched(t.Context(), token))
 		}
 
 		results := map[string]<-chan rotateResult{}
@@ -232,7 +234,7 @@ func TestBatchLeavesOutCanceledRotation(t *testing.T) {
 
 		wantOutcome(t, "rotated", second, third)
 		close(b.allowSingles)
-		if r, err := b.Rotate(t.Context(), token, unbatched); r.Outcome != "rotated" {
+		if r, err := b.rotateUnbatched(t.Context(), token); r.Outcome != "rotated" {
 			t.Errorf("Rotate(token of the canceled call) = %+v, %v, want the outcome rotated", r, err)
 		}
 	})
@@ -264,56 +266,6 @@ func TestRotationBatchEndsWithAnyCaller(t *testing.T) {
 			wantOutcome(t, "rotated", results[1-leaver])
 		}
 	})
-}
-
-// A batch is canceled when the hedge of one caller has succeeded, at which time those of the others are about to. The
-// calls that replace it go to the same, stalled address. With a new deadline they could be carried out there after two
-// more renewals, and end their sessions.
-func TestCanceledBatchGetsNoNewDeadline(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		b := newBusyRotator(t)
-		deadlines := make(chan string, 100)
-		b.members.Base = deadlineRecorder{b.members.Base, deadlines}
-		if _, err := b.Rotate(t.Context(), refreshToken(t, rand.Text(), 0), unbatched); err != nil {
-			t.Fatalf("Rotate: %v", err) // from here on the client knows the node's clock
-		}
-		for len(deadlines) > 0 {
-			<-deadlines
-		}
-
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		b.enqueue(ctx, t, refreshToken(t, rand.Text(), 0))
-		stays := b.enqueue(t.Context(), t, refreshToken(t, rand.Text(), 0))
-		latest := time.Now().Add(transport.WriteWindow).UnixMilli()
-		b.onBatch = func(r *http.Request) (*http.Response, error) {
-			time.Sleep(transport.WriteWindow / 4) // the address is stalled
-			cancel()
-			<-r.Context().Done()
-			close(b.allowSingles)
-			return nil, r.Context().Err()
-		}
-		b.send()
-
-		wantOutcome(t, "rotated", stays)
-		if got, err := strconv.ParseInt(<-deadlines, 10, 64); err != nil || got > latest {
-			t.Errorf("the call after the batch has the deadline %d (%v), want at most %d", got, err, latest)
-		}
-	})
-}
-
-// deadlineRecorder is a transport that passes on the deadline of each single rotation.
-type deadlineRecorder struct {
-	http.RoundTripper
-	deadlines chan<- string
-}
-
-func (d deadlineRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
-	if path.Base(r.URL.Path) == "Rotate" {
-		d.deadlines <- r.Header.Get(transport.HeaderDeadline)
-	}
-	return d.RoundTripper.RoundTrip(r)
 }
 
 // Whatever becomes of a batch, each caller gets its successor, and the batch ends without being sent again.
@@ -372,7 +324,6 @@ func TestRotationsThatSkipBatch(t *testing.T) {
 		urgent, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
 		defer cancel()
 
-		_, _ = b.Rotate(t.Context(), "short grace", Grace(time.Second))
 		_, _ = b.Rotate(t.Context(), strings.Repeat("huge", maxBatchedBytes))
 		_, _ = b.Rotate(urgent, "short deadline")
 		if n := len(b.rotations.open); n != 0 {
@@ -383,10 +334,8 @@ func TestRotationsThatSkipBatch(t *testing.T) {
 
 // Many callers renew their sessions, and then reuse a token. Each gets its own successors, and sees its session revoked
 // as soon as Rotate has reported the reuse.
-//
-// The test is not parallel: in real time, other tests can delay a call until it is hedged. The callers renew without a
-// pause, so the node may get to the slower attempt after the next renewal, and then takes it for a reuse.
 func TestConcurrentRotations(t *testing.T) {
+	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
 

@@ -16,13 +16,16 @@ import (
 
 // RefreshToken passes the device's refresh token, a signed JWT, to a logout, which revokes it too.
 // [Client.LogoutOtherDevices] keeps it valid instead. An empty token is ignored.
+//
+// Without it, a logout fails if the node knows of refresh tokens that it cannot reach by a session id. If you end them
+// yourself, pass the access token here.
 func RefreshToken(token string) Option { return func(w *writeOptions) { w.refreshToken = token } }
 
 // Logout revokes the session of a signed token, or the token itself if it names no session. The token may have expired.
 // The node verifies it, unless the caller has done so and says it with [Verified].
 //
 // After a nil error, this client's checks reject the revoked tokens, and a new login works unless the user is blocked.
-// Logout waits for that, for up to a second plus the issuer's clock skew. If it may have missed tokens or locked the
+// Logout waits for that, for up to a second plus the issuer's clock skew. If it has missed tokens or would lock the
 // user out, the error names the cause and the setting that helps. Part of the logout may be in force even then.
 //
 // If ctx ends, the call returns and the logout goes on: see Cancellation in the package comment.

@@ -97,7 +97,7 @@ func (c *Client) dueReport(session uint64) []byte {
 	}
 
 	r.streamed, r.streamedAt, r.resendAt = id, now, now+jitter(reportInterval)
-	if report := r.seen.Report(); len(report) <= maxStreamedReport {
+	if report := r.seen.ReportAt(c.cfg.clock.Now().UnixMilli()); len(report) <= maxStreamedReport {
 		return report
 	}
 	return nil
@@ -134,7 +134,8 @@ func (c *Client) sendReport(ctx context.Context, addr string, force bool) (done 
 	ctx, cancel := context.WithTimeout(ctx, c.timeShare(ctx, reportTimeout, 4))
 	defer cancel()
 	service := revokdv1connect.NewReplicationServiceClient(c.http, c.url(addr))
-	_, err := service.Report(ctx, connect.NewRequest(&revokdv1.ReportRequest{Seen: r.seen.Report()}))
+	seen := r.seen.ReportAt(c.cfg.clock.Now().UnixMilli())
+	_, err := service.Report(ctx, connect.NewRequest(&revokdv1.ReportRequest{Seen: seen}))
 	if err != nil {
 		c.log.Debug("the node has not taken the report on tokens", "node", addr, "error", err)
 	}

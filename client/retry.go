@@ -93,6 +93,11 @@ func callNodes[T any](
 	defer calls.Wait()
 	defer cancel()
 
+	attemptCtx := callCtx
+	if m.isWrite {
+		attemptCtx = transport.WithWrite(callCtx)
+	}
+
 	t := c.newRetryState(ctx, m)
 	ended, progress := make(chan outcome[T]), make(chan struct{}, 1)
 	alive := func() { signal(progress) }
@@ -114,15 +119,14 @@ func callNodes[T any](
 			}
 			addr, ok := t.beginAttempt(ctx)
 			if ok {
-				o, ownCtx := outcome[T]{addr: addr, callNumber: t.callsBegun}, callCtx
+				o, ownCtx := outcome[T]{addr: addr, callNumber: t.callsBegun}, attemptCtx
 				if t.firstRound == 1 && len(t.running) > 1 { // a hedge at the only address needs a new connection
-					ownCtx = transport.WithReconnect(callCtx)
+					ownCtx = transport.WithReconnect(attemptCtx)
 				}
 				calls.Go(func() {
 					began := c.cfg.clock.Mono()
 					if m.isWrite {
 						c.sendReport(callCtx, addr, false)
-						ownCtx = transport.WithWrite(ownCtx)
 					}
 					o.value, o.err = call(ownCtx, addr, alive)
 					o.err, o.took = asInvalidArgument(o.err), c.cfg.clock.Mono()-began

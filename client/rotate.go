@@ -42,8 +42,7 @@ type Rotation struct {
 }
 
 // Grace sets how long a spent refresh token may be presented again and get the same answer, without counting as reuse:
-// 1 s to 400 days. It ends early when the token's successor is spent. The default is 30 s. With less, concurrent
-// rotations are not batched, and take more CPU time.
+// 1 s to 400 days. It ends early when the token's successor is spent. The default is 30 s.
 func Grace(d time.Duration) Option { return func(w *writeOptions) { w.grace = durationpb.New(d) } }
 
 // Rotate is called instead of a check when a refresh token is exchanged. The node marks the token as spent. It verifies

@@ -14,6 +14,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -147,14 +148,29 @@ func TestRotateRejectsGraceOutOfRange(t *testing.T) {
 	})
 }
 
-// stalledRotation is a transport that leaves the first call of Rotate unanswered, and keeps a copy of its request.
+// stalledRotation is a transport that leaves the first rotation that the node would admit unanswered, and keeps a copy
+// of its request. If deliver is set, the node gets that request and only the response is lost, and the
+// later requests are slow.
 type stalledRotation struct {
 	http.RoundTripper
+	deliver bool
 	request atomic.Pointer[http.Request]
 }
 
+// openStalled returns a client of s whose first rotation stalls.
+func openStalled(t *testing.T, s *server, stalled *stalledRotation) *Client {
+	t.Helper()
+	c := openReady(t, Config{Addrs: []string{s.addr}})
+	stalled.RoundTripper, c.members.Base = c.members.Base, stalled
+	return c
+}
+
 func (s *stalledRotation) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !strings.HasSuffix(r.URL.Path, "/Rotate") || s.request.Load() != nil {
+	if !strings.HasSuffix(r.URL.Path, "/Rotate") || r.Header.Get(transport.HeaderDeadline) == "0" ||
+		s.request.Load() != nil {
+		if s.deliver && s.request.Load() != nil {
+			time.Sleep(2 * time.Second)
+		}
 		return s.RoundTripper.RoundTrip(r)
 	}
 
@@ -162,50 +178,61 @@ func (s *stalledRotation) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	late := r.Clone(context.Background()) // without the deadline of a write, as if the node had admitted it in time
+	late := r.Clone(context.Background())
+	late.Header.Set(transport.HeaderDeadline, "9000000000000") // as if the node had admitted it in time
 	late.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
 	late.Body, _ = late.GetBody()
 	s.request.Store(late)
+	if s.deliver {
+		if res, err := s.RoundTripper.RoundTrip(late); err == nil {
+			_ = res.Body.Close()
+		}
+	}
 
 	<-r.Context().Done()
 	return nil, r.Context().Err()
 }
 
-// This pins a limit that docs/reference/api-details.md states. The client hedges a slow rotation, and a starved node
-// may still evaluate the canceled attempt. That is harmless until the session's next renewal. After it, the node takes
-// the attempt for a reuse, and logs the user out.
-func TestHedgedRotationEndsSessionIfEvaluatedAfterNextRenewal(t *testing.T) {
+// The client hedges a slow rotation, and a starved node may still evaluate the canceled attempt, even after the
+// session's next renewal. The device has presented each token once, so its session goes on.
+func TestAbandonedAttemptEndsNoSession(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		for renewed, want := range map[bool]revocation.Status{false: revocation.Active, true: revocation.Revoked} {
-			s, stalled := newServer(t, anyPort), new(stalledRotation)
-			c := openWrapped(t, Config{Addrs: []string{s.addr}}, func(next http.RoundTripper) http.RoundTripper {
-				stalled.RoundTripper = next
-				return stalled
-			})
+		s, stalled := newServer(t, anyPort), new(stalledRotation)
+		c := openStalled(t, s, stalled)
+		r0 := signToken(t, issuerSecret, nil)
+		first, err := c.Rotate(t.Context(), r0)
+		if err != nil {
+			t.Fatalf("Rotate(r0) = %v, want the answer to its hedge", err)
+		}
+		if _, err := c.Rotate(t.Context(), secondToken(t, first.Next)); err != nil {
+			t.Fatalf("Rotate(r1): %v", err)
+		}
 
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			first, err := c.Rotate(ctx, signToken(t, issuerSecret, nil), Grace(time.Hour))
-			if err != nil {
-				t.Fatalf("Rotate(r0) = %v, want the answer to its hedge", err)
-			}
-			if renewed {
-				if _, err := c.Rotate(ctx, secondToken(t, first.Next), Grace(time.Hour)); err != nil {
-					t.Fatalf("Rotate(r1): %v", err)
-				}
-			}
+		res, err := stalled.RoundTripper.RoundTrip(stalled.request.Load())
+		if err != nil {
+			t.Fatalf("RoundTrip(the canceled attempt): %v", err)
+		}
+		_ = res.Body.Close()
+		access := claimsWith(t, fmt.Sprintf(`"iss":"i","sub":"alice","iat":$NOW,"sid":%q`, first.Next.SID))
+		if v := s.node.Check(access); v.Status != revocation.Active {
+			t.Errorf("Check(access token) after the canceled attempt = %s, want Active", v.Status)
+		}
 
-			res, err := stalled.RoundTrip(stalled.request.Load())
-			if err != nil || res.StatusCode != http.StatusOK {
-				t.Fatalf("RoundTrip(the canceled attempt) = %v, %v, want status 200", res, err)
-			}
-			_ = res.Body.Close()
+		if _, err := c.Rotate(t.Context(), r0); !errors.Is(err, ErrReused) {
+			t.Errorf("Rotate(r0) again = %v, want ErrReused", err)
+		}
+	})
+}
 
-			access := claimsWith(t, fmt.Sprintf(`"iss":"i","sub":"alice","iat":$NOW,"sid":%q`, first.Next.SID))
-			if v := s.node.Check(access); v.Status != want {
-				t.Errorf("renewed meanwhile %t: Check(access token) = %s, want %s", renewed, v.Status, want)
-			}
+// An attempt spends the token and loses its response, and the next one arrives after the grace period.
+func TestRetriesDoNotUseUpGracePeriod(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := openStalled(t, newServer(t, anyPort), &stalledRotation{deliver: true})
+		r, err := c.Rotate(t.Context(), signToken(t, issuerSecret, nil), Grace(time.Second))
+		if err != nil || r.Outcome != "repeated" {
+			t.Errorf("Rotate = %+v, %v, want the outcome repeated", r, err)
 		}
 	})
 }

@@ -64,6 +64,12 @@ func (in internals) Narrowed(claims *revocation.Claims) bool {
 	return h.table.Narrowed(claims, in.c.now.Load())
 }
 
+func (in internals) Spent(claims *revocation.Claims, payload []byte) bool {
+	h := in.c.data.Load()
+	defer runtime.KeepAlive(h)
+	return h.table.Spent(claims, payload, in.c.now.Load())
+}
+
 func (in internals) Attached(l *revocation.Lookup) revocation.Attached {
 	if in.c.idle.Load() {
 		in.c.leaveIdle()

@@ -55,6 +55,9 @@ func (in internals) Policy() *revocation.Policy { return in.c.data.Load().table.
 
 func (in internals) UserClaim(issuer string) (claim string, known bool) {
 	if in.c.data.Load().placeholder {
+		if in.c.cfg.UserClaim == "sub" { // the nodes may have none, so the fallbacks count
+			return "", true
+		}
 		return in.c.cfg.UserClaim, in.c.cfg.UserClaim != ""
 	}
 	return in.Policy().Settings(issuer).UserClaim, true

@@ -41,7 +41,7 @@ func Comment(text string) Option { return func(w *writeOptions) { w.comment = te
 // Ack says which voters must hold a write durably before the call returns.
 type Ack uint8
 
-// The levels. AckDefault means a majority in a cluster of three or more voters, else the node that takes the write.
+// The levels. AckDefault means a majority of the voters or, if there is only one, the node that takes the write.
 const (
 	AckDefault Ack = iota
 	AckLocal

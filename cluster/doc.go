@@ -31,7 +31,7 @@
 //     node drops everything that is not encrypted with one of them. Membership has memberlist's wire format.
 //   - Only membership messages and broadcasts are accepted. User state and compression are rejected. So are incarnation
 //     numbers near the end of their 32 bits, with which a single message could remove a member permanently.
-//   - A node is admitted by its name, address, metadata and cluster id, before anything else about it is known.
+//   - A node is admitted by its name, address, metadata, cluster id and [Kin], before anything else about it is known.
 //   - Suspect and Dead are only this node's opinion of a member. They are reported, and close no connection.
 //
 // # Limits
@@ -55,6 +55,7 @@
 //
 //   - members.go, meta.go: configuration, life cycle and the metadata of a node.
 //   - table.go: the member list, which is also memberlist's delegate.
+//   - kin.go: keeping apart two clusters that have the same keys.
 //   - broadcast.go: sending and relaying the messages of the program.
 //   - rejoin.go, nameconflict.go, diagnose.go: the rejoin loop, duplicate node names, and explanations of failed joins.
 //   - transport.go, seal.go, filter.go, advertise.go: encryption, validation of messages, and the advertised address.

@@ -307,26 +307,26 @@ func (d *decoder) decode(b []byte, into any) error {
 }
 
 // filterStream reads the single, already decrypted message of a TCP stream from r, and returns it without rejected
-// entries.
-func (f *filter) filterStream(r io.Reader) ([]byte, error) {
+// entries. For a state exchange it also returns the accepted entries.
+func (f *filter) filterStream(r io.Reader) ([]byte, []nodeState, error) {
 	limited := &io.LimitedReader{R: r, N: maxStateBytes}
-	clean, err := f.readMessage(bufio.NewReader(limited))
+	clean, states, err := f.readMessage(bufio.NewReader(limited))
 	switch {
 	case err == nil || errors.Is(err, io.EOF) && limited.N == maxStateBytes:
-		return clean, err // io.EOF: the other side has closed the stream without a message
+		return clean, states, err // io.EOF: the other side has closed the stream without a message
 	case limited.N <= 0:
 		err = errTooLarge
 	}
 	f.refused.badMessage.Add(1)
-	return nil, err
+	return nil, nil, err
 }
 
 // readMessage reads one message of a stream, and returns it without the rejected entries. The caller limits the size of
 // r.
-func (f *filter) readMessage(r *bufio.Reader) ([]byte, error) {
+func (f *filter) readMessage(r *bufio.Reader) ([]byte, []nodeState, error) {
 	kind, err := r.ReadByte()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	switch kind {
@@ -335,12 +335,12 @@ func (f *filter) readMessage(r *bufio.Reader) ([]byte, error) {
 	case msgPing, msgAck, msgError:
 		b, err := readRawValue(r) // memberlist validates the fields later
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		var message struct{ SeqNo uint32 }
-		return append([]byte{kind}, b...), new(decoder).decode(b, &message)
+		return append([]byte{kind}, b...), nil, new(decoder).decode(b, &message)
 	}
-	return nil, errForbiddenContent
+	return nil, nil, errForbiddenContent
 }
 
 type bytesReader interface {
@@ -416,21 +416,21 @@ func readRawValue(r bytesReader) ([]byte, error) {
 }
 
 // filterPushPull reads a push/pull state exchange and re-encodes it without the rejected entries.
-func (f *filter) filterPushPull(r *bufio.Reader) ([]byte, error) {
+func (f *filter) filterPushPull(r *bufio.Reader) ([]byte, []nodeState, error) {
 	var header pushPullHeader
 	var d decoder
 	if err := d.decodeNext(r, &header); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if header.UserStateLen != 0 || header.Nodes < 0 || header.Nodes > maxStateEntries {
-		return nil, errForbiddenContent
+		return nil, nil, errForbiddenContent
 	}
 
 	var accepted []nodeState
 	for range header.Nodes {
 		var s nodeState
 		if err := d.decodeNext(r, &s); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if f.acceptState(&s) {
 			accepted = append(accepted, s)
@@ -444,7 +444,7 @@ func (f *filter) filterPushPull(r *bufio.Reader) ([]byte, error) {
 	for i := range accepted {
 		err = errors.Join(err, enc.Encode(&accepted[i]))
 	}
-	return clean.Bytes(), err
+	return clean.Bytes(), accepted, err
 }
 
 // decodeNext decodes the next value of a stream.

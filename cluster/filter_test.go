@@ -169,11 +169,11 @@ func FuzzStream(f *testing.F) {
 		var pass []byte
 		var err error
 		// The factor is high, because an entry of ten bytes decodes to about two hundred.
-		alloctest.AtMost(t, 40*len(b)+64<<10, func() { pass, err = filter.filterStream(bytes.NewReader(b)) })
+		alloctest.AtMost(t, 40*len(b)+64<<10, func() { pass, _, err = filter.filterStream(bytes.NewReader(b)) })
 		if err != nil {
 			return
 		}
-		if again, err := filter.filterStream(bytes.NewReader(pass)); err != nil || !bytes.Equal(again, pass) {
+		if again, _, err := filter.filterStream(bytes.NewReader(pass)); err != nil || !bytes.Equal(again, pass) {
 			t.Fatalf("filterStream(its own result %x) = %x, %v; want it unchanged", pass, again, err)
 		}
 	})

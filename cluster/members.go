@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -158,8 +159,9 @@ type Members struct {
 
 	metaMu sync.Mutex // held while Config.Meta is called and stored, so that the latest result wins
 
-	mu    sync.Mutex // guards seeds
-	seeds []string   // validated seeds without duplicates; the slice is replaced, never modified
+	mu      sync.Mutex // guards the fields below
+	invited []string   // the seeds of the last Join
+	seeds   []string   // validated seeds without duplicates; the slice is replaced, never modified
 }
 
 // New checks the configuration and reads the files of keys and peers. It starts no goroutine.
@@ -300,6 +302,7 @@ func (m *Members) start() error {
 		}
 	}
 	m.transport = newTransport(base, &m.cfg, m.ring, m.table, &m.refused)
+	m.transport.onAnswer = m.considerAnswer
 
 	c := memberlist.DefaultLANConfig()
 	c.Name = m.cfg.Name
@@ -414,11 +417,17 @@ func (m *Members) AnnounceLeaving() {
 	m.UpdateMeta()
 }
 
-// Join adds seeds and starts a round of joining. It does not wait. [Members.Members] shows the result.
+// Join adds seeds and starts a round of joining. It does not wait. [Members.Members] shows the result. If the
+// first nodes that answer there are of other kin, the two clusters merge.
 func (m *Members) Join(seeds []string) error {
 	if err := m.addSeeds(seeds); err != nil {
 		return err
 	}
+	m.mu.Lock()
+	m.invited = slices.Clone(seeds)
+	m.mu.Unlock()
+	m.table.adoption.reinvite()
+
 	select {
 	case m.joinNow <- struct{}{}:
 	default:

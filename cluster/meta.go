@@ -51,6 +51,12 @@ type Meta struct {
 	Certificate [32]byte
 	// Joins is true if the node joins an existing cluster and takes no part in bootstrapping the first voter list.
 	Joins bool
+	// Kin identifies the node's voters: see [KinOf]. Nodes of different kin do not admit each other.
+	Kin Kin
+	// Unattached is true if the node has no voters, or has never had another one than itself.
+	Unattached bool
+
+	asks Kin // the last other kin that a seed has answered with
 }
 
 // Maximum lengths of the strings in a [Meta], in bytes.
@@ -70,13 +76,16 @@ const metaFormat = 1
 // certificate.
 const metaFixedSize = 1 + 1 + 8 + 16 + 16 + 8 + 32
 
-// The bits of the last byte of an encoded [Meta].
+// The bits of the flags of an encoded [Meta].
 const (
 	flagJoins      = 1
 	flagsAlwaysSet = 2 | 4 // a node of 0.9 refuses withdrawals and weakens logouts beside a member without them
+	flagUnattached = 8
+	flagKin        = 16 // Kin and asks follow
 )
 
-// encode returns the wire form of m: the fixed fields, two strings with a length byte each, and a byte of flags.
+// encode returns the wire form of m: the fixed fields, two strings with a length byte each, a byte of flags, and
+// perhaps two more such strings.
 func (m *Meta) encode() ([]byte, error) {
 	switch {
 	case m.State == 0:
@@ -101,7 +110,14 @@ func (m *Meta) encode() ([]byte, error) {
 	if m.Joins {
 		flags |= flagJoins
 	}
-	return append(b, flags), nil
+	if m.Unattached {
+		flags |= flagUnattached
+	}
+	if m.Kin == "" && m.asks == "" {
+		return append(b, flags), nil
+	}
+	b = append(append(b, flags|flagKin, byte(len(m.Kin))), m.Kin...)
+	return append(append(b, byte(len(m.asks))), m.asks...), nil
 }
 
 // decodeMeta decodes the known fields and ignores data after them, which later releases may append.
@@ -140,6 +156,18 @@ func decodeMeta(b []byte) (Meta, error) {
 		return Meta{}, fmt.Errorf("%w: cut short", ErrMeta)
 	}
 	m.Joins = b[0]&flagJoins != 0
+	m.Unattached = b[0]&flagUnattached != 0
+	if b[0]&flagKin == 0 {
+		return m, nil
+	}
+
+	b = b[1:]
+	for _, into := range []*Kin{&m.Kin, &m.asks} {
+		if len(b) < 1 || len(b) < 1+int(b[0]) {
+			return Meta{}, fmt.Errorf("%w: cut short", ErrMeta)
+		}
+		*into, b = Kin(b[1:1+int(b[0])]), b[1+int(b[0]):]
+	}
 	return m, nil
 }
 

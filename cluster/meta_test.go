@@ -15,6 +15,7 @@ var sampleMetas = []Meta{
 	{State: Starting},
 	{
 		State: Leaving, APIAddr: strings.Repeat("a", MaxAPIAddr), Version: strings.Repeat("v", MaxVersion),
+		Unattached: true, Kin: Kin(strings.Repeat("voter"[:kinIDSize], maxOwnKin+maxAdopted)), asks: "asks",
 		Epoch: 1<<64 - 1, Incarnation: [16]byte{1, 15: 2}, Cluster: [16]byte{3, 15: 4}, Voters: 1<<64 - 2,
 		Certificate: [32]byte{5, 31: 6}, Joins: true,
 	},
@@ -98,7 +99,8 @@ func FuzzMeta(f *testing.F) {
 		}
 
 		again, err := m.encode()
-		if err != nil || !bytes.HasPrefix(b, again[:len(again)-1]) { // b may lack the last byte, the flags
+		flagsAt := metaFixedSize + 2 + len(m.APIAddr) + len(m.Version) // b may have flags of later releases
+		if err != nil || !bytes.HasPrefix(b, again[:flagsAt]) {
 			t.Fatalf("encode(decodeMeta(%x)) = %x, %v; want the same bytes up to the flags", b, again, err)
 		}
 		if same, err := decodeMeta(again); err != nil || same != m {

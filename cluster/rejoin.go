@@ -152,7 +152,12 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 		return true
 	}
 
-	seeds := m.resolveSeeds(ctx)
+	m.mu.Lock()
+	named, invited := m.seeds, m.invited
+	m.mu.Unlock()
+	seeds := m.resolveSeeds(ctx, named)
+	m.table.adoption.setTargets(slices.Clone(seeds), m.resolveSeeds(ctx, invited), m.rememberedPeers)
+
 	live, suspect, left := m.peersByStatus()
 	var targets []netip.AddrPort
 
@@ -244,12 +249,8 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 	return false
 }
 
-// resolveSeeds returns the current addresses of all seeds, without duplicates.
-func (m *Members) resolveSeeds(ctx context.Context) []netip.AddrPort {
-	m.mu.Lock()
-	seeds := m.seeds
-	m.mu.Unlock()
-
+// resolveSeeds returns the current addresses of the seeds, without duplicates.
+func (m *Members) resolveSeeds(ctx context.Context, seeds []string) []netip.AddrPort {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	found := make([][]netip.AddrPort, len(seeds))

@@ -90,6 +90,8 @@ type memberTable struct {
 	changed        chan struct{}          // wakes Members.notifyLoop after a change; capacity 1
 	peersChanged   chan struct{}          // signals a change to the rejoin loop, which saves the members' addresses
 
+	adoption adoption
+
 	conflicts, refused atomic.Uint64 // for Stats.Conflicts and Stats.RefusedMembers
 
 	mu               sync.Mutex              // guards the fields below
@@ -120,6 +122,7 @@ func newMemberTable(self string, loopback bool, c clock.Clock) *memberTable {
 
 // setLocalMeta sets the metadata for the next announcement of this node.
 func (t *memberTable) setLocalMeta(meta Meta) (changed bool, err error) {
+	meta = t.adoption.setGiven(meta)
 	b, err := meta.encode()
 	if err != nil {
 		return false, err
@@ -193,9 +196,16 @@ func (t *memberTable) checkAdmission(n *memberlist.Node) error {
 	if meta.Cluster != own && meta.Cluster != ([16]byte{}) && own != ([16]byte{}) {
 		return errOtherCluster
 	}
+	if !t.admitsKin(meta.Kin) {
+		return errOtherVoters
+	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// The former owner of this node's address may be of any cluster, and its entry would lead the others there.
+	if self := t.members[t.self]; meta.Kin == "" && self != nil && n.Name != t.self && addr == self.Addr {
+		return errOwnAddress
+	}
 	if t.members[n.Name] == nil && len(t.members) >= MaxMembers+maxFormerMembers {
 		return errTooManyMembers
 	}

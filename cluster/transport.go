@@ -40,6 +40,8 @@ type transport struct {
 	maxInbound int    // maximum number of concurrent inbound streams
 
 	broadcasts *broadcasts
+	// onAnswer, unless nil, gets the answer to a state exchange that this node has dialed, before memberlist does.
+	onAnswer func(from netip.AddrPort, states []nodeState)
 
 	packets      chan *memberlist.Packet // decrypted and filtered packets for memberlist
 	streams      chan net.Conn           // accepted streams for memberlist
@@ -200,6 +202,7 @@ func (w *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 	}
 
 	s := &stream{Conn: conn, transport: w, dialed: true}
+	s.to, _ = netip.ParseAddrPort(to.Addr) // memberlist dials only IP addresses
 	if !w.trackStream(s, false) {
 		return nil, errors.Join(errClosed, conn.Close())
 	}
@@ -287,7 +290,8 @@ func (w *transport) Shutdown() error {
 type stream struct {
 	net.Conn
 	transport *transport
-	dialed    bool // this side dialed, so it sends the label before its first message
+	dialed    bool           // this side dialed, so it sends the label before its first message
+	to        netip.AddrPort // the address that it has dialed
 
 	wrote   bool          // Write has been called, so the label is not sent again
 	plain   *bytes.Reader // the decrypted incoming message; nil before the first Read
@@ -323,7 +327,10 @@ func (s *stream) Write(plain []byte) (int, error) {
 // Read reads and checks the whole message before it returns any of it.
 func (s *stream) Read(p []byte) (int, error) {
 	if s.plain == nil && s.readErr == nil {
-		b, err := s.readMessage()
+		b, states, err := s.readMessage()
+		if s.dialed && len(states) > 0 && s.transport.onAnswer != nil {
+			s.transport.onAnswer(s.to, states)
+		}
 		s.plain = bytes.NewReader(b)
 		s.readErr = err
 	}
@@ -333,20 +340,20 @@ func (s *stream) Read(p []byte) (int, error) {
 	return s.plain.Read(p)
 }
 
-// readMessage reads, decrypts and filters the incoming message.
-func (s *stream) readMessage() ([]byte, error) {
+// readMessage reads, decrypts and filters the incoming message: see [filter.filterStream].
+func (s *stream) readMessage() ([]byte, []nodeState, error) {
 	// First recognize the failures that are not caused by a wrong key, so that an operator gets the right advice.
 	from := bufio.NewReader(s.Conn)
 	first, err := from.Peek(1)
 	if s.dialed && errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, err // keep the timeout: io.EOF would be reported to the operator as a wrong key
+		return nil, nil, err // keep the timeout: io.EOF would be reported to the operator as a wrong key
 	}
 	if err == nil && s.dialed && (first[0] == 'H' || first[0] == 0x15) { // the answer is HTTP or a TLS alert
-		return nil, errNotGossip
+		return nil, nil, errNotGossip
 	}
 	arrived, _ := from.Peek(from.Buffered())
 	if string(arrived) == httpProbe {
-		return nil, io.EOF // memberlist does not log io.EOF, and the probe is not counted as a refusal
+		return nil, nil, io.EOF // memberlist does not log io.EOF, and the probe is not counted as a refusal
 	}
 
 	// An inbound stream must begin with this cluster's label header, which Write describes.
@@ -354,14 +361,14 @@ func (s *stream) readMessage() ([]byte, error) {
 		header := make([]byte, 2+len(s.transport.label))
 		if n, err := io.ReadFull(from, header); err != nil {
 			if n == 0 {
-				return nil, io.EOF
+				return nil, nil, io.EOF
 			}
 			s.transport.inFilter.refused.wrongKey.Add(1)
-			return nil, errWrongKey
+			return nil, nil, errWrongKey
 		}
 		if header[0] != 244 || int(header[1]) != len(s.transport.label) || string(header[2:]) != s.transport.label {
 			s.transport.inFilter.refused.wrongKey.Add(1)
-			return nil, errWrongKey
+			return nil, nil, errWrongKey
 		}
 	}
 
@@ -373,28 +380,28 @@ func (s *stream) readMessage() ([]byte, error) {
 	header := make([]byte, 5)
 	if n, err := io.ReadFull(from, header); err != nil {
 		if n == 0 {
-			return nil, io.EOF
+			return nil, nil, io.EOF
 		}
 		s.transport.inFilter.refused.wrongKey.Add(1)
-		return nil, errWrongKey
+		return nil, nil, errWrongKey
 	}
 	size := binary.BigEndian.Uint32(header[1:])
 	if header[0] != msgEncrypted || size > maxStateBytes {
 		s.transport.inFilter.refused.wrongKey.Add(1)
-		return nil, errWrongKey
+		return nil, nil, errWrongKey
 	}
 
 	// The buffer grows with the received data, not with the announced length.
 	var sealed bytes.Buffer
 	if _, err := io.CopyN(&sealed, from, int64(size)); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	s.transport.bytesIn.Add(uint64(len(header)) + uint64(size))
 
 	plain := s.transport.ring.open(sealed.Bytes(), append(header, s.transport.label...))
 	if plain == nil {
 		s.transport.inFilter.refused.wrongKey.Add(1)
-		return nil, errWrongKey
+		return nil, nil, errWrongKey
 	}
 	return s.transport.inFilter.filterStream(bytes.NewReader(plain))
 }

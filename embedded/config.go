@@ -104,7 +104,7 @@ func (c *Config) agentConfig() app.AgentConfig {
 	a := app.AgentConfig{
 		Version: version.Module(), Logger: c.logger().Named("revokd"),
 		ClusterSecretFile: c.ClusterSecretFile, DataDir: c.DataDir, NodeName: c.Name, APIAddr: c.APIAddr,
-		Impatient: true,
+		Impatient: true, Alone: c.Alone,
 		Domain: app.DomainConfig{
 			Secret: c.JWTSecret, PublicKey: c.JWTPublicKey, JWKSURL: c.JWKSURL, Issuer: c.Issuer, NoIssuer: c.NoIssuer,
 			TokenLifetime: c.TokenLifetime, UserClaim: c.UserClaim, SessionClaim: c.SessionClaim,

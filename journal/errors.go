@@ -54,6 +54,9 @@ type Damage struct {
 }
 
 func (d Damage) String() string {
+	if d.Offset == 0 && d.Bytes == 0 {
+		return d.File + ": " + d.Reason
+	}
 	return fmt.Sprintf("%s: %d bytes at offset %d (about %d records): %s", d.File, d.Bytes, d.Offset, d.Records,
 		d.Reason)
 }

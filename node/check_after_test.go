@@ -262,7 +262,7 @@ func TestConsistencyTokenSurvivesKeyRotation(t *testing.T) {
 	// Write on a, then add a key and switch to it, then write on b.
 	before := revokeLocally(t, m.nodes["a"], "before", now)
 	m.changeKeys("a", KeyChange{New: true})
-	m.changeKeys("b", KeyChange{Use: m.nodes["a"].Ring().Keys()[1].ID})
+	m.changeKeys("b", KeyChange{Use: m.nodes["a"].table.Ring().Keys()[1].ID})
 	after := revokeLocally(t, m.nodes["b"], "after", now)
 
 	for _, name := range m.names {

@@ -2,14 +2,7 @@ package node
 
 import "github.com/revokd/revokd/revocation"
 
-// Summarize returns a compact summary of verified claims. A token cache stores it, so that [Node.Clears] can check the
-// token later without parsing it. s is the former summary of the same claims, or zero. For revokd's own packages only.
-func (n *Node) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
-	n.table.Summarize(c, n.now.Load(), &s)
-	return s
-}
-
-// Clears is a fast check of a cached token by its summary (see [Node.Summarize]), without parsing the token. It can
+// Clears is a fast check of a cached token by its [revocation.Summary], without parsing the token. It can
 // only prove a token Active. After any other verdict the caller must parse the token and call [Node.CheckFresh].
 // For revokd's own packages only.
 func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdict) {

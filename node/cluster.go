@@ -50,6 +50,9 @@ type ClusterConfig struct {
 	// Siblings has the journal directories of other nodes on this machine, by name. If one has held revocations and is
 	// not in use, this node forms no new cluster until that node is connected. It still joins one that exists.
 	Siblings map[string]string
+	// LostFile is a path. While it exists, the journal replaces a lost one, so this node forms no new cluster. The node
+	// removes the file once it has joined one.
+	LostFile string
 	// StartAlone makes the node ready after a start without catching up with a peer. It may then lack acknowledged
 	// revocations, so a check with [FreshnessAny] can report a revoked token as active. Other checks are Unknown until
 	// a quorum is reachable.
@@ -173,14 +176,22 @@ func (m *membership) wakeDialer() {
 
 // gossipMeta returns the metadata that this node announces through gossip.
 func (n *Node) gossipMeta() cluster.Meta {
+	list := n.members.status.Load().Config
 	m := cluster.Meta{
 		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version,
 		Epoch: n.replicator.runID, Incarnation: n.replicator.incarnation,
-		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
+		Certificate: n.cfg.Cluster.Certificate, Voters: list.Number,
 		Joins: n.members.cfg.BootstrapExpect == 0,
 	}
 	id := sha256.Sum256(append([]byte("revokd cluster\x00"), n.cfg.Key[:]...))
 	copy(m.Cluster[:], id[:])
+
+	incarnations := make([][16]byte, len(list.Voters))
+	for i, v := range list.Voters {
+		incarnations[i] = v.Incarnation
+	}
+	m.Kin = cluster.KinOf(incarnations...)
+	m.Unattached = list.IsZero() || list.Number == 1 && m.Kin == cluster.KinOf(m.Incarnation)
 
 	switch {
 	case n.caughtUp.Load():

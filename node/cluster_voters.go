@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -30,18 +31,27 @@ const (
 	metaVotersHistory = "voters.history"
 )
 
-// restoreVoters restores the voters' state machine from the journal.
-func (m *membership) restoreVoters() error {
+// openVoters returns the voters' state machine as the journal has it.
+func (n *Node) openVoters() (*voters.Machine, error) {
 	var state, history []byte
-	if m.n.journal != nil {
-		state, _ = m.n.journal.Get(metaVoters)
-		history, _ = m.n.journal.Get(metaVotersHistory)
+	if n.journal != nil {
+		state, _ = n.journal.Get(metaVoters)
+		history, _ = n.journal.Get(metaVotersHistory)
 	}
 
-	self := voters.Voter{Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replicator.incarnation)}
+	self := voters.Voter{Name: n.cfg.Name, Incarnation: voters.Incarnation(n.replicator.incarnation)}
 	machine, err := voters.Open(self, state, history, randomUint64())
 	if err != nil {
-		return fmt.Errorf("the state of the voters in the journal: %w", err)
+		return nil, fmt.Errorf("the state of the voters in the journal: %w", err)
+	}
+	return machine, nil
+}
+
+// restoreVoters restores the voters' state machine from the journal.
+func (m *membership) restoreVoters() error {
+	machine, err := m.n.openVoters()
+	if err != nil {
+		return err
 	}
 	if before := machine.Status().Before; !before.IsZero() && machine.Config().IsZero() {
 		m.n.log.Warn("the data was restored or repaired: this node votes again when it has caught up with the voters",
@@ -79,6 +89,7 @@ func (m *membership) applyVoters() {
 		v.Names = append(v.Names, voter.Name)
 	}
 
+	_ = os.Remove(m.cfg.LostFile) // with voters, the node is ready only once it has their revocations
 	m.n.setVoters(v, st.Votes)
 	m.n.log.Info("voters", "number", st.Config.Number, "names", v.Names, "this_node_votes", st.Votes)
 	if m.gossip != nil {
@@ -178,9 +189,10 @@ func (m *membership) observePeers(ctx context.Context) error {
 
 // mayBootstrap reports whether a first list of voters may be formed: all seeds have been tried, every member that
 // announces a list of voters is connected, and this node has caught up with its peers. Gossip may lag by seconds, so a
-// node that bootstraps alone must be connected to all members. cluster_siblings.go has one more condition.
+// node that bootstraps alone must be connected to all members. A node that lacks data of its own forms none.
 func (m *membership) mayBootstrap(connected []voters.Voter) bool {
-	if _, hasRival := m.gossip.Rival(); hasRival || !m.gossip.Looked() || len(m.absentSiblings()) > 0 {
+	_, hasRival := m.gossip.Rival()
+	if hasRival || !m.gossip.Looked() || len(m.absentSiblings()) > 0 || m.awaitsRefill() {
 		return false
 	}
 

@@ -80,7 +80,7 @@ func (m *membership) voterConditions(l *health.List) {
 	absent := m.absentVoters(connected, st)
 	voters, reachable := len(st.Config.Voters), len(st.Config.Voters)-len(absent)
 
-	// Such members still replicate. They are not refused, because the halves of a split cluster must be able to merge.
+	// Such members replicate, because --join or "revokd join" has asked for that, or because they run 0.9.
 	if names := m.liveMembersAmong(st.Strangers); len(names) > 0 {
 		c := health.TwoClusters.New()
 		l.Add(c.About("", "%s: %s", c.Public, strings.Join(names, ", ")))
@@ -121,7 +121,7 @@ func (m *membership) countMembers() int {
 
 // peerConditions reports the sessions with other replicas that do not work as they should.
 func (n *Node) peerConditions(l *health.List) {
-	l.AddIf(n.Draining() && n.available(), health.Lagging.New())
+	l.AddIf(n.draining() && n.available(), health.Lagging.New())
 
 	for _, p := range n.nodePeers() {
 		p.conditions(l)
@@ -136,10 +136,7 @@ func (p Peer) conditions(l *health.List) {
 
 // lifetimeConditions reports the effects of the token lifetimes that an operator may not expect.
 func (n *Node) lifetimeConditions(l *health.List) {
-	texts := n.tokenStats.all.CutShort(n.Policy(), n.Now())
-	if n.table.Long() {
-		texts = append(texts, n.Policy().Revivals(n.Now())...)
-	}
+	texts := append(n.tokenStats.all.CutShort(n.Policy(), n.Now()), n.Policy().Revivals(n.Now())...)
 	for _, text := range texts {
 		l.Add(health.Lifetime.New().Detailed(text))
 	}

@@ -85,6 +85,7 @@
 //     while it holds the lock of the replicator.
 //   - The fan-out writes new records to the sockets of all client replicas. It must not wait for the network.
 //   - One goroutine reissues merged and repaired records as bulk writes of this node, so that they get a dot.
+//   - The settler makes the records of Redis keys endless that have been given no TTL.
 //   - One goroutine adopts the fingerprint keys that peers offer: first in the file, then in the table. It must not
 //     hold the lock of the replicator meanwhile.
 //   - One goroutine logs each condition when it begins and when it ends.

@@ -151,6 +151,9 @@ func (n *Node) entryNeeded(b []byte) bool {
 	if err != nil {
 		return true
 	}
+	if n.table.Ring().Had(r.KeyNumber()) { // it has ended with its fingerprint key
+		return false
+	}
 
 	current, currentRawDot, found := n.table.Held(r, n.Now())
 	dot, currentDot := replication.Dot(rawDot), replication.Dot(currentRawDot)

@@ -116,6 +116,8 @@ func (n *Node) start(ctx context.Context) error {
 			n.onDisk.vectorDistrusted = true
 			n.replicator.origins.add(disk.distrustVector(), nil) // on disk by the time metaRepaired is removed
 		}
+	} else if err := n.refuseMemberAlone(); err != nil {
+		return err
 	}
 	if err := n.replicator.initStateMachine(disk.replicationState(n.cfg.Name, n.addSlack)); err != nil {
 		return err
@@ -145,9 +147,9 @@ func (n *Node) mergeReplayed(records []byte, disk *replayState) error {
 		}
 
 		if ring.Had(r.KeyNumber()) { // the record's fingerprint key was removed
-			// A key is removed only after all its records have expired. If this record has not, the time on disk lags a
-			// little, or the key file was replaced.
-			if int64(r.RetainUntil()) > now/1000 {
+			// A key is removed only after its records that have an end have expired. If this one has not, the time on
+			// disk lags a little, or the key file was replaced.
+			if int64(r.ExpiresAt) > now/1000 && !revocation.Endless(r.ExpiresAt, now) {
 				disk.recordsWithoutKey.Add(1)
 			}
 			continue

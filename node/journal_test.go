@@ -515,14 +515,14 @@ func TestEndedBlockStillOutranksOlderBlock(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 
-	// Block the user, and then shorten the block to an hour.
+	// Block the user, and then shorten the block to an hour, which takes an unblock.
 	user := match(t, "iss=i,sub=alice")
 	long := mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: user}).Rule
 	// Keep a copy of the long block's record, to deliver it again later.
 	longRecord := n.table.Record(revocation.Revocation{
 		Match: user, Shape: *long.Shape, Class: long.Class, Value: long.Value, ExpiresAt: long.ExpiresAt,
 	})
-	clk.Advance(time.Second) // of two blocks, the later one wins
+	mustWrite(t, n, revocation.Request{Action: revocation.Unblock, Match: user})
 	mustWrite(t, n,
 		revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: start.Add(time.Hour).UnixMilli()})
 

@@ -19,6 +19,10 @@ import (
 // gives the reason.
 var ErrKeys = errors.New("the fingerprint keys were not changed")
 
+// ErrEndsRules refuses to drop a key that may have rules without an end, unless KeyChange.EndRules is set. It matches
+// [ErrKeys].
+var ErrEndsRules error = &KeysError{"there may be rules without an end under it, such as bans"}
+
 // KeysError gives the reason why a change of the fingerprint keys was refused, or names the nodes where it is not in
 // force yet. It matches [ErrKeys].
 type KeysError struct{ Why string }

@@ -13,20 +13,24 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// KeyChange is a change of the fingerprint keys. Exactly one field is set.
+// KeyChange is a change of the fingerprint keys. Exactly one of its first four fields is set.
 type KeyChange struct {
 	Add  revocation.Key   // also look up records under this key
 	Use  revocation.KeyID // make new records under this key
-	Drop revocation.KeyID // remove this key; it must not be in use, and all its records must have expired
+	Drop revocation.KeyID // remove this key; it must not be in use, and its records that have an end must have expired
 	New  bool             // like Add, with a key that the node makes
+
+	// EndRules lets Drop end the rules without an end that are stored under the key, such as bans.
+	EndRules bool
 }
 
 // ChangeKeys changes the fingerprint keys and returns when all voters have the change. limit is the timeout; 0 means
 // ten seconds.
 //
 // This node must be a voter and connected to all voters. All connected nodes must have the keys that are in force here.
-// To remove a key, all members must be connected, and none may have live records under it. Under these conditions at
-// most one of two conflicting changes succeeds. Errors match [ErrKeys], [ErrNotReady] or [revocation.ErrInvalid].
+// To remove a key, all members must be connected, and only [revocation.Endless] records may be left under it. Under
+// these conditions at most one of two conflicting changes succeeds. Errors match [ErrKeys], [ErrNotReady] or
+// [revocation.ErrInvalid].
 func (n *Node) ChangeKeys(ctx context.Context, c KeyChange, limit time.Duration) error {
 	if !n.caughtUp.Load() {
 		return ErrNotReady
@@ -104,6 +108,9 @@ func (n *Node) tryChangeRing(c KeyChange) (next revocation.Ring, lagging []strin
 	lagging, err = n.checkRingChange(base, c.Drop != 0)
 	if err != nil || len(lagging) > 0 {
 		return next, lagging, err
+	}
+	if c.Drop != 0 && !c.EndRules && n.table.UsesKey(base.Keys()[1].Number, n.Now()) {
+		return next, nil, ErrEndsRules
 	}
 
 	if err := n.adoptRingLocked(next); err != nil {
@@ -189,8 +196,10 @@ type KeyStatus struct {
 	revocation.RingKey
 	// Records is the number of live records under the key at the last count: see [Node.Recount].
 	Records int
-	// LiveUntil is the time until which there may be live records under the key, including the slack. It is zero if
-	// there have been none.
+	// Endless is how many of them are logouts without an end.
+	Endless int
+	// LiveUntil is the time until which there may be live records under the key, including the slack, and not
+	// counting those without an end. It is zero if there have been none.
 	LiveUntil time.Time
 }
 
@@ -206,14 +215,10 @@ func (n *Node) Keys() []KeyStatus {
 		if census != nil {
 			sameKey := func(c revocation.KeyCount) bool { return c.Number == k.Number }
 			if i := slices.IndexFunc(census.Keys, sameKey); i >= 0 {
-				s.Records = census.Keys[i].Records
+				s.Records, s.Endless = census.Keys[i].Records, census.Keys[i].Endless
 			}
 		}
 		list = append(list, s)
 	}
 	return list
 }
-
-// Ring returns the fingerprint keys in force, which client replicas need for their lookups. For revokd's own packages
-// only.
-func (n *Node) Ring() revocation.Ring { return n.table.Ring() }

@@ -85,7 +85,7 @@ func (m *keyringMesh) waitSameRing() {
 	m.t.Helper()
 	m.waitUntil("all nodes have the same ring", func() bool {
 		for _, name := range m.names {
-			if m.nodes[name].Ring() != m.nodes[m.names[0]].Ring() {
+			if m.nodes[name].table.Ring() != m.nodes[m.names[0]].table.Ring() {
 				return false
 			}
 		}
@@ -250,7 +250,7 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 
 		// Force a and b to use the key anyway.
 		for _, name := range []string{"a", "b"} {
-			ring, err := m.nodes[name].Ring().Use(next.ID())
+			ring, err := m.nodes[name].table.Ring().Use(next.ID())
 			if err == nil {
 				err = m.nodes[name].adoptRing(ring)
 			}
@@ -267,8 +267,8 @@ func TestNodeThatCannotStoreKeysBecomesStaleAndRecovers(t *testing.T) {
 		}
 		c := m.nodes["c"]
 		m.waitUntil("c is stale", func() bool { return c.Check(claimsAt(t, now, "1")).Cause == revocation.CauseStale })
-		if !c.Ring().Single() {
-			t.Fatalf("Ring() at c = %s, want only the first key", c.Ring())
+		if !c.table.Ring().Single() {
+			t.Fatalf("Ring() at c = %s, want only the first key", c.table.Ring())
 		}
 		if len(c.journal.Keys(metaKeyIDPrefix)) != 0 {
 			t.Fatalf("the journal of c lists the keys %v, want none", c.journal.Keys(metaKeyIDPrefix))
@@ -464,8 +464,8 @@ func TestNodeRestartsAfterItsAddedKeyLost(t *testing.T) {
 	defer stop()
 	for i := range rings {
 		v := n.Check(claimsAt(t, now, strconv.Itoa(i)))
-		if n.Ring() != rings[1] {
-			t.Fatalf("Ring() after the restart = %s, want %s", n.Ring(), rings[1])
+		if n.table.Ring() != rings[1] {
+			t.Fatalf("Ring() after the restart = %s, want %s", n.table.Ring(), rings[1])
 		}
 		if v.Status != revocation.Revoked {
 			t.Fatalf("Check(token %d) after the restart = %v, want revoked", i, v)
@@ -494,14 +494,14 @@ func TestKeyChangeIsRetriedAfterDiskFailure(t *testing.T) {
 		if !errors.Is(err, ErrKeys) {
 			t.Fatalf("ChangeKeys(without the directory) = %v, want ErrKeys", err)
 		}
-		if !n.Ring().Single() {
-			t.Fatalf("Ring() = %s, want only the first key", n.Ring())
+		if !n.table.Ring().Single() {
+			t.Fatalf("Ring() = %s, want only the first key", n.table.Ring())
 		}
 
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatalf("os.Mkdir: %v", err)
 		}
-		for changed := n.ring.nextChange(); n.Ring().Single(); changed = n.ring.nextChange() {
+		for changed := n.ring.nextChange(); n.table.Ring().Single(); changed = n.ring.nextChange() {
 			select {
 			case <-changed:
 			case <-time.After(20 * time.Second):
@@ -649,8 +649,8 @@ func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 	// A crash right after the key file was written.
 	writeKeyFile(t, ring)
 	n, stop = runNode(t, cfg)
-	if n.Ring() != ring {
-		t.Fatalf("Ring() = %s, want that of the file, %s", n.Ring(), ring)
+	if n.table.Ring() != ring {
+		t.Fatalf("Ring() = %s, want that of the file, %s", n.table.Ring(), ring)
 	}
 	if n.Check(claimsAt(t, now, "1")).Status != revocation.Revoked {
 		t.Fatal("token 1 is not revoked after a start with a newer key file, want revoked")
@@ -661,7 +661,7 @@ func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 		t.Fatalf("ChangeKeys: %v", err)
 	}
 	revoke(n, "2", time.Hour)
-	used := n.Ring()
+	used := n.table.Ring()
 	if info, err := os.Stat(cfg.RingFile); err != nil || !modetest.Has(info, 0o600) {
 		t.Fatalf("Stat(the key file) = %v, %v; want mode 0600", info, err)
 	}
@@ -677,8 +677,8 @@ func TestKeyFileMayBeNewerThanJournalButNotOlder(t *testing.T) {
 		n, stop := runNode(t, cfg)
 		for _, jti := range []string{"1", "2"} {
 			v := n.Check(claimsAt(t, now, jti))
-			if n.Ring() != used {
-				t.Fatalf("Ring() after a restart = %s, want %s", n.Ring(), used)
+			if n.table.Ring() != used {
+				t.Fatalf("Ring() after a restart = %s, want %s", n.table.Ring(), used)
 			}
 			if v.Status != revocation.Revoked {
 				t.Fatalf("Check(token %s) after a restart = %v, want revoked", jti, v)
@@ -764,7 +764,41 @@ func TestChangeKeysNeedsAKeyFile(t *testing.T) {
 	if !errors.Is(err, ErrKeys) {
 		t.Fatalf("ChangeKeys(without a key file) = %v, want ErrKeys", err)
 	}
-	if !n.Ring().Single() {
-		t.Fatalf("Ring() = %s, want only the first key", n.Ring())
+	if !n.table.Ring().Single() {
+		t.Fatalf("Ring() = %s, want only the first key", n.table.Ring())
 	}
+}
+
+// Bans do not keep a key in use, but it is dropped only on request. They then end on all nodes, also after a restart
+// or if a peer sends them again. One that was repeated under the new key stays.
+func TestDroppedKeyEndsItsBansOnRequest(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newKeyringMesh(t, "a", "b", "c")
+		ban := func(user string) revocation.Request {
+			return revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub="+user)}
+		}
+		mustWrite(t, m.nodes["a"], ban("alice"))
+		bob := mustWrite(t, m.nodes["a"], ban("bob"))
+		old, _, _ := m.nodes["a"].table.Held(revocation.Record{Fingerprint: bob.Fingerprint}, m.nodes["a"].Now())
+
+		first, next := revocation.Key{1}, revocation.Key{2}
+		m.changeKeys("a", KeyChange{Add: next})
+		m.changeKeys("a", KeyChange{Use: next.ID()})
+		mustWrite(t, m.nodes["b"], ban("alice"))
+		m.wantKeysRefused("a", KeyChange{Drop: first.ID()}, "rules without an end")
+		m.changeKeys("a", KeyChange{Drop: first.ID(), EndRules: true})
+		m.restart("c")
+		m.changeKeys("a", KeyChange{Add: revocation.Key{3}}) // it takes the slot of the first key
+
+		for name, n := range m.nodes {
+			if _, err := n.table.Merge(old, 0, n.Now(), false); err != nil {
+				t.Errorf("Merge(a ban under the dropped key) at %s = %v, want it ignored", name, err)
+			}
+			wantStatus(t, n, aliceToken(t, time.Now(), ""), revocation.Revoked)
+			if _, kept := n.table.Get(bob.Fingerprint, n.Now()); kept {
+				t.Errorf("%s has a record under the dropped key, want none", name)
+			}
+		}
+	})
 }

@@ -14,14 +14,13 @@ func (n *Node) Lagging() bool {
 	return n.members != nil && (freshFor == 0 || n.cfg.MaxStaleness-freshFor > view.MaxHealthyStaleness)
 }
 
-// Draining reports whether a load balancer should avoid the node, although it may still be ready.
-// For revokd's own packages only.
+// draining reports whether a load balancer should avoid the node, although it may still be ready.
 //
 // A node drains when it lags (see [Node.Lagging]), with two exceptions, because a lagging node still gives verdicts
 // until it is as stale as MaxStaleness. It does not drain if the other voters cannot form a quorum: they would all lag
 // and drain too, and a balancer without a fallback would fail every request. And it does not drain if its operator has
 // raised MaxStaleness to ride out outages.
-func (n *Node) Draining() bool {
+func (n *Node) draining() bool {
 	return n.Lagging() && n.cfg.MaxStaleness <= defaultMaxStaleness && n.members.othersMayFormQuorum()
 }
 

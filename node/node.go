@@ -207,6 +207,7 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 
 		g.Go(func() error { return n.health.Run(ctx) })
+		settler := n.startSettler()
 
 		if n.members == nil {
 			// A single node is its own only voter, because client replicas need a list of voters.
@@ -220,6 +221,7 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.replicator.run(ctx) })
 		g.Go(func() error { return n.replicator.fanOutLoop(ctx) })
 		g.Go(func() error { return n.replicator.reissueLoop(ctx) })
+		g.Go(func() error { return settler.run(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
 		g.Go(func() error { return n.every(ctx, n.cfg.SweepEvery, func() { n.applyLoweredLifetimes(ctx) }) })
 

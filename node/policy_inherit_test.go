@@ -212,7 +212,8 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 				b := m.nodes["b"]
 				m.link("a", "b")
 				m.waitUntil("a takes writes", func() bool { return a.checkWritable() == nil })
-				if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, WriteOptions{}); err != nil {
+				local := WriteOptions{Ack: AckLocal}
+				if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, local); err != nil {
 					t.Fatalf("Write: %v", err)
 				}
 				m.waitUntil("b has the record", func() bool { return !b.Unused() })

@@ -48,9 +48,9 @@ func TestWriteIsInChangeFeedOnceNodeHoldsIt(t *testing.T) {
 		// the feed, and take a lease for a token whose jti is the name of the node.
 		first := revokeLocally(t, m.nodes["a"], "first", now)
 		m.waitUntil("the shape is known", func() bool { return n.Holds(t.Context(), []string{first}) })
-		changes := n.Changes()
+		changes := n.table.Changes()
 		position, _ := changes.Since("", 0)
-		lease := n.Lease(claimsAt(t, now, name), revocation.Active)
+		lease := n.table.Lease(claimsAt(t, now, name), revocation.Active, n.Now(), n.Now())
 
 		// Revoke the leased token. The feed must name its slot, or slot 0, which stands for all verdicts.
 		after := revokeLocally(t, m.nodes["a"], name, now)

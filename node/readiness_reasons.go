@@ -45,6 +45,8 @@ func (m *membership) whyUnavailable() health.Condition {
 	// Then comes what the node lacks: a list of voters, the records of the others, or a quorum.
 	differentClaims := m.peerDifferences().claimNameDifferences()
 	switch {
+	case m.awaitsRefill():
+		why.Add(health.JournalLost.New())
 	case st.Config.IsZero() && m.n.replayed.Load() && len(m.absentSiblings()) > 0:
 		why.Add(m.absentSiblings()...)
 	case st.Config.IsZero() && len(differentClaims) > 0:

@@ -16,7 +16,7 @@ func TestWarnsWhenOneMoreFailureLosesQuorum(t *testing.T) {
 		want         string // the beginning of the warning; empty: none
 	}{
 		{voters: 1, down: 0, want: ""}, // a single voter is the operator's choice
-		{voters: 2, down: 0, want: "two voters acknowledge a write from one disk"},
+		{voters: 2, down: 0, want: "two voters lose the quorum if either fails"},
 		{voters: 3, down: 0, want: ""},
 		{voters: 3, down: 1, want: "one more failure loses the quorum: only 2 of 3"},
 		{voters: 3, down: 2, want: ""}, // the quorum is lost already

@@ -57,7 +57,7 @@ type Rotation struct {
 // Rotate waits for a quorum of acknowledgements. A timeout of that wait is not an error, because the tokens are spent
 // by then and the caller needs their successors. The receipt shows the level reached. After an error of the disk or of
 // ctx the tokens may be spent. Other errors spend nothing: those of [Node.ReadNow], of a rate limit, [ErrClock],
-// [ErrBusy] and [ErrTooMany].
+// [ErrBusy], [ErrTooMany] and [admission.ErrLate].
 func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotation, Receipt, error) {
 	if len(list) == 0 || len(list) > MaxBatch {
 		return nil, Receipt{}, ErrTooMany
@@ -94,9 +94,19 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	if err := w.begin(); err != nil {
 		return nil, Receipt{}, err
 	}
+	attempt, isAttempt := admission.AttemptOf(ctx)
 	results := make([]Rotation, len(list))
+	var reused []int
 	for i := range list {
-		results[i] = w.rotate(&list[i], began/1000)
+		results[i] = w.rotate(&list[i], (began-attempt.Age.Milliseconds())/1000)
+		if results[i].Turn == TurnReused {
+			reused = append(reused, i)
+		}
+	}
+
+	// The caller may have succeeded with another attempt, after which its device has renewed again.
+	if isAttempt && reused != nil && !attempt.ConfirmsReuse(reused) {
+		return nil, Receipt{}, admission.ErrLate
 	}
 
 	if len(w.staged) == 0 {
@@ -119,7 +129,7 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 // generation; the merge then keeps the earlier time.
 func (w *pendingWrite) rotate(r *Renewal, callSecond int64) (result Rotation) {
 	if w.node.tokenStats.rotatedKinds.First(r.Claims) {
-		w.node.SawAs(r.Claims, true)
+		w.node.SawAs(r.Claims, revocation.AsRefresh)
 	}
 
 	// Compare the token's generation with the mark. A stored class of 0 means that the session has no mark yet.
@@ -180,11 +190,4 @@ func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, isFirst bool)
 		w.staged = append(w.staged, stagedRecord{record: record, shape: rev.Shape})
 	}
 	return err
-}
-
-// EndSuccessors returns the request that revokes the tokens which rotation has issued in exchange for c, a token
-// without a session id, or false if there can be none. [revocation.Table.EndSuccessors] has the details.
-// For revokd's own packages only.
-func (n *Node) EndSuccessors(c *revocation.Claims, payload func() []byte, refresh bool) (revocation.Request, bool) {
-	return n.table.EndSuccessors(c, payload, refresh, n.Now())
 }

@@ -107,7 +107,7 @@ func (r *replicator) initStateMachine(
 		AuditEvery:   r.n.cfg.AuditEvery,
 		NodeRecords:  r.n.cfg.NodeRecords,
 		NodeRate:     r.n.cfg.NodeRate,
-	}, &view.Store{Table: r.n.table, Trusted: r.n.trustsClock}, origins, vector)
+	}, &view.Store{Table: r.n.table, Trusted: r.n.trustsClock, Mends: true}, origins, vector)
 	if err != nil {
 		return err
 	}
@@ -395,17 +395,13 @@ func (r *replicator) reissueLoop(ctx context.Context) error {
 		r.mu.Unlock()
 
 		for records := range slices.Chunk(list, MaxBatch) {
-			w := &pendingWrite{node: r.n, lane: replication.Bulk, ack: AckLocal, onlyRenumbers: true}
+			var parsed []revocation.Record
 			for _, rec := range records {
-				record, err := revocation.ParseRecord(rec[:])
-				shape, ok := r.n.table.Shape(record.Shape)
-				if err == nil && ok {
-					w.staged = append(w.staged, stagedRecord{record: record, shape: shape})
+				if record, err := revocation.ParseRecord(rec[:]); err == nil {
+					parsed = append(parsed, record)
 				}
 			}
-			if len(w.staged) > 0 {
-				_ = r.commit(ctx, w) // journal.Err reports a failure
-			}
+			_ = r.reissue(ctx, parsed) // journal.Err reports a failure
 		}
 	}
 }

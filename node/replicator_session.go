@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/view"
 )
@@ -30,6 +31,8 @@ type SessionPeer struct {
 	Name   string // from its certificate; on a loopback address it is not verified
 	Client bool   // the peer is a client replica, not a node
 	Dialed bool   // this node opened the connection
+	// Kin is what a node that has opened the connection says of its voters.
+	Kin cluster.Kin
 	// Version, Address and Credential are the release of a client, its network address and the name of its
 	// credential. They serve only to describe it in [Node.Followers].
 	Version, Address, Credential string
@@ -117,6 +120,11 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 
 // openSession registers a session and tells the state machine, or returns why the session is refused.
 func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, error) {
+	// Gossip keeps such a node out, but it may have met this one before either knew its voters.
+	if g := r.n.Gossip(); g != nil && !g.Admits(peer.Kin) {
+		return nil, fmt.Errorf("%w: the two nodes follow different voters", ErrSession)
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

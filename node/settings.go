@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -66,6 +67,9 @@ func refuseOmittedClaimName(list []settings.Difference) error {
 // the journal's policy. It keeps the differences, and returns an error if a claim name was left out. It runs once, at
 // the start.
 func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *revocation.Policy) error {
+	if err := n.checkSeenLifetimes(configured, stored); err != nil {
+		return err
+	}
 	if _, newcomer := n.journal.Get(metaNewcomer); newcomer || n.cfg.Digests == nil {
 		return nil // a newcomer has only copied the records of others
 	}
@@ -87,6 +91,15 @@ func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *r
 
 	n.changedSettings.Store(&list)
 	return nil
+}
+
+// checkSeenLifetimes returns an error if the configured policy would refuse tokens that the node has accepted under the
+// stored one. The operator should learn that at the start, and not from the users.
+func (n *Node) checkSeenLifetimes(configured revocation.Policy, stored *revocation.Policy) error {
+	seen := revocation.NewSeen()
+	b, _ := n.getLargeValue(metaSeenClaims)
+	seen.Unmarshal(b)
+	return cmp.Or(configured.Validate(), seen.NewlyRefused(stored, &configured))
 }
 
 // checkReloadedClaimNames returns an error if a reloaded policy leaves out a claim name that is in use, as

@@ -114,10 +114,6 @@ func (r *replicator) repaired() uint64 {
 	return r.core.Stats().Repaired
 }
 
-// FilterWrong measures the false positive rate of the table's Bloom filter, by sampling. That takes up to a
-// millisecond, so [Node.Status] has only the rate from the last periodic scan. For revokd's own packages only.
-func (n *Node) FilterWrong() float64 { return n.table.FilterWrong() }
-
 // Peer describes a session with another node or with a client replica.
 type Peer struct {
 	replication.PeerStats

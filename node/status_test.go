@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// The node warns of blocks that expire within a week: in its status, which it recounts every ten minutes, and in its
-// log, once and without naming the users.
+// The node warns of an earlier release's bans that expire within a week: in its status, which it recounts every ten
+// minutes, and in its log, once and without naming the users.
 func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 	var log logtest.Buffer
 	c := clocktest.New(start)
@@ -22,7 +22,14 @@ func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 	block := func(user string, d time.Duration) {
 		t.Helper()
 		m := match(t, "iss=i,sub="+user)
-		mustWrite(t, n, revocation.Request{Action: revocation.Block, Match: m, ExpiresAt: start.Add(d).UnixMilli()})
+		ban := revocation.Revocation{
+			Match: m, Shape: revocation.Shape{Names: m.Names()}, Class: revocation.ClassBlock,
+			Value: start.Add(d - revocation.MaxCeiling).UnixMilli(), ExpiresAt: uint32(start.Add(d).Unix()),
+		}
+		_, _ = n.table.Define(ban.Shape, ban.ExpiresAt, n.Now(), revocation.Unbound) // if this fails, so does Merge
+		if _, err := n.table.Merge(n.table.Record(ban), 0, n.Now(), false); err != nil {
+			t.Fatalf("Merge: %v", err)
+		}
 	}
 	// check runs the periodic scan. It expects soon blocks to be counted as expiring, and that many warnings in all.
 	check := func(when string, soon, warnings int) {
@@ -32,7 +39,7 @@ func TestNodeWarnsOfExpiringBlocks(t *testing.T) {
 		if got := n.Status().Census.BlocksEnding; got != soon {
 			t.Errorf("%s: Census.BlocksEnding = %d, want %d", when, got, soon)
 		}
-		if got := strings.Count(log.String(), "blocks expire soon"); got != warnings {
+		if got := strings.Count(log.String(), " expire soon"); got != warnings {
 			t.Errorf("%s: the log has %d warnings, want %d:\n%s", when, got, warnings, log.String())
 		}
 	}

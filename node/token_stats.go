@@ -72,25 +72,59 @@ func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.Seen) bo
 
 // Saw adds the claims of a token with a valid signature to the node's token statistics, so that it can warn of
 // revocations that would match no real token. Sampled checks do the same. For revokd's own packages only.
-func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, false) }
+func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, 0) }
 
-// SawAs adds a token to the statistics as [Node.Saw] does. refresh says that c was presented as a refresh token.
-// For revokd's own packages only.
-func (n *Node) SawAs(c *revocation.Claims, refresh bool) {
-	policy := n.Policy()
-	now := n.cfg.Clock.Now().UnixMilli() // Node.Now may lag, and would make new tokens look issued in the future
-	n.tokenStats.trusted.AddAs(policy, c, refresh, now)
-	n.tokenStats.all.AddAs(policy, c, refresh, now)
+// SawAs is [Node.Saw] for a token that was presented in another way than in a check. For revokd's own packages only.
+func (n *Node) SawAs(c *revocation.Claims, use revocation.Use) {
+	policy, now := n.Policy(), n.statsClock()
+	n.tokenStats.trusted.AddAs(policy, c, use, now)
+	n.tokenStats.all.AddAs(policy, c, use, now)
+}
+
+// statsClock returns the time of the token statistics in Unix milliseconds: the corrected wall clock, which also dates
+// cutoffs. [Node.Now] may lag, and would make new tokens look issued in the future.
+func (n *Node) statsClock() int64 {
+	now := n.cfg.Clock.Now()
+	if n.members != nil {
+		c := &n.members.clockCorrection
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		now = now.Add(c.by)
+	}
+	return now.UnixMilli()
 }
 
 // RefreshSurvives reports whether the node has seen refresh tokens that would stay valid if c's session were revoked,
-// because either they or c have no session id. For revokd's own packages only.
-func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
-	return n.tokenStats.all.RefreshSurvives(n.Policy(), c, n.Now())
+// because either they or c have no session id, and whether c's login is sure to have one. by may be nil. For revokd's
+// own packages only.
+func (n *Node) RefreshSurvives(c *revocation.Claims, by *Writer) (maybe, sure bool) {
+	policy, now := n.Policy(), n.Now()
+	proves := func(s *revocation.Seen) bool { return s.RefreshSurvives(policy, c, true, now) }
+	return n.tokenStats.all.RefreshSurvives(policy, c, false, now), n.tokenStats.reliablyShows(by, proves)
 }
 
-// Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.Report]. For revokd's own
-// packages only.
+// SureMiss says why r, the cutoff for a user, is sure to leave tokens of that user valid, or returns "". by may be nil.
+// For revokd's own packages only.
+func (n *Node) SureMiss(r *revocation.Request, by *Writer) (why string) {
+	n.tokenStats.reliablyShows(by, func(s *revocation.Seen) bool {
+		why = s.SureMiss(n.Policy(), r, n.Now())
+		return why != ""
+	})
+	return why
+}
+
+// Lead returns how many milliseconds ahead the node puts a cutoff for m, because it has seen that the issuer's clock is
+// fast, or 0. by may be nil. For revokd's own packages only.
+func (n *Node) Lead(m revocation.Match, by *Writer) (lead int64) {
+	n.tokenStats.reliablyShows(by, func(s *revocation.Seen) bool {
+		lead = max(lead, s.Lead(n.Policy(), m, n.statsClock()))
+		return false // ask the writer's own reports too
+	})
+	return lead
+}
+
+// Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.ReportAt]. For revokd's
+// own packages only.
 type Report struct {
 	Seen []byte // the encoded statistics that the sender trusts
 	// Hearsay is like Seen, but includes the less trusted reports of credentials that may not revoke every user.
@@ -99,7 +133,8 @@ type Report struct {
 
 // Report returns what the node knows about tokens, for another node. For revokd's own packages only.
 func (n *Node) Report() Report {
-	return Report{n.tokenStats.trusted.Report(), n.tokenStats.all.Report()}
+	now := n.statsClock()
+	return Report{n.tokenStats.trusted.ReportAt(now), n.tokenStats.all.ReportAt(now)}
 }
 
 // Learn merges the report of another node or a client replica into the token statistics. limited is the [Writer.ID] of
@@ -107,7 +142,7 @@ func (n *Node) Report() Report {
 // trusted. For revokd's own packages only.
 func (n *Node) Learn(r Report, limited string) {
 	policy := n.Policy()
-	now := n.Now()
+	now := n.statsClock()
 	to := n.tokenStats.trusted
 	if limited != "" {
 		to = n.tokenStats.reportedBy(limited)

@@ -4,7 +4,7 @@ package node
 // writeIdempotently, which calls writeLocally, which calls pendingWrite.prepare (steps 4 to 6) and pendingWrite.commit.
 // docs/contributing/design.md describes the same steps.
 //
-//  1. Authorize: gate.Enter checks the caller's rights and rate limits.
+//  1. Authorize: gate.Enter checks the caller's rights and rate limits. Blocks and unblocks then make a quorum read.
 //  2. Deduplicate: writeIdempotently skips steps 3 to 7 for a retry whose result is cached (write_idempotency.go).
 //  3. Finish joining: endJoining lets the peers of a new node adopt its token lifetimes as a limit (policy_join.go).
 //  4. Plan: plan turns each request into records, or refuses it.
@@ -61,6 +61,8 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		return progress.results, Receipt{}, nil
 	}
 
+	arrival := n.catchUpForBlocks(ctx, requests, &progress)
+
 	// An ordinary write passes through this loop once, and returns at len(lost) == 0. Further attempts are only for a
 	// block that has lost to a concurrent unblock, or the reverse, and must be written again.
 	var receipt Receipt
@@ -95,9 +97,13 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 			return progress.results, receipt, nil
 		}
 
-		// An opposite block or unblock has a later timestamp, because another node's clock is ahead. But this call was
-		// made last and must win, so its request is written again with a higher timestamp.
+		// An opposite block or unblock has a later timestamp. If that is because another node's clock is ahead, this
+		// call must win, so its request is written again with a higher timestamp. But the caller of a slow write may
+		// have given up, and made the opposite call since.
 		n.idempotency.forgetKey(o.IdempotencyKey)
+		if n.cfg.Clock.Mono()-arrival > rewriteWindow {
+			break
+		}
 		progress = progress.forRewriteOf(lost)
 	}
 
@@ -294,7 +300,9 @@ func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 		w.plans = append(w.plans, plannedRequest{requestIndex: i})
 		last := len(w.plans) - 1
 		p := &w.plans[last]
-		p.plan, result.Err = w.node.plan(requests[i], w.writer, w.reading)
+		r := requests[i]
+		r.Stale = w.progress.stale
+		p.plan, result.Err = w.node.plan(r, w.writer, w.reading)
 		if p.plan.AlreadyExpired {
 			result.Outcome = OutcomeAlreadyExpired
 		}
@@ -431,8 +439,8 @@ func (w *pendingWrite) accept(p *plannedRequest, inForce *revocation.Record, out
 		}
 		result.Rule.Shape = &w.staged[len(w.staged)-1].shape
 
-		// Unblocks and withdrawals relax a rule, and so can a block, by replacing a longer one. Stamped is true of
-		// blocks and unblocks, and only a withdrawal has an Effect.
+		// Unblocks and withdrawals relax a rule, and so can a block, at a client that has a longer one. Stamped is true
+		// of blocks and unblocks, and only a withdrawal has an Effect.
 		w.relaxesRule = w.relaxesRule || main.Stamped() || p.plan.Effect != ""
 		if main.Class == revocation.ClassUnblock {
 			result.Outcome = OutcomeUnblocked

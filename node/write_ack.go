@@ -135,13 +135,12 @@ func lastPerOrigin(dots []replication.Dot) []replication.Dot {
 }
 
 // resolveAck returns the acknowledgement level for a write that asked for the given one. The default is a quorum,
-// unless there are known to be fewer than three voters, where a quorum would not survive one failure. r.mu must be
-// held.
+// unless there is known to be only one voter. r.mu must be held.
 func (r *replicator) resolveAck(asked Ack) Ack {
 	switch {
 	case asked != AckDefault:
 		return asked
-	case len(r.voters.Names) >= 3, r.awaitsVoters():
+	case len(r.voters.Names) > 1, r.awaitsVoters():
 		return AckQuorum
 	}
 	return AckLocal

@@ -161,6 +161,7 @@ func (r *replicator) apply(w *pendingWrite) {
 		if err != nil {
 			mergeErr = err
 		}
+		delta = n.table.Mend(delta, now)
 
 		// The merge has combined the old and the new record into a third one, which no dot identifies. Listing it as
 		// Unnamed makes the node reissue it with a dot of its own.

@@ -222,13 +222,10 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 	alice := match(t, "iss=i,sub=alice")
 	tokenID := match(t, "iss=i,jti=1")
 	block := revocation.Request{Action: revocation.Block, Match: alice}
-	shortBlock := block
-	shortBlock.ExpiresAt = start.Add(time.Minute).UnixMilli()
 
 	for name, c := range map[string]struct{ rule, relaxation revocation.Request }{
-		"unblock":       {block, revocation.Request{Action: revocation.Unblock, Match: alice}},
-		"shorter block": {block, shortBlock},
-		"withdrawal":    {deny(t, "1"), revocation.Request{Action: revocation.Withdraw, Match: tokenID}},
+		"unblock":    {block, revocation.Request{Action: revocation.Unblock, Match: alice}},
+		"withdrawal": {deny(t, "1"), revocation.Request{Action: revocation.Withdraw, Match: tokenID}},
 	} {
 		for _, result := range []error{nil, errInjected} {
 			withSlowDisk(t, fmt.Sprint(name, ", the fsync ends with ", result), func(t *testing.T, s *slowDiskCluster) {
@@ -315,8 +312,8 @@ func TestFilterCoversOnlyDurableRecords(t *testing.T) {
 	})
 }
 
-// A slow block or unblock that has lost to an opposite one is rewritten only before its deadline. After that its caller
-// may have turned to another node, and a rewrite would undo what the caller did next.
+// A slow block or unblock that has lost to an opposite one is rewritten only before its deadline, and soon after its
+// arrival. Later its caller may have turned to another node, and a rewrite would undo what the caller did next.
 func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 	t.Parallel()
 	block := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
@@ -324,6 +321,7 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		slow, next revocation.Request // slow hangs on a, while b takes next
+		stall      time.Duration      // for how long; 0: a tenth of rewriteWindow
 		late       bool               // the deadline of slow passes meanwhile
 		err        error              // the result of slow
 		want       revocation.Status  // alice's status in the end
@@ -337,7 +335,15 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 			slow: unblock, next: block, late: true, err: ErrSuperseded, want: revocation.Revoked,
 		},
 		{
-			name: "a block whose caller still waits is rewritten and wins",
+			name: "a block without a deadline loses to an unblock of a second later",
+			slow: block, next: unblock, stall: time.Second, err: ErrSuperseded, want: revocation.Active,
+		},
+		{
+			name: "an unblock without a deadline loses to a block of a second later",
+			slow: unblock, next: block, stall: time.Second, err: ErrSuperseded, want: revocation.Revoked,
+		},
+		{
+			name: "a block that has only just arrived is rewritten and wins",
 			slow: block, next: unblock, late: false, err: nil, want: revocation.Revoked,
 		},
 	} {
@@ -347,8 +353,11 @@ func TestLateBlockOrUnblockIsNotRewritten(t *testing.T) {
 			s.fs.hangNext.Store("fsync")
 			call := s.startWrite(admission.WithLate(t.Context(), late.Load), c.slow, WriteOptions{})
 			late.Store(c.late)
-			time.Sleep(time.Second) // virtual time, so that next gets a later timestamp
-			mustWrite(t, s.nodes["b"], c.next)
+			time.Sleep(max(c.stall, rewriteWindow/10)) // virtual time, so that next gets a later timestamp
+			local := WriteOptions{Ack: AckLocal}       // the disk of a cannot confirm it
+			if _, _, err := s.nodes["b"].Write(t.Context(), []revocation.Request{c.next}, local); err != nil {
+				t.Fatalf("Write: %v", err)
+			}
 			synctest.Wait()
 
 			// The disk answers, and the slow call finds that it has lost.

@@ -37,7 +37,7 @@ type Ack uint8
 
 // The acknowledgement levels.
 const (
-	AckDefault Ack = iota // AckQuorum, or AckLocal with fewer than three voters
+	AckDefault Ack = iota // AckQuorum, or AckLocal with only one voter
 	AckLocal              // this node
 	AckQuorum             // a majority of the voters
 	AckAll                // all voters

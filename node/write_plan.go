@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
@@ -21,8 +22,8 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		wall = reading.Guarded
 	}
 
-	// SpellFor makes the plan, including the equivalent forms of the match (1 and "1").
-	plan, err := n.table.SpellFor(n.tokenStats.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
+	cutsOffNow := r.IssuedBefore == 0
+	plan, err := n.spell(&r, by, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
@@ -61,7 +62,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 				"revokd status says which",
 		})
 	}
-	cutsOffNow := plan.Main().Class == revocation.ClassIssuedBefore && r.IssuedBefore == 0
+	cutsOffNow = cutsOffNow && plan.Main().Class == revocation.ClassIssuedBefore
 	if cutsOffNow && n.members != nil && n.members.clockCorrection.isDisputed() {
 		plan.Notes = append(plan.Notes, revocation.Note{
 			Kind: health.ClockWrong.Name,
@@ -70,6 +71,40 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		})
 	}
 	n.addAdvice(&r, &plan, by)
+	return plan, nil
+}
+
+// spell makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits a cutoff to the
+// tokens seen so far, and changes r accordingly. The times are in Unix milliseconds.
+func (n *Node) spell(r *revocation.Request, by *Writer, wall, filtered int64) (revocation.Plan, error) {
+	seen, policy := n.tokenStats.trusted, n.Policy()
+	plan, err := n.table.SpellFor(seen, *r, wall, filtered)
+	if err != nil || plan.AlreadyExpired || r.Action == revocation.Withdraw {
+		return plan, err
+	}
+
+	if main := plan.Main(); main.Class == revocation.ClassIssuedBefore {
+		fitted := *r
+		fitted.Also = slices.Concat(r.Also, seen.SameUser(policy, r))
+		if r.IssuedBefore == 0 { // a cutoff with a time of its own is taken as it is
+			locksOut := func(s *revocation.Seen) bool { return s.Outlook(policy, main, filtered).Sure }
+			if r.Token == nil && !r.Reported && n.tokenStats.reliablyShows(by, locksOut) && locksOut(n.tokenStats.all) {
+				return revocation.Plan{}, ErrLockout
+			}
+			if lead := n.Lead(main.Match, by); lead > 0 {
+				fitted.IssuedBefore = wall + lead
+			}
+		}
+
+		// If the fitted request is refused, as for a stated expiry that is now too early, the notes say what r misses.
+		if fitted.IssuedBefore != r.IssuedBefore || len(fitted.Also) > len(r.Also) {
+			if better, err := n.table.SpellFor(seen, fitted, wall, filtered); err == nil {
+				plan, *r = better, fitted
+			}
+		}
+	}
+
+	n.table.ConfineToSub(seen, &plan, filtered)
 	return plan, nil
 }
 

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/revocation"
@@ -15,6 +17,7 @@ type writeProgress struct {
 	awaited   []replication.Dot // the records that must be acknowledged before the call returns
 	blocks    []plannedRequest  // the call's last block or unblock for each match
 	isRewrite bool              // this is not the first attempt, so the requests have been counted in WriteStats
+	stale     bool              // the quorum read of catchUpForBlocks has failed
 	retry     *retryState       // shared with retries under the same idempotency key; nil without a key
 }
 
@@ -26,6 +29,27 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 		w.results[i].Err = err
 	}
 	return w
+}
+
+// rewriteWindow is for how long after its arrival a block or unblock may get a new timestamp. Later its caller may have
+// given up.
+const rewriteWindow = 500 * time.Millisecond
+
+// catchUpForBlocks makes a quorum read if there is a block or unblock among the requests, because what these store
+// depends on the acknowledged ones before them. It waits for half of rewriteWindow at most, since a node without a
+// quorum must still enforce a block. It returns when it was called, on the monotonic clock, or 0 for other requests.
+func (n *Node) catchUpForBlocks(ctx context.Context, requests []revocation.Request, p *writeProgress) time.Duration {
+	if !slices.ContainsFunc(requests, func(r revocation.Request) bool {
+		return r.Action == revocation.Block || r.Action == revocation.Unblock
+	}) {
+		return 0
+	}
+
+	arrival := n.cfg.Clock.Mono()
+	ctx, cancel := context.WithTimeout(ctx, rewriteWindow) // ReadNow takes half of it
+	defer cancel()
+	p.stale = n.ReadNow(ctx) != nil
+	return arrival
 }
 
 // trackBlock remembers a block or unblock, so that Write can check afterwards that no concurrent opposite one has

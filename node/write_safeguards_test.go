@@ -122,7 +122,7 @@ func TestCutoffPromisesNextLoginIfLifetimeIsStated(t *testing.T) {
 		"nothing stated, some tokens have iat: a promise": {
 			dated: true, undated: twoLifetimes[:1], want: "promised needs_iat",
 		},
-		"nothing stated, no token has iat: no promise": {undated: twoLifetimes[:1], want: "needs_iat"},
+		"nothing stated, no token has iat: a refusal": {undated: twoLifetimes[:1], want: "refused"},
 	} {
 		n := nodeWithStatedLifetime(t, c.stated)
 		if c.dated {
@@ -176,9 +176,9 @@ func TestUsableAfterAccountsForOtherRules(t *testing.T) {
 	}
 }
 
-// A cutoff that may also reject the next login, because tokens have no iat, gets the note needs_iat. It asks for no
-// confirmation beyond the one that a cutoff for everybody always needs.
-func TestLockoutNeedsNoConfirmation(t *testing.T) {
+// A cutoff that would also reject the next login, because tokens have no iat, is refused. The confirmation that a
+// cutoff for everybody always needs does not change that.
+func TestConfirmationDoesNotAllowLockout(t *testing.T) {
 	n := nodeWithStatedLifetime(t, 0)
 	n.Saw(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800)) // a token without iat
 
@@ -189,15 +189,10 @@ func TestLockoutNeedsNoConfirmation(t *testing.T) {
 		t.Fatal("Write for everybody asks for no confirmation, want a ConfirmError")
 	}
 
-	// With that code the cutoff for everybody is carried out. So is one for a single user, which ignores the code.
 	o.Confirmation = asked.Code
 	for _, request := range []revocation.Request{{Match: match(t, "sub=1")}, {}} {
-		r := tryWrite(t, n, request, o)
-		if r.Outcome != OutcomeRevoked {
-			t.Errorf("Write(%v) = %+v, want revoked", request.Match.Names(), r)
-		}
-		if r.UsableAfter != 0 || noteKinds(r.Notes()) != "needs_iat" {
-			t.Errorf("Write(%v) = %+v, %v; want no UsableAfter, and needs_iat", request.Match.Names(), r, r.Notes())
+		if r := tryWrite(t, n, request, o); !errors.Is(r.Err, ErrLockout) {
+			t.Errorf("Write(%v) = %+v, want ErrLockout", request.Match.Names(), r)
 		}
 	}
 }
@@ -320,8 +315,8 @@ func TestWriteForEmailAddressSuggestsEmailClaim(t *testing.T) {
 	}
 }
 
-// Tokens without iat all look as if they were issued before every cutoff. So "log out everywhere" is stored, but
-// promises no time for the next login until the policy states how long those tokens live.
+// Tokens without iat all look as if they were issued before every cutoff. So "log out everywhere" is refused, and
+// one with a time of its own promises no next login, until the policy states how long those tokens live.
 func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 	everywhere := revocation.Request{Match: match(t, "sub=1")}
 	// Together lets matches and tokens omit iss, and AgesOut accepts tokens that lack iat or exp.
@@ -330,7 +325,11 @@ func TestCutoffWithoutIATPromisesNoLoginUntilLifetimeIsStated(t *testing.T) {
 
 	// The node sees a token without iat that has 30 minutes left.
 	n.Check(parseClaimsf(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
-	if r := mustWrite(t, n, everywhere); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
+	if r := tryWrite(t, n, everywhere, WriteOptions{}); !errors.Is(r.Err, ErrLockout) {
+		t.Fatalf("Write = %+v, want ErrLockout", r)
+	}
+	dated := revocation.Request{Match: match(t, "sub=2"), IssuedBefore: n.Now()}
+	if r := mustWrite(t, n, dated); r.UsableAfter != 0 || !strings.Contains(fmt.Sprint(r.Notes()), "30m0s") {
 		t.Fatalf("Write = %+v, %v; want no UsableAfter, and a note with the lifetime seen", r, r.Notes())
 	}
 	mustWrite(t, n, revocation.Request{Match: match(t, "jti=1")}) // a revocation by id needs no iat
@@ -355,7 +354,7 @@ func TestCutoffIsCarriedOutIfOnlySomeTokensHaveIAT(t *testing.T) {
 }
 
 // A cutoff promises no time for the next login if it applies to an issuer whose tokens have no iat and no stated
-// lifetime, here b. A cutoff without iss applies to all issuers.
+// lifetime, here b. A cutoff without iss applies to all issuers, and one for b alone is refused.
 func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 	for _, c := range []struct {
 		match  string
@@ -375,8 +374,9 @@ func TestCutoffPromisesNoLoginIfAnyMatchingIssuerLacksIAT(t *testing.T) {
 		n.Saw(parseClaimsf(t, `{"iss":"a","sub":1,"iat":%d,"exp":%d}`, start.Unix(), start.Unix()+1800))
 		n.Saw(parseClaimsf(t, `{"iss":"b","sub":1,"exp":%d}`, start.Unix()+1800))
 
-		if r := mustWrite(t, n, revocation.Request{Match: match(t, c.match)}); (r.UsableAfter == 0) != c.locks {
-			t.Errorf("Write(%s), stated %s: UsableAfter = %d; want 0: %v", c.match, c.stated, r.UsableAfter, c.locks)
+		r := tryWrite(t, n, revocation.Request{Match: match(t, c.match)}, WriteOptions{})
+		if (r.UsableAfter == 0) != c.locks || (r.Err != nil) != (c.match == "iss=b,sub=1") {
+			t.Errorf("Write(%s), stated %s = %+v; want no UsableAfter: %v", c.match, c.stated, r, c.locks)
 		}
 	}
 }

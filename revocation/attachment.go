@@ -46,6 +46,7 @@ const (
 	pathSharedValue                        // followed by a tag: the head of a shared value
 	pathTagCollision                       // followed by a tag: the negated head, to detect two values with one tag
 	pathGroupDefault                       // a timestamp, and the tag of the group's default value
+	pathEnd                                // the end of a provisional record; not within a namespace
 )
 
 // versionSaltBits is the number of low bits in a value's version number (its head) that tell versions with the same

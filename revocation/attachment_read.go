@@ -88,11 +88,12 @@ type attachmentReader struct {
 	snapshot *snapshot
 	filter   *ttlstore.Filter
 	now      uint32 // Unix seconds
+	forWrite bool   // report the stated expiry of a provisional part, and not [Provisional]
 }
 
 // attachmentReader returns a reader of t's attachments under the snapshot v. now is in Unix milliseconds.
 func (t *Table) attachmentReader(v *snapshot, now int64) attachmentReader {
-	return attachmentReader{t, v, t.store.Filter(), unixSeconds(now)}
+	return attachmentReader{table: t, snapshot: v, filter: t.store.Filter(), now: unixSeconds(now)}
 }
 
 // get returns the value and the expiry, in Unix seconds, of the part at a path. ok is false if there is no such part.
@@ -101,7 +102,15 @@ func (r *attachmentReader) get(ns *namespace, at partPath) (value int64, until u
 	if f := ns.fingerprint(at); !r.filter.MayHave(f.Hi) || !r.table.store.Read(f.storeKey(), r.now, &it) {
 		return 0, 0, false
 	}
-	return int64(it.Data[0]), it.Deadline - r.table.slack, true
+	if it.Data[2]&flagProvisional == 0 {
+		return int64(it.Data[0]), it.Deadline - r.table.slack, true
+	}
+
+	part := r.table.unpack(&it, r.snapshot.partShape)
+	if r.forWrite {
+		return part.Value, part.statedExpiry(), true
+	}
+	return part.Value, r.table.shownExpiry(&part, int64(r.now)*1000), true
 }
 
 // highestHead finds the current version of a value: it returns the highest version number (head) at a path, or 0, with

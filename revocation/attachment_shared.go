@@ -103,7 +103,7 @@ func (a *attacher) reuseLastShared(plan *Plan, until uint32) bool {
 	if l == nil || l.snapshot != a.snapshot ||
 		a.wall < l.cachedAt || a.wall > l.cachedAt+lastSharedTTL || l.headPart.ExpiresAt < until ||
 		l.group != a.Group || l.issuer != a.issuer || l.value != a.Value || l.defaultValue != a.Usual ||
-		a.Extend || a.attachedTo.Class != ClassDeny {
+		a.Extend || a.Provisional || a.attachedTo.Class != ClassDeny {
 		return false
 	}
 

@@ -3,6 +3,7 @@ package revocation
 import (
 	"math"
 	"math/bits"
+	"slices"
 )
 
 // Most lookups of a check hash one id of the token: its jti, sid or sub. This file computes up to four such hashes at
@@ -31,6 +32,7 @@ type lanes struct {
 	n              uint8            // number of lanes in use
 	spillCount     uint8            // number of lanes, spare ones included, in which spillMask is set
 	coversAllSteps bool             // every step of the issuer has a lane, so a check needs no other lookups
+	coversTokens   bool             // the same for a check that passes more than ids: see [Claims.isWhole]
 	places         [laneCount]uint8 // index in Claims.known of the claim that each lane hashes
 	steps          [laneCount]*step // the step of each lane; nil in spare lanes
 
@@ -61,8 +63,12 @@ type laneHashes struct {
 
 // assign gives a lane to each of the first laneCount steps that hash only jti, sid or sub, and sets their lane field.
 func (l *lanes) assign(steps []step) {
+	byJTI := 0 // the steps for lookups of a jti, which most logouts add
 	for i := range steps {
 		s := &steps[i]
+		if s.shape != nil && s.shape.isForJTILookups() {
+			byJTI++
+		}
 		if l.n < laneCount &&
 			(s.soleClaimPlace == placeJTI || s.soleClaimPlace == placeSession || s.soleClaimPlace == placeUser) {
 			l.steps[l.n] = s
@@ -71,6 +77,7 @@ func (l *lanes) assign(steps []step) {
 		}
 	}
 	l.coversAllSteps = int(l.n) == len(steps)
+	l.coversTokens = int(l.n)+byJTI == len(steps)
 	if l.n > 1 { // one lane is faster in scalar registers
 		l.kernel = bestKernel()
 	}
@@ -164,4 +171,10 @@ func (h *laneHashes) high(s *step) uint64 {
 func (h *laneHashes) low(s *step) uint64 {
 	i := bits.TrailingZeros8(s.laneBit) % laneCount
 	return sip{h.v[0][i], h.v[1][i], h.v[2][i], h.v[3][i]}.low()
+}
+
+// isForJTILookups reports whether the records of this shape revoke a jti for givenOnlyIDs or givenSomeClaims.
+func (s *Shape) isForJTILookups() bool {
+	names := []string{"iss", "jti", tokenGivenInput}
+	return slices.Equal(s.Names, names) || slices.Equal(s.Names, names[1:])
 }

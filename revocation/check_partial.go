@@ -95,6 +95,6 @@ func (t *Table) Await(l LiveClass, now int64) error {
 	case l.MarkedFrom != 0:
 		template.Flags |= flagWildcardIndexed
 	}
-	_, err := t.enableLookups(template, l.Until)
+	_, err := t.enableLookups(template, l.Until, 0)
 	return err
 }

@@ -276,9 +276,9 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 	}
 
 	// Fast path: a plain deny always revokes, so the item need not be decoded. It is plain if its shape allows no doubt
-	// and it has never been withdrawn (flagReopened). [Table.pack] describes the layout of it.Data.
+	// and it has never been withdrawn or provisional. [Table.pack] describes the layout of it.Data.
 	class := Class(it.Data[2] >> 24)
-	if class == ClassDeny && !s.shape.denyMayNotRevoke && it.Data[2]&flagReopened == 0 {
+	if class == ClassDeny && !s.shape.denyMayNotRevoke && it.Data[2]&(flagReopened|flagProvisional) == 0 {
 		v.setRevoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
 		v.Rule.Tagged = it.Data[2]&flagTagged != 0
 		return true
@@ -293,6 +293,7 @@ func (p *Pending) confirmProbe(i int, v *Verdict) bool {
 func (p *Pending) applyRecord(i int, r *Record, holding Holding, v *Verdict) bool {
 	q := &p.probes[i]
 	result := p.evaluateRecord(r, holding, q)
+	r.ExpiresAt = p.table.shownExpiry(r, int64(p.now)*1000)
 	if p.explanation != nil {
 		p.explanation.setResult(p, i, r, result)
 		return false

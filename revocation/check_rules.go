@@ -41,7 +41,7 @@ func (r lookupResult) String() string {
 // exemptions and unblocks. If the outcome is uncertain, it sets p.undecided or p.unknownCause.
 func (p *Pending) evaluateRecord(r *Record, holding Holding, q *probe) lookupResult {
 	s := q.step.shape
-	if r.Class == 0 {
+	if r.Class == 0 || p.snapshot.policy.sparedAsNoUser(r, p.claims) {
 		p.undecided = p.undecided || holding == Doubtful
 		return miss
 	}

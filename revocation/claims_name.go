@@ -67,7 +67,7 @@ func canonicalNameForWrite(name string) (string, error) {
 // nodes may write revocations that name them. For revokd's own packages only.
 func NodeClaim(name string) bool {
 	return name == tokenTimes || name == tokenAmbiguousTimes || name == tokenNoKID || name == tokenFamily ||
-		name == tokenNoUser || name == tokenGivenInput
+		name == tokenNoUser || name == tokenNoSession || name == tokenGivenInput
 }
 
 // topLevelClaimName returns the canonical name of the member key of the payload. That is key itself, or a JSON pointer

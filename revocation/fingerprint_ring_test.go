@@ -654,7 +654,7 @@ func TestUnblockIsStampedAboveTheRecordsOfBothKeys(t *testing.T) {
 		// Make an unblock on a clock that is an hour behind. Key 1 is primary, so its twin, the same record under the
 		// other key, is under key 0.
 		unblock := plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: Unblock}, t0-hour)
-		twin, ok := table.Twin(unblock, t0)
+		twin, ok := table.twin(unblock, t0)
 		if !ok || twin.KeyNumber() != 0 {
 			t.Fatalf("%s: Twin = %+v, %v, want a record under key 0", what, twin, ok)
 		}
@@ -672,10 +672,10 @@ func TestUnblockIsStampedAboveTheRecordsOfBothKeys(t *testing.T) {
 // A revocation has no twin (its record under the non-primary key) if that key has no records, or does not exist.
 func TestTwinNeedsRecordsUnderASecondKey(t *testing.T) {
 	block := plannedRevocation(t, Request{Match: match(t, "iss=a,sub=u"), Action: Block}, t0)
-	if _, ok := newRingTable(t, twoKeyRing(t), Policy{}).Twin(block, t0); ok {
+	if _, ok := newRingTable(t, twoKeyRing(t), Policy{}).twin(block, t0); ok {
 		t.Error("Twin in an empty table = true, want false")
 	}
-	if _, ok := newTable(t, Policy{}).Twin(block, t0); ok {
+	if _, ok := newTable(t, Policy{}).twin(block, t0); ok {
 		t.Error("Twin in a table with one key = true, want false")
 	}
 }

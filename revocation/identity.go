@@ -14,6 +14,8 @@ import (
 //	id := the claim name, or the id in it if it is an object        // Claims.idValue
 //	if that is no id:                                               // Policy.roleMatch
 //	    try again with name = "sub"
+//	if UserClaim is set, and the id is from a fallback claim:       // Claims.hasFallbackUser
+//	    forget it
 //	if that is no id either:
 //	    return an error
 //	if the policy treats all issuers as one:                        // Policy.issuerValues
@@ -164,6 +166,9 @@ func (p *Policy) roleMatch(c *Claims, role int) (Match, error) {
 	if !v.isID() { // the configured claim has no id, so try the default claim
 		name = knownClaims[rolePlaces[role]]
 		v = c.idValue(name, settings)
+	}
+	if role == userRole && name == "sub" && settings.UserClaim != "" && c.hasFallbackUser() {
+		name, v = settings.UserClaim, missingValue // a stated claim has no fallbacks
 	}
 	if !v.isID() {
 		kind, limit := "missing", "the token has no such claim to revoke by"

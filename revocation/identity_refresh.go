@@ -111,7 +111,11 @@ func integerError(field string, v Value, limit string) error {
 func (c *Claims) IsRefresh(except ...string) bool {
 	const prefix = "refresh"
 	for _, name := range [...]string{"typ", "type", "token_type", "tokenType", "token_use"} {
-		kind, _ := c.Lookup(name).AsString()
+		i, ok := c.searchOthers(name) // not Lookup, which can call IsRefresh: that cycle makes checks allocate
+		if !ok {
+			continue
+		}
+		kind, _ := c.others[i].value.AsString()
 		if strings.EqualFold(kind[:min(len(kind), len(prefix))], prefix) && !slices.Contains(except, name) {
 			return true
 		}

@@ -1,6 +1,9 @@
 package revocation
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // Some tokens and checks lack the claim by which a revocation would name them. For these, records name reserved claims,
 // which no payload has. This file defines those claims and computes their values for a check.
@@ -18,6 +21,9 @@ const (
 	tokenNoKID = "token.nokid"
 	// tokenNoUser is true for a check that has neither sub nor a fallback for it.
 	tokenNoUser = "token.nouser"
+	// tokenNoSession is set for a check that has neither sid nor a fallback for it: see [Claims.sessionlessValue]. An
+	// identity provider's logout of a session uses it to reach the user's tokens that name no session.
+	tokenNoSession = "token.nosession"
 	// tokenGivenInput says how much the caller of a check has passed in place of the raw token: only ids, some claims,
 	// or claims with a user and exp. A logout uses it to match a jti that other tokens may share only in checks that
 	// have nothing better to compare. A check of a raw token lacks this claim.
@@ -71,6 +77,8 @@ func (c *Claims) impliedValue(place int8) *Value {
 		if c.known[placeUser].isMissingOrEmpty() {
 			return &noUserValue
 		}
+	case placeNoSession:
+		return c.sessionlessValue()
 	case placeGivenInput:
 		if c.known[placeSHA256].kind == KindMissing {
 			return c.givenInputValue()
@@ -86,6 +94,30 @@ var (
 	noUserValue   = Bool(true) // the value of tokenNoUser
 )
 
+// A token that names no session may belong to one that ends, as an access token of Auth0 does, or to none, as an API
+// token does. So the reserved claim token.nosession has one value for each of the two likely cases.
+var (
+	// briefSessionless is for a token whose holder must be able to get a new one, because it expires soon anyway.
+	briefSessionless = Bool(true)
+	// lastingSessionless is for refresh tokens and long-lived tokens, which nothing replaces by itself.
+	lastingSessionless = String("lasting")
+)
+
+// maxBriefLifetime is a day, which is Auth0's default, with a margin for issuers that backdate iat.
+const maxBriefLifetime = 25 * time.Hour
+
+// sessionlessValue returns the value of tokenNoSession. A token without iat has none, because a cutoff would also
+// reject those of later logins.
+func (c *Claims) sessionlessValue() *Value {
+	switch {
+	case !c.known[placeSession].isMissingOrEmpty(), !c.hasIAT:
+		return &missingValue
+	case !c.hasExp, c.exp-c.iat > maxBriefLifetime.Milliseconds(), c.IsRefresh():
+		return &lastingSessionless
+	}
+	return &briefSessionless
+}
+
 // hasJTIOrHash reports whether the claims identify the token exactly: by jti, or by token.sha256.
 func (c *Claims) hasJTIOrHash() bool {
 	return c.known[placeJTI].isID() || c.known[placeSHA256].kind != KindMissing
@@ -98,6 +130,13 @@ var (
 	givenSomeClaims = String("some")   // claims without a user or without exp
 	givenFullClaims = String("claims") // claims with a user and exp
 )
+
+// isWhole reports whether c is from a raw token or counts as givenFullClaims, so that no record for the lookups of a
+// jti applies to it.
+func (c *Claims) isWhole() bool {
+	return c.known[placeGivenInput].kind == KindMissing &&
+		(c.known[placeSHA256].kind != KindMissing || c.hasExp && !c.known[placeUser].isMissingOrEmpty())
+}
 
 // SetLookup declares that c is not the claims of a real token, but was built to look up a token id or session id. Its
 // times are made up, so it also matches the revocations that a logout writes for checks by id alone. For revokd's own

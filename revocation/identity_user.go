@@ -8,7 +8,7 @@ import (
 )
 
 // UserID returns the id of the token's user, as checks read it. claim is the issuer's [Settings.UserClaim], or "" for
-// sub. For revokd's own packages only.
+// sub and its fallbacks. For revokd's own packages only.
 //
 // id is empty if the token lacks the claim. If the value contains no single id, id is the text of the whole value, so
 // that different users still get different results. ok is false if not even that text is known, as for a JSON pointer
@@ -16,10 +16,13 @@ import (
 func (c *Claims) UserID(claim string) (id string, ok bool) {
 	name := cmp.Or(claim, "sub")
 	v := c.idValue(name, &Settings{UserClaim: claim})
+	if claim == "sub" && c.hasFallbackUser() { // a stated claim has no fallbacks
+		return "", true
+	}
 
 	// The parser skips a fallback claim, such as user_id, whose value is a float or an object. If the token has no
 	// other user, use the best-ranked of those claims.
-	if name == "sub" && (v.kind == KindMissing || v.isEmptyString()) {
+	if claim == "" && (v.kind == KindMissing || v.isEmptyString()) {
 		bestRank := uint8(255)
 		for _, o := range c.others {
 			place, rank := fallbackFor(o.name)
@@ -71,4 +74,16 @@ func (c *Claims) OnlyUser(id string) bool {
 		}
 	}
 	return true
+}
+
+// subOnly reports whether sub is the stated user claim, and so has no fallbacks.
+func (s *Settings) subOnly() bool { return s.UserClaim == "sub" }
+
+// hasFallbackUser reports whether the parser has taken the user of c from a fallback claim.
+func (c *Claims) hasFallbackUser() bool { return c.fallbackRanks[placeUser] != 0 }
+
+// isForAllOfSub reports whether m names sub, and no single token or session.
+func (p *Policy) isForAllOfSub(m Match) bool {
+	_, ok := m.Get("sub")
+	return ok && !p.OneSession(m) && !slices.ContainsFunc(m.Names(), isTokenIDClaim)
 }

@@ -27,7 +27,7 @@ func (n Note) MayMiss() bool {
 // The kinds of notes for which [Note.Void] is true.
 const (
 	// NoteVoidClaim: the match names a user, session, client or tenant, and no token that the node has seen names one.
-	// It is also used if all user ids seen are e-mail addresses, and the id in the match is a number or a UUID.
+	// It is also used if all user ids seen are numbers, UUIDs or e-mail addresses, and the id is another of these.
 	NoteVoidClaim = "void_claim"
 	// NoteVoidKey: the key id is in none of the node's key sets.
 	NoteVoidKey = "void_key"

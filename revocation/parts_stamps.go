@@ -77,11 +77,14 @@ func signingKeyTrieNumber(m Match) uint64 {
 	return matchSetID(Match{claims: []claim{{HeaderKID, kid}}})
 }
 
-// tombstone returns the part that withdraws the writes of number before stamp. It lasts as long as any record of t can,
-// so that it outlives those writes.
+// tombstone returns the part that withdraws the writes of number before stamp. It outlives those writes: it lasts for
+// [MaxCeiling], and at least as long as r and as the stamps that t has for r.
 func (r *Revocation) tombstone(t *Table, number uint64, stamp, wall int64) Revocation {
+	reader := t.newPartReader(wall)
+	of := reader.check.snapshot.parents(r)
 	p := r.partAt(pathWithdrawn.to(number), stamp, false)
-	p.ExpiresAt = ceilSeconds(wall + ceilingForFlags(t.newRecordFlags()).Milliseconds())
+	p.ExpiresAt = max(r.ExpiresAt, ceilSeconds(wall+MaxCeiling.Milliseconds()),
+		reader.latestKnownExpiry(&of, 0), reader.latestKnownExpiry(&of, 1))
 	return p
 }
 

@@ -638,8 +638,9 @@ func TestNarrowedFindsRevocationsOfScopedCredentials(t *testing.T) {
 		writeAs(t, n, "zeta", Unblock, ",sub=7")
 		n.mustWrite(t, Request{Action: Unblock, Match: match(t, "iss=i,tenant_id=acme,sub=7")}, t0-minute)
 
-		// zeta blocks the user again, and then shortens that block.
+		// zeta blocks the user again, and then shortens that block, which takes an unblock.
 		writeAs(t, n, "zeta", Block, ",sub=7")
+		writeAs(t, n, "zeta", Unblock, ",sub=7")
 		scope, blocked := match(t, "iss=i,tenant_id=zeta"), match(t, "iss=i,tenant_id=zeta,sub=7")
 		n.mustWrite(t, Request{Action: Block, Match: blocked, Within: scope, ExpiresAt: t0 + hour}, t0)
 
@@ -821,7 +822,7 @@ func TestWithdrawalInOlderFormatIsHonored(t *testing.T) {
 	tok.SetHeaderKID("k")
 
 	// Revoke the key without parts, and add by hand the tombstone that the older release would write.
-	rule := write(t, n.Table, key, t0-3*second).Main()
+	rule := write(t, n.Table, Request{Match: key.Match, ExpiresAt: t0 - 3*second + day}, t0-3*second).Main()
 	putRevocation(t, n.Table, rule.tombstone(n.Table, 0, 0, t0-2*second), t0)
 	wantStatus(t, "withdrawn", n.Check(tok, t0), Active)
 

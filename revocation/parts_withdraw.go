@@ -130,7 +130,7 @@ func (r *partReader) valuesInForce(rule *Revocation, above int64) (values, stamp
 	t := r.check.table
 	now := int64(r.check.now) * 1000
 	of := r.check.snapshot.parents(rule)
-	twin, _ := t.Twin(*rule, now)
+	twin, _ := t.twin(*rule, now)
 
 	rule.ExpiresAt = 0
 	for _, underKey := range [...]Record{t.Record(*rule), twin} {

@@ -22,7 +22,7 @@ func (k Key) Record(r Revocation) Record {
 
 // flags returns the flags of r's record, without the number of the fingerprint key.
 func (r *Revocation) flags() uint16 {
-	flags := uint16(writtenFlags)
+	flags := writtenFlags | r.extraFlags
 	if r.hasIndexEntries {
 		flags |= flagWildcardIndexed
 	}

@@ -57,14 +57,13 @@ func TestRevokedTokenIsAcceptedAgainOnlyWithWarning(t *testing.T) {
 						name, times, target, plan.Notes, acceptedAgain)
 				}
 
-				// The deny of a token or session is extended to the token's exp, up to the ceiling of 400 days.
-				exp, hasExp := c.ExpiresAt()
-				if acceptedAgain && hasExp && exp <= t0+400*day && target != "sub=u" {
+				// The deny of a token or session lasts as long as the token, also beyond the ceiling of 400 days.
+				if acceptedAgain && target != "sub=u" {
 					t.Errorf("%s, %s, %s: Check() = active before exp, want revoked until then", name, times, target)
 				}
-				if int64(plan.Main().ExpiresAt) > inDays(400) {
-					t.Errorf("%s, %s, %s: ExpiresAt = %d, want at most the ceiling, %d",
-						name, times, target, plan.Main().ExpiresAt, inDays(400))
+				if int64(plan.Main().ExpiresAt) > inDays(450+90) {
+					t.Errorf("%s, %s, %s: ExpiresAt = %d, want none after the end of the last token, %d",
+						name, times, target, plan.Main().ExpiresAt, inDays(450+90))
 				}
 			}
 		}
@@ -100,8 +99,9 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 		{iat: nil, days: 500, r: Request{Match: match(t, "sid=s"), ExpiresAt: t0 + 400*day}, want: true},
 		// It outlives the deny of a jti.
 		{iat: nil, days: 200, r: Request{Match: match(t, "jti=j")}, want: true},
-		// It outlives the deny of a signing key.
-		{iat: nil, days: 200, r: Request{Match: match(t, "header.kid=k")}, want: true},
+		// It outlives the deny of a signing key only if that has an end.
+		{iat: nil, days: 200, r: Request{Match: match(t, "header.kid=k"), ExpiresAt: t0 + 100*day}, want: true},
+		{iat: nil, days: 200, r: Request{Match: match(t, "header.kid=k")}, want: false},
 		// The caller has stated when this one token expires, so other tokens do not matter.
 		{iat: nil, days: 200, r: Request{Match: match(t, "jti=j"), ExpiresAt: t0 + hour}, want: false},
 		// The seen token lives no longer than the cutoff.

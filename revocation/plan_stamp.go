@@ -41,6 +41,9 @@ func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int
 	if !main.Stamped() {
 		return 0, nil
 	}
+	if p.keepsStamps && above == 0 {
+		return main.Value, nil
+	}
 
 	// Find the latest timestamp that this write must exceed.
 	latest := above
@@ -48,7 +51,7 @@ func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int
 		if !r.Stamped() { // skip the parts that accompany the block or unblock
 			continue
 		}
-		twin, _ := t.Twin(p.Revocations[i], now)
+		twin, _ := t.twin(p.Revocations[i], now)
 		for _, r := range [2]Record{r, twin} {
 			if r.Class != 0 {
 				existing, _, _ := t.Held(r, now)
@@ -81,7 +84,7 @@ func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int
 // older, under either fingerprint key. For revokd's own packages only.
 func (t *Table) Superseded(p Plan, stamp, now int64) bool {
 	for _, rev := range p.Revocations {
-		twin, _ := t.Twin(rev, now)
+		twin, _ := t.twin(rev, now)
 		for _, r := range [2]Record{t.Record(rev), twin} {
 			if !r.Stamped() {
 				continue
@@ -104,7 +107,7 @@ func (t *Table) Covering(rev Revocation, r Record, now int64) (existing Record, 
 	}
 
 	// During a key rotation, the record may be stored under the other key.
-	if twin, ok := t.Twin(rev, now); ok {
+	if twin, ok := t.twin(rev, now); ok {
 		r.Fingerprint, r.Flags = twin.Fingerprint, twin.Flags
 		if other, otherDot, ok := t.Held(r, now); ok && otherDot != 0 && Covers(other, r) {
 			return other, otherDot, true

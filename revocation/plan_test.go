@@ -114,17 +114,17 @@ func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 			Request{},
 			want{shape: "{}<iat", class: ClassIssuedBefore, value: now + 2*second, expires: now + 2*second + day},
 		},
-		"a signing key is denied for the token lifetime": {
+		"a signing key is denied for good": {
 			Request{Match: match(t, "iss=i,header.kid=k")},
-			want{shape: "{header.kid,iss}", class: ClassDeny, value: now, expires: now + 2*hour},
+			want{shape: "{header.kid,iss}", class: ClassDeny, value: now, expires: now + ms(Unlimited)},
 		},
-		"a signing key is denied for longer on request": {
+		"a signing key is denied until a stated end": {
 			Request{Match: match(t, "iss=i,header.kid=k"), ExpiresAt: now + day},
 			want{shape: "{header.kid,iss}", class: ClassDeny, value: now, expires: now + day},
 		},
-		"a block lasts until the ceiling of 400 days": {
+		"a block lasts for good": {
 			Request{Action: Block, Match: match(t, "iss=i,sub=u")},
-			want{shape: "{iss,sub}", class: ClassBlock, value: now, expires: now + 400*day},
+			want{shape: "{iss,sub}", class: ClassBlock, value: now, expires: now + ms(Unlimited)},
 		},
 		"a block lasts until its stated end": {
 			Request{Action: Block, Match: match(t, "iss=i,sub=u"), ExpiresAt: exp},
@@ -581,7 +581,6 @@ func TestPlanCountsExpiriesFromLaterClock(t *testing.T) {
 			"a deny":    {r: Request{Match: match(t, "jti=1")}, lifetime: hour},
 			"a session": {r: Request{Match: match(t, "sid=s")}, lifetime: 2 * hour},
 			"a version": {r: Request{Match: user, Below: &Below{"ver", 1}}, lifetime: hour},
-			"a key":     {r: Request{Match: match(t, "header.kid=k")}, lifetime: hour},
 		} {
 			got := int64(mainRevocation(t, c.r, now).ExpiresAt) * 1000
 			if want := max(now.wall, now.filtered) + c.lifetime; got != want {

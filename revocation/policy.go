@@ -74,6 +74,10 @@ type Settings struct {
 	// AgesOut makes every token expire at the age of MaxTokenLifetime at the latest, so a token with a later exp is
 	// accepted until then instead of being Unknown. It implies OneDate.
 	AgesOut bool
+	// RefusesLonger makes a token whose exp is well beyond MaxTokenLifetime Unknown from its first check, in spite of
+	// AgesOut. It is for a lifetime that nobody has chosen, and that would end such a token when nobody expects it.
+	// For revokd's own packages only.
+	RefusesLonger bool `json:",omitempty"`
 	// Earlier has the limits from before MaxTokenLifetime or MaxSessionLifetime was raised. They still apply to tokens
 	// issued back then. Only [Policy.Succeed] sets it.
 	Earlier []Limit

@@ -59,6 +59,7 @@ func (s Settings) inherit(old Settings, singleSetting bool, longest time.Duratio
 	// An omitted token lifetime does not lower the former one.
 	if s.Omitted && old.MaxTokenLifetime > s.MaxTokenLifetime {
 		s.MaxTokenLifetime = takeOver(lifetimeFlagText, old.MaxTokenLifetime)
+		s.RefusesLonger = old.RefusesLonger
 		if singleSetting && old.AgesOut {
 			s.LifetimeWithoutIAT = old.LifetimeWithoutIAT
 		}

@@ -190,6 +190,9 @@ func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
 		// Compare the plan after the lowering with the plan from before it, made with the default expiry.
 		got, err := lowered.Spell(r, t0, t0)
 		r.ExpiresAt = 0
+		if _, key := r.Match.Get(HeaderKID); key { // it has no default expiry
+			r.ExpiresAt = t0 + ms(10*Year)
+		}
 		want, wantErr := original.Spell(r, t0, t0)
 		if err != nil || wantErr != nil {
 			t.Fatalf("%s: Spell = %v after the lowering and %v before it, want no errors", name, err, wantErr)

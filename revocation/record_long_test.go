@@ -95,7 +95,6 @@ func TestLiftedLongRulesStayLifted(t *testing.T) {
 	// Each pair is a rule and the request that ends it.
 	for _, pair := range [][2]Request{
 		{{Match: user, Action: Block}, {Match: user, Action: Unblock}},
-		{{Match: user, Action: Block}, {Match: user, Action: Block, ExpiresAt: t0 + day}},
 		{{Match: user, Below: &Below{"ver", 2}}, {Match: user, Action: Withdraw, Below: &Below{"ver", NoThreshold}}},
 		{{Match: match(t, "sid=s")}, {Match: match(t, "sid=s"), Action: Withdraw}},
 	} {
@@ -145,19 +144,18 @@ func TestTokenOfUnknownAgeNeedsUnlimitedLifetimes(t *testing.T) {
 	}
 }
 
-// Whoever revokes a token without iat and exp under a finite lifetime is warned that it may outlive the revocation.
-func TestRevokingATokenOfUnknownAgeWarnsThatItMayOutliveTheRecord(t *testing.T) {
-	// The lifetime is just short of unlimited. OneDate lets tokens lack one of iat and exp, but not both.
-	// The unlimited lifetime of another issuer, "all", must not silence the warning.
-	table := newTable(t, Policy{Issuers: map[string]Settings{
-		"all":   {MaxTokenLifetime: Unlimited},
-		"years": {MaxTokenLifetime: Unlimited - time.Hour, OneDate: true},
-	}})
-
-	r := Request{Match: match(t, "iss=years,jti=j"), Token: claims(t, `{"iss":"years","jti":"j"}`)}
-	if !hasOutlivedNote(writeValidated(t, table, r, t0)) {
-		t.Errorf("Spell(a token without iat and exp) has no note of the kind %s, want one", NoteOutlived)
+// A token without iat and exp stays revoked, even if the lifetime is later raised to unlimited, which accepts it.
+func TestTokenOfUnknownAgeIsRevokedForGood(t *testing.T) {
+	table := newTable(t, policyWithLifetime(day))
+	c := claims(t, `{"jti":"j"}`)
+	if plan := writeValidated(t, table, Request{Match: match(t, "jti=j"), Token: c}, t0); hasOutlivedNote(plan) {
+		t.Errorf("Spell(a token without iat and exp) has the notes %v, want no %s", plan.Notes, NoteOutlived)
 	}
+
+	late := t0 + 20*leapYear
+	table.SetPolicy(validPolicy(t, policyWithLifetime(ms(Unlimited))))
+	table.Sweep(late)
+	wantStatus(t, "twenty years later", table.Check(c, late), Revoked)
 }
 
 // After the lifetime is raised from one day, a revoked token is never Active. Another token from before the raise is

@@ -11,6 +11,8 @@ type Plan struct {
 	UsableAfter int64
 	Notes       []Note // warnings for the caller
 	Effect      string // set only for a [Withdraw]: a sentence that says which tokens are accepted again
+
+	keepsStamps bool // the revocations repeat stored blocks, so [Table.StampPlan] must not change them
 }
 
 // Main returns the revocation that was requested. The others in the plan are its auxiliary records, its exemptions, and
@@ -37,6 +39,8 @@ type Revocation struct {
 	// tagged is set if the time in Value also encodes which of the shared values of an [Attachment] belongs to this
 	// deny. The record then gets flagTagged.
 	tagged bool
+	// extraFlags has flagLong and the round of a block, which depend on the time and on the stored record.
+	extraFlags uint16
 }
 
 // partRef says where a part is stored. A part is an auxiliary record that belongs to another record, its parent: see

@@ -25,13 +25,17 @@ func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 	}
 
 	// Say what is wrong.
+	var formats idFormat
+	for _, t := range seen {
+		formats |= t.userFormatsIn(name) | t.Forms[name]
+	}
 	word := roleWords[role]
 	text := "no token that this node has seen names a " + word + ", in " + name
 	switch {
 	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).usersOnlyInEmailClaim):
 		text = "the tokens that this node has seen name a user only by email, and this id is no e-mail address"
-	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).allUsersAreEmails):
-		text = "in all tokens that this node has seen the user is an e-mail address, and this id is none"
+	case role == userRole && formats != 0 && formats&formatText == 0:
+		text = "in all tokens that this node has seen the user is " + formats.String() + ", and this id is not"
 	case name == knownClaims[rolePlaces[role]]:
 		text += " or in a claim that stands in for it"
 	}
@@ -63,14 +67,38 @@ func (s *Seen) lackingRole(p *Policy, m Match) (role int, name string) {
 	}
 
 	for _, c := range m.claims {
-		if len(seen) == 0 || anyTokenMayMatch(seen, c) {
-			continue
-		}
-		if role := p.roleOfClaim(m, c.name); role >= 0 {
+		otherFormat := func(t *seenTokens) bool { return t.usersHaveOtherFormat(c) }
+		switch role := p.roleOfClaim(m, c.name); {
+		case len(seen) == 0:
+		case role >= 0 && !anyTokenMayMatch(seen, c):
 			return role, c.name
+		case p.namesUser(m, c.name) && every(seen, otherFormat):
+			return userRole, c.name
 		}
 	}
 	return -1, ""
+}
+
+// every reports whether f holds for all elements of seen.
+func every(seen []*seenTokens, f func(*seenTokens) bool) bool {
+	return !slices.ContainsFunc(seen, func(t *seenTokens) bool { return !f(t) })
+}
+
+// userFormatsIn returns the formats that the ids of users have had in the named claim.
+func (t *seenTokens) userFormatsIn(name string) (formats idFormat) {
+	for _, k := range t.Kinds {
+		formats |= k.IDs[name]
+	}
+	return formats
+}
+
+// usersHaveOtherFormat reports whether c has a number, a UUID or an e-mail address, and several users and no other
+// token have had only others of these three. Any other string may be an account such as admin, which the sample lacks.
+// Where users have such strings, they are names, which can look like anything.
+func (t *seenTokens) usersHaveOtherFormat(c claim) bool {
+	f, users := idFormatOf(c.value), t.userFormatsIn(c.name)
+	return t.Users.Many != 0 && !t.Rounded && (f|users)&formatText == 0 && users != 0 &&
+		!f.canOccurIn(users|t.Forms[c.name])
 }
 
 // anyTokenMayMatch reports whether any of the tokens seen may satisfy c, one condition of a match. It always returns
@@ -96,9 +124,8 @@ func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
 	})
 }
 
-// allUsersAreEmails reports whether all user ids have been e-mail addresses. That is the only format from which Seen
-// concludes that an id of another format matches nobody: a user name can consist of digits, and tokens of services can
-// have UUIDs while people have numbers.
+// allUsersAreEmails reports whether all user ids have been e-mail addresses. No service has one, so a single token
+// is evidence enough, unlike in [seenTokens.usersHaveOtherFormat].
 func (t *seenTokens) allUsersAreEmails() bool { return t.Forms["sub"] == formatEmail && !t.Rounded }
 
 // usersOnlyInEmailClaim reports whether nothing but the claim email has named a user. An id of another format then

@@ -12,7 +12,7 @@ import (
 // each issuer.
 const maxReportBytes = 256 << 10
 
-// issuerReport is what a [Seen.Report] says about one issuer. It is a seenTokens, with exported copies of the fields
+// issuerReport is what a [Seen.ReportAt] says about one issuer. It is a seenTokens, with exported copies of the fields
 // that [Seen.Marshal] does not save.
 type issuerReport struct {
 	seenTokens
@@ -20,12 +20,13 @@ type issuerReport struct {
 	Others   []string      `json:",omitempty"` // the claims that this package does not know
 	Complete bool          `json:",omitempty"` // Others is meaningful: a token has arrived since the start
 	Whole    []string      `json:",omitzero"`  // the claims that had a whole number in every token
+	Now      int64         `json:",omitempty"` // the sender's clock, if a kind of token was dated ahead of it
 }
 
-// Report encodes s for [Seen.Merge] in another process, or returns nil if s is empty. The report has the names of
+// ReportAt encodes s for [Seen.Merge] in another process, or returns nil if s is empty. The report has the names of
 // claims and of configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no value
-// of a claim.
-func (s *Seen) Report() []byte {
+// of a claim. now is in Unix milliseconds, by the clock that was passed to [Seen.Add].
+func (s *Seen) ReportAt(now int64) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.issuers) == 0 {
@@ -35,6 +36,9 @@ func (s *Seen) Report() []byte {
 	all := make(map[string]*issuerReport, len(s.issuers))
 	for name, t := range s.issuers {
 		all[name] = t.report()
+		if slices.ContainsFunc(t.Kinds, func(k tokenKind) bool { return k.Ahead }) {
+			all[name].Now = now
+		}
 	}
 	b, _ := json.Marshal(all) // cannot fail for these types
 	return b
@@ -94,14 +98,14 @@ func (t *seenTokens) version() uint64 {
 
 	var until uint64
 	for _, k := range t.Kinds {
-		until += uint64(k.Until)
+		until += uint64(k.Until + k.Shared)
 	}
 	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil+t.CutSeen) + t.Actors.version()
 }
 
-// Merge adds to s the result of [Seen.Report] in another process. A repeated report changes nothing, so nodes can pass
-// reports on. The sender is not trusted: s keeps its limits, and ignores issuers that p does not have and whatever is
-// malformed. now is in Unix milliseconds.
+// Merge adds to s the result of [Seen.ReportAt] in another process. A repeated report changes nothing, so nodes can
+// pass reports on. The sender is not trusted: s keeps its limits, and ignores issuers that p does not have and whatever
+// is malformed. now is in Unix milliseconds.
 func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 	var all map[string]*issuerReport
 	if len(report) > maxReportBytes || json.Unmarshal(report, &all) != nil {
@@ -121,7 +125,7 @@ func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 
 		s.mergeNames(t, r)
 		s.mergeRoles(t, r)
-		s.mergeKinds(t, r, now)
+		s.mergeKinds(t, r, p.settings(name), now)
 		s.mergeTimes(t, r, p, name, now)
 		if r.Whole != nil {
 			t.narrowIntegerClaims(func(name string) bool { return slices.Contains(r.Whole, name) })

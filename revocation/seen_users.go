@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"hash/maphash"
 	"math/bits"
+	"slices"
 )
 
 // If an issuer's user ids have two formats, there are two possible causes. Either the application has changed its ids,
@@ -41,7 +42,7 @@ func (s *Seen) recordUserFormat(u *userFormats, user, session Value) {
 		return
 	}
 
-	hash := maphash.Comparable(idHashSeed, user)
+	hash := hashID(textOf(user))
 	first := &u.firstUserHash[bits.TrailingZeros8(uint8(f))]
 	*first = cmp.Or(*first, hash)
 	addBits(s, &u.Any, f)
@@ -61,6 +62,12 @@ func (s *Seen) recordUserFormat(u *userFormats, user, session Value) {
 	*previous = current
 }
 
+// speakFor reports whether the tokens seen say what those of this user are like: they are the user's own, or those of
+// several users. A single other token may be a mail link or a leftover. An empty user stands for any.
+func (u *userFormats) speakFor(user string) bool {
+	return u.Many != 0 || u.Any != 0 && (user == "" || slices.Contains(u.firstUserHash[:], hashID(user)))
+}
+
 // mayBeSameUser reports whether tokens with ids of the format f may belong to the user of r, whose id has another
 // format.
 func (t *seenTokens) mayBeSameUser(f idFormat, r *Request) bool {
@@ -72,4 +79,41 @@ func (t *seenTokens) mayBeSameUser(f idFormat, r *Request) bool {
 	// id that the caller typed may be the wrong one, such as a row number. That is unlikely if only a single user has
 	// had the format f.
 	return r.Token == nil && f&t.Users.Any&^t.Users.Many == 0
+}
+
+// outrankedIDClaims are the fallback claims for sub that hold an id, but rank below email and username, because they
+// were added later. So {userID} and {userID, email} are different users for the parser.
+var outrankedIDClaims = slices.DeleteFunc(slices.Clone(fallbacks[placeUser].late), func(name string) bool {
+	return profileClaimPattern.MatchString(name) || name == ginUserClaim
+})
+
+// SameUser returns further matches that r, a cutoff, needs to reach all tokens of a user whose id is in one of
+// outrankedIDClaims. A request by id gets them once the tokens have shown such a claim beside a profile claim.
+func (s *Seen) SameUser(p *Policy, r *Request) (also []Match) {
+	iss, _ := r.Match.Get("iss")
+	if !p.isForAllOfSub(r.Match) || p.settings(iss.s).UserClaim != "" {
+		return nil
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, name := range outrankedIDClaims {
+		var id Value
+		if c := r.Token; c == nil {
+			outranked := func(k tokenKind) bool { return k.hasIDClaim(name) && profileClaimPattern.MatchString(k.User) }
+			for _, t := range s.entriesFor(p, r.Match) {
+				if slices.ContainsFunc(t.Kinds, outranked) {
+					id, _ = r.Match.Get("sub")
+				}
+			}
+		} else if source := c.sourceClaim(placeUser); source == name || profileClaimPattern.MatchString(source) {
+			id = c.Lookup(name)
+		}
+
+		if id.isID() {
+			others := slices.DeleteFunc(slices.Clone(r.Match.claims), func(c claim) bool { return c.name == "sub" })
+			also = append(also, Match{claims: others}.withClaim(name, id))
+		}
+	}
+	return also
 }

@@ -23,6 +23,8 @@ type Delta struct {
 	// Loose reports that the merge has added nothing to a stored record that had no Dot. Such a record is the result of
 	// an earlier join (see Joined), and no node has written it yet.
 	Loose bool
+
+	mended Record // what [Table.Mend] stores; zero if the merge has lost nothing
 }
 
 // Merge joins a record into the table. Every check that begins after Merge has returned finds the record. A record past
@@ -40,22 +42,31 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	if deadline < sec {
 		return Delta{Record: r, Dot: dot}, nil
 	}
+	// Endless records and ended blocks do not keep their key from being dropped, so a peer's log may still have them.
+	if (r.Flags&flagLong != 0 || r.Stamped()) && t.snapshot.Load().ring.Had(r.KeyNumber()) {
+		return Delta{Record: r, Dot: dot}, nil
+	}
 
 	// Make checks look up the shape and class, and set the table's flags, before the record is stored. Otherwise a
 	// concurrent check or write could skip a record that is there.
-	s, err := t.enableLookups(r, deadline)
+	var holdsKeyUntil uint32
+	if r.Flags&flagLong == 0 || !Endless(r.ExpiresAt, now) { // now is 0 in a client that is starting
+		holdsKeyUntil = t.deadline(r.ExpiresAt)
+	}
+	s, err := t.enableLookups(r, deadline, holdsKeyUntil)
 	if err != nil {
 		return Delta{}, err
 	}
 	if r.Flags&flagReopened != 0 {
 		t.hasReopenedRecords.Store(true)
 	}
-	if r.Flags&flagLong != 0 && !t.hasLongRecords.Load() {
-		t.hasLongRecords.Store(true)
+	if r.wasProvisional() {
+		defer t.provisionalMerges.Add(1) // afterwards, so that a scan which misses the record is followed by another
 	}
 
 	// Store the join of r and the current record, if there is one.
 	var d Delta
+	var mended Record
 	var mismatch error
 	key := ttlstore.Key{Hi: r.Fingerprint.Hi, Lo: r.Fingerprint.Lo}
 	err = t.store.Update(key, sec, limited, func(old ttlstore.Item, ok bool) (ttlstore.Item, bool) {
@@ -70,6 +81,9 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 			}
 
 			joined := Join(current, r)
+			if m := mendJoin(joined, current, r); m != joined {
+				mended = m
+			}
 			switch joined {
 			case current: // r adds nothing
 				d = Delta{Record: current, Dot: old.Data[1], Loose: old.Data[1] == 0}
@@ -95,6 +109,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	if err != nil {
 		return Delta{}, err
 	}
+	d.mended = mended
 
 	// Invalidate the cached verdicts that r may affect.
 	if c := t.changes.Load(); c != nil {
@@ -104,8 +119,8 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 }
 
 // enableLookups makes checks look up the shape and class of r until deadline, and returns the shape. Merge calls it
-// before it stores r, so that no check can miss the record.
-func (t *Table) enableLookups(r Record, deadline uint32) (*shape, error) {
+// before it stores r, so that no check can miss the record. Until holdsKeyUntil, the key of r cannot be retired.
+func (t *Table) enableLookups(r Record, deadline, holdsKeyUntil uint32) (*shape, error) {
 	number := r.KeyNumber()
 	unindexedUntil := uint32(0) // stays 0 if r has its entries in the wildcard index, or needs none
 	if r.Flags&flagWildcardIndexed == 0 && r.Class != ClassUnblock {
@@ -118,6 +133,9 @@ func (t *Table) enableLookups(r Record, deadline uint32) (*shape, error) {
 	v := t.snapshot.Load()
 	s := v.byID[r.Shape]
 	active := s != nil && v.acceptsKey(number) && s.raiseHorizons(r.Class, number&1, deadline, unindexedUntil)
+	if v.acceptsKey(number) {
+		raiseTo(&t.finiteUntil[number&1], holdsKeyUntil)
+	}
 	t.mu.RUnlock()
 	if active {
 		return s, nil

@@ -4,7 +4,9 @@ package revocation
 // table knows the shape.
 func (t *Table) Record(r Revocation) Record {
 	rec := t.primaryRecord(r)
-	rec.Flags |= t.newRecordFlags()
+	if !rec.Stamped() { // for a block or unblock, flagLong also says how long it is kept
+		rec.Flags |= t.newRecordFlags()
+	}
 	return rec
 }
 
@@ -55,9 +57,9 @@ func (r *Ring) Record(v Revocation) Record {
 	return rec
 }
 
-// Twin returns the record that r would have under the non-primary fingerprint key, which the ring has during a key
-// rotation. ok is false if the table cannot have such a record now. For revokd's own packages only.
-func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
+// twin returns the record that r would have under the non-primary fingerprint key, which the ring has during a key
+// rotation. ok is false if the table cannot have such a record now.
+func (t *Table) twin(r Revocation, now int64) (twin Record, ok bool) {
 	v := t.snapshot.Load()
 	otherSlot := 1 - v.ring.primary&1
 	// There is no twin without a second key. Nor has a part ([Record.IsPart]) one, because it exists only under the key
@@ -77,12 +79,9 @@ func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	return s.record(r, e, v.ring.keys[otherSlot].number), true
 }
 
-// Long reports whether the table may hold records that last longer than [MaxCeiling]. For revokd's own packages only.
-func (t *Table) Long() bool { return t.hasLongRecords.Load() || t.Policy().Ceiling > MaxCeiling }
-
-// newRecordFlags returns the flags that all new records of the table have.
+// newRecordFlags returns flagLong if the lifetime of some tokens exceeds [MaxCeiling].
 func (t *Table) newRecordFlags() uint16 {
-	if t.Long() {
+	if t.Policy().Ceiling > MaxCeiling {
 		return flagLong
 	}
 	return 0

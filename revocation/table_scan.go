@@ -70,8 +70,8 @@ func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, ui
 type Census struct {
 	Kinds []KindCount // by shape and class, the most frequent first
 	Keys  []KeyCount  // by fingerprint key, in the order of their numbers; only keys that have records
-	// BlocksEnding counts the active blocks that may need renewal: those that end no later than the argument until of
-	// [Table.Census].
+	// BlocksEnding counts the bans that need renewal: a release up to 0.9 has given them an end, which is no later
+	// than the argument until of [Table.Census].
 	BlocksEnding int
 	// FilterWrong is the false positive rate of the table's Bloom filter, from 0 to 1.
 	FilterWrong float64
@@ -89,10 +89,22 @@ type KindCount struct {
 type KeyCount struct {
 	Number  uint8 // the key's number in the [Ring]
 	Records int   // how many live records it has
+	Endless int   // how many of them are [Endless] revocations, other than [Standing] rules
 }
 
 // recordsPerScanBatch is about how many records a full scan reads in one call of [Table.Each].
 const recordsPerScanBatch = 4096
+
+// isFormerBan reports whether r is a block for which a release up to 0.9 has chosen the end, 400 days or more ahead.
+func (r *Record) isFormerBan() bool {
+	return r.Class == ClassBlock && r.Flags&roundMask == 0 &&
+		int64(r.ExpiresAt)*1000-r.Value >= (MaxCeiling-MaxAheadAbsolute).Milliseconds()
+}
+
+// isLogout reports whether a record of this shape and class revokes tokens that exist already, and no later ones.
+func isLogout(s *Shape, c Class) bool {
+	return c == ClassIssuedBefore || c == ClassDeny && !withdrawable(s, c)
+}
 
 // Census counts the records that are live at now, and the blocks that end by until. Both are jump-filtered times in
 // Unix milliseconds. It takes about 50 ns for each record, so call Census from a timer and not in a request.
@@ -110,14 +122,18 @@ func (t *Table) Census(now, until int64) Census {
 	untilSec := unixSeconds(until)
 	var c Census
 	counts := map[kind]count{}
-	keys := [maxKeyNumber + 1]int{}
+	keys := [maxKeyNumber + 1]KeyCount{}
+	v := t.snapshot.Load()
 	from, more := Fingerprint{}, true
 	for more {
 		from, more = t.Each(from, recordsPerScanBatch, now, func(r Record, _ uint64) {
 			k := kind{r.Shape, r.Class}
 			counts[k] = count{counts[k].records + 1, max(counts[k].until, r.ExpiresAt)}
-			keys[r.KeyNumber()]++
-			if r.Class == ClassBlock && r.ExpiresAt >= sec && r.ExpiresAt <= untilSec {
+			keys[r.KeyNumber()].Records++
+			if s := v.byID[r.Shape]; Endless(r.ExpiresAt, now) && s != nil && isLogout(&s.Shape, r.Class) {
+				keys[r.KeyNumber()].Endless++
+			}
+			if r.isFormerBan() && r.ExpiresAt >= sec && r.ExpiresAt <= untilSec {
 				c.BlocksEnding++
 			}
 		})
@@ -130,8 +146,8 @@ func (t *Table) Census(now, until int64) Census {
 		}
 	}
 	for number, n := range keys {
-		if n > 0 {
-			c.Keys = append(c.Keys, KeyCount{uint8(number), n})
+		if n.Records > 0 {
+			c.Keys = append(c.Keys, KeyCount{uint8(number), n.Records, n.Endless})
 		}
 	}
 	slices.SortFunc(c.Kinds, func(a, b KindCount) int {

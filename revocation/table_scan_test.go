@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Census.BlocksEnding counts the active blocks that end within the given time, here a week. It does not count denies,
-// lifted blocks, or blocks that have ended.
+// Census.BlocksEnding counts the bans of earlier releases that end within the given time, here a week. It does not
+// count denies, blocks with a stated end, lifted blocks, or blocks that have ended.
 func TestCensusCountsBlocksThatEndSoon(t *testing.T) {
 	table := newTable(t, Policy{})
 	count := func(now int64) int { return table.Census(now, now+7*day).BlocksEnding }
@@ -18,16 +18,17 @@ func TestCensusCountsBlocksThatEndSoon(t *testing.T) {
 		t.Errorf("BlocksEnding with only a deny = %d, want 0", n)
 	}
 
-	// Block five users, d for the default time of over a year, and unblock e again.
+	// Block five users for the 400 days of an earlier release, and unblock e again. f has a stated end.
 	for name, expires := range map[string]int64{
 		"sub=a": t0 + day,
 		"sub=b": t0 + 7*day,
 		"sub=c": t0 + 7*day + second,
-		"sub=d": 0,
+		"sub=d": t0 + 300*day,
 		"sub=e": t0 + 2*day,
 	} {
-		write(t, table, Request{Action: Block, Match: match(t, "iss=i,"+name), ExpiresAt: expires}, t0)
+		write(t, table, Request{Action: Block, Match: match(t, "iss=i,"+name), ExpiresAt: expires}, expires-400*day)
 	}
+	write(t, table, Request{Action: Block, Match: match(t, "iss=i,sub=f"), ExpiresAt: t0 + day}, t0)
 	write(t, table, Request{Action: Unblock, Match: match(t, "iss=i,sub=e")}, t0+second)
 
 	for _, tc := range []struct {

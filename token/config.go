@@ -79,6 +79,9 @@ type Issuer struct {
 	Types      []string      // accepted values of typ, without "application/"; default: any value, or none
 	Audiences  []string      // accepted values of aud; default: any value, or none
 	Leeway     time.Duration // tolerated clock skew for exp and nbf, 0 to 5 min; for nbf at least [MaxEarly] applies
+	// AnyAudience states that the issuer signs tokens for no other application. With JWKSURL or Discovery, a gateway
+	// authenticates nobody unless this or Audiences is set.
+	AnyAudience bool
 
 	// These fields say how long the issuer's tokens live, and which claims name their user, session and so on.
 	// [Verifier.Policy] copies them to the fields of the same names in [revocation.Settings], which documents them.
@@ -86,9 +89,12 @@ type Issuer struct {
 	SessionClaim, UserClaim, ClientClaim, TenantClaim, ActorClaim  string
 	UserPool                                                       string
 
-	// LogoutUser widens an OpenID Connect back-channel logout that names both a session and a user: it revokes all
-	// tokens of that user. Set it if the issuer's access tokens have no session id.
+	// LogoutUser widens a provider's logout that names both a session and a user: it also revokes the tokens of the
+	// user's other sessions.
 	LogoutUser bool
+	// LogoutAudiences are the values of aud that a logout token may have besides Audiences: the ids of OAuth clients.
+	// If both are empty, it may have any.
+	LogoutAudiences []string
 	// LogoutAddress is the URL to which this issuer sends Global Token Revocation requests. Only requests for this URL
 	// are accepted. If it is empty, all are rejected.
 	LogoutAddress string
@@ -249,6 +255,10 @@ func (i *Issuer) validate() error {
 	if i.KeyID != "" && (!i.hasDirectKey() || i.UnknownKeyID ||
 		revocation.String(i.KeyID).Kind() != revocation.KindString) {
 		return newFieldError("key_id", "conflict", "at most 512 bytes of UTF-8, and only for a secret or a public key")
+	}
+
+	if i.AnyAudience && len(i.Audiences) > 0 {
+		return newFieldError("any_audience", "conflict", "either a list of audiences, or any")
 	}
 
 	if i.JWKSURL != "" {

@@ -22,6 +22,8 @@ type issuerSet struct {
 	together bool      // all tokens count as coming from one issuer: see Config.Together
 	// first is the first configured issuer. If together is set, its revocation settings apply to all tokens.
 	first *issuer
+	// lacksAudience is true if [Issuer.lacksAudience] is for any issuer.
+	lacksAudience bool
 }
 
 func newIssuerSet(list []*issuer, together bool) (*issuerSet, error) {
@@ -34,6 +36,7 @@ func newIssuerSet(list []*issuer, together bool) (*issuerSet, error) {
 			return nil, newFieldError("issuer", "conflict", "each issuer once")
 		}
 		s.byName[i.Name] = i
+		s.lacksAudience = s.lacksAudience || i.lacksAudience()
 		if strings.Contains(i.Name, "*") {
 			s.patterns = append(s.patterns, i)
 		}
@@ -67,6 +70,25 @@ func (s *issuerSet) forToken(c *revocation.Claims) (*issuer, error) {
 		return i, nil
 	}
 	return nil, s.unknownIssuerError(noIss)
+}
+
+// LacksAudience reports whether a valid token may have been issued for another application: its keys are those of an
+// identity provider, and no audience is configured. For revokd's own packages only.
+func (v *Verifier) LacksAudience(raw string) bool {
+	issuers := v.issuers.Load()
+	if !issuers.lacksAudience {
+		return false
+	}
+	p, err := parse(raw)
+	if err != nil {
+		return true
+	}
+	i, err := issuers.forToken(p.claims)
+	return err != nil || i.lacksAudience()
+}
+
+func (i *Issuer) lacksAudience() bool {
+	return (i.Discovery || i.JWKSURL != "") && len(i.Audiences) == 0 && !i.AnyAudience
 }
 
 // withoutKeys returns the issuer of a token that forToken has refused only for want of keys, or nil. That is the issuer
@@ -112,7 +134,7 @@ func (s *issuerSet) fallbackIssuer(name string, noIss bool) (*issuer, error) {
 		exact := i.discoveredName.Load()
 		if exact == nil {
 			i.requestRefetch()
-			return nil, ErrKeysUnavailable
+			return nil, errNoKeysYet
 		}
 		if *exact == name {
 			return i, nil
@@ -224,7 +246,6 @@ type KeyState struct {
 
 	NoneVerified bool // the keys have rejected many tokens and verified none, so they are probably wrong
 	ShortSecret  bool // a secret is shorter than 32 bytes, so anybody who has a token can try to guess it
-	SharedKeys   bool // the issuer accepts any iss, and a file has keys that a provider uses for all its customers
 	SeveralHosts bool // the issuer accepts any iss, and verified tokens had iss URLs with different hosts
 	WithoutTLS   bool // the keys cross a private network without TLS
 

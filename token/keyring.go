@@ -28,6 +28,9 @@ const (
 	maxKeysTried = 64
 )
 
+// firebaseSigner is the subject of the certificates whose keys sign the tokens of all Firebase projects.
+const firebaseSigner = "securetoken.system.gserviceaccount.com"
+
 // key is a key that verifies signatures.
 type key struct {
 	kid, alg        string // alg is empty if the set does not name one
@@ -90,7 +93,6 @@ type keyring struct {
 	skipReasons    []string // the reasons why keys were unusable, for the log; they contain no key material
 	hasShortSecret bool     // a secret is shorter than minSecretBytes
 	multiTenant    bool     // the provider signs the tokens of many tenants with one of these keys
-	hasSharedKeys  bool     // like multiTenant, but for files, and only if the issuer accepts any iss
 	isCertMap      bool     // the source maps key ids to certificates, and is not a JWK set
 }
 
@@ -203,6 +205,7 @@ func parseKeySet(b []byte) (s keyring, err error) {
 	for _, kid := range slices.Sorted(maps.Keys(certificates)) {
 		// Use only the first PEM block. The other certificates of a chain belong to CAs.
 		if first, _ := pem.Decode([]byte(certificates[kid])); first != nil {
+			s.multiTenant = s.multiTenant || bytes.Contains(first.Bytes, []byte(firebaseSigner))
 			s.add(key{kid: kid, key: keyformat.ParseDER(first.Bytes)})
 		} else {
 			s.addSkipReason("a member that is neither a list of JWKs nor a certificate in PEM")

@@ -67,7 +67,6 @@ type issuer struct {
 
 	lastReadErr    atomic.Pointer[string] // the error of the last read; nil or empty if there was none
 	hasShortSecret atomic.Bool            // a secret is shorter than minSecretBytes
-	hasSharedKeys  atomic.Bool            // see [KeyState.SharedKeys]
 	// firstIssHost is the host in the iss of the first verified token that named one. It is set only if acceptsAnyIss
 	// is true.
 	firstIssHost    atomic.Pointer[string]
@@ -212,6 +211,10 @@ func (i *issuer) readKeys(ctx context.Context) error {
 	return err
 }
 
+var errSharedKeys = newFieldError("keys", "not_allowed", "keys of one issuer: the provider uses these for all its "+
+	"customers, so configure the issuer, which is the iss of your tenant: with --issuer, or in the file of --issuers. "+
+	"With Entra's iss, a user's id means the claim oid: to keep sub, add --user-claim sub, or user_claim in the file")
+
 // updateKeys loads and validates the key set, and starts to use it if it differs from the current one.
 func (i *issuer) updateKeys(ctx context.Context) error {
 	set, changed, err := i.load(ctx)
@@ -220,17 +223,16 @@ func (i *issuer) updateKeys(ctx context.Context) error {
 	}
 
 	i.logWarnings(&set)
-	if err := set.checkNotEmpty(); err != nil {
+	err = set.checkNotEmpty()
+	if err == nil && set.multiTenant && i.acceptsAnyIss {
+		err = errSharedKeys
+	}
+	if err != nil {
 		i.fileInfos = nil // force a reread, so that the next attempt reports the same error
 		return err
 	}
-	if set.multiTenant && i.acceptsAnyIss {
-		return newFieldError("keys", "not_allowed",
-			"keys of one issuer: the provider uses these for all its customers, so configure the issuer")
-	}
 
 	i.hasShortSecret.Store(set.hasShortSecret)
-	i.hasSharedKeys.Store(set.hasSharedKeys)
 	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.equal) {
 		i.setKeys(set.keys)
 		// Do not log the first load of local keys, because the startup message lists them already.
@@ -316,9 +318,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		set.keys = append(set.keys, one.keys...)
 		set.skipReasons = append(set.skipReasons, one.skipReasons...)
 		set.hasShortSecret = set.hasShortSecret || one.hasShortSecret
-		// From another source such keys are refused. In files they are only reported, because applications that check
-		// the tenant themselves rely on them.
-		set.hasSharedKeys = set.hasSharedKeys || one.multiTenant && i.acceptsAnyIss
+		set.multiTenant = set.multiTenant || one.multiTenant
 	}
 
 	i.fileInfos = infos
@@ -336,9 +336,6 @@ func (i *issuer) logWarnings(set *keyring) {
 		i.log.Warn("a secret is shorter than 32 bytes: "+
 			"anybody who has a token can try to guess it, and could then forge tokens",
 			"issuer", i.Name, "condition", health.ShortSecret.Name)
-	}
-	if set.hasSharedKeys && !i.hasSharedKeys.Load() {
-		health.SharedKeys.New().Log(i.log, hclog.Warn)
 	}
 }
 
@@ -616,7 +613,6 @@ func (v *Verifier) keyState(i *issuer) KeyState {
 		s.Err = *err
 	}
 	s.ShortSecret = i.hasShortSecret.Load()
-	s.SharedKeys = i.hasSharedKeys.Load()
 	s.SeveralHosts = i.sawSeveralHosts.Load()
 	return s
 }

@@ -15,6 +15,9 @@ import (
 // errRefetchPending is returned if a token's key may be newer than the key set, which has not been fetched again yet.
 var errRefetchPending = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrRefetchPending)
 
+// errNoKeysYet is returned for the tokens of an issuer whose key set has never been fetched.
+var errNoKeysYet = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrNoKeysYet)
+
 // maxUnknownKeyTokens limits the tokens with an unknown key that an issuer remembers.
 const maxUnknownKeyTokens = 1024
 
@@ -74,7 +77,7 @@ func (i *issuer) findSigningKeyWithRefetch(
 	}
 	if keys == nil {
 		i.requestRefetch()
-		return key{}, ErrKeysUnavailable
+		return key{}, errNoKeysYet
 	}
 
 	k, err := p.findSigningKey(*keys)

@@ -41,6 +41,11 @@ func parseSecret(b []byte) (s keyring, err error) {
 	case v.Public != "":
 		return s, newFieldError("secret_file", "malformed", "the file has "+v.Public+
 			", in a form that cannot be used or among other data. Save the whole key alone, as PEM")
+	default:
+		if err := keyformat.CheckSigningSecret(b); err != nil {
+			return s, newFieldError("secret_file", "malformed", "the secret or the public key itself: "+err.Error()+
+				". For keys at a URL, use --jwks-url or --issuer")
+		}
 	}
 
 	// The application may use the secret with the file's trailing newline, without it, or with all surrounding white
@@ -62,7 +67,7 @@ func parseSecret(b []byte) (s keyring, err error) {
 // directKeys returns the keys of [Issuer.Secret] or, if that is nil, of [Issuer.PublicKey].
 func directKeys(secret []byte, public any) (s keyring, err error) {
 	if secret != nil {
-		if err := keyformat.CheckSecret(secret); err != nil {
+		if err := keyformat.CheckSigningSecret(secret); err != nil {
 			return s, newFieldError("secret", "malformed", "a secret: "+err.Error())
 		}
 		s.add(key{key: bytes.Clone(secret)})
@@ -145,7 +150,9 @@ func (s *keyring) addPEM(text []byte) {
 	}
 	for _, m := range blocks {
 		body := strings.NewReplacer(`\n`, "", `\r`, "").Replace(string(m[2]))
-		if k := keyformat.ParseDER(keyformat.DecodeBase64([]byte(body))); k != nil {
+		der := keyformat.DecodeBase64([]byte(body))
+		if k := keyformat.ParseDER(der); k != nil {
+			s.multiTenant = s.multiTenant || bytes.Contains(der, []byte(firebaseSigner))
 			s.add(key{key: k})
 			continue
 		}

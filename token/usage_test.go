@@ -35,8 +35,7 @@ func TestWrongSecretIsReported(t *testing.T) {
 	const secret = "c2lnbnMgdGhlIHRva2VucyBvZiBvdXIgbGl0dGxlIHNob3AuLi4="
 	// These are typical mistakes in a secret file. @ stands for the secret.
 	for _, form := range []string{
-		`"@"`, `name=@`, `JWT_SECRET=@`, "# login\nPORT=80\nSECRET=@", `#@`, `base64:@`, `{"secret":"@"}`, `x@`,
-		"https://id.example/realms/shop/jwks.json", "${APPLICATION_JWT_SIGNING_SECRET_KEY}",
+		`"@"`, `name=@`, `JWT_SECRET=@`, "# login\nPORT=80\nSECRET=@", `#@`, `base64:@`, `x@`,
 	} {
 		for _, issuer := range []signer{newSigner("HS256", "", []byte(secret)), ed} {
 			text := strings.ReplaceAll(form, "@", secret)

@@ -21,8 +21,8 @@ func TestWrongSecretIsLogged(t *testing.T) {
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
 
 	synctest.Test(t, func(t *testing.T) {
-		// The wrong secret looks like an unexpanded variable. 50 rounds exceed the threshold for the report.
-		c := protections["http"](revokdtest.New(t).Client, revokdauth.Config{Secret: []byte("${CANARY}")})
+		// The wrong secret has a stray quote. 50 rounds exceed the threshold for the report.
+		c := protections["http"](revokdtest.New(t).Client, revokdauth.Config{Secret: []byte(`CANARY"`)})
 		for range 50 {
 			c.expect(t, "a token of the right secret", signed(jwt.SigningMethodHS256, []byte("right"), ""), 401)
 		}

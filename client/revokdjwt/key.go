@@ -57,7 +57,7 @@ func (v *Verifier) checkSecret(signer any) error {
 		return nil
 	}
 
-	if err := keyformat.CheckSecret(secret); err != nil {
+	if err := keyformat.CheckSigningSecret(secret); err != nil {
 		return fmt.Errorf("%w: keyfunc returned no secret: %w", jwt.ErrTokenUnverifiable, err)
 	}
 	checked.Store(newKeyCopy(signer))

@@ -18,7 +18,7 @@ final class RevokdStorage implements Storage
 
     public function forever($key, $value): void
     {
-        self::call('REVOKD.REVOKE', 'ID', $key, 'EX', (string) (400 * 86400)); // the longest that revokd allows
+        self::call('REVOKD.REVOKE', 'ID', $key, 'EX', (string) (50 * 365 * 86400)); // revokd keeps this for good
     }
 
     public function get($key): ?string

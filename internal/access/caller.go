@@ -11,7 +11,7 @@ import (
 
 // Call describes who sent a request, and over which protocol.
 type Call struct {
-	Caller *Caller // nil if callers need no credential
+	Caller *Caller // nil for an admin who needs no credential
 	// Untrusted says that the caller is unauthenticated. Such a request is audited only if it changes something.
 	Untrusted bool
 	From      string // address of the connection
@@ -33,8 +33,8 @@ type Caller struct {
 	Expires time.Time
 
 	cluster string // the cluster name in the certificate, if there is one
-	// anonymousKind says how a caller without a credential is known: "network" if Name is its IP address, or "issuer"
-	// if it is an identity provider. It is empty for a caller with a credential.
+	// anonymousKind says how a caller without a credential is known: "network" if Name is its IP address, "issuer" if
+	// it is an identity provider, or localKind. It is empty for a caller with a credential.
 	anonymousKind     string
 	tokenID           string // the first 8 hex digits of the bearer token's SHA-256, for logs; empty without a token
 	tokenHash         string // the whole SHA-256 of the bearer token, as raw bytes
@@ -71,9 +71,11 @@ func (c *Caller) Provider() string {
 	return c.String()
 }
 
-// Unnamed reports whether the caller is known only by its address or as an identity provider, and not by a credential.
-// The caller may be nil.
-func (c *Caller) Unnamed() bool { return c != nil && c.anonymousKind != "" }
+// Unnamed reports whether the caller is known only by its address or as an identity provider, and not by a credential
+// or an account. The caller may be nil.
+func (c *Caller) Unnamed() bool {
+	return c != nil && c.anonymousKind != "" && c.anonymousKind != localKind
+}
 
 // ByToken reports whether c has authenticated with a bearer token.
 func (c *Caller) ByToken() bool { return c.tokenID != "" }
@@ -81,8 +83,8 @@ func (c *Caller) ByToken() bool { return c.tokenID != "" }
 // SameCredential reports whether two callers on one connection have shown the same token, or none.
 func (c *Caller) SameCredential(o *Caller) bool { return c.tokenHash == o.tokenHash }
 
-// String returns the name of the caller for logs: the URI from the certificate, network:ADDRESS, issuer:NAME, or
-// token:NAME/ID. The id is the beginning of the token's hash.
+// String returns the name of the caller for logs: the URI from the certificate, network:ADDRESS, issuer:NAME,
+// local:NAME or token:NAME/ID. The id is the beginning of the token's hash.
 func (c *Caller) String() string {
 	if c.ByToken() {
 		return "token:" + c.Name + "/" + c.tokenID
@@ -118,7 +120,7 @@ func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
 	return iss, ok
 }
 
-// Has reports whether c has one of these roles. A nil c means that authentication is off, and has every role.
+// Has reports whether c has one of these roles. A nil c is an admin without a credential, and has every role.
 func (c *Caller) Has(roles []pki.Role) bool {
 	return c == nil || slices.ContainsFunc(roles, c.Role.Has)
 }

@@ -131,6 +131,9 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 	if len(in.Tokens) > MaxEntries || len(in.Certificates) > MaxEntries {
 		return nil, fmt.Errorf("%w: at most %d tokens and %d certificates", ErrFile, MaxEntries, MaxEntries)
 	}
+	if err := refuseEmptyGrants(b); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrFile, err)
+	}
 
 	s := &Credentials{certLimits: map[string]limits{}}
 	live := map[string]int{}
@@ -174,20 +177,21 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 	return s, nil
 }
 
-// EmptyGrants returns the names of the entries whose key "grants" is an empty list or has no value, in a file that
-// [Parse] accepts. Such an entry allows every issuer, like one without the key, although its author may mean none.
-func EmptyGrants(b []byte) (names []string) {
-	var in struct {
-		Tokens, Certificates []map[string]any
-	}
-	_ = yaml.Unmarshal(b, &in) // Parse has reported any error
-	for _, e := range slices.Concat(in.Tokens, in.Certificates) {
-		value, stated := e["grants"]
-		if list, _ := value.([]any); stated && len(list) == 0 {
-			names = append(names, fmt.Sprint(e["name"]))
+// refuseEmptyGrants returns an error for an entry whose key "grants" is an empty list or has no value. Decoded, it
+// would allow every issuer, like an entry without the key, although its author may mean none.
+func refuseEmptyGrants(b []byte) error {
+	var lists map[string][]map[string]any
+	_ = yaml.Unmarshal(b, &lists) // decodeYAML has reported any error
+	for _, name := range []string{"tokens", "certificates"} {
+		for i, e := range lists[name] {
+			value, stated := e["grants"]
+			if list, _ := value.([]any); stated && len(list) == 0 {
+				return fmt.Errorf("%s[%d]: grants: missing: list the caller's issuers, or leave grants out to allow "+
+					"all. To allow none, remove a token's entry, or grant an issuer that does not exist", name, i)
+			}
 		}
 	}
-	return names
+	return nil
 }
 
 func appendIssuers(list []string, grants []revocation.Match) []string {
@@ -285,7 +289,7 @@ func (s *Credentials) Has(c *Caller) bool {
 
 // Still reports whether a caller that was authenticated earlier has the same rights under these credentials.
 func (s *Credentials) Still(c *Caller, now time.Time) bool {
-	if c.anonymousKind == "network" {
+	if c.anonymousKind == "network" || c.anonymousKind == localKind {
 		return s == nil
 	}
 	if !c.ByToken() {

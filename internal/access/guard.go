@@ -1,8 +1,8 @@
 // Package access authenticates callers and checks their roles.
 //
-// A [Guard] identifies a caller by its address, its certificate and its bearer token, whatever the protocol is. The
-// time to find a token does not depend on the token. Neither an error nor a [Caller] contains a token. A credentials
-// file is accepted as a whole or not at all. All types may be used concurrently.
+// A [Guard] identifies a caller by its address, its account, its certificate and its bearer token, whatever the
+// protocol is. The time to find a token does not depend on the token. Neither an error nor a [Caller] contains a token.
+// A credentials file is accepted as a whole or not at all. All types may be used concurrently.
 package access
 
 import (
@@ -14,6 +14,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,15 +35,17 @@ var (
 	AdminsAndNodes = []pki.Role{pki.RoleAdmin, pki.RoleNode} // a node forwards an admin's request to the other nodes
 )
 
-// Config configures a [Guard]. Without TLS and credentials every caller may do everything.
+// Config configures a [Guard]. Without TLS, Credentials and Local, every caller may do everything.
 type Config struct {
 	TLS         bool         // all connections have TLS
 	Credentials *Credentials // nil: no tokens are accepted
+	Local       *Local       // must be nil with TLS or Credentials
 	// Apps reports whether a connection comes from a network that the operator trusts, so that applications there may
 	// check and revoke tokens without TLS. If Apps is set, connections from all other networks except loopback are
 	// refused. If it is nil, any address is allowed. It must be nil if TLS is set.
 	Apps func(local, remote netip.Addr) bool
-	// AppActions is the set of writes that applications without a credential may make. If it is 0, all are allowed.
+	// AppActions is the set of writes that applications without a credential may make. If it is 0, those in the zone
+	// [Apps] may make all, and the other accounts of the machine may log out and block.
 	AppActions admission.Actions
 	AppFilter  bool             // applications in the zone [Apps], and the callers of a sidecar, may have a filter
 	Sidecar    bool             // callers on loopback may not subscribe either
@@ -81,8 +84,16 @@ const (
 	Outside             // any other network
 )
 
-// Zone returns the zone of a connection.
-func (g *Guard) Zone(c net.Conn) Zone {
+// SenderOf returns what is known of all senders on a connection. Their account is looked up when it is first needed.
+func (g *Guard) SenderOf(c net.Conn) Sender {
+	s := Sender{Zone: g.zoneOf(c)}
+	if g.cfg.Local != nil {
+		s.account = sync.OnceValue(func() *Caller { return g.accountOf(c) })
+	}
+	return s
+}
+
+func (g *Guard) zoneOf(c net.Conn) Zone {
 	if g.cfg.Apps == nil {
 		return Usual
 	}
@@ -108,6 +119,9 @@ type Sender struct {
 	TLS       *tls.ConnectionState // nil without TLS
 	Secret    string               // a bearer token
 	HasSecret bool                 // a token was sent, even if it is empty or malformed
+	Forwarded bool                 // the request says that it has passed a proxy
+
+	account func() *Caller // see [Guard.accountOf]; [Guard.SenderOf] sets it if there is a [Config.Local]
 }
 
 // Certified reports whether the sender has shown a certificate of the cluster.
@@ -127,7 +141,7 @@ func (g *Guard) Credentials() *Credentials { return g.credentials.Load() }
 // Open reports whether callers need no credential.
 func (g *Guard) Open() bool { return !g.cfg.TLS && g.Credentials() == nil }
 
-// Authorize returns the caller if it has one of the roles. The caller is nil if it needs no credential. An
+// Authorize returns the caller if it has one of the roles. The caller is nil for an admin who needs no credential. An
 // authenticated caller with the wrong role is returned together with the error. Senders in the zone [Apps] have at most
 // the rights of a writer.
 func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
@@ -141,7 +155,11 @@ func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
 		c.Actions = g.cfg.AppActions
 		return c, nil
 	case g.Open():
-		return nil, nil
+		c := g.identifyLocal(s)
+		if !c.Has(roles) {
+			return c, refusal.ErrAccount
+		}
+		return c, nil
 	}
 
 	// Count a refused token here and not in Identify, which also runs for public routes, where anybody may send one.

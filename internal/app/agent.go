@@ -5,9 +5,10 @@
 //
 //   - agent.go, validate.go, banner.go: a node's lifecycle, its dry run, and what it prints at the start
 //   - reloader.go, reload.go: when files are read again, and which
+//   - start.go: when a node may start empty
 //   - name.go, identity.go, data.go, audit.go: the data directory, its keys, and offline access to it
 //   - domain.go, issuers.go: token issuers, from flags or from a file
-//   - listen.go, apps.go, tls.go, peers.go: listeners, who may reach them, and connections to other nodes
+//   - listen.go, apps.go, local.go, tls.go, peers.go: listeners, who may reach them, and connections to other nodes
 //   - voters.go: which nodes form a new cluster
 //   - secret.go, address.go: the keys from a cluster secret, and the addresses that a node with one finds by itself
 //   - address_wait.go, address_watch.go: waiting until that address is known, and the warning that it is lost
@@ -58,7 +59,6 @@ import (
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
@@ -102,6 +102,8 @@ type AgentConfig struct {
 	// Cluster.GossipKeyFile may be set too.
 	ClusterSecretFile string
 	TLSHosts          []string // further host names for the certificate that the node issues itself from the secret
+	// Alone states that a node with a cluster secret has no other nodes. A new node without a cluster needs it.
+	Alone bool
 	// Impatient makes a node guess its own address at once, if it can, instead of waiting for the names of its seeds to
 	// resolve. Some platforms publish a service's name only after it has started.
 	Impatient bool
@@ -241,7 +243,6 @@ type agent struct {
 	addressWatch  addressWatch
 
 	tightLimit   int64                    // the container's memory limit if --max-memory is too large for it, else 0
-	journalLost  bool                     // the node started empty although it has run before
 	nameWarnings atomic.Pointer[[]string] // warnings about names that differ only in case or spaces
 
 	devGossipSeeds   []string                   // gossip address of the dev node that this dev node joins, if any
@@ -295,7 +296,6 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if err := a.readCredentials(&a.auth); err != nil {
 		return err
 	}
-	a.warnOfEmptyGrants(&a.auth)
 
 	// Open the ports, but only after the node has found its own address, which may take a while. A closed port makes
 	// clients try another node at once, whereas an open port would keep them waiting.
@@ -387,19 +387,15 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	return c
 }
 
-// conditions adds health warnings to l: for a lost journal, too large a --max-memory, --insecure, a missing --join, and
-// certificates or credentials that expire soon.
+// conditions adds health warnings to l: for too large a --max-memory, --insecure, and certificates or credentials that
+// expire soon.
 func (a *agent) conditions(l *health.List) {
-	l.AddIf(a.journalLost, health.JournalLost.New())
 	if a.tightLimit > 0 {
 		near := a.node.Status().Table.Bytes >= a.tightLimit/2
 		l.AddIf(near, health.MemoryLimit.New())
 		l.AddIf(!near, health.MaxMemory.New())
 	}
 	l.AddIf(a.cfg.Edge.Insecure, health.Insecure.New())
-	// A node with the cluster secret but no cluster is dangerous: clients trust it like a member, although it does not
-	// have the cluster's revocations.
-	l.AddIf(a.cfg.hasSecret() && a.node.Alone(), health.Alone.New())
 	a.expiryConditions(l, clock.System().Now())
 }
 
@@ -419,10 +415,8 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 		return err
 	}
 
-	// Look for signs of an earlier run before this one creates its directory and keys.
-	a.journalLost = a.lostJournal()
-	if err := atomicfile.MkdirAll(a.dir); err != nil {
-		return fmt.Errorf("--data-dir: %w", err)
+	if err := a.prepareDir(); err != nil {
+		return err
 	}
 	key, err := a.setUpIdentity(ctx)
 	if err != nil {
@@ -440,6 +434,11 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	}
 	if a.node, err = node.New(a.nodeConfig(key, members)); err != nil {
 		return fmt.Errorf("node %s: %w", a.cfg.NodeName, a.withAdvice(err))
+	}
+	if !journalMissing(a.dir) {
+		if err := removeMark(a.dir, startEmptyFile); err != nil {
+			return errors.Join(fmt.Errorf("--data-dir: %w", err), a.node.Close())
+		}
 	}
 	if err := a.openAudit(); err != nil {
 		return errors.Join(err, a.node.Close())
@@ -462,6 +461,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c.RedisValues = filepath.Join(a.dir, redisValuesFile)
 	c.Apps = a.cfg.Apps.matcher()
 	c.Credentials = a.auth.allCredentials()
+	c.Local = a.localAccess()
 	c.IssuerDir = filepath.Join(a.dir, issuerDir)
 	c.LastBackupFile = filepath.Join(a.dir, lastBackupFile)
 

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 
-	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/node"
 )
 
@@ -31,9 +30,6 @@ func (a *agent) printBanner(out io.Writer) {
 		fmt.Fprintf(w, "  Redis        %s\n", a.redisListener.Addr())
 	}
 	fmt.Fprintf(w, "  revocations  %s\n%s", durability, bannerKeyLines(a.verifier))
-	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
-		fmt.Fprintf(w, "  cluster      none: %s\n", health.Alone.New().Line(health.Alone.Message))
-	}
 
 	flag := a.clientFlags()
 	if !a.cfg.Dev {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/clustersecret"
@@ -73,15 +72,6 @@ func (a *agent) readCredentials(c *authFiles) error {
 	}
 	c.credentials, c.credentialsText = known, text
 	return nil
-}
-
-// warnOfEmptyGrants logs the callers in c that look restricted to no issuer, but are allowed all.
-func (a *agent) warnOfEmptyGrants(c *authFiles) {
-	if names := access.EmptyGrants(c.credentialsText); names != nil {
-		a.cfg.Logger.Warn("--credentials: empty grants allow every issuer: "+
-			"list the caller's issuers, or remove its credential. If all are meant, leave grants out",
-			"callers", strings.Join(names, ","))
-	}
 }
 
 // applyAuthFiles applies a new cluster secret and new credentials to the running node.
@@ -155,7 +145,6 @@ func (a *agent) loadCredentials(signaled bool) (applyFunc, error) {
 		// SIGHUP loads all files first and then applies them in turn, so the cluster secret may have been replaced
 		// since next was copied from a.auth. Do not put the old secret back.
 		next.secret, next.secretText = a.auth.secret, a.auth.secretText
-		a.warnOfEmptyGrants(&next)
 		return a.applyAuthFiles(next)
 	}, nil
 }

@@ -119,14 +119,23 @@ func (d Data) Describe(ctx context.Context, now time.Time, each func(node.Journa
 }
 
 // Repair makes a damaged journal usable by keeping only its readable records; see [node.RepairJournal]. The node must
-// be stopped.
+// be stopped. If the whole journal is lost, Repair accepts that, and the node may be running.
 func (d Data) Repair(ctx context.Context, now time.Time) (node.RepairReport, error) {
 	dir, err := d.journalPath()
 	if err != nil {
 		return node.RepairReport{}, err
 	}
+
+	lost := lostJournal(filepath.Dir(dir))
 	report, err := node.RepairJournal(ctx, dir, now)
-	if errors.Is(err, journal.ErrLocked) {
+	switch locked := errors.Is(err, journal.ErrLocked); {
+	case lost && (err == nil || locked || errors.Is(err, journal.ErrNotJournal)):
+		report.Repaired = true
+		const reason = "all of it is missing. Unless other nodes have the revocations, start the node, " +
+			"run revokd revoke --everything, and repeat your blocks"
+		report.Damage = append(report.Damage, node.Damage{File: journalDir, Reason: reason})
+		err = acceptLoss(filepath.Dir(dir))
+	case locked:
 		err = fmt.Errorf("%w: stop the agent first", err)
 	}
 	return report, err
@@ -150,6 +159,8 @@ func (d Data) Restore(ctx context.Context, backup io.Reader) (dir string, info n
 	dir = filepath.Join(dir, journalDir)
 	info, err = node.RestoreJournal(ctx, dir, ring, backup)
 	switch {
+	case err == nil:
+		err = removeMark(filepath.Dir(dir), journalLostFile)
 	case errors.Is(err, revocation.ErrKey):
 		err = fmt.Errorf("%w: first copy the %s of the node that made the backup to %s", err, keyRingFile, where)
 	case errors.Is(err, journal.ErrNotEmpty):
@@ -190,20 +201,6 @@ func (d Data) key(dir string) (revocation.Key, error) {
 		return revocation.Key{}, err
 	}
 	return id.key, nil
-}
-
-// lostJournal reports whether the node has lost its revocations: its directory has files of an earlier run, but no
-// journal. It returns false for a node with peers, which can copy the revocations from them, and for dev nodes and
-// in-memory nodes.
-func (a *agent) lostJournal() bool {
-	hasPeers := a.cfg.Cluster.enabled() && a.cfg.Cluster.BootstrapExpect != 1
-	if a.cfg.Dev || hasPeers || a.cfg.Node.Durability == node.DurabilityMemory || hasJournal(a.dir) {
-		return false
-	}
-	return slices.ContainsFunc([]string{generatedKeyFile, auditDir}, func(name string) bool {
-		_, err := os.Stat(filepath.Join(a.dir, name))
-		return err == nil
-	})
 }
 
 // withAdvice adds the remedy to startup errors that have one, such as a damaged journal.

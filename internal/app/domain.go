@@ -31,6 +31,9 @@ type DomainConfig struct {
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim are the claims that identify user and session. Empty: sub, sid or common equivalents.
 	UserClaim, SessionClaim string
+	// These are the fields of the same names in [token.Issuer].
+	Audiences, LogoutAudiences []string
+	AnyAudience                bool
 }
 
 const defaultTokenLifetime = 90 * 24 * time.Hour
@@ -79,6 +82,11 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 			"signs the tokens. Name a file with the secret or public key of your application, the URL of your " +
 			"identity provider or of its key set, or a file with several issuers. If your applications verify the " +
 			"tokens themselves, the node needs no key: use --no-issuer. To try revokd without configuration, use --dev")
+	case (len(d.Audiences)+len(d.LogoutAudiences) > 0 || d.AnyAudience) && (len(given) == 0 || d.NoIssuer):
+		return errors.New("--audience, --any-audience, --logout-audience: conflict: they need --jwt-secret-file, " +
+			"--issuer or --jwks-url. Each entry in the file of --issuers has its own audiences")
+	case len(d.Audiences) > 0 && d.AnyAudience:
+		return errors.New("--audience, --any-audience: conflict: use only one of them")
 	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.Unlimited):
 		return errors.New("--token-lifetime: out of range: 1s to 49y, or unlimited")
 	}
@@ -144,9 +152,11 @@ func (d *DomainConfig) Verifier() (*token.Verifier, error) {
 func (d *DomainConfig) policy(v *token.Verifier) revocation.Policy {
 	p := v.Policy()
 	p.Default.Omitted = p.Together && d.TokenLifetime == 0
+	p.Default.RefusesLonger = p.Default.Omitted
 	for _, i := range v.Issuers() {
 		if s, listed := p.Issuers[i.Name]; listed {
 			s.Omitted = i.MaxTokenLifetime == 0
+			s.RefusesLonger = s.Omitted
 			p.Issuers[i.Name] = s
 		}
 	}
@@ -173,5 +183,6 @@ func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 		Secret: d.Secret, PublicKey: d.PublicKey,
 		MaxTokenLifetime: lifetime, LifetimeWithoutIAT: withoutIAT,
 		UserClaim: d.UserClaim, SessionClaim: d.SessionClaim,
+		Audiences: d.Audiences, AnyAudience: d.AnyAudience, LogoutAudiences: d.LogoutAudiences,
 	}, len(d.issuerFlags()) > 0
 }

@@ -60,6 +60,11 @@ func (f *follower) Narrowed(c *revocation.Claims) bool {
 	return r == nil || client.Inside(r).Narrowed(c)
 }
 
+func (f *follower) Spent(c *revocation.Claims, payload []byte) bool {
+	r := f.replica.Load()
+	return r == nil || client.Inside(r).Spent(c, payload)
+}
+
 func (f *follower) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	if r := f.replica.Load(); r != nil {
 		return client.Inside(r).Explain(c)

@@ -42,6 +42,7 @@ type issuerJSON struct {
 	Algorithms         stringList   `json:"algorithms"`
 	Types              stringList   `json:"types"`
 	Audiences          stringList   `json:"audiences"`
+	AnyAudience        bool         `json:"any_audience"`
 	Leeway             jsonDuration `json:"leeway"`
 	Skew               jsonDuration `json:"skew"`
 	MaxTokenLifetime   Lifetime     `json:"max_token_lifetime"`
@@ -54,6 +55,7 @@ type issuerJSON struct {
 	ActorClaim         string       `json:"actor_claim"`
 	UserPool           string       `json:"user_pool"`
 	Logout             string       `json:"logout"`
+	LogoutAudiences    stringList   `json:"logout_audiences"`
 	LogoutAddress      string       `json:"logout_address"`
 	LogoutFor          stringList   `json:"logout_for"`
 
@@ -194,6 +196,12 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 		if e.Logout != "" && e.Logout != "session" && e.Logout != "user" {
 			return nil, fmt.Errorf(`%s: entry %d: logout: out of range: "session" or "user"`, path, n+1)
 		}
+		limits := map[string]stringList{"algorithms": e.Algorithms, "types": e.Types, "audiences": e.Audiences}
+		for name, l := range limits {
+			if l != nil && len(l) == 0 { // it would accept more than a list of one
+				return nil, fmt.Errorf("%s: entry %d: %s: missing: list at least one, or leave it out", path, n+1, name)
+			}
+		}
 
 		// Resolve the file names, and convert the entry.
 		for n, name := range e.SecretFile {
@@ -211,13 +219,13 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 		}
 		out = append(out, token.Issuer{
 			Name: *e.Issuer, JWKSURL: e.JWKSURL, KeysFile: relative(e.KeysFile), SecretFiles: e.SecretFile, Discovery: e.Discovery,
-			Algorithms: e.Algorithms, Types: e.Types, Audiences: e.Audiences,
+			Algorithms: e.Algorithms, Types: e.Types, Audiences: e.Audiences, AnyAudience: e.AnyAudience,
 			Leeway: time.Duration(e.Leeway), Skew: time.Duration(e.Skew),
 			MaxTokenLifetime: time.Duration(e.MaxTokenLifetime), MaxSessionLifetime: time.Duration(e.MaxSessionLifetime),
 			LifetimeWithoutIAT: time.Duration(e.LifetimeWithoutIAT),
 			UserClaim:          e.UserClaim, SessionClaim: e.SessionClaim, ClientClaim: e.ClientClaim, TenantClaim: e.TenantClaim, ActorClaim: e.ActorClaim,
 			LogoutUser: e.Logout == "user", LogoutAddress: e.LogoutAddress, LogoutFor: e.LogoutFor,
-			UserPool: e.UserPool, Webhook: webhook, Keycloak: e.Keycloak,
+			LogoutAudiences: e.LogoutAudiences, UserPool: e.UserPool, Webhook: webhook, Keycloak: e.Keycloak,
 		})
 	}
 	return out, nil

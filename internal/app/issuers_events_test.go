@@ -24,8 +24,8 @@ func TestDocumentedIssuersFilesAreValid(t *testing.T) {
 	guide = append(guide, events...)
 
 	files := regexp.MustCompile("```json\n(\\{\"issuers\"[^`]*)```").FindAllSubmatch(guide, -1)
-	if len(files) < 7 {
-		t.Fatalf("the docs have %d issuers files, want at least 7", len(files))
+	if len(files) < 6 {
+		t.Fatalf("the docs have %d issuers files, want at least 6", len(files))
 	}
 
 	for _, file := range files {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -75,6 +76,7 @@ func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
 	c.Share = a.exchangeReports
 	c.AutoVoters = a.cfg.Dev
 	c.Siblings = a.cfg.siblingJournals()
+	c.LostFile = filepath.Join(a.dir, journalLostFile)
 
 	g := &c.Gossip
 	g.KeyFile = filepath.Join(a.dir, gossipKeysFile)
@@ -178,6 +180,9 @@ func (a *agent) dialReplicationStream(ctx context.Context, name, addr string) (n
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	header := http.Header{peer.HeaderNode: {a.cfg.NodeName}}
+	if g := a.node.Gossip(); g != nil {
+		header.Set(peer.HeaderKin, hex.EncodeToString([]byte(g.Kin())))
+	}
 	stream, _, err := exchange.Dial(life, client, url, header)
 	if err != nil || !stop() {
 		cancel()

@@ -239,7 +239,7 @@ func removals(t *testing.T) map[string]removal {
 	}
 	secretRemoval := func(text string, gone, kept testCaller) removal {
 		path := file(next + old + ann + bob)
-		return removal{AgentConfig{ClusterSecretFile: path}, path, text, gone, kept}
+		return removal{AgentConfig{ClusterSecretFile: path, Alone: true}, path, text, gone, kept}
 	}
 
 	return map[string]removal{

@@ -64,7 +64,7 @@ func TestRemovedSecretClosesOnlyItsConnections(t *testing.T) {
 	signals, logged := make(chan os.Signal), new(logtest.Buffer)
 	cfg := AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), ClusterSecretFile: path, Reload: signals,
-		Domain: DomainConfig{NoIssuer: true}, Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
+		Domain: DomainConfig{NoIssuer: true}, Logger: hclog.New(&hclog.LoggerOptions{Output: logged}), Alone: true,
 	}
 	clientTLS := make(chan *tls.Config, 1)
 	cfg.ClientTLS = func(c *tls.Config) { clientTLS <- c }
@@ -278,7 +278,7 @@ func TestFormerSingleNodeMustJoinWithItsNameAndKey(t *testing.T) {
 func TestRestartWithAnotherSecretFailsWithAdvice(t *testing.T) {
 	t.Parallel()
 	cfg := AgentConfig{
-		NodeName: "b", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{NoIssuer: true},
+		NodeName: "b", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{NoIssuer: true}, Alone: true,
 	}
 	// start runs the node briefly, each time with a new secret.
 	start := func() error {
@@ -295,60 +295,6 @@ func TestRestartWithAnotherSecretFailsWithAdvice(t *testing.T) {
 	want := "If the node has never been ready, remove " + shellQuote(filepath.Join(cfg.DataDir, "b"))
 	if err := start(); !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("Agent() with another secret = %v, want an error with %q", err, want)
-	}
-}
-
-// A single node warns if its journal is missing but other files of an earlier run are there. The cases run in order, on
-// one directory.
-func TestSingleNodeWarnsOfLostJournal(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	for _, c := range []struct {
-		name        string
-		remove      []string
-		wantWarning bool
-	}{
-		{name: "first start"},
-		{name: "second start"},
-		{name: "only the key is left", remove: []string{journalDir, auditDir}, wantWarning: true},
-		{name: "only the audit is left", remove: []string{journalDir, generatedKeyFile}, wantWarning: true},
-	} {
-		for _, name := range c.remove {
-			if err := os.RemoveAll(filepath.Join(dir, "n1", name)); err != nil {
-				t.Fatal(err)
-			}
-		}
-
-		ctx, cancel := context.WithCancel(t.Context())
-		logged := new(logtest.Buffer)
-		addr := make(chan string, 1)
-		done := make(chan error, 1)
-		go func() {
-			defer close(addr)
-			done <- Agent(ctx, AgentConfig{
-				NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: dir, Domain: DomainConfig{NoIssuer: true},
-				Logger: hclog.New(&hclog.LoggerOptions{Output: logged}), Listening: func(at string) { addr <- at },
-			})
-		}()
-
-		if at, ok := <-addr; ok {
-			res := must(http.Get("http://" + at + "/readyz"))
-			ready := string(must(io.ReadAll(res.Body)))
-			res.Body.Close()
-			service := revokdv1connect.NewRevocationServiceClient(http.DefaultClient, "http://"+at)
-			status := must(service.Status(ctx, connect.NewRequest(&revokdv1.StatusRequest{}))).Msg.String()
-			for where, text := range map[string]string{"readiness": ready, "status": status, "log": logged.String()} {
-				if strings.Contains(text, "the journal was missing") != c.wantWarning {
-					t.Errorf("%s: the %s is %s, want a warning about the journal: %v", c.name, where, text,
-						c.wantWarning)
-				}
-			}
-		}
-
-		cancel()
-		if err := <-done; err != nil {
-			t.Fatalf("%s: Agent() = %v, want nil", c.name, err)
-		}
 	}
 }
 
@@ -464,24 +410,6 @@ func TestChooseOwnAddrPrefersSeedThenRoute(t *testing.T) {
 			route)
 		if got.String() != c.want {
 			t.Errorf("%s: chooseOwnAddr() = %s, want %s", c.name, got, c.want)
-		}
-	}
-}
-
-// In a cluster, a missing journal counts as lost only if the node has no peers from which to get the revocations.
-func TestJournalCountsAsLostOnlyWithoutPeers(t *testing.T) {
-	t.Parallel()
-	// An audit directory without a journal shows that the node has run before.
-	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, auditDir), 0o700); err != nil {
-		t.Fatal(err)
-	}
-
-	for voters, want := range map[int]bool{1: true, 3: false} {
-		a := &agent{dir: dir}
-		a.cfg.Cluster.BootstrapExpect = voters
-		if got := a.lostJournal(); got != want {
-			t.Errorf("lostJournal() with --bootstrap-expect %d = %v, want %v", voters, got, want)
 		}
 	}
 }

@@ -122,7 +122,7 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 	if a.peerClients == nil {
 		a.peerClients = map[string]*http.Client{}
 	}
-	t := transport.New(cfg, transport.DialPeer)
+	t := transport.New(cfg, a.dialPeer)
 	t.Trusted = &a.trustedConns
 	a.peerClients[name] = &http.Client{Transport: t}
 	return a.peerClients[name], scheme

@@ -28,7 +28,6 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 	a.dir = filepath.Join(cfg.DataDir, cfg.NodeName)
 	secretErr := a.readSecret(&a.auth)
 	problems := []error{err, secretErr, a.readCredentials(&a.auth)}
-	a.warnOfEmptyGrants(&a.auth)
 	if secretErr == nil {
 		problems = append(problems, a.loadTLS())
 	}

@@ -18,7 +18,7 @@ var destructiveCommands = map[string]string{
 	"blocks lift":           "Tokens that only this revocation rejects are accepted again.",
 	"withdraw":              "",
 	"members forget":        "The cluster gives this node up, and key rotations no longer wait for it.",
-	"voters remove":         "The node loses its vote. Add a voter first: two acknowledge a write from one disk.",
+	"voters remove":         "The node loses its vote. Add a voter first: two lose the quorum if either fails.",
 	"voters accept-loss":    "",
 	"keys remove":           "All nodes delete this gossip key.",
 	"keys fingerprint drop": "All nodes delete this fingerprint key.",

@@ -27,7 +27,8 @@ var commandGroups = []helpGroup{
 
 var agentFlagGroups = []helpGroup{
 	{"Get started", "dev config api-addr data-dir node-name help"},
-	{"Token issuers", "jwt-secret-file issuer jwks-url issuers no-issuer token-lifetime user-claim session-claim"},
+	{"Token issuers", `jwt-secret-file issuer jwks-url issuers no-issuer audience any-audience logout-audience
+		token-lifetime user-claim session-claim`},
 	{"Cluster", `join cluster-secret-file first-voters bootstrap-expect key-file gossip-addr gossip-key-file
 		gossip-advertise api-advertise max-staleness ack-timeout start-alone shutdown-delay`},
 	{

@@ -49,7 +49,6 @@ var Commands = []Command{
 	{Name: "READWRITE", Arity: 1},
 	{Name: "INFO", Arity: -1},
 	{Name: "TIME", Arity: 1},
-	{Name: "DBSIZE", Arity: 1},
 	{Name: "WAIT", Arity: 3},
 
 	{Name: "GET", Arity: 2, keyStep: -1},
@@ -115,7 +114,7 @@ type unsupportedCommand struct {
 var unsupportedCommands = func() map[string]*unsupportedCommand {
 	m := map[string]*unsupportedCommand{}
 	for why, names := range map[Error][2]string{ // names of commands that read, and of commands that write
-		errListing:    {"KEYS SCAN RANDOMKEY SMEMBERS SSCAN SCARD", ""},
+		errListing:    {"KEYS SCAN DBSIZE RANDOMKEY SMEMBERS SSCAN SCARD", ""},
 		errCannotUndo: {"", "FLUSHDB FLUSHALL GETDEL RENAME RENAMENX MOVE"},
 		errHash:       {"HEXISTS HGET HGETALL HKEYS HLEN HMGET", "HDEL HINCRBY HMSET HSET HSETNX"},
 		errCounter:    {"", "DECR DECRBY INCR INCRBY INCRBYFLOAT"},

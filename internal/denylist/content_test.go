@@ -173,8 +173,9 @@ func TestFindRejectsAmbiguousUserKeys(t *testing.T) {
 func TestTryPredictsRefusals(t *testing.T) {
 	for command, want := range map[string]string{
 		"PING": "", "SETEX bl:1 60 true": "", "MSET bl:1 1 bl:2 false": "in_use", "EXISTS bl:1 app:2": "key",
-		"SADD blacklist a": "", "EXPIRE blacklist 60": "", "SADD cart a": "set", "KEYS *": "listing", "FOO": "command",
-		"DEL TOKEN_" + jwt: "deletion", "SET TOKEN_" + jwt + " {}": "session", "SET revoked_before:7 1": "time",
+		"SADD blacklist a": "", "EXPIRE blacklist 60": "deletion",
+		"SADD cart a": "set", "KEYS *": "listing", "FOO": "command",
+		"DEL TOKEN_" + jwt: "session", "SET TOKEN_" + jwt + " {}": "session", "SET revoked_before:7 1": "time",
 	} {
 		var args [][]byte
 		for arg := range strings.FieldsSeq(command) {
@@ -204,7 +205,7 @@ func TestGuessProposesValidLayout(t *testing.T) {
 	}
 }
 
-// A key that is only a JWT or UUID looks like a session store if it is set to an object or deleted, and is refused. The
+// A key that is only a JWT or UUID may be a session, unless its value says otherwise, and is refused. The
 // error suggests --redis-key '{jti}', and with that layout the same command is accepted.
 func TestRefusalOfBareKeySuggestsWorkingLayout(t *testing.T) {
 	withLayout, err := NewKeys("{jti}")
@@ -212,7 +213,7 @@ func TestRefusalOfBareKeySuggestsWorkingLayout(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, command := range []string{"SET " + jwt + ` {"a":1}`, "SET " + uuid + ` {"a":1}`, "DEL " + jwt} {
+	for _, command := range []string{"SET " + jwt + ` {"a":1}`, "SET " + uuid + ` {"a":1}`, "SET " + jwt + " 1"} {
 		var args [][]byte
 		for arg := range strings.FieldsSeq(command) {
 			args = append(args, []byte(arg))

@@ -11,6 +11,6 @@
 //   - commands.go, errors.go: the supported commands, and the errors for everything else.
 //   - options.go: [Command.Options] parses conditions and expiries.
 //   - probes.go: what client libraries send by themselves when they connect.
-//   - trial.go, hazards.go: [Trial] predicts where a node would refuse a command, or differ from Redis.
+//   - trial.go, differences.go: [Trial] predicts where a node would refuse a command, or differ from Redis.
 //   - guess.go: proposals for --redis-key.
 package denylist

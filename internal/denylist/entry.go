@@ -20,7 +20,7 @@ type Entry struct {
 }
 
 // Entry returns the revocation that "SET key value" stands for. If the write is refused, pass the error to [Problem]
-// for an explanation.
+// for an explanation. With [ErrMaybeSession], e is valid too.
 func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	var ok bool
 	e.Name, ok = k.Find(key)
@@ -46,6 +46,8 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 		return e, errValueTooLong
 	case !in.isObject && meansActive(in.text):
 		return e, errValueMeansActive
+	case e.MaybeSession(value):
+		return e, ErrMaybeSession // e has no group, so no other key can get its value
 	case !in.isObject && meansRevoked(in.text) && len(in.withoutExpiry) < 256:
 		e.Attachment.Usual = Pack(in.withoutExpiry, nil)
 	}
@@ -53,6 +55,12 @@ func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
 	e.Attachment.Group = string(AppendGroup(nil, e.Prefix))
 	e.Wrapped = in.serialized
 	return e, nil
+}
+
+// MaybeSession reports whether the key may belong to a session store rather than a denylist: it contains a JWT, and
+// neither the key nor its value has a word such as "revoked". value is nil if it is not known.
+func (n *Name) MaybeSession(value []byte) bool {
+	return n.JWT && n.Neutral && classOf([]byte(decodeValue(value).text))&wordRevoked == 0
 }
 
 // The formats in which [Pack] stores a value. The first byte of the stored value is one of these.

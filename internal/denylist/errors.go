@@ -50,8 +50,14 @@ const (
 	errLooksLikeSession Error = onlyTokensPrefix +
 		"and this looks like a session: the value is an object, and the key does " +
 		"not say that it is denied. Sessions belong in Redis. " + redisKeyAdvice
-	ErrDelete Error = "REFUSED a revocation cannot be taken back. If deleting this key is a logout, the key is a " +
-		"session and belongs in Redis. " + redisKeyAdvice
+	ErrMaybeSession Error = onlyTokensPrefix + "and this key does not say that its token is revoked. " +
+		"Sessions belong in Redis. " + redisKeyAdvice
+	ErrDelete Error = "REFUSED a revocation cannot be taken back. If this key is a session, keep it in Redis. " +
+		"If it has the time of a user's logout, leave it, and compare that time with iat"
+	ErrShorten Error = "REFUSED a revocation cannot be shortened: give the key its TTL when you set it, " +
+		"as with SETEX"
+	ErrSetExpiry Error = "REFUSED a set cannot expire, because revokd does not know its members: " +
+		"remove the EXPIRE, or give each token a key of its own with SETEX"
 	errValueNotTime Error = "REFUSED the key names a user, so its value must be the time of the logout: " +
 		"a Unix time, or RFC 3339. To ban a user, use revokd block. " +
 		"If the key names a token, state --redis-key 'prefix:{jti}'"
@@ -97,6 +103,7 @@ const (
 var errorKinds = map[Error]string{
 	ErrNoToken: "key", errTwoTokens: "tokens", errTaggedCache: "tags", errValueTooLong: "size",
 	errValueMeansActive: "in_use", errLooksLikeSession: "session", ErrDelete: "deletion", errValueNotTime: "time",
+	ErrMaybeSession: "session", ErrShorten: "deletion", ErrSetExpiry: "deletion",
 	errUnknownSet: "set", errInvalidMember: "member",
 	errListing: "listing", errCannotUndo: "undo", errHash: "hash", errCounter: "counter", errScript: "script",
 	errOtherData: "data",

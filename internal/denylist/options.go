@@ -13,8 +13,6 @@ import (
 type Now struct {
 	// Wall is the system clock. Guarded is the node's own clock, which filters out sudden jumps of the system clock.
 	Wall, Guarded int64
-	// Ceiling is the node's configured limit on token lifetimes. A higher value than [Longest] raises the cap on TTLs.
-	Ceiling time.Duration
 }
 
 // Options are the conditions and the expiry of SET, GETEX, EXPIRE and their variants.
@@ -23,7 +21,28 @@ type Options struct {
 
 	Until   int64 // the expiry in Unix milliseconds, or 0 if the command gives none
 	Persist bool  // Redis would remove the expiry
-	Delete  bool  // the expiry is not positive, so Redis would delete the key
+	Delete  bool  // the expiry is past, so Redis would delete the key
+}
+
+// Forever stands for the expiry of a key without a TTL.
+const Forever = math.MaxInt64
+
+// expiryTolerance is the difference in milliseconds up to which two expiries are the same. Applications round their
+// TTLs.
+const expiryTolerance = 2000
+
+// Changes reports whether the conditions of EXPIRE or PERSIST hold for a key that expires at end, in Unix milliseconds.
+func (o *Options) Changes(end int64) bool {
+	if o.NX && end != Forever || (o.XX || o.Persist) && end == Forever {
+		return false
+	}
+	return (!o.GT || o.Until > end) && (!o.LT || o.Until < end)
+}
+
+// Shortens reports whether EXPIRE would take time from a revocation that ends at end, in Unix milliseconds. That of a
+// whole token ends at the token's exp whatever TTL its key is given, so only a deletion counts for it.
+func (o *Options) Shortens(end int64, wholeToken bool) bool {
+	return o.Until < end-expiryTolerance && (o.Delete || !wholeToken)
 }
 
 // Options parses the options of a command that has the right number of arguments. Errors are of type [Error].
@@ -129,13 +148,13 @@ func (c *Command) parseExpireOptions(args [][]byte, now Now) (o Options, err err
 		o.Delete = true
 	default:
 		o.Until, err = c.Deadline(args[2], expireUnits[c.Name], now)
+		o.Delete = o.Until <= now.Wall
 	}
 	return o, err
 }
 
-// Longest caps the TTL of a revocation, in milliseconds. Some applications set a TTL of ten years to mean "forever". No
-// token that revokd accepts lives longer than this, unless [Now.Ceiling] is higher.
-const Longest = int64((revocation.MaxCeiling - time.Hour) / time.Millisecond)
+// Longest caps the TTL of a revocation, in milliseconds. A node keeps a key that lasts so long for good.
+const Longest = int64((revocation.Unlimited - time.Hour) / time.Millisecond)
 
 // Deadline converts an expiry argument into Unix milliseconds. unit is EX, PX, EXAT or PXAT, as in SET.
 func (c *Command) Deadline(text []byte, unit string, now Now) (ms int64, err error) {
@@ -154,7 +173,7 @@ func (c *Command) Deadline(text []byte, unit string, now Now) (ms int64, err err
 			ms += max(now.Wall, now.Guarded)
 		}
 		if ms >= Year2000 { // a smaller number means that the client has used the wrong unit
-			return min(ms, min(now.Wall, now.Guarded)+max(Longest, (now.Ceiling-time.Hour).Milliseconds())), nil
+			return min(ms, min(now.Wall, now.Guarded)+Longest), nil
 		}
 	}
 	return 0, Error("ERR invalid expire time in '" + strings.ToLower(c.Name) + "' command")

@@ -13,7 +13,7 @@ const tieBreakerKey = "__Booksleeve_TieBreak"
 func IsProbe(args [][]byte) bool {
 	switch strings.ToUpper(string(args[0])) {
 	case "SENTINEL", "ROLE", "MODULE", "ACL", "ASKING", "LATENCY", "MEMORY", "SLOWLOG", "PUBSUB", "UNSUBSCRIBE",
-		"PUNSUBSCRIBE", "SUNSUBSCRIBE":
+		"PUNSUBSCRIBE", "SUNSUBSCRIBE", "DBSIZE":
 		return true
 	case "GET":
 		return len(args) == 2 && string(args[1]) == tieBreakerKey

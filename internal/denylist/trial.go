@@ -21,39 +21,43 @@ type Trial struct {
 	// redisKeys has the keys that Redis would hold, indexed by a hash of the key. Each member of a set counts as a key
 	// of its own.
 	redisKeys map[uint64]keyState
-	// revokedUntil maps the hash of a token id to the expiry of its revocation on the node, in Unix milliseconds.
-	revokedUntil map[uint64]int64
+	// revocations has what the node would hold, indexed by a hash of the token id, or of the key if it names a user.
+	revocations map[uint64]revocationState
 }
 
 // keyState is what a Trial tracks for a Redis key, in Unix milliseconds. until is the key's expiry. cutoff is the
 // latest logout time that was written to it, if the key names a user.
 type keyState struct{ until, cutoff int64 }
 
-const (
-	forever = 1<<63 - 1
-	// maxTrackedKeys bounds the memory of a Trial. At this number of keys it forgets them all and starts over. Little
-	// is lost, because an application uses later keys in the same way.
-	maxTrackedKeys = 1 << 20
-	// expiryTolerance is the difference in milliseconds up to which two expiries are the same. Applications round their
-	// TTLs.
-	expiryTolerance = 2000
-)
+// revocationState is what a Trial tracks for a revocation on the node, in Unix milliseconds. until is the latest expiry
+// that was stated. withoutTTL is when its key was set without a TTL, or 0 if it has one.
+type revocationState struct{ until, withoutTTL int64 }
+
+// end returns when the revocation expires.
+func (r revocationState) end() int64 {
+	if r.withoutTTL != 0 {
+		return Forever
+	}
+	return r.until
+}
+
+// maxTrackedKeys bounds the memory of a Trial. At this number of keys it forgets them all and starts over. Little is
+// lost, because an application uses later keys in the same way.
+const maxTrackedKeys = 1 << 20
 
 // NewTrial returns a Trial that recognises keys with k, and assumes that Redis starts out empty.
 func NewTrial(k *Keys) *Trial {
-	return &Trial{k, maphash.MakeSeed(), map[uint64]keyState{}, map[uint64]int64{}}
+	return &Trial{k, maphash.MakeSeed(), map[uint64]keyState{}, map[uint64]revocationState{}}
 }
 
 // Result is the prediction for one command. Key and Err are both nil for a command without keys, such as PING.
 type Result struct {
-	Key    []byte // the key that Err or Hazard is about, or else the first key
-	Err    error  // the node refuses the command; see [Problem]
-	Hazard Hazard // the node accepts the command, but differs from Redis; may be empty
+	Key        []byte     // the key that Err or Difference is about, or else the first key
+	Err        error      // the node refuses the command; see [Problem]
+	Difference Difference // may be empty
 
-	Denylist bool // the node would understand some key of the command
-	// Neutral is true if a key contains a JWT but no word such as "revoked", so that it may be a session.
-	Neutral bool
-	Tokens  []Token // the JWTs that the command's keys contain
+	Denylist bool    // the node would understand some key of the command
+	Tokens   []Token // the JWTs that the command's keys contain
 }
 
 // Token is a whole JWT from a key, with some of its claims. It has not been verified.
@@ -166,11 +170,10 @@ type keyTrial struct {
 	now int64
 }
 
-// recordHazard records h in the result, unless that already has an error or a hazard. A harmful hazard does replace a
-// harmless one.
-func (s *keyTrial) recordHazard(h Hazard) {
-	if s.Err == nil && (s.Hazard == "" || s.Hazard.Harmless() && !h.Harmless()) {
-		s.Key, s.Hazard = s.key, h
+// recordDifference records d in the result, unless that already has an error or a difference.
+func (s *keyTrial) recordDifference(d Difference) {
+	if s.Err == nil && s.Difference == "" {
+		s.Key, s.Difference = s.key, d
 	}
 }
 
@@ -187,13 +190,9 @@ func (s *keyTrial) try(args [][]byte) error {
 	name, found := s.keys.Find(s.key)
 	e := Entry{Name: name}
 	switch {
-	case !found && expireUnits[s.cmd.Name] != "" && s.keys.IsSet(s.key):
+	case !found && (expireUnits[s.cmd.Name] != "" || s.cmd.Name == "PERSIST") && s.keys.IsSet(s.key):
 		s.Denylist = true
-		if s.Delete {
-			s.recordHazard(Deletion)
-		}
-		s.recordHazard(ttlDiffers)
-		return nil
+		return ErrSetExpiry
 	case !found:
 		return KeyError(s.key)
 	case s.cmd.valueOffset > 0:
@@ -202,20 +201,16 @@ func (s *keyTrial) try(args [][]byte) error {
 		if e, err = s.keys.Entry(s.key, value); err != nil {
 			return err
 		}
-		if name.MaybeSession(value) {
-			s.recordHazard(Sessions)
-		} else if e.Wrapped && e.Attachment.Usual == "" {
-			s.recordHazard(valueUnreadable)
+		if e.Wrapped && e.Attachment.Usual == "" {
+			s.recordDifference(valueUnreadable)
 		}
-	case name.Neutral && (s.cmd.Name == "DEL" || s.cmd.Name == "UNLINK"):
-		return ErrDelete
+	case name.MaybeSession(nil): // the node refuses such a lookup at least for some tokens
+		return ErrMaybeSession
 	}
-
-	s.Neutral = s.Neutral || name.MaybeSession(nil)
 	return s.simulate(&e, string(s.key))
 }
 
-// simulate records the hazards of applying the command to e, and updates the tracked state. place is the Redis key,
+// simulate records the differences of applying the command to e, and updates the tracked state. place is the Redis key,
 // followed by the member for a set.
 func (s *keyTrial) simulate(e *Entry, place string) error {
 	s.Denylist = true
@@ -235,57 +230,69 @@ func (s *keyTrial) simulate(e *Entry, place string) error {
 		return errCutoffAhead
 	}
 
-	// First find the hazards that do not depend on a change of the key: ignored deletions, and reads that the node
-	// would answer differently from Redis.
+	// First find the deletions, and the reads that the node would answer differently from Redis.
 	keyHash := maphash.String(s.seed, place)
 	idHash := maphash.String(s.seed, strings.ToLower(id))
-	was := s.redisKeys[keyHash]
+	if e.User {
+		idHash = keyHash
+	}
+	was, held := s.redisKeys[keyHash], s.revocations[idHash]
 	exists := was.until > s.now
 	stores := s.cmd.valueOffset > 0 || s.cmd.Name == "SADD"
 	reads := !s.cmd.Writes || !stores || s.NX || s.XX || s.Get
+	expires := expireUnits[s.cmd.Name] != ""
 	switch {
-	case s.Delete, s.Until != 0 && s.Until <= s.now:
-		s.recordHazard(Deletion)
-	case s.Persist:
-		s.recordHazard(persistIgnored)
+	case s.Delete && !expires:
+		return ErrDelete
 	case tok.expires != 0 && tok.expires <= s.now:
-		s.recordHazard(tokenExpired)
-	case reads && !exists && !e.User && s.revokedUntil[idHash] > s.now:
-		s.recordHazard(idSharedByKeys)
-	case exists && (e.JWT || was.until == forever || !e.User && s.revokedUntil[idHash] > was.until+expiryTolerance) &&
+		s.recordDifference(tokenExpired)
+	case reads && !exists && held.end() > s.now:
+		s.recordDifference(idSharedByKeys)
+	case exists && (e.JWT || held.end()-expiryTolerance > was.until) &&
 		(strings.HasSuffix(s.cmd.Name, "TTL") || strings.HasSuffix(s.cmd.Name, "EXPIRETIME")):
-		s.recordHazard(ttlDiffers)
+		s.recordDifference(ttlDiffers)
 	}
 
-	// If the command changes the key, find the hazards of that change, such as a shortened TTL.
+	// EXPIRE can give an end to a key without a TTL only for a short time.
+	provisional := held.until != Forever && s.now-held.withoutTTL < revocation.ProvisionalFor.Milliseconds()
+	if expires && !provisional && held.end() > s.now && s.Changes(held.end()) && s.Shortens(held.end(), e.JWT) {
+		return ErrShorten
+	}
+
+	// If the command changes the key, find the differences of that change, such as a shortened TTL.
 	until, changes := s.expiryAfterCommand(was, exists, stores)
 	if !changes {
 		return nil
 	}
+	if !stores && provisional {
+		held.withoutTTL = 0
+	}
 	switch {
 	case e.User && stores && e.Cutoff < was.cutoff:
-		s.recordHazard(cutoffLowered)
-	case e.User && exists && until < was.until-expiryTolerance:
-		s.recordHazard(userTTLShortened)
-	case !e.User && until < max(tok.expires, s.revokedUntil[idHash])-expiryTolerance:
-		s.recordHazard(ttlShortened)
+		s.recordDifference(cutoffLowered)
+	case until < max(tok.expires, held.end())-expiryTolerance:
+		s.recordDifference(ttlShortened)
 	// The key is new, but its id is already revoked under a different key. The node keeps one revocation per id, so
 	// both keys would exist until the later expiry.
-	case !e.User && !exists && s.revokedUntil[idHash] > s.now:
-		s.recordHazard(idSharedByKeys)
+	case !exists && held.end() > s.now:
+		s.recordDifference(idSharedByKeys)
 	}
 
 	// Record the key's new state in Redis, and how long the node would keep the id revoked.
 	if len(s.redisKeys) == maxTrackedKeys {
 		clear(s.redisKeys)
-		clear(s.revokedUntil)
+		clear(s.revocations)
 	}
 	s.redisKeys[keyHash] = keyState{until, max(was.cutoff, e.Cutoff)}
-	if e.JWT {
-		s.revokedUntil[idHash] = max(s.revokedUntil[idHash], cmp.Or(tok.expires, forever))
-	} else if !e.User {
-		s.revokedUntil[idHash] = max(s.revokedUntil[idHash], until)
+	switch {
+	case e.JWT:
+		held.until = max(held.until, cmp.Or(tok.expires, Forever))
+	case until == Forever && !s.cmd.keyIsSet:
+		held.withoutTTL = cmp.Or(held.withoutTTL, s.now)
+	default:
+		held.until = max(held.until, until)
 	}
+	s.revocations[idHash] = held
 	return nil
 }
 
@@ -298,10 +305,9 @@ func (s *keyTrial) expiryAfterCommand(was keyState, exists, stores bool) (until 
 	case stores && s.KeepTTL && exists:
 		return was.until, true
 	case stores:
-		return cmp.Or(s.Until, forever), true
+		return cmp.Or(s.Until, Forever), true
+	case s.Persist:
+		return Forever, exists
 	}
-
-	endless := was.until == forever
-	skips := s.NX && !endless || s.XX && endless || s.GT && s.Until <= was.until || s.LT && s.Until >= was.until
-	return s.Until, exists && s.Until != 0 && !skips
+	return s.Until, exists && (s.Until != 0 || s.Delete) && s.Changes(was.until)
 }

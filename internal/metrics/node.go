@@ -93,7 +93,7 @@ func (m emitter) emitTable(st *node.Status) {
 		t.BytesLimit)
 	gauge(m, "live_shapes", "Combinations of claim names with live records.", t.LiveShapes)
 	gauge(m, "live_shapes_limit", "Combinations of claim names that writers may use.", revocation.MaxLiveShapes)
-	gauge(m, "blocks_ending", "Blocks that expire within 7 days, counted every ten minutes.", st.Census.BlocksEnding)
+	gauge(m, "blocks_ending", "Bans of release 0.9 or earlier that expire within 7 days.", st.Census.BlocksEnding)
 
 	gauge(m, "filter_saturation", "Fill ratio of the Bloom filter, including evicted records.", t.Saturation)
 	gauge(m, "filter_false_positives_ratio",

@@ -66,6 +66,7 @@ var reachable = map[string]error{
 	"node.ErrBusy":                 node.ErrBusy,
 	"node.ErrAck":                  node.ErrAck,
 	"node.ErrVoters":               node.ErrVoters,
+	"node.ErrEndsRules":            node.ErrEndsRules,
 	"node.ErrKeys":                 node.ErrKeys,
 	"node.ErrNoCluster":            node.ErrNoCluster,
 	"node.ErrSession":              node.ErrSession,

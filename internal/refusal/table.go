@@ -35,6 +35,7 @@ var (
 	ErrPanic         = errors.New("handler panicked")
 	ErrNoCredential  = errors.New("no credential")
 	ErrOutside       = errors.New("the address is on no network of applications")
+	ErrAccount       = errors.New("not for other accounts of the machine")
 	ErrNotForApps    = errors.New("not over the network of applications")
 	ErrPlaintext     = errors.New("a token without TLS")
 	ErrFailures      = errors.New("too many tokens that are not ours")
@@ -117,7 +118,7 @@ var table = []row{
 	is(node.ErrLockout, FailedPrecondition, "lockout", "match",
 		"nothing was revoked, because the next login would be refused too").limit(revocation.UndatedAdvice(0)),
 	is(ErrVoid, FailedPrecondition, "void", "who", "the logout was stored, but matches no token"),
-	is(ErrIncomplete, FailedPrecondition, "incomplete", "token", "the logout was stored, but may miss tokens"),
+	is(ErrIncomplete, FailedPrecondition, "incomplete", "token", "the write was stored, but may miss tokens"),
 	is(ErrNextLogin, FailedPrecondition, "next_login", "",
 		"the logout was stored, but a new login may be rejected too"),
 	is(node.ErrNotReady, Unavailable, "not_ready", "", "the node is not ready").retry(1),
@@ -202,6 +203,9 @@ var table = []row{
 		"without TLS applications on the network may check and revoke; keys, replicas and administration need "+
 			"TLS, or a caller on the node's machine or in its container").
 		limit("over TLS, or from a loopback address"),
+	is(ErrAccount, PermissionDenied, "not_allowed", "authorization",
+		"this needs an admin: call as the node's account or root, without a proxy, or send the token in the node's "+
+			"file admin.token (--token-file)"),
 	is(ErrPlaintext, PermissionDenied, "plaintext", "authorization",
 		"a bearer token was sent where others could read it: replace it").
 		limit("over TLS only, or from a loopback address"),

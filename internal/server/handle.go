@@ -58,7 +58,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	// Reverse proxies and identity providers send no revokd credential, so their routes get special treatment.
 	route := s.route(r.URL.Path)
-	sender := access.Sender{Addr: r.RemoteAddr, Zone: zoneOf(r.Context()), TLS: r.TLS}
+	sender := senderOf(r.Context())
+	sender.Addr, sender.TLS = r.RemoteAddr, r.TLS
 	if sender.Zone != access.Outside {
 		if route.Open == Proxy || route.Open == Signed {
 			// A trusted connection is never evicted. Mark it only after the request has finished, so that a client
@@ -124,6 +125,7 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 	if route.Authorization != nil {
 		header = route.Authorization(r)
 	}
+	sender.Forwarded = r.TLS == nil && isForwarded(r.Header)
 	req := &Request{
 		Call: access.Call{From: r.RemoteAddr, Method: route.Audit}, Sender: WithSecret(sender, header),
 		Header: r.Header, Control: http.NewResponseController(w), server: s, route: route, began: time.Now(),
@@ -139,6 +141,11 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 		}
 	}
 	return req
+}
+
+// isForwarded reports whether a request has one of the headers that reverse proxies add.
+func isForwarded(h http.Header) bool {
+	return h["X-Forwarded-For"] != nil || h["X-Real-Ip"] != nil || h["Forwarded"] != nil || h["Via"] != nil
 }
 
 // WithSecret returns s with the bearer token from its Authorization headers. More than one header counts as an invalid

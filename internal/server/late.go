@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -39,7 +40,7 @@ func (s *Server) applyDeadlineHeader(
 		return now > deadline
 	}
 	if !late() {
-		return admission.WithLate(ctx, late), true
+		return withAttempt(admission.WithLate(ctx, late), w, r), true
 	}
 
 	// This refusal is routine, because clients use it to learn the server's clock. So it appears neither in the metrics
@@ -47,4 +48,24 @@ func (s *Server) applyDeadlineHeader(
 	_, _ = io.CopyN(io.Discard, r.Body, int64(s.Limits.Batch)) // it ends with io.EOF, or the caller has gone
 	s.refuse(w, r, connectError(refusal.Of(admission.ErrLate), admission.ErrLate))
 	return nil, false
+}
+
+// withAttempt attaches an [admission.Attempt] to ctx if the request has the header [transport.HeaderBegan].
+func withAttempt(ctx context.Context, w http.ResponseWriter, r *http.Request) context.Context {
+	began, err := strconv.ParseInt(r.Header.Get(transport.HeaderBegan), 10, 64)
+	if err != nil {
+		return ctx
+	}
+
+	confirmsReuse := func(positions []int) bool {
+		list := fmt.Sprint(positions)
+		if r.Header.Get(transport.HeaderReuse) == list {
+			return true
+		}
+		w.Header().Set(transport.HeaderReuse, list)
+		w.Header().Set(transport.HeaderTime, strconv.FormatInt(DeadlineNow(), 10))
+		return false
+	}
+	age := max(0, time.Since(time.UnixMilli(began)))
+	return admission.WithAttempt(ctx, admission.Attempt{Age: age, ConfirmsReuse: confirmsReuse})
 }

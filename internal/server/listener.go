@@ -45,7 +45,8 @@ func (s *Server) Limit(ln net.Listener) net.Listener { return s.newListener(ln) 
 // checks.
 func (s *Server) Open(ctx context.Context, c net.Conn) (context.Context, net.Conn, access.Sender, error) {
 	ctx = s.ConnContext(ctx, c)
-	sender := access.Sender{Addr: c.RemoteAddr().String(), Zone: zoneOf(ctx)}
+	sender := senderOf(ctx)
+	sender.Addr = c.RemoteAddr().String()
 	if s.TLS == nil {
 		if own, ok := c.(*conn); ok {
 			c = own.Conn // unwrap it, so that the caller can reach the underlying socket
@@ -233,8 +234,8 @@ func clientNetwork(a net.Addr) netip.Prefix {
 }
 
 type (
-	connKey struct{}
-	zoneKey struct{}
+	connKey   struct{}
+	senderKey struct{}
 )
 
 // ConnContext returns the context for the requests of a connection.
@@ -245,12 +246,17 @@ func (s *Server) ConnContext(ctx context.Context, c net.Conn) context.Context {
 	case *returnedConn:
 		c = outer.accepted
 	}
-	return context.WithValue(context.WithValue(ctx, zoneKey{}, s.Guard.Zone(c)), connKey{}, c)
+	ctx = context.WithValue(ctx, connKey{}, c)
+	if own, ok := c.(*conn); ok {
+		c = own.Conn
+	}
+	return context.WithValue(ctx, senderKey{}, s.Guard.SenderOf(c))
 }
 
-func zoneOf(ctx context.Context) access.Zone {
-	zone, _ := ctx.Value(zoneKey{}).(access.Zone)
-	return zone
+// senderOf returns what the senders on a request's connection have in common.
+func senderOf(ctx context.Context) access.Sender {
+	sender, _ := ctx.Value(senderKey{}).(access.Sender)
+	return sender
 }
 
 // LowerRTO lowers the TCP retransmission timeout of a request's connection, so that a lost packet stalls it only

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -60,6 +61,9 @@ func (c *Checker) Attached(lookup *AttachmentLookup) revocation.Attached {
 	}
 	return attached
 }
+
+// CatchUp waits briefly until the replica has every acknowledged write, and reports whether it does.
+func (c *Checker) CatchUp(ctx context.Context) bool { return c.replica.ReadNow(ctx) == nil }
 
 // confineAttachment stops a caller whose grant covers only part of an issuer, such as a tenant, from overwriting the
 // Redis values of other callers. Such a caller must revoke by token, and the Redis key must contain that token.

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
@@ -35,7 +36,8 @@ type Checker struct {
 	hintLoggedAt atomic.Int64    // when a hint was last logged, Unix milliseconds
 	lateTokens   view.LateTokens // detects revoked tokens that were issued after their logout
 
-	keylessLoggedAt atomic.Int64 // like hintLoggedAt, for the warning about --no-issuer, which must not hide a hint
+	// These are like hintLoggedAt, for warnings about settings, which must not hide a hint.
+	keylessLoggedAt, audienceLoggedAt atomic.Int64
 }
 
 // NewChecker returns a Checker. It writes advice on how to avoid Unknown verdicts to log, because a proxy that asks for
@@ -96,6 +98,10 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 			}
 		}
 
+		if req.Text.OnlyIfValid && exceedsLifetime(&res.Verdict) {
+			res.Verdict, res.Err = c.ignoreIfUpToDate(ctx, res.claims, req.Freshness)
+		}
+
 		if didFreshRead {
 			res.Verdict = view.AfterRead(res.Verdict, caughtUp)
 		}
@@ -121,8 +127,8 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		}
 	default:
 		c.statusCounters[res.Status].Inc()
-		if req.Text.Value != "" || req.NeedsToken {
-			c.warnIfKeyless(res.Err)
+		if req.NeedsToken && errors.Is(res.Err, keyless.Err) {
+			c.WarnKeyless()
 		}
 	}
 	return res
@@ -147,7 +153,7 @@ func (c *Checker) parseOrVerify(ctx context.Context, req *CheckRequest, res *Che
 	case req.Text.Value == "":
 		t, res.Err = c.verifyWithShortcut(ctx, "token", req.Token, shortcut)
 	case req.Text.Verified:
-		res.claims, res.Err = req.Text.parse()
+		res.claims, res.Err = req.Text.parse(c.replica.Now())
 	default:
 		t, res.Err = c.verifyText(ctx, &req.Text, shortcut)
 	}

@@ -29,9 +29,6 @@ func (c *Checker) Conditions(l *health.List) {
 			"is shorter than 32 bytes: anybody who has a token can try to guess it, and could then forge tokens")
 		add(k.WithoutTLS, health.KeysWithoutTLS,
 			"the keys", "are fetched without TLS: anybody who can change traffic in this network can forge tokens")
-		if k.SharedKeys {
-			l.Add(health.SharedKeys.New())
-		}
 		if k.SeveralHosts {
 			l.Add(health.SeveralHosts.New())
 		}

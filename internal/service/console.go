@@ -15,18 +15,20 @@ import (
 
 // EachStanding calls fn for each rule that also rejects future logins, such as a block, until fn returns false. It
 // scans the whole table.
-func (c *Checker) EachStanding(fn func(revocation.Standing) bool) { c.node.EachStanding(fn) }
+func (c *Checker) EachStanding(fn func(revocation.Standing) bool) {
+	c.node.Table().EachStanding(c.node.Now(), fn)
+}
 
 // IsStanding reports whether the rule with fingerprint f is in force and also rejects future logins, as a block does.
 func (c *Checker) IsStanding(f revocation.Fingerprint) bool {
-	_, ok := c.node.Standing(f)
+	_, ok := c.node.Table().Standing(f, c.node.Now())
 	return ok
 }
 
 // RulesOut reports whether it is certain that no rule with the given claim names and [revocation.Class] matches a
 // token, although claims may hold only some of the token's claims.
 func (c *Checker) RulesOut(claims *revocation.Claims, names []string, class revocation.Class) bool {
-	return c.node.RulesOut(claims, names, class)
+	return c.node.Table().RulesOut(claims, names, class, c.node.Now())
 }
 
 // NeedsIssuer reports whether the caller's writes must name their issuer, because there is no default issuer for this

@@ -61,7 +61,7 @@ func (w *Writer) tryLogout(
 	// From here on w writes to the sandbox, which first learns what the tokens look like.
 	w = &Writer{cfg: w.cfg, checker: w.checker, node: sandbox.Node}
 	for _, t := range tokens {
-		w.node.SawAs(t.claims, t.Refresh)
+		w.node.SawAs(t.claims, useOf(t.Refresh))
 	}
 
 	// Plan and write the logout as [Writer.Logout] does.
@@ -79,7 +79,7 @@ func (w *Writer) tryLogout(
 		results[i].Err = err
 	}
 	result := plan.mergeResults(results)
-	failure := w.logoutError(plan, results, Options{})
+	failure := w.logoutError(ctx, plan, results, Options{})
 
 	out := DiagnosedLogout{Name: kind.name, Fails: failure != nil}
 	if result.Rule.Shape != nil {

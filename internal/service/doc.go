@@ -15,7 +15,7 @@
 //     ids.go (checks by jti or user id), consistency.go (Revokd-After and fresh reads), replica.go, sync.go (for
 //     libraries that cache verdicts) and sample.go.
 //   - Writes: write.go (start here), write_request.go, resolve*.go (from a write request to a request for the node),
-//     nomatch.go and issuers.go (warnings), queue.go (group commit), unauthenticated.go, withdraw.go and rotate.go
+//     nomatch.go and issuers.go (warnings), queue.go (group commit), unauthenticated.go, withdraw.go and rotate*.go
 //     (refresh tokens).
 //   - Logouts: logout.go (start here), logout_*.go (what to revoke), diagnose*.go (dry runs) and provider.go (messages
 //     of identity providers). revocation/identity.go explains how a token's user and session are found.
@@ -35,5 +35,6 @@
 //
 // All types may be used concurrently, except for a [Scratch]. Constructors start nothing. Group commit
 // ([Options.GroupCommit]) runs goroutines while write requests wait in its queue. They never wait for a client, and
-// they hand the queue to another goroutine before they wait for other nodes or for a slow audit log.
+// they hand the queue to another goroutine before they wait for other nodes or for a slow audit log. The caller runs
+// [Writer.RunAuditSummaries] and [Writer.RunOverlapChecks].
 package service

@@ -40,9 +40,9 @@ type LogoutRequest struct {
 }
 
 // Logout carries out a logout in one durable write. It returns once a newly issued token of the user would be accepted.
-// Unlike [Writer.Write], it returns an error if the logout may miss tokens, or may reject the user's next login by
-// mistake. The revocations that could be made are stored even with such an error. For a user who is blocked, the
-// result has a note and no UsableAfter.
+// Unlike [Writer.Write], it returns an error if the logout misses tokens, or may reject the user's next login by
+// mistake. The revocations that could be made are stored even with such an error, except for [node.ErrLockout]. For a
+// user who is blocked, the result has a note and no UsableAfter.
 func (w *Writer) Logout(
 	ctx context.Context, by Call, req LogoutRequest, opts Options,
 ) (_ Result, _ Receipt, err error) {
@@ -65,9 +65,13 @@ func (w *Writer) Logout(
 		return Result{}, receipt, refusal.Verbose(err)
 	}
 
-	// Warn that a logout of the other devices may have revoked this device's refresh token too. The note is added here
-	// and not in planLogout, because [Writer.Diagnose] also plans logouts, and needs no such guess: it checks the
-	// refresh token itself.
+	// Report what happens to a refresh token that the logout was not given. That is done here and not in planLogout,
+	// because [Writer.Diagnose] also plans logouts, and checks the refresh token itself.
+	if plan.missesRefresh {
+		plan.incompleteErr = cmp.Or(plan.incompleteErr, refusal.Because(refusal.ErrIncomplete,
+			"the refresh token of this login stays valid: "+refreshAdvice+
+				". If you end it yourself, pass the access token in its place"))
+	}
 	if plan.mayRevokeOwnRefresh {
 		plan.notes = append(plan.notes, revocation.Note{
 			Kind: revocation.NoteNeedsRefreshToken,
@@ -78,7 +82,7 @@ func (w *Writer) Logout(
 
 	// The main revocation is stored, but the logout may still miss tokens or lock the user out. outcomeErr says so.
 	result := plan.mergeResults(results)
-	outcomeErr := w.logoutError(plan, results, opts)
+	outcomeErr := w.logoutError(ctx, plan, results, opts)
 
 	// Return only when a new login would be accepted. Usually result.UsableAfter is that time. It is 0 if the node
 	// cannot promise one, as for a blocked user, and then at least the cutoff must have passed. The write is finished,
@@ -117,12 +121,12 @@ func (p *logoutPlan) mergeResults(results []Result) Result {
 
 // logoutError returns an error if a logout that was stored with these results may miss tokens, or may lock the user
 // out.
-func (w *Writer) logoutError(plan *logoutPlan, results []Result, opts Options) error {
-	return cmp.Or(w.missedTokensError(plan, results), lockoutError(&results[0], opts))
+func (w *Writer) logoutError(ctx context.Context, plan *logoutPlan, results []Result, opts Options) error {
+	return cmp.Or(w.missedTokensError(ctx, plan, results), lockoutError(&results[0], opts))
 }
 
 // missedTokensError returns an error if a logout that was stored may leave tokens valid that it was meant to revoke.
-func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
+func (w *Writer) missedTokensError(ctx context.Context, plan *logoutPlan, results []Result) error {
 	for i := range results {
 		if err := results[i].Err; err != nil {
 			return err
@@ -137,6 +141,13 @@ func (w *Writer) missedTokensError(plan *logoutPlan, results []Result) error {
 	if plan.byUserID {
 		if i := slices.IndexFunc(results[0].Notes(), revocation.Note.Void); i >= 0 {
 			return refusal.Because(refusal.ErrVoid, results[0].Notes()[i].Message)
+		}
+	}
+
+	if main := &plan.requests[0]; plan.byUserID || main.Scope == ScopeUser {
+		r, err := w.Resolve(ctx, plan.caller, main)
+		if why := w.node.SureMiss(&r, writerIdentity(plan.caller, false)); err == nil && why != "" {
+			return refusal.Because(refusal.ErrIncomplete, why)
 		}
 	}
 
@@ -192,8 +203,8 @@ func (w *Writer) awaitLogin(ctx context.Context, usableAt int64) error {
 	}
 	if end, _ := ctx.Deadline(); time.Until(end) < wait {
 		return refusal.Because(refusal.ErrNextLogin, fmt.Sprintf(
-			"a new login works in %s, and the call's deadline is earlier: allow more time, or lower the issuer's skew",
-			wait))
+			"a new login works in %s, and the call's deadline is earlier: allow more time, or correct the issuer's "+
+				"clock or skew", wait))
 	}
 
 	timer := time.NewTimer(wait)

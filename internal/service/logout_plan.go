@@ -35,6 +35,8 @@ type logoutPlan struct {
 	newTokenDiffersAt int64
 	// mayRevokeOwnRefresh is set if a logout of the other devices may revoke this device's refresh token too.
 	mayRevokeOwnRefresh bool
+	// missesRefresh is set if the login has a refresh token that the logout of its session cannot reach.
+	missesRefresh bool
 
 	// A logout may have two tokens of one session, of which only the first names the user. These fields carry what the
 	// first token has shown over to the second.
@@ -63,12 +65,8 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *Logo
 			p.requests = []WriteRequest{{Target: ByToken, Err: err}}
 		}
 		p.endSession(t)
-		if t != nil && !t.refresh && logout.RefreshToken == "" && w.node.RefreshSurvives(t.Claims) {
-			p.notes = append(p.notes, revocation.Note{
-				Kind: revocation.NoteNeedsRefreshToken,
-				Message: "the refresh token of this login may stay valid: pass it to the logout, " +
-					"or give all tokens of a login the same random session id",
-			})
+		if t != nil && !t.refresh && logout.RefreshToken == "" {
+			p.reportSurvivingRefresh(t.Claims)
 		}
 		p.endSession(p.verifyRefreshToken(ctx, logout))
 	default: // everywhere, or other devices
@@ -110,8 +108,16 @@ func (p *logoutPlan) verify(ctx context.Context, in writeToken, refresh bool) (*
 
 	p.keyErr = cmp.Or(p.keyErr, keyErr)
 	refresh = refresh || t.Claims.IsRefresh()
-	p.writer.node.SawAs(t.Claims, refresh)
+	p.writer.node.SawAs(t.Claims, useOf(refresh)|revocation.InLogout)
 	return &requestToken{t.Claims, in.raw, refresh}, nil
+}
+
+// useOf returns the use of a token that a caller may have presented as a refresh token.
+func useOf(refresh bool) revocation.Use {
+	if refresh {
+		return revocation.AsRefresh
+	}
+	return 0
 }
 
 // verifyRefreshToken returns the request's refresh token, or nil. One that cannot be verified fails the call, but does
@@ -172,6 +178,7 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 			p.exempt(c)
 		} else {
 			p.mustRevoke = append(p.mustRevoke, c)
+			p.endJTI(c)
 		}
 		p.raiseCutoff(0, c, logout.Scope)
 	}
@@ -179,8 +186,9 @@ func (p *logoutPlan) endUser(ctx context.Context, logout *LogoutRequest) error {
 	// A logout of the other devices cannot exempt a refresh token that it was not given. That token stays valid only if
 	// the whole session is exempt, and the token has the session's id.
 	session, sessionErr := p.policy.Session(c)
+	unlinked, _ := p.writer.node.RefreshSurvives(c, nil)
 	p.mayRevokeOwnRefresh = logout.Scope == LogoutOtherDevices && logout.RefreshToken == "" && !t.refresh &&
-		(sessionErr == nil && !p.isExempt(session) || p.writer.node.RefreshSurvives(c))
+		(sessionErr == nil && !p.isExempt(session) || unlinked)
 	return nil
 }
 
@@ -222,14 +230,15 @@ func (p *logoutPlan) isExempt(m revocation.Match) bool {
 }
 
 // raiseCutoff moves the cutoff of p.requests[i] past c's iat, if the default cutoff would miss c. If the iat is too far
-// ahead to be due to rounding, the issuer's clock is fast and other tokens may escape too, so the logout reports an
-// error instead.
+// ahead for that, the issuer's clock is fast and other tokens may escape too, so the logout reports an error instead.
 func (p *logoutPlan) raiseCutoff(i int, c *revocation.Claims, scope LogoutScope) {
 	wall, trusted := p.writer.checker.replica.Wall()
 	issued, _ := p.policy.IssuedAt(c)
 
-	// ahead is how far c's iat lies beyond the default cutoff, which is now plus the issuer's allowed clock skew.
-	switch ahead := issued - wall - p.policy.Settings(c.Issuer()).Skew.Milliseconds(); {
+	// The default cutoff is now plus the issuer's clock skew, as configured or as seen. ahead is how far c's iat lies
+	// beyond that.
+	lead := p.writer.node.Lead(p.requests[i].Match, writerIdentity(p.caller, false))
+	switch ahead := issued - wall - max(lead, p.policy.Settings(c.Issuer()).Skew.Milliseconds()); {
 	case ahead < 0, !trusted:
 		// The default cutoff covers c, or the node refuses the cutoff anyway because it does not trust its clock.
 	case ahead <= revocation.MaxRounding.Milliseconds() && issued < wall+revocation.MaxAhead.Milliseconds():

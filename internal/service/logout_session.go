@@ -55,7 +55,39 @@ func (p *logoutPlan) endSession(t *requestToken) {
 	for _, r := range ends {
 		p.addSessionRequest(r, c)
 	}
+	if len(ends) > 0 {
+		p.endJTI(c)
+	}
 }
+
+// endJTI plans the deny of c's jti, beside the revocation of its session or user, which a lookup of the jti misses.
+func (p *logoutPlan) endJTI(c *revocation.Claims) {
+	m, ok := p.policy.LogoutJTI(c)
+	req := WriteRequest{Target: ByPrepared, Scope: ScopeToken, Request: revocation.Request{Token: c}}
+	if !ok || p.writer.resolveSingleToken(c, &req, &req.Request) != nil {
+		return
+	}
+	req.Match = m
+	if narrowToGrants(p.caller, c, &req.Request) == nil {
+		p.addRequest(req)
+	}
+}
+
+// reportSurvivingRefresh is called for the logout of c's session if that has no refresh token. It adds a note if the
+// login may have one that stays valid.
+func (p *logoutPlan) reportSurvivingRefresh(c *revocation.Claims) {
+	maybe, sure := p.writer.node.RefreshSurvives(c, writerIdentity(p.caller, false))
+	p.missesRefresh = sure
+	if maybe {
+		p.notes = append(p.notes, revocation.Note{
+			Kind:    revocation.NoteNeedsRefreshToken,
+			Message: "the refresh token of this login may stay valid: " + refreshAdvice,
+		})
+	}
+}
+
+// refreshAdvice says how a logout can reach the refresh token.
+const refreshAdvice = "pass it to the logout, or give all tokens of a login the same random session id"
 
 // addSessionRequest adds r, a request that ends the session of c, to the plan. It restricts r to the caller's grants,
 // and chooses the time of the cutoff if r is one.
@@ -84,7 +116,8 @@ func (p *logoutPlan) addSessionRequest(r revocation.Request, c *revocation.Claim
 // endSuccessors plans the revocation of the refresh tokens that descend from t by rotation. If t has no session id, its
 // first rotation derives one from t, so that session can be revoked even before it has begun.
 func (p *logoutPlan) endSuccessors(t *requestToken) {
-	if r, ok := p.writer.node.EndSuccessors(t.Claims, func() []byte { return payloadOf(t.raw) }, t.refresh); ok {
+	n, payload := p.writer.node, func() []byte { return payloadOf(t.raw) }
+	if r, ok := n.Table().EndSuccessors(t.Claims, payload, t.refresh, n.Now()); ok {
 		t.refresh = true // only refresh tokens are rotated, whatever this one calls itself
 		p.addSessionRequest(r, t.Claims)
 	}

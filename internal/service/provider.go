@@ -69,7 +69,8 @@ func (c *Checker) readSigned(
 }
 
 // ReadEvent converts a verified message by calling read with the time of the wall clock. If that clock may have jumped,
-// it also calls read with the jump-filtered time, and returns [node.ErrClock] if the outcomes differ.
+// it also calls read with the jump-filtered time, and returns [node.ErrClock] if the outcomes differ. It
+// leaves out the matches that the node [Checker.spares].
 func (c *Checker) ReadEvent(
 	from *token.Issuer, read func(*revocation.Policy, int64) (ProviderLogout, error),
 ) (ProviderLogout, error) {
@@ -82,6 +83,7 @@ func (c *Checker) ReadEvent(
 		}
 	}
 	logout.Issuer = from
+	logout.deleteMatches(c.spares)
 	return logout, err
 }
 

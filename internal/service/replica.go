@@ -22,7 +22,7 @@ type Replica interface {
 	// replaces its table, the returned Feed still describes the old one.
 	Feed() Feed
 
-	// The remaining methods are those of [node.Node], which has the details.
+	// The remaining methods are those of [node.Node] or of its [revocation.Table], which have the details.
 
 	// Policy returns the settings of the issuers.
 	Policy() *revocation.Policy
@@ -34,6 +34,8 @@ type Replica interface {
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	// Narrowed reports whether a limited credential may have revoked the token by further claims, which c lacks.
 	Narrowed(c *revocation.Claims) bool
+	// Spent reports whether c is a refresh token that can no longer be exchanged. payload is its exact JSON.
+	Spent(c *revocation.Claims, payload []byte) bool
 	// Attached returns the Redis value that was stored with a revocation.
 	Attached(l *revocation.Lookup) revocation.Attached
 	// Summarize returns the hashes that a check of c looks up, for a cache of tokens. s is the former result, or zero.
@@ -53,6 +55,21 @@ type nodeReplica struct {
 	*node.Node
 	clock    clock.Clock
 	lastWall atomic.Int64 // the last result of Node.Wall: milliseconds << 1, with trusted in the low bit
+}
+
+func (r *nodeReplica) Narrowed(c *revocation.Claims) bool { return r.Table().Narrowed(c, r.Now()) }
+
+func (r *nodeReplica) Spent(c *revocation.Claims, payload []byte) bool {
+	return r.Table().Spent(c, payload, r.Now())
+}
+
+func (r *nodeReplica) Attached(l *revocation.Lookup) revocation.Attached {
+	return r.Table().Attached(l, r.Now())
+}
+
+func (r *nodeReplica) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
+	r.Table().Summarize(c, r.Now(), &s)
+	return s
 }
 
 // wallTrustCacheMillis is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the

@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -63,6 +64,7 @@ type rotationCounters struct {
 	*meter.CounterVec
 	byOutcome           [TurnRevoked + 1]*meter.Counter
 	refused, noMajority *meter.Counter
+	recent              *recentRotations
 }
 
 func newRotationCounters() (r rotationCounters) {
@@ -70,6 +72,7 @@ func newRotationCounters() (r rotationCounters) {
 	for turn := range r.byOutcome {
 		r.byOutcome[turn] = r.WithLabelValues(Turn(turn).String())
 	}
+	r.recent = new(recentRotations)
 	r.refused = r.WithLabelValues("refused")
 	r.noMajority = r.WithLabelValues("no_majority")
 	return r
@@ -83,7 +86,7 @@ func (r *rotationCounters) count(results []Rotation, err error) {
 			r.byOutcome[results[i].Turn].Inc()
 		case errors.Is(err, node.ErrNoMajority):
 			r.noMajority.Inc()
-		default:
+		case !errors.Is(err, admission.ErrLate): // a caller that still waits sends a late call again
 			r.refused.Inc()
 		}
 	}
@@ -92,6 +95,10 @@ func (r *rotationCounters) count(results []Rotation, err error) {
 // reuseAuditComment is the audit comment for a session that was revoked because a refresh token was reused. It tells
 // this case from an ordinary logout with the same reason code.
 const reuseAuditComment = "a spent refresh token came back"
+
+// Spent reports whether t is a refresh token that [Writer.Rotate] would refuse. [Checker.Check] does not ask that,
+// because a check in front of the renewal would then keep Rotate from detecting the reuse.
+func (c *Checker) Spent(t *token.Token) bool { return c.replica.Spent(t.Claims, []byte(t.Payload)) }
 
 // RotationCollector returns the collector of revokd_rotations_total.
 func (w *Writer) RotationCollector() meter.Collector { return w.rotations }
@@ -137,6 +144,12 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (results [
 		r := &renewals[i].Refresh
 		res.Rotation = rotation
 		switch rotation.Turn {
+		case TurnRotated, TurnRepeated:
+			asked := &list[index[i]]
+			w.rotations.recent.add(&recentRotation{
+				by: by.Caller, refresh: *r, successor: w.node.Policy().Successor(r, rotation.Next.AuthTime),
+				at: w.node.Now(), bytes: recentOverhead + len(asked.Token) + len(asked.Payload),
+			})
 		case TurnUnknown:
 			res.Hint = w.node.Policy().Hint(r.Claims, rotation.Verdict.Cause)
 			w.checker.logHint(&CheckResult{

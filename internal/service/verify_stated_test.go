@@ -483,29 +483,6 @@ func TestWithdrawalNamesTheIDsOfItsToken(t *testing.T) {
 	}
 }
 
-// A gateway that ignores other issuers' tokens, and has no key, still rejects a token whose claims are revoked.
-func TestKeylessNodeRejectsRevokedClaims(t *testing.T) {
-	t.Parallel()
-	w := startWriterAt(t, withoutKey)
-	if err := logOut(t, w, nil, LogoutRequest{Token: sign(t, unknownKey, annSession), Verified: true}); err != nil {
-		t.Fatalf("Logout = %v, want nil", err)
-	}
-
-	for name, c := range map[string]struct {
-		raw  string
-		want Status
-	}{
-		"revoked":             {sign(t, unknownKey, annSession), Invalid},
-		"revoked and expired": {signAt(t, unknownKey, annSession, statedNow.Add(-61*time.Minute)), Expired},
-		"not revoked":         {sign(t, unknownKey, otherSession), NoToken},
-	} {
-		text := Text{Value: c.raw, IsBareToken: true, IgnoreOtherIssuers: true}
-		if got := w.checker.Check(t.Context(), CheckRequest{Text: text}).Status; got != c.want {
-			t.Errorf("Check(a token that is %s) = %v, want %v", name, got, c.want)
-		}
-	}
-}
-
 // Logouts that rest on a statement do not hide that the node's key fails all others. On a node without a key, they show
 // that the set-up works, so that rejected tokens are taken for a visitor's.
 func TestStatedLogoutsHideNoWrongKey(t *testing.T) {

@@ -1,13 +1,15 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/revokd/revokd/internal/shared/keyless"
+	"github.com/revokd/revokd/internal/shared/nowait"
+	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -20,14 +22,17 @@ type Text struct {
 	// search Value for a token and ask again.
 	IsBareToken        bool
 	IgnoreOtherIssuers bool // a token of an issuer that is not configured counts as no token
-	Verified           bool // the caller has verified the token
-	Untrusted          bool // with Verified: the caller is not trusted, and could forge claims about any user
+	// OnlyIfValid says that a token counts as no token if it fails verification, unless the fault is this node's: it
+	// has no keys of the issuer yet, or does not trust its clock. So does a token that is too old or too long-lived
+	// for its issuer's settings, if an up-to-date replica has no revocation of it.
+	OnlyIfValid bool
+	Verified    bool // the caller has verified the token
+	Untrusted   bool // with Verified: the caller is not trusted, and could forge claims about any user
 }
 
 var (
-	errNoToken       = errors.New("the string contains no token")
-	errRevokedClaims = errors.New("the claims of an unverified token are revoked")
-	errUntrusted     = errors.New("an untrusted proxy vouches for a token")
+	errNoToken   = errors.New("the string contains no token")
+	errUntrusted = errors.New("an untrusted proxy vouches for a token")
 )
 
 // verifyText verifies the token in a Text, after skipping an auth scheme such as "Bearer". That is the form of nearly
@@ -39,40 +44,57 @@ func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheSho
 		raw = rest
 	}
 
+	if text.OnlyIfValid {
+		ctx = canceledCtx // an unknown key is usually another site's, so leave the refetch to the background
+	}
 	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
 	switch {
 	case err == nil:
-	case text.IgnoreOtherIssuers && errors.Is(err, keyless.Err):
-		c.warnIfKeyless(err)
-		return nil, c.checkUnverified(raw)
-	case !text.IsBareToken && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
+	case text.OnlyIfValid && !errors.Is(err, node.ErrClock) && !errors.Is(err, nowait.ErrNoKeysYet),
+		!text.IsBareToken && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
 		text.IgnoreOtherIssuers && errors.Is(err, token.ErrUnknownIssuer):
 		return nil, errNoToken
 	}
 	return t, err
 }
 
-// checkUnverified is for a token that a node without a key would ignore as another issuer's. It returns errNoToken,
-// unless a revocation matches. The claims may be forged, so they serve only to reject the token, and the replica must
-// not learn from them.
-func (c *Checker) checkUnverified(raw string) error {
-	claims, err := token.ParseUnverified(raw)
-	if err != nil {
-		return errNoToken
-	}
-	if c.replica.CheckAfter(canceledCtx, claims, Freshness{Synthetic: true}, nil).Status != revocation.Revoked {
-		return errNoToken
-	}
-
-	_, _, err = c.verifyStated("token", raw) // a route for renewals lets an expired token pass, as it does with a key
-	return cmp.Or(err, errRevokedClaims)
+// exceedsLifetime reports whether a verdict is Unknown only for the token's times.
+func exceedsLifetime(v *revocation.Verdict) bool {
+	return expiredByAge(v) || v.Cause == revocation.CauseLifetime
 }
 
-// warnIfKeyless logs err if it is due to --no-issuer, because proxies and OAuth libraries show the reason to nobody.
-func (c *Checker) warnIfKeyless(err error) {
-	if errors.Is(err, keyless.Err) && c.hintIsDue(&c.keylessLoggedAt) {
+// ignoreIfUpToDate returns errNoToken for a token that exceeds its lifetime, or else the Unknown verdict of a replica
+// that may lack its revocation. The token's own cause hides that of the replica, so it asks about a copy issued now.
+func (c *Checker) ignoreIfUpToDate(ctx context.Context, t *revocation.Claims, f Freshness) (revocation.Verdict, error) {
+	now := c.replica.Now()
+	t = t.Copy()
+	t.SetIssuedAt(now)
+	t.SetExpiresAt(now + syntheticLifetimeMillis)
+	f.Synthetic = true
+	if v := c.replica.CheckAfter(ctx, t, f, nil); v.Status == revocation.Unknown && !exceedsLifetime(&v) {
+		return v, nil
+	}
+	return revocation.Verdict{}, errNoToken
+}
+
+// WarnKeyless logs that a check has failed for lack of a key, because proxies and OAuth libraries show the reason to
+// nobody.
+func (c *Checker) WarnKeyless() {
+	if c.hintIsDue(&c.keylessLoggedAt) {
 		c.log.Warn("a gateway or an introspection has asked about a token", "error", keyless.Err)
 	}
+}
+
+// LacksAudience reports whether a valid token may have been issued for another application, because no audience is
+// configured for its provider. If so, it logs the remedy.
+func (c *Checker) LacksAudience(raw string) bool {
+	lacks := c.verifier.LacksAudience(raw)
+	if lacks && c.hintIsDue(&c.audienceLoggedAt) {
+		c.log.Warn("a gateway cannot tell your tokens from those of the provider's other applications", "hint",
+			"set --audience to the aud of your access tokens, or --any-audience if the provider signs for no other "+
+				"application. The file of --issuers has audiences and any_audience")
+	}
+	return lacks
 }
 
 // maxSchemeLength is the longest first word of a Text that is skipped as an HTTP auth scheme. Every real scheme is
@@ -86,13 +108,25 @@ var notBareTokenErrors = []error{
 	token.ErrAlgorithm,
 }
 
-// parse returns the claims of a token that the caller says it has verified.
-func (t *Text) parse() (*revocation.Claims, error) {
+// maxProxyLeeway is how long after its exp a proxy that verifies tokens may accept one. Soon afterwards, the token's
+// revocation may be evicted.
+const maxProxyLeeway = 5 * time.Minute
+
+// parse returns the claims of a token that the caller says it has verified. now is the jump-filtered time.
+func (t *Text) parse(now int64) (*revocation.Claims, error) {
 	switch {
 	case !t.IsBareToken:
 		return nil, errNoToken
 	case t.Untrusted:
 		return nil, errUntrusted
 	}
-	return token.ParseUnverified(t.Value)
+
+	claims, err := token.ParseUnverified(t.Value)
+	if err != nil {
+		return nil, err
+	}
+	if exp, ok := claims.ExpiresAt(); ok && exp+maxProxyLeeway.Milliseconds() <= now {
+		return nil, token.ErrExpired
+	}
+	return claims, nil
 }

@@ -183,7 +183,7 @@ func (w *Writer) resolveJob(ctx context.Context, j *job) (resolved []revocation.
 			if j.matches != nil {
 				j.matches[i] = r.Match
 			}
-			if about := w.node.About(r.Match); about != nil {
+			if about := w.node.Table().About(r.Match); about != nil {
 				if j.searchKeys == nil {
 					j.searchKeys = map[int][]revocation.Fingerprint{}
 				}

@@ -91,47 +91,45 @@ func TestChartExpandsUsersTLSHost(t *testing.T) {
 	}
 }
 
-// Records get maxMemory, by default 1GiB, whatever the limit is. The notes warn if it does not fit. Only "auto" leaves
-// the size to the node.
+// By default the node fits its records to the limit. A maxMemory that does not fit is refused.
 func TestChartMaxMemory(t *testing.T) {
-	const own = `"extraEnv":[{"name":"REVOKD_MAX_MEMORY","value":"100MiB"}]`
+	const (
+		own     = `"extraEnv":[{"name":"REVOKD_MAX_MEMORY","value":"100MiB"}]`
+		refused = "refused"
+	)
 	limit := func(quantity string) string { return `"resources":{"limits":{"memory":` + quantity + `}}` }
-	for _, c := range []struct {
-		values, want string
-		warns        bool
-	}{
-		{"", "1GiB", false},
-		{`"resources":null`, "1GiB", false},
-		{`"resources":{"limits":null}`, "1GiB", false},
-		{limit(`"8Gi"`), "1GiB", false},
-		{limit(`"1Pi"`), "1GiB", false},
-		{limit(`"1.25Gi"`), "1GiB", false},
-		{limit(`"2G"`), "1GiB", false},
-		{limit(`"2e9"`), "1GiB", false},
-		{limit(`2147483648`), "1GiB", false},
-		{limit(`"1279Mi"`), "1GiB", true},
-		{limit(`"256Mi"`), "1GiB", true},
-		{limit(`"0.5Gi"`), "1GiB", true},
-		{limit(`"1300M"`), "1GiB", true},
-		{limit(`"1288490188800m"`), "1GiB", true}, // how Kubernetes writes 1.2Gi
-		{limit(`268435456`), "1GiB", true},
-		{`"maxMemory":"auto"`, "", false},
-		{limit(`"256Mi"`) + `,"maxMemory":"auto"`, "", false},
-		{limit(`"256Mi"`) + `,"maxMemory":"auto",` + own, "100MiB", false},
-		{limit(`"256Mi"`) + `,"maxMemory":"128MiB"`, "128MiB", false},
-		{limit(`"256Mi"`) + `,"maxMemory":"1GiB"`, "1GiB", true}, // as after --reuse-values
-		{limit(`"256Mi"`) + `,"maxMemory":"1GiB",` + own, "100MiB", false},
-		{`"maxMemory":"2GiB"`, "2GiB", true},
+	const stated = `,"maxMemory":"1GiB"` // as after --reuse-values
+	for _, c := range []struct{ values, want string }{
+		{"", ""},
+		{limit(`"256Mi"`), ""},
+		{limit(`"256Mi"`) + `,` + own, "100MiB"},
+		{limit(`"256Mi"`) + `,"maxMemory":"128MiB"`, "128MiB"},
+		{limit(`"256Mi"`) + stated + `,` + own, "100MiB"},
+		{`"resources":null` + stated, "1GiB"},
+		{`"resources":{"limits":null}` + stated, "1GiB"},
+		{limit(`"8Gi"`) + stated, "1GiB"},
+		{limit(`"1Pi"`) + stated, "1GiB"},
+		{limit(`"1.25Gi"`) + stated, "1GiB"},
+		{limit(`"2G"`) + stated, "1GiB"},
+		{limit(`"2e9"`) + stated, "1GiB"},
+		{limit(`2147483648`) + stated, "1GiB"},
+		{limit(`"1279Mi"`) + stated, refused},
+		{limit(`"256Mi"`) + stated, refused},
+		{limit(`"0.5Gi"`) + stated, refused},
+		{limit(`"1300M"`) + stated, refused},
+		{limit(`"1288490188800m"`) + stated, refused}, // how Kubernetes writes 1.2Gi
+		{limit(`268435456`) + stated, refused},
+		{`"maxMemory":"2GiB"`, refused},
 	} {
 		values := filepath.Join(t.TempDir(), "values.json")
 		harness.WritePublic(t, values, "{"+c.values+"}")
-		if got := environment(t, "--values", values)["REVOKD_MAX_MEMORY"]; got != c.want {
+		if c.want == refused {
+			out, err := helm("template", "revokd", chartDir, someKey, "--values", values)
+			if err == nil || !strings.Contains(out+err.Error(), "set maxMemory=auto") {
+				t.Errorf("{%s} gives %v, want a refusal that advises maxMemory=auto", c.values, err)
+			}
+		} else if got := environment(t, "--values", values)["REVOKD_MAX_MEMORY"]; got != c.want {
 			t.Errorf("{%s} gives REVOKD_MAX_MEMORY=%q, want %q", c.values, got, c.want)
-		}
-
-		out, err := helm("install", "revokd", chartDir, "--dry-run=client", someKey, "--values", values)
-		if _, notes, _ := strings.Cut(out, "\nNOTES:"); err != nil || strings.Contains(notes, "maxMemory") != c.warns {
-			t.Errorf("{%s} gives %v and the notes %s; want a warning: %t", c.values, err, notes, c.warns)
 		}
 	}
 }

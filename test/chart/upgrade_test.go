@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/revokd/revokd/test/internal/harness"
@@ -51,7 +52,12 @@ func keepsInstallationsOf(t *testing.T, released string) {
 	} {
 		before := lines(oldChart, values)
 		for _, dir := range []string{chartDir, reusing} {
-			after := lines(dir, values)
+			// The default of maxMemory has changed. With the former one, nothing else differs.
+			formerDefault := strings.Replace(values, someKey, someKey+",maxMemory=1GiB", 1)
+			if dir == reusing {
+				formerDefault = values
+			}
+			after := lines(dir, formerDefault)
 			for _, line := range slices.Concat(before, after) {
 				if had, has := slices.Contains(before, line), slices.Contains(after, line); had != has {
 					t.Errorf("%s with %s: %s: before %t, now %t", dir, values, line, had, has)

@@ -30,11 +30,3 @@ func TestRemediesNeedNoSystemd(t *testing.T) {
 		}
 	}
 }
-
-// Redis keeps a key without a TTL for ever, so whoever replaces it must be told that a node does not.
-func TestRedisGuideWarnsOfEviction(t *testing.T) {
-	const warning = "without a TTL is evicted after `--token-lifetime`"
-	if !strings.Contains(readPage(t, "docs/guide/redis.md"), warning) {
-		t.Errorf("the Redis guide does not say %q", warning)
-	}
-}

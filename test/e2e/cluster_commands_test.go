@@ -254,8 +254,8 @@ func (o *operator) decommissionVoter() {
 		o.Errorf("n3: Wait = %d, %v; want exit code 0; log:\n%s", code, err, o.nodes["n3"].Stderr())
 	}
 	o.until("n1", 0, `^n3 +left +`, "members")
-	o.says("n1", 0, `: n1, n2; 2 of them are a quorum\nwarning: two voters .* one disk`, "voters", "remove", "n3")
-	o.says("n1", 0, `^ready\nwarning: two voters .* one disk`, "health")
+	o.says("n1", 0, `: n1, n2; 2 of them are a quorum\nwarning: two voters lose the quorum`, "voters", "remove", "n3")
+	o.says("n1", 0, `^ready\nwarning: two voters lose the quorum`, "health")
 }
 
 // acceptLossOfVoter kills n2. No quorum is left to remove it, so the operator must accept the loss.

@@ -53,8 +53,10 @@ func TestUntilRevoked(t *testing.T) {
 	in := func(days int) string { return now.UTC().AddDate(0, 0, days).Format(time.DateOnly) }
 	ann, bob := sign(`{"sub":"ann"}`), sign(`{"sub":"bob","jti":%q}`, rand.Text())
 
-	// With the default lifetime, a service key works for 90 days.
-	start()
+	// The default lifetime refuses a service key at once. Under a stated one of 90 days, it works for that long.
+	start("--data-dir=default")
+	says("or --token-lifetime", "check", key(0))
+	start("--token-lifetime=90d")
 	says("active", "check", key(89))
 	says("raise --token-lifetime", "status")
 	says("raise --token-lifetime", "check", key(91))
@@ -84,6 +86,7 @@ func TestUntilRevoked(t *testing.T) {
 	says("the next login may get the same one", "logout", ann)
 	says("active", "check", ann)
 	says("have no iat", "logout", "--user", "ann") // although the service key has iat
+	says("rule issued_before", "revoke", "--user", "ann", "--issued-before", time.Now().Format(time.RFC3339))
 	says("revoked  rule issued_before", "check", ann)
 	_, prompt := cli.Try(t, "withdraw", "--user", "ann", "--addr", p.URL)
 	_, code, _ := strings.Cut(prompt, "--confirm ")

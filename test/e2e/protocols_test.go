@@ -232,12 +232,18 @@ func (f writeFront) run(t *testing.T, n *frontNode) {
 			}
 
 			line, counters := f.records(row)
+			lines := []frontAuditLine{line}
+			if f.name == "OAuth" && row.target == "session" { // that is a logout, which also serves lookups by jti
+				line.Target, line.Claims = "token", []string{"iss", "jti", "token.given"}
+				lines = append(lines, line)
+				counters["node writes revoked"]++
+			}
 			c.begin()
 			c.expect(f.send(c), row.want)
 			if f.provider && row.want == "covered" { // anybody can repeat a message, so repeats are only summed up
 				c.expectAudit()
 			} else {
-				c.expectAudit(line)
+				c.expectAudit(lines...)
 			}
 			c.expectCounters(counters, "checks", "writes", "api_refused")
 

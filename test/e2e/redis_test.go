@@ -12,20 +12,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
 // Concurrent Redis clients get OK when a majority has their revocations, and TRYAGAIN when there is no majority.
 func TestRedisInACluster(t *testing.T) {
 	f := harness.NewFleet(t, 3, "--redis-addr", "127.0.0.1:0", "--ack-timeout", "500ms")
-	addr := regexp.MustCompile(`redis: listening: address=(\S+)`).FindStringSubmatch(f.Nodes[0].Proc.Stderr())
-	if addr == nil {
-		t.Fatalf("the log has no Redis address:\n%s", f.Nodes[0].Proc.Stderr())
-	}
+	addr := redisAddr(t, f.Nodes[0].Proc.Stderr())
 
 	var conns []*bufio.ReadWriter
 	for range 16 {
-		c, err := net.Dial("tcp", addr[1])
+		c, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,4 +75,34 @@ func TestRedisInACluster(t *testing.T) {
 			t.Errorf("%s = %q, %v; want -TRYAGAIN", command, got, err)
 		}
 	}
+}
+
+// The EXPIRE after a SET may go to another node, even if the first one has crashed in between.
+func TestRedisExpireAtAnotherNode(t *testing.T) {
+	f := harness.NewFleet(t, 3, "--redis-addr", "127.0.0.1:0")
+	var conns []*apitest.RedisConn
+	for _, n := range f.Nodes {
+		conns = append(conns, apitest.DialRedis(t, redisAddr(t, n.Proc.Stderr())))
+	}
+
+	end := fmt.Sprint(time.Now().Unix() + 600)
+	for i := range 20 {
+		key := fmt.Sprint("blacklist:", i)
+		conns[i%3].Script("SET " + key + " 1 -> +OK")
+		conns[(i+1)%3].Script("EXPIREAT " + key + " " + end + " -> 1\nEXPIRETIME " + key + " -> " + end)
+	}
+
+	conns[0].Script("SET blacklist:a 1 -> +OK")
+	f.Kill(f.Nodes[0])
+	conns[1].Script("EXPIREAT blacklist:a " + end + " -> 1\nEXPIRETIME blacklist:a -> " + end)
+}
+
+// redisAddr returns the Redis address in the log of a node.
+func redisAddr(t *testing.T, log string) string {
+	t.Helper()
+	addr := regexp.MustCompile(`redis: listening: address=(\S+)`).FindStringSubmatch(log)
+	if addr == nil {
+		t.Fatalf("the log has no Redis address:\n%s", log)
+	}
+	return addr[1]
 }

@@ -188,6 +188,12 @@ func sidecarRedisAlike(t *testing.T, n *frontNode, s, narrow sidecar) {
 		{"GET blacklist:KEY", "its-own"},
 		{"EXPIRETIME blacklist:KEY", end},
 		{"SETNX blacklist:KEY yes", "0"},
+		{"SET blacklist:KEY-2 yes", "OK"},
+		{"TTL blacklist:KEY-2", "-1"},
+		{"EXPIREAT blacklist:KEY-2 " + end, "1"},
+		{"EXPIRETIME blacklist:KEY-2", end},
+		{"SADD blacklist KEY-3", "1"},
+		{"TTL blacklist:KEY-3", "-1"},
 		{"SET blacklist:undefined yes", "REFUSED"},
 		{"REVOKD.REVOKE ISSUER " + harness.ProtocolIssuer + " USER KEY", "NOPERM"},
 	}}, {s, "writer", [][2]string{

@@ -18,7 +18,7 @@ import (
 )
 
 // Commands skip a stray node, and health names it. A stray node has the cluster secret and is listed in the URL, but
-// was started without --join, or with a cluster of its own.
+// has a cluster of its own, or has data and was started without --join.
 func TestCommandsAvoidStrayNode(t *testing.T) {
 	t.Parallel()
 	program, dir, url := harness.Program(t, ""), t.TempDir(), ""
@@ -67,21 +67,19 @@ func TestCommandsAvoidStrayNode(t *testing.T) {
 		t.Fatalf("no gossip address in %s", listed)
 	}
 	start("second", "--join", gossip[1], "--gossip-addr", "127.0.0.1:0")
+	_, bootstrapped := start("bootstrapped", ownCluster...)
+	stray, _ := start("stray", ownCluster...)
+	stray.Kill()
+	_, strayAddr := start("stray")
+	token := run(0, "dev", "token", "--jwt-secret-file", "jwt", "--sub", "ann")
+
+	use(strayAddr, bootstrapped, memberAddr)
 	harness.WaitFor(t, "the first node is no longer alone", func() error {
-		said := run(0, "health", "--cluster-secret-file", "secret", "--addr", memberAddr)
-		if strings.Contains(said, "alone") {
+		if said := run(0, "health"); strings.Count(said, "stray node") != 2 {
 			return errors.New(said)
 		}
 		return nil
 	})
-	_, bootstrapped := start("bootstrapped", ownCluster...)
-	stray, strayAddr := start("stray")
-	if !strings.Contains(stray.Stdout(), "this node is alone") {
-		t.Errorf("the node does not say that it is alone:\n%s", stray.Stdout())
-	}
-	token := run(0, "dev", "token", "--jwt-secret-file", "jwt", "--sub", "ann")
-
-	use(strayAddr, bootstrapped, memberAddr)
 	run(0, "logout", token)
 	run(3, "check", token)
 	said := run(0, "health")
@@ -98,8 +96,8 @@ func TestCommandsAvoidStrayNode(t *testing.T) {
 	for _, addrs := range [][]string{{strayAddr}, {memberAddr, strayAddr}} {
 		use(addrs...)
 		run(0, "check", token)
-		if said := run(0, "health"); !strings.Contains(said, "this node is alone") || strings.Contains(said, "stray") {
-			t.Errorf("health of a single node = %q, want it called alone and not stray", said)
+		if said := run(0, "health"); strings.Contains(said, "stray") {
+			t.Errorf("health of a single node = %q, want it not called stray", said)
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package frameworks_test
 
 import (
+	"math"
 	"net/http"
 	"path/filepath"
 	"testing"
@@ -66,7 +67,7 @@ func runRedisExamples(t *testing.T, keyless bool) {
 			if name == storage {
 				want(http.StatusOK, http.MethodPost, "/forever", phone)
 				wantRevokedFor(t, port, "j1", 14*24*time.Hour) // as long as it can be renewed
-				wantRevokedFor(t, port, "j2", 399*24*time.Hour)
+				wantRevokedFor(t, port, "j2", math.MaxInt64)
 			} else {
 				want(http.StatusUnauthorized, http.MethodGet, "/me", "")
 				want(http.StatusUnauthorized, http.MethodGet, "/me", phone+"x")
@@ -104,6 +105,7 @@ func (a *application) status(method, path, token string) int {
 	return res.StatusCode
 }
 
+// wantRevokedFor checks that the key of a jti has at least this TTL, or none.
 func wantRevokedFor(t *testing.T, port, jti string, least time.Duration) {
 	t.Helper()
 	conn, err := redis.Dial("tcp", "127.0.0.1:"+port, redis.DialReadTimeout(harness.Patience))
@@ -112,7 +114,7 @@ func wantRevokedFor(t *testing.T, port, jti string, least time.Duration) {
 	}
 	defer conn.Close()
 	seconds, err := redis.Int(conn.Do("TTL", "blacklist:"+jti))
-	if left := time.Duration(seconds) * time.Second; err != nil || left < least-time.Hour {
+	if left := time.Duration(seconds) * time.Second; err != nil || seconds != -1 && left < least-time.Hour {
 		t.Errorf("%s is revoked for %v, want %v; error %v", jti, left, least, err)
 	}
 }

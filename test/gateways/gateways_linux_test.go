@@ -342,6 +342,11 @@ func (b *deployment) checkRoutes() {
 		{"/orders", "Cookie: session=" + bob + "\nOrigin: https://app.example\n", 401, []string{
 			origin, "https://app.example", credentials, "true", "Set-Cookie", "session=; Max-Age=0; Path=/",
 		}},
+		{"/orders", "Cookie: a=b; access_token=" + bob + "\n", 401, []string{
+			"Set-Cookie", "access_token=; Max-Age=0; Path=/",
+		}},
+		{"/orders", "X-Access-Token: a\nX-Access-Token: " + bob + "\n", 401, nil},
+		{"/orders", "Referer: https://shop.example/?token=" + bob + "\n", 200, nil},
 		{"/login?next=/", "Cookie: session=" + bob + "\nX-User: root\n", 200, []string{"X-Seen-User", ""}},
 		{"/logout", bearer(expired), 200, nil},
 		{"/refresh", bearer(expired), 200, []string{"X-Seen-User", ""}},

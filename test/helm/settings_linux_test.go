@@ -27,7 +27,7 @@ func TestHelmSettings(t *testing.T) {
 
 const testNodes = "helm -n revokd test revokd"
 
-// takeOverSmallPods shows that running nodes keep their memory for records until maxMemory is auto.
+// takeOverSmallPods shows that an upgrade refuses the former default of maxMemory for small pods, and fits them.
 func (h helmStory) takeOverSmallPods() {
 	harness.WritePublic(h.T, h.Dir+"/jwt.key", harness.ShopSecret)
 	harness.WritePublic(h.T, h.Dir+"/revokd.yaml", `image: {repository: registry.example/revokd, tag: "1"}
@@ -45,13 +45,11 @@ extraEnv: [{name: REVOKD_TLS_HOST, value: revokd.shop.example}]
 		maxMemory   = "kubectl -n revokd get pods revokd-{0,1,2} " +
 			`-o jsonpath='{..env[?(@.name=="REVOKD_MAX_MEMORY")].value}'`
 	)
-	for _, upgrade := range []string{reuseValues, startNodes} {
-		h.Prints(upgrade, "WARNING: records may take 1GiB")
-		h.Prints(maxMemory, "^1GiB 1GiB 1GiB$")
-	}
+	h.Fails(reuseValues, "set maxMemory=auto")
+	h.Prints(maxMemory, "^1GiB 1GiB 1GiB$")
 	h.ExpectRevoked(3)
 
-	h.Edit("revokd.yaml", "0.5Gi}}", "256Mi}}\nmaxMemory: auto")
+	h.Edit("revokd.yaml", "0.5Gi}}", "256Mi}}")
 	h.Edit("revokd.yaml", `"1"}`, `"2"}`)
 	h.Sh(h.Block("Upgrade", 0))
 	h.Prints(maxMemory, "^$")

@@ -3,19 +3,19 @@
 package operations_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// Two clusters with the same keys merge when they meet. Each names the other's nodes, until the steps of "Two clusters
-// have merged" in docs/operations/monitor.md have separated them.
-func TestMergedClustersAreReportedUntilSeparated(t *testing.T) {
-	m := harness.NewMachines(t)
-	m.Form()
-	staging := []string{"s4", "s5", "s6"}
+var staging = []string{"s4", "s5", "s6"}
+
+// formStaging forms a second cluster with the same keys.
+func formStaging(m *harness.Machines) {
 	m.Join = []string{m.GossipAddr("s4"), m.GossipAddr("s5"), m.GossipAddr("s6")}
 	for _, name := range staging {
 		m.Start(name, "--bootstrap-expect", "3")
@@ -24,6 +24,14 @@ func TestMergedClustersAreReportedUntilSeparated(t *testing.T) {
 		_, err := m.Try("revoke", "--jti", "944be07fc1f90ae7", "--ack", "all", "--addr", m.APIAddr("s4"))
 		return err
 	})
+}
+
+// "revokd join" merges two clusters with the same keys. Each names the other's nodes, until the steps of "Two clusters
+// have merged" in docs/operations/monitor.md have separated them.
+func TestMergedClustersAreReportedUntilSeparated(t *testing.T) {
+	m := harness.NewMachines(t)
+	m.Form()
+	formStaging(m)
 
 	// awaitHealth waits until a node names exactly these strangers.
 	awaitHealth := func(name, strangers string) {
@@ -58,4 +66,70 @@ func TestMergedClustersAreReportedUntilSeparated(t *testing.T) {
 		t.Errorf("revokd members prints %s, want that the nodes of staging have left", out)
 	}
 	m.Must("revoke", "--jti", "7c9e6679742540de", "--ack", "all", "--addr", m.APIAddr("n1"))
+}
+
+// Staging has production's keys, and still names an address that a new node of production gets. Its revocations stay
+// where they are.
+func TestReusedAddressMergesNoClusters(t *testing.T) {
+	m := harness.NewMachines(t)
+	m.Form()
+	production := m.Join
+	formStaging(m)
+
+	m.Kill("s6")
+	m.Join = production
+	m.Start("n6")
+	m.AwaitAnswers("n6")
+	m.Until("staging has met the new node", func() error {
+		if log := m.Procs["s4"].Stderr(); !strings.Contains(log, "it follows other voters") {
+			return errors.New("s4 has logged no refusal")
+		}
+		return nil
+	})
+
+	m.Must("revoke", "--jti", "good", "--addr", m.APIAddr("s4"))
+	time.Sleep(10 * time.Second) // for several rounds of joining and dialing
+	m.AwaitAnswers("n1", "n6")
+	if out := m.Must("members", "--addr", m.APIAddr("n1")); strings.Contains(out, "s4") {
+		t.Errorf("revokd members prints %s, want no node of staging", out)
+	}
+}
+
+// A voter that has lost its journal is refilled by the others. If all have, they form no empty cluster until the loss
+// is accepted. A voter does not start without its cluster either.
+func TestLostJournals(t *testing.T) {
+	m := harness.NewMachines(t)
+	m.Form()
+	restartWithoutJournal := func(names ...string) {
+		m.Kill(names...)
+		for _, name := range names {
+			m.LoseData(name + "/" + name + "/journal")
+			m.Start(name, "--bootstrap-expect", "3")
+		}
+	}
+	restartWithoutJournal("n2")
+	m.AwaitAnswers("n2")
+
+	m.Kill("n2")
+	out, err := m.Try("agent", "--node-name", "n2", "--data-dir", "n2", "--api-addr", m.APIAddr("n2"),
+		"--key-file", "fingerprint.key", "--issuers", "issuers.json")
+	if err == nil || !strings.Contains(out, "--join: missing: this node belongs to a cluster") {
+		t.Errorf("a voter without --join ends with %v and %s, want a refusal", err, out)
+	}
+	m.Start("n2")
+
+	all := []string{"n1", "n2", "n3"}
+	restartWithoutJournal(all...)
+	time.Sleep(5 * time.Second) // in which new nodes would form a cluster
+	for _, name := range all {
+		out, err := m.Try("health", "--addr", m.APIAddr(name))
+		if err == nil || !strings.Contains(out, "lost its journal") {
+			t.Fatalf("the health of %s is %v, %s; want that it has lost its journal", name, err, out)
+		}
+		m.Must("journal", "repair", "--data-dir", name)
+	}
+	m.Until("the empty cluster takes a revocation", func() error {
+		return harness.Revoke(m.Context(), m.API("n1"), "gone", nil)
+	})
+	m.AwaitAnswers(all...)
 }

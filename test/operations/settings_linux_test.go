@@ -174,7 +174,7 @@ func TestGuardsWithSecret(t *testing.T) {
 	}
 	put("jwt.txt", "a secret of more than thirty-two bytes")
 	tokenOf := func(account string) string {
-		return strings.TrimSpace(m.Must("dev", "token", "--jwt-secret-file", "jwt.txt", "--iat", "-10s",
+		return strings.TrimSpace(m.Must("dev", "token", "--jwt-secret-file", "jwt.txt", "--iat", "-10m",
 			"--sub", "login-"+account, "--claim", "account="+account))
 	}
 	var credential []string

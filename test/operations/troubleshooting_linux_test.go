@@ -60,7 +60,7 @@ func TestWhatGoesWrong(t *testing.T) {
 
 			// Apply the remedy.
 			switch words := strings.Fields(strings.ReplaceAll(command, "10.0.0.", m.Net)); {
-			case strings.HasPrefix(cells[2], "Restart "):
+			case strings.HasPrefix(cells[2], "Restart "), strings.HasPrefix(cells[2], "Start a node "):
 				restart()
 			case strings.HasPrefix(command, "revokd "):
 				if words[1] == "voters" {
@@ -138,6 +138,13 @@ func restarter(m *harness.Machines, name string, empty bool, flags ...string) fu
 // mishaps maps each message to a function that causes it. That returns the node which reports the message and, if the
 // remedy is a restart, a function that does it with the right settings.
 var mishaps = map[string]func(*harness.Machines) (name string, restart func()){
+	"this node has lost its journal": func(m *harness.Machines) (string, func()) {
+		m.Form()
+		m.Kill("n1", "n2", "n3")
+		m.LoseData("n1/n1/journal")
+		m.Start("n1", "--bootstrap-expect", "1")
+		return "n1", func() { m.Start("n2"); m.Start("n3") }
+	},
 	"nobody gossips at 10.0.0.1": func(m *harness.Machines) (string, func()) {
 		startSingle(m)
 		m.Join = []string{m.At("n1") + ":7957"}

@@ -1,6 +1,6 @@
 //go:build long && unix
 
-// Package privileged_test has the tests of single nodes that need root: mounts, file owners, cgroups and listeners
+// Package privileged_test has the tests of single nodes that need root: mounts, other accounts, cgroups and listeners
 // beyond loopback. It also needs Linux with a loop device, and unshare, ip, mkfs.ext4 and fsfreeze.
 package privileged_test
 

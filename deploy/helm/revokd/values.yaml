@@ -31,9 +31,9 @@ jwt:
 # All nodes of a new cluster vote. Before you change the number, read "Grow" in the guide.
 replicas: 3
 
-# The memory for revocations, in MiB or GiB. Raise resources with it: docs/operations/sizing.md says by how much.
-# With auto, a node takes three quarters of its memory limit, at most 8GiB. Use that with a limit below 1280Mi.
-maxMemory: 1GiB
+# The memory for revocations. With auto, a node takes three quarters of its memory limit, at most 8GiB. A size in MiB or
+# GiB may be up to four fifths of that limit. docs/operations/sizing.md says how much you need.
+maxMemory: auto
 resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 2Gi}

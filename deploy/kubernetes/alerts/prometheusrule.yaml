@@ -128,8 +128,9 @@ spec:
             summary: "{{ $labels.instance }} refuses records of another node, and is not fresh until it accepts them"
             runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
         - alert: RevokdUrgent
-          # Every condition that has no rule of its own. The list of the others is generated.
-          expr: revokd_condition{severity="page", kind!~"disk_hangs|disk_failed|audit_failed|audit_loses_lines|clock_wrong|no_keys|unused_data|no_stream|data_lost|restored|no_quorum|new_node_claim_names|claim_names|first_voter_missing|no_first_voters|old_address|fingerprint_key|gossip_key|api_address|no_gossip|not_ready|writes_paused|node_down|view_stale|nearly_full|logouts_full|logouts_clock|logouts_quorum|logouts_claims|logouts_limit|logouts_refused|logouts_lost"} == 1
+          # A node reports an urgent condition that has no rule of its own, as a later release may.
+          # Remedy: Run `revokd health`.
+          expr: revokd_condition{severity="page", kind!~"disk_hangs|disk_failed|audit_failed|audit_loses_lines|clock_wrong|no_keys|unused_data|journal_lost|no_stream|data_lost|restored|no_quorum|new_node_claim_names|claim_names|first_voter_missing|no_first_voters|old_address|fingerprint_key|gossip_key|api_address|no_gossip|not_ready|writes_paused|node_down|view_stale|nearly_full|logouts_full|logouts_clock|logouts_quorum|logouts_claims|logouts_limit|logouts_refused|logouts_lost"} == 1
           for: 2m
           labels: {severity: page}
           annotations:
@@ -137,7 +138,8 @@ spec:
             runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#conditions
 
         - alert: RevokdNeedsAttention
-          # Likewise. It waits longer than one burst of refused calls is shown.
+          # Every condition that has no rule of its own. The list of the others is generated.
+          # It waits longer than one burst of refused calls is shown.
           expr: revokd_condition{severity="ticket", kind!~"insecure|certificate_ending|credential_ending|many_restarts|voter_missing|quorum_at_risk|one_voter|voters_differ|anti_entropy_old|records_repaired|filling_up|many_shapes|events_missed|redis_refused"} == 1
           for: 15m
           labels: {severity: ticket}

@@ -60,7 +60,6 @@ spec:
             # A new cluster needs all of these, so pods with empty volumes cannot form one while another is down.
             - {name: REVOKD_FIRST_VOTERS, value: "revokd-0,revokd-1,revokd-2"}
             - {name: REVOKD_ISSUERS, value: /secrets/issuers.json}
-            - {name: REVOKD_MAX_MEMORY, value: 1GiB}
             - {name: REVOKD_SHUTDOWN_DELAY, value: 5s}
             - {name: REVOKD_LOG_FORMAT, value: json}
           ports:
@@ -85,8 +84,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 2
             failureThreshold: 1
-          # REVOKD_MAX_MEMORY is for records; docs/operations/sizing.md has the rest of the sum.
-          # With a limit below 1280Mi, remove that variable. The node then fits its records to the limit.
+          # Records may take three quarters of the memory limit: see docs/operations/sizing.md.
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}

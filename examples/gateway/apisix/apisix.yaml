@@ -1,14 +1,21 @@
-# APISIX asks revokd about each request. Its plugin jwt-auth also takes a token from a cookie: with that plugin, start
-# revokd with --gateway-cookie jwt. Take the query out of access_log_format.
+# APISIX asks revokd about each request. Take the query out of access_log_format.
 # Written from APISIX's documentation, and not run.
 global_rules:
   - id: headers
     plugins:
-      # forward-auth reads only the first 100 headers, and the application gets all.
+      # forward-auth sends only the headers that it lists, so all others go into one. It reads only the first 100.
       serverless-pre-function:
         phase: rewrite
         functions:
-          - return function() if select(2, ngx.req.get_headers()) == "truncated" then ngx.exit(431) end end
+          - |
+            return function(_, ctx)
+              local received, truncated = ngx.req.get_headers()
+              if truncated then ngx.exit(431) end
+              received.authorization, received.cookie, received.referer = nil, nil, nil
+              local others = {}
+              for _, v in pairs(received) do others[#others + 1] = type(v) == "table" and table.concat(v, ";") or v end
+              require("apisix.core").request.set_header(ctx, "X-Other-Headers", table.concat(others, ";"))
+            end
       # The application gets the path that was matched, and so never /orders/../login.
       proxy-rewrite: {}
 routes:
@@ -18,7 +25,7 @@ routes:
       forward-auth:
         # During an outage, requests pass with /gateway/open and allow_degradation.
         uri: http://127.0.0.1:7950/gateway/check
-        request_headers: &asked [Authorization, Cookie, Origin, Revokd-After, Sec-WebSocket-Protocol]
+        request_headers: &asked [Authorization, Cookie, Origin, Revokd-After, Sec-WebSocket-Protocol, X-Other-Headers]
         client_headers: &told
           - WWW-Authenticate
           - Retry-After

@@ -1,19 +1,22 @@
 -- http-request lua.revokd URL closed|open: asks revokd about a request, and sets txn.revokd_allows if it may pass.
 -- A rule must deny every request without that variable. With open, a request also passes if revokd does not answer.
-local asked = { "authorization", "cookie", "origin", "revokd-after", "sec-websocket-protocol" }
+local named = { authorization = ", ", cookie = "; ", origin = ", ", ["revokd-after"] = ", ", ["sec-websocket-protocol"] = ", " }
 local told = {
   "www-authenticate", "retry-after", "set-cookie",
   "access-control-allow-origin", "access-control-allow-credentials", "access-control-expose-headers",
 }
 
 core.register_action("revokd", { "http-req" }, function(txn, url, away)
-  local headers, received = { ["x-forwarded-uri"] = { txn.f:url() } }, txn.http:req_get_headers()
-  for _, name in ipairs(asked) do
-    local sent = received[name]
-    if sent then
-      headers[name] = { table.concat(sent, name == "cookie" and "; " or ", ", 0, #sent) }
+  local headers, others = { ["x-forwarded-uri"] = { txn.f:url() } }, {}
+  for name, sent in pairs(txn.http:req_get_headers()) do
+    if named[name] then
+      headers[name] = { table.concat(sent, named[name], 0, #sent) }
+    elseif name ~= "referer" then
+      others[#others + 1] = table.concat(sent, ";", 0, #sent)
     end
   end
+  -- Any header may have a token. They go in one, so that those such as Content-Length do not apply to this request.
+  if others[1] then headers["x-other-headers"] = { table.concat(others, ";") } end
   local res
   for _ = 1, 3 do -- status 0 means that a kept connection has broken, which says nothing about the next one
     res = core.httpclient():get { url = url, headers = headers, timeout = 1000 }

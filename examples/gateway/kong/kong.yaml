@@ -32,8 +32,16 @@ services:
                   return function()
                     local uri = ngx.var.request_uri
                     local headers = { ["X-Forwarded-Uri"] = uri }
-                    -- get_headers() would stop after 100 headers.
-                    for _, name in ipairs(asked) do headers[name] = kong.request.get_header(name) end
+                    local received, truncated = ngx.req.get_headers()
+                    if truncated then return kong.response.exit(431) end -- it reads only 100 headers
+                    for _, name in ipairs(asked) do
+                      headers[name], received[name:lower()] = received[name:lower()], nil
+                    end
+                    -- Any header may have a token. They go in one, so that Content-Length does not apply here.
+                    received.referer = nil
+                    local others = {}
+                    for _, v in pairs(received) do others[#others + 1] = type(v) == "table" and table.concat(v, ";") or v end
+                    headers["X-Other-Headers"] = table.concat(others, ";")
                     -- An expired token may ask for a new one. A revoked one may not.
                     local mode = uri == "/refresh" and "renew" or open and "open" or "check"
                     local c = http.new()

@@ -49,8 +49,8 @@ type Settings struct {
 	Gateway gateway.Settings
 	Redis   redis.Settings
 
-	// AppActions limits the kinds of write that callers without a credential may make from an --app-network. Zero
-	// allows all.
+	// AppActions limits the kinds of write that callers without a credential may make; see
+	// [access.Config.AppActions].
 	AppActions admission.Actions
 	// AppFilter lets the libraries on an --app-network have a filter.
 	AppFilter bool
@@ -61,7 +61,8 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 	s.Gateway.Flags(f)
 	s.Redis.Flags(f)
 	f.Var(&s.AppActions, "app-actions",
-		"what callers without a credential on an --app-network may write, such as logout,block,unblock (default: all)")
+		"what applications without a credential may write, such as logout,block,unblock (default: logout,block for "+
+			"other accounts of this machine, all on an --app-network)")
 	f.BoolVar(&s.AppFilter, "app-filter", false,
 		"let libraries on an --app-network use their setting filter, which gives them the fingerprint key")
 }
@@ -84,6 +85,7 @@ type Config struct {
 
 	TLS           *tls.Config
 	Credentials   *access.Credentials
+	Local         *access.Local
 	Trusted       *trust.Set
 	Apps          func(local, remote netip.Addr) bool
 	Insecure      bool // the API is open to other machines without TLS, so accept any Host header
@@ -141,7 +143,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	e := &Edge{Replayed: cfg.Node.Replayed, lagging: cfg.Node.Lagging}
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
 	rules.AppActions, rules.AppFilter = cfg.AppActions, cfg.AppFilter
-	rules.Trusted = cfg.Trusted
+	rules.Trusted, rules.Local = cfg.Trusted, cfg.Local
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
@@ -188,7 +190,9 @@ func (e *Edge) mountProtocols(cfg *Config) error {
 	var redisErr error
 	e.Redis, redisErr = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: w, Now: time.Now, Logger: cfg.Logger.Named("redis"),
-		ValuesFile: cfg.RedisValues, Secret: n.Secret("redis values"), DeniesEnd: n.DeniesEnd, Info: func() redis.Info {
+		ValuesFile: cfg.RedisValues, Secret: n.Secret("redis values"),
+		DeniesEnd: func() int64 { return deniesEnd(n) },
+		Info: func() redis.Info {
 			st := n.Status()
 			return redis.Info{
 				Node: st.Name, Version: cfg.Version, Ready: len(s.WaitingFor()) == 0,
@@ -243,6 +247,7 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 
 	running.Go(func() { e.Admin.Run(background) })
 	running.Go(func() { shedWhileLagging(background, e.lagging, e.Busy, e.Shed) })
+	running.Go(func() { e.writer.RunOverlapChecks(background) })
 	running.Go(func() { e.Redis.Migrate(background) })
 	running.Go(func() { e.providers.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 
@@ -252,4 +257,15 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	running.Go(func() { e.writer.RunAuditSummaries(auditCtx) })
 
 	return e.Server.Serve(ctx, ln)
+}
+
+// deniesEnd returns when the last revocation of [revocation.ClassDeny] at n ends, or 0 if there is none. The time is an
+// upper bound, in Unix milliseconds.
+func deniesEnd(n *node.Node) (ms int64) {
+	for _, c := range n.Table().LiveClasses(n.Now()) {
+		if c.Class == revocation.ClassDeny {
+			ms = max(ms, int64(c.Until)*1000-n.Slack().Milliseconds())
+		}
+	}
+	return ms
 }

@@ -15,85 +15,29 @@ import (
 // keyRemedy is part of every answer that is due to a missing key.
 const keyRemedy = "replace --no-issuer by --jwt-secret-file"
 
-// Without a key, a gateway rejects a revoked token wherever it is, and deletes its cookie. A good token gets the status
-// that it got in 0.7: it is ignored where those of other issuers are.
+// Without a key, a gateway lets no request pass, and deletes no cookie. The log has the remedy once.
 func TestKeylessGateway(t *testing.T) {
-	for _, others := range []bool{false, true} {
-		f := apitest.Start(t, apitest.NoKey, func(c *apitest.Setup) {
-			c.API.Gateway.Cookie, c.API.Gateway.OtherIssuers = "session", others
-		})
-		revoked, good := apitest.Sign(t, `{"sub":"ann"}`), apitest.Sign(t, `{"sub":"bob"}`)
-		f.Post("Revoke", `{"who":{"user":"ann"}}`)
-
-		for _, path := range []string{"check", "require", "renew", "open"} {
-			for _, header := range [][]string{
-				{"Authorization", "Bearer JWT"},
-				{"Cookie", "session=JWT"},
-				{"Cookie", "session=s%3AJWT.mac"},
-				{"X-Forwarded-Uri", "/feed?access_token=JWT"},
-				{"Sec-WebSocket-Protocol", "chat, JWT"},
-			} {
-				send := func(raw string) *http.Response {
-					value := strings.Replace(header[1], "JWT", raw, 1)
-					res, _ := f.Send("GET", "/gateway/"+path, "", "", header[0], value)
-					return res
-				}
-
-				res := send(revoked)
-				deleted := res.Header.Get("Set-Cookie") != ""
-				if res.StatusCode != http.StatusUnauthorized || deleted != (header[0] == "Cookie") {
-					t.Errorf("%s with a revoked token in %s = %s, %v; want 401, and a cookie deleted",
-						path, header, res.Status, res.Header)
-				}
-
-				want := "none"
-				if header[0] == "Authorization" && !others {
-					want = "invalid"
-				} else if path == "require" {
-					want = "required"
-				}
-				got := send(good).Header
-				if got.Get("X-Revokd-Status") != want || got.Get("Set-Cookie") != "" ||
-					want == "invalid" && !strings.Contains(got.Get("Www-Authenticate"), keyRemedy) {
-					t.Errorf("%s with a good token in %s = %v, want %s", path, header, got, want)
-				}
+	f := apitest.Start(t, apitest.NoKey, func(c *apitest.Setup) {
+		c.API.Gateway.Cookie, c.API.Gateway.OtherIssuers = "session", true
+	})
+	raw := apitest.Sign(t, `{"sub":"bob"}`)
+	for _, path := range []string{"check", "require", "renew", "open"} {
+		for _, header := range [][]string{
+			{"Authorization", "Bearer " + raw},
+			{"Cookie", "session=" + raw},
+			{"X-Forwarded-Uri", "/feed?access_token=" + raw},
+			{"Accept", "*/*"},
+		} {
+			res, _ := f.Send("GET", "/gateway/"+path, "", "", header...)
+			if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("X-Revokd-Cause") != "no_key" ||
+				res.Header.Get("Set-Cookie") != "" {
+				t.Errorf("%s with %s = %s, %v; want 503 for no_key, and no cookie",
+					path, header[0], res.Status, res.Header)
 			}
 		}
 	}
-}
-
-// An expired access token from before a logout does not keep the browser from its renewal.
-func TestKeylessGatewayLetsExpiredTokenRenew(t *testing.T) {
-	f := apitest.Start(t, apitest.NoKey, func(c *apitest.Setup) { c.API.Gateway.Cookie = "session" })
-	f.Post("Revoke", `{"who":{"user":"ann"}}`)
-	now := apitest.Noon.Unix()
-	raw := apitest.Sign(t, fmt.Sprintf(`{"sub":"ann","iat":%d,"exp":%d}`, now-600, now-60))
-
-	for path, want := range map[string]int{"renew": 200, "check": 401} {
-		if res, _ := f.Send("GET", "/gateway/"+path, "", "", "Cookie", "session="+raw); res.StatusCode != want {
-			t.Errorf("%s = %s, want %d", path, res.Status, want)
-		}
-	}
-}
-
-// The operator learns of a token that a gateway has ignored for lack of a key. The node learns nothing from its claims,
-// which may be forged.
-func TestKeylessGatewayWarnsOfIgnoredTokens(t *testing.T) {
-	f := apitest.Start(t, apitest.NoKey, func(c *apitest.Setup) { c.API.Gateway.Cookie = "session" })
-	for want, value := range []string{"7", apitest.Sign(t, `{"sub":"ann"}`)} {
-		for range 50 {
-			res, _ := f.Send("GET", "/gateway/check", "", "", "Cookie", "session="+value)
-			if res.StatusCode != http.StatusOK {
-				t.Fatalf("check = %s, want 200", res.Status)
-			}
-		}
-		if n := strings.Count(f.Logs.String(), keyRemedy); n != want {
-			t.Errorf("the log has the remedy %d times, want %d", n, want)
-		}
-	}
-
-	if got := fmt.Sprint(f.Post("Revoke", `{"who":{"user":7}}`).Message); !strings.Contains(got, "needs_iat") {
-		t.Errorf("Revoke = %s, want the note needs_iat, as from a node that has seen no token", got)
+	if n := strings.Count(f.Logs.String(), keyRemedy); n != 1 {
+		t.Errorf("the log has the remedy %d times, want once", n)
 	}
 
 	f.Post("Check", `{"claims":{"sub":"bob"}}`)
@@ -158,7 +102,7 @@ func TestKeylessLogoutTokenNeedsTheKey(t *testing.T) {
 	}
 }
 
-// Over Redis a whole token reads as revoked and cannot be written, and both the client and the operator learn why.
+// Over Redis a whole token can be neither read nor written, and both the client and the operator learn why.
 func TestKeylessRedisNamesTheRemedy(t *testing.T) {
 	f := apitest.Start(t, apitest.NoKey)
 	c := apitest.DialRedis(t, f.ServeRedis())
@@ -166,6 +110,7 @@ func TestKeylessRedisNamesTheRemedy(t *testing.T) {
 
 	for _, command := range [][]string{
 		{"SET", "blacklist:" + raw, "1", "EX", "60"},
+		{"EXISTS", "blacklist:" + raw},
 		{"REVOKD.CHECK", raw},
 		{"REVOKD.REVOKE", "TOKEN", raw},
 		{"REVOKD.REVOKE", "TOKEN", raw, "LOGOUT", "SESSION"},
@@ -179,11 +124,8 @@ func TestKeylessRedisNamesTheRemedy(t *testing.T) {
 	if logs := f.Logs.String(); strings.Contains(logs, keyless.Mark) {
 		t.Errorf("the log is %s, want no advice to mark the token", logs)
 	}
-	if got := c.Do("EXISTS", "blacklist:"+raw); got != "1" {
-		t.Errorf("EXISTS = %s, want 1", got)
-	}
 	got := fmt.Sprint(f.Post("Status", "{}").Message)
-	if !strings.Contains(got, "with --no-issuer") || strings.Contains(got, "second secret") {
+	if !strings.Contains(got, "replace --no-issuer") || strings.Contains(got, "second secret") {
 		t.Errorf("the conditions are %s, want one about --no-issuer, and none about a second secret", got)
 	}
 }

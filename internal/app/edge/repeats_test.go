@@ -96,7 +96,7 @@ func TestRepeatedWritesAreAuditedAsSummary(t *testing.T) {
 		provider.UniversalPath + app + " covered 2",
 		provider.BackchannelPath + dev + " covered 2",
 		provider.BackchannelPath + dev + " expired 3",
-		oauth.RevokePath + " - " + proxy + " already_expired 3",
+		oauth.RevokePath + " - " + proxy + " already_expired 6", // the old token, and the jti of the session's
 		oauth.RevokePath + " - " + proxy + " covered 4",
 		provider.SignalsPath + app + " covered 2",
 		provider.SignalsPath + app + " ignored 3",

@@ -303,6 +303,14 @@ func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
 	flags.StringVar(&d.JWKSURL, "jwks-url", "",
 		"URL of the JWKS for the tokens, whatever their iss is. Providers that share keys between customers are "+
 			"therefore refused: use --issuer for them")
+	flags.Var(&cmdutil.ListFlag{To: &d.Audiences}, "audience",
+		"aud that tokens must have; for several, use commas. With --issuer or --jwks-url, a gateway authenticates "+
+			"nobody without this or --any-audience")
+	flags.BoolVar(&d.AnyAudience, "any-audience", false,
+		"state that the identity provider signs tokens for no other application, in place of --audience")
+	flags.Var(&cmdutil.ListFlag{To: &d.LogoutAudiences}, "logout-audience",
+		"aud that an identity provider's logout tokens may have besides --audience: your client id; for several, use "+
+			"commas")
 	flags.Var((*app.Lifetime)(&d.TokenLifetime), "token-lifetime",
 		"lifetime of the tokens, such as 30m, 30d, 10y or unlimited. Tokens without iat need the exact value: a "+
 			"longer one rejects the next login after a logout everywhere (default 90d, or a longer one that the node "+

@@ -24,7 +24,7 @@ nodes pass them on and never show them. To rotate:
 
   revokd keys fingerprint add        make a new key; all nodes begin to look it up
   revokd keys fingerprint use ID     make new revocations with it
-  revokd keys fingerprint drop ID    remove the old key when all its revocations have expired
+  revokd keys fingerprint drop ID    remove the old key when its revocations have expired
 
 Run each command for one voter, while all voters are there. It returns when all of them have the
 change. A node keeps the keys in the file fingerprint.ring in its directory. A backup is useless
@@ -40,7 +40,7 @@ Dropping a key can fail in a cluster of over 17 nodes. A cluster can have 255 ke
 		Use:   "list",
 		Short: "List the keys of a node by their ids",
 		Long: `List the keys of a node by their ids. The key in use comes first. For each key the list has the
-number of live revocations, and the time until which there may be any. The keys themselves are not
+number of live revocations, and when the last one that has an end expires. The keys themselves are not
 shown.`,
 		Example: `  revokd keys fingerprint list
   revokd keys fingerprint list --output json`,
@@ -77,11 +77,16 @@ it until "revokd keys fingerprint use".`,
 		Short: "Remove a key without live revocations",
 		Long: `Remove a key without live revocations. The command is refused if a node may still have one, or if a
 member does not answer. In that case start the member again, or give it up with "revokd members
-forget". The key of a block or unblock stays in use for 400 days.`,
+forget". An unblock keeps its key in use for 400 days.
+
+Bans, revoked signing keys and other rules without an end go with the key, so the command names them
+and asks for --end-rules. Repeat those that should stay, which stores them under the key in use.`,
 		Example: `  revokd keys fingerprint drop 9b1c0d2e3f405162`,
 	}
+	endRules := drop.Flags().Bool("end-rules", false, "drop the key although that ends rules without an end")
 	setUpFingerprintCommand(c, drop, func(id string) *revokdv1.FingerprintKeysRequest {
-		return &revokdv1.FingerprintKeysRequest{Change: &revokdv1.FingerprintKeysRequest_Drop{Drop: id}}
+		change := &revokdv1.FingerprintKeysRequest_Drop{Drop: id}
+		return &revokdv1.FingerprintKeysRequest{Change: change, EndRules: *endRules}
 	})
 
 	cmd.AddCommand(list, add, use, drop)

@@ -214,7 +214,8 @@ restart. An address is the gossip address (--gossip-addr) of another node, not i
   dnssrv+name         hosts and ports from SRV records
 
 The nodes must have the same fingerprint key and a common gossip key. A new node has no vote until
-"revokd voters add".`,
+"revokd voters add". If the address belongs to another cluster with these keys, the two merge, and
+the revocations of each then hit the users of both.`,
 		Example: `  revokd join 10.0.0.1:7956 10.0.0.2:7956
   revokd join dnssrv+_revokd._udp.example.com`,
 		Args:              cmdutil.Arguments(1, 64, "the gossip addresses of other nodes"),

@@ -25,7 +25,7 @@ since the node last caught up with more than half of them.
 The voters agree on their list by themselves, one change at a time, and need a majority for that.
 Other nodes also hold all revocations and answer checks, but nobody waits for them.
 
-Keep three or five voters. With fewer than three, a write is by default acknowledged from one disk.`,
+Keep three or five voters. With fewer than three, none may fail.`,
 		Example: `  revokd voters
   revokd voters add n4
   revokd voters remove n1`,
@@ -102,7 +102,7 @@ func votersRemoveCommand(c *cmdutil.Env) *cobra.Command {
 The command refuses if too few of the remaining voters are connected to form a quorum.
 
 To replace a voter, also a dead one, add a voter first, then remove the old one. Otherwise three
-voters become two, which acknowledge a write from one disk and lose the quorum if either fails.`,
+voters become two, which lose the quorum if either fails.`,
 		Example: `  revokd voters add n4 && revokd voters remove n1`,
 	}
 	setUpVoterCommand(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {
@@ -195,8 +195,8 @@ func setUpVoterCommand(
 	// Warn once, about the final list of voters: accept-loss calls RunE once for each name.
 	cmd.PostRun = func(*cobra.Command, []string) {
 		if len(after.GetNames()) == 2 && c.Output != "json" {
-			fmt.Fprintln(c.Stderr, "warning: two voters acknowledge a write from one disk, "+
-				"and lose the quorum if either fails: add a third with revokd voters add")
+			fmt.Fprintln(c.Stderr, "warning: two voters lose the quorum if either fails: "+
+				"add a third with revokd voters add")
 		}
 	}
 

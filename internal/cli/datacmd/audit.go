@@ -27,8 +27,8 @@ The fields are:
   event: write, receipt (end of a bulk load), rehearsal, cluster, access (refused early, as for a bad
       credential), unchanged, begin of a file, torn bytes or lost lines.
   method, request, item: the method or path; the X-Request-Id; the position in a batch, from 1.
-  who, role, from: the certificate's URI, token:NAME/ID, issuer:NAME or network:ADDRESS, if a
-      credential is needed; its role; the remote address.
+  who, role, from: the certificate's URI, token:NAME/ID, issuer:NAME, network:ADDRESS or
+      local:NAME, but none for root and the node's account; its role; the remote address.
   match, also, about: hashes of the revoked claims, by which the console searches.
   claims, compared, values: claim names; values only with --audit-values.
   target, change, name, rule, expires, reason, comment: as requested. Keep personal data out of

@@ -179,15 +179,11 @@ them.`,
 		d.SecretFile = c.SecretFile()
 
 		// Guard against restoring into the default directory by mistake: a node that uses another one would start
-		// empty. With --key-file this is only a warning, because existing scripts rely on the default.
+		// empty.
 		if !cmd.Flags().Changed("data-dir") && c.Getenv("REVOKD_DATA_DIR") == "" &&
 			d.Path == "" && d.NodeName != "" && !d.Exists() {
-			if keyFile == "" {
-				return fmt.Errorf("--data-dir: missing: node %s has no directory in %s, the default: "+
-					"name the one that the node is started with", d.NodeName, d.DataDir)
-			}
-			fmt.Fprintf(c.Stderr, "warning: node %s has no directory in %s, the default. If it is started with "+
-				"--data-dir, restore with that too, or it will accept revoked tokens\n", d.NodeName, d.DataDir)
+			return fmt.Errorf("--data-dir: missing: node %s has no directory in %s, the default: "+
+				"name the one that the node is started with", d.NodeName, d.DataDir)
 		}
 
 		file := args[0]

@@ -2,6 +2,7 @@ package datacmd
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -249,6 +250,8 @@ to new files, reports the lost ones, and moves the damaged files to quarantine/ 
 does not touch a journal without damage. Stop the node first. The disk needs space for a second copy
 of the readable records.
 
+If a node has lost its whole journal, the command accepts that, so that the node can start empty.
+
 Tokens that only lost revocations reject are active afterwards. If there is a backup that has those
 revocations, restore it instead. The journal gets a new incarnation, so a cluster does not count the
 node's vote until the node has caught up.`,
@@ -294,7 +297,8 @@ node's vote until the node has caught up.`,
 			for _, name := range r.Quarantined {
 				fmt.Fprintf(w, "moved to %s\n", name)
 			}
-			fmt.Fprintf(w, "repaired  kept %s, incarnation %s\n", cmdutil.Count(r.Kept, "record"), r.Incarnation)
+			incarnation := cmp.Or(r.Incarnation, "unknown")
+			fmt.Fprintf(w, "repaired  kept %s, incarnation %s\n", cmdutil.Count(r.Kept, "record"), incarnation)
 		})
 	}
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
+	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -52,33 +53,18 @@ func (l *List) chooseExpiryQuery(c redis.Conn) (*expiryQuery, error) {
 	return &expiryQuery{"PEXPIRETIME", ahead}, nil
 }
 
-const (
-	// maxTTL is the largest TTL to send, just under the node's limit.
-	maxTTL = revocation.MaxCeiling - time.Hour
-	// expiryRounding is the unit to which the default expiry is rounded up, so that repeated imports compute the same
-	// one.
-	expiryRounding = 7 * 24 * time.Hour
-)
-
-// expiryOf converts Redis's reply to query.command into an expiry on the node's clock. It returns the zero time if the
-// node should choose the expiry.
+// expiryOf converts Redis's reply to query.command into an expiry on the node's clock.
 func (l *List) expiryOf(query *expiryQuery, reply int64) time.Time {
 	now := l.cfg.Now()
-	latest := now.Add(maxTTL)
-	if reply >= 0 {
-		end := time.UnixMilli(reply).Add(query.clockOffset)
-		if query.command == "PTTL" {
-			end = now.Add(min(time.Duration(reply), maxTTL/time.Millisecond) * time.Millisecond)
-		}
-		if end.Before(latest) {
-			return end
-		}
+	end := time.UnixMilli(reply).Add(query.clockOffset)
+	if query.command == "PTTL" {
+		end = now.Add(time.Duration(min(reply, denylist.Longest)) * time.Millisecond)
 	}
 
-	// The key has no TTL, or a longer one than the node accepts.
-	end := l.cfg.Lasting.Add(expiryRounding).Truncate(expiryRounding)
-	if !l.cfg.Lasting.IsZero() && end.Before(latest) {
-		return end
+	// A key without a TTL lasts for good. The time for that is rounded, so that a repeated import computes the same.
+	never := now.Add(time.Duration(denylist.Longest) * time.Millisecond).Truncate(revocation.Year)
+	if reply < 0 || end.After(never) {
+		return never
 	}
-	return time.Time{}
+	return end
 }

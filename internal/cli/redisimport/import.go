@@ -88,9 +88,9 @@ func (l *List) importString(key, value []byte, query *expiryQuery, expiryReply i
 	const gone = -2 // the reply of PTTL and PEXPIRETIME for a missing key
 	if l.cfg.Trial && expiryReply != gone {
 		set := [][]byte{[]byte("SET"), key, value}
-		if until := l.expiryOf(query, expiryReply); !until.IsZero() {
+		if expiryReply >= 0 {
 			// Keep the TTL positive, so that a key that expires during the scan does not look like a deletion.
-			left := max(until.Sub(l.cfg.Now()), time.Second)
+			left := max(l.expiryOf(query, expiryReply).Sub(l.cfg.Now()), time.Second)
 			set = append(set, []byte("PX"), strconv.AppendInt(nil, left.Milliseconds(), 10))
 		}
 		l.classifyCommand(set, true)
@@ -165,7 +165,7 @@ func (l *List) importSet(c redis.Conn, key []byte, until time.Time, out io.Write
 }
 
 // writeRevocation writes the revocation for e to out, as a line of base64 protobuf. If withValue is set, it attaches
-// the key's Redis value. until is the expiry; the zero time lets the node choose.
+// the key's Redis value. until is the key's expiry.
 func (l *List) writeRevocation(out io.Writer, e *denylist.Entry, withValue bool, until time.Time) error {
 	l.report.Found++
 	m := &pb.RevokeRequest{}
@@ -179,18 +179,16 @@ func (l *List) writeRevocation(out io.Writer, e *denylist.Entry, withValue bool,
 		}
 		m.Target = &pb.RevokeRequest_Who{Who: who}
 		m.IssuedBefore = timestamppb.New(time.UnixMilli(e.Cutoff))
-		if !until.IsZero() {
-			e.Attachment.Until = until.UnixMilli()
-		}
+		e.Attachment.Until = until.UnixMilli()
 	default:
 		claims := map[string]string{"jti": string(e.ID)}
 		if l.cfg.Issuer != "" {
 			claims["iss"] = l.cfg.Issuer
 		}
 		m.Target = (&pb.RevokeRequest_Match{Match: &pb.Match{Claims: claims}})
-		if !until.IsZero() {
-			m.ExpiresAt = timestamppb.New(until.Truncate(time.Millisecond))
-		}
+	}
+	if !e.JWT {
+		m.ExpiresAt, m.Endless = timestamppb.New(until.Truncate(time.Millisecond)), true
 	}
 	if withValue {
 		m.Attachment = connectapi.Attachment(&e.Attachment)

@@ -41,7 +41,6 @@ type Config struct {
 	Verify func(token string) (refusal string)
 
 	Now     func() time.Time        // the clock of the node
-	Lasting time.Time               // the node's default expiry for keys without a TTL, or zero if unknown
 	Scanned func(keys, total int64) // called after each SCAN page; may be nil
 }
 
@@ -58,7 +57,7 @@ const (
 	Unclear            // the key looks like part of a denylist, but has no token id
 	Grouped            // the key is a set, list or hash that is not a denylist
 	InUse              // the value says that the token is not revoked
-	Session            // the value is an object, as in a session store
+	Session            // the key may belong to a session store
 	NoTime             // the key names a user, but the value is not a cutoff time
 )
 
@@ -98,12 +97,9 @@ type List struct {
 	found func(*pb.RevokeRequest) // set by ReadRequests
 
 	// These are used only with Config.Trial.
-	trial         *denylist.Trial
-	verifyResults map[denylist.TokenKind]verifyResult
-	// revokedPrefixes has the neutral key prefixes, such as "token:", under which a value such as "revoked" was seen.
-	// Such keys are a denylist and not a session store.
-	revokedPrefixes map[string]bool
-	ambiguousReads  map[Finding]int64 // counts monitored reads that may belong to a denylist; see [List.finishFindings]
+	trial          *denylist.Trial
+	verifyResults  map[denylist.TokenKind]verifyResult
+	ambiguousReads map[Finding]int64 // counts monitored reads that may belong to a denylist; see [List.finishFindings]
 }
 
 func newList(cfg Config, first *address) *List {
@@ -111,7 +107,6 @@ func newList(cfg Config, first *address) *List {
 		cfg: cfg, servers: []*address{first}, report: Report{Skipped: map[Kind]int64{}, Findings: map[Finding]Count{}},
 		seed: maphash.MakeSeed(), recentIDs: map[uint64]bool{},
 		trial: denylist.NewTrial(cfg.Keys), verifyResults: map[denylist.TokenKind]verifyResult{},
-		revokedPrefixes: map[string]bool{},
 	}
 }
 

@@ -22,12 +22,16 @@ type Outlook uint8
 // The outlooks, in the order in which they are shown.
 const (
 	Works      Outlook = iota
-	Differs            // accepted; differs from Redis harmlessly, or in a way that a flag of the node fixes
+	Differs            // accepted, with a [denylist.Difference]
 	Unverified         // contains JWTs whose signing key the node may lack; needs --addr to tell
 	NeedsFlag          // accepted once --redis-key gives the key layout
 	Fails              // looks like part of a denylist, but would be rejected or misread
 	Foreign            // unrelated data, which would be rejected
 )
+
+// SecondKeyAdvice says what helps if a node cannot verify some of the tokens in keys.
+const SecondKeyAdvice = "a token that the node cannot verify reads as revoked. If refresh tokens have a second " +
+	"secret or issuer, all of them do: add that to the file of --issuers, or use their jti in the key"
 
 // Finding is a group of keys or commands with the same outlook. It contains no ids or values, so it is safe to print.
 type Finding struct {
@@ -36,9 +40,8 @@ type Finding struct {
 	Command string // name of the failing command; empty for keys
 	Advice  string // the suggested layout, or the reason for the failure
 
-	// [List.reclassifyAccepted] uses these to revise the outlook at the end of the scan.
+	// [List.reclassifyAccepted] uses this to revise the outlook at the end of the scan.
 	hasWholeTokens bool // the keys contain complete JWTs, not just ids
-	maybeSession   bool // the keys could be a session store instead of a denylist
 }
 
 // Count is the number of keys and commands in a [Finding].
@@ -75,7 +78,7 @@ func (l *List) addFinding(r denylist.Result, args [][]byte, isKey bool) {
 	kind, reason := denylist.Problem(r.Err)
 	switch {
 	case r.Err == nil:
-		l.classifyAccepted(&f, r, value != nil)
+		l.classifyAccepted(&f, r)
 	case !r.Denylist && !denylist.Concerns(key, value) && kind != "session" && kind != "deletion" && kind != "tags":
 		f.Outlook = Foreign
 		if kind == "key" && value == nil && !isKey && !isDelete(args[0]) {
@@ -111,24 +114,17 @@ func (l *List) addFinding(r denylist.Result, args [][]byte, isKey bool) {
 }
 
 // classifyAccepted sets the outlook of a command that the node would accept.
-func (l *List) classifyAccepted(f *Finding, r denylist.Result, hasValue bool) {
+func (l *List) classifyAccepted(f *Finding, r denylist.Result) {
 	refusal := l.verify(r.Tokens)
 	switch {
-	case r.Hazard != "" && !r.Hazard.Harmless():
-		f.Outlook, f.Advice = Fails, string(r.Hazard)
-		return
 	case refusal != "":
 		f.Outlook, f.Advice = Fails, refusal
 		return
-	case r.Hazard != "":
-		f.Outlook, f.Advice = Differs, string(r.Hazard)
+	case r.Difference != "":
+		f.Outlook, f.Advice = Differs, string(r.Difference)
 	}
 
 	f.hasWholeTokens = len(r.Tokens) > 0
-	f.maybeSession = r.Neutral
-	if r.Neutral && hasValue && len(l.revokedPrefixes) < maxReportGroups {
-		l.revokedPrefixes[f.Words] = true
-	}
 }
 
 // maxVerifyCallsPerKind is how many tokens of each kind the node is asked about.
@@ -161,9 +157,8 @@ type verifyResult struct {
 	refusal string
 }
 
-// reclassifyAccepted downgrades findings that seemed to work, once all keys and commands have been seen. Keys that may
-// be sessions become [Fails] unless some value marked them as revoked. Keys with JWTs become [Unverified] if the tokens
-// may have different signing keys and no node has verified them.
+// reclassifyAccepted downgrades findings that seemed to work, once all keys and commands have been seen. Keys with
+// JWTs become [Unverified] if the tokens may have different signing keys and no node has verified them.
 func (l *List) reclassifyAccepted() {
 	several := len(l.verifyResults) > 1
 	for kind := range l.verifyResults {
@@ -172,18 +167,12 @@ func (l *List) reclassifyAccepted() {
 
 	settled := map[Finding]Count{}
 	for f, n := range l.report.Findings {
-		switch {
-		case f.maybeSession && !l.revokedPrefixes[f.Words]:
-			f.Outlook = Fails
-			f.Command = ""
-			f.Advice = string(denylist.Sessions)
-		case f.hasWholeTokens && several && l.cfg.Verify == nil:
+		if f.hasWholeTokens && several && l.cfg.Verify == nil {
 			f.Outlook = Unverified
 			f.Command = ""
-			f.Advice = "there are refresh tokens, or tokens of several kinds, and " + string(denylist.SecondKey)
+			f.Advice = "there are refresh tokens, or tokens of several kinds, and " + SecondKeyAdvice
 		}
 		f.hasWholeTokens = false
-		f.maybeSession = false
 		settled[f] = Count{settled[f].Keys + n.Keys, settled[f].Commands + n.Commands}
 	}
 	l.report.Findings = settled

@@ -475,6 +475,15 @@ func (n *clusterSpec) sharedFiles() (files map[string][]byte, settings map[strin
 	if n.domain.NoIssuer {
 		settings["no-issuer"] = true
 	}
+	if n.domain.Audiences != nil {
+		settings["audience"] = n.domain.Audiences
+	}
+	if n.domain.AnyAudience {
+		settings["any-audience"] = true
+	}
+	if n.domain.LogoutAudiences != nil {
+		settings["logout-audience"] = n.domain.LogoutAudiences
+	}
 	if n.domain.UserClaim != "" {
 		settings["user-claim"] = n.domain.UserClaim
 	}

@@ -111,8 +111,12 @@ func printBlocks(w io.Writer, list *revokdv1.BlocksResponse) {
 		if e.GetRule().GetSince() != nil {
 			since = cmdutil.FormatTime(e.GetRule().GetSince())
 		}
+		until := cmdutil.FormatTime(e.GetRule().GetExpiresAt())
+		if isEndless(e.GetRule()) {
+			until = "no end"
+		}
 		rows = append(rows, []string{
-			e.GetId(), ruleText(e.GetRule()), cmdutil.OrDash(cmdutil.OneLine(name)), since, cmdutil.FormatTime(e.GetRule().GetExpiresAt()),
+			e.GetId(), ruleText(e.GetRule()), cmdutil.OrDash(cmdutil.OneLine(name)), since, until,
 			cmdutil.OrDash(cmdutil.OneLine(e.GetAuthor())), cmdutil.OrDash(cmdutil.OneLine(e.GetComment())),
 		})
 		uncertain = uncertain || e.GetUncertain()

@@ -19,7 +19,6 @@ import (
 	"github.com/revokd/revokd/internal/cli/redisimport"
 	"github.com/revokd/revokd/internal/denylist"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 type importFlags struct {
@@ -55,8 +54,7 @@ the application must then check with a library.
 Keys that name no revoked token are skipped. The command counts them, and shows their first words.
 
 In a Redis Cluster, any node will do. An ACL user needs +@read, and where they apply +select and
-+cluster|slots. A key without a TTL, or with one over 400 days, is kept for the token lifetime plus
-up to a week.
++cluster|slots.
 
 With --check, the exit code is 0 if a denylist was found and all of it works or merely differs.`,
 		Example: `  # see whether the application can switch
@@ -145,7 +143,6 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	}
 
 	var meter *cmdutil.Meter
-	source.Lasting = defaultExpiry(ctx, c, svc, f.issuer)
 	source.Now = func() time.Time { return time.Now().Add(ahead) }
 	source.Scanned = func(keys, total int64) { meter.Update(keys, keys, time.Now()) }
 	list, err := redisimport.Open(ctx, source)
@@ -195,20 +192,6 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 		return cmdutil.ExitCode(cmdutil.ExitError)
 	}
 	return nil
-}
-
-// defaultExpiry asks the node, with a dry run, when the revocation of a jti without a TTL would expire. It returns the
-// zero time if the dry run fails; the real writes then report the cause.
-func defaultExpiry(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, issuer string) time.Time {
-	match := &revokdv1.Match{Claims: map[string]string{"jti": "import"}}
-	if issuer != "" {
-		match.Claims["iss"] = issuer
-	}
-	res, err := cmdutil.Call(ctx, c, svc.Rehearse, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}}}})
-	if end := res.GetResult().GetRule().GetExpiresAt(); err == nil && end != nil {
-		return end.AsTime()
-	}
-	return time.Time{}
 }
 
 // importError returns the error to show for a failed import: an interrupt, a Redis error or a node error.
@@ -294,7 +277,10 @@ var skipReasons = []struct {
 	{redisimport.Unclear, "keys that seem to belong to a denylist, although it is not clear which part names a token", ". If one does, say so, as in --redis-key 'blacklist:{jti}:*' or 'blacklist:*:{jti}', and for a user's cutoff 'last_logout:{user}'"},
 	{redisimport.Grouped, "lists, hashes and sets with other names", ". For a set state --redis-key 'name{set}'. For the members of others use revoke --from-file - --as jti"},
 	{redisimport.NoTime, "keys that name a user, and whose value is no time", ". To ban a user, use revokd block"},
-	{redisimport.Session, "keys that look like sessions, because their values are objects", ". If they are revocations, state their layout with --redis-key"},
+	{
+		redisimport.Session, "keys that look like sessions",
+		". If they are revocations, state their layout with --redis-key",
+	},
 	{redisimport.InUse, "keys with a value such as false, which says that the token is not revoked", ""},
 	{redisimport.Other, "keys that name no revoked token", ""},
 }

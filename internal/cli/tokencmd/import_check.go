@@ -15,7 +15,6 @@ import (
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/cli/redisimport"
-	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -104,8 +103,6 @@ func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f 
 	err = c.PrintValue(out, func(w io.Writer) {
 		fmt.Fprintf(w, "%s and %s were read; nothing was written\n", cmdutil.Count(out.Keys, "key"), cmdutil.Count(out.Commands, "command"))
 		printFindings(w, by)
-		fmt.Fprintln(c.Stderr, "note: unlike Redis, a node evicts a key without a TTL after --token-lifetime, "+
-			"90 days by default: raise that flag if your tokens live longer")
 		if report.Tokens && !f.verifyTokens {
 			fmt.Fprintln(w, "no token was verified: one with a second secret would read as revoked. "+
 				"Start a node and add --addr to find out")
@@ -125,14 +122,15 @@ func whyUncheckable(
 	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
 	res, err := cmdutil.Call(ctx, c, svc.Explain, req)
 	refused, _ := errors.AsType[*connect.Error](err)
-	const advice = "; " + string(denylist.SecondKey)
+	const advice = "; " + redisimport.SecondKeyAdvice
 	switch v := res.GetVerdict(); {
 	case v.GetVerdict() == revokdv1.Verdict_VERDICT_UNKNOWN:
 		return "the node cannot check the token: " + cmp.Or(v.GetHint(), v.GetUnknownCause()) + advice, nil
 	case refused == nil:
 		return "", err
 	case wire.Detail[revokdv1.ErrorDetail](err).GetValueKind() == keyless.ValueKind:
-		return string(denylist.NoKey), nil
+		return "with --no-issuer, the node refuses keys with whole tokens: give it a signing key, " +
+			"or use the token's jti in the key", nil
 	case refused.Code() == connect.CodeFailedPrecondition: // correctly signed, but expired or not yet valid
 		return "", nil
 	case refused.Code() == connect.CodeInvalidArgument:

@@ -64,7 +64,7 @@ issuer whose clock is not behind the node's, and a user who is not blocked.`,
 		"a signed token, which may have expired; @file reads it from a file, - from stdin")
 	flags.StringVar(&f.refreshToken, "refresh-token", "",
 		"the signed refresh token of the same device: revoked too, or exempt too with --other-devices; "+
-			"@file or - as for --token")
+			"the token itself if you end refresh tokens yourself; @file or - as for --token")
 	addVerifiedFlag(cmd, &f.verified)
 	flags.BoolVar(&f.everywhere, "everywhere", false, "revoke all tokens of the token's user")
 	flags.BoolVar(&f.otherDevices, "other-devices", false,

@@ -251,8 +251,11 @@ func blockCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "block",
 		Short: "Reject every matching token, old or new, until the block is lifted or expires",
 		Long: `Reject every matching token, whenever it was issued, until "revokd unblock" or the deadline. Use it
-for a suspended user, or for a client application that must not come back. By default a block expires
-after 400 days, or after the token lifetime if that is longer.`,
+for a suspended user, or for a client application that must not come back. A block never shortens an
+earlier one: unblock first.
+
+With the reason credential-stolen, token-reused, password-changed or user-deleted, it also logs the
+matching tokens out, so that they stay revoked after the block.`,
 		Example: `  revokd block --user mallory --reason user-suspended
   revokd block --issuer https://id.example --client web --ttl 30d`,
 		Args: rejectBareID,
@@ -283,7 +286,7 @@ after 400 days, or after the token lifetime if that is longer.`,
 	}
 
 	match.add(cmd)
-	expiry.add(cmd, "when the block expires (default: after 400 days, or a longer token lifetime)")
+	expiry.add(cmd, "when the block expires (default: never)")
 	write.add(cmd)
 	c.AddClientFlags(cmd)
 	return cmd

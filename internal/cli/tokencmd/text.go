@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -46,7 +47,9 @@ func ruleLine(r *revokdv1.Rule) string {
 	if r.GetReason() != revokdv1.Reason_REASON_UNSPECIFIED {
 		s += " reason " + cmdutil.EnumName(r.GetReason().String(), "REASON_")
 	}
-	if r.ExpiresAt != nil {
+	if isEndless(r) {
+		s += " without an end"
+	} else if r.ExpiresAt != nil {
 		word := " expires "
 		if r.GetKind() == revokdv1.RuleKind_RULE_KIND_BLOCK {
 			word = " ends by itself " // unlike other rules, a block can end while its tokens are still valid
@@ -54,6 +57,11 @@ func ruleLine(r *revokdv1.Rule) string {
 		s += word + cmdutil.FormatTime(r.ExpiresAt)
 	}
 	return s
+}
+
+// isEndless reports whether a rule lasts until it is lifted.
+func isEndless(r *revokdv1.Rule) bool {
+	return revocation.Endless(uint32(r.GetExpiresAt().GetSeconds()), time.Now().UnixMilli())
 }
 
 // verdictLine returns the first line of check and explain.

@@ -58,10 +58,10 @@ func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksR
 		admin := r.Caller == nil || r.Caller.Admin
 		switch {
 		case e.match == nil && !admin, e.match != nil && !admin && !r.Caller.Sees(*e.match):
-		case e.match != nil && f.node.Overruled(e.Standing, *e.match):
+		case e.match != nil && f.node.Table().Overruled(e.Standing, *e.match, f.node.Now()):
 		default:
 			one := e.toProto()
-			one.Uncertain = e.match == nil && f.node.Rotating()
+			one.Uncertain = e.match == nil && len(f.node.Table().Ring().Keys()) > 1
 			if m.GetId() == "" || slices.Contains(one.GetRecords(), m.GetId()) {
 				list.Entries = append(list.Entries, one)
 			}
@@ -97,7 +97,7 @@ func (f *Front) ruleFilter(m *pb.BlocksRequest) (func(revocation.Standing) bool,
 		if err != nil {
 			return nil, err
 		}
-		one, ok := f.node.Standing(id)
+		one, ok := f.node.Table().Standing(id, f.node.Now())
 		m.Id = id.Hex()
 		m.Most = maxPageRecords
 		if !ok {
@@ -154,7 +154,7 @@ func (f *Front) pageOfRules(
 		slices.SortFunc(page, newerFirst)
 		page = page[:min(len(page), maxKept)]
 	}
-	f.node.EachStanding(func(s revocation.Standing) bool {
+	f.node.Table().EachStanding(f.node.Now(), func(s revocation.Standing) bool {
 		if selected(s) {
 			page = append(page, s)
 			if len(page) == 4*maxKept {
@@ -246,6 +246,11 @@ func groupIntoEntries(rules []revocation.Standing, lines []audit.Line) (entries 
 		// The search also returns lines that only mention a fingerprint, in their field About. Such a line may have
 		// written a rule that is not on this page.
 		if !ok {
+			continue
+		}
+
+		// A block that a longer one has covered must not replace its author and comment.
+		if l.Outcome == "covered" && s.Class == revocation.ClassBlock {
 			continue
 		}
 

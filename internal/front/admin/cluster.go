@@ -291,7 +291,7 @@ func (f *Front) serveIdentity(
 		m.Digests = f.node.Digests()
 	}
 
-	if ring := f.node.Ring(); !ring.Single() {
+	if ring := f.node.Table().Ring(); !ring.Single() {
 		if m.Ring, err = ring.MarshalBinary(); err != nil {
 			return nil, err
 		}

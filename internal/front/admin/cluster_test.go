@@ -180,7 +180,7 @@ func TestForgetAsksAllMembersFirst(t *testing.T) {
 	for _, name := range []string{"n2", "n3"} {
 		m, err := cluster.New(cluster.Config{
 			Name: name, Bind: "127.0.0.1:0", Seeds: []string{f.Node.Gossip().Local().Addr.String()},
-			Meta: func() cluster.Meta { return cluster.Meta{State: cluster.Ready} },
+			Meta: func() cluster.Meta { return cluster.Meta{State: cluster.Ready, Unattached: true} },
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -96,7 +96,7 @@ func (f *Front) replaceClaimsWithFingerprints(ctx context.Context, by *access.Ca
 		return err
 	}
 	for _, match := range append(r.Also, r.Match) {
-		for _, p := range f.node.Fingerprints(match) {
+		for _, p := range f.node.Table().Fingerprints(match) {
 			m.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(m.Fingerprints, p.Hi), p.Lo)
 		}
 	}

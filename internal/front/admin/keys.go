@@ -3,7 +3,10 @@ package admin
 import (
 	"context"
 	"encoding/base64"
+	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -70,6 +73,16 @@ func (f *Front) fingerprintKeys(
 		if err != nil {
 			return err
 		}
+		change.EndRules = req.GetEndRules()
+		if err := f.node.ChangeKeys(ctx, change, limit); !errors.Is(err, node.ErrEndsRules) {
+			return err
+		}
+
+		// The node has records under the key, but their rules may all have been lifted or repeated.
+		if err := f.refuseToEndRules(ctx, r); err != nil {
+			return err
+		}
+		change.EndRules = true
 		return f.node.ChangeKeys(ctx, change, limit)
 	})
 	if err != nil {
@@ -87,6 +100,45 @@ func (f *Front) fingerprintKeys(
 		m.Keys = append(m.Keys, key)
 	}
 	return m, nil
+}
+
+// maxNamedRules is how many rules the refusal to drop a key names, since clients limit the size of an error.
+const maxNamedRules = 10
+
+// refuseToEndRules returns an error that says which rules would end if the key that is not in use were dropped, or nil
+// if none would.
+func (f *Front) refuseToEndRules(ctx context.Context, r *server.Request) error {
+	f.node.Recount()
+	keys := f.node.Keys()
+	key := keys[len(keys)-1]
+
+	var ended []string
+	for page, more := (&pb.BlocksRequest{Most: maxPageRecords}), true; more; more = page.GetBefore() != "" {
+		list, err := f.listBlocks(ctx, r, page)
+		if err != nil {
+			return err
+		}
+		for _, e := range list.GetEntries() {
+			id, _ := revocation.ParseFingerprint(e.GetId())
+			if s, ok := f.node.Table().Standing(id, f.node.Now()); ok && s.KeyNumber == key.Number {
+				ended = append(ended, fmt.Sprintf("%s (%s %s)", e.GetId(), s.Class, s.Shape))
+			}
+		}
+		page.Before = list.GetNext()
+	}
+
+	if more := len(ended) - maxNamedRules; more > 0 {
+		ended = append(ended[:maxNamedRules], fmt.Sprintf("%d more rules", more))
+	}
+	if key.Endless > 0 {
+		ended = append(ended, fmt.Sprintf("%d records of logouts and Redis keys without an end", key.Endless))
+	}
+	if len(ended) == 0 {
+		return nil
+	}
+	return &node.KeysError{Why: "dropping the key would end " + strings.Join(ended, ", ") + ". revokd blocks shows " +
+		"the rules. Repeat those that should stay, and then drop the key with --end-rules. A rule whose claim values " +
+		"are not in the audit log is listed even after that"}
 }
 
 func parseKeyChange(m *pb.FingerprintKeysRequest) (c node.KeyChange, err error) {

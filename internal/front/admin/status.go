@@ -44,7 +44,8 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 	}
 
 	m.Store = &pb.StoreStatus{
-		FilterBytes: st.Table.FilterBits / 8, FilterFalsePositiveRate: f.node.FilterWrong(), Evicted: st.Table.Expired,
+		FilterBytes: st.Table.FilterBits / 8, FilterFalsePositiveRate: f.node.Table().FilterWrong(),
+		Evicted: st.Table.Expired,
 	}
 	// The store reports the last second in which its next expiring record is still valid (the deadline). The eviction
 	// is due one second later.

@@ -46,7 +46,8 @@ type action struct {
 func (a action) Undo() string {
 	switch a.Name {
 	case actBlock:
-		return "A block can be lifted at any time."
+		return "A block can be lifted at any time. If its reason is a stolen credential, a reused token, a changed " +
+			"password or a deleted user, it also logs out all devices, and that cannot be taken back."
 	case actKey:
 		return "An administrator can take this back on the page Blocks."
 	case actUnblock, actWithdraw:
@@ -177,7 +178,7 @@ func (v *request) dateInDays(n int) string {
 
 func (v *request) blockEndError() error {
 	days := v.dateInDays(0) + " to " + v.dateInDays(maxBlockDays)
-	return fieldError{"until", "Choose the last day of the block, from " + days + "."}
+	return fieldError{"until", "Choose the last day of the block, from " + days + ", or none."}
 }
 
 // previewPage is the data of the preview page, which shows the effect of an action before the person confirms it.
@@ -194,8 +195,7 @@ type previewPage struct {
 	// Remains is the lower minimum, or "none", that was typed to replace a rule on the minimum value of a version
 	// claim.
 	Remains string
-	Ends    time.Time // when the new block expires
-	Longer  time.Time // the expiry of an existing block that outlasts Ends; zero if none
+	Ends    time.Time // when the block expires, which may be an earlier one that lasts longer
 	Wide    bool      // the action affects many users, so the person must tick a checkbox
 	Nothing string    // why the action would change nothing; empty if it has an effect
 	Later   string    // a sentence saying that a new login will work; may be empty
@@ -305,13 +305,13 @@ func (v *request) apiRequest(s *subject, p *previewPage) (_ *revokdv1.RehearseRe
 
 	switch p.Name {
 	case actBlock:
-		day, err := time.Parse(time.DateOnly, p.Until)
-		if err != nil {
-			return nil, v.blockEndError()
-		}
-		p.Ends = day.AddDate(0, 0, 1).Add(-v.utcOffset("until"))
-		block := &revokdv1.BlockRequest{
-			Match: match, Who: who, ExpiresAt: timestamppb.New(p.Ends), Reason: p.Reason, Comment: p.Comment,
+		block := &revokdv1.BlockRequest{Match: match, Who: who, Reason: p.Reason, Comment: p.Comment}
+		if p.Until != "" {
+			day, err := time.Parse(time.DateOnly, p.Until)
+			if err != nil {
+				return nil, v.blockEndError()
+			}
+			block.ExpiresAt = timestamppb.New(day.AddDate(0, 0, 1).Add(-v.utcOffset("until")))
 		}
 		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: block}}, nil
 	case actOthers:
@@ -388,9 +388,7 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	p.Notes = generalNotes(res.Msg.GetResult())
 	p.Later = newLoginSentence(res.Msg.GetResult())
 	p.Void = noMatchNotes(res.Msg.GetResult())
-	if p.Name == actBlock {
-		p.Longer = v.longerBlockExpiry(s, p.Ends)
-	}
+	p.Ends = blockEnd(res.Msg.GetResult())
 	if res.Msg.GetChecks() > 0 {
 		p.Since = res.Msg.GetChecksSince().AsTime()
 	}
@@ -398,6 +396,9 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	switch res.Msg.GetResult().GetOutcome() {
 	case revokdv1.Outcome_OUTCOME_COVERED:
 		p.Nothing = "An earlier revocation already rejects these tokens, for at least as long."
+		if p.Name == actBlock { // its reason is yet to be chosen, and may add a logout
+			p.Nothing = ""
+		}
 	case revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED:
 		p.Nothing = "These tokens have expired, so nobody accepts them any more."
 	}
@@ -449,20 +450,12 @@ func generalNotes(r *revokdv1.RevokeResponse) (notes []string) {
 	return notes
 }
 
-// longerBlockExpiry returns the expiry of an existing block of the subject that lasts beyond ends, or the zero time.
-func (v *request) longerBlockExpiry(s *subject, ends time.Time) (longest time.Time) {
-	f, err := v.lookUp(*s)
-	if err != nil {
-		return longest
+// blockEnd returns the end of the block that is in force after a write, or the zero time if the write is no block.
+func blockEnd(r *revokdv1.RevokeResponse) time.Time {
+	if r.GetRule().GetKind() != revokdv1.RuleKind_RULE_KIND_BLOCK {
+		return time.Time{}
 	}
-
-	for _, r := range f.Rules {
-		if r.undo != nil && r.undo.action().Name == actUnblock && v.subjectOf(*r.undo.Match).Kind == blockedKind(s) &&
-			r.Until.After(ends) && r.Until.After(longest) {
-			longest = r.Until
-		}
-	}
-	return longest
+	return r.GetRule().GetExpiresAt().AsTime()
 }
 
 // resultPage is the data of the page that is shown after an action.
@@ -491,8 +484,17 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	}
 
 	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
-	d := &resultPage{Act: p.action, Whom: p.Whom, Ends: p.Ends, Notes: generalNotes(res), Void: noMatchNotes(res)}
+	d := &resultPage{
+		Act: p.action, Whom: p.Whom, Ends: blockEnd(res), Notes: generalNotes(res), Void: noMatchNotes(res),
+	}
 	v.hideAdminAdviceInAll(d.Notes, d.Void)
+
+	if errorKind(err) == "incomplete" { // the block is stored, but not the logout that its reason asks for
+		d.Text = "Blocked, but not logged out"
+		d.Problem = asSentence(wire.Detail[revokdv1.ErrorDetail](err).GetLimit())
+		v.lookUpAfterAction(s, d)
+		return v.show("done", d)
+	}
 
 	// An error with a receipt means that the write is stored, but not confirmed. Any other API error leads back to the
 	// preview page, which shows it or asks for a second confirmation.

@@ -234,8 +234,8 @@ func TestLookupRefusesAnswersOfAmbiguousType(t *testing.T) {
 	}
 }
 
-// A second block replaces the first. The preview warns if the new block would end earlier than the existing one.
-func TestConsoleWarnsOfAShorterBlock(t *testing.T) {
+// The preview of a block that would end before an existing one says that this stays, and until when.
+func TestConsoleSaysThatALongerBlockStays(t *testing.T) {
 	t.Parallel()
 	d := startHelpDesk(t, acmeGrant)
 	d.admin.Perform(d.admin.LookUpUser("issuer", issuerA), "Block the user", "until", "2026-11-19")
@@ -244,7 +244,7 @@ func TestConsoleWarnsOfAShorterBlock(t *testing.T) {
 	for _, text := range []string{"42", d.login(nil)} {
 		for day, warns := range map[string]bool{"2026-11-09": true, "2026-11-19": false, "2026-11-25": false} {
 			page := d.admin.Press(d.admin.LookUpUser("text", text, "issuer", issuerA), "Block the user", "until", day)
-			if strings.Contains(page, "is blocked already") != warns {
+			if strings.Contains(page, "An earlier block stays in force until 2026-11-20") != warns {
 				t.Errorf("the preview of a block until %s has a warning: %t, want %t:\n%s", day, !warns, warns, page)
 			}
 		}

@@ -193,7 +193,7 @@ func (c *clusterState) page() clusterPage {
 	}
 
 	if voters == 2 {
-		p.Majority = "Two nodes vote. They acknowledge a write from one disk, and lose the quorum if either fails."
+		p.Majority = "Two nodes vote. They lose the quorum if either fails."
 	} else if spare := (voters - 1) / 2; voters > 2 {
 		p.Majority = fmt.Sprintf("%d nodes vote. Revocations work as long as %d of them are reachable.", voters, voters-spare)
 	}

@@ -235,7 +235,7 @@ func TestClusterPageDescribesHealthAndQuorum(t *testing.T) {
 	// Only two voters are left.
 	a.members.Members[2].Voter = false
 	_, page, _ = get("/console/cluster", nil)
-	wantInPage(t, page, "Two nodes vote", "one disk")
+	wantInPage(t, page, "Two nodes vote", "lose the quorum")
 
 	// A standalone node.
 	a.nodes.Nodes, a.members = a.nodes.GetNodes()[:1], nil

@@ -32,7 +32,7 @@ type request struct {
 
 	page          *page // nil if the URL names no page
 	caller        Caller
-	credential    *access.Caller // nil if the node requires no credentials
+	credential    *access.Caller // nil for an admin who needs no credential
 	authenticated bool           // the visitor is authenticated, and caller is set
 	// hasSession is true if r carries the token from a session cookie. Otherwise the person has a client certificate,
 	// or needs no credential.

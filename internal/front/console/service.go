@@ -19,19 +19,16 @@ var auditMethods = map[string]string{Path + signInPath: "sign-in", Path + "/act"
 func (v *request) authenticate() (Caller, error) {
 	ctx := v.r.Context()
 	s := v.cfg.Server
-	var caller *access.Caller
-	if req := server.RequestOf(ctx); !s.Guard.Open() {
-		sender := server.WithSecret(req.Sender, v.r.Header["Authorization"])
-		var err error
-		caller, err = s.Guard.Identify(sender)
-		if err != nil && !sender.HasSecret {
-			return Caller{}, err // the person has not signed in yet
-		} else if err != nil {
-			if method := auditMethods[v.r.URL.Path]; method != "" && v.r.Method == http.MethodPost {
-				v.cfg.Writer.AuditRefusal(ctx, service.Call{From: req.From, Method: method}, err)
-			}
-			return Caller{}, s.Error(err, Path, "")
+	req := server.RequestOf(ctx)
+	sender := server.WithSecret(req.Sender, v.r.Header["Authorization"])
+	caller, err := s.Guard.IdentifyPerson(sender)
+	if err != nil && !sender.HasSecret {
+		return Caller{}, err // the person has not signed in yet
+	} else if err != nil {
+		if method := auditMethods[v.r.URL.Path]; method != "" && v.r.Method == http.MethodPost {
+			v.cfg.Writer.AuditRefusal(ctx, service.Call{From: req.From, Method: method}, err)
 		}
+		return Caller{}, s.Error(err, Path, "")
 	}
 
 	server.MarkCaller(ctx, caller)

@@ -146,9 +146,9 @@ func (v *request) askToSignIn(problem formError) {
 	data := struct {
 		formError
 		Tokens, Secret, Encrypted bool
-		To                        string
+		To, TokenFile             string
 	}{
-		formError: problem, Encrypted: v.r.TLS != nil, To: "/",
+		formError: problem, Encrypted: v.r.TLS != nil, To: "/", TokenFile: v.cfg.Server.Guard.AdminTokenFile(),
 		Tokens: v.cfg.Server.Guard.Credentials() != nil, Secret: v.cfg.Server.Guard.Credentials().HasSecret(),
 	}
 

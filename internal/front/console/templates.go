@@ -12,6 +12,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/revokd/revokd/revocation"
 )
 
 //go:embed pages style.css script.js icon.svg
@@ -72,8 +74,11 @@ func (c *Console) loadTemplatesAndAssets() error {
 func (c *Console) templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		// The time is rendered in UTC, and script.js converts it to local time.
-		"when":     timeElement,
-		"ago":      func(t time.Time) string { return relativeTime(t, c.cfg.Now()) }, // relative to now
+		"when": timeElement,
+		"ago":  func(t time.Time) string { return relativeTime(t, c.cfg.Now()) }, // relative to now
+		"endless": func(t time.Time) bool {
+			return !t.IsZero() && revocation.Endless(uint32(t.Unix()), c.cfg.Now().UnixMilli())
+		},
 		"markdown": codeSpansToHTML,
 		"list":     joinWithAnd,
 	}

@@ -77,10 +77,10 @@ func TestPreviewPromisesNewLoginOnlyIfItWorks(t *testing.T) {
 	p := f.Person()
 	p.Says(200, previewLogout(p))(200, promise, "matched by sub, and not by userId")
 
-	// This node has seen a token without iat. A logout cannot tell old tokens of that kind from new ones, so both the
-	// preview and the result must warn that it rejects later logins too.
+	// This node has seen a service's token without iat. A logout cannot tell old tokens of that kind from new ones, so
+	// both the preview and the result must warn that it rejects later logins too.
 	f = apitest.Start(t, withNodeClock, apitest.SingleKey)
-	f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"42","exp":%d}}`, apitest.Noon.Add(time.Hour).Unix()))
+	f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"service:42","exp":%d}}`, apitest.Noon.Add(time.Hour).Unix()))
 	p = f.Person()
 	preview := previewLogout(p)
 	p.Says(200, preview)(200, "Later logins are refused too")
@@ -90,6 +90,12 @@ func TestPreviewPromisesNewLoginOnlyIfItWorks(t *testing.T) {
 	if strings.Contains(preview+result, promise) {
 		t.Errorf("the preview or the result promises a new login, want no promise:\n%s", preview+result)
 	}
+
+	// Once the tokens of two users have shown the same, the logout is refused.
+	for _, user := range []int{43, 44} {
+		f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"%d","exp":%d}}`, user, apitest.Noon.Add(time.Hour).Unix()))
+	}
+	p.Says(p.Visit("/act", "subject", p.Field(preview, "subject"), "act", "all"))(400, "Nothing was revoked")
 }
 
 // The lookup form's choice between the kinds of ids has a legend.

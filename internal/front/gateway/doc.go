@@ -5,15 +5,19 @@
 // mode, which says which requests pass besides those with active tokens. Envoy asks by gRPC (envoy.go). GET requests
 // may take the server's HTTP/1.1 fast path.
 //
-// judge.go examines every value that may hold a token: Authorization, cookies (cookie.go), URL parameters (query.go)
-// and WebSocket subprotocols. A value that is not simply a token is searched for embedded tokens (find.go) and for
-// obfuscated ones (damaged.go).
+// judge.go examines the named places, in which a token authenticates the request: Authorization, the configured cookies
+// (cookie.go), URL parameters (query.go) and WebSocket subprotocols. A value that is not simply a token is searched for
+// embedded tokens (find.go) and for obfuscated ones (damaged.go). elsewhere.go searches the other cookies and headers.
 //
 // # Guarantees
 //
-//   - 200 means that every token in these values has a valid signature and is active, unless the mode or its issuer
+//   - 200 means that every token in the named places has a valid signature and is active, unless the mode or its issuer
 //     exempts it. A JWT counts anywhere in a value, because applications differ in where they look. A damaged JWT is
 //     rejected.
+//   - Elsewhere, a valid token that is not active gets the request rejected, unless it is left over beside an active
+//     one of its user. Nothing else there does.
+//   - A token that may be another application's authenticates nobody. Without a key, no request passes, unless the
+//     proxy verifies tokens.
 //   - A refresh token does not authenticate a request: it names no user and does not satisfy the mode "require", which
 //     also rejects it in Authorization. Otherwise it passes unless it is revoked or has expired, because the
 //     application needs it to issue new tokens.

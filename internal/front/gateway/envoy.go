@@ -37,10 +37,6 @@ func (g *Gateway) envoyHandler() http.HandlerFunc {
 	}
 }
 
-// causeUnknownMode is the cause reported with an Unknown verdict if Envoy's configuration names a [mode] that does not
-// exist.
-const causeUnknownMode = "mode"
-
 // checkEnvoy answers a request of Envoy. The context extension "revokd" in Envoy's configuration selects the mode.
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
 	name := cmp.Or(m.GetAttributes().GetContextExtensions()["revokd"], "check")
@@ -53,15 +49,13 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 		return g.envoyAnswer(d), nil
 	}
 
-	// Collect the headers that the gateway reads. Depending on its configuration, Envoy sends them as a map or a list.
-	var values [len(headerNames)][]string
+	// Depending on its configuration, Envoy sends the headers as a map or a list.
+	q := authRequest{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
 	add := func(name, value string) {
 		if name == ":path" {
 			name = headerNames[headerForwardedURI]
 		}
-		if p := headerIDOf(name); p >= 0 {
-			values[p] = append(values[p], value)
-		}
+		q.addHeader(name, value)
 	}
 	sent := m.GetAttributes().GetRequest().GetHttp()
 	for name, value := range sent.GetHeaders() {
@@ -69,11 +63,6 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 	}
 	for _, h := range sent.GetHeaderMap().GetHeaders() {
 		add(h.GetKey(), h.GetValue()+string(h.GetRawValue())) // Envoy sets only one of Value and RawValue
-	}
-
-	q := authRequest{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
-	for p := range values {
-		q.addHeader(headerID(p), values[p]...)
 	}
 	return g.envoyAnswer(g.decide(ctx, &q)), nil
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +32,7 @@ type tokenSearch struct {
 	tokens        []foundToken
 	mustReject    bool // a value has an obfuscated token (see [hasDamagedToken]), or exceeds a limit
 	inflatedBytes int  // bytes decompressed so far
+	lenient       bool // find only intact tokens, however many
 }
 
 // foundToken is a JWT that a search has found.
@@ -46,6 +46,11 @@ func (s *tokenSearch) scan(text string, wraps int) {
 	for range maxEscapeLayers {
 		text = unescape(text)
 	}
+	if s.lenient {
+		s.scanWords(text, wraps)
+		return
+	}
+
 	rest := s.extractTokens(text, wraps > 0)
 	if s.mustReject || len(rest) < minTokenLength {
 		return
@@ -63,14 +68,32 @@ func (s *tokenSearch) scan(text string, wraps int) {
 	// Some base64 decoders skip invalid characters, so search the text again without them. No framework writes such
 	// characters, so a token that only this second search finds was hidden on purpose, and the request is rejected.
 	if joined := strings.Map(onlyBase64, rest); len(joined) < len(rest) {
-		lenient := tokenSearch{inflatedBytes: s.inflatedBytes}
-		lenient.scanBase64(joined, wraps+1)
-		for _, t := range lenient.tokens {
+		second := tokenSearch{inflatedBytes: s.inflatedBytes}
+		second.scanBase64(joined, wraps+1)
+		for _, t := range second.tokens {
 			known := slices.ContainsFunc(s.tokens, func(k foundToken) bool { return strings.HasPrefix(t.raw, k.raw) })
 			s.mustReject = s.mustReject || !known
 		}
-		s.mustReject = s.mustReject || lenient.mustReject
-		s.inflatedBytes = lenient.inflatedBytes
+		s.mustReject = s.mustReject || second.mustReject
+		s.inflatedBytes = second.inflatedBytes
+	}
+}
+
+// scanWords is the lenient search. It applies the limits to each run of base64 and dots alone, so that nothing around a
+// token can hide it.
+func (s *tokenSearch) scanWords(text string, wraps int) {
+	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r != '.' && notBase64(r) }) {
+		if len(word) < minTokenLength {
+			continue
+		}
+		var one tokenSearch
+		one.extractTokens(word, wraps > 0)
+		s.tokens = append(s.tokens, one.tokens...)
+		if one.tokens == nil && wraps < maxBase64Layers {
+			for run := range strings.SplitSeq(word, ".") {
+				s.scanBase64(run, wraps+1)
+			}
+		}
 	}
 }
 
@@ -207,29 +230,38 @@ func classifyJWTHeader(run string) (signed, encrypted bool) {
 	return header.Enc == nil, header.Enc != nil
 }
 
-// escapePattern matches an escape sequence of URLs, of JSON, or of quoted cookies (RFC 2109). Parsers disagree about a
-// backslash before a letter, so that is not decoded, and a token that contains one is rejected as damaged.
-var escapePattern = regexp.MustCompile(`%[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}|\\[0-7]{3}|\\[^a-zA-Z]`)
-
-// unescape decodes one layer of escape sequences.
+// unescape decodes one layer of the escape sequences of URLs, of JSON, and of quoted cookies (RFC 2109). Parsers
+// disagree about a backslash before a letter, so that is not decoded, and a token that contains one is rejected as
+// damaged.
 func unescape(text string) string {
 	if !strings.Contains(text, "%") && !strings.Contains(text, `\`) {
 		return text
 	}
 
-	return escapePattern.ReplaceAllStringFunc(text, func(e string) string {
-		var c uint64 // ParseUint cannot fail: the regexp has checked the digits
-		switch {
-		case e[0] == '%':
-			c, _ = strconv.ParseUint(e[1:], 16, 8)
-			return string([]byte{byte(c)})
-		case e[1] == 'u':
-			c, _ = strconv.ParseUint(e[2:], 16, 16)
-		case '0' <= e[1] && e[1] <= '7' && len(e) > 2:
-			c, _ = strconv.ParseUint(e[1:], 8, 16)
-		default:
-			return e[1:]
+	b := make([]byte, 0, len(text))
+	for text != "" {
+		size := 1
+		if c, ok := escapedNumber(text, "%", 2, 16); ok {
+			b, size = append(b, byte(c)), 3
+		} else if c, ok := escapedNumber(text, `\u`, 4, 16); ok {
+			b, size = utf8.AppendRune(b, c), 6
+		} else if c, ok := escapedNumber(text, `\`, 3, 8); ok {
+			b, size = utf8.AppendRune(b, c), 4
+		} else if text[0] == '\\' && len(text) > 1 && (text[1]|0x20 < 'a' || text[1]|0x20 > 'z') {
+			b, size = append(b, text[1]), 2
+		} else {
+			b = append(b, text[0])
 		}
-		return string(rune(c))
-	})
+		text = text[size:]
+	}
+	return string(b)
+}
+
+// escapedNumber parses the start of text as prefix, followed by so many digits.
+func escapedNumber(text, prefix string, digits, base int) (rune, bool) {
+	if text[0] != prefix[0] || !strings.HasPrefix(text, prefix) || len(text) < len(prefix)+digits {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(text[len(prefix):][:digits], base, 16)
+	return rune(n), err == nil
 }

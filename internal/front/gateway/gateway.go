@@ -43,13 +43,17 @@ type Gateway struct {
 
 	cookieNames, tokenParameters, allowedOrigins []string // parsed from settings
 
+	lacksKey   bool          // neither revokd nor the proxy verifies tokens
+	searchTime time.Duration // maxSearchTime, except in tests
+
 	*counters
 }
 
 // New returns a Gateway. The settings must be valid.
 func New(s Settings, c *service.Checker) *Gateway {
 	s.UserHeader = http.CanonicalHeaderKey(s.UserHeader)
-	g := &Gateway{settings: s, checker: c, counters: newCounters()}
+	g := &Gateway{settings: s, checker: c, counters: newCounters(), searchTime: maxSearchTime}
+	g.lacksKey = c.Keyless() && !s.Verified
 	g.cookieNames = splitList(s.Cookie)
 	g.tokenParameters = slices.Clone(defaultTokenParameters)
 	g.allowedOrigins = splitList(s.Origins)
@@ -102,8 +106,8 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 		}
 
 		q := authRequest{mode: m, untrusted: g.isUntrustedProxy(r), urls: r.URL.RawQuery}
-		for p, name := range headerNames {
-			q.addHeader(headerID(p), r.Header[name]...)
+		for name, values := range r.Header {
+			q.addHeader(name, values...)
 		}
 		d := g.decide(r.Context(), &q)
 

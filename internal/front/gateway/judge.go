@@ -8,7 +8,6 @@ import (
 
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -18,7 +17,6 @@ type decision struct {
 	answer          service.Status // may also be one of the gateway's own values, such as statusTokenRequired
 	cause           string         // why the answer is Unknown
 	exceedsLifetime bool           // the token is older than the configured lifetime, although its exp has not passed
-	keyless         bool           // a token is rejected only because there is no key
 	user            string         // the verified user, if --gateway-user-header is set
 	cookieToDelete  string         // the name of a cookie that the browser should remove
 	origin          []string       // the request's Origin if --gateway-origins lists it; for the CORS headers
@@ -38,8 +36,10 @@ type evaluation struct {
 	checker    *service.Checker
 	settings   *Settings
 	search     tokenSearch
-	tokenCount int  // number of tokens checked so far
-	userSet    bool // the first verified access token has set decision.user, possibly to ""
+	tokenCount int               // number of tokens checked so far
+	userSet    bool              // the first verified access token has set decision.user, possibly to ""
+	active     [maxTokens]string // the active access tokens in the named places; the other elements are empty
+	refresh    []string          // in [modeRenew]: the active refresh tokens in all places
 }
 
 // canceledCtx is a canceled context, for checks that must not wait.
@@ -55,8 +55,30 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 		decision: decision{answer: service.NoToken}, request: *q, checker: g.checker, settings: &g.settings,
 	}
 
-	// Check each place that may hold a token. A request with several Authorization headers is rejected, because it is
-	// unknown which one the application reads.
+	if g.lacksKey {
+		g.checker.WarnKeyless()
+		e.answer, e.cause = service.Unknown, causeNoKey
+	} else {
+		g.checkNamedPlaces(ctx, &e)
+	}
+	if severity[e.answer] < severity[service.Unknown] {
+		g.checkElsewhere(ctx, &e)
+	}
+
+	if e.answer == service.NoToken && q.mode == modeRequire {
+		e.answer = statusTokenRequired
+	}
+	if i := slices.Index(g.allowedOrigins, q.origin); i >= 0 {
+		e.origin = g.allowedOrigins[i : i+1]
+	}
+	g.count(e.decision)
+	return e.decision
+}
+
+// checkNamedPlaces checks the places in which a token authenticates the request.
+func (g *Gateway) checkNamedPlaces(ctx context.Context, e *evaluation) {
+	// A request with several Authorization headers is rejected, because it is unknown which one the application reads.
+	q := &e.request
 	if q.authorizationCount > 1 {
 		e.mergeAnswer(service.Invalid)
 	} else {
@@ -69,15 +91,6 @@ func (g *Gateway) decide(ctx context.Context, q *authRequest) decision {
 		e.checkValue(ctx, g.parameterValue(pair), false)
 	}
 	e.checkValue(ctx, q.protocols, false)
-
-	if e.answer == service.NoToken && q.mode == modeRequire {
-		e.answer = statusTokenRequired
-	}
-	if i := slices.Index(g.allowedOrigins, q.origin); i >= 0 {
-		e.origin = g.allowedOrigins[i : i+1]
-	}
-	g.count(e.decision)
-	return e.decision
 }
 
 // mergeAnswer makes answer the answer of the whole request if it is more severe than the current one. It returns its
@@ -115,7 +128,7 @@ func (e *evaluation) checkCookies(ctx context.Context, name string) {
 		shared := answer == service.Expired && (strings.Contains(c.value, ",") ||
 			slices.ContainsFunc(e.search.tokens, func(f foundToken) bool { return f.inBase64 }))
 		rejected := severity[e.mergeAnswer(answer)] >= severity[service.Expired]
-		if rejected && !shared && !e.keyless && e.cookieToDelete == "" { // without a key, the token may be good
+		if rejected && !shared && e.cookieToDelete == "" {
 			e.cookieToDelete = name + c.suffix
 		}
 	}
@@ -158,16 +171,7 @@ func (e *evaluation) checkValue(ctx context.Context, text string, header bool) s
 func (e *evaluation) checkToken(ctx context.Context, text service.Text, header bool) service.Status {
 	text.Verified = e.settings.Verified
 	text.Untrusted = e.request.untrusted
-	// The header Revokd-After makes a check wait until the replica has certain writes. Wait only once per request.
-	q := service.CheckRequest{Text: text, After: e.request.awaitedWrites, NoWait: e.tokenCount > 0}
-	checkCtx := ctx
-	// Never wait in this mode. A proxy that fails open lets a request pass on a timeout, which a client could provoke
-	// by making the check wait.
-	if e.request.mode == modeOpen {
-		q.After = nil
-		checkCtx = canceledCtx
-	}
-	a := e.checker.Check(checkCtx, q)
+	a := e.check(ctx, text)
 	if a.Status == service.NoToken {
 		return a.Status
 	}
@@ -187,9 +191,8 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 		}
 	}
 
-	switch cause := a.Verdict.Cause; {
-	case errors.Is(a.Err, keyless.Err):
-		e.keyless = true
+	raw := text.Value[strings.LastIndexByte(text.Value, ' ')+1:] // without the auth scheme
+	switch {
 	case e.request.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
 		return service.NoToken
 	case isRefresh && header && e.request.mode == modeRequire:
@@ -199,14 +202,46 @@ func (e *evaluation) checkToken(ctx context.Context, text service.Text, header b
 	case isRefresh && a.Status == service.Active:
 		// This includes a refresh token that was already exchanged for a new one. It must reach the application, whose
 		// call of Rotate then detects the reuse and revokes the session.
+		e.addRefresh(raw)
 		return statusRefreshToken
-	case e.request.mode == modeOpen && a.Status == service.Unknown &&
-		(cause == revocation.CauseNotReady || cause == revocation.CauseStale):
-		return e.mergeAnswer(statusUnchecked) // fail open only for these causes, which a client cannot provoke
+	case (a.Status == service.Active || e.failsOpen(&a)) && e.authenticates() && e.checker.LacksAudience(raw):
+		e.cause = causeNoAudience
+		return e.mergeAnswer(service.Unknown)
+	case a.Status == service.Active:
+		e.active[e.tokenCount-1] = raw
+	case e.failsOpen(&a):
+		return e.mergeAnswer(statusUnchecked)
 	case a.Status == service.Unknown:
 		e.cause = a.Cause
-	case cause == revocation.CauseExpired:
+	case a.Verdict.Cause == revocation.CauseExpired:
 		e.exceedsLifetime = e.exceedsLifetime || e.checker.Hint(&a) != ""
 	}
 	return e.mergeAnswer(a.Status)
+}
+
+// check asks the checker about one token.
+func (e *evaluation) check(ctx context.Context, text service.Text) service.CheckResult {
+	// The header Revokd-After makes a check wait until the replica has certain writes. Wait only once per request.
+	q := service.CheckRequest{Text: text, After: e.request.awaitedWrites, NoWait: e.tokenCount > 0}
+	// The application may never read a token outside the named places, so no logout may fail for missing its like.
+	q.Freshness.Synthetic = text.OnlyIfValid
+	// Never wait in this mode. A proxy that fails open lets a request pass on a timeout, which a client could provoke
+	// by making the check wait.
+	if e.request.mode == modeOpen {
+		q.After = nil
+		ctx = canceledCtx
+	}
+	return e.checker.Check(ctx, q)
+}
+
+// failsOpen reports whether the mode lets a token pass although its verdict is unknown. It does so only for causes that
+// a client cannot provoke.
+func (e *evaluation) failsOpen(a *service.CheckResult) bool {
+	return e.request.mode == modeOpen && a.Status == service.Unknown &&
+		(a.Verdict.Cause == revocation.CauseNotReady || a.Verdict.Cause == revocation.CauseStale)
+}
+
+// authenticates reports whether the application may take the answer as proof of a login, and verify nothing itself.
+func (e *evaluation) authenticates() bool {
+	return !e.settings.Verified && (e.request.mode == modeRequire || e.settings.UserHeader != "")
 }

@@ -18,9 +18,10 @@ type authRequest struct {
 	protocols          string // WebSocket subprotocols
 	origin             string
 	awaitedWrites      []string // the Revokd-After headers, which name writes that the check must see
+	others             []string // the values of all other headers that may hold a token
 }
 
-// headerID identifies a request header that the gateway reads.
+// headerID identifies a request header with a meaning of its own.
 type headerID int
 
 const (
@@ -34,9 +35,9 @@ const (
 	headerAfter
 )
 
-// headerNames holds the canonical name of each header that the gateway reads, indexed by [headerID]. Proxies differ in
-// which of three headers carries the client's URL. All three are searched, so that a client cannot hide the real URL by
-// sending one of the other two itself.
+// headerNames holds the canonical name for each [headerID]. Proxies differ in which of three headers carries the
+// client's URL. All three are searched, so that a client cannot hide the real URL by sending one of the other two
+// itself.
 var headerNames = [...]string{
 	"Authorization", "Cookie", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "Sec-Websocket-Protocol",
 	"Origin", server.HeaderAfter,
@@ -52,13 +53,9 @@ func headerIDOf(name string) headerID {
 	return -1
 }
 
-// addHeader records the values of a header.
-func (q *authRequest) addHeader(p headerID, values ...string) {
-	if len(values) == 0 {
-		return
-	}
-
-	switch p {
+// addHeader records the values of a header, at least one.
+func (q *authRequest) addHeader(name string, values ...string) {
+	switch headerIDOf(name) {
 	case headerAuthorization:
 		q.authorization = values[0]
 		q.authorizationCount = q.authorizationCount + len(values)
@@ -72,7 +69,19 @@ func (q *authRequest) addHeader(p headerID, values ...string) {
 		q.awaitedWrites = append(q.awaitedWrites, values...)
 	case headerForwardedURI, headerOriginalURI, headerOriginalURL:
 		q.urls = appendJoined(q.urls, values, "&")
+	default:
+		for _, v := range values {
+			if len(v) >= minTokenLength && !hasEarlierURL(name) {
+				q.others = append(q.others, v)
+			}
+		}
 	}
+}
+
+// hasEarlierURL reports whether a header has the URL of an earlier request, such as a mail link that is used up now.
+func hasEarlierURL(name string) bool {
+	return strings.EqualFold(name, "Referer") || strings.EqualFold(name, "HX-Current-URL") || // of htmx
+		strings.EqualFold(name, "Turbo-Referrer")
 }
 
 func appendJoined(first string, more []string, separator string) string {

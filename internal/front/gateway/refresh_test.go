@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
+	"github.com/revokd/revokd/token"
 )
 
 // startGateway starts a node with these gateway settings, and with the cache of verified tokens turned on.
@@ -223,5 +224,30 @@ func TestRefreshTokenDoesNotAuthenticateWhileNotReady(t *testing.T) {
 	cookie := "session=" + f.Mint(devissuer.Params{Sub: "ann"})
 	if got := ask(t, f, gateway.OpenPath, "Authorization", refresh, "Cookie", cookie); got != "200 unchecked ann" {
 		t.Errorf("GET %s with a refresh and an access token = %q, want 200 unchecked ann", gateway.OpenPath, got)
+	}
+}
+
+// A real node finds a revoked token outside the named places on every transport, also once the token is cached. Other
+// sites' cookies do not count as invalid tokens, which would raise an alert.
+func TestUnnamedCookieOnEveryTransport(t *testing.T) {
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	old, bob := apitest.Sign(t, `{"sub":"ann","sid":"s1"}`), "Bearer "+apitest.Sign(t, `{"sub":"bob"}`)
+	cookies := "other=" + old[:len(old)-8] + "AAAAAAAA; jwt=" + old
+	wantAnswer := func(authorization, want string) {
+		t.Helper()
+		got := ask(t, f, gateway.CheckPath, "Authorization", authorization, "Cookie", cookies)
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("check = %q, want %s", got, want)
+		}
+	}
+
+	wantAnswer(bob, "200 active")
+	f.Post("Revoke", `{"who":{"session":"s1"}}`)
+	wantAnswer(bob, "401 revoked")
+	wantAnswer("Bearer "+apitest.Sign(t, `{"sub":"ann","sid":"s2"}`), "200 active")
+
+	const want = `revokd_checks_total{cause="",verdict="invalid"} 0`
+	if _, page := f.Get("/metrics"); !strings.Contains(page, want) {
+		t.Errorf("/metrics lacks %s", want)
 	}
 }

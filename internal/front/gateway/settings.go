@@ -23,7 +23,8 @@ type Settings struct {
 // Flags declares the flags that fill the settings.
 func (s *Settings) Flags(f *pflag.FlagSet) {
 	f.StringVar(&s.Cookie, "gateway-cookie", "",
-		"cookie in which a gateway's requests may have the token; for several, use commas")
+		"cookie whose token authenticates a gateway's requests; for several, use commas. Revoked tokens are "+
+			"rejected in any cookie")
 	f.StringVar(&s.Query, "gateway-query", "",
 		"parameter of URLs that may have the token, besides usual ones such as access_token; for several, use commas. "+
 			"A token in any other parameter is not checked")

@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/setcookie"
 )
 
@@ -14,6 +13,14 @@ const (
 	statusTokenRequired = service.NoToken + 1 + iota // the request has no JWT and needs one
 	statusRefreshToken                               // an active refresh token, which counts as no JWT
 	statusUnchecked                                  // modeOpen let a verified token pass without a revocation check
+)
+
+// The gateway's own causes of Unknown.
+const (
+	causeUnknownMode = "mode"        // Envoy's configuration names a [mode] that does not exist
+	causeNoKey       = "no_key"      // neither revokd nor the proxy verifies tokens
+	causeNoAudience  = "no_audience" // the token would authenticate the request, but may be another application's
+	causeSearch      = "search"      // the search of the other cookies and headers has run out of time
 )
 
 // response is the HTTP representation of an answer. A proxy may forward the headers to the client. 401 with a challenge
@@ -41,9 +48,6 @@ var responses = [statusUnchecked + 1]response{
 // not passed.
 var lifetimeExceededResponse = newResponse(http.StatusUnauthorized, "expired",
 	"The access token has expired: it is older than the server's --token-lifetime or max_token_lifetime")
-
-// keylessResponse rejects a token under --no-issuer. It is no 503, which some proxies let pass.
-var keylessResponse = newResponse(http.StatusUnauthorized, "invalid", keyless.Err.Error())
 
 func newResponse(status int, word, why string) response {
 	challenge := "Bearer" // RFC 6750, section 3
@@ -91,8 +95,6 @@ func setRefusalHeaders(d decision, set func(name string, value []string)) {
 		set("X-Revokd-Cause", []string{d.cause})
 	case d.answer == service.Expired && d.exceedsLifetime:
 		set("Www-Authenticate", lifetimeExceededResponse.challenge)
-	case d.keyless:
-		set("Www-Authenticate", keylessResponse.challenge)
 	default:
 		set("Www-Authenticate", responses[d.answer].challenge)
 	}

@@ -31,7 +31,7 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 	a := f.checker.Check(r.Context(), q)
 	req.Done(a.Err)
 	switch {
-	case a.Status == service.Active:
+	case a.Status == service.Active && !f.checker.Spent(a.Token):
 		server.JSON(w, http.StatusOK, activeResponse(a.Token))
 	case a.Status == service.Unknown:
 		respondUnavailable(w)

@@ -115,11 +115,13 @@ func TestTokenHolderMayRevokeWithinClientGrants(t *testing.T) {
 		},
 		{
 			name: "a refresh token", form: "token=" + refresh, wantStatus: 200,
-			wantAudit: "revoked|session|deny|[iss sid sub]|network:203.0.113.9",
+			wantAudit: "revoked|session|deny|[iss sid sub]|network:203.0.113.9" +
+				"revoked|token|deny|[iss jti token.given]|network:203.0.113.9",
 		},
 		{
 			name: "a refresh token known by its hint",
 			form: "token_type_hint=refresh_token&token=" + hinted, wantStatus: 200,
+			wantAudit: "revoked|token|deny|[iss jti token.given]|network:203.0.113.9", // its session has ended already
 		},
 	} {
 		before := len(f.AuditOf("write"))

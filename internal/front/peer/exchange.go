@@ -10,6 +10,7 @@ package peer
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
@@ -20,6 +21,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
@@ -32,9 +34,11 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Request headers of Exchange. A node sends its name in HeaderNode, and a Go client in HeaderClient.
+// Request headers of Exchange. A node sends its name in HeaderNode, and a Go client in HeaderClient. HeaderKin has a
+// node's [cluster.Kin] in hex.
 const (
 	HeaderNode   = "Revokd-Node"
+	HeaderKin    = "Revokd-Kin"
 	HeaderClient = "Revokd-Client"
 )
 
@@ -97,7 +101,8 @@ func peerOf(call *server.Request) node.SessionPeer {
 	if name := call.Header.Get(HeaderClient); name != "" {
 		return clientPeer(name, call)
 	}
-	return node.SessionPeer{Name: call.Header.Get(HeaderNode)}
+	kin, _ := hex.DecodeString(call.Header.Get(HeaderKin)) // it guards only against accidents
+	return node.SessionPeer{Name: call.Header.Get(HeaderNode), Kin: cluster.Kin(kin)}
 }
 
 func (f *Front) exchange(

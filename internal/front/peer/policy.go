@@ -23,7 +23,7 @@ func (f *Front) greeting(peer node.SessionPeer) *pb.ExchangeMessage {
 		return &pb.ExchangeMessage{} // a client then fetches the policy itself
 	}
 	return &pb.ExchangeMessage{
-		Policy: policy, KeyId: uint64(f.node.Ring().Name()), TakesRequests: len(policy) <= maxRepeatedPolicy,
+		Policy: policy, KeyId: uint64(f.node.Table().Ring().Name()), TakesRequests: len(policy) <= maxRepeatedPolicy,
 	}
 }
 

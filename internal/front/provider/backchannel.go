@@ -2,6 +2,7 @@ package provider
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -53,16 +54,52 @@ func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.Pr
 	}
 
 	issued, err := issuedAtIfUnexpired(claims, now)
-	switch session := t.Claims.Lookup(revocation.DefaultSessionClaim); {
+	session := t.Claims.Lookup(revocation.DefaultSessionClaim)
+	user, userErr := p.User(t.Claims)
+	switch hasUser := isID(t.Claims.Lookup("sub")); {
 	case err != nil:
-		return l, err
-	case isID(t.Claims.Lookup("sub")) && (t.Entry.LogoutUser || !isID(session)):
-		match, err := p.User(t.Claims)
-		return cutoffLogout(service.ScopeUser, issued, now, match), err
-	case isID(session):
-		return sessionLogout(p, session, issued, now, t.Issuer)
+	case hasUser && (t.Entry.LogoutUser || !isID(session)):
+		l, err = cutoffLogout(service.ScopeUser, issued, now, user), userErr
+	case !isID(session):
+		err = refusal.Bad("sid", "missing", "", "sid, sub or both")
+	case hasUser && userErr == nil:
+		l, err = sessionLogout(p, session, []revocation.Match{user}, issued, now, t.Issuer)
+	default:
+		l, err = sessionLogout(p, session, nil, issued, now, t.Issuer)
 	}
-	return l, refusal.Bad("sid", "missing", "", "sid, sub or both")
+
+	if aud := stringsOf(claims["aud"]); err == nil && !acceptsAudience(t.Entry, aud) {
+		return narrowToClients(l, p, t.Issuer, aud), errOtherClient
+	}
+	return l, err
+}
+
+// errOtherClient refuses a logout token that was sent to another application, which could otherwise log our users out.
+// It comes with the revocations of [narrowToClients].
+var errOtherClient = refusal.Bad("aud", "not_allowed", "", "the logout token is for another client. If that client "+
+	"is yours, add its id to --logout-audience, or to logout_audiences in the file of --issuers")
+
+// acceptsAudience reports whether a logout token with this aud is meant for us. Without a setting nothing tells that.
+func acceptsAudience(i *token.Issuer, aud []string) bool {
+	ours := slices.Concat(i.Audiences, i.LogoutAudiences)
+	return len(ours) == 0 || slices.ContainsFunc(aud, func(a string) bool { return slices.Contains(ours, a) })
+}
+
+// narrowToClients limits a logout to the tokens that were issued to the given clients. That much is safe to store for
+// anybody's logout token. It matters because the client may be ours after all, and providers send a logout only once.
+func narrowToClients(
+	l service.ProviderLogout, p *revocation.Policy, issuer string, clients []string,
+) (narrow service.ProviderLogout) {
+	r, claim := l.Requests[0], cmp.Or(p.Settings(issuer).ClientClaim, "client_id")
+	for _, m := range append([]revocation.Match{r.Match}, r.Also...) {
+		for _, client := range clients {
+			if m, err := m.With(claim, revocation.String(client)); err == nil {
+				r.Match, r.Also = m, nil
+				narrow.Requests = append(narrow.Requests, r)
+			}
+		}
+	}
+	return narrow
 }
 
 // isID reports whether a value can name a user, a session or a token.

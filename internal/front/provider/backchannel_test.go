@@ -39,7 +39,7 @@ func sign(header, payload string) string {
 func TestLogoutTokenAcceptsOnlyValidVariants(t *testing.T) {
 	strict := func(name string, change func(*token.Issuer)) token.Issuer {
 		i := issuer(name)
-		i.Audiences, i.Types = []string{"api"}, []string{"at+jwt"} // these must not apply to logout tokens
+		i.Types = []string{"at+jwt"} // this must not apply to logout tokens
 		change(&i)
 		return i
 	}

@@ -346,8 +346,8 @@ func TestLogoutMatchingNoTokenDoesNotCountAsDone(t *testing.T) {
 	gatewayAllows(f, apitest.Sign(t, `{"sub":"canary",`+issuedAt(-time.Minute)+`}`))
 	wait.ForSuccess(t, 20*time.Second, "the first token shows that tokens name no session", func() error {
 		notes := f.Post("Status", `{}`).Field("notes")
-		if !strings.Contains(notes, "0 carried out, 1 not") || !strings.Contains(notes, "unnamed_sessions") {
-			return fmt.Errorf("the status notes are %s, want '0 carried out, 1 not' and 'unnamed_sessions'", notes)
+		if !strings.Contains(notes, "0 carried out, 1 not") || !strings.Contains(notes, "names a session") {
+			return fmt.Errorf("the status notes are %s, want '0 carried out, 1 not' and the reason", notes)
 		}
 		return nil
 	})

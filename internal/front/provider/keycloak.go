@@ -49,7 +49,7 @@ func keycloakActionLogout(t *token.Report, p *revocation.Policy, now int64) (l s
 	}
 
 	for _, id := range a.KeycloakSessionIDs {
-		one, err := sessionLogout(p, revocation.String(id), ends-actionLifetime.Milliseconds(), now, t.Issuer)
+		one, err := sessionLogout(p, revocation.String(id), nil, ends-actionLifetime.Milliseconds(), now, t.Issuer)
 		if err != nil {
 			return l, err
 		}

@@ -51,6 +51,11 @@ func (r *realm) isSignUpStep(e *realmEvent, user string) bool {
 
 	all, err := e.search(searchUser, "user="+url.QueryEscape(user))
 	if errors.Is(err, errSearching) {
+		// The search may wait behind many others, and only the event's own second depends on it. A user who was created
+		// in that second, as most are in an import, has no earlier token.
+		if earlier := e.partKnownWithoutLookup(target{until: e.Time, user: user}); earlier.until >= e.userCreatedAt {
+			r.revokeEarly([]target{earlier})
+		}
 		return true // for now, because a revocation cannot be taken back
 	}
 	return err == nil && len(all) < maxLookupEvents &&

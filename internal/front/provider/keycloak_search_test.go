@@ -12,6 +12,7 @@ import (
 type liveWatcher struct {
 	*watcher
 	ctx       context.Context
+	until     map[string]int64     // by the same keys: the latest issue time that is revoked
 	revokedAt map[string]time.Time // when each target, as describeTargets formats it, was first revoked
 }
 
@@ -21,6 +22,7 @@ func inVirtualTime(t *testing.T, lookupTime func(user string) time.Duration, tes
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &liveWatcher{watcher: newWatcher(t, validSecret), ctx: ctx, revokedAt: map[string]time.Time{}}
+		w.until = map[string]int64{}
 		w.now, w.lookupTime = time.Now().UnixMilli(), lookupTime
 		w.r.revokeEarly = func(list []target) bool { return w.revoke(list, nil) }
 		test(t, w)
@@ -31,7 +33,9 @@ func inVirtualTime(t *testing.T, lookupTime func(user string) time.Duration, tes
 
 func (w *liveWatcher) revoke(list []target, err error) bool {
 	for _, t := range list {
-		if name := describeTargets([]target{t}); w.revokedAt[name].IsZero() {
+		name := describeTargets([]target{t})
+		w.until[name] = max(w.until[name], t.until)
+		if w.revokedAt[name].IsZero() {
 			w.revokedAt[name] = time.Now()
 		}
 	}
@@ -153,10 +157,30 @@ func TestSignUpDoesNotDependOnOtherSearches(t *testing.T) {
 			w.addAdminEvent(w.now-9000, "CREATE USER users/"+name, "{}")
 			w.addAdminEvent(w.now-3000, "ACTION USER users/"+name+"/reset-password", "")
 		}
+		reset := w.now - 3000
 		w.wantAtOnce(t, "user:u; ")
 		w.runFor(time.Minute)
-		if at := w.revokedAt["user:new; "]; !at.IsZero() {
-			t.Errorf("the new user is revoked at %v, want never", at)
+		if old, fresh := w.until["user:u; "], w.until["user:new; "]; old != reset || fresh/1000 >= reset/1000 {
+			t.Errorf("the users are revoked up to %d and %d, want %d and an earlier second", old, fresh, reset)
+		}
+	})
+}
+
+// A password reset revokes the tokens of earlier seconds at once, while its search waits behind an import. The imported
+// users cost no record.
+func TestPasswordResetDoesNotWaitForImport(t *testing.T) {
+	inVirtualTime(t, always(time.Second), func(t *testing.T, w *liveWatcher) {
+		reset := w.now - 3000
+		w.addAdminEvent(reset-9000, "CREATE USER users/u", "{}")
+		w.addAdminEvent(reset, "ACTION USER users/u/reset-password", "")
+		for n := range 30 {
+			w.addAdminEvent(reset+1, fmt.Sprint("CREATE USER users/new", n), "{}")
+			w.addAdminEvent(reset+2, fmt.Sprint("ACTION USER users/new", n, "/reset-password"), "")
+		}
+		w.wantAtOnce(t, "user:u; ")
+		w.runFor(time.Minute)
+		if want := reset/1000*1000 - 1; len(w.until) != 1 || w.until["user:u; "] != want {
+			t.Errorf("revoked: %v, want only the user u, up to %d", w.until, want)
 		}
 	})
 }
@@ -383,10 +407,11 @@ func TestLostSearchIsRepeated(t *testing.T) {
 			w.addAdminEvent(w.now-9000, "CREATE USER users/"+name, "{}")
 			w.addAdminEvent(w.now-3000, "ACTION USER users/"+name+"/reset-password", "")
 		}
+		second := (w.now - 3000) / 1000
 		for range 30 {
 			w.runFor(pollInterval)
-			if len(w.revokedAt) > 0 || w.conditions() != "" {
-				t.Fatalf("revoked: %v, conditions %q; want neither", w.revokedAt, w.conditions())
+			if max(w.until["user:ann; "], w.until["user:bob; "])/1000 >= second || w.conditions() != "" {
+				t.Fatalf("revoked: %v, conditions %q; want only earlier seconds, and none", w.until, w.conditions())
 			}
 		}
 	})
@@ -437,15 +462,16 @@ func TestSignUpsDoNotStarvePasswordReset(t *testing.T) {
 			w.addAdminEvent(at, "ACTION USER users/"+name+"/reset-password", "")
 		}
 		w.addUserEvent(w.now-5000, "LOGIN s web")
-		setPassword("u", w.now-3000)
+		reset := w.now - 3000
+		setPassword("u", reset)
 		for round := range 5 {
 			for n := range 3 {
 				setPassword(fmt.Sprint("new", round, "-", n), w.now-2000)
 			}
 			w.runFor(pollInterval)
 		}
-		if w.revokedAt["user:u; "].IsZero() {
-			t.Errorf("revoked: %v, want the user u", w.revokedAt)
+		if w.until["user:u; "] != reset {
+			t.Errorf("revoked: %v, want the user u up to %d", w.until, reset)
 		}
 	})
 }

@@ -44,7 +44,7 @@ func (t target) logout(issuer string, p *revocation.Policy, now int64) (service.
 	case t.username != "":
 		one("preferred_username", t.username)
 	case t.session != "" && t.client == "" && !t.inferred:
-		return sessionLogout(p, revocation.String(t.session), t.until, now, issuer)
+		return sessionLogout(p, revocation.String(t.session), nil, t.until, now, issuer)
 	case t.session != "":
 		scope = service.ScopeSession
 		find(revocation.Who{Session: revocation.String(t.session)})

@@ -147,50 +147,29 @@ func TestLogoutCanBeRetriedAfterDiskFailure(t *testing.T) {
 	}
 }
 
-// If access tokens have no session id, a session's logout fails and the status gives advice. With "logout": "user" it
-// revokes the user instead, unless the logout token has no sub, like those of Ory Hydra.
-func TestSessionLogoutNeedsSIDInTokensOrLogoutUser(t *testing.T) {
+// If access tokens have no session id, a logout that names only a session, like those of Ory Hydra, fails with advice.
+func TestSessionLogoutNeedsSIDInTokensOrUser(t *testing.T) {
 	t.Parallel()
-	const setting = `"logout": "user"`
-	for _, c := range []struct {
-		logoutUser bool   // the issuer has the setting
-		sub        string // in the logout token
-		want       string // the kinds of the status notes, and the access token's verdict
-		advice     string // the advice in the status; empty if the logout succeeds
-	}{
-		{sub: "canary-ann", want: "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE", advice: setting},
-		{logoutUser: true, sub: "canary-ann", want: "logouts VERDICT_REVOKED"},
-		{
-			logoutUser: true,
-			want:       "unnamed_sessions provider_logouts_refused logouts VERDICT_ACTIVE",
-			advice:     "access tokens",
-		},
-	} {
-		f := apitest.Start(t, func(s *apitest.Setup) {
-			s.Issuer = func(i *token.Issuer) { i.LogoutUser = c.logoutUser }
-		})
+	f := apitest.Start(t)
 
-		// From this check, the node learns that access tokens have no sid.
-		raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
-		if r := f.Post("Check", `{"token":"`+raw+`"}`); r.Field("verdict") != "VERDICT_ACTIVE" {
-			t.Fatalf("Check before the logout = %v, want VERDICT_ACTIVE", r)
-		}
+	// From this check, the node learns that access tokens have no sid.
+	raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
+	if r := f.Post("Check", `{"token":"`+raw+`"}`); r.Field("verdict") != "VERDICT_ACTIVE" {
+		t.Fatalf("Check before the logout = %v, want VERDICT_ACTIVE", r)
+	}
 
-		form := url.Values{"logout_token": {f.LogoutToken(devissuer.Params{Sub: c.sub, Sid: "canary-1"})}}
-		if res, text := f.SendForm(provider.BackchannelPath, form); (res.StatusCode == 200) != (c.advice == "") {
-			t.Fatalf("logout = %s %s, want success: %t", res.Status, text, c.advice == "")
-		}
+	form := url.Values{"logout_token": {f.LogoutToken(devissuer.Params{Sid: "canary-1"})}}
+	if res, text := f.SendForm(provider.BackchannelPath, form); res.StatusCode != 400 {
+		t.Fatalf("logout = %s %s, want 400", res.Status, text)
+	}
 
-		kinds, said := "", ""
-		for _, n := range f.Post("Status", `{}`).Message.(*revokdv1.StatusResponse).GetNotes() {
-			kinds, said = kinds+n.GetKind()+" ", said+n.GetMessage()
-		}
-		verdict := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict")
-		namesSetting, wantSetting := strings.Contains(said, setting), c.advice == setting
-		if kinds+verdict != c.want || !strings.Contains(said, c.advice) || namesSetting != wantSetting {
-			t.Errorf("Status notes and Check verdict = %q with the text %q, want %q with the advice %q",
-				kinds+verdict, said, c.want, c.advice)
-		}
+	kinds, said := "", ""
+	for _, n := range f.Post("Status", `{}`).Message.(*revokdv1.StatusResponse).GetNotes() {
+		kinds, said = kinds+n.GetKind()+" ", said+n.GetMessage()
+	}
+	const want, advice = "provider_logouts_refused logouts ", "put the session into its access tokens"
+	if kinds != want || !strings.Contains(said, advice) {
+		t.Errorf("Status notes = %q with the text %q, want %q with the advice %q", kinds, said, want, advice)
 	}
 }
 

@@ -30,7 +30,8 @@ var builtinMappings = map[string]func(e jsonDocument, logoutUser bool, now int64
 
 // clerkRule returns the rule for a webhook event of Clerk, or nil. Clerk never reuses the id of a session or of a
 // deleted user, so their rules are Final: they revoke regardless of the event's time. A ban can be lifted, so it
-// revokes only the tokens issued up to the event.
+// revokes only the tokens issued up to the event. So does the end of a session for the tokens of JWT templates, which
+// name no session.
 func clerkRule(e jsonDocument, logoutUser bool, _ int64) *rule {
 	when := "/timestamp"
 	if e.textAt(when) == "" {
@@ -42,7 +43,7 @@ func clerkRule(e jsonDocument, logoutUser bool, _ int64) *rule {
 		if logoutUser && e.textAt("/data/user_id") != "" {
 			return &rule{User: "/data/user_id", Time: when}
 		}
-		return &rule{Session: "/data/id", Final: true}
+		return &rule{Session: "/data/id", Final: true, User: "/data/user_id", Time: when}
 	case "user.deleted":
 		return &rule{User: "/data/id", Final: true}
 	case "user.updated":
@@ -102,7 +103,7 @@ func rulesFor(from *token.Issuer, e jsonDocument, now int64) (rules []rule) {
 		}
 		return nil
 	case len(w.Rules) == 0 && e.textAt("/session") != "" && (!from.LogoutUser || e.textAt("/user") == ""):
-		return []rule{{Session: "/session", Time: "/time"}}
+		return []rule{{Session: "/session", User: "/user", Time: "/time"}}
 	case len(w.Rules) == 0:
 		return []rule{{User: "/user", Time: "/time"}}
 	}
@@ -149,7 +150,7 @@ func validateMapping(w *token.Webhook) error {
 }
 
 func validateRule(r rule) error {
-	pointers := []string{r.User + r.Session, cmp.Or(r.Time, "/")}
+	pointers := []string{cmp.Or(r.User, "/"), cmp.Or(r.Session, "/"), cmp.Or(r.Time, "/")}
 	for pointer, want := range r.If {
 		if texts := scalarStrings(want); len(texts) == 0 || slices.Contains(texts, "") {
 			return errors.New("if: malformed: want a string, a number, true or false, or a list of them")
@@ -158,8 +159,8 @@ func validateRule(r rule) error {
 	}
 
 	switch {
-	case (r.User == "") == (r.Session == ""):
-		return errors.New("conflict: want either user or session")
+	case r.User+r.Session == "", r.User != "" && r.Session != "" && r.Final:
+		return errors.New("conflict: want either user or session, or both with time")
 	case (r.Time != "") == r.Final:
 		return errors.New(`conflict: want either time, or "final": true for a user or session that never comes back. ` +
 			"Otherwise a late event would revoke later logins")
@@ -260,13 +261,19 @@ func eventLogout(
 func logoutByRule(
 	r rule, e jsonDocument, issuer string, p *revocation.Policy, sent, now int64,
 ) (service.ProviderLogout, error) {
-	id := e.textAt(r.User + r.Session)
+	field := cmp.Or(r.Session, r.User)
+	id := e.textAt(field)
 	when, dated := e.timeAt(r.Time)
+	user, userErr := userMatches(p, issuer, e.textAt(r.User)) // a session ends even without a usable user
 	switch {
 	case id == "":
-		return service.ProviderLogout{}, refusal.Bad(r.User+r.Session, "missing", "", "a string or a number")
+		return service.ProviderLogout{}, refusal.Bad(field, "missing", "", "a string or a number")
 	case r.Final && r.Session != "":
-		return denySession(p, revocation.String(id), issuer)
+		l, err := denySession(p, revocation.String(id), issuer)
+		if matches := withoutSession(p, issuer, user); dated && matches != nil {
+			l.Add(cutoffLogout(service.ScopeUser, when, now, matches...))
+		}
+		return l, err
 	case r.Final: // the user is gone for good, so also revoke tokens dated slightly ahead by a fast clock
 		when = max(sent, now) + revocation.MaxAhead.Milliseconds()
 	case r.Time == "": // only built-in mappings have rules with neither Time nor Final
@@ -276,11 +283,9 @@ func logoutByRule(
 		soon := dated && when > now && when < now+maxRetryWait.Milliseconds()
 		return service.ProviderLogout{ClockAhead: soon}, refusal.Bad(r.Time, "out_of_range", "", limit)
 	case r.Session != "":
-		return sessionLogout(p, revocation.String(id), when, now, issuer)
+		return sessionLogout(p, revocation.String(id), user, when, now, issuer)
 	}
-
-	matches, err := userMatches(p, issuer, id)
-	return cutoffLogout(service.ScopeUser, when, now, matches...), err
+	return cutoffLogout(service.ScopeUser, when, now, user...), userErr
 }
 
 // jsonDocument is a decoded JSON value whose members can be read by JSON pointer.

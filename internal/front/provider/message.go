@@ -96,19 +96,34 @@ func cutoffLogout(scope service.Scope, when, now int64, matches ...revocation.Ma
 }
 
 // sessionLogout revokes a session's tokens that were issued up to the time when, for each issuer. Later tokens stay
-// valid, because providers reuse a session id for later logins.
+// valid, because providers reuse a session id for later logins. user has the matches for the session's user, if the
+// message names one: see [withoutSession].
 func sessionLogout(
-	p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string,
+	p *revocation.Policy, id revocation.Value, user []revocation.Match, when, now int64, issuers ...string,
 ) (service.ProviderLogout, error) {
 	l, err := denySession(p, id, issuers...)
 	// Limit the revocations to tokens issued up to when. If the provider's clock is too far ahead, nodes accept no such
 	// limit, and an earlier one would miss tokens. In that case the whole session stays revoked.
 	if cutoff, ahead := cutoffAt(when, now); !ahead {
 		for i := range l.Requests {
-			l.Requests[i].IssuedBefore = cutoff
+			r := &l.Requests[i]
+			r.IssuedBefore = cutoff
+			r.Also = append(r.Also, withoutSession(p, issuers[i], user)...)
 		}
 	}
 	return l, err
+}
+
+// withoutSession narrows the matches for a user to that user's tokens of one issuer that name no session. Any of them
+// may belong to a session that ends, and many providers issue no others. [service.Checker.ReadEvent] drops the matches
+// for tokens that evidently do not.
+func withoutSession(p *revocation.Policy, issuer string, user []revocation.Match) (matches []revocation.Match) {
+	for _, m := range user {
+		if iss, _ := m.Get("iss"); iss == issuerValue(p, issuer) {
+			matches = append(matches, service.Sessionless(m)...)
+		}
+	}
+	return matches
 }
 
 // denySession revokes all tokens of a session, including future ones, for each issuer.

@@ -7,12 +7,14 @@
 //
 // # What it promises
 //
-//   - The message alone determines what is revoked, since when, and for how long. Handling it is therefore idempotent:
-//     no replay cache is needed, and a retry is as good as the first attempt.
+//   - The message alone determines who is logged out, since when, and for how long. Handling it is therefore
+//     idempotent: no replay cache is needed, and a retry is as good as the first attempt.
 //   - A message may lack the fields that real providers omit: typ, and exp while the message is recent. A token of
 //     another type is refused.
-//   - The audience is not checked if the signed token names the user. Universal Logout names the user outside of its
-//     token, so there the audience must be this endpoint.
+//   - A logout token must be for one of the issuer's audiences, if it has any. Universal Logout names the user outside
+//     of its token, so there the audience must be this endpoint.
+//   - The end of a session also revokes its user's tokens that name no session, if the message names the user.
+//     Refresh tokens and long-lived tokens stay if the issuer's logins are seen to name their session.
 //   - A provider may log out its own users, and those of the issuers that the configuration names.
 //   - Success means that the logout is as durable as any write. A transient failure gets 503, because some providers
 //     retry. A logout that may leave tokens valid is stored, but is not reported as a success.
@@ -133,11 +135,15 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 			}
 		}
 
-		if err != nil {
-			req.Refuse(ctx, err)
-		} else {
+		switch {
+		case err == nil:
 			server.MarkAuthenticated(ctx)
 			err = f.applyLogout(ctx, req.Call, l, w.Header())
+		case errors.Is(err, errOtherClient):
+			_, _ = f.write(ctx, req.Call, l, w.Header()) // the refusal is what the operator has to act on
+			fallthrough
+		default:
+			req.Refuse(ctx, err)
 		}
 		if req.Done(err) != nil {
 			f.recordFailure(err)
@@ -200,12 +206,9 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 	from := 0
 	for _, to := range append(l.EventEndIndexes, len(all)) {
 		if to > from {
-			miss = cmp.Or(miss, checkMatchesTokens(l.Requests[from:to], all[from:to]))
+			miss = cmp.Or(miss, f.checkMatchesTokens(l.Requests[from:to], all[from:to]))
 		}
 		from = to
-	}
-	if unnamed := errors.Is(miss, errSessionMatchesNoToken); unnamed || onlySessions(l.Requests) {
-		f.recordSessionSupport(l, !unnamed)
 	}
 
 	switch {
@@ -220,9 +223,17 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Prov
 
 // checkMatchesTokens returns an error if all revocations of an event seem to match no token, as judged by
 // [mayMatchNoToken].
-func checkMatchesTokens(requests []service.WriteRequest, results []service.Result) error {
-	if slices.ContainsFunc(results, func(r service.Result) bool { return !mayMatchNoToken(r) }) {
-		return nil
+func (f *Front) checkMatchesTokens(requests []service.WriteRequest, results []service.Result) error {
+	lacksSession := func(n revocation.Note) bool { return n.Kind == revocation.NoteClaimNotSeen }
+	reachesUser := func(m revocation.Match) bool {
+		return service.IsSessionless(m) &&
+			!slices.ContainsFunc(f.noMatchNotes(revocation.Place{Match: m}), isNoMatchNote)
+	}
+	for i, r := range results {
+		if !mayMatchNoToken(r) ||
+			slices.ContainsFunc(r.Notes(), lacksSession) && slices.ContainsFunc(requests[i].Also, reachesUser) {
+			return nil
+		}
 	}
 	return noMatchError(requests)
 }
@@ -242,7 +253,8 @@ var (
 	errUserMatchesNoToken = refusal.Bad("user", "not_allowed", "",
 		"the user is named in a way that no access token has which this node has seen; the logout is stored anyway")
 	errSessionMatchesNoToken = refusal.Bad("sid", "not_allowed", "",
-		"no token that this node has seen names a session in this way; the logout is stored anyway")
+		"no token that this node has seen names a session in this way: have the provider put the session into its "+
+			"access tokens, or set session_claim. The logout is stored anyway")
 )
 
 // mayMatchNoToken reports whether a revocation uses a claim, or a format of its value, that the node has seen in no

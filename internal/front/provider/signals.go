@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -112,7 +113,8 @@ func subjectLogout(
 		r := revocation.Request{Match: m, ExpiresAt: when + lifetime.Milliseconds()}
 		return service.ProviderLogout{Requests: []service.WriteRequest{writeRequest(service.ScopeToken, r)}}, err
 	case s.Session != nil && session && (s.User == nil || !t.Entry.LogoutUser):
-		return sessionLogout(p, revocation.String(s.Session.ID), when, now, permittedIssuers(t, p)...)
+		user, _ := subjectMatches(t, *cmp.Or(s.User, &subject{}), p) // the session ends even without a usable user
+		return sessionLogout(p, revocation.String(s.Session.ID), user, when, now, permittedIssuers(t, p)...)
 	case s.User != nil:
 		s = *s.User
 	}

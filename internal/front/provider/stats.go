@@ -32,8 +32,6 @@ type logoutStats struct {
 	succeeded, failed uint64     // how many logouts were carried out, and how many were not
 	lastFailure       string     // when and why the last logout was not carried out
 	lastFailureAt     time.Time
-	sessionlessIssuer string // an issuer whose last logout named a session, although its tokens have no session id
-	sessionlessAdvice string // what the operator can do about sessionlessIssuer; empty if there is no such issuer
 
 	successesByKind map[logoutKind]logoutTally // the successful logouts by kind, for [logoutStats.reclassifyUnmatched]
 	sources         map[string]sourceStatus    // the status of each polled realm and each stream, by issuer
@@ -102,31 +100,12 @@ func (s *logoutStats) recordFailure(err error) {
 	}
 }
 
-// recordSessionSupport records whether the issuer's access tokens carry the session id that its logouts name.
-func (s *logoutStats) recordSessionSupport(l service.ProviderLogout, hasSessionIDs bool) {
-	issuer := l.Issuer.Name
-	advice := ""
-	if !hasSessionIDs {
-		advice = "have the provider put the session into its access tokens"
-		if l.Claims != nil && l.Claims.Lookup("sub").Kind() != revocation.KindMissing {
-			advice += `, or set "logout": "user" in the issuers file: then a logout revokes all tokens of the user`
-		}
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if advice != "" || s.sessionlessIssuer == issuer {
-		s.sessionlessIssuer = issuer
-		s.sessionlessAdvice = advice
-	}
-}
-
 // recordSuccess counts and logs a logout that was carried out.
 func (s *logoutStats) recordSuccess(l service.ProviderLogout, results []service.Result) {
 	s.WithLabelValues("done").Inc()
 
 	kind := logoutKind{l.Issuer.Name, strings.Join(l.Requests[0].Match.Names(), " ")}
-	last := service.ProviderLogout{Issuer: l.Issuer, Claims: l.Claims, Requests: l.Requests}
+	last := service.ProviderLogout{Requests: l.Requests}
 	// [logoutStats.reclassifyUnmatched] later tests whether last matches any token. If the message has several events,
 	// keep only the first one that revokes something.
 	if n := slices.IndexFunc(l.EventEndIndexes, func(end int) bool { return end > 0 }); n >= 0 {
@@ -171,9 +150,6 @@ func (s *logoutStats) reclassifyUnmatched() {
 		s.mu.Unlock()
 		for range n {
 			s.recordFailure(noMatchError(c.last.Requests))
-		}
-		if onlySessions(c.last.Requests) {
-			s.recordSessionSupport(c.last, false)
 		}
 	}
 }
@@ -246,6 +222,4 @@ func (s *logoutStats) Conditions(l *health.List) {
 	}
 
 	l.AddIf(s.clock().Sub(s.lastFailureAt) < time.Hour, health.ProviderLogoutsRefused.New())
-	l.AddIf(s.sessionlessAdvice != "", health.UnnamedSessions.New().For(s.sessionlessAdvice).About(s.sessionlessIssuer,
-		"the logouts of %s name a session, and no token that this node has seen of it does", s.sessionlessIssuer))
 }

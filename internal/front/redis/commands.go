@@ -37,7 +37,6 @@ func init() {
 		"READWRITE": {run: (*conn).refuseClusterCommand},
 		"INFO":      {run: (*conn).info},
 		"TIME":      {run: (*conn).time},
-		"DBSIZE":    {run: (*conn).dbsize},
 		"WAIT":      {run: (*conn).wait},
 
 		"GET":         {run: (*conn).get},
@@ -47,9 +46,9 @@ func init() {
 		"STRLEN":      {run: (*conn).strlen},
 		"TYPE":        {run: (*conn).typeOf},
 		"TTL":         {run: (*conn).ttl},
-		"PTTL":        {run: (*conn).pttl},
-		"EXPIRETIME":  {run: (*conn).expireTime},
-		"PEXPIRETIME": {run: (*conn).pexpireTime},
+		"PTTL":        {run: (*conn).ttl},
+		"EXPIRETIME":  {run: (*conn).ttl},
+		"PEXPIRETIME": {run: (*conn).ttl},
 
 		"SET":       {run: (*conn).set},
 		"SETEX":     {run: (*conn).set},
@@ -62,9 +61,9 @@ func init() {
 		"PEXPIRE":   {run: (*conn).expire},
 		"EXPIREAT":  {run: (*conn).expire},
 		"PEXPIREAT": {run: (*conn).expire},
-		"PERSIST":   {run: (*conn).ignoreRemoval},
-		"DEL":       {run: (*conn).ignoreRemoval},
-		"UNLINK":    {run: (*conn).ignoreRemoval},
+		"PERSIST":   {run: (*conn).expire},
+		"DEL":       {run: (*conn).del},
+		"UNLINK":    {run: (*conn).del},
 
 		"SADD":       {run: (*conn).sadd},
 		"SREM":       {run: (*conn).srem},

@@ -48,7 +48,7 @@ func (randomNode) Attached(*service.AttachmentLookup) revocation.Attached {
 }
 func (randomNode) Issuers() []string                { return nil }
 func (randomNode) Hint(*service.CheckResult) string { return "no\r\n+OK" }
-func (randomNode) Policy() *revocation.Policy       { return new(revocation.Policy) }
+func (randomNode) CatchUp(context.Context) bool     { return true }
 
 func (randomNode) Clocks() (wall, guarded int64) { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
 

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"hash/maphash"
 	"slices"
 	"time"
@@ -90,10 +91,13 @@ func (c *conn) setConditionally(key []byte, r request, o denylist.Options, reply
 		// reply as proof that the token is revoked, and only a write verifies that: it waits for a quorum, and it
 		// refuses a forged token, whose key always reads as existing.
 		r.Attachment = nil
-		o.KeepTTL = r.Until == 0 || r.Until > e.expiresAt*1000
 	}
-	if o.KeepTTL && e.revoked && r.JWT == "" {
-		r.Until = e.expiresAt * 1000
+	switch {
+	case !e.revoked || r.JWT != "" || !o.NX && !o.KeepTTL:
+	case e.isProvisional():
+		r.Until = c.thisSecond() // such a key stays provisional
+	default:
+		r.setExpiry(min(e.expiresAt*1000, cmp.Or(o.Until, denylist.Forever)))
 	}
 	c.queueRevocations(reply, r)
 	c.flushWrites()

@@ -9,7 +9,8 @@
 //     libraries retry or raise.
 //   - A command that revokes is answered when the revocation is durable. The commands of a pipeline share a write, and
 //     so do those of several clients.
-//   - No command removes or shortens a revocation. A user's cutoff never moves back.
+//   - No command removes or shortens a revocation: one that has no other purpose fails. A user's cutoff never moves
+//     back. A key without a TTL stays for good, unless an EXPIRE follows within a minute.
 //   - Each kind of refusal is reported to the operator.
 //   - Memory is allocated for the bytes that a client has sent, not for the lengths that it announces. Each connection
 //     has a limit. So do the long commands, the open transactions and the unread replies of all clients together.
@@ -18,10 +19,10 @@
 //
 //   - server.go, settings.go, conn.go, login.go: listener, flags, the command loop and authentication.
 //   - reader.go, reply.go, backlog.go: parsing and writing RESP.
-//   - commands.go: the table of handlers. They are in read.go, write.go, conditional.go, sets.go, transaction.go and
-//     handshake.go, and those of REVOKD.* in extensions.go and rotate.go.
+//   - commands.go: the table of handlers. They are in read.go, write.go, conditional.go, expiry.go, sets.go,
+//     transaction.go and handshake.go, and those of REVOKD.* in extensions.go and rotate.go.
 //   - values.go, legacy.go: the values of keys, and their migration from older releases.
-//   - errors.go, refusals.go, hazards.go, metrics.go: error replies, and their reports to the operator.
+//   - errors.go, refusals.go, metrics.go: error replies, and their reports to the operator.
 //
 // # Goroutines
 //

@@ -2,7 +2,6 @@ package redis
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/revokd/revokd/internal/denylist"
@@ -64,9 +63,6 @@ func refusalText(r refusal.Refusal) string {
 	return r.Message + ": " + r.Limit
 }
 
-// unknownKeyKinds lists the kinds of refusals that a token gets if it is signed with a key that the node lacks.
-var unknownKeyKinds = []string{"signature", "unknown_key", "unknown_issuer", "algorithm"}
-
 // check runs a check. An unknown verdict becomes an error, because a nil reply would mean "not revoked". An expired or
 // invalid token is a normal result, but invalid ids are an error.
 func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) {
@@ -83,11 +79,6 @@ func (c *conn) check(q service.CheckRequest) (a service.CheckResult, err error) 
 		return a, a.Err
 	case a.Err != nil:
 		r := c.server.cfg.Server.Refusal(a.Err, methodLabels[0], "")
-		if errors.Is(a.Err, keyless.Err) {
-			c.server.hazards.add(denylist.NoKey)
-		} else if slices.Contains(unknownKeyKinds, r.Kind) {
-			c.server.hazards.add(denylist.SecondKey)
-		}
 		if a.Status == service.Invalid && c.server.warningLimiter.Allow() {
 			const warning = "a client of Redis asks about a token that cannot be verified"
 			c.server.cfg.Logger.Warn(warning, "kind", r.Kind, "reason", refusalText(r))

@@ -249,13 +249,11 @@ func (c *conn) config(args [][]byte) {
 func (c *conn) info([][]byte) {
 	n := c.server.cfg.Info()
 	c.reply().verbatim(fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\n"+
-		"revokd_version:%s\r\nrevokd_node:%s\r\nuptime_in_seconds:%d\r\n\r\n"+
+		"revokd_version:%s\r\nrevokd_node:%s\r\nrevokd_records:%d\r\nuptime_in_seconds:%d\r\n\r\n"+
 		"# Clients\r\nconnected_clients:%d\r\n\r\n# Memory\r\nmaxmemory_policy:noeviction\r\n\r\n# Persistence\r\nloading:%d\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n"+
-		"# Cluster\r\ncluster_enabled:0\r\n\r\n# Keyspace\r\ndb0:keys=%d,expires=%[7]d,avg_ttl=0\r\n",
-		redisVersion, n.Version, n.Node, n.Uptime, c.server.numConns(), b2i(!n.Ready), n.Records))
+		"# Cluster\r\ncluster_enabled:0\r\n",
+		redisVersion, n.Version, n.Node, n.Records, n.Uptime, c.server.numConns(), b2i(!n.Ready)))
 }
-
-func (c *conn) dbsize([][]byte) { c.reply().integer(int64(c.server.cfg.Info().Records)) }
 
 func (c *conn) time([][]byte) {
 	wall, _ := c.server.cfg.Checker.Clocks()

@@ -137,7 +137,8 @@ func (s *Server) storeLegacyValues(ctx context.Context, file *legacyValues) erro
 		ids.Issuer = &names[0]
 	}
 	now := min(s.cfg.Checker.Clocks())
-	until := min(max(s.cfg.DeniesEnd(), now+time.Hour.Milliseconds()), now+denylist.Longest)
+	latest := now + (revocation.MaxCeiling - time.Hour).Milliseconds()
+	until := min(max(s.cfg.DeniesEnd(), now+time.Hour.Milliseconds()), latest)
 
 	var requests []service.WriteRequest
 	add := func(a revocation.Attachment) {

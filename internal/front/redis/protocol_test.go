@@ -24,8 +24,7 @@ func TestRepliesMatchRedis(t *testing.T) {
 	c := apitest.DialRedis(t, f.ServeRedis())
 
 	// Each line is "command -> expected reply". First the handshake, then reading, setting and extending keys. The
-	// clock stands just after noon, Unix time 1793620800. A key without a TTL lasts for the maximum token lifetime of
-	// one day (86400 s), and TTLs are capped at denylist.Longest (34556400 s).
+	// clock stands just after noon, Unix time 1793620800. A key that has a TTL cannot be deleted or shortened.
 	c.Script(`
 		PING -> +PONG
 		ping a -> "a"
@@ -71,20 +70,21 @@ func TestRepliesMatchRedis(t *testing.T) {
 		SET blacklist:c true NX GET EX 10 -> nil
 		SETNX blacklist:c true -> 0
 		SETNX blacklist:d true -> 1
-		TTL blacklist:d -> 86400
+		TTL blacklist:d -> -1
 		EXPIRE blacklist:c 100 -> 1
 		EXPIRE blacklist:c 100 -> 1
 		EXPIRE blacklist:c 100 GT -> 0
-		EXPIRE blacklist:c 50 -> 0
+		EXPIRE blacklist:c 50 -> -REFUSED a revocation cannot be shortened...
 		TTL blacklist:c -> 100
 		GETSET blacklist:c true -> "true"
 		MSET blacklist:e true blacklist:f true -> +OK
 		EXISTS blacklist:e blacklist:f -> 2
 		EXPIRE blacklist:x 50 -> 0
 		SETEX blacklist:forever 315360000 true -> +OK
-		TTL blacklist:forever -> 34556400
-		TTL blacklist:c -> 86400
-		DEL blacklist:a -> 0
+		TTL blacklist:forever -> 315360000
+		TTL blacklist:c -> -1
+		DEL blacklist:x -> 0
+		DEL blacklist:x blacklist:a -> -REFUSED a revocation cannot be taken back...
 		GET blacklist:a -> "true"
 		SETEX blacklist:short 2 true -> +OK
 		GET blacklist:short -> "true"
@@ -110,6 +110,7 @@ func TestRepliesMatchRedis(t *testing.T) {
 		HGET a b -> -REFUSED revokd keeps revoked tokens...
 		FLUSHALL -> -REFUSED a revocation cannot be taken back
 		KEYS * -> -REFUSED revokd stores fingerprints...
+		DBSIZE -> -REFUSED revokd stores fingerprints...
 
 		MULTI -> +OK
 		GET blacklist:a -> +QUEUED
@@ -162,7 +163,7 @@ func TestKeysAndRevokdCommandsShareRevocations(t *testing.T) {
 		SET blacklist:RAW 1 EX 10 -> +OK
 		EXISTS logout_RAW blacklist:canary-1 blacklist:canary-2 -> 2
 		TTL blacklist:RAW -> 3599
-		EXPIRE blacklist:RAW 100000 -> 0
+		EXPIRE blacklist:RAW 100000 -> 1
 		REVOKD.CHECK RAW -> ["verdict" "revoked" "reason" "unspecified" "until" 1793624400]
 		REVOKD.CHECK ID canary-1 -> ["verdict" "revoked"...
 		REVOKD.CHECK ID canary-1 USER canary-u SESSION canary-x CLIENT canary-c -> ["verdict" "revoked"...

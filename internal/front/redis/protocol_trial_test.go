@@ -3,7 +3,6 @@ package redis_test
 import (
 	"bytes"
 	"cmp"
-	"encoding/base64"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -111,7 +110,7 @@ func TestTrialAgreesWithNode(t *testing.T) {
 				t.Fatalf("seed %d, %q: Try = %v and the node replies %s, want them to agree",
 					seed, history, r.Err, answer)
 			}
-			return answer, r.Err == nil && r.Hazard == ""
+			return answer, r.Err == nil && r.Difference == ""
 		}
 
 		// Run up to five random commands, for as long as the trial says that they work.
@@ -166,58 +165,6 @@ func TestTrialAgreesWithNode(t *testing.T) {
 		t.Errorf("the trial accepted %d commands, want at least 300 for a meaningful test", worked)
 	}
 }
-
-// The status warns of commands that the node accepts, but answers differently from Redis.
-func TestStatusWarnsOfDifferencesFromRedis(t *testing.T) {
-	t.Parallel()
-	f := apitest.Start(t)
-	c := apitest.DialRedis(t, f.ServeRedis())
-	mint := func(user string) string {
-		return f.Mint(devissuer.Params{Sub: "canary-" + user, IssuedAt: apitest.Noon.Add(-time.Minute)})
-	}
-	ann, bob, eve := mint("ann"), mint("bob"), mint("eve")
-	forged := eve[:len(eve)-8] + "AAAAAAAA"
-	// elsewhere stores a key through the API, as an import would, so that the Redis server does not see the write.
-	elsewhere := func(token, key, value string) {
-		e, _ := new(denylist.Keys).Entry([]byte(key), []byte(value))
-		body := fmt.Sprintf(`{"token":%q,"attachment":{"name":%q,"value":%q}}`, token,
-			base64Of(e.Attachment.Name), base64Of(e.Attachment.Value))
-		if r := f.Post("Revoke", body); r.Code != "ok" {
-			t.Fatalf("Revoke = %v, want ok", r)
-		}
-	}
-
-	// Revoke the tokens of all three users. The loop below checks that this alone causes none of its warnings.
-	elsewhere(ann, "token:"+ann, "42")
-	elsewhere(bob, "bl:"+bob, `{"value":"bob"}`)
-	c.Script("SET out_" + bob + " revoked -> +OK\nEXISTS out_" + bob + " -> 1")
-	c.Script("DEL bl:7 -> 0\nGET bl:" + eve + " -> nil")
-	c.Do("REVOKD.REVOKE", "USER", "canary-eve")
-
-	// Each of these commands adds its own warning to the status, without leaking a token or an id.
-	for _, step := range []struct{ command, warning string }{
-		{"EXISTS token:" + ann, "user 1"},        // the key looks like a session, whose value would be a user id
-		{"GET bl:" + eve, "--redis-value"},       // eve was revoked as a user, so the key has no value of its own
-		{"EXISTS bl:" + forged, "second secret"}, // the node may lack the key that signed this token
-		{"DEL bl:" + bob, "ignores a deletion"},  // a revocation cannot be deleted
-	} {
-		before := f.Post("Status", "{}").Field("notes")
-		c.Do(strings.Fields(step.command)...)
-		after := f.Post("Status", "{}").Field("notes")
-		if strings.Contains(before, step.warning) || !strings.Contains(after, step.warning) {
-			t.Errorf("%.12s changes the status from %s to %s, want it to add %q",
-				step.command, before, after, step.warning)
-		}
-		f.NoSecrets("the status", after)
-	}
-
-	// The warning about --redis-value is listed with the refusals. The other three have the kind redis_differs.
-	if notes := f.Post("Status", "{}").Field("notes"); strings.Count(notes, "redis_differs") != 3 {
-		t.Errorf("the status notes are %s, want three of the kind redis_differs", notes)
-	}
-}
-
-func base64Of(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
 // The commands that client libraries send when they connect cause no warning, even if they fail. A client that leaves
 // without logging in does.

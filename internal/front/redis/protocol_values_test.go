@@ -202,7 +202,7 @@ func TestUserKeySetsCutoff(t *testing.T) {
 			REVOKD.CHECK ID WHO -> ["verdict" "active"...
 			SET KEY 1793620000 EX 90 -> +OK
 			SET KEY 1793620750 NX -> nil
-			DEL KEY -> 0
+			DEL KEY -> -REFUSED a revocation cannot be taken back...
 			GET KEY -> QUOTED
 			SET KEY 1793620750 KEEPTTL -> +OK
 			GET KEY -> "1793620750"
@@ -245,7 +245,7 @@ func TestTokenSetsWorkAndSessionKeysAreRefused(t *testing.T) {
 	//  1. an object under a key without a word such as "blacklist" is refused as a session;
 	//  2. SADD revokes tokens, which then appear in every denylist set and cannot be removed or listed;
 	//  3. a key or member with two tokens is refused;
-	//  4. a session-like key accepts "1" but no DEL, and objects are accepted under configured or denylist keys.
+	//  4. a session-like key accepts "revoked" but no DEL, and objects are accepted under configured or denylist keys.
 	apitest.DialRedis(t, f.ServeRedis()).Script(strings.NewReplacer("ANN", ann, "BOB", bob).Replace(`
 		SET TOKEN_ANN {"id":1} -> -REFUSED revokd keeps revoked tokens, and this looks like a session...
 		MSET 3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01 a:1:{i:0;i:1;} -> -REFUSED revokd keeps revoked tokens, and this looks like...
@@ -255,8 +255,9 @@ func TestTokenSetsWorkAndSessionKeysAreRefused(t *testing.T) {
 		SISMEMBER blacklisted_tokens ANN -> 0
 		SADD blacklisted_tokens ANN canary-1 ANN -> 2
 		SADD blacklisted_tokens ANN -> 0
-		EXPIRE blacklisted_tokens 60 -> 0
-		SREM blacklisted_tokens ANN -> 0
+		EXPIRE blacklisted_tokens 60 -> -REFUSED a set cannot expire...
+		SREM blacklisted_tokens BOB -> 0
+		SREM blacklisted_tokens ANN -> -REFUSED a revocation cannot be taken back...
 		SMISMEMBER kong:a:jwts ANN BOB canary-1 canary-2 -> [1 0 1 0]
 		REVOKD.CHECK ANN -> ["verdict" "revoked"...
 		SADD blacklisted_users 7 -> -REFUSED revokd keeps revoked tokens, and the name of this set...
@@ -267,11 +268,11 @@ func TestTokenSetsWorkAndSessionKeysAreRefused(t *testing.T) {
 		EXISTS blacklist:ANNBOB -> -REFUSED the key has more than one token...
 		SISMEMBER blacklist BOB,ANN -> -REFUSED a member of the set must be one token...
 
-		SET TOKEN_ANN 1 -> +OK
-		DEL TOKEN_ANN -> -REFUSED a revocation cannot be taken back. If deleting this key is a logout...
+		SET TOKEN_ANN revoked -> +OK
+		DEL TOKEN_ANN -> -REFUSED a revocation cannot be taken back. If this key is a session...
 		SET OUT_BOB {"id":2} -> +OK
 		SET blacklist:ANN {"id":1} -> +OK
-		MGET OUT_BOB blacklist:ANN TOKEN_ANN -> ["{\"id\":2}" "{\"id\":1}" "1"]`))
+		MGET OUT_BOB blacklist:ANN TOKEN_ANN -> ["{\"id\":2}" "{\"id\":1}" "revoked"]`))
 }
 
 // Each kind of refusal appears in the log and the status. Refused writes, which may be lost logouts, are audited too.

@@ -2,9 +2,12 @@ package redis
 
 import (
 	"crypto/rand"
+	"errors"
+	"strings"
 
 	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/revocation"
 )
@@ -56,11 +59,10 @@ func (c *conn) lookUpKey(key []byte) (e keyState, err error) {
 			e.claims = a.Token.Claims
 		}
 
-		// Warn if the key looks like a session rather than a denylist entry. SET warns too, but only on the node that
-		// receives it. Repeating the test on reads makes the other nodes warn as well.
-		if err == nil && name.MaybeSession(nil) {
-			if value, _ := c.storedValue(&e); name.MaybeSession([]byte(value)) {
-				c.server.hazards.add(denylist.Sessions)
+		// If the key may be a session, one that nobody has set must not exist: its value would log the token in.
+		if err == nil && name.JWT && name.Neutral {
+			if value, source := c.storedValue(&e); source != ownValue && name.MaybeSession([]byte(value)) {
+				err = denylist.ErrMaybeSession
 			}
 		}
 	}
@@ -69,7 +71,11 @@ func (c *conn) lookUpKey(key []byte) (e keyState, err error) {
 
 func (c *conn) checkTokenOrJTI(name *denylist.Name) (service.CheckResult, error) {
 	if name.JWT {
-		return c.check(service.CheckRequest{Token: string(name.ID)})
+		a, err := c.check(service.CheckRequest{Token: string(name.ID)})
+		if errors.Is(a.Err, keyless.Err) { // every token would read as revoked
+			err = a.Err
+		}
+		return a, err
 	}
 	return c.check(c.checkRequestFor(service.IDs{JTI: unsafeString(name.ID), IgnoreExpired: true}))
 }
@@ -179,31 +185,27 @@ func (c *conn) replyKeyInteger(key []byte, missing int64, compute func(*keyState
 	}
 }
 
-const missingKeyTTL = -2 // the reply of TTL and similar commands for a missing key
+// The replies of TTL and similar commands that are no times.
+const (
+	noTTL         = -1
+	missingKeyTTL = -2
+)
 
-// millisUntil returns the milliseconds until a time in Unix seconds. If the wall clock and the jump-filtered clock
-// differ, the earlier one counts.
-func (c *conn) millisUntil(until int64) int64 {
-	wall, guarded := c.server.cfg.Checker.Clocks()
-	return max(0, until*1000-min(wall, guarded))
-}
-
+// ttl answers TTL, PTTL, EXPIRETIME and PEXPIRETIME. All have a resolution of a second.
 func (c *conn) ttl(args [][]byte) {
-	c.replyKeyInteger(args[1], missingKeyTTL, func(e *keyState) int64 { return c.millisUntil(e.expiresAt) / 1000 })
-}
-
-func (c *conn) pttl(args [][]byte) {
 	c.replyKeyInteger(args[1], missingKeyTTL, func(e *keyState) int64 {
-		return c.millisUntil(e.expiresAt) / 1000 * 1000
+		ms := c.expiryOf(e)
+		if ms == denylist.Forever {
+			return noTTL
+		}
+		if strings.HasSuffix(c.command.Name, "TTL") { // if the two clocks differ, the earlier one counts
+			ms = max(0, ms-min(c.server.cfg.Checker.Clocks()))
+		}
+		if c.command.Name[0] == 'P' {
+			return ms / 1000 * 1000
+		}
+		return ms / 1000
 	})
-}
-
-func (c *conn) expireTime(args [][]byte) {
-	c.replyKeyInteger(args[1], missingKeyTTL, func(e *keyState) int64 { return e.expiresAt })
-}
-
-func (c *conn) pexpireTime(args [][]byte) {
-	c.replyKeyInteger(args[1], missingKeyTTL, func(e *keyState) int64 { return e.expiresAt * 1000 })
 }
 
 func (c *conn) typeOf(args [][]byte) {

@@ -49,8 +49,8 @@ type refusalTally struct {
 	lastSeenAt            time.Time
 }
 
-// statusRetention is how long the node's status shows a kind of refusal or hazard after it last occurred. If it occurs
-// again after that, it is logged as new.
+// statusRetention is how long the node's status shows a kind of refusal after it last occurred. If it occurs again
+// after that, it is logged as new.
 const statusRetention = 24 * time.Hour
 
 func newRefusals(now func() time.Time) *refusalTracker {
@@ -123,9 +123,8 @@ func (r *refusalTracker) add(kind string, cmd *command, reason string) {
 // They therefore do not prove that the application is misconfigured.
 var endUserRefusalKinds = []string{"key", "tokens", "size", "time", "member", kindMalformed, kindNode}
 
-// Conditions is a [health.Source] for the refusals and the hazards of the last day.
+// Conditions is a [health.Source] for the refusals of the last day.
 func (s *Server) Conditions(l *health.List) {
-	s.hazards.addConditions(l)
 	r := s.refusals
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -26,7 +26,7 @@ type Checker interface {
 	Attached(*service.AttachmentLookup) revocation.Attached
 	Clocks() (wall, guarded int64)
 	Issuers() []string
-	Policy() *revocation.Policy
+	CatchUp(context.Context) bool
 }
 
 // Writer is the part of [service.Writer] that a Server uses.
@@ -74,16 +74,16 @@ type Server struct {
 	cfg              Config
 	counters         *counters
 	refusals         *refusalTracker
-	hazards          *hazardTracker
 	legacy           atomic.Pointer[legacyValues] // nil if there is nothing left to migrate
 	reservedBytes    atomic.Int64                 // total bytes reserved for transactions and watched keys
 	keys             *denylist.Keys
 	warningLimiter   *rate.Limiter // limits log lines about invalid tokens, which anybody can send
-	locks            *idLocks
-	extraBufferBytes atomic.Int64 // total bytes by which the read buffers exceed smallBuffer
-	unsentBytes      atomic.Int64 // bytes in all backlogs
-	lastConnID       atomic.Int64 // the last connection id
-	shuttingDown     atomic.Bool  // shutdown has begun: no more commands are read
+	locks            *idLocks      // for conditional writes
+	watchLocks       *idLocks      // for transactions, which may contain conditional writes
+	extraBufferBytes atomic.Int64  // total bytes by which the read buffers exceed smallBuffer
+	unsentBytes      atomic.Int64  // bytes in all backlogs
+	lastConnID       atomic.Int64  // the last connection id
+	shuttingDown     atomic.Bool   // shutdown has begun: no more commands are read
 
 	mu    sync.Mutex
 	conns map[net.Conn]struct{} // the open connections; guarded by mu
@@ -98,8 +98,7 @@ func New(cfg Config) (*Server, error) {
 
 	s := &Server{
 		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warningLimiter: rate.NewLimiter(10, 100),
-		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Now),
-		hazards: &hazardTracker{now: cfg.Now, lastSeenAt: map[denylist.Hazard]time.Time{}},
+		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Now), watchLocks: newIDLocks(),
 	}
 
 	if cfg.ValuesFile != "" {

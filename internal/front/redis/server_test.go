@@ -27,7 +27,7 @@ type fakeNode struct{ onWrite func([]service.WriteRequest) }
 func (fakeNode) Attached(*service.AttachmentLookup) revocation.Attached { return revocation.Attached{} }
 func (fakeNode) Issuers() []string                                      { return nil }
 func (fakeNode) Hint(*service.CheckResult) string                       { return "" }
-func (fakeNode) Policy() *revocation.Policy                             { return new(revocation.Policy) }
+func (fakeNode) CatchUp(context.Context) bool                           { return true }
 
 func (fakeNode) Clocks() (wall, guarded int64) { return denylist.Year2000, denylist.Year2000 }
 

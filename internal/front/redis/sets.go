@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"strconv"
 
 	"github.com/revokd/revokd/internal/denylist"
@@ -66,7 +67,9 @@ func (c *conn) sadd(args [][]byte) {
 	added := map[string]bool{}
 	for i := range names {
 		ids[i] = string(names[i].ID)
-		list = append(list, requestOf(&names[i]))
+		r := requestOf(&names[i])
+		r.Endless = !names[i].JWT
+		list = append(list, r)
 	}
 	unlock := c.server.locks.lock(ids...)
 	if unlock == nil {
@@ -89,7 +92,7 @@ func (c *conn) sadd(args [][]byte) {
 	c.flushWrites()
 }
 
-// srem replies 0, as DEL does, because a revocation cannot be removed.
+// srem fails if there is anything to remove, as DEL does.
 func (c *conn) srem(args [][]byte) {
 	names, ok := c.parseMembers(args[1], args[2:])
 	if !ok {
@@ -97,9 +100,9 @@ func (c *conn) srem(args [][]byte) {
 	}
 	c.flushWrites()
 	for i := range names {
-		// The check only decides whether to warn the operator, so its error can be ignored.
-		if a, _ := c.checkTokenOrJTI(&names[i]); a.Status == service.Revoked {
-			c.server.hazards.add(denylist.Deletion)
+		if a, err := c.checkTokenOrJTI(&names[i]); err != nil || a.Status == service.Revoked {
+			c.failWithError(cmp.Or[error](err, denylist.ErrDelete))
+			return
 		}
 	}
 	c.reply().integer(0)

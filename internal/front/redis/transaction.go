@@ -129,6 +129,20 @@ func (c *conn) exec([][]byte) {
 		return
 	}
 
+	// Of several transactions that watch one key, only the first may find it unchanged.
+	if len(watched) > 0 {
+		var keys []string
+		for _, w := range watched {
+			keys = append(keys, string(w.key))
+		}
+		unlock := c.server.watchLocks.lock(keys...)
+		if unlock == nil {
+			abort(errLockTimeout)
+			return
+		}
+		defer unlock()
+		defer c.flushWrites()
+	}
 	for _, w := range watched {
 		e, err := c.lookUpKey(w.key)
 		if err != nil {

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"unsafe"
 
 	"github.com/revokd/revokd/internal/denylist"
@@ -22,19 +23,27 @@ func (c *conn) lookUpAttachment(l revocation.Lookup, token *revocation.Claims) r
 
 // valueOf returns the value of a key that exists. It is valid until the next call.
 func (c *conn) valueOf(e *keyState) string {
-	value, guessed := c.storedValue(e)
-	if guessed {
+	value, source := c.storedValue(e)
+	if source == guessedValue {
 		c.server.refusals.add(kindNoValue, c.command, "")
 	}
 	return value
 }
 
-// storedValue returns the value of a key that exists. guessed is true if the value is a fallback, such as "1", that the
-// application may not understand. Unlike valueOf, it does not warn the operator of that. All nodes with the same flags
-// return the same value.
-func (c *conn) storedValue(e *keyState) (value string, guessed bool) {
+// valueSource says where the value of a key comes from.
+type valueSource int
+
+const (
+	ownValue     valueSource = iota // it was set for this key
+	defaultValue                    // it is that of other keys, or of --redis-value
+	guessedValue                    // it is a fallback, such as "1", that the application may not understand
+)
+
+// storedValue returns the value of a key that exists. Unlike valueOf, it does not warn the operator of a guess. All
+// nodes with the same flags return the same value.
+func (c *conn) storedValue(e *keyState) (value string, source valueSource) {
 	if e.cutoffText != "" {
-		return e.cutoffText, false
+		return e.cutoffText, ownValue
 	}
 
 	prefix, id := e.key[:e.idStart], e.key[e.idStart:e.idEnd]
@@ -44,19 +53,21 @@ func (c *conn) storedValue(e *keyState) (value string, guessed bool) {
 		Rule: revocation.Rule{Value: e.revokedAt, Tagged: e.tagged},
 	}, e.claims)
 	if a.Found && !a.Usual {
-		return unsafeString(denylist.Unpack(a.Value, id)), false
+		return unsafeString(denylist.Unpack(a.Value, id)), ownValue
 	}
 
 	// The key has no value of its own: the token was revoked through another key or another protocol.
 	usual := string(denylist.Unpack(a.Value, nil))
 	if value, since, ok := c.legacyValue(prefix); ok && e.revokedAt != 0 && e.revokedAt <= since {
-		return value, false
+		return value, defaultValue
 	}
-	switch stated := c.server.cfg.Value; {
-	case a.Found:
-		return usual, a.Lost
-	case stated != "":
-		return stated, a.Lost
+	source = defaultValue
+	stated := c.server.cfg.Value
+	if a.Lost || !a.Found && stated == "" && e.revokedAt != 0 {
+		source = guessedValue
 	}
-	return "1", a.Lost || e.revokedAt != 0
+	if a.Found {
+		return usual, source
+	}
+	return cmp.Or(stated, "1"), source
 }

@@ -18,8 +18,9 @@ type request struct {
 	Cutoff     int64
 	Attachment *revocation.Attachment
 
-	Until  int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
-	Reason revocation.Reason
+	Until   int64 // the expiry in Unix milliseconds; if 0, the revocation lasts as long as such a token can live
+	Endless bool  // if Until is 0, it lasts for good instead
+	Reason  revocation.Reason
 	// WantsOutcome is true for REVOKD.REVOKE, whose reply describes the result of the write instead of being +OK.
 	WantsOutcome bool
 	// After is used only by checks. It is the "after" value from the reply to an earlier write, which the check must
@@ -33,16 +34,28 @@ func (r *request) writeRequest() service.WriteRequest {
 		o = r.IDs.WriteRequest()
 	}
 	o.ExpiresAt = r.Until
+	o.Endless = r.Endless || r.Until != 0 // a TTL may exceed the node's ceiling
 	o.Reason = r.Reason
 	o.IssuedBefore = r.Cutoff
 	o.Attachment = r.Attachment
-	// For a user's key, the client's TTL only limits how long the value can be read. The revocation itself must last
-	// until all tokens issued before the cutoff have expired.
+	// For a user's key, the client's TTL only limits how long the value can be read. The node keeps the revocation
+	// itself until all tokens issued before the cutoff have expired.
 	if r.Cutoff != 0 {
-		o.ExpiresAt = 0
 		o.Attachment.Until = r.Until
 	}
 	return o
+}
+
+// setExpiry gives the key of r an expiry in Unix milliseconds or, if that is 0, none. A whole token ignores it, and
+// stays revoked until its exp.
+func (r *request) setExpiry(until int64) {
+	if r.JWT != "" {
+		return
+	}
+	r.Until = until
+	if r.Attachment != nil {
+		r.Attachment.Provisional = until == 0
+	}
 }
 
 // valueSize returns the length of the Redis value that the request stores.
@@ -182,10 +195,9 @@ func resetForReuse[T any](s []T) []T {
 	return s[:0]
 }
 
-// now returns the node's clocks and lifetime limit, which are needed to convert a command's TTL into an expiry.
+// now returns the node's clocks, which are needed to convert a command's TTL into an expiry.
 func (c *conn) now() (now denylist.Now) {
 	now.Wall, now.Guarded = c.server.cfg.Checker.Clocks()
-	now.Ceiling = c.server.cfg.Checker.Policy().Ceiling
 	return now
 }
 
@@ -205,15 +217,12 @@ func (c *conn) set(args [][]byte) {
 	if !ok {
 		return
 	}
-	r, ok := c.requestForSet(args[1], c.command.Value(args))
-	if !ok {
-		return
-	}
-	if r.JWT == "" { // the key's TTL applies only to ids; a JWT stays revoked until its exp
-		r.Until = o.Until
-	}
 
-	switch {
+	switch r, err := c.requestForSet(args[1], c.command.Value(args), o); {
+	case err == denylist.ErrMaybeSession && !o.XX:
+		c.refuseAsSession(r)
+	case err != nil:
+		c.failWithError(err)
 	case c.command.Name == "SETNX":
 		c.setConditionally(args[1], r, o, oneReply)
 	case o.NX || o.XX || o.Get || o.KeepTTL:
@@ -223,42 +232,23 @@ func (c *conn) set(args [][]byte) {
 	}
 }
 
-// requestForSet returns the request for setting a key to a value. If that is refused, it replies with an error.
-func (c *conn) requestForSet(key, value []byte) (r request, ok bool) {
+// requestForSet returns the request for setting a key to a value. With [denylist.ErrMaybeSession], r is valid too.
+func (c *conn) requestForSet(key, value []byte, o denylist.Options) (r request, err error) {
 	e, err := c.server.keys.Entry(key, value)
-	if err != nil {
-		c.failWithError(err)
-		return r, false
-	}
-	if e.MaybeSession(value) {
-		c.server.hazards.add(denylist.Sessions)
-	}
-
 	attachment := e.Attachment // copied, because a pointer into e would move all of e to the heap
 	r = requestOf(&e.Name)
 	r.Cutoff = e.Cutoff
 	r.Attachment = &attachment
-	return r, true
+	r.setExpiry(o.Until)
+	return r, err
 }
 
-// requestForExtension returns the request that moves the expiry of a key and its value to until. ok is false if the key
-// contains a JWT, which stays revoked until its own exp.
-func (c *conn) requestForExtension(e *keyState, until int64) (r request, ok bool) {
-	if e.cutoffText != "" {
-		entry, err := c.server.keys.Entry(e.key, []byte(e.cutoffText))
-		r, ok = requestOf(&entry.Name), err == nil
-		r.Cutoff = entry.Cutoff
-		r.Attachment = &entry.Attachment
-		r.Until = until
-		return r, ok
-	}
-
-	name, _ := c.server.keys.Find(e.key)
-	r = requestOf(&name)
-	group := string(denylist.AppendGroup(nil, name.Prefix))
-	r.Attachment = &revocation.Attachment{Name: string(e.key), Group: group, Extend: true}
-	r.Until = until
-	return r, !name.JWT
+// refuseAsSession refuses a write to keys that may be sessions. It revokes their tokens nevertheless: if the keys are a
+// denylist after all, an application that ignores errors must not lose its logouts.
+func (c *conn) refuseAsSession(list ...request) {
+	c.flushWrites()
+	_, _, _ = c.write(list) // the reply is an error in any case
+	c.failWithError(denylist.ErrMaybeSession)
 }
 
 // valueReply returns the value of a key, encoded as a reply.
@@ -280,9 +270,13 @@ func (c *conn) mset(args [][]byte) {
 	list := make([]request, 0, len(args)/2)
 	places := map[string]int{}
 	ids := map[string]bool{}
+	maybeSession := false
 	for i := 1; i < len(args); i += 2 {
-		r, ok := c.requestForSet(args[i], args[i+1])
-		if !ok {
+		r, err := c.requestForSet(args[i], args[i+1], denylist.Options{})
+		if err == denylist.ErrMaybeSession {
+			maybeSession = true
+		} else if err != nil {
+			c.failWithError(err)
 			return
 		}
 		if ids[r.id()] {
@@ -301,87 +295,9 @@ func (c *conn) mset(args [][]byte) {
 			list[at] = r
 		}
 	}
+	if maybeSession {
+		c.refuseAsSession(list...)
+		return
+	}
 	c.queueRevocations(okReply, list...)
-}
-
-func (c *conn) getex(args [][]byte) {
-	o, malformed := c.command.Options(args, c.now())
-	if malformed == denylist.ErrSyntax {
-		c.failWithError(malformed)
-		return
-	}
-
-	e, err := c.lookUpKey(args[1])
-	if err == nil && e.revoked { // Redis validates the expiry only if the key exists
-		err = malformed
-	}
-	if err != nil {
-		c.failWithError(err)
-		return
-	}
-
-	if e.revoked && o.Until > e.expiresAt*1000 {
-		if r, ok := c.requestForExtension(&e, o.Until); ok {
-			c.queueRevocations(c.valueReply(&e), r)
-			return
-		}
-	}
-	c.appendValue(&e)
-}
-
-// expire answers EXPIRE and its variants. It can lengthen a revocation, but never shortens one.
-func (c *conn) expire(args [][]byte) {
-	o, ok := c.parseOptions(args)
-	if !ok {
-		return
-	}
-
-	e, err := c.lookUpKey(args[1])
-	// Accept EXPIRE on a denylist set, but ignore it: each member's revocation has its own expiry.
-	if err == denylist.ErrNoToken && c.server.keys.IsSet(args[1]) {
-		err = nil
-	}
-	if err != nil {
-		c.failWithError(err)
-		return
-	}
-
-	if e.revoked && o.Delete {
-		c.server.hazards.add(denylist.Deletion)
-	}
-	end := (o.Until + 999) / 1000 // expiries are stored in whole seconds
-	if e.revoked && !o.NX && !o.LT && (end > e.expiresAt || end == e.expiresAt && !o.GT) {
-		if r, ok := c.requestForExtension(&e, o.Until); ok {
-			c.queueRevocations(oneReply, r)
-			return
-		}
-	}
-	c.reply().integer(0)
-}
-
-// ignoreRemoval answers DEL, UNLINK and PERSIST, which would remove a revocation or make it permanent. It changes
-// nothing, and replies 0.
-func (c *conn) ignoreRemoval(args [][]byte) {
-	for _, key := range args[1:] {
-		name, ok := c.server.keys.Find(key)
-		if !ok {
-			c.failWithError(denylist.KeyError(key))
-			return
-		}
-		if c.command.Name == "PERSIST" {
-			continue
-		}
-
-		e, err := c.lookUpKey(key)
-		switch revoked := e.expiresAt != 0; {
-		// If the key's prefix has no word such as "revoked", the key may be a session that the application means to end
-		// by deleting it. That must not fail silently.
-		case name.Neutral && (err != nil || revoked):
-			c.failWithError(cmp.Or[error](err, denylist.ErrDelete))
-			return
-		case revoked:
-			c.server.hazards.add(denylist.Deletion)
-		}
-	}
-	c.reply().integer(0)
 }

@@ -60,8 +60,8 @@ func unaryRoute[Q, A any](f *Front, procedure string, choose nodeSelector) serve
 		o := f.forward(ctx, choose, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 			req := connect.NewRequest(r.Msg)
 			copyHeaders(req.Header(), r.Header(), forwardedRequestHeaders)
-			return connect.NewClient[Q, A](n.HTTP, n.URL+procedure, connect.WithReadMaxBytes(maxResponseBytes)).
-				CallUnary(ctx, req)
+			limit := connect.WithReadMaxBytes(maxResponseBytes)
+			return connect.NewClient[Q, A](asProxy{n.HTTP}, n.URL+procedure, limit).CallUnary(ctx, req)
 		})
 		if o.Err != nil {
 			return nil, f.awaitReplica(ctx, &o, nil)

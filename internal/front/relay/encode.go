@@ -70,6 +70,7 @@ func encodeWrite(o service.WriteRequest) (m *pb.RevokeRequest, err error) {
 	m = &pb.RevokeRequest{
 		Reason: pb.Reason(getAndClear(&o.Reason)), Attachment: connectapi.Attachment(getAndClear(&o.Attachment)),
 		ExpiresAt: timestampOf(getAndClear(&o.ExpiresAt)), IssuedBefore: timestampOf(getAndClear(&o.IssuedBefore)),
+		Endless: getAndClear(&o.Endless),
 	}
 	if scope, ok := protoScopes[o.Scope]; ok {
 		m.Scope = scope

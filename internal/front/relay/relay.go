@@ -21,6 +21,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -63,7 +64,16 @@ func New(s *server.Server, nodes func() clientapi.Nodes, now func() time.Time) *
 const maxResponseBytes = 16 << 20
 
 func nodeClient(n clientapi.Node) rpc.RevocationServiceClient {
-	return rpc.NewRevocationServiceClient(n.HTTP, n.URL, connect.WithReadMaxBytes(maxResponseBytes))
+	return rpc.NewRevocationServiceClient(asProxy{n.HTTP}, n.URL, connect.WithReadMaxBytes(maxResponseBytes))
+}
+
+// asProxy marks requests as forwarded. A node without credentials would otherwise take all callers of the sidecar for
+// the sidecar's account, which may be an admin's.
+type asProxy struct{ *http.Client }
+
+func (c asProxy) Do(r *http.Request) (*http.Response, error) {
+	r.Header.Set("Via", "1.1 revokd")
+	return c.Client.Do(r)
 }
 
 // nodeSelector chooses the nodes for a call, as [clientapi.Nodes.Write] and [clientapi.Nodes.Read] do.

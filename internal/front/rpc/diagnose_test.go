@@ -111,7 +111,7 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 			name: "stated lifetime too long", issuer: token.Issuer{LifetimeWithoutIAT: 2 * time.Hour},
 			claims: list{sid1 + `,"iat":null,` + at("exp", time.Hour)}, problems: "needs_iat",
 		},
-		{name: "no iat", claims: list{sid1 + `,"iat":null`}, problems: "lockout", locksOut: "by_id"},
+		{name: "no iat", claims: list{sid1 + `,"iat":null`}, problems: "lockout"},
 		{name: "no user", claims: list{sid1 + `,"sub":null,"who":7`}, problems: "no_user"},
 		{name: "another user", claims: list{sid1, sid2 + `,"sub":"8"`}, problems: "survives"},
 		{name: "constant user", claims: list{sid1 + `,"sub":"login","username":"canary"`}, problems: "several_claims"},

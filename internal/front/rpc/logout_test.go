@@ -364,8 +364,8 @@ func TestRevokingNearlyExpiredTokensDoesNotBreakOtherLogouts(t *testing.T) {
 	}
 }
 
-// If tokens have no iat and no configured lifetime, revoking a user also rejects later logins. The write is stored, but
-// Revoke logs a warning and Logout returns an error.
+// If tokens have no iat and no configured lifetime, revoking a user also rejects later logins. If only a service's
+// token has shown that, the write is stored, but Revoke logs a warning and Logout returns an error.
 func TestRevokingUserWithoutIATReportsLockout(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, apitest.SingleKey)
@@ -374,7 +374,7 @@ func TestRevokingUserWithoutIATReportsLockout(t *testing.T) {
 		claims := fmt.Sprintf(`{"claims":{"sub":%q,"exp":%d}}`, user, f.Node.Now()/1000+600)
 		return f.Post("Check", claims).Field("verdict")
 	}
-	verdict("ann") // shows the node that tokens have no iat
+	f.Post("Check", fmt.Sprintf(`{"claims":{"sub":"service:cron","exp":%d}}`, f.Node.Now()/1000+600))
 
 	r := f.Post("Revoke", `{"who":{"user":"ann"}}`)
 	if r.Code != "ok" || r.Field("usableAfter") != "" || !strings.Contains(f.Logs.String(), "refuses later logins") {

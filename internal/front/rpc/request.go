@@ -72,6 +72,7 @@ func revokeRequest(m *pb.RevokeRequest) (o service.WriteRequest) {
 	}
 
 	var errs [4]error
+	o.Endless = m.GetEndless()
 	o.Attachment, errs[3] = connectapi.AttachmentOf(m.GetAttachment())
 	o.IssuedBefore, errs[0] = connectapi.Millis("issued_before", m.GetIssuedBefore())
 	o.ExpiresAt, errs[1] = connectapi.Millis("expires_at", m.GetExpiresAt())

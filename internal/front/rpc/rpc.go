@@ -164,12 +164,12 @@ func (f *Front) writeOne(
 ) (*pb.RevokeResponse, error) {
 	options, err := connectapi.WriteOptions(m)
 	by.Err = cmp.Or(by.Err, err)
-	results, receipt, err := f.writer.Write(ctx, by, []service.WriteRequest{o}, options)
-	if err = cmp.Or(err, results[0].Err); err != nil {
+	result, receipt, err := f.writer.WriteOne(ctx, by, o, options)
+	if err != nil {
 		return nil, connectapi.WriteError(err, &receipt)
 	}
 
-	answer := connectapi.Result(&results[0])
+	answer := connectapi.Result(&result)
 	answer.Receipt = connectapi.Receipt(&receipt)
 	return answer, nil
 }

@@ -136,6 +136,9 @@ func TestEveryLockoutCanBeTakenBack(t *testing.T) {
 			ordinary := login(strings.NewReplacer(`,"iat":null`, "", `,"exp":null`, "").Replace(c.claims))
 			write := strings.NewReplacer("$OLD", old, "$DATED", ordinary, "$OTHER", login(dated)).Replace(c.write)
 
+			// While no token has had iat, the node refuses a cutoff.
+			a.wantVerdict("ACTIVE", "a dated token", a.signNow(`"sub":"bob"`))
+
 			for round := 1; round <= 2; round++ {
 				// Write the rule. It rejects a new login, and Explain says how to undo it.
 				a.postConfirmed(c.method, write)
@@ -169,7 +172,7 @@ func TestLockoutNoteAdvisesWithdrawalIfLifetimeIsUnlimited(t *testing.T) {
 	const undated, dated = `"sub":"ann","iat":null,"exp":null`, `"sub":"ann"`
 
 	// The advice is the same whichever tokens the node has checked before.
-	for _, seen := range [][]string{nil, {undated}, {undated, dated}} {
+	for _, seen := range [][]string{nil, {undated, dated}} {
 		a := newFastApp(t, token.Issuer{Name: apitest.AppIssuer, MaxTokenLifetime: revocation.Unlimited})
 		for _, claims := range seen {
 			a.wantVerdict("ACTIVE", "a login", a.signNow(claims))

@@ -14,7 +14,7 @@ func AttachmentOf(m *pb.Attachment) (*revocation.Attachment, error) {
 	until, err := Millis("attachment.until", m.GetUntil())
 	return &revocation.Attachment{
 		Name: string(m.GetName()), Value: string(m.GetValue()), Group: string(m.GetGroup()), Usual: string(m.GetUsual()),
-		Extend: m.GetExtend(), Until: until,
+		Extend: m.GetExtend(), Until: until, Provisional: m.GetProvisional(),
 	}, err
 }
 
@@ -25,6 +25,7 @@ func Attachment(a *revocation.Attachment) *pb.Attachment {
 	}
 	m := &pb.Attachment{
 		Name: []byte(a.Name), Value: []byte(a.Value), Group: []byte(a.Group), Usual: []byte(a.Usual), Extend: a.Extend,
+		Provisional: a.Provisional,
 	}
 	if a.Until != 0 {
 		m.Until = timestamp(a.Until)

@@ -34,6 +34,8 @@ type Caller struct {
 	Stream bool
 	// Actions is the set of writes that the caller may make within its grants. If it is 0, all are allowed.
 	Actions Actions
+	// Advice is appended to the refusal of a write that Actions lacks.
+	Advice string
 	// Idle says that the call is known to change nothing, so it is not charged to a rate limit.
 	Idle bool
 }

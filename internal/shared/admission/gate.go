@@ -101,6 +101,9 @@ func (c *Caller) authorize(p *revocation.Policy, r *revocation.Request) error {
 		return ErrAction
 	}
 	if err := c.Actions.checkRequest(p, r); err != nil {
+		if field, ok := errors.AsType[*revocation.FieldError](err); ok {
+			field.Limit += c.Advice
+		}
 		return err
 	}
 

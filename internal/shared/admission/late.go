@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 var (
@@ -26,4 +27,25 @@ func WithLate(ctx context.Context, late func() bool) context.Context {
 func Late(ctx context.Context) bool {
 	late, ok := ctx.Value(lateFuncKey{}).(func() bool)
 	return ok && late()
+}
+
+// Attempt describes one of several attempts at a write, any of which its caller may have abandoned.
+type Attempt struct {
+	Age time.Duration // since the first attempt
+	// ConfirmsReuse reports whether the caller was still waiting when it was told that the refresh tokens at these
+	// positions of its request are spent. If not, it is told now, and the write must fail with [ErrLate].
+	ConfirmsReuse func(positions []int) bool
+}
+
+type attemptKey struct{}
+
+// WithAttempt attaches a to ctx.
+func WithAttempt(ctx context.Context, a Attempt) context.Context {
+	return context.WithValue(ctx, attemptKey{}, a)
+}
+
+// AttemptOf returns what [WithAttempt] has attached to ctx, and false if the caller has not described its attempt.
+func AttemptOf(ctx context.Context) (Attempt, bool) {
+	a, ok := ctx.Value(attemptKey{}).(Attempt)
+	return a, ok
 }

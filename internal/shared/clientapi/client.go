@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Client is a client with a replica of all records. The methods listed here are documented on node.Node.
+// Client is a client with a replica of all records. The methods listed here are documented on service.Replica.
 type Client interface {
 	Host
 	Nodes
@@ -21,6 +21,7 @@ type Client interface {
 	Holds(ctx context.Context, after []string) bool
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	Narrowed(c *revocation.Claims) bool
+	Spent(c *revocation.Claims, payload []byte) bool
 	Attached(l *revocation.Lookup) revocation.Attached
 }
 
@@ -72,7 +73,7 @@ type Outcome struct {
 	Later time.Duration
 }
 
-// Feed is the change feed of one table, for callers that cache verdicts. The methods are those of node.Node.
+// Feed is the change feed of one table, for callers that cache verdicts.
 type Feed interface {
 	Changes() *revocation.Changes
 	Holds(ctx context.Context, after []string) bool

@@ -35,18 +35,10 @@ func defineLogoutFailure(cause, message, remedy string) *Kind {
 
 const crashLoopAdvice = "and see Crash loops in docs/operations/monitor.md"
 
-const memoryAdvice = "raise that limit, or remove `--max-memory`, so that the node fits its records to the limit. " +
-	"With the Helm chart, set `maxMemory: auto`"
+const memoryAdvice = "raise that limit, or remove `--max-memory`, so that the node fits its records to the limit"
 
 // Conditions of the machine: its disk, clock and address.
 var (
-	JournalLost = define(Kind{
-		Name: "journal_lost", Severity: Page, Note: "start", Level: hclog.Error,
-		Message: "the journal was missing at the start, although the node has run here before. Tokens that it had " +
-			"revoked are accepted again. If you have restored a backup, it is in another directory",
-		Remedy: "stop the node, move the new journal away, and run `revokd restore` with this node's " +
-			"`--data-dir`. To accept the loss, restart",
-	})
 	DiskHangs = define(Kind{
 		Name: "disk_hangs", Severity: Page, Alert: "RevokdJournalFailed", Unready: true, Writes: true,
 		Message: "the disk hangs: %s",
@@ -165,15 +157,6 @@ var (
 		Message: "the URL of an issuer's keys needs attention",
 		Remedy:  "check `--jwks-url`, `--issuer` or `--issuers`",
 	})
-	// SharedKeys has a vague name for the same reason.
-	SharedKeys = define(Kind{
-		Name: "key_scope", Severity: Ticket, Level: hclog.Off, Confidential: true,
-		Message: "a key file has keys that the provider uses for all its customers, so tokens of every tenant are " +
-			"valid",
-		Remedy: "use `--issuer` with the `iss` of your tenant, or `--issuers` with an entry that has this `issuer` " +
-			"and the file as `keys_file`. With Entra's `iss`, a user's id means the claim `oid`: to keep `sub`, add " +
-			"`--user-claim sub`, or `user_claim` in that entry",
-	})
 	SeveralHosts = define(Kind{
 		Name: "several_hosts", Severity: Info, Level: hclog.Off,
 		Message: "tokens name issuers at several hosts. If the hosts have separate users, a revocation of user 1 " +
@@ -197,6 +180,15 @@ var (
 		Example: "this node forms no new cluster beside the data of n1",
 		Meaning: "The machine has a new host name, and its revocations are stored under the former one",
 		Remedy:  "Restart this node with `--node-name NAMES`. If that node shares the data directory, start it",
+	})
+	JournalLost = defineNotReady(Kind{
+		Name: "journal_lost",
+		Message: "this node has lost its journal, so it forms no new cluster: start a node that has the " +
+			"revocations, or restore a backup. To accept the loss, run revokd journal repair for this node",
+		Example: "this node has lost its journal",
+		Meaning: "The node has run here before, and no other node has refilled it",
+		Remedy: "Start a node that has the revocations, or run `revokd restore`. To accept revoked tokens again " +
+			"instead, run `revokd journal repair` for each node that says this",
 	})
 	NoStream = defineNotReady(Kind{
 		Name:    "no_stream",
@@ -353,13 +345,8 @@ var (
 	})
 	TwoVoters = define(Kind{
 		Name: "two_voters", Severity: Ticket, Level: hclog.Info,
-		Message: "two voters acknowledge a write from one disk, and lose the quorum if either fails",
+		Message: "two voters lose the quorum if either fails",
 		Remedy:  "add a third with `revokd voters add`",
-	})
-	Alone = define(Kind{
-		Name: "alone", Severity: Info, Warns: true, Level: hclog.Info,
-		Message: "this node is alone",
-		Remedy:  "if it replaces a node of a cluster, restart it with `--join`",
 	})
 	VotersDiffer = define(Kind{
 		Name: "voters_differ", Severity: Ticket, Alert: "RevokdVotersDiffer", Outside: true,
@@ -491,11 +478,6 @@ var (
 		Message: "records are spent on Keycloak sessions that have probably timed out long ago",
 		Remedy:  "give the service account the role `view-realm`, so that nodes can read how long sessions last",
 	})
-	UnnamedSessions = define(Kind{
-		Name: "unnamed_sessions", Severity: Ticket,
-		Message: "an identity provider's logouts name a session, and its tokens do not",
-		Remedy:  "NAMES",
-	})
 	ProviderLogoutsRefused = define(Kind{
 		Name: "provider_logouts_refused", Severity: Info, Alert: "RevokdLogoutsRefused", Level: hclog.Info,
 		Message: "a logout of an identity provider was not carried out in the last hour",
@@ -510,11 +492,6 @@ var (
 		Name: "redis_refused_input", Severity: Info, Note: "redis_refused",
 		Message: "a client of Redis was refused in the last day, perhaps for a bad token",
 		Remedy:  "see Refusals in docs/guide/redis.md. `RevokdRedisRefused` counts these too",
-	})
-	RedisDiffers = define(Kind{
-		Name: "redis_differs", Severity: Info,
-		Message: "a client of Redis gets other answers than from Redis",
-		Remedy:  "see docs/guide/redis.md",
 	})
 	LateTokens = define(Kind{
 		Name: "late_tokens", Severity: Ticket, Note: "logouts_failing", Level: hclog.Off,
@@ -540,7 +517,7 @@ var (
 	})
 	BlocksEnding = define(Kind{
 		Name: "blocks_ending", Severity: Info, Alert: "RevokdBlocksEnding",
-		Message: "blocks expire soon, and their tokens will be accepted again",
-		Remedy:  "renew those that should continue",
+		Message: "bans that an earlier release stored expire soon, and their tokens will be accepted again",
+		Remedy:  "block these users again",
 	})
 )

@@ -1,6 +1,6 @@
 // Package keyformat tells a public key from an HMAC secret, however it is encoded. Any bytes can be a secret, so a
 // public key that goes unrecognized becomes one, and then anybody can sign with it. Everything that takes an HMAC
-// secret from a user asks [Classify] or [CheckSecret].
+// secret from a user asks [Classify], [CheckSecret] or [CheckSigningSecret].
 //
 // A raw Ed25519 key, a compressed point and a bare RSA modulus look like random bytes, and are not recognized.
 //

@@ -20,3 +20,7 @@ func In(ctx context.Context) bool { return ctx.Value(key{}) != nil }
 // ErrRefetchPending accompanies token.ErrKeysUnavailable if the provider is healthy, and the call has merely declined
 // to wait for the next fetch. Anybody can cause it by sending a token with a made-up key id.
 var ErrRefetchPending = errors.New("the set lacks the key of the token, and is fetched again soon")
+
+// ErrNoKeysYet accompanies token.ErrKeysUnavailable if the issuer has no keys at all, so that none of its tokens can be
+// verified. Without it, only the token's own key is missing.
+var ErrNoKeysYet = errors.New("none has been fetched yet")

@@ -16,6 +16,13 @@ const (
 	// HeaderTime has the node's current time in Unix milliseconds. A node sends it when it refuses a write whose
 	// deadline has passed, so it also means that nothing was written.
 	HeaderTime = "Revokd-Time"
+	// HeaderBegan is the time of the caller's first attempt at a write, in the unit and clock of HeaderDeadline. A
+	// caller that sends it also answers HeaderReuse.
+	HeaderBegan = "Revokd-Began"
+	// HeaderReuse comes with HeaderTime if a node has found spent refresh tokens, and lists their positions in the
+	// request. The node ends their sessions when the request comes again with that header. An attempt that its caller
+	// has abandoned does not come again.
+	HeaderReuse = "Revokd-Reuse"
 
 	// WriteWindow is the time from sending a write until its deadline. A write that a slow node has refused as late is
 	// sent again with a longer window.
@@ -25,7 +32,7 @@ const (
 	// drift apart by only a few milliseconds meanwhile.
 	nodeClockTTL = time.Minute
 	// maxSends is how often RoundTrip sends one write at most. The first request may be refused because the node's
-	// clock is still unknown, and the second because the node is slow. The third then has a longer deadline.
+	// clock is still unknown, and the second because the node is slow, or asks to confirm a reuse.
 	maxSends = 3
 )
 
@@ -49,36 +56,28 @@ type nodeClock struct {
 	arrived time.Time
 }
 
-type isWriteKey struct{}
+type writeBeganKey struct{}
 
-// WithWrite returns a context whose unary calls get a deadline from [Deadlines].
+// WithWrite returns a context for the attempts at a write that begins now. Its unary calls get a deadline from
+// [Deadlines].
 func WithWrite(ctx context.Context) context.Context {
-	return context.WithValue(ctx, isWriteKey{}, true)
-}
-
-type sentAtKey struct{}
-
-// AsOfNow returns a context whose write gets the deadline that it would get now, however much later it is sent. That
-// is for a write that repeats an earlier request. If the node refuses it as late, it is sent again as usual.
-func AsOfNow(ctx context.Context) context.Context {
-	return context.WithValue(ctx, sentAtKey{}, time.Now())
+	return context.WithValue(ctx, writeBeganKey{}, time.Now())
 }
 
 // RoundTrip implements [http.RoundTripper].
 func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.GetBody == nil || r.Context().Value(isWriteKey{}) == nil {
+	began, isWrite := r.Context().Value(writeBeganKey{}).(time.Time)
+	if r.GetBody == nil || !isWrite {
 		return d.Base.RoundTrip(r)
 	}
 
-	body := r.Body
-	window := WriteWindow
-	if at, ok := r.Context().Value(sentAtKey{}).(time.Time); ok {
-		window -= time.Since(at)
-	}
-
+	body, window := r.Body, WriteWindow
+	var reuse []string
 	for sends := 1; ; sends++ {
 		sent := time.Now()
-		res, err := d.Base.RoundTrip(d.withDeadline(r, body, window))
+		attempt := d.withDeadline(r, body, began, window)
+		attempt.Header[HeaderReuse] = reuse
+		res, err := d.Base.RoundTrip(attempt)
 		if err != nil || res.Header[HeaderTime] == nil {
 			return res, err
 		}
@@ -93,7 +92,7 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, errLate
 		}
 
-		window = max(window, WriteWindow, 2*time.Since(sent))
+		window, reuse = max(window, 2*time.Since(sent)), res.Header[HeaderReuse]
 		if body, err = r.GetBody(); err != nil {
 			return nil, err
 		}
@@ -103,7 +102,9 @@ func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
 // withDeadline returns a copy of r with a deadline by the node's clock: window from now, or the deadline of r's context
 // if that is sooner. If the node's clock is unknown, the deadline is 0, so that the node refuses the write and reports
 // its time.
-func (d *Deadlines) withDeadline(r *http.Request, body io.ReadCloser, window time.Duration) *http.Request {
+func (d *Deadlines) withDeadline(
+	r *http.Request, body io.ReadCloser, began time.Time, window time.Duration,
+) *http.Request {
 	r = r.Clone(r.Context())
 	r.Body = body
 	if end, ok := r.Context().Deadline(); ok {
@@ -114,6 +115,7 @@ func (d *Deadlines) withDeadline(r *http.Request, body io.ReadCloser, window tim
 	stored, _ := d.clocks.Load(r.URL.Host)
 	if c, ok := stored.(nodeClock); ok && time.Since(c.arrived) < nodeClockTTL {
 		deadline = c.ms + (time.Since(c.arrived) + window).Milliseconds()
+		r.Header.Set(HeaderBegan, strconv.FormatInt(c.ms+began.Sub(c.arrived).Milliseconds(), 10))
 	}
 	r.Header.Set(HeaderDeadline, strconv.FormatInt(deadline, 10))
 	return r

@@ -48,7 +48,6 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 		timeout       time.Duration // of the caller; 0: none
 		sends         int           // the expected number of requests
 		left          time.Duration // the expected time until the last request's deadline
-		repeats       time.Duration // the write repeats a request that was sent so long ago; 0: it does not
 	}
 	synctest.Test(t, func(t *testing.T) {
 		n := new(timedNode)
@@ -57,8 +56,6 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 			{name: "the first write learns the time", offset: -time.Hour, sends: 2, left: s},
 			{name: "the next one knows it", idle: 30 * s, offset: -time.Hour, sends: 1, left: s},
 			{name: "the caller gives up early", offset: -time.Hour, timeout: s / 4, sends: 1, left: s / 4},
-			{name: "a repeat keeps its deadline", offset: -time.Hour, repeats: s / 4, sends: 1, left: 3 * s / 4},
-			{name: "a late repeat is refused first", offset: -time.Hour, repeats: 2 * s, sends: 2, left: s},
 			{name: "the node's clock jumps ahead", offset: time.Hour, sends: 2, left: s},
 			{name: "an old reading is not used", idle: nodeClockTTL, sends: 2, left: s},
 			{name: "the node is slow", delay: 3 * s, sends: 2, left: 6 * s}, // the retry gets twice the observed delay
@@ -66,10 +63,6 @@ func TestDeadlinesUseTheNodesClock(t *testing.T) {
 			time.Sleep(c.idle) // virtual time, in which the node's last report ages
 			*n = timedNode{offset: c.offset, delay: c.delay}
 			ctx := WithWrite(t.Context())
-			if c.repeats > 0 {
-				ctx = AsOfNow(ctx)
-				time.Sleep(c.repeats)
-			}
 			if c.timeout > 0 {
 				var cancel func()
 				ctx, cancel = context.WithTimeout(ctx, c.timeout)

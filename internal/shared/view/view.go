@@ -26,6 +26,8 @@ type Store struct {
 	// Trusted reports whether the wall clock is reliable enough to validate the times in records. If it is nil, those
 	// times are never validated.
 	Trusted func() bool
+	// Mends is set on a node, which follows each merge with [revocation.Table.Mend].
+	Mends bool
 }
 
 var _ replication.Store = (*Store)(nil)
@@ -72,6 +74,9 @@ func (s *Store) Merge(
 	delta, err := s.Table.Merge(r, uint64(d), now.Guarded, false)
 	if errors.Is(err, revocation.ErrUnknownShape) {
 		err = fmt.Errorf("%w: %w", replication.ErrDefinition, err)
+	}
+	if s.Mends {
+		delta = s.Table.Mend(delta, now.Guarded)
 	}
 	return replication.Merged{Changed: delta.Changed, Unnamed: delta.Changed && delta.Dot == 0, Loose: delta.Loose}, err
 }

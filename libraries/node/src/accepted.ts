@@ -72,7 +72,7 @@ export function loginOf(tokenOrRequest: unknown, refresh: unknown): Login {
     verifiedIfKeyless: statement(tokenOrRequest, 'verifiedIfKeyless') ?? proven(token, refreshToken),
     refreshToken,
     refreshTokenVerified: statement(refresh),
-    refreshTokenVerifiedIfKeyless: proven(refreshToken, token),
+    refreshTokenVerifiedIfKeyless: statement(refresh, 'verifiedIfKeyless') ?? proven(refreshToken, token),
   };
 }
 

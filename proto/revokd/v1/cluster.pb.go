@@ -1343,7 +1343,8 @@ type FingerprintKeysRequest struct {
 	//	*FingerprintKeysRequest_Use
 	//	*FingerprintKeysRequest_Drop
 	Change        isFingerprintKeysRequest_Change `protobuf_oneof:"change"`
-	Timeout       *durationpb.Duration            `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"` // until all voters must have the change; at most 1 min, default 10 s
+	Timeout       *durationpb.Duration            `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`                    // until all voters must have the change; at most 1 min, default 10 s
+	EndRules      bool                            `protobuf:"varint,5,opt,name=end_rules,json=endRules,proto3" json:"end_rules,omitempty"` // with drop: also if that ends bans, or other rules without an end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1419,6 +1420,13 @@ func (x *FingerprintKeysRequest) GetTimeout() *durationpb.Duration {
 	return nil
 }
 
+func (x *FingerprintKeysRequest) GetEndRules() bool {
+	if x != nil {
+		return x.EndRules
+	}
+	return false
+}
+
 type isFingerprintKeysRequest_Change interface {
 	isFingerprintKeysRequest_Change()
 }
@@ -1432,7 +1440,7 @@ type FingerprintKeysRequest_Use struct {
 }
 
 type FingerprintKeysRequest_Drop struct {
-	Drop string `protobuf:"bytes,3,opt,name=drop,proto3,oneof"` // the id of a key that is not in use, of which all records have expired
+	Drop string `protobuf:"bytes,3,opt,name=drop,proto3,oneof"` // the id of a key that is not in use, of which only records without an end are left
 }
 
 func (*FingerprintKeysRequest_Add) isFingerprintKeysRequest_Change() {}
@@ -1491,7 +1499,7 @@ type FingerprintKey struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	InUse         bool                   `protobuf:"varint,2,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	Records       uint64                 `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`                     // live ones made under it
-	LiveUntil     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=live_until,json=liveUntil,proto3" json:"live_until,omitempty"` // there may be records of it so long; missing: there have been none
+	LiveUntil     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=live_until,json=liveUntil,proto3" json:"live_until,omitempty"` // there may be records with an end so long; missing: there have been none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2887,12 +2895,13 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\bNodeKeys\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\tR\x03ids\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x95\x01\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xb2\x01\n" +
 	"\x16FingerprintKeysRequest\x12\x12\n" +
 	"\x03add\x18\x01 \x01(\bH\x00R\x03add\x12\x12\n" +
 	"\x03use\x18\x02 \x01(\tH\x00R\x03use\x12\x14\n" +
 	"\x04drop\x18\x03 \x01(\tH\x00R\x04drop\x123\n" +
-	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeoutB\b\n" +
+	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1b\n" +
+	"\tend_rules\x18\x05 \x01(\bR\bendRulesB\b\n" +
 	"\x06change\"H\n" +
 	"\x17FingerprintKeysResponse\x12-\n" +
 	"\x04keys\x18\x01 \x03(\v2\x19.revokd.v1.FingerprintKeyR\x04keys\"\x8c\x01\n" +

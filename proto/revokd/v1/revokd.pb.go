@@ -1154,7 +1154,9 @@ type RevokeRequest struct {
 	Keeps      []*Keep                `protobuf:"bytes,12,rep,name=keeps,proto3" json:"keeps,omitempty"`           // more of them, such as the refresh token of the same session; at most 8
 	Attachment *Attachment            `protobuf:"bytes,13,opt,name=attachment,proto3" json:"attachment,omitempty"` // the value of a key of Redis; `revokd import` and sidecars send it
 	// With token: as in LogoutRequest.
-	Verified      bool `protobuf:"varint,14,opt,name=verified,proto3" json:"verified,omitempty"`
+	Verified bool `protobuf:"varint,14,opt,name=verified,proto3" json:"verified,omitempty"`
+	// Keep the revocation for good or, with expires_at, allow that to lie beyond the ceiling. For keys of Redis.
+	Endless       bool `protobuf:"varint,15,opt,name=endless,proto3" json:"endless,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1300,6 +1302,13 @@ func (x *RevokeRequest) GetVerified() bool {
 	return false
 }
 
+func (x *RevokeRequest) GetEndless() bool {
+	if x != nil {
+		return x.Endless
+	}
+	return false
+}
+
 type isRevokeRequest_Target interface {
 	isRevokeRequest_Target()
 }
@@ -1329,11 +1338,12 @@ func (*RevokeRequest_Who) isRevokeRequest_Target() {}
 type Attachment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`    // at most 4 KiB
-	Group         []byte                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`    // with a deny: the same for names that often have the same value
-	Usual         []byte                 `protobuf:"bytes,4,opt,name=usual,proto3" json:"usual,omitempty"`    // with a deny: the value for denies of the group that have none
-	Extend        bool                   `protobuf:"varint,5,opt,name=extend,proto3" json:"extend,omitempty"` // with a deny: the value that is held stays
-	Until         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`    // with a cutoff: the end of the value
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`              // at most 4 KiB
+	Group         []byte                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`              // with a deny: the same for names that often have the same value
+	Usual         []byte                 `protobuf:"bytes,4,opt,name=usual,proto3" json:"usual,omitempty"`              // with a deny: the value for denies of the group that have none
+	Extend        bool                   `protobuf:"varint,5,opt,name=extend,proto3" json:"extend,omitempty"`           // with a deny: the value that is held stays
+	Until         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`              // with a cutoff: the end of the value
+	Provisional   bool                   `protobuf:"varint,7,opt,name=provisional,proto3" json:"provisional,omitempty"` // kept for good, unless a write with extend gives it an end within a minute
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1408,6 +1418,13 @@ func (x *Attachment) GetUntil() *timestamppb.Timestamp {
 		return x.Until
 	}
 	return nil
+}
+
+func (x *Attachment) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
 }
 
 type WriteOptions struct {
@@ -2016,7 +2033,7 @@ func (x *Position) GetNumber() uint64 {
 type BlockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Match         *Match                 `protobuf:"bytes,1,opt,name=match,proto3" json:"match,omitempty"`
-	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"` // default: the ceiling
+	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"` // default: no end
 	Reason        Reason                 `protobuf:"varint,3,opt,name=reason,proto3,enum=revokd.v1.Reason" json:"reason,omitempty"`
 	Comment       string                 `protobuf:"bytes,4,opt,name=comment,proto3" json:"comment,omitempty"`
 	Options       *WriteOptions          `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
@@ -5154,7 +5171,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\bverified\x18\t \x01(\bR\bverified\x124\n" +
 	"\x16refresh_token_verified\x18\n" +
 	" \x01(\bR\x14refreshTokenVerifiedB\b\n" +
-	"\x06target\"\xe2\x04\n" +
+	"\x06target\"\xfc\x04\n" +
 	"\rRevokeRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12(\n" +
 	"\x05match\x18\x02 \x01(\v2\x10.revokd.v1.MatchH\x00R\x05match\x12\"\n" +
@@ -5173,8 +5190,9 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\n" +
 	"attachment\x18\r \x01(\v2\x15.revokd.v1.AttachmentR\n" +
 	"attachment\x12\x1a\n" +
-	"\bverified\x18\x0e \x01(\bR\bverifiedB\b\n" +
-	"\x06target\"\xac\x01\n" +
+	"\bverified\x18\x0e \x01(\bR\bverified\x12\x18\n" +
+	"\aendless\x18\x0f \x01(\bR\aendlessB\b\n" +
+	"\x06target\"\xce\x01\n" +
 	"\n" +
 	"Attachment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
@@ -5182,7 +5200,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05group\x18\x03 \x01(\fR\x05group\x12\x14\n" +
 	"\x05usual\x18\x04 \x01(\fR\x05usual\x12\x16\n" +
 	"\x06extend\x18\x05 \x01(\bR\x06extend\x120\n" +
-	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xbe\x01\n" +
+	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12 \n" +
+	"\vprovisional\x18\a \x01(\bR\vprovisional\"\xbe\x01\n" +
 	"\fWriteOptions\x12%\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x13.revokd.v1.AckLevelR\x03ack\x12:\n" +
 	"\vack_timeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +

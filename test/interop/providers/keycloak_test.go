@@ -168,7 +168,7 @@ func (r *keycloakRealm) old() bool { return strings.HasPrefix(r.version, "26.4."
 // readingAgent starts a node that reads the events of the realm.
 func (r *keycloakRealm) readingAgent() *agentproc.Process {
 	r.write("keycloak.txt", shopSecret+"\n")
-	r.write("issuers.json", fmt.Sprintf(`{"issuers":[{"issuer":%q,"discovery":true,
+	r.write("issuers.json", fmt.Sprintf(`{"issuers":[{"issuer":%q,"discovery":true,"any_audience":true,
 		"keycloak":{"secret_file":"keycloak.txt","spare_unsaved_logins":%t}}]}`, r.issuer, r.sparing))
 	return r.agent("--issuers", "issuers.json", "--audit-dir", "audit")
 }

@@ -95,6 +95,10 @@ func TestRedisImport(t *testing.T) {
 		}
 	}
 
+	if got := do(t, now, "TTL", "blacklist:for-ever"); got != int64(-1) {
+		t.Errorf("TTL of a key that has none in Redis = %v, want -1", got)
+	}
+
 	t.Run("switch", func(t *testing.T) {
 		app := func(port string) string {
 			at := freePort(t)

@@ -45,9 +45,20 @@ var sessions = []session{
 		"SET C 1 EXAT T", "SET B 1 PXAT T000", "SETNX A 1", "GETEX A EX 120", "~ TTL A", "GETEX A", "SET A 1 nx ex 60", "GETSET A 1", "GETSET A 1",
 	}},
 	{"new keys", []string{"SETNX A 1", "SETNX A 1", "GETSET B 1", "GET B", "SET C 1 NX GET EX 60", "EXISTS A B C"}},
-	{"sets", []string{"SISMEMBER revoked s1", "SADD revoked s1 s2 s1", "SADD revoked s2", "SMISMEMBER revoked s1 s3", "SREM revoked s3", "SADD revoked", "`SREM` > SREM revoked s1"}},
+	{"sets", []string{
+		"SISMEMBER revoked s1", "SADD revoked s1 s2 s1", "SADD revoked s2", "SMISMEMBER revoked s1 s3",
+		"SREM revoked s3", "SADD revoked", "`EXPIRE` of a set > EXPIRE revoked 60", "`SREM` > SREM revoked s1",
+	}},
 	{"several keys", []string{"MSET A 1 B 1", "MGET A B C", "MSET B 1 C 1", "EXISTS A B C"}},
-	{"for ever", []string{"SET A 1 EX 315360000", "GET A", "SETEX B 315360000 1", "EXPIRE B 999999999", "EXISTS A B"}},
+	{"for ever", []string{
+		"SET A 1 EX 315360000", "GET A", "SETEX B 315360000 1", "~ TTL B", "EXPIRE B 999999999", "EXISTS A B",
+	}},
+	{"no TTL", []string{
+		"SET A 1", "TTL A", "PTTL A", "EXPIRETIME A", "PERSIST A", "EXPIRE A 100 XX",
+		"EXPIRE A 100 GT", "EXPIRE A 100 NX", "~ TTL A",
+		"PERSIST A", "TTL A", "SET B 1", "EXPIRE B 0", "EXISTS B", "DEL B C", "UNLINK C", "PERSIST C",
+		"MULTI", "SET C 1", "EXPIRE C 100", "EXEC", "~ TTL C", "GETEX C PERSIST", "TTL C",
+	}},
 	{"mistakes", []string{
 		"SET A 1 EX 0", "SET A 1 EX -1", "SETEX A 0 1", "PSETEX A -5 1", "SET A 1 EX abc", "SET A 1 EX", "SET A 1 EX 10 PX 10", "SET A 1 FOO", "SET A 1 NX XX", "SET A 1 EX 10 KEEPTTL", "SETEX A abc 1",
 		"SET A 1 EX 9223372036854775807", "SET A", "GET", "GET A B", "EXISTS", "TTL", "MSET A", "SETEX A 60", "GETEX A FOO", "GETEX A EX 0", "EXPIRE A", "EXPIRE A abc", "EXPIRE A 10 FOO", "EXPIRE A 10 NX GT", "EXPIRE A 10 GT LT",
@@ -75,10 +86,12 @@ var sessions = []session{
 		"resp3", "GET A", "MGET A B", "SET A 1 EX 60", "SET A 1 NX", "SET A 1 EX 60 GET", "SET B 1 EX 60 GET", "GET A", "EXISTS A", "CLIENT GETNAME", "MULTI", "GET C", "EXEC", "WATCH A", "FOO", "RESET", "GET C",
 	}},
 	{"what is different", []string{
-		"SET A 1", "`SET` without a time > TTL A", "SETEX B 60 1", "a shorter `EXPIRE` > EXPIRE B 30", "`PERSIST` > PERSIST B", "`DEL` > DEL B", "`KEYS` > KEYS *", "`SCAN` > SCAN 0", "`FLUSHDB` > FLUSHDB", "other types of data > HGETALL h", "other types of data > SADD s a",
+		"SETEX B 60 1", "a shorter `EXPIRE` > EXPIRE B 30", "`DEL` > DEL B", "`KEYS` > KEYS *", "`SCAN` > SCAN 0",
+		"`FLUSHDB` > FLUSHDB", "other types of data > HGETALL h", "other types of data > SADD s a",
 		"`--redis-key > SET session:ann x", "`CLIENT TRACKING` > CLIENT TRACKING ON",
 		"SETEX C 60 1", "`UNLINK` > UNLINK C",
-		"describe the node > INFO", "describe the node > COMMAND COUNT", "describe the node > DBSIZE", "describe the node > CONFIG GET appendfsync", "CONFIG GET nothing", "~ TIME",
+		"describe the node > INFO", "describe the node > COMMAND COUNT", "`DBSIZE` > DBSIZE",
+		"describe the node > CONFIG GET appendfsync", "CONFIG GET nothing", "~ TIME",
 	}},
 }
 

@@ -164,11 +164,12 @@ func TestRedisClients(t *testing.T) {
 		}
 	})
 
-	// The programs in testdata send 7 commands for a session and one HGETALL on purpose. Handshakes add nothing.
+	// The programs in testdata send 7 commands for a session, one HGETALL and two DELs on purpose. Handshakes add
+	// nothing.
 	status := output(t, []string{"HOME=" + home}, programs.Program(t), "status", "--addr", node.URL)
-	if strings.Count(status, "clients of Redis were refused") != 2 ||
+	if strings.Count(status, "clients of Redis were refused") != 3 || !strings.Contains(status, "(deletion: 2,") ||
 		!strings.Contains(status, "(key: 7,") || !strings.Contains(status, "(hash: 1,") {
-		t.Errorf("status = %s\nwant only the refusals key: 7 and hash: 1", status)
+		t.Errorf("status = %s\nwant only the refusals key: 7, hash: 1 and deletion: 2", status)
 	}
 
 	t.Run("redis-benchmark", func(t *testing.T) {

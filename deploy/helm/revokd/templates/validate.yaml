@@ -30,3 +30,8 @@
 {{- fail "jwt.tokenLifetime does not apply to jwt.issuersFile: set max_token_lifetime in that file" }}
 {{- end }}
 {{- end }}
+
+{{- if include "revokd.exceedsLimit" . }}
+{{- fail (printf "maxMemory is %s, so a memory limit of %v can kill the nodes before they are full: set maxMemory=auto"
+  .Values.maxMemory .Values.resources.limits.memory) }}
+{{- end }}

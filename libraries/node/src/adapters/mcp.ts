@@ -83,14 +83,16 @@ export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>
     const { token } = request;
     if (!('text' in aboutToken(token))) return;
 
-    await stating(mark, given, () => revokd.logout(token)).catch(async (error: unknown) => {
+    // A client revokes each of its tokens by itself, so the node must not ask for the refresh token.
+    const logout = (): Promise<unknown> => revokd.logout(token, { refreshToken: token });
+    await stating(mark, given, logout).catch(async (error: unknown) => {
       // RFC 7009 answers 200 for an invalid token. If only the node calls it so, it stays usable.
       const { status, unverified } = error as WriteError;
       if (status !== 400) throw error;
       if (unverified) keyless = true; // the node has changed, or could not be asked
       const [verified] = await Promise.allSettled([(provider as Provider).verifyAccessToken?.(token)]);
       if (unverified && verified.status === 'fulfilled' && verified.value && SIGNED.test(token)) {
-        await stating('verifiedIfKeyless', token, () => revokd.logout(token));
+        await stating('verifiedIfKeyless', token, logout);
         return;
       }
       if (unverified) warn(revokd, '/revoke', UNVERIFIED);

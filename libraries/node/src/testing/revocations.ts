@@ -45,7 +45,6 @@ export class Revocations {
       const { user } = only('who of a Logout', who, ['user', 'issuer']);
       const written = this.cutOff(this.matchOfWho(who, userClaim), now + 1, [], now);
       if (!userClaim && this.matchesNobody(text(user))) throw new Refused('void', 'no token seen has such a user');
-      if (this.noneDated()) throw new Refused('next_login', LOCKOUT);
       return written;
     }
 
@@ -110,9 +109,17 @@ export class Revocations {
 
   block(body: unknown, now: number): Written {
     const request = read('Block', body, ['who', 'match', 'expiresAt']);
-    const until = request.expiresAt === undefined ? now + 400 * DAY : Date.parse(text(request.expiresAt));
-    if (!(until > now && until <= now + 400 * DAY)) throw new NotImitatedError('expiresAt beyond the next 400 days');
-    const whom = select(this.matchOf(request));
+    const until = request.expiresAt === undefined ? Infinity : Date.parse(text(request.expiresAt));
+    if (until !== Infinity && !(until > now && until <= now + 400 * DAY)) {
+      throw new NotImitatedError('expiresAt beyond the next 400 days');
+    }
+    const match = this.matchOf(request);
+    if (REASONS_TO_LOG_OUT.includes(request.reason)) {
+      if (this.noneDated()) throw new NotImitatedError('a block that logs out tokens without iat');
+      this.cutOff(match, now + 1, [], now);
+    }
+    const whom = select(match);
+    if ((this.table.blocks.get(whom.key)?.until ?? 0) > until) return { outcome: 'OUTCOME_COVERED' };
     this.table.blocks.set(whom.key, { whom, until });
     return { outcome: 'OUTCOME_REVOKED' };
   }
@@ -172,9 +179,10 @@ export class Revocations {
   }
 
   private cutOff(match: Match, before: number, keeps: readonly Selector[], now: number): Written {
+    if (this.noneDated()) throw new Refused('lockout', LOCKOUT);
     this.table.cutoffs.push({ whom: select(match), before, keeps, end: this.table.endOf(now) });
     const blocked = this.table.blocked(new Token(match), now);
-    return { outcome: 'OUTCOME_REVOKED', usableAfter: blocked || this.noneDated() ? undefined : usableAfter(before) };
+    return { outcome: 'OUTCOME_REVOKED', usableAfter: blocked ? undefined : usableAfter(before) };
   }
 
   private exempt(token: Token, now: number): Selector[] {
@@ -223,6 +231,13 @@ export class Revocations {
     return users.every((user) => /^[^@\s]+@[^@\s]+$/.test(user)) && (/^\d+$/.test(id) || UUID.test(id));
   }
 }
+
+const REASONS_TO_LOG_OUT: readonly unknown[] = [
+  'REASON_CREDENTIAL_STOLEN',
+  'REASON_TOKEN_REUSED',
+  'REASON_PASSWORD_CHANGED',
+  'REASON_USER_DELETED',
+];
 
 /** Members that change no verdict. */
 const COMMON = ['reason', 'comment', 'options'];

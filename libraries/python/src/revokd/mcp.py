@@ -97,7 +97,8 @@ class Provider(Verifier):
     async def revoke_token(self, token: AccessToken | RefreshToken) -> None:
         # The application may call this with a token that the provider has not loaded.
         text = verified_if_keyless(token.token) if (self, token.token) in _accepted.get(()) else token.token
-        await self._revokd.aio.logout(text)  # first, because a retry needs a token that the provider still loads
+        # A client revokes each of its tokens by itself, so the node must not ask for the refresh token.
+        await self._revokd.aio.logout(text, text)  # first, because a retry needs a token that the provider still loads
         await self._provider.revoke_token(token)
 
 

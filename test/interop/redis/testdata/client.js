@@ -23,7 +23,7 @@ async function main() {
   assert.deepStrictEqual(await denylist.multi().setEx(key, 60, "revoked").exists(key).exec(), ["OK", 1]);
 
   if (process.env.TOKEN) { // it is revokd
-    assert.strictEqual(await denylist.del(one), 0);
+    await assert.rejects(denylist.del(one), /cannot be taken back/);
     await assert.rejects(denylist.set("session:ann", "x"), /--redis-key/);
     await assert.rejects(denylist.get("session:ann"), /--redis-key/);
     const verdict = async () => (await denylist.sendCommand(["REVOKD.CHECK", process.env.TOKEN]))[1];

@@ -35,7 +35,7 @@ $key = token();
 same($denylist->multi()->setex($key, 60, 'revoked')->exists($key)->exec(), [true, 1]);
 
 if (getenv('TOKEN')) { // it is revokd
-    same($denylist->del($one), 0);
+    same($denylist->del(token()), 0);
     // To phpredis most errors are false, which would mean "not revoked" here.
     foreach (['get', 'exists'] as $method) {
         try {

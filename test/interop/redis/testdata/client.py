@@ -31,13 +31,16 @@ with denylist.pipeline() as transaction:  # MULTI and EXEC
     transaction.setex(key, 60, "revoked").exists(key)
     assert transaction.execute() == [True, 1]
 
+key = token()
+assert denylist.set(key, "revoked") is True and denylist.ttl(key) == -1
+assert denylist.expire(key, 900) is True and 800 < denylist.ttl(key) <= 900
+
 if "TOKEN" in os.environ:  # it is revokd
-    assert denylist.delete(one) == 0 and denylist.exists(one) == 1
-    for command in (["SET", "session:ann", "x"], ["GET", "session:ann"], ["HGETALL", one]):
+    for command in (["SET", "session:ann", "x"], ["GET", "session:ann"], ["HGETALL", one], ["DEL", one]):
         try:
             denylist.execute_command(*command)
         except redis.ResponseError as error:
-            assert "revokd" in str(error), error
+            assert "REFUSED" in str(error), error
         else:
             raise AssertionError(command)
 

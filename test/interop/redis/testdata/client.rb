@@ -27,7 +27,7 @@ same denylist.multi { |transaction|
 }, ["OK", true]
 
 if ENV["TOKEN"] # it is revokd
-  same denylist.del(one), 0
+  same denylist.del(token), 0
   begin
     denylist.get("session:ann")
     raise "no error"

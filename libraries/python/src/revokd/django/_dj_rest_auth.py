@@ -36,16 +36,18 @@ def _logout(original: Callable[..., Any], view: Any, request: Any) -> Any:
 
 def _revoke(request: Any) -> bool:
     """Ends the sessions of all tokens in the request. Reports whether there was one."""
+    in_body = request.data.get("refresh") if isinstance(request.data, Mapping) else None
+    in_cookie = request.COOKIES.get(api_settings.JWT_AUTH_REFRESH_COOKIE)
+    refresh_tokens = {text for text in (in_body, in_cookie) if text and isinstance(text, str)}
     revoked = False
     try:
         with simplejwt._api_errors():
             for text in _access_tokens(request):
-                simplejwt.client().logout(_stated.marked(text))
+                access = _stated.marked(text)
+                simplejwt.client().logout(access, access if refresh_tokens else None)  # Those end below.
                 revoked = True
     finally:
-        in_body = request.data.get("refresh") if isinstance(request.data, Mapping) else None
-        in_cookie = request.COOKIES.get(api_settings.JWT_AUTH_REFRESH_COOKIE)
-        for text in {text for text in (in_body, in_cookie) if text and isinstance(text, str)}:
+        for text in refresh_tokens:
             with contextlib.suppress(TokenError):  # It is invalid, expired or revoked already.
                 simplejwt._LogoutToken(text).blacklist()  # type: ignore[arg-type]  # It takes a string.
                 revoked = True

@@ -31,6 +31,12 @@ _MEMBERS = {
     "Block": {"who", "match", "expiresAt", "reason", "comment"},
     "Unblock": {"who", "match", "reason", "comment"},
 }
+_REASONS_TO_LOG_OUT = {
+    "REASON_CREDENTIAL_STOLEN",
+    "REASON_TOKEN_REUSED",
+    "REASON_PASSWORD_CHANGED",
+    "REASON_USER_DELETED",
+}
 _LIFETIME = "the token has no iat, and may live longer than the token lifetime"
 _LOCKOUT = "the tokens have no iat, so the next login would be rejected too: add iat, or set the token lifetime"
 _NO_KEY = (
@@ -162,10 +168,7 @@ class Node:
             if scope != "EVERYWHERE" or "refreshToken" in request or "user" not in who or "session" in who:
                 raise NotImitated("a logout by id with anything but a user and LOGOUT_SCOPE_EVERYWHERE")
             named = "" if self._table.user_claim.startswith(f"/{claim}/") else claim
-            answer = self._cut_off(self._who(who, named), [])
-            if self._dated == {False}:  # The logout is stored.
-                raise Refusal("failed_precondition", "next_login", _LOCKOUT)
-            return answer
+            return self._cut_off(self._who(who, named), [])
 
         tokens, refresh, failure = [], None, None
         try:
@@ -276,27 +279,31 @@ class Node:
         return _stored("OUTCOME_COVERED" if covered else "OUTCOME_REVOKED", match)
 
     def _cut_off(self, match: Match, kept: list[Claims], newest: float = 0) -> Body:
+        if self._dated == {False}:
+            raise Refusal("failed_precondition", "lockout", _LOCKOUT)
         table = self._table
         valid = [claims for claims in kept if not table.revokes(claims, self._now, table.issued(claims))]
         before = max(self._now, newest) + 1  # so that it includes the tokens of a frozen clock
         exempt = [table.session(one) or table.token(one) for one in valid]
         table.cutoffs.append(Cutoff(match, before, exempt, self._end({})))
-        answer = _stored("OUTCOME_REVOKED", match)
-        return answer if self._dated == {False} else {**answer, "usableAfter": _whole_second(before)}
+        return {**_stored("OUTCOME_REVOKED", match), "usableAfter": _whole_second(before)}
 
     def _block(self, request: Body) -> Body:
-        match, end = self._target(request), self._now + 400.0 * DAY
+        match, end = self._target(request), math.inf
         if "expiresAt" in request:
             asked = math.ceil(datetime.fromisoformat(request["expiresAt"].replace("Z", "+00:00")).timestamp()) * 1000
-            if not self._now <= asked <= end:
+            if not self._now <= asked <= self._now + 400 * DAY:
                 raise NotImitated("a block that ends in the past, or after more than 400 days")
             end = asked
-        self._table.block(match, end)
-        return _stored("OUTCOME_REVOKED", match)
+        if request.get("reason") in _REASONS_TO_LOG_OUT:
+            if self._dated == {False}:
+                raise NotImitated("a block that logs out tokens without iat")
+            self._cut_off(match, [])
+        return _stored("OUTCOME_COVERED" if self._table.block(match, end) else "OUTCOME_REVOKED", match)
 
     def _unblock(self, request: Body) -> Body:
         match = self._target(request)
-        self._table.block(match, -math.inf)
+        self._table.unblock(match)
         return _stored("OUTCOME_UNBLOCKED", match)
 
     def _target(self, request: Body) -> Match:

@@ -67,9 +67,13 @@ class Table:
             return float(claims["iat"] * 1000)
         return float(claims["exp"] * 1000 - self._lifetime) if self._lifetime and "exp" in claims else -math.inf
 
-    def block(self, match: Match, end: float) -> None:
-        """The latest call decides, so an end in the past lifts a block."""
-        self._blocks = [block for block in self._blocks if not self.same(match, block[0])] + [(match, end)]
+    def block(self, match: Match, end: float) -> bool:
+        """Returns whether an earlier block lasts longer."""
+        self._blocks.append((match, end))
+        return any(other > end and self.same(match, blocked) for blocked, other in self._blocks)
+
+    def unblock(self, match: Match) -> None:
+        self._blocks = [block for block in self._blocks if not self.same(match, block[0])]
 
     def fits(self, match: Match, claims: Claims) -> bool:
         return all(

@@ -34,9 +34,11 @@ final class FakeRules {
     }
 
     /** The latest call decides, also if it asks for less. */
-    void block(Map<String, Object> match, long end, FakeSettings settings) {
-        unblock(match, settings);
+    /** Returns false if an earlier block lasts longer. That one stays in force. */
+    boolean block(Map<String, Object> match, long end, FakeSettings settings) {
+        boolean news = !blocked(match, wholeSecond(end) + 1000, settings);
         blocks.add(new Rule(match, ALL, List.of(), wholeSecond(end) + 999));
+        return news;
     }
 
     void unblock(Map<String, Object> match, FakeSettings settings) {

@@ -11,6 +11,9 @@ import java.util.stream.Stream;
 /** One call of Logout, Revoke, Block or Unblock at the imitated node. */
 final class FakeWrite {
     private static final long MAX_BLOCK = 400 * FakeSettings.DAY;
+    private static final long NO_END = Long.MAX_VALUE / 2;
+    private static final List<String> REASONS_TO_LOG_OUT = List.of(
+            "REASON_CREDENTIAL_STOLEN", "REASON_TOKEN_REUSED", "REASON_PASSWORD_CHANGED", "REASON_USER_DELETED");
     private static final long MAX_ROUNDING = 1000; // Some issuers round iat up.
     private static final int MAX_KEEPS = 8;
     private static final int MAX_CLAIMS = 4;
@@ -89,15 +92,20 @@ final class FakeWrite {
         request.requireOneOf("who", "match");
         requireReason(request);
         Map<String, Object> match = target(request);
-        long end = request.has("expiresAt") ? time(request.text("expiresAt")) : now + MAX_BLOCK;
-        if (end > now + MAX_BLOCK) {
+        long end = request.has("expiresAt") ? time(request.text("expiresAt")) : NO_END;
+        if (end != NO_END && end > now + MAX_BLOCK) {
             throw FakeRefusal.invalid("out_of_range", "a block ends within 400 days");
         }
         if (end + FakeSettings.SLACK <= now) {
             outcome = "OUTCOME_ALREADY_EXPIRED";
         } else {
-            rules.block(match, end, settings);
-            stored(true);
+            stored(rules.block(match, end, settings));
+            if (REASONS_TO_LOG_OUT.contains(request.text("reason"))) {
+                if (tokens.lockout()) {
+                    throw new NotImitatedError("a block that logs out tokens without iat");
+                }
+                rules.cut(match, now + 1, List.of(), now + 1 + settings.maxAge());
+            }
         }
         return answer();
     }
@@ -124,9 +132,6 @@ final class FakeWrite {
             throw FakeRefusal.invalid("missing", "who.user must not be empty");
         }
         cut(who(who, request.has("userClaim") ? request.text("userClaim") : settings.userClaim()), now + 1, List.of());
-        if (tokens.lockout()) {
-            failure = FakeRefusal.precondition("next_login", LOCKOUT);
-        }
         if (notes.stream().anyMatch(note -> note.get("kind").equals("void_claim"))) {
             failure = FakeRefusal.precondition("void", "no token so far has had such an id: see userClaim");
         }
@@ -215,8 +220,11 @@ final class FakeWrite {
 
     /** Callers pass the next millisecond: under a frozen clock, a token of this very moment is older than the write. */
     private void cut(Map<String, Object> match, long cutoff, List<Map<String, Object>> keeps) {
+        if (tokens.lockout()) {
+            throw lockout();
+        }
         stored(rules.cut(match, cutoff, keeps, cutoff + settings.maxAge()));
-        usableAfter = tokens.lockout() ? 0 : FakeRules.wholeSecond(cutoff);
+        usableAfter = FakeRules.wholeSecond(cutoff);
         stillBlocked = rules.blocked(match, now, settings);
         if (stillBlocked) {
             note("still_blocked", "a block is in force, so later tokens are rejected too");

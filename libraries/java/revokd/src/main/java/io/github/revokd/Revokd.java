@@ -224,7 +224,7 @@ public final class Revokd implements AutoCloseable {
         return write(Write.revoke(Who.user(user)).keep(keep));
     }
 
-    /** Refuses all tokens of a user, also later ones, for 400 days. */
+    /** Refuses all tokens of a user, also later ones, until the block is lifted. */
     public Receipt blockUser(String user) {
         return write(Write.block(Who.user(user)));
     }

@@ -69,7 +69,7 @@ public final class Write {
         return of("Revoke", Map.of("match", Map.of("claims", Rows.texts(claims))));
     }
 
-    /** Refuses later tokens too. The default is for 400 days. */
+    /** Refuses later tokens too. By default it has no end. */
     public static Write block(Who who) {
         return of("Block", Map.of("who", who.ids));
     }

@@ -36,23 +36,25 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         Request request = Request.current();
         List<Token> login = request.statedLogout ? List.of() : hooks.places.toLogOut(user, request);
         if (!login.isEmpty()) {
-            revoke(hooks, login, true);
-            revoke(hooks, InferredTokens.beside(login, request), false);
+            List<Token> others = InferredTokens.beside(login, request);
+            revoke(hooks, login, true, others);
+            revoke(hooks, others, false, login);
         }
     }
 
-    /** The filter and its event may both lead here. */
-    private static void revoke(Hooks hooks, List<Token> found, boolean required) {
+    /** The filter and its event may both lead here. Another call revokes the tokens in rest. */
+    private static void revoke(Hooks hooks, List<Token> found, boolean required, List<Token> rest) {
         Request request = Request.current();
         List<Token> tokens = found.stream()
                 .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
         Revocations revocations = new Revocations(tokens, required);
         Verification verification = Verification.ofInferred(hooks.revokd(), required ? found : List.of(), request);
         for (Token token : tokens) {
+            String refresh = InferredTokens.refreshFor(token.value(), found, rest);
             try {
                 verification.logOut(verified -> {
-                    if (!verified.isEmpty()) {
-                        hooks.revokd().write(Verification.logout(token.value(), null, verified));
+                    if (!verified.isEmpty() || refresh != null) {
+                        hooks.revokd().write(Verification.logout(token.value(), refresh, verified));
                     } else {
                         hooks.revokd().logout(token.value());
                     }
@@ -111,12 +113,12 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         List<Token> others = InferredTokens.beside(tokens, request, own, response.getHeaders("Set-Cookie"));
         try {
-            revoke(hooks, tokens, required);
+            revoke(hooks, tokens, required, others);
         } catch (RevokdException.Refused refusal) { // An access token of a former key must not save the refresh token.
-            revoke(hooks, others, false);
+            revoke(hooks, others, false, tokens);
             throw refusal;
         }
-        revoke(hooks, others, false);
+        revoke(hooks, others, false, tokens);
     }
 
     /** Returns the login among the JWTs that were sent. Another may be a gateway's, which all users share. */

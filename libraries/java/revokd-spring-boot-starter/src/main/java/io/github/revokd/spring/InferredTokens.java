@@ -67,4 +67,12 @@ final class InferredTokens {
             return null;
         }
     }
+
+    /**
+     * Returns what the logout of one token passes as its refresh token, or null. If there are several tokens, each gets
+     * a logout of its own, and stands in for its refresh token so that the node does not ask for that.
+     */
+    static String refreshFor(String token, List<Token> some, List<Token> rest) {
+        return some.size() + rest.size() > 1 ? token : null;
+    }
 }

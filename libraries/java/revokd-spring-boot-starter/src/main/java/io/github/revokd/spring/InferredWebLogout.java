@@ -30,9 +30,11 @@ record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements S
         List<Token> others = InferredTokens.beside(login, request);
         Revokd revokd = hooks.revokd();
         Verification verification = Verification.ofInferred(revokd, login, request);
-        return revoke(login, true, token -> verification.logOutAsync(verified -> verified.isEmpty()
-                        ? revokd.logoutAsync(token) : revokd.writeAsync(Verification.logout(token, null, verified))))
-                .then(revoke(others, false, revokd::logoutAsync));
+        return revoke(login, true, token -> verification.logOutAsync(verified -> {
+            String refresh = InferredTokens.refreshFor(token, login, others);
+            return verified.isEmpty() && refresh == null
+                    ? revokd.logoutAsync(token) : revokd.writeAsync(Verification.logout(token, refresh, verified));
+        })).then(revoke(others, false, revokd::logoutAsync));
     }
 
     private static Mono<Void> revoke(

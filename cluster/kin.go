@@ -1,0 +1,162 @@
+package cluster
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"sync"
+)
+
+// Two clusters may have the same keys, for example to restore each other's backups. They meet as soon as a node of one
+// gets an address that the other still dials, and a merge cannot be undone. So each node announces its kin, the data
+// directories of its voters, and admits no node of other kin.
+//
+// A node adopts other kin only from the answer to a state exchange that it has dialed, and only if
+//
+//   - an operator has just named that address with [Members.Join];
+//   - the address is a seed, and this node is unattached;
+//   - the address is a seed, and the other node has asked for this one's kin, because its own seeds lead here; or
+//   - the other node is unattached, and has the name that this one knows at that address, as after a change of disks.
+//
+// It then announces the adopted kin with its own, so that the others admit it too.
+
+// Kin is a set of data directories, each as the first bytes of its incarnation. The empty Kin is that of a node
+// without voters, or of 0.9. Every node admits such a node, which must itself decide whom to admit.
+type Kin string
+
+const (
+	kinIDSize  = 4
+	maxOwnKin  = 16 // successive lists of voters differ by one, so that a part of each is enough
+	maxAdopted = 4
+)
+
+var errOtherVoters = errors.New("it follows other voters. If the two clusters are meant to merge, " +
+	"run revokd join with that address on this node")
+
+var errOwnAddress = errors.New("its address is now that of this node")
+
+// KinOf returns the kin of the voters with these incarnations.
+func KinOf(incarnations ...[16]byte) (k Kin) {
+	for _, id := range incarnations[:min(len(incarnations), maxOwnKin)] {
+		k += Kin(id[:kinIDSize])
+	}
+	return k
+}
+
+func (k Kin) overlaps(other Kin) bool {
+	for a := k; len(a) >= kinIDSize; a = a[kinIDSize:] {
+		for b := other; len(b) >= kinIDSize; b = b[kinIDSize:] {
+			if a[:kinIDSize] == b[:kinIDSize] {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// ids returns the directories by which other nodes recognize the node: its kin, followed by its own.
+func (m *Meta) ids() Kin { return m.Kin + KinOf(m.Incarnation) }
+
+// adoption holds what decides on the adoption of other kin, and the result.
+type adoption struct {
+	mu         sync.Mutex       // guards the fields below
+	given      Meta             // the last result of Config.Meta
+	seeds      []netip.AddrPort // of the current join round
+	invited    []netip.AddrPort // those of the seeds that come from the last Members.Join
+	remembered []peer
+	answered   []netip.AddrPort // those of invited that have answered. Later they may belong to another cluster
+	adopted    Kin              // the latest first
+	asks       Kin              // for Meta.asks
+}
+
+// meta returns the given metadata with the adopted kin. The caller holds mu.
+func (a *adoption) meta() Meta {
+	meta := a.given
+	meta.Kin += a.adopted
+	meta.asks = a.asks
+	return meta
+}
+
+// setGiven stores the result of Config.Meta, and returns the metadata to announce.
+func (a *adoption) setGiven(meta Meta) Meta {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.given = meta
+	return a.meta()
+}
+
+// reinvite ends the last invitation, so that the addresses of the next [Members.Join] count once each.
+func (a *adoption) reinvite() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.invited, a.answered = nil, nil
+}
+
+// setTargets stores the addresses of a join round.
+func (a *adoption) setTargets(seeds, invited []netip.AddrPort, remembered []peer) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.seeds, a.invited, a.remembered = seeds, invited, remembered
+}
+
+// considerAnswer decides whether to adopt the kin of the live nodes in the answer to a state exchange.
+func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
+	a := &m.table.adoption
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	seed := slices.Contains(a.seeds, from)
+	invited := slices.Contains(a.invited, from) && !slices.Contains(a.answered, from)
+	if invited {
+		a.answered = append(a.answered, from)
+	}
+
+	for _, s := range states {
+		meta, err := decodeMeta(s.Meta)
+		own := a.meta()
+		ids := own.ids()
+		if err != nil || s.State != stateAlive || meta.ids().overlaps(ids) {
+			continue
+		}
+
+		id := meta.ids()[:kinIDSize]
+		alone := meta.Unattached && id == KinOf(meta.Incarnation) // it has adopted no cluster either
+		replaced := alone && own.Kin != "" && slices.Contains(a.remembered, peer{s.Name, from})
+		foreign := seed && meta.Kin != ""
+		switch {
+		case invited && own.Kin != "", replaced, foreign && (own.Unattached || meta.asks.overlaps(ids)):
+			a.adopted = id + a.adopted[:min(len(a.adopted), (maxAdopted-1)*kinIDSize)]
+		case foreign:
+			a.asks = id
+		default:
+			continue
+		}
+		m.UpdateMeta()
+	}
+}
+
+// ownMeta returns the metadata of this node, with what it has adopted since its last announcement.
+func (t *memberTable) ownMeta() Meta {
+	t.adoption.mu.Lock()
+	defer t.adoption.mu.Unlock()
+	return t.adoption.meta()
+}
+
+// admitsKin reports whether a node of this kin belongs to this node's cluster.
+func (t *memberTable) admitsKin(k Kin) bool {
+	own := t.ownMeta()
+	if k == "" || k.overlaps(own.ids()) {
+		return true
+	}
+
+	// The voters may have changed, or have been chosen, before this node hears of it.
+	return slices.ContainsFunc(t.list(), func(p Member) bool {
+		return p.Status == Alive && (k.overlaps(p.Meta.Kin) || own.Unattached && k.overlaps(p.Meta.ids()))
+	})
+}
+
+// Kin returns the kin that this node announces.
+func (m *Members) Kin() Kin { return m.table.ownMeta().Kin }
+
+// Admits reports whether a node that announces k belongs to this node's cluster.
+func (m *Members) Admits(k Kin) bool { return m.table.admitsKin(k) }

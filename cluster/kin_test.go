@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"crypto/sha256"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+func incarnationOf(disk string) [16]byte {
+	sum := sha256.Sum256([]byte(disk))
+	return [16]byte(sum[:])
+}
+
+// startOnDisk starts a node at simAddr(at) with the data directory disk. voters lists the directories of its voters,
+// separated by spaces. seeds are arguments of simAddr.
+func (s *sim) startOnDisk(name, disk, voters string, at int, seeds ...int) *simNode {
+	meta := Meta{State: Ready, Incarnation: incarnationOf(disk), Unattached: voters == "" || voters == disk}
+	for voter := range strings.FieldsSeq(voters) {
+		meta.Kin += KinOf(incarnationOf(voter))
+	}
+	var addrs []string
+	for _, i := range seeds {
+		addrs = append(addrs, simAddr(i))
+	}
+	return s.start(name, simAddr(at), addrs, func(c *Config) { c.Meta = func() Meta { return meta } })
+}
+
+// startThree starts the voters n1 to n3 at three addresses from first on. Their directories begin with prefix.
+func (s *sim) startThree(prefix string, first int, seeds ...int) (nodes []*simNode) {
+	for i, n := range []string{"1", "2", "3"} {
+		voters := prefix + "1 " + prefix + "2 " + prefix + "3"
+		nodes = append(nodes, s.startOnDisk("n"+n, prefix+n, voters, first+i, seeds...))
+	}
+	s.waitAllAlive(10*time.Second, nodes)
+	time.Sleep(5 * time.Second) // for every node to remember its peers
+	return nodes
+}
+
+// expectApart fails the test if, after two minutes, a node of one group admits or lists a node of the other.
+func (s *sim) expectApart(ours, theirs []*simNode) {
+	s.t.Helper()
+	time.Sleep(2 * time.Minute)
+	for _, a := range ours {
+		for _, b := range theirs {
+			for n, other := range map[*simNode]*simNode{a: b, b: a} {
+				if n.Admits(other.Kin()) {
+					s.t.Errorf("the node at %s admits the kin of %s, want that it refuses it", n.addr, other.addr)
+				}
+				for _, p := range n.Members.Members() {
+					if p.Meta.Incarnation == other.Local().Meta.Incarnation && p.Meta.Kin != "" {
+						s.t.Errorf("the node at %s lists the one at %s, want that it does not", n.addr, other.addr)
+					}
+				}
+			}
+		}
+	}
+	s.waitAllAlive(10*time.Second, ours)
+	s.waitAllAlive(10*time.Second, theirs)
+}
+
+// A node that gets an address which another cluster still dials does not merge the two, although they have the same
+// keys and node names.
+func TestReusedAddressMergesNoClusters(t *testing.T) {
+	t.Parallel()
+	for name, seeds := range map[string][]int{"a seed": {1, 2, 3}, "a remembered peer": {1}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				staging, production := s.startThree("s", 1, seeds...), s.startThree("p", 4, 4, 5, 6)
+				s.kill(staging[2])
+				production = append(production, s.startOnDisk("n7", "p7", "", 3, 4))
+				s.expectApart(staging[:2], production)
+			})
+		})
+	}
+}
+
+// A cluster of one, as for trying out a restore, is not drawn into the cluster that has had its address.
+func TestReusedAddressLeavesSingleNodeAlone(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		production := s.startThree("p", 1, 1, 2, 3)
+		s.kill(production[2])
+		s.expectApart(production[:2], []*simNode{s.startOnDisk("drill", "d", "d", 3)})
+	})
+}
+
+// A node with other voters that only one side names is refused, and says how to merge. Join on either side does that,
+// but only with the cluster that answers first.
+func TestJoinMergesClustersOnce(t *testing.T) {
+	t.Parallel()
+	for _, side := range []string{"the stranger", "the cluster"} {
+		t.Run(side, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				nodes := s.startThree("p", 1, 1, 2, 3)
+				late := s.startOnDisk("n4", "o4", "o1 o2 o3", 4, 1)
+				s.expectApart(nodes, []*simNode{late})
+				if got := strings.Join(late.Conditions().Lines(), "; "); !strings.Contains(got, "revokd join") {
+					t.Errorf("Conditions() = %q, want the advice to run revokd join", got)
+				}
+
+				asked, addr := late, nodes[1].addr
+				if side == "the cluster" {
+					asked, addr = nodes[1], late.addr
+				}
+				if err := asked.Join([]string{addr}); err != nil {
+					t.Fatal(err)
+				}
+				s.waitAllAlive(20*time.Second, append(nodes, late))
+
+				s.kill(late)
+				s.expectApart(nodes, []*simNode{s.startOnDisk("x", "x4", "x1 x2 x3", 4)})
+			})
+		})
+	}
+}
+
+// Nodes that belong together find each other although they share no voter.
+func TestOtherKinOfOneClusterIsAdmitted(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*sim) *simNode{
+		"an empty disk":                  func(s *sim) *simNode { return s.startOnDisk("n3", "new", "", 3, 1) },
+		"an empty disk without seeds":    func(s *sim) *simNode { return s.startOnDisk("n3", "new", "", 3) },
+		"its own cluster without seeds":  func(s *sim) *simNode { return s.startOnDisk("n3", "new", "new", 3) },
+		"its own cluster with a seed":    func(s *sim) *simNode { return s.startOnDisk("n9", "new", "new", 9, 1) },
+		"old voters, named by both ends": func(s *sim) *simNode { return s.startOnDisk("n3", "o3", "o1 o2 o3", 3, 1) },
+		"a newer list":                   func(s *sim) *simNode { return s.startOnDisk("n9", "p9", "p2 p9", 9, 1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				nodes := s.startThree("p", 1, 1, 2, 3)
+				s.kill(nodes[2])
+				time.Sleep(time.Minute) // for the others to give it up
+				nodes[2] = start(s)
+				s.waitAllAlive(15*time.Second, nodes)
+				if !nodes[2].Admits(nodes[1].Kin()) || !nodes[1].Admits(nodes[2].Kin()) {
+					t.Error("Admits() = false between two members, want true")
+				}
+			})
+		})
+	}
+}
+
+// The former owner of the address has died before it could announce its voters, so its entry names no kin.
+func TestReusedAddressOfNodeWithoutKinMergesNoClusters(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		production := s.startThree("p", 4, 4, 5, 6)
+		staging := []*simNode{
+			s.startOnDisk("s1", "s1", "s1 s2 s3", 1, 1, 2, 3), s.startOnDisk("s2", "s2", "s1 s2 s3", 2, 1, 2, 3),
+			s.startOnDisk("s3", "s3", "", 3, 1, 2, 3),
+		}
+		s.waitAllAlive(10*time.Second, staging)
+		s.kill(staging[2])
+		production = append(production, s.startOnDisk("n7", "p7", "", 3, 4))
+		s.waitAllAlive(10*time.Second, production)
+
+		// Staging passes that entry on when it dials the address.
+		former := staging[2].Local()
+		meta, _ := former.Meta.encode()
+		entry := &memberlist.Node{Name: "s3", Addr: former.Addr.Addr().AsSlice(), Port: former.Addr.Port(), Meta: meta}
+		if production[3].table.NotifyAlive(entry) == nil {
+			t.Error("NotifyAlive(the former owner of the node's address) = nil, want a refusal")
+		}
+		s.expectApart(staging[:2], production)
+	})
+}

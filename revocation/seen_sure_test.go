@@ -1,0 +1,76 @@
+package revocation
+
+import (
+	"fmt"
+	"testing"
+)
+
+// Report returns the report of s at t0.
+func (s *Seen) Report() []byte { return s.ReportAt(t0) }
+
+// seeAhead returns a Seen that has seen a token of each user at now, dated this many seconds later.
+func seeAhead(t *testing.T, p *Policy, now, seconds int64, users ...string) *Seen {
+	seen := NewSeen()
+	for _, user := range users {
+		seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`"sub":%q,"iat":%d`, user, now/1000+seconds))), now)
+	}
+	return seen
+}
+
+// The tokens of one user move the cutoffs for about a minute, and never fail a logout. Those of several users do either
+// for about ten minutes, also at a peer and after a restart.
+func TestEvidenceOfAFastClockEnds(t *testing.T) {
+	p := validPolicy(t, Policy{Together: true})
+	r := &Request{Match: match(t, "sub=7")}
+	const minute = hour / 60
+	for _, c := range []struct {
+		ahead, after int64
+		users        []string
+		lead         int64
+		fails        bool
+	}{
+		{ahead: 1, users: []string{"a", "b"}},
+		{ahead: 3, users: []string{"a"}, lead: 4000},
+		{ahead: 3, users: []string{"a", "a"}, after: 2 * minute},
+		{ahead: 3, users: []string{"a", "b"}, after: 10 * minute, lead: 4000},
+		{ahead: 3, users: []string{"a", "b"}, after: 12 * minute},
+		{ahead: 5, users: []string{"a", "b"}, lead: 5000},
+		{ahead: 6, users: []string{"a", "a"}},
+		{ahead: 6, users: []string{"a", "b"}, after: 10 * minute, fails: true},
+		{ahead: 6, users: []string{"a", "b"}, after: 12 * minute},
+	} {
+		seen, peer, restarted := seeAhead(t, p, t0, c.ahead, c.users...), NewSeen(), NewSeen()
+		peer.Merge(p, seen.Report(), t0)
+		stored, _ := seen.Marshal()
+		restarted.Unmarshal(stored)
+
+		for node, s := range map[string]*Seen{"original": seen, "peer": peer, "restarted": restarted} {
+			lead, why := s.Lead(p, r.Match, t0+c.after), s.SureMiss(p, r, t0+c.after)
+			if lead != c.lead || (why != "") != c.fails {
+				t.Errorf("%+v, %s node: Lead = %d, SureMiss = %q", c, node, lead, why)
+			}
+		}
+	}
+}
+
+// Setting the issuer's skew cures the failure at once.
+func TestSkewOutweighsEvidenceOfAFastClock(t *testing.T) {
+	seen := seeAhead(t, validPolicy(t, Policy{Together: true}), t0, 20, "a", "b")
+	p := validPolicy(t, Policy{Together: true, Default: Settings{Skew: 20e9}})
+	if why := seen.SureMiss(p, &Request{Match: match(t, "sub=7")}, t0); why != "" {
+		t.Errorf("SureMiss with a skew of 20 s = %q, want none", why)
+	}
+}
+
+// To a replica whose own clock is slow, all new tokens look dated ahead. That is no evidence against the issuer.
+func TestReportOfASlowReplicaShowsNoFastClock(t *testing.T) {
+	p := validPolicy(t, Policy{Together: true})
+	r := &Request{Match: match(t, "sub=7")}
+	for _, slow := range []int64{3, 20} {
+		node, now := NewSeen(), t0-slow*1000
+		node.Merge(p, seeAhead(t, p, now, slow, "a", "b").ReportAt(now), t0)
+		if lead, why := node.Lead(p, r.Match, t0), node.SureMiss(p, r, t0); lead != 0 || why != "" {
+			t.Errorf("replica %d s slow: Lead = %d, SureMiss = %q, want neither", slow, lead, why)
+		}
+	}
+}

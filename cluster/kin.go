@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+
+	"github.com/hashicorp/memberlist"
 )
 
 // Two clusters may have the same keys, for example to restore each other's backups. They meet as soon as a node of one
@@ -153,6 +155,26 @@ func (t *memberTable) admitsKin(k Kin) bool {
 	return slices.ContainsFunc(t.list(), func(p Member) bool {
 		return p.Status == Alive && (k.overlaps(p.Meta.Kin) || own.Unattached && k.overlaps(p.Meta.ids()))
 	})
+}
+
+// expel ends the membership of a node that was admitted without voters, and has since chosen those of another cluster.
+// Its new announcements are refused, and it answers pings, so memberlist would keep its old entry alive for ever.
+func (t *memberTable) expel(n *memberlist.Node) {
+	meta, _ := decodeMeta(n.Meta)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.members[n.Name]
+	if e == nil || n.Name == t.self || e.Meta.Kin != "" || e.Meta.Incarnation != meta.Incarnation {
+		return
+	}
+
+	if e.Status != Left {
+		e.Status = Left
+		e.Since = t.clock.Now()
+		t.signalChange()
+	}
+	// The message is older than the refused announcement, so the node's own cluster ignores it.
+	t.declareLeft(n.Name, max(e.aliveIncarnation, 1)-1)
 }
 
 // Kin returns the kin that this node announces.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"crypto/sha256"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,13 +15,19 @@ func incarnationOf(disk string) [16]byte {
 	return [16]byte(sum[:])
 }
 
-// startOnDisk starts a node at simAddr(at) with the data directory disk. voters lists the directories of its voters,
-// separated by spaces. seeds are arguments of simAddr.
-func (s *sim) startOnDisk(name, disk, voters string, at int, seeds ...int) *simNode {
+// metaOnDisk returns the metadata of a node with the data directory disk. voters lists the directories of its voters,
+// separated by spaces.
+func metaOnDisk(disk, voters string) Meta {
 	meta := Meta{State: Ready, Incarnation: incarnationOf(disk), Unattached: voters == "" || voters == disk}
 	for voter := range strings.FieldsSeq(voters) {
 		meta.Kin += KinOf(incarnationOf(voter))
 	}
+	return meta
+}
+
+// startOnDisk starts a node with that metadata at simAddr(at). seeds are arguments of simAddr.
+func (s *sim) startOnDisk(name, disk, voters string, at int, seeds ...int) *simNode {
+	meta := metaOnDisk(disk, voters)
 	var addrs []string
 	for _, i := range seeds {
 		addrs = append(addrs, simAddr(i))
@@ -39,7 +46,8 @@ func (s *sim) startThree(prefix string, first int, seeds ...int) (nodes []*simNo
 	return nodes
 }
 
-// expectApart fails the test if, after two minutes, a node of one group admits or lists a node of the other.
+// expectApart fails the test if, after two minutes, a node of one group admits a node of the other, or lists it
+// as anything but left.
 func (s *sim) expectApart(ours, theirs []*simNode) {
 	s.t.Helper()
 	time.Sleep(2 * time.Minute)
@@ -50,8 +58,8 @@ func (s *sim) expectApart(ours, theirs []*simNode) {
 					s.t.Errorf("the node at %s admits the kin of %s, want that it refuses it", n.addr, other.addr)
 				}
 				for _, p := range n.Members.Members() {
-					if p.Meta.Incarnation == other.Local().Meta.Incarnation && p.Meta.Kin != "" {
-						s.t.Errorf("the node at %s lists the one at %s, want that it does not", n.addr, other.addr)
+					if p.Meta.Incarnation == other.Local().Meta.Incarnation && p.Status != Left {
+						s.t.Errorf("the node at %s lists the one at %s as %v, want not", n.addr, other.addr, p.Status)
 					}
 				}
 			}
@@ -163,5 +171,39 @@ func TestReusedAddressOfNodeWithoutKinMergesNoClusters(t *testing.T) {
 			t.Error("NotifyAlive(the former owner of the node's address) = nil, want a refusal")
 		}
 		s.expectApart(staging[:2], production)
+	})
+}
+
+// Every cluster admits a node without voters. Once the node has chosen one, the others let go of it: its old entry
+// would carry gossip between the clusters, and keep its address among the remembered peers.
+func TestNodeThatChoosesOtherVotersLeaves(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		staging := s.startThree("s", 1, 1, 2, 3, 7)
+		var voters atomic.Value
+		voters.Store("")
+		late := s.start("n7", simAddr(7), nil, func(c *Config) {
+			c.Meta = func() Meta { return metaOnDisk("p7", voters.Load().(string)) }
+		})
+		s.waitUntil(30*time.Second, "the node without voters is admitted", func() string {
+			if got := statusOf(staging[1].Members, "n7"); got != Alive {
+				return "its status is " + got.String()
+			}
+			return ""
+		})
+		time.Sleep(time.Minute) // in which it must not come to pass for a known peer with a new disk
+
+		voters.Store("p1 p2 p7")
+		late.UpdateMeta()
+		s.expectApart(staging, []*simNode{late})
+		for _, n := range staging {
+			if got := n.memberlist.NumMembers(); got != len(staging) {
+				t.Errorf("the node at %s gossips among %d nodes, want %d", n.addr, got, len(staging))
+			}
+		}
+
+		if err := staging[0].Join([]string{late.addr}); err != nil {
+			t.Fatal(err)
+		}
+		s.waitAllAlive(30*time.Second, append(staging, late))
 	})
 }

@@ -303,6 +303,7 @@ func (m *Members) start() error {
 	}
 	m.transport = newTransport(base, &m.cfg, m.ring, m.table, &m.refused)
 	m.transport.onAnswer = m.considerAnswer
+	m.table.declareLeft = m.transport.declareLeft
 
 	c := memberlist.DefaultLANConfig()
 	c.Name = m.cfg.Name

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -355,11 +354,19 @@ func mergePeers(current, remembered, left []peer) []peer {
 
 // savePeers updates the list of remembered peers, with live members first. It writes the file if the list has changed.
 func (m *Members) savePeers() {
-	live, suspect, left := m.peersByStatus()
 	self := m.table.local()
-	current := slices.DeleteFunc(append(live, suspect...), func(p peer) bool { return p.name == self.Name })
-	// Sort them, so that a change of order alone causes no write.
-	slices.SortFunc(current, func(a, b peer) int { return cmp.Compare(a.name, b.name) })
+	var current, left []peer
+	for _, p := range m.table.list() {
+		switch {
+		case p.Status == Left:
+			left = append(left, peer{p.Name, p.Addr})
+		case p.Status == Dead, p.Name == self.Name:
+		case p.Meta.Unattached && p.Meta.Kin == "" && self.Meta.Kin != "":
+			// It may yet choose another cluster. If it were remembered, it would pass for a member with a new disk.
+		default:
+			current = append(current, peer{p.Name, p.Addr})
+		}
+	}
 
 	next := mergePeers(current, m.rememberedPeers, append(left, peer{name: self.Name}))
 	counts := m.ring.formatSealCounts()

@@ -90,7 +90,8 @@ type memberTable struct {
 	changed        chan struct{}          // wakes Members.notifyLoop after a change; capacity 1
 	peersChanged   chan struct{}          // signals a change to the rejoin loop, which saves the members' addresses
 
-	adoption adoption
+	adoption    adoption
+	declareLeft func(name string, incarnation uint32) // tells memberlist that a member has left; does not block
 
 	conflicts, refused atomic.Uint64 // for Stats.Conflicts and Stats.RefusedMembers
 
@@ -170,6 +171,9 @@ func (t *memberTable) NotifyAlive(n *memberlist.Node) error {
 	err := t.checkAdmission(n)
 	if err != nil {
 		t.recordRefusal(n, err)
+	}
+	if errors.Is(err, errOtherVoters) {
+		t.expel(n)
 	}
 	return err
 }
@@ -257,7 +261,7 @@ func (t *memberTable) NotifyLeave(n *memberlist.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.members[n.Name]
-	if e == nil {
+	if e == nil || e.Status == Left {
 		return
 	}
 

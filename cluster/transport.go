@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -126,6 +127,17 @@ func (w *transport) receivePackets() {
 		case <-w.stop:
 			return
 		}
+	}
+}
+
+// declareLeft gives memberlist the message with which a member leaves, because it has no method to remove one. The
+// message is dropped if memberlist is busy.
+func (w *transport) declareLeft(name string, incarnation uint32) {
+	b := bytes.NewBuffer([]byte{msgDead})
+	codec.NewEncoder(b, msgpackHandle).MustEncode(accusation{Incarnation: incarnation, Node: name, From: name})
+	select {
+	case w.packets <- &memberlist.Packet{Buf: b.Bytes(), From: &net.UDPAddr{}, Timestamp: time.Now()}:
+	default:
 	}
 }
 

@@ -5,6 +5,7 @@ package operations_test
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -90,8 +91,14 @@ func TestReusedAddressMergesNoClusters(t *testing.T) {
 	m.Must("revoke", "--jti", "good", "--addr", m.APIAddr("s4"))
 	time.Sleep(10 * time.Second) // for several rounds of joining and dialing
 	m.AwaitAnswers("n1", "n6")
-	if out := m.Must("members", "--addr", m.APIAddr("n1")); strings.Contains(out, "s4") {
-		t.Errorf("revokd members prints %s, want no node of staging", out)
+	// A node that was met before it had announced its voters is listed as having left.
+	for name, others := range map[string]string{"n1": `s\d`, "n6": `s\d`, "s4": `n\d`} {
+		out := m.Must("members", "--addr", m.APIAddr(name))
+		for _, line := range regexp.MustCompile(`(?m)^`+others+`\b.*`).FindAllString(out, -1) {
+			if !strings.Contains(line, " left ") {
+				t.Errorf("revokd members prints %s at %s, want no member of the other cluster", out, name)
+			}
+		}
 	}
 }
 

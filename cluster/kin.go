@@ -17,8 +17,9 @@ import (
 //
 //   - an operator has just named that address with [Members.Join];
 //   - the address is a seed, and this node is unattached;
-//   - the address is a seed, and the other node has asked for this one's kin, because its own seeds lead here; or
-//   - the other node is unattached, and has the name that this one knows at that address, as after a change of disks.
+//   - the address is a seed, and the other node has asked for this one's kin, because its own seeds lead here;
+//   - an unattached node has taken the place of a member, as after a change of disks; or
+//   - several nodes have, as after a restore. One alone may be another cluster's node with the same name.
 //
 // It then announces the adopted kin with its own, so that the others admit it too.
 
@@ -58,6 +59,9 @@ func (k Kin) overlaps(other Kin) bool {
 
 // ids returns the directories by which other nodes recognize the node: its kin, followed by its own.
 func (m *Meta) ids() Kin { return m.Kin + KinOf(m.Incarnation) }
+
+// undecided reports whether the node has no voters yet, so that every cluster admits it.
+func (m *Meta) undecided() bool { return m.Unattached && m.Kin == "" }
 
 // adoption holds what decides on the adoption of other kin, and the result.
 type adoption struct {
@@ -113,6 +117,7 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 		a.answered = append(a.answered, from)
 	}
 
+	successors := 0
 	for _, s := range states {
 		meta, err := decodeMeta(s.Meta)
 		own := a.meta()
@@ -123,7 +128,11 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 
 		id := meta.ids()[:kinIDSize]
 		alone := meta.Unattached && id == KinOf(meta.Incarnation) // it has adopted no cluster either
-		replaced := alone && own.Kin != "" && slices.Contains(a.remembered, peer{s.Name, from})
+		replaced := false
+		if addr, _ := addrPort(s.Addr, s.Port); own.Kin != "" && m.succeedsMember(peer{s.Name, addr}) {
+			successors++
+			replaced = alone || successors > 1
+		}
 		foreign := seed && meta.Kin != ""
 		switch {
 		case invited && own.Kin != "", replaced, foreign && (own.Unattached || meta.asks.overlaps(ids)):
@@ -135,6 +144,25 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 		}
 		m.UpdateMeta()
 	}
+}
+
+// succeedsMember reports whether p has taken the place of a member: it has the name that is remembered at its address,
+// or it is at a seed and has the name of a member that is not alive elsewhere. The caller holds adoption.mu.
+func (m *Members) succeedsMember(p peer) bool {
+	a := &m.table.adoption
+	if slices.Contains(a.remembered, p) {
+		return true
+	}
+	if !slices.Contains(a.seeds, p.addr) {
+		return false
+	}
+
+	for _, member := range m.table.list() {
+		if member.Name == p.name && !member.Meta.undecided() {
+			return member.Status != Alive || member.Addr == p.addr
+		}
+	}
+	return m.cfg.IsVoter != nil && m.cfg.IsVoter(p.name) // it has left before this node's start
 }
 
 // ownMeta returns the metadata of this node, with what it has adopted since its last announcement.

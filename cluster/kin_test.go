@@ -32,7 +32,10 @@ func (s *sim) startOnDisk(name, disk, voters string, at int, seeds ...int) *simN
 	for _, i := range seeds {
 		addrs = append(addrs, simAddr(i))
 	}
-	return s.start(name, simAddr(at), addrs, func(c *Config) { c.Meta = func() Meta { return meta } })
+	return s.start(name, simAddr(at), addrs, func(c *Config) {
+		c.Meta = func() Meta { return meta }
+		c.IsVoter = func(name string) bool { return strings.Contains(voters, name[1:]) } // n2 has the disk p2 or s2
+	})
 }
 
 // startThree starts the voters n1 to n3 at three addresses from first on. Their directories begin with prefix.
@@ -205,5 +208,79 @@ func TestNodeThatChoosesOtherVotersLeaves(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.waitAllAlive(30*time.Second, append(staging, late))
+	})
+}
+
+// The node that the others name as their seed gets a new disk. It has no other seed itself, so they must take it in.
+func TestSeedWithNewDiskIsAdmitted(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, voters string
+		at           int
+		restart      bool // of the others, which then no longer list it
+	}{
+		{"empty", "", 1, false},
+		{"its own cluster", "new", 1, false},
+		{"at another seed", "", 5, false},
+		{"after a restart of the others", "new", 1, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				nodes := s.startThree("p", 1, 1, 5)
+				if err := nodes[0].Leave(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				s.kill(nodes[0])
+				if tt.restart {
+					s.kill(nodes[1])
+					s.kill(nodes[2])
+					nodes[1] = s.startOnDisk("n2", "p2", "p1 p2 p3", 2, 1, 3)
+					nodes[2] = s.startOnDisk("n3", "p3", "p1 p2 p3", 3, 1, 2)
+				}
+				time.Sleep(time.Minute)
+				nodes[0] = s.startOnDisk("n1", "new", tt.voters, tt.at)
+				s.waitAllAlive(15*time.Second, nodes)
+			})
+		})
+	}
+}
+
+// The same holds for a seed that is no voter.
+func TestSeedWithoutVoteWithNewDiskIsAdmitted(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := append(s.startThree("p", 1, 1, 4), s.startOnDisk("n4", "p4", "p1 p2 p3", 4))
+		s.waitAllAlive(15*time.Second, nodes)
+		if err := nodes[3].Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		s.kill(nodes[3])
+		time.Sleep(time.Minute)
+		nodes[3] = s.startOnDisk("n4", "new", "new", 4)
+		s.waitAllAlive(15*time.Second, nodes)
+	})
+}
+
+// A new node of another cluster at a seed's address is not taken for the member that runs under its name elsewhere.
+func TestReusedSeedWithLiveNameMergesNoClusters(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		staging := s.startThree("s", 1, 1, 2, 3)
+		s.kill(staging[2])
+		time.Sleep(time.Minute)
+		s.expectApart(staging[:2], []*simNode{s.startOnDisk("n2", "p2", "p2", 3)})
+	})
+}
+
+// All voters are restored, and have formed their cluster before a surviving node dials them. It has the revocations
+// that the backup lacks.
+func TestSurvivorJoinsRestoredVoters(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		lost := s.startThree("p", 1, 1, 2, 3)
+		survivor := s.startOnDisk("n4", "p4", "p1 p2 p3", 4, 1, 2, 3)
+		s.waitAllAlive(10*time.Second, append(lost, survivor))
+		for _, n := range lost {
+			s.kill(n)
+		}
+		time.Sleep(time.Minute)
+		s.waitAllAlive(15*time.Second, append(s.startThree("r", 1, 1, 2, 3), survivor))
 	})
 }

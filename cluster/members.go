@@ -54,6 +54,8 @@ type Config struct {
 	Transport memberlist.Transport
 	// RejoinEvery is the average time between two rounds of joining. Default 2 s.
 	RejoinEvery time.Duration
+	// IsVoter, if not nil, reports whether this node's voters include one of that name. It must not block.
+	IsVoter func(name string) bool
 	// OnChange, if not nil, is called with all members after a change. Calls come from one goroutine, and one call may
 	// cover several changes. A slow call delays only later calls.
 	OnChange func([]Member)

@@ -21,8 +21,8 @@ var ErrNoCluster = errors.New("the node does not belong to a cluster")
 
 // ClusterConfig makes the node a member of a cluster.
 type ClusterConfig struct {
-	// Gossip configures membership. The node fills in Name, Meta, OnChange, Clock and Logger. If Bind is empty there is
-	// no gossip, and the embedding program must connect the nodes itself with [Node.Session].
+	// Gossip configures membership. The node fills in Name, Meta, IsVoter, OnChange, Clock and Logger. If Bind is empty
+	// there is no gossip, and the embedding program must connect the nodes itself with [Node.Session].
 	Gossip cluster.Config
 	// APIAddr is the address at which other nodes reach the API of this one.
 	APIAddr string
@@ -159,6 +159,9 @@ func newMembership(n *Node) (*membership, error) {
 	g.Meta = n.gossipMeta
 	g.OnMessage = m.datagrams.receive
 	g.OnChange = func([]cluster.Member) { m.wakeDialer() }
+	g.IsVoter = func(name string) bool {
+		return slices.ContainsFunc(m.status.Load().Config.Voters, func(v voters.Voter) bool { return v.Name == name })
+	}
 
 	var err error
 	m.gossip, err = cluster.New(g)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -100,6 +101,33 @@ func TestReusedAddressMergesNoClusters(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A cluster has grown from one node, which is still the only seed and is told to form a cluster of one. With a new disk
+// it must not stay a cluster of its own, also if the others have restarted since it left.
+func TestFirstNodeWithNewDiskIsRefilled(t *testing.T) {
+	m := harness.NewMachines(t)
+	m.Form()
+	if err := m.Procs["n1"].Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	m.Until("n1 has left", func() error {
+		for _, name := range []string{"n2", "n3"} {
+			if out := m.Must("members", "--addr", m.APIAddr(name)); !strings.Contains(out, " left ") {
+				return fmt.Errorf("the members of %s are %s", name, out)
+			}
+		}
+		return nil
+	})
+	m.Kill("n1", "n2", "n3")
+	m.LoseData("n1")
+
+	m.Join = []string{m.GossipAddr("n1")}
+	m.Start("n2")
+	m.Start("n3")
+	m.Join = nil
+	m.Start("n1", "--bootstrap-expect", "1")
+	m.AwaitAnswers("n1", "n2", "n3")
 }
 
 // A voter that has lost its journal is refilled by the others. If all have, they form no empty cluster until the loss

@@ -50,7 +50,7 @@ func (g *Guard) otherAccount(name string) *Caller {
 	c.Name = name
 	c.Actions = cmp.Or(g.cfg.AppActions, admission.Logout|admission.Block)
 	c.Advice = "; call as the node's account or root, without a proxy, or send the token in the node's file " +
-		"admin.token, or allow it to all accounts of the machine with the node's --app-actions"
+		"admin.token (--token-file), or allow it to all accounts of the machine with the node's --app-actions"
 	return new(c.asRemote())
 }
 

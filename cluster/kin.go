@@ -18,8 +18,9 @@ import (
 //   - an operator has just named that address with [Members.Join];
 //   - the address is a seed, and this node is unattached;
 //   - the address is a seed, and the other node has asked for this one's kin, because its own seeds lead here;
-//   - an unattached node has taken the place of a member, as after a change of disks; or
-//   - several nodes have, as after a restore. One alone may be another cluster's node with the same name.
+//   - the address is the only seed, and the node there is its own only voter, as after that seed was rebuilt;
+//   - such a node, or one without voters, has taken the place of a member, as after a change of disks; or
+//   - several nodes have, as after a restore. One of several voters may be another cluster's node with the same name.
 //
 // It then announces the adopted kin with its own, so that the others admit it too.
 
@@ -127,11 +128,12 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 		}
 
 		id := meta.ids()[:kinIDSize]
-		alone := meta.Unattached && id == KinOf(meta.Incarnation) // it has adopted no cluster either
-		replaced := false
-		if addr, _ := addrPort(s.Addr, s.Port); own.Kin != "" && m.succeedsMember(peer{s.Name, addr}) {
+		addr, _ := addrPort(s.Addr, s.Port)
+		single := meta.Kin == KinOf(meta.Incarnation) // it has adopted no cluster either
+		replaced := single && slices.Equal(a.seeds, []netip.AddrPort{addr})
+		if own.Kin != "" && m.succeedsMember(peer{s.Name, addr}) {
 			successors++
-			replaced = alone || successors > 1
+			replaced = single || meta.undecided() || successors > 1
 		}
 		foreign := seed && meta.Kin != ""
 		switch {

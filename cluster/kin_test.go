@@ -284,3 +284,48 @@ func TestSurvivorJoinsRestoredVoters(t *testing.T) {
 		s.waitAllAlive(15*time.Second, append(s.startThree("r", 1, 1, 2, 3), survivor))
 	})
 }
+
+// The only seed is rebuilt, and forms a cluster of one again. The others take it in, because it cannot find them.
+func TestRebuiltSeedIsAdmitted(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		title, name string
+		restored    bool // it continues the numbers of the lists of voters, so it is not unattached
+	}{
+		{"restored", "n1", true},
+		{"renamed", "n4", false},
+		{"restored and renamed", "n4", true},
+	} {
+		t.Run(tt.title, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				nodes := s.startThree("p", 1, 1)
+				s.kill(nodes[0])
+				time.Sleep(time.Minute)
+				meta := metaOnDisk("new", "new")
+				meta.Unattached = !tt.restored
+				nodes[0] = s.start(tt.name, simAddr(1), nil, func(c *Config) { c.Meta = func() Meta { return meta } })
+				s.waitUntil(15*time.Second, "the seed is a member", func() string {
+					if statusOf(nodes[0].Members, "n3") != Alive || statusOf(nodes[1].Members, tt.name) != Alive {
+						return "it is not"
+					}
+					return ""
+				})
+			})
+		})
+	}
+}
+
+// The address of the only seed may also go to a node that has a cluster of its own to join.
+func TestReusedOnlySeedMergesNoClusters(t *testing.T) {
+	t.Parallel()
+	for name, voters := range map[string]string{"a new node": "", "a single node": "p7", "a voter": "p1 p2 p7"} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				staging, production := s.startThree("s", 1, 1), s.startThree("p", 4, 4, 5, 6)
+				s.kill(staging[0])
+				production = append(production, s.startOnDisk("n7", "p7", voters, 1, 4))
+				s.expectApart(staging[1:], production)
+			})
+		})
+	}
+}

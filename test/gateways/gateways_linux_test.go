@@ -323,6 +323,12 @@ func (b *deployment) checkRoutes() {
 	bearer := func(token string) string { return "Authorization: Bearer " + token + "\n" }
 	const socket = "Connection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\n" +
 		"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\nSec-WebSocket-Protocol: bearer, "
+	earlier := "" // the headers of a page whose mail link is used up
+	for _, name := range []string{
+		"Referer", "Ping-From", "HX-Current-URL", "Turbo-Referrer", "Next-Url", "Next-Router-State-Tree",
+	} {
+		earlier += name + ": https://shop.example/?token=" + bob + "\n"
+	}
 
 	type row struct {
 		target, headers string
@@ -346,7 +352,7 @@ func (b *deployment) checkRoutes() {
 			"Set-Cookie", "access_token=; Max-Age=0; Path=/",
 		}},
 		{"/orders", "X-Access-Token: a\nX-Access-Token: " + bob + "\n", 401, nil},
-		{"/orders", "Referer: https://shop.example/?token=" + bob + "\n", 200, nil},
+		{"/orders", earlier, 200, nil},
 		{"/login?next=/", "Cookie: session=" + bob + "\nX-User: root\n", 200, []string{"X-Seen-User", ""}},
 		{"/logout", bearer(expired), 200, nil},
 		{"/refresh", bearer(expired), 200, []string{"X-Seen-User", ""}},

@@ -11,7 +11,11 @@ global_rules:
             return function(_, ctx)
               local received, truncated = ngx.req.get_headers()
               if truncated then ngx.exit(431) end
-              received.authorization, received.cookie, received.referer = nil, nil, nil
+              received.authorization, received.cookie = nil, nil
+              -- These have the page's URL, which may be a mail link that is used up.
+              for _, name in ipairs {
+                "referer", "ping-from", "hx-current-url", "turbo-referrer", "next-url", "next-router-state-tree",
+              } do received[name] = nil end
               local others = {}
               for _, v in pairs(received) do others[#others + 1] = type(v) == "table" and table.concat(v, ";") or v end
               require("apisix.core").request.set_header(ctx, "X-Other-Headers", table.concat(others, ";"))

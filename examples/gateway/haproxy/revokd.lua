@@ -1,6 +1,11 @@
 -- http-request lua.revokd URL closed|open: asks revokd about a request, and sets txn.revokd_allows if it may pass.
 -- A rule must deny every request without that variable. With open, a request also passes if revokd does not answer.
 local named = { authorization = ", ", cookie = "; ", origin = ", ", ["revokd-after"] = ", ", ["sec-websocket-protocol"] = ", " }
+-- These have the page's URL, which may be a mail link that is used up.
+local page = {
+  referer = true, ["ping-from"] = true, ["hx-current-url"] = true, ["turbo-referrer"] = true,
+  ["next-url"] = true, ["next-router-state-tree"] = true,
+}
 local told = {
   "www-authenticate", "retry-after", "set-cookie",
   "access-control-allow-origin", "access-control-allow-credentials", "access-control-expose-headers",
@@ -11,7 +16,7 @@ core.register_action("revokd", { "http-req" }, function(txn, url, away)
   for name, sent in pairs(txn.http:req_get_headers()) do
     if named[name] then
       headers[name] = { table.concat(sent, named[name], 0, #sent) }
-    elseif name ~= "referer" then
+    elseif not page[name] then
       others[#others + 1] = table.concat(sent, ";", 0, #sent)
     end
   end

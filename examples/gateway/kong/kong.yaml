@@ -37,8 +37,11 @@ services:
                     for _, name in ipairs(asked) do
                       headers[name], received[name:lower()] = received[name:lower()], nil
                     end
+                    -- These have the page's URL, which may be a mail link that is used up.
+                    for _, name in ipairs {
+                      "referer", "ping-from", "hx-current-url", "turbo-referrer", "next-url", "next-router-state-tree",
+                    } do received[name] = nil end
                     -- Any header may have a token. They go in one, so that Content-Length does not apply here.
-                    received.referer = nil
                     local others = {}
                     for _, v in pairs(received) do others[#others + 1] = type(v) == "table" and table.concat(v, ";") or v end
                     headers["X-Other-Headers"] = table.concat(others, ";")

@@ -71,6 +71,9 @@ func TestRevokedTokenIsRejectedInAnyCookieOrHeader(t *testing.T) {
 		{CheckPath, "Referer", "revoked", "200 none"},
 		{CheckPath, "HX-Current-URL", "revoked", "200 none"},
 		{CheckPath, "Turbo-Referrer", "revoked", "200 none"},
+		{CheckPath, "Ping-From", "revoked", "200 none"},
+		{CheckPath, "Next-Url", "revoked", "200 none"},
+		{CheckPath, "Next-Router-State-Tree", "revoked", "200 none"},
 	} {
 		if got := f.summary(f.ask(c.path, c.header, f.mint(c.sub))); got != c.want {
 			t.Errorf("%s with %s in %s = %s, want %s", c.path, c.sub, c.header, got, c.want)

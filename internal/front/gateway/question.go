@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/revokd/revokd/internal/server"
@@ -80,8 +81,13 @@ func (q *authRequest) addHeader(name string, values ...string) {
 
 // hasEarlierURL reports whether a header has the URL of an earlier request, such as a mail link that is used up now.
 func hasEarlierURL(name string) bool {
-	return strings.EqualFold(name, "Referer") || strings.EqualFold(name, "HX-Current-URL") || // of htmx
-		strings.EqualFold(name, "Turbo-Referrer")
+	return slices.ContainsFunc(earlierURLHeaders, func(h string) bool { return strings.EqualFold(name, h) })
+}
+
+// earlierURLHeaders are sent by browsers, htmx, Turbo and Next.js. The scripts in examples/gateway that fold all
+// headers into one must leave out the same.
+var earlierURLHeaders = []string{
+	"Referer", "Ping-From", "HX-Current-URL", "Turbo-Referrer", "Next-Url", "Next-Router-State-Tree",
 }
 
 func appendJoined(first string, more []string, separator string) string {

@@ -18,8 +18,7 @@ import (
 //   - an operator has just named that address with [Members.Join];
 //   - the address is a seed, and this node is unattached;
 //   - the address is a seed, and the other node has asked for this one's kin, because its own seeds lead here;
-//   - the address is the only seed, and the node there is its own only voter, as after that seed was rebuilt;
-//   - such a node, or one without voters, has taken the place of a member, as after a change of disks; or
+//   - a node with no voter but itself has taken the place of a member, as after a change of disks; or
 //   - several nodes have, as after a restore. One of several voters may be another cluster's node with the same name.
 //
 // It then announces the adopted kin with its own, so that the others admit it too.
@@ -74,6 +73,7 @@ type adoption struct {
 	answered   []netip.AddrPort // those of invited that have answered. Later they may belong to another cluster
 	adopted    Kin              // the latest first
 	asks       Kin              // for Meta.asks
+	stranger   stranger         // the latest
 }
 
 // meta returns the given metadata with the adopted kin. The caller holds mu.
@@ -129,11 +129,11 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 
 		id := meta.ids()[:kinIDSize]
 		addr, _ := addrPort(s.Addr, s.Port)
-		single := meta.Kin == KinOf(meta.Incarnation) // it has adopted no cluster either
-		replaced := single && slices.Equal(a.seeds, []netip.AddrPort{addr})
+		alone := meta.undecided() || meta.Kin == KinOf(meta.Incarnation) // it has adopted no cluster either
+		replaced := false
 		if own.Kin != "" && m.succeedsMember(peer{s.Name, addr}) {
 			successors++
-			replaced = single || meta.undecided() || successors > 1
+			replaced = alone || successors > 1
 		}
 		foreign := seed && meta.Kin != ""
 		switch {
@@ -141,6 +141,7 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 			a.adopted = id + a.adopted[:min(len(a.adopted), (maxAdopted-1)*kinIDSize)]
 		case foreign:
 			a.asks = id
+			a.stranger = stranger{addr, meta.Kin, m.table.clock.Mono()}
 		default:
 			continue
 		}
@@ -181,9 +182,14 @@ func (t *memberTable) admitsKin(k Kin) bool {
 		return true
 	}
 
-	// The voters may have changed, or have been chosen, before this node hears of it.
+	// The voters may have changed, or have been chosen, before this node hears of it. Any node without voters can
+	// become a member, so among those only the seeds count, if there are any.
+	t.adoption.mu.Lock()
+	seeds := t.adoption.seeds
+	t.adoption.mu.Unlock()
+	follows := func(p Member) bool { return own.undecided() && (t.seedless || slices.Contains(seeds, p.Addr)) }
 	return slices.ContainsFunc(t.list(), func(p Member) bool {
-		return p.Status == Alive && (k.overlaps(p.Meta.Kin) || own.Unattached && k.overlaps(p.Meta.ids()))
+		return p.Status == Alive && (k.overlaps(p.Meta.Kin) || follows(p) && k.overlaps(p.Meta.ids()))
 	})
 }
 
@@ -205,6 +211,12 @@ func (t *memberTable) expel(n *memberlist.Node) {
 	}
 	// The message is older than the refused announcement, so the node's own cluster ignores it.
 	t.declareLeft(n.Name, max(e.aliveIncarnation, 1)-1)
+}
+
+// neverBelonged reports whether a member has no voters and is no voter of this node's cluster. It may have been about
+// to announce another cluster, so it is not missed if it dies.
+func (t *memberTable) neverBelonged(p Member) bool {
+	return p.Meta.undecided() && t.localMeta.Load().Kin != "" && t.isVoter != nil && !t.isVoter(p.Name)
 }
 
 // Kin returns the kin that this node announces.

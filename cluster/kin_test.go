@@ -285,34 +285,70 @@ func TestSurvivorJoinsRestoredVoters(t *testing.T) {
 	})
 }
 
-// The only seed is rebuilt, and forms a cluster of one again. The others take it in, because it cannot find them.
-func TestRebuiltSeedIsAdmitted(t *testing.T) {
+// A restored voter continues the numbers of its lists, so it is not unattached. It still takes its former place.
+func TestRestoredSeedIsAdmitted(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startThree("p", 1, 1)
+		s.kill(nodes[0])
+		time.Sleep(time.Minute)
+		meta := metaOnDisk("new", "new")
+		meta.Unattached = false
+		nodes[0] = s.start("n1", simAddr(1), nil, func(c *Config) { c.Meta = func() Meta { return meta } })
+		s.waitAllAlive(15*time.Second, nodes)
+		expectStranger(t, false, nodes...)
+	})
+}
+
+func expectStranger(t *testing.T, want bool, nodes ...*simNode) {
+	t.Helper()
+	for _, n := range nodes {
+		if addr, got := n.Stranger(); got != want {
+			t.Errorf("Stranger() = %v, %t at %s; want %t", addr, got, n.addr, want)
+		}
+	}
+}
+
+// A seed's address goes to a node with other voters and another name. Both sides report that, until they have merged
+// or one is gone.
+func TestStrangerIsReported(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct {
-		title, name string
-		restored    bool // it continues the numbers of the lists of voters, so it is not unattached
-	}{
-		{"restored", "n1", true},
-		{"renamed", "n4", false},
-		{"restored and renamed", "n4", true},
-	} {
-		t.Run(tt.title, func(t *testing.T) {
+	for _, end := range []string{"join", "stop"} {
+		t.Run(end, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				nodes := s.startThree("p", 1, 1)
+				expectStranger(t, false, nodes...)
 				s.kill(nodes[0])
-				time.Sleep(time.Minute)
-				meta := metaOnDisk("new", "new")
-				meta.Unattached = !tt.restored
-				nodes[0] = s.start(tt.name, simAddr(1), nil, func(c *Config) { c.Meta = func() Meta { return meta } })
-				s.waitUntil(15*time.Second, "the seed is a member", func() string {
-					if statusOf(nodes[0].Members, "n3") != Alive || statusOf(nodes[1].Members, tt.name) != Alive {
-						return "it is not"
-					}
-					return ""
-				})
+				other := s.startOnDisk("n4", "new", "new", 1)
+				s.expectApart(nodes[1:], []*simNode{other})
+				expectStranger(t, true, other, nodes[1], nodes[2])
+
+				if end == "stop" {
+					s.kill(nodes[1])
+					s.kill(nodes[2])
+					time.Sleep(strangerMemory)
+					expectStranger(t, false, other)
+					return
+				}
+				addr, _ := other.Stranger()
+				if err := other.Join([]string{addr.String()}); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(15 * time.Second)
+				expectStranger(t, false, other, nodes[1], nodes[2])
 			})
 		})
 	}
+}
+
+// An address that is only remembered is no reason to doubt its new owner.
+func TestRememberedAddressHasNoStranger(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		nodes := s.startThree("p", 1, 1)
+		s.kill(nodes[2])
+		other := s.startOnDisk("drill", "d", "d", 3)
+		s.expectApart(nodes[:2], []*simNode{other})
+		expectStranger(t, false, other, nodes[0], nodes[1])
+	})
 }
 
 // The address of the only seed may also go to a node that has a cluster of its own to join.
@@ -328,4 +364,71 @@ func TestReusedOnlySeedMergesNoClusters(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A new node meets another cluster just as that one chooses its voters. It follows its seeds, and links no clusters.
+func TestNewNodeBetweenClustersMergesNone(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		var voters atomic.Value
+		voters.Store("")
+		var staging []*simNode
+		for i, name := range []string{"s1", "s2"} {
+			staging = append(staging, s.start(name, simAddr(i+1), []string{simAddr(1), simAddr(3)}, func(c *Config) {
+				c.Meta = func() Meta { return metaOnDisk(name, voters.Load().(string)) }
+			}))
+		}
+		late := s.startOnDisk("n7", "p7", "", 3, 4)
+		s.waitAllAlive(10*time.Second, append(staging, late))
+		time.Sleep(5 * time.Second) // for every node to remember its peers
+
+		voters.Store("s1 s2")
+		for _, n := range staging {
+			n.UpdateMeta()
+		}
+		time.Sleep(5 * time.Second)
+		if late.Admits(staging[0].Kin()) {
+			t.Error("Admits(a cluster that no seed leads to) = true, want false")
+		}
+		s.expectApart(staging, append(s.startThree("p", 4, 4, 5, 6), late))
+	})
+}
+
+// A node that dies before it has announced voters may have been of another cluster, so nobody misses it. A voter with a
+// new disk is missed.
+func TestNodeThatDiesWithoutVoters(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]Status{"n7": Left, "n3": Dead} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				nodes := s.startThree("p", 1, 1, 2, 3)
+				s.kill(nodes[2])
+				time.Sleep(time.Minute)
+				nodes[2] = s.startOnDisk(name, "new", "", 3)
+				time.Sleep(15 * time.Second)
+				if got := statusOf(nodes[0].Members, name); got != Alive {
+					t.Fatalf("its status is %v before it dies, want %v", got, Alive)
+				}
+				s.kill(nodes[2])
+				time.Sleep(time.Minute)
+				if got := statusOf(nodes[0].Members, name); got != want {
+					t.Errorf("its status is %v, want %v", got, want)
+				}
+			})
+		})
+	}
+}
+
+// The same holds before its seeds have been resolved.
+func TestNewNodeWithUnresolvedSeedFollowsNobody(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		other := s.startOnDisk("s1", "s1", "", 1, 3)
+		late := s.start("n7", simAddr(3), []string{"unknown.example:7956"}, func(c *Config) {
+			c.Meta = func() Meta { return metaOnDisk("p7", "") }
+			c.Resolver = &fakeResolver{}
+		})
+		s.waitAllAlive(10*time.Second, []*simNode{other, late})
+		if late.Admits(metaOnDisk("s1", "s1 s2").Kin) {
+			t.Error("Admits(a cluster that no seed leads to) = true, want false")
+		}
+	})
 }

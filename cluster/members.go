@@ -306,6 +306,8 @@ func (m *Members) start() error {
 	m.transport = newTransport(base, &m.cfg, m.ring, m.table, &m.refused)
 	m.transport.onAnswer = m.considerAnswer
 	m.table.declareLeft = m.transport.declareLeft
+	m.table.isVoter = m.cfg.IsVoter
+	m.table.seedless = len(m.cfg.Seeds) == 0
 
 	c := memberlist.DefaultLANConfig()
 	c.Name = m.cfg.Name

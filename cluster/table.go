@@ -92,6 +92,8 @@ type memberTable struct {
 
 	adoption    adoption
 	declareLeft func(name string, incarnation uint32) // tells memberlist that a member has left; does not block
+	isVoter     func(name string) bool                // Config.IsVoter; may be nil
+	seedless    bool                                  // Config.Seeds is empty
 
 	conflicts, refused atomic.Uint64 // for Stats.Conflicts and Stats.RefusedMembers
 
@@ -174,6 +176,7 @@ func (t *memberTable) NotifyAlive(n *memberlist.Node) error {
 	}
 	if errors.Is(err, errOtherVoters) {
 		t.expel(n)
+		t.recordCaller(n)
 	}
 	return err
 }
@@ -271,7 +274,7 @@ func (t *memberTable) NotifyLeave(n *memberlist.Node) {
 	e.Since = t.clock.Now()
 	e.suspected = false
 	t.lastChangeAt = t.clock.Mono()
-	if e.announcedLeave && e.leaveIncarnation >= e.aliveIncarnation {
+	if e.announcedLeave && e.leaveIncarnation >= e.aliveIncarnation || t.neverBelonged(e.Member) {
 		e.Status = Left
 	}
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -124,6 +125,8 @@ type membership struct {
 	// newcomer is set while this node has a new data directory and has not yet found a voter that is configured with
 	// the same claim names.
 	newcomer atomic.Bool
+	// stray is set while checkStray keeps this node from serving, and says why.
+	stray atomic.Pointer[health.Condition]
 
 	mu    sync.Mutex            // guards dials and its values
 	dials map[string]*dialState // by node name
@@ -228,6 +231,7 @@ func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 		g.Go(func() error { return m.gossip.Run(ctx) })
 		g.Go(func() error { return m.sessionsLoop(ctx) })
 		g.Go(func() error { return m.gossipLoop(ctx) })
+		g.Go(func() error { return m.n.every(ctx, strayCheckInterval, m.checkStray) })
 	}
 }
 

@@ -63,7 +63,7 @@ type Node struct {
 
 	now              atomic.Int64    // the value of Node.Now
 	replayed         atomic.Bool     // the journal has been read
-	caughtUp         atomic.Bool     // the journal was read and, in a cluster, the node has caught up once
+	caughtUp         atomic.Bool     // the journal was read and, in a cluster, the node has caught up and is no stray
 	wallClockTrusted atomic.Bool     // the wall clock is trusted to validate the times in peers' records
 	policyOnDisk     atomic.Bool     // the policy in force is on disk
 	writeCounts      writeCounts     // requests by their results, for Node.Status
@@ -170,7 +170,7 @@ func New(cfg Config) (*Node, error) {
 	n.health.Log = n.log
 	n.health.Watch(n.readiness, n.figureConditions, n.logoutConditions, n.members.voterConditions, n.peerConditions,
 		n.replicator.originConditions, n.settingsConditions, n.lifetimeConditions, n.issuerConditions,
-		n.replicator.load.conditions)
+		n.replicator.load.conditions, n.members.strangerConditions)
 	return n, nil
 }
 

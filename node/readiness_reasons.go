@@ -18,6 +18,9 @@ func (m *membership) whyUnavailable() health.Condition {
 	if m == nil {
 		return health.NotReady.New("the node is starting")
 	}
+	if why := m.stray.Load(); why != nil {
+		return *why
+	}
 
 	st := m.status.Load()
 	connected, behind := m.n.replicator.connectedNodes()

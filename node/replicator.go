@@ -327,7 +327,9 @@ func (r *replicator) publishStaleness() {
 	// The node counts as caught up once it has a peer's records (Leveled) and the peers' policies, or needs no peer. It
 	// must also have tried to adopt the peers' fingerprint keys. Otherwise it could write records under a key that they
 	// have removed.
-	if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.hasTriedOffer() &&
+	if m := r.n.members; m != nil && m.stray.Load() != nil {
+		r.n.caughtUp.Store(false)
+	} else if !r.n.caughtUp.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.hasTriedOffer() &&
 		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.isOnlyVoterLocked() || r.n.cfg.Cluster.StartAlone) {
 		r.n.setCaughtUp()
 	}

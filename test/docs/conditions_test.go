@@ -60,6 +60,7 @@ func TestConditionsInTheManual(t *testing.T) {
 		"| NAMES |", "| `revokd health` says what helps |", "%s", "…", "%d", "…", "%%", "%", "NAMES", "…")
 	examples := map[*health.Kind]string{
 		health.UnusedData: "n1", health.APIAddress: "10.0.0.1", health.NoGossip: "10.0.0.1",
+		health.Stray: "10.0.0.1:7956",
 	}
 	tables, notReady := map[health.Severity]string{}, ""
 

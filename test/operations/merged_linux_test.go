@@ -130,6 +130,45 @@ func TestFirstNodeWithNewDiskIsRefilled(t *testing.T) {
 	m.AwaitAnswers("n1", "n2", "n3")
 }
 
+// The machine of that seed is rebuilt under another name. The node could as well be a test of a restore, so it does not
+// merge. It does not serve either, until the step that it names.
+func TestRenamedFirstNodeDoesNotServe(t *testing.T) {
+	m := harness.NewMachines(t)
+	m.Form()
+	m.Kill("n1", "n2", "n3")
+	m.LoseData("n1")
+
+	m.Join = nil
+	m.StartAt(m.At("n1"), "renamed", "n1", "--bootstrap-expect", "1")
+	m.Join = []string{m.GossipAddr("n1")}
+	m.Start("n2")
+	m.Start("n3")
+
+	var step []string
+	m.Until("the node is not ready", func() error {
+		out, err := m.Try("health", "--addr", m.APIAddr("n1"))
+		if step = regexp.MustCompile(`run revokd join (\S+) on this node`).FindStringSubmatch(out); step == nil {
+			return fmt.Errorf("its health is %s", out)
+		} else if err == nil {
+			t.Fatalf("revokd health succeeds with %s, want that it fails", out)
+		}
+		return nil
+	})
+	if out, err := m.Try("revoke", "--jti", "7c9e6679742540de", "--addr", m.APIAddr("n1")); err == nil {
+		t.Errorf("a revocation that the cluster would lack succeeds: %s", out)
+	}
+	m.Until("the cluster names it", func() error {
+		out, _ := m.Try("health", "--addr", m.APIAddr("n2"))
+		if !strings.Contains(out, "revokd join "+m.GossipAddr("n1")) {
+			return fmt.Errorf("its health is %s", out)
+		}
+		return nil
+	})
+
+	m.Must("join", step[1], "--addr", m.APIAddr("n1"))
+	m.AwaitAnswers("n1", "n2", "n3")
+}
+
 // A voter that has lost its journal is refilled by the others. If all have, they form no empty cluster until the loss
 // is accepted. A voter does not start without its cluster either.
 func TestLostJournals(t *testing.T) {

@@ -130,7 +130,7 @@ spec:
         - alert: RevokdUrgent
           # A node reports an urgent condition that has no rule of its own, as a later release may.
           # Remedy: Run `revokd health`.
-          expr: revokd_condition{severity="page", kind!~"disk_hangs|disk_failed|audit_failed|audit_loses_lines|clock_wrong|no_keys|unused_data|journal_lost|no_stream|data_lost|restored|no_quorum|new_node_claim_names|claim_names|first_voter_missing|no_first_voters|old_address|fingerprint_key|gossip_key|api_address|no_gossip|not_ready|writes_paused|node_down|view_stale|nearly_full|logouts_full|logouts_clock|logouts_quorum|logouts_claims|logouts_limit|logouts_refused|logouts_lost"} == 1
+          expr: revokd_condition{severity="page", kind!~"disk_hangs|disk_failed|audit_failed|audit_loses_lines|clock_wrong|no_keys|unused_data|stray|journal_lost|no_stream|data_lost|restored|no_quorum|new_node_claim_names|claim_names|first_voter_missing|no_first_voters|old_address|fingerprint_key|gossip_key|api_address|no_gossip|not_ready|writes_paused|node_down|view_stale|nearly_full|logouts_full|logouts_clock|logouts_quorum|logouts_claims|logouts_limit|logouts_refused|logouts_lost"} == 1
           for: 2m
           labels: {severity: page}
           annotations:

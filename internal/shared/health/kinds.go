@@ -181,6 +181,16 @@ var (
 		Meaning: "The machine has a new host name, and its revocations are stored under the former one",
 		Remedy:  "Restart this node with `--node-name NAMES`. If that node shares the data directory, start it",
 	})
+	Stray = defineNotReady(Kind{
+		Name: "stray",
+		Message: "--join connects this single node with the cluster of %[1]s, whose revocations it lacks: if it " +
+			"belongs there, run revokd join %[1]s on this node. Otherwise correct the --join that names the other",
+		Example: "--join connects this single node with the cluster of 10.0.0.1:7956",
+		Meaning: "The node has formed a cluster of its own, as a rebuilt seed does with `--bootstrap-expect 1`, or " +
+			"has an address that another cluster still names",
+		Remedy: "If it belongs there, `revokd join NAMES` on this node. Otherwise correct the `--join` that names " +
+			"the other",
+	})
 	JournalLost = defineNotReady(Kind{
 		Name: "journal_lost",
 		Message: "this node has lost its journal, so it forms no new cluster: start a node that has the " +
@@ -326,6 +336,13 @@ var (
 			"then hit the users of both",
 		Remedy: "stop the cluster that should not have this secret, and see Two clusters have merged in " +
 			"docs/operations/monitor.md",
+	})
+	OtherCluster = define(Kind{
+		Name: "other_cluster", Severity: Ticket, Passing: true,
+		Message: "--join connects this cluster with %s, which follows other voters, so neither has the " +
+			"revocations of the other",
+		Remedy: "if they are one cluster, run `revokd join NAMES` here. Otherwise correct the `--join` that names " +
+			"the other",
 	})
 	VoterMissing = define(Kind{
 		Name: "voter_missing", Severity: Ticket, Alert: "RevokdVoterMissing", Passing: true,

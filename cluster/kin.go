@@ -73,7 +73,8 @@ type adoption struct {
 	answered   []netip.AddrPort // those of invited that have answered. Later they may belong to another cluster
 	adopted    Kin              // the latest first
 	asks       Kin              // for Meta.asks
-	stranger   stranger         // the latest
+	caller     stranger         // the latest whose seed leads here
+	called     stranger         // the latest to which a seed leads
 }
 
 // meta returns the given metadata with the adopted kin. The caller holds mu.
@@ -141,7 +142,7 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 			a.adopted = id + a.adopted[:min(len(a.adopted), (maxAdopted-1)*kinIDSize)]
 		case foreign:
 			a.asks = id
-			a.stranger = stranger{addr, meta.Kin, m.table.clock.Mono()}
+			a.called = stranger{addr, m.table.clock.Mono()}
 		default:
 			continue
 		}
@@ -182,15 +183,20 @@ func (t *memberTable) admitsKin(k Kin) bool {
 		return true
 	}
 
-	// The voters may have changed, or have been chosen, before this node hears of it. Any node without voters can
-	// become a member, so among those only the seeds count, if there are any.
-	t.adoption.mu.Lock()
-	seeds := t.adoption.seeds
-	t.adoption.mu.Unlock()
-	follows := func(p Member) bool { return own.undecided() && (t.seedless || slices.Contains(seeds, p.Addr)) }
+	// The voters may have changed, or have been chosen, before this node hears of it.
 	return slices.ContainsFunc(t.list(), func(p Member) bool {
-		return p.Status == Alive && (k.overlaps(p.Meta.Kin) || follows(p) && k.overlaps(p.Meta.ids()))
+		return p.Status == Alive && (k.overlaps(p.Meta.Kin) || k.overlaps(p.Meta.ids()) && t.follows(p))
 	})
+}
+
+// follows reports whether this node has no voters yet, and will take those that p chooses. Any node without voters can
+// become a member, so only the seeds count, if there are any.
+func (t *memberTable) follows(p Member) bool {
+	a := &t.adoption
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	own := a.meta()
+	return own.undecided() && (t.seedless || slices.Contains(a.seeds, p.Addr))
 }
 
 // expel ends the membership of a node that was admitted without voters, and has since chosen those of another cluster.

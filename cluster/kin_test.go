@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"crypto/sha256"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -295,15 +296,16 @@ func TestRestoredSeedIsAdmitted(t *testing.T) {
 		meta.Unattached = false
 		nodes[0] = s.start("n1", simAddr(1), nil, func(c *Config) { c.Meta = func() Meta { return meta } })
 		s.waitAllAlive(15*time.Second, nodes)
-		expectStranger(t, false, nodes...)
+		expectStrangers(t, false, false, nodes...)
 	})
 }
 
-func expectStranger(t *testing.T, want bool, nodes ...*simNode) {
+// expectStrangers fails the test unless each node has exactly these of the results of [Members.Strangers].
+func expectStrangers(t *testing.T, wantCaller, wantCalled bool, nodes ...*simNode) {
 	t.Helper()
 	for _, n := range nodes {
-		if addr, got := n.Stranger(); got != want {
-			t.Errorf("Stranger() = %v, %t at %s; want %t", addr, got, n.addr, want)
+		if caller, called := n.Strangers(); caller.IsValid() != wantCaller || called.IsValid() != wantCalled {
+			t.Errorf("Strangers() = %v, %v at %s; want valid: %t, %t", caller, called, n.addr, wantCaller, wantCalled)
 		}
 	}
 }
@@ -316,25 +318,26 @@ func TestStrangerIsReported(t *testing.T) {
 		t.Run(end, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				nodes := s.startThree("p", 1, 1)
-				expectStranger(t, false, nodes...)
+				expectStrangers(t, false, false, nodes...)
 				s.kill(nodes[0])
 				other := s.startOnDisk("n4", "new", "new", 1)
 				s.expectApart(nodes[1:], []*simNode{other})
-				expectStranger(t, true, other, nodes[1], nodes[2])
+				expectStrangers(t, true, false, other)
+				expectStrangers(t, false, true, nodes[1:]...)
 
 				if end == "stop" {
 					s.kill(nodes[1])
 					s.kill(nodes[2])
 					time.Sleep(strangerMemory)
-					expectStranger(t, false, other)
+					expectStrangers(t, false, false, other)
 					return
 				}
-				addr, _ := other.Stranger()
+				addr, _ := other.Strangers()
 				if err := other.Join([]string{addr.String()}); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(15 * time.Second)
-				expectStranger(t, false, other, nodes[1], nodes[2])
+				expectStrangers(t, false, false, other, nodes[1], nodes[2])
 			})
 		})
 	}
@@ -347,7 +350,7 @@ func TestRememberedAddressHasNoStranger(t *testing.T) {
 		s.kill(nodes[2])
 		other := s.startOnDisk("drill", "d", "d", 3)
 		s.expectApart(nodes[:2], []*simNode{other})
-		expectStranger(t, false, other, nodes[0], nodes[1])
+		expectStrangers(t, false, false, other, nodes[0], nodes[1])
 	})
 }
 
@@ -430,5 +433,26 @@ func TestNewNodeWithUnresolvedSeedFollowsNobody(t *testing.T) {
 		if late.Admits(metaOnDisk("s1", "s1 s2").Kin) {
 			t.Error("Admits(a cluster that no seed leads to) = true, want false")
 		}
+	})
+}
+
+// Nodes that "revokd join" has connected find each other after a restart, also before they have voters.
+func TestNodesWithoutSeedsOrVotersRememberEachOther(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		dir := t.TempDir()
+		start := func(name string, at int) *simNode {
+			return s.start(name, simAddr(at), nil, func(c *Config) {
+				c.Meta = func() Meta { return metaOnDisk(name, "") }
+				c.PeersFile = filepath.Join(dir, name)
+			})
+		}
+		a, b := start("n1", 1), start("n2", 2)
+		if err := a.Join([]string{b.addr}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		s.kill(a)
+		s.kill(b)
+		s.waitAllAlive(15*time.Second, []*simNode{start("n1", 1), start("n2", 2)})
 	})
 }

@@ -361,7 +361,7 @@ func (m *Members) savePeers() {
 		case p.Status == Left:
 			left = append(left, peer{p.Name, p.Addr})
 		case p.Status == Dead, p.Name == self.Name:
-		case p.Meta.undecided():
+		case p.Meta.undecided() && (self.Meta.Kin != "" || !m.table.seedless):
 			// It may yet choose another cluster. If it were remembered, it would pass for a member with a new disk.
 		default:
 			current = append(current, peer{p.Name, p.Addr})

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -15,7 +16,6 @@ const strangerMemory = 30 * time.Second
 // or a cluster has split. Only an operator knows which.
 type stranger struct {
 	addr netip.AddrPort
-	kin  Kin
 	met  time.Duration // on the monotonic clock
 }
 
@@ -27,16 +27,23 @@ func (t *memberTable) recordCaller(n *memberlist.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if own := a.meta(); meta.asks.overlaps(own.ids()) {
-		a.stranger = stranger{addr, meta.Kin, t.clock.Mono()}
+		a.caller = stranger{addr, t.clock.Mono()}
 	}
 }
 
-// Stranger returns the gossip address of a node that is refused for its voters, although a seed of either side has
-// lately led to the other. ok is false if there is none.
-func (m *Members) Stranger() (addr netip.AddrPort, ok bool) {
+// Strangers returns the gossip addresses of two nodes that were lately refused for their voters. A seed of caller leads
+// to this cluster, and a seed of this node leads to called. Each is invalid if there is no such node.
+func (m *Members) Strangers() (caller, called netip.AddrPort) {
+	live, _, _ := m.peersByStatus()
+	current := func(s stranger) netip.AddrPort {
+		if m.table.clock.Mono()-s.met >= strangerMemory || slices.Contains(addresses(live), s.addr) {
+			return netip.AddrPort{}
+		}
+		return s.addr
+	}
+
 	a := &m.table.adoption
 	a.mu.Lock()
-	s := a.stranger
-	a.mu.Unlock()
-	return s.addr, m.table.clock.Mono()-s.met < strangerMemory && !m.Admits(s.kin)
+	defer a.mu.Unlock()
+	return current(a.caller), current(a.called)
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/health"
@@ -8,25 +9,36 @@ import (
 
 const strayCheckInterval = 500 * time.Millisecond
 
-// checkStray stops a cluster of one from serving while a seed connects it with a cluster that refuses it. It may be
-// the rebuilt seed of that cluster, and lack its revocations. It may also be a test of a restore, so it does not merge.
+// checkStray stops the only voter from serving while another cluster names it as a seed. It may be the rebuilt seed of
+// that cluster, and lack its revocations. It may also be a test of a restore, so it does not merge.
 func (m *membership) checkStray() {
 	var why *health.Condition
-	if addr, ok := m.gossip.Stranger(); ok && m.countMembers() == 1 && m.n.replicator.isOnlyVoter() {
-		why = new(health.Stray.New(addr).For(addr.String()))
+	switch caller, _ := m.gossip.Strangers(); {
+	case !m.n.replicator.isOnlyVoter():
+	case caller.IsValid():
+		why = new(health.Stray.New(caller).For(caller.String()))
+	case m.stray.Load() != nil && m.lacksMembersRecords(): // the only voter would count as caught up
+		why = new(health.NotReady.New("this node must catch up with the cluster that it has joined"))
 	}
+
 	if was := m.stray.Swap(why); (was == nil) != (why == nil) {
 		m.n.replicator.refreshStaleness()
 		m.gossip.UpdateMeta()
 	}
 }
 
-// strangerConditions reports such a cluster if this node goes on serving. m may be nil.
+// lacksMembersRecords reports whether a live member has records that this node lacks, or may have.
+func (m *membership) lacksMembersRecords() bool {
+	connected, behind := m.n.replicator.connectedNodes()
+	return behind > 0 || len(m.unreachedMembers(connected)) > 0
+}
+
+// strangerConditions reports another cluster that a seed connects with this node, if it goes on serving. m may be nil.
 func (m *membership) strangerConditions(l *health.List) {
 	if m == nil || m.gossip == nil || m.stray.Load() != nil {
 		return
 	}
-	if addr, ok := m.gossip.Stranger(); ok {
+	if addr := cmp.Or(m.gossip.Strangers()); addr.IsValid() {
 		l.Add(health.OtherCluster.New(addr).For(addr.String()))
 	}
 }

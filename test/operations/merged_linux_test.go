@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
@@ -143,6 +144,7 @@ func TestRenamedFirstNodeDoesNotServe(t *testing.T) {
 	m.Join = []string{m.GossipAddr("n1")}
 	m.Start("n2")
 	m.Start("n3")
+	m.Start("n4") // a new node, which takes the seed for its cluster
 
 	var step []string
 	m.Until("the node is not ready", func() error {
@@ -166,7 +168,13 @@ func TestRenamedFirstNodeDoesNotServe(t *testing.T) {
 	})
 
 	m.Must("join", step[1], "--addr", m.APIAddr("n1"))
-	m.AwaitAnswers("n1", "n2", "n3")
+	m.Until("the node has the cluster's revocation", func() error {
+		if harness.ExpectVerdict(m.Context(), m.API("n1"), "gone", revokdv1.Verdict_VERDICT_ACTIVE) == nil {
+			t.Fatal("the node accepts a revoked token before it has caught up")
+		}
+		return harness.ExpectVerdict(m.Context(), m.API("n1"), "gone", revokdv1.Verdict_VERDICT_REVOKED)
+	})
+	m.AwaitAnswers("n1", "n2", "n3", "n4")
 }
 
 // A voter that has lost its journal is refilled by the others. If all have, they form no empty cluster until the loss

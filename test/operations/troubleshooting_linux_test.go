@@ -145,6 +145,16 @@ var mishaps = map[string]func(*harness.Machines) (name string, restart func()){
 		m.Start("n1", "--bootstrap-expect", "1")
 		return "n1", func() { m.Start("n2"); m.Start("n3") }
 	},
+	"its own only voter, but the cluster of 10.0.0.1:7956 names it": func(m *harness.Machines) (string, func()) {
+		m.Form()
+		m.Kill("n1", "n2", "n3")
+		m.LoseData("n2")
+		m.Join = nil
+		m.StartAt(m.At("n2"), "renamed", "n2", "--bootstrap-expect", "1")
+		m.Join = []string{m.GossipAddr("n2")}
+		m.Start("n1")
+		return "n2", nil
+	},
 	"nobody gossips at 10.0.0.1": func(m *harness.Machines) (string, func()) {
 		startSingle(m)
 		m.Join = []string{m.At("n1") + ":7957"}

@@ -183,13 +183,12 @@ var (
 	})
 	Stray = defineNotReady(Kind{
 		Name: "stray",
-		Message: "--join connects this single node with the cluster of %[1]s, whose revocations it lacks: if it " +
-			"belongs there, run revokd join %[1]s on this node. Otherwise correct the --join that names the other",
-		Example: "--join connects this single node with the cluster of 10.0.0.1:7956",
+		Message: "this node is its own only voter, but the cluster of %[1]s names it in --join: if it belongs " +
+			"there, run revokd join %[1]s on this node. Otherwise correct the --join of that cluster",
+		Example: "its own only voter, but the cluster of 10.0.0.1:7956 names it",
 		Meaning: "The node has formed a cluster of its own, as a rebuilt seed does with `--bootstrap-expect 1`, or " +
 			"has an address that another cluster still names",
-		Remedy: "If it belongs there, `revokd join NAMES` on this node. Otherwise correct the `--join` that names " +
-			"the other",
+		Remedy: "If it belongs there, `revokd join NAMES` on this node. Otherwise correct the `--join` of that cluster",
 	})
 	JournalLost = defineNotReady(Kind{
 		Name: "journal_lost",

@@ -73,8 +73,8 @@ type adoption struct {
 	answered   []netip.AddrPort // those of invited that have answered. Later they may belong to another cluster
 	adopted    Kin              // the latest first
 	asks       Kin              // for Meta.asks
-	caller     stranger         // the latest whose seed leads here
-	called     stranger         // the latest to which a seed leads
+	senior     stranger         // see Members.Strangers
+	junior     stranger
 }
 
 // meta returns the given metadata with the adopted kin. The caller holds mu.
@@ -142,7 +142,7 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 			a.adopted = id + a.adopted[:min(len(a.adopted), (maxAdopted-1)*kinIDSize)]
 		case foreign:
 			a.asks = id
-			a.called = stranger{addr, m.table.clock.Mono()}
+			a.recordCalled(stranger{addr, m.table.clock.Mono()}, meta.Kin)
 		default:
 			continue
 		}

@@ -301,11 +301,11 @@ func TestRestoredSeedIsAdmitted(t *testing.T) {
 }
 
 // expectStrangers fails the test unless each node has exactly these of the results of [Members.Strangers].
-func expectStrangers(t *testing.T, wantCaller, wantCalled bool, nodes ...*simNode) {
+func expectStrangers(t *testing.T, wantSenior, wantJunior bool, nodes ...*simNode) {
 	t.Helper()
 	for _, n := range nodes {
-		if caller, called := n.Strangers(); caller.IsValid() != wantCaller || called.IsValid() != wantCalled {
-			t.Errorf("Strangers() = %v, %v at %s; want valid: %t, %t", caller, called, n.addr, wantCaller, wantCalled)
+		if senior, junior := n.Strangers(); senior.IsValid() != wantSenior || junior.IsValid() != wantJunior {
+			t.Errorf("Strangers() = %v, %v at %s; want valid: %t, %t", senior, junior, n.addr, wantSenior, wantJunior)
 		}
 	}
 }
@@ -455,4 +455,24 @@ func TestNodesWithoutSeedsOrVotersRememberEachOther(t *testing.T) {
 		s.kill(b)
 		s.waitAllAlive(15*time.Second, []*simNode{start("n1", 1), start("n2", 2)})
 	})
+}
+
+// A restored only voter is not unattached, so it does not merge with the cluster that it names. It must yield to one
+// with several voters. Another only voter yields instead, so that a test of a restore does not stop both.
+func TestOnlyVoterThatNamesStranger(t *testing.T) {
+	t.Parallel()
+	for voters, wantSenior := range map[string]bool{"p1 p2 p3": true, "p1": false} {
+		t.Run(voters, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.startOnDisk("n1", "p1", voters, 1)
+				meta := metaOnDisk("x", "x")
+				meta.Unattached = false
+				x := s.start("x", simAddr(7), []string{simAddr(1)}, func(c *Config) {
+					c.Meta = func() Meta { return meta }
+				})
+				time.Sleep(time.Minute)
+				expectStrangers(t, wantSenior, !wantSenior, x)
+			})
+		})
+	}
 }

@@ -27,13 +27,23 @@ func (t *memberTable) recordCaller(n *memberlist.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if own := a.meta(); meta.asks.overlaps(own.ids()) {
-		a.caller = stranger{addr, t.clock.Mono()}
+		a.senior = stranger{addr, t.clock.Mono()}
 	}
 }
 
-// Strangers returns the gossip addresses of two nodes that were lately refused for their voters. A seed of caller leads
-// to this cluster, and a seed of this node leads to called. Each is invalid if there is no such node.
-func (m *Members) Strangers() (caller, called netip.AddrPort) {
+// recordCalled records a stranger to which a seed of this node leads. The caller holds mu.
+func (a *adoption) recordCalled(s stranger, k Kin) {
+	if len(k) > kinIDSize {
+		a.senior = s
+	} else {
+		a.junior = s
+	}
+}
+
+// Strangers returns the gossip addresses of two nodes that were lately refused for their voters. senior is one to which
+// an only voter must yield: its seed leads here, or it has several voters. junior is an only voter to which a seed of
+// this node leads. Each is invalid if there is no such node.
+func (m *Members) Strangers() (senior, junior netip.AddrPort) {
 	live, _, _ := m.peersByStatus()
 	current := func(s stranger) netip.AddrPort {
 		if m.table.clock.Mono()-s.met >= strangerMemory || slices.Contains(addresses(live), s.addr) {
@@ -45,5 +55,5 @@ func (m *Members) Strangers() (caller, called netip.AddrPort) {
 	a := &m.table.adoption
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return current(a.caller), current(a.called)
+	return current(a.senior), current(a.junior)
 }

@@ -136,7 +136,7 @@ func (w *transport) declareLeft(name string, incarnation uint32) {
 	b := bytes.NewBuffer([]byte{msgDead})
 	codec.NewEncoder(b, msgpackHandle).MustEncode(accusation{Incarnation: incarnation, Node: name, From: name})
 	select {
-	case w.packets <- &memberlist.Packet{Buf: b.Bytes(), From: &net.UDPAddr{}, Timestamp: time.Now()}:
+	case w.packets <- &memberlist.Packet{Buf: b.Bytes(), From: &net.UDPAddr{}}: // only acks need a timestamp
 	default:
 	}
 }

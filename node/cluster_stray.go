@@ -9,14 +9,14 @@ import (
 
 const strayCheckInterval = 500 * time.Millisecond
 
-// checkStray stops the only voter from serving while another cluster names it as a seed. It may be the rebuilt seed of
-// that cluster, and lack its revocations. It may also be a test of a restore, so it does not merge.
+// checkStray stops the only voter from serving while a seed connects it with a cluster that refuses it. It may belong
+// there, as a rebuilt seed does, and lack the revocations. It may also be a test of a restore, so it does not merge.
 func (m *membership) checkStray() {
 	var why *health.Condition
-	switch caller, _ := m.gossip.Strangers(); {
+	switch senior, _ := m.gossip.Strangers(); {
 	case !m.n.replicator.isOnlyVoter():
-	case caller.IsValid():
-		why = new(health.Stray.New(caller).For(caller.String()))
+	case senior.IsValid():
+		why = new(health.Stray.New(senior).For(senior.String()))
 	case m.stray.Load() != nil && m.lacksMembersRecords(): // the only voter would count as caught up
 		why = new(health.NotReady.New("this node must catch up with the cluster that it has joined"))
 	}

@@ -149,9 +149,11 @@ func TestRenamedFirstNodeDoesNotServe(t *testing.T) {
 	var step []string
 	m.Until("the node is not ready", func() error {
 		out, err := m.Try("health", "--addr", m.APIAddr("n1"))
-		if step = regexp.MustCompile(`run revokd join (\S+) on this node`).FindStringSubmatch(out); step == nil {
+		step = regexp.MustCompile(`run revokd join (\S+) on this node`).FindStringSubmatch(out)
+		if step == nil {
 			return fmt.Errorf("its health is %s", out)
-		} else if err == nil {
+		}
+		if err == nil {
 			t.Fatalf("revokd health succeeds with %s, want that it fails", out)
 		}
 		return nil

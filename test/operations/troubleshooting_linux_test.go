@@ -145,7 +145,7 @@ var mishaps = map[string]func(*harness.Machines) (name string, restart func()){
 		m.Start("n1", "--bootstrap-expect", "1")
 		return "n1", func() { m.Start("n2"); m.Start("n3") }
 	},
-	"its own only voter, but the cluster of 10.0.0.1:7956 names it": func(m *harness.Machines) (string, func()) {
+	"but --join connects it with the cluster of 10.0.0.1:7956": func(m *harness.Machines) (string, func()) {
 		m.Form()
 		m.Kill("n1", "n2", "n3")
 		m.LoseData("n2")

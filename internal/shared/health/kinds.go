@@ -183,12 +183,13 @@ var (
 	})
 	Stray = defineNotReady(Kind{
 		Name: "stray",
-		Message: "this node is its own only voter, but the cluster of %[1]s names it in --join: if it belongs " +
-			"there, run revokd join %[1]s on this node. Otherwise correct the --join of that cluster",
-		Example: "its own only voter, but the cluster of 10.0.0.1:7956 names it",
+		Message: "this node is its own only voter, but --join connects it with the cluster of %[1]s: if it belongs " +
+			"there, run revokd join %[1]s on this node. Otherwise correct the --join that names the other",
+		Example: "but --join connects it with the cluster of 10.0.0.1:7956",
 		Meaning: "The node has formed a cluster of its own, as a rebuilt seed does with `--bootstrap-expect 1`, or " +
-			"has an address that another cluster still names",
-		Remedy: "If it belongs there, `revokd join NAMES` on this node. Otherwise correct the `--join` of that cluster",
+			"an address in its `--join`, or in that of another cluster, has been reused",
+		Remedy: "If it belongs there, `revokd join NAMES` on this node. Otherwise correct the `--join` that names " +
+			"the other",
 	})
 	JournalLost = defineNotReady(Kind{
 		Name: "journal_lost",

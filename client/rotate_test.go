@@ -169,7 +169,7 @@ func (s *stalledRotation) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.HasSuffix(r.URL.Path, "/Rotate") || r.Header.Get(transport.HeaderDeadline) == "0" ||
 		s.request.Load() != nil {
 		if s.deliver && s.request.Load() != nil {
-			time.Sleep(2 * time.Second)
+			time.Sleep(2 * time.Second) // the later requests are slow
 		}
 		return s.RoundTripper.RoundTrip(r)
 	}

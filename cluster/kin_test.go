@@ -54,7 +54,7 @@ func (s *sim) startThree(prefix string, first int, seeds ...int) (nodes []*simNo
 // as anything but left.
 func (s *sim) expectApart(ours, theirs []*simNode) {
 	s.t.Helper()
-	time.Sleep(2 * time.Minute)
+	time.Sleep(2 * time.Minute) // for many rounds of joining
 	for _, a := range ours {
 		for _, b := range theirs {
 			for n, other := range map[*simNode]*simNode{a: b, b: a} {
@@ -238,7 +238,7 @@ func TestSeedWithNewDiskIsAdmitted(t *testing.T) {
 					nodes[1] = s.startOnDisk("n2", "p2", "p1 p2 p3", 2, 1, 3)
 					nodes[2] = s.startOnDisk("n3", "p3", "p1 p2 p3", 3, 1, 2)
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // for the others to give it up
 				nodes[0] = s.startOnDisk("n1", "new", tt.voters, tt.at)
 				s.waitAllAlive(15*time.Second, nodes)
 			})
@@ -255,7 +255,7 @@ func TestSeedWithoutVoteWithNewDiskIsAdmitted(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.kill(nodes[3])
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // for the others to give it up
 		nodes[3] = s.startOnDisk("n4", "new", "new", 4)
 		s.waitAllAlive(15*time.Second, nodes)
 	})
@@ -266,7 +266,7 @@ func TestReusedSeedWithLiveNameMergesNoClusters(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		staging := s.startThree("s", 1, 1, 2, 3)
 		s.kill(staging[2])
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // for the others to give it up
 		s.expectApart(staging[:2], []*simNode{s.startOnDisk("n2", "p2", "p2", 3)})
 	})
 }
@@ -281,7 +281,7 @@ func TestSurvivorJoinsRestoredVoters(t *testing.T) {
 		for _, n := range lost {
 			s.kill(n)
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // for the survivor to give them up
 		s.waitAllAlive(15*time.Second, append(s.startThree("r", 1, 1, 2, 3), survivor))
 	})
 }
@@ -291,7 +291,7 @@ func TestRestoredSeedIsAdmitted(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		nodes := s.startThree("p", 1, 1)
 		s.kill(nodes[0])
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // for the others to give it up
 		meta := metaOnDisk("new", "new")
 		meta.Unattached = false
 		nodes[0] = s.start("n1", simAddr(1), nil, func(c *Config) { c.Meta = func() Meta { return meta } })
@@ -328,7 +328,7 @@ func TestStrangerIsReported(t *testing.T) {
 				if end == "stop" {
 					s.kill(nodes[1])
 					s.kill(nodes[2])
-					time.Sleep(strangerMemory)
+					time.Sleep(strangerMemory) // for the last meeting to be forgotten
 					expectStrangers(t, false, false, other)
 					return
 				}
@@ -336,7 +336,7 @@ func TestStrangerIsReported(t *testing.T) {
 				if err := other.Join([]string{addr.String()}); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(15 * time.Second)
+				time.Sleep(15 * time.Second) // for the merge, and less than strangerMemory
 				expectStrangers(t, false, false, other, nodes[1], nodes[2])
 			})
 		})
@@ -388,7 +388,7 @@ func TestNewNodeBetweenClustersMergesNone(t *testing.T) {
 		for _, n := range staging {
 			n.UpdateMeta()
 		}
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // for the new voters to be announced
 		if late.Admits(staging[0].Kin()) {
 			t.Error("Admits(a cluster that no seed leads to) = true, want false")
 		}
@@ -405,14 +405,14 @@ func TestNodeThatDiesWithoutVoters(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				nodes := s.startThree("p", 1, 1, 2, 3)
 				s.kill(nodes[2])
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // for the others to give it up
 				nodes[2] = s.startOnDisk(name, "new", "", 3)
-				time.Sleep(15 * time.Second)
+				time.Sleep(15 * time.Second) // for the others to dial it
 				if got := statusOf(nodes[0].Members, name); got != Alive {
 					t.Fatalf("its status is %v before it dies, want %v", got, Alive)
 				}
 				s.kill(nodes[2])
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // for the others to give it up
 				if got := statusOf(nodes[0].Members, name); got != want {
 					t.Errorf("its status is %v, want %v", got, want)
 				}
@@ -450,7 +450,7 @@ func TestNodesWithoutSeedsOrVotersRememberEachOther(t *testing.T) {
 		if err := a.Join([]string{b.addr}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // for both to remember their peer
 		s.kill(a)
 		s.kill(b)
 		s.waitAllAlive(15*time.Second, []*simNode{start("n1", 1), start("n2", 2)})
@@ -470,7 +470,7 @@ func TestOnlyVoterThatNamesStranger(t *testing.T) {
 				x := s.start("x", simAddr(7), []string{simAddr(1)}, func(c *Config) {
 					c.Meta = func() Meta { return meta }
 				})
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // for x to dial its seed
 				expectStrangers(t, wantSenior, !wantSenior, x)
 			})
 		})

@@ -23,7 +23,7 @@ func (s blockStep) take(t *testing.T, m *mesh) Result {
 	if s.ttl != 0 {
 		r.ExpiresAt = time.Now().Add(s.ttl).UnixMilli()
 	}
-	defer time.Sleep(time.Second)
+	defer time.Sleep(time.Second) // so that no two steps have the same time
 	results, _, err := m.nodes[s.node].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckLocal})
 	if err != nil || results[0].Err != nil {
 		t.Fatalf("Write(%+v) = %+v, %v; want no error", s, results, err)
@@ -82,9 +82,9 @@ func TestBlockNeverShortensAnother(t *testing.T) {
 				for _, s := range c.apart {
 					last = s.take(t, m)
 				}
-				time.Sleep(2 * short)
+				time.Sleep(2 * short) // for the short blocks to end
 				m.link("a", "b")
-				time.Sleep(5 * time.Second)
+				time.Sleep(5 * time.Second) // for the nodes to exchange their records
 
 				steps := slices.Concat(c.before, c.apart)
 				banned := slices.ContainsFunc(steps, func(s blockStep) bool { return s.action == block && s.ttl == 0 })

@@ -111,7 +111,7 @@ func TestSetAndExpireLeaveNothing(t *testing.T) {
 	// Pass the time in steps, so that the node has occasions to make a record endless by mistake.
 	for range 20 {
 		f.Advance(revocation.ProvisionalFor)
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(5 * time.Millisecond) // for the node's goroutines to see the step
 	}
 	f.Advance(3 * day)
 	apitest.Eventually(t, "all records are gone", func() bool { return recordCount(f) == 0 })

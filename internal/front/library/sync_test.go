@@ -30,6 +30,7 @@ type syncResponse struct {
 		Verdict, Cause, Hint string
 		KeepMS               int `json:"keep_ms"`
 		Slots                []int
+		Retained             bool
 	}
 }
 

@@ -12,6 +12,7 @@
 //	log out all devices                       the same with LogoutEverywhere
 //	log out all devices but this one          the same with LogoutOtherDevices
 //	log out a user whose token you lack       Client.LogoutUser
+//	save a new password, and log out          revokdauth.ChangePassword, Client.ResetPassword
 //	suspend a user, and lift that             Client.BlockWho, Client.UnblockWho
 //	revoke a long list                        Client.RevokeAll
 //
@@ -34,13 +35,17 @@
 //
 // # Log out
 //
-// A handler needs only the context of its request. Without a request, as in a password reset, name the user.
+// A handler needs only the context of its request. Without a request, name the user.
 //
 //	user := revokdauth.User(ctx)
 //	_, err = revokdauth.Logout(ctx) // or LogoutEverywhere, or LogoutOtherDevices
 //	_, err = revoked.LogoutUser(ctx, client.User(42))
 //
-// revokdhttp.LogoutHandler makes a whole route of each of the first three.
+// revokdhttp.LogoutHandler makes a whole route of each of the first three. A password change takes your function that
+// saves the password, and logs out before and after it:
+//
+//	_, err = revokdauth.ChangePassword(ctx, save)
+//	_, err = revoked.ResetPassword(ctx, client.User(42), save)
 //
 // A node without a key (revokd agent --no-issuer) cannot verify a token. The logouts of revokdauth need nothing more
 // for the request's token. For any other, verify its signature yourself, and then mark it with [Verified]:
@@ -71,7 +76,7 @@
 // A wrong credential, for example, is both ErrRefused and ErrUnavailable. A token that lacks a claim such as exp is
 // both ErrRefused and ErrUnknown, and at the first such token the client logs what is missing.
 //
-// Only the error of your own [RowsConfig.Load] is returned as it is.
+// Only the errors of your own functions, such as [RowsConfig.Load], are returned as they are.
 //
 // # Test
 //
@@ -156,8 +161,8 @@ package client
 //     sync, and outage.go decides when they may fail open meanwhile.
 //   - Checks: check.go and consistency.go (consistency tokens and fresh reads). In Filter mode, filter.go asks nodes
 //     about hits, and filter_refresh.go replaces the filter.
-//   - Writes: logout.go and write.go have the calls, as do bulk.go (RevokeAll), dryrun.go and rotate.go (refresh
-//     tokens). Their arguments are in write_target.go, ids.go and write_options.go, and their results in
+//   - Writes: logout.go and write.go have the calls, as do password.go, bulk.go (RevokeAll), dryrun.go and rotate.go
+//     (refresh tokens). Their arguments are in write_target.go, ids.go and write_options.go, and their results in
 //     write_receipt.go.
 //   - Steps of a write: detach.go lets it outlive its caller, and coalesce*.go batch concurrent revocations and
 //     rotations. report.go tells the nodes which claims the tokens have, so that they can warn about a write that would

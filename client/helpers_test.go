@@ -65,14 +65,14 @@ const issuerSecret = "0123456789abcdef0123456789abcdef"
 var testKey = revocation.Key{1, 2, 3}
 
 // newServer starts a node with testKey at addr, and stops it when the test ends.
-func newServer(t *testing.T, addr string, change ...func(*edge.Config)) *server {
+func newServer(t testing.TB, addr string, change ...func(*edge.Config)) *server {
 	t.Helper()
 	return newServerWith(t, addr, node.Config{Key: testKey}, change...)
 }
 
 // newServerWith is newServer with the given node configuration. The node verifies the tokens of the issuer "i", and
 // each function in change may edit the configuration of its API.
-func newServerWith(t *testing.T, addr string, nodeCfg node.Config, change ...func(*edge.Config)) *server {
+func newServerWith(t testing.TB, addr string, nodeCfg node.Config, change ...func(*edge.Config)) *server {
 	t.Helper()
 	key := nodeCfg.Key
 	nodeCfg.Name = "n1"
@@ -293,7 +293,7 @@ func claimsWith(t *testing.T, claims string) *revocation.Claims {
 }
 
 // signToken returns a JWT for alice that is valid for an hour. The claims in more are added, or replace the defaults.
-func signToken(t *testing.T, secret string, more jwt.MapClaims) string {
+func signToken(t testing.TB, secret string, more jwt.MapClaims) string {
 	t.Helper()
 	now := time.Now().Unix()
 	all := jwt.MapClaims{"iss": "i", "sub": "alice", "iat": now - 10, "exp": now + 3600}

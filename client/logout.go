@@ -48,8 +48,8 @@ func (c *Client) LogoutOtherDevices(ctx context.Context, token string, o ...Opti
 	return c.logout(ctx, tokenLogoutRequest(token, revokdv1.LogoutScope_LOGOUT_SCOPE_OTHER_DEVICES), o)
 }
 
-// LogoutUser is [Client.LogoutEverywhere] for a caller without a token, as in a password reset. who.User must be the id
-// as the tokens have it. The call fails if that is empty, or if the node knows that it matches no token.
+// LogoutUser is [Client.LogoutEverywhere] for a caller without a token. who.User must be the id as the tokens have it.
+// The call fails if that is empty, or if the node knows that it matches no token.
 func (c *Client) LogoutUser(ctx context.Context, who Who, o ...Option) (Receipt, error) {
 	return c.logout(ctx, &revokdv1.LogoutRequest{
 		Target: &revokdv1.LogoutRequest_Who{Who: who.proto()}, Scope: revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE,
@@ -76,6 +76,7 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	ifKeyless := w.stateLogout(req, clientapi.LoginOf(ctx))
 	req.Comment = w.comment
 	req.Options = opts
+	req.NoWait = w.noWait
 	req.Reason = revokdv1.Reason(w.reason)
 
 	return w.callWithConfirmation(opts, func() (Receipt, error) {

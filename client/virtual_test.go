@@ -81,7 +81,7 @@ var (
 )
 
 // listen returns a listener at addr and its actual address. In a bubble the listener is in memory.
-func listen(t *testing.T, addr string) (net.Listener, string) {
+func listen(t testing.TB, addr string) (net.Listener, string) {
 	t.Helper()
 	if !inBubble() {
 		ln, err := net.Listen("tcp", addr)

@@ -30,6 +30,7 @@ type writeOptions struct {
 	keeps          []*revokdv1.Keep
 	verified       []string
 	grace          *durationpb.Duration
+	noWait         bool // only for the first logout of a password change
 }
 
 // Because gives the reason by a constant, such as [revocation.ReasonPasswordChanged].

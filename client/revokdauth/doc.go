@@ -9,8 +9,8 @@
 //		fmt.Fprintln(w, revokdauth.User(r.Context()))
 //	})))
 //
-// A handler logs out with [Logout], [LogoutEverywhere] or [LogoutOtherDevices], and reads the claims with [Claims] or
-// [Decode]. [Token] returns the token itself. All of them need only the request's context.
+// A handler logs out with [Logout], [LogoutEverywhere], [LogoutOtherDevices] or [ChangePassword], and reads the claims
+// with [Claims] or [Decode]. [Token] returns the token itself. All of them need only the request's context.
 //
 // In gin, that is c.Request.Context(). The *gin.Context c works too, but only until its handler returns, because gin
 // then reuses it for another user's request. Never pass c to a goroutine.

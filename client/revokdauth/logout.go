@@ -31,6 +31,15 @@ func LogoutOtherDevices(ctx context.Context, o ...client.Option) (client.Receipt
 	return logout(ctx, (*client.Client).LogoutOtherDevices, o)
 }
 
+// ChangePassword calls save, which stores the user's new password, with [LogoutOtherDevices] before and after it: see
+// [client.Client.ChangePassword].
+func ChangePassword(ctx context.Context, save func() error, o ...client.Option) (client.Receipt, error) {
+	change := func(c *client.Client, ctx context.Context, token string, o ...client.Option) (client.Receipt, error) {
+		return c.ChangePassword(ctx, token, save, o...)
+	}
+	return logout(ctx, change, o)
+}
+
 type logoutMethod func(*client.Client, context.Context, string, ...client.Option) (client.Receipt, error)
 
 // logout calls method with the client and the token of the request that ctx belongs to.

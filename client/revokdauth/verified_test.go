@@ -50,6 +50,18 @@ func TestLogoutsNeedNoKeyAtTheNode(t *testing.T) {
 			c(b, "", func(ctx context.Context) { must(revokdauth.LogoutOtherDevices(ctx)) })
 			c.expect(t, "another device", d, 401)
 			c.expect(t, "this device", b, 200)
+
+			e, saved := ownToken(ownSecret, "e", jwt.MapClaims{"iat": time.Now().Unix()}), false
+			c.expect(t, "the next login", e, 200)
+			c(b, "", func(ctx context.Context) {
+				must(revokdauth.ChangePassword(ctx, func() error { saved = true; return nil }))
+			})
+			if !saved {
+				t.Error("ChangePassword has not called save")
+			}
+			c.expect(t, "another device after ChangePassword", e, 401)
+			c.expect(t, "this device after ChangePassword", b, 200)
+
 			c(b, "", func(ctx context.Context) { must(revokdauth.LogoutEverywhere(ctx)) })
 			c.expect(t, "after LogoutEverywhere", b, 401)
 		})

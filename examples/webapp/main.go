@@ -122,17 +122,12 @@ func (a *app) password(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	user := revokdauth.User(r.Context())
-	revoke := func() error {
-		_, err := revokdauth.LogoutOtherDevices(r.Context(), client.Because(revocation.ReasonPasswordChanged))
-		return err
-	}
-	err := revoke() // first: if this fails, the password has not changed
-	if err == nil {
+	_, err := revokdauth.ChangePassword(r.Context(), func() error {
 		a.mu.Lock()
+		defer a.mu.Unlock()
 		a.passwords[user] = in.Password
-		a.mu.Unlock()
-		err = revoke() // again: for logins with the old password meanwhile
-	}
+		return nil
+	})
 	a.answer(w, err)
 }
 

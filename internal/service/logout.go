@@ -33,6 +33,7 @@ type LogoutRequest struct {
 	UserClaim    string            // the claim that names the user; empty: the node picks it, as for checks
 	Reason       revocation.Reason // a zero or unknown reason is recorded as "logout"
 	Comment      string            // free text for the audit log
+	NoWait       bool              // a successful logout returns at once, although a new login may not work yet
 	Err          error             // why the protocol could not parse the request; Logout then refuses and audits it
 
 	Verified, RefreshVerified bool // the caller says that it has verified Token, and RefreshToken
@@ -89,8 +90,16 @@ func (w *Writer) Logout(
 	// so this wait blocks no other writes.
 	//
 	// Wait even after an outcomeErr: the revocations are in force all the same, and the user may log in again at once.
-	// If the wait fails too, outcomeErr is the error to report.
-	err = w.awaitLogin(ctx, max(result.UsableAfter, roundedCutoff(&result)))
+	// No second logout follows a failed one, so NoWait does not apply. If the wait fails too, outcomeErr is the error
+	// to report.
+	wait, err := w.timeUntilLogin(ctx, max(result.UsableAfter, roundedCutoff(&result)))
+	if wait > 0 && (!req.NoWait || outcomeErr != nil) {
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
 	return result, receipt, refusal.Verbose(cmp.Or(outcomeErr, err))
 }
 
@@ -193,26 +202,15 @@ func roundedCutoff(r *Result) int64 {
 	return revocation.UsableAfter(r.Rule.Value)
 }
 
-// awaitLogin waits until the wall clock reaches usableAt, in Unix milliseconds. It fails at once if ctx would end
-// earlier: a timeout would make the caller retry, and each retry moves the cutoff further ahead.
-func (w *Writer) awaitLogin(ctx context.Context, usableAt int64) error {
+// timeUntilLogin returns the time until the wall clock reaches usableAt, in Unix milliseconds. It fails if ctx would
+// end earlier: a timeout would make the caller retry, and each retry moves the cutoff further ahead.
+func (w *Writer) timeUntilLogin(ctx context.Context, usableAt int64) (time.Duration, error) {
 	wall, _ := w.checker.replica.Wall()
-	wait := time.Duration(usableAt-wall) * time.Millisecond
-	if usableAt <= wall {
-		return nil
-	}
-	if end, _ := ctx.Deadline(); time.Until(end) < wait {
-		return refusal.Because(refusal.ErrNextLogin, fmt.Sprintf(
+	wait := time.Duration(max(usableAt-wall, 0)) * time.Millisecond
+	if end, _ := ctx.Deadline(); wait > 0 && time.Until(end) < wait {
+		return 0, refusal.Because(refusal.ErrNextLogin, fmt.Sprintf(
 			"a new login works in %s, and the call's deadline is earlier: allow more time, or correct the issuer's "+
 				"clock or skew", wait))
 	}
-
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return wait, nil
 }

@@ -419,6 +419,23 @@ func TestWaitingLogoutBlocksNoWriteAndSurvivesDisconnect(t *testing.T) {
 	}
 }
 
+// A logout with noWait still fails if the logout that follows it could not wait for the issuer's clock skew, so that
+// the caller does not save a password first.
+func TestLogoutWithNoWaitFailsAsTheNextWould(t *testing.T) {
+	t.Parallel()
+	for skew, errKind := range map[time.Duration]string{25 * time.Second: "", 50 * time.Second: "next_login"} {
+		f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Skew: skew})
+		raw := apitest.Sign(t, `{"sub":"canary"}`)
+		r := f.Post("Logout", `{"token":"`+raw+`","scope":"LOGOUT_SCOPE_EVERYWHERE","noWait":true}`)
+		if r.Detail.GetKind() != errKind {
+			t.Errorf("Logout with a skew of %s = %+v, want the error kind %q", skew, r, errKind)
+		}
+		if v := f.Post("Check", `{"token":"`+raw+`"}`); v.Field("verdict") != "VERDICT_REVOKED" {
+			t.Errorf("Check after Logout = %+v, want VERDICT_REVOKED", v)
+		}
+	}
+}
+
 // An empty or null user in JSON is refused if ignoring it would widen the write to a whole tenant or client.
 func TestEmptyUserInJSONIsRefusedIfItWidensWrite(t *testing.T) {
 	t.Parallel()

@@ -13,7 +13,7 @@ import (
 func LogoutOf(m *pb.LogoutRequest) service.LogoutRequest {
 	l := service.LogoutRequest{
 		Token: m.GetToken(), RefreshToken: m.GetRefreshToken(), Reason: wire.UnknownReason, Comment: m.GetComment(),
-		UserClaim: m.GetUserClaim(),
+		UserClaim: m.GetUserClaim(), NoWait: m.GetNoWait(),
 	}
 	if _, ok := pb.Reason_name[int32(m.GetReason())]; ok {
 		l.Reason = revocation.Reason(m.GetReason())

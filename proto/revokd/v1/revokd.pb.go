@@ -997,8 +997,11 @@ type LogoutRequest struct {
 	// checked as usual.
 	Verified             bool `protobuf:"varint,9,opt,name=verified,proto3" json:"verified,omitempty"`
 	RefreshTokenVerified bool `protobuf:"varint,10,opt,name=refresh_token_verified,json=refreshTokenVerified,proto3" json:"refresh_token_verified,omitempty"` // the same for `refresh_token`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Respond as soon as the logout is stored, although a new login may not work yet. It is for a logout that another
+	// one follows, as before a new password is saved.
+	NoWait        bool `protobuf:"varint,11,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogoutRequest) Reset() {
@@ -1108,6 +1111,13 @@ func (x *LogoutRequest) GetVerified() bool {
 func (x *LogoutRequest) GetRefreshTokenVerified() bool {
 	if x != nil {
 		return x.RefreshTokenVerified
+	}
+	return false
+}
+
+func (x *LogoutRequest) GetNoWait() bool {
+	if x != nil {
+		return x.NoWait
 	}
 	return false
 }
@@ -5157,7 +5167,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\asession\x18\x02 \x01(\tH\x00R\asession\x12\x12\n" +
 	"\x03jti\x18\x03 \x01(\tH\x00R\x03jti\x12\x1a\n" +
 	"\bverified\x18\x04 \x01(\bR\bverifiedB\x06\n" +
-	"\x04kept\"\x91\x03\n" +
+	"\x04kept\"\xaa\x03\n" +
 	"\rLogoutRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\"\n" +
 	"\x03who\x18\x02 \x01(\v2\x0e.revokd.v1.WhoH\x00R\x03who\x12,\n" +
@@ -5170,7 +5180,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"user_claim\x18\b \x01(\tR\tuserClaim\x12\x1a\n" +
 	"\bverified\x18\t \x01(\bR\bverified\x124\n" +
 	"\x16refresh_token_verified\x18\n" +
-	" \x01(\bR\x14refreshTokenVerifiedB\b\n" +
+	" \x01(\bR\x14refreshTokenVerified\x12\x17\n" +
+	"\ano_wait\x18\v \x01(\bR\x06noWaitB\b\n" +
 	"\x06target\"\xfc\x04\n" +
 	"\rRevokeRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12(\n" +

@@ -135,9 +135,7 @@ public class App {
 
     @PostMapping("/password")
     void changePassword(Authentication user, @RequestBody Form form) {
-        revokd.verified(token(user)).logoutOtherDevices();
-        passwords.put(user.getName(), form.password());
-        revokd.verified(token(user)).logoutOtherDevices(); // for logins with the old password meanwhile
+        revokd.verified(token(user)).changePassword(() -> passwords.put(user.getName(), form.password()));
     }
 
     @DeleteMapping("/me")

@@ -94,9 +94,8 @@ public class App {
 
     @PostMapping("/password")
     void changePassword(@AuthenticationPrincipal Jwt jwt, @RequestBody Form form) {
-        revokd.verified(jwt.getTokenValue()).logoutOtherDevices(); // for a new password
-        Users.PASSWORDS.put(jwt.getSubject(), form.password());
-        revokd.verified(jwt.getTokenValue()).logoutOtherDevices(); // for logins with the old password meanwhile
+        revokd.verified(jwt.getTokenValue())
+                .changePassword(() -> Users.PASSWORDS.put(jwt.getSubject(), form.password()));
     }
 
     @DeleteMapping("/me")

@@ -2,7 +2,6 @@ package example;
 
 import example.Users.Form;
 import example.Users.Tokens;
-import io.github.revokd.Reason;
 import io.github.revokd.Receipt;
 import io.github.revokd.Revokd;
 import io.github.revokd.Who;
@@ -99,12 +98,8 @@ public class App {
 
     @PostMapping("/password")
     Mono<Void> changePassword(@AuthenticationPrincipal Jwt jwt, @RequestBody Form form) {
-        String token = jwt.getTokenValue();
-        Write others = Write.logoutOtherDevices(token, null).verified(token).reason(Reason.PASSWORD_CHANGED);
-        return write(others)
-                .doOnNext(receipt -> Users.PASSWORDS.put(jwt.getSubject(), form.password()))
-                .then(write(others)) // for logins with the old password meanwhile
-                .then();
+        Mono<Void> save = Mono.fromRunnable(() -> Users.PASSWORDS.put(jwt.getSubject(), form.password()));
+        return Mono.fromFuture(() -> revokd.verified(jwt.getTokenValue()).changePasswordAsync(save::toFuture)).then();
     }
 
     @DeleteMapping("/me")

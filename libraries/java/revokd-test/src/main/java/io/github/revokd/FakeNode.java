@@ -48,7 +48,7 @@ final class FakeNode extends StandIn {
 
         try {
             Response response = new Response(200, "", Json.write(answer(method, body, write, now)));
-            if (method.equals("Logout")) {
+            if (method.equals("Logout") && !Boolean.TRUE.equals(body.get("noWait"))) {
                 waitUntil(write.usableAfter);
             }
             return response;

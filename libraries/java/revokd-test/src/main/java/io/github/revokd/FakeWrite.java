@@ -43,7 +43,7 @@ final class FakeWrite {
 
     Map<String, Object> logout(Object json) {
         FakeRequest request = FakeRequest.of(json, "token", "verified", "who", "scope",
-                "refreshToken", "refreshTokenVerified", "userClaim", "reason", "comment");
+                "refreshToken", "refreshTokenVerified", "userClaim", "reason", "comment", "noWait");
         request.requireOneOf("token", "who");
         String scope = request.choice("scope", SESSION, EVERYWHERE, OTHER_DEVICES);
         if (request.has("who")) {

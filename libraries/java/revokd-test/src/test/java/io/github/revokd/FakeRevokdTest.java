@@ -109,6 +109,7 @@ class FakeRevokdTest {
         at(fake, NOON.plusSeconds(5));
         String kept = token(NOON, Map.of());
         revokd.logoutOtherDevices(kept);
+        revokd.changePassword(kept, () -> { });
         at(fake, NOON.plusSeconds(10));
         assertEquals(2, revokd.rotate(token(NOON.plusSeconds(10), revokd.rotate(kept).claims())).gen());
     }

@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.function.Supplier;
 import javax.net.ssl.KeyManager;
 
@@ -198,8 +199,8 @@ public final class Revokd implements AutoCloseable {
     }
 
     /**
-     * Is logoutEverywhere for a caller without a token, such as a password reset. The user is the value of the tokens'
-     * user claim, by default sub. If that holds the user's name, the id of the user's row revokes nothing.
+     * Is logoutEverywhere for a caller without a token. The user is the value of the tokens' user claim, by default
+     * sub. If that holds the user's name, the id of the user's row revokes nothing.
      */
     public Receipt logoutUser(String user) {
         return write(Write.logoutUser(Who.user(user)));
@@ -207,6 +208,65 @@ public final class Revokd implements AutoCloseable {
 
     public CompletableFuture<Receipt> logoutUserAsync(String user) {
         return writeLater(() -> logoutUser(user));
+    }
+
+    /**
+     * Logs the user's other devices out before and after save stores a new password, and returns when a new login
+     * works. If the first logout fails, save does not run. If save throws, the second logout still runs, and the caller
+     * gets the exception of save. Call it outside a transaction, so that save has committed when it returns.
+     */
+    public <E extends Exception> Receipt changePassword(String token, Save<E> save) throws E {
+        return changePassword(token, null, save);
+    }
+
+    public <E extends Exception> Receipt changePassword(String token, Save.WithResult<E> save) throws E {
+        return changePassword(token, null, save);
+    }
+
+    /** Keeps the refresh token too, which may be null. */
+    public <E extends Exception> Receipt changePassword(String token, String refreshToken, Save<E> save) throws E {
+        return changePassword(Write.logoutOtherDevices(token, refreshToken), save);
+    }
+
+    public <E extends Exception> Receipt changePassword(String token, String refreshToken, Save.WithResult<E> save)
+            throws E {
+        return changePassword(Write.logoutOtherDevices(token, refreshToken), save);
+    }
+
+    /** Takes a logout with options, such as a verified refresh token, another reason, or a user with an issuer. */
+    public <E extends Exception> Receipt changePassword(Write logout, Save<E> save) throws E {
+        return new PasswordChange(this, logout).run(save);
+    }
+
+    public <E extends Exception> Receipt changePassword(Write logout, Save.WithResult<E> save) throws E {
+        return new PasswordChange(this, logout).run(save);
+    }
+
+    /** Here save must not block, and its result completes when it has committed. Cancelling skips no step. */
+    public CompletableFuture<Receipt> changePasswordAsync(String token, Supplier<? extends CompletionStage<?>> save) {
+        return changePasswordAsync(token, null, save);
+    }
+
+    public CompletableFuture<Receipt> changePasswordAsync(
+            String token, String refreshToken, Supplier<? extends CompletionStage<?>> save) {
+        return changePasswordAsync(Write.logoutOtherDevices(token, refreshToken), save);
+    }
+
+    public CompletableFuture<Receipt> changePasswordAsync(Write logout, Supplier<? extends CompletionStage<?>> save) {
+        return new PasswordChange(this, logout).runAsync(save);
+    }
+
+    /** Is changePassword for a caller without a token. It logs out all devices, as {@link #logoutUser} does. */
+    public <E extends Exception> Receipt resetPassword(String user, Save<E> save) throws E {
+        return changePassword(Write.logoutUser(Who.user(user)), save);
+    }
+
+    public <E extends Exception> Receipt resetPassword(String user, Save.WithResult<E> save) throws E {
+        return changePassword(Write.logoutUser(Who.user(user)), save);
+    }
+
+    public CompletableFuture<Receipt> resetPasswordAsync(String user, Supplier<? extends CompletionStage<?>> save) {
+        return changePasswordAsync(Write.logoutUser(Who.user(user)), save);
     }
 
     /** Revokes tokens, also expired ones. */

@@ -9,6 +9,8 @@ import java.util.concurrent.TimeUnit;
 
 /** The library's threads. None keeps the JVM alive, and an idle one ends by itself. */
 final class Threads {
+    static final Class<?> PUBLISHER = find("org.reactivestreams.Publisher");
+
     private static final int MAX_IN_POOL = 64;
     private static final Class<?> NON_BLOCKING = find("reactor.core.scheduler.NonBlocking");
     private static final Class<?> EVENT_LOOP = find("io.netty.channel.EventLoop");

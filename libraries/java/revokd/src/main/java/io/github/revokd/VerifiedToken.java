@@ -2,6 +2,8 @@ package io.github.revokd;
 
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Supplier;
 
 /**
  * A token whose signature the application has verified, from {@link Revokd#verified}. Each method is that of
@@ -26,7 +28,19 @@ public final class VerifiedToken {
     }
 
     public Receipt logoutOtherDevices() {
-        return revokd.write(Write.logoutOtherDevices(token, null).verified(token));
+        return revokd.write(otherDevices());
+    }
+
+    public <E extends Exception> Receipt changePassword(Save<E> save) throws E {
+        return revokd.changePassword(otherDevices(), save);
+    }
+
+    public <E extends Exception> Receipt changePassword(Save.WithResult<E> save) throws E {
+        return revokd.changePassword(otherDevices(), save);
+    }
+
+    public CompletableFuture<Receipt> changePasswordAsync(Supplier<? extends CompletionStage<?>> save) {
+        return revokd.changePasswordAsync(otherDevices(), save);
     }
 
     public void allowNow() {
@@ -57,5 +71,9 @@ public final class VerifiedToken {
     public CompletableFuture<Next> rotateAsync(Duration grace) {
         Core core = revokd.core();
         return core.running.callAsync(() -> rotate(grace), core.renewalPool);
+    }
+
+    private Write otherDevices() {
+        return Write.logoutOtherDevices(token, null).verified(token);
     }
 }

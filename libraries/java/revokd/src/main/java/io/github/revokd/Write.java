@@ -130,6 +130,11 @@ public final class Write {
         return new Write(method, bodies, waits, all);
     }
 
+    /** Returns a logout that the node answers as soon as it is stored. */
+    Write withoutWait() {
+        return new Write(method, with("noWait", true).bodies, false, verified);
+    }
+
     /** Returns the bodies with their statements. They come last, so that the order of the options does not matter. */
     List<Map<String, ?>> requests() {
         return bodies.stream().<Map<String, ?>>map(body -> Statements.add(body, verified)).toList();

@@ -109,7 +109,7 @@ class GuideTest {
                 assertEquals(204, browser.call("POST /logout", expired()).statusCode());
                 assertEquals(Verdict.REVOKED, revokd.verified(refresh).checkNow());
 
-                assertEquals(401, browser.me(here, revokd.logoutUser("ann").after()), "a password reset");
+                assertEquals(401, browser.me(here, revokd.resetPassword("ann", () -> { }).after()), "a password reset");
             }
 
             here = login(browser, "poppy");

@@ -56,7 +56,7 @@ class OnServlets extends Routes {
         Filter filter = (request, response, chain) -> {
             String token = token((HttpServletRequest) request);
             if (verifies(token) && (!asks || RevokdFilter.accepts(revokd, token))) {
-                SecurityContextHolder.getContext().setAuthentication(user(way.equals("credentials") ? token : null));
+                SecurityContextHolder.getContext().setAuthentication(user(token, way.equals("credentials")));
             }
             chain.doFilter(request, response);
         };

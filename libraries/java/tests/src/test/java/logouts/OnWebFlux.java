@@ -49,7 +49,8 @@ class OnWebFlux extends Routes {
             case "repository" -> http.securityContextRepository(new WebSessionServerSecurityContextRepository() {
                 @Override
                 public Mono<SecurityContext> load(ServerWebExchange exchange) {
-                    return token(exchange).filter(Routes::verifies).map(Routes::user).map(SecurityContextImpl::new);
+                    return token(exchange).filter(Routes::verifies)
+                            .map(token -> new SecurityContextImpl(user(token, true)));
                 }
             });
             default -> http.addFilterAt(filter(way, revokd), SecurityWebFiltersOrder.AUTHENTICATION);
@@ -58,15 +59,16 @@ class OnWebFlux extends Routes {
 
     private static WebFilter filter(String way, Revokd revokd) {
         if (way.equals("converter")) {
-            ReactiveAuthenticationManager manager = sent -> Mono.just(user(null));
+            ReactiveAuthenticationManager manager = sent -> Mono.just(user((String) sent.getCredentials(), false));
             AuthenticationWebFilter filter = new AuthenticationWebFilter(manager);
-            filter.setServerAuthenticationConverter(sent -> token(sent).filter(Routes::verifies).map(Routes::user));
+            filter.setServerAuthenticationConverter(
+                    sent -> token(sent).filter(Routes::verifies).map(token -> user(token, true)));
             return filter;
         }
         boolean asks = way.equals("accepts") || way.equals("stated");
         return (exchange, chain) -> token(exchange).filter(Routes::verifies)
                 .filterWhen(token -> asks ? RevokdWebFilter.accepts(revokd, token) : Mono.just(true))
-                .map(token -> user(way.equals("credentials") ? token : null))
+                .map(token -> user(token, way.equals("credentials")))
                 .map(ReactiveSecurityContextHolder::withAuthentication).defaultIfEmpty(Context.empty())
                 .flatMap(context -> chain.filter(exchange).contextWrite(context));
     }

@@ -48,8 +48,10 @@ abstract class Routes {
         }
     }
 
-    static Authentication user(String credentials) {
-        return new UsernamePasswordAuthenticationToken("user", credentials, List.of());
+    /** Takes a verified token, which may become the credentials. */
+    static Authentication user(String token, boolean keeps) {
+        return new UsernamePasswordAuthenticationToken(
+                DECODER.decode(token).getSubject(), keeps ? token : null, List.of());
     }
 
     @PostMapping("/*/me")

@@ -99,7 +99,7 @@ final class FakeNode extends StandIn {
                 "answers", answers);
     }
 
-    private Map<String, String> verdict(FakeRequest item, long now) {
+    private Map<String, ?> verdict(FakeRequest item, long now) {
         FakeToken token;
         try {
             token = item.has("signed") ? tokens.signed(item.text("signed")) : tokens.payload(item.text("payload"));
@@ -110,6 +110,9 @@ final class FakeNode extends StandIn {
             return Map.of("verdict", "revoked");
         }
         String aged = token.aged(now);
+        if ("expired".equals(aged) && token.retained(now)) {
+            return Map.of("verdict", aged, "retained", true);
+        }
         return !"lifetime".equals(aged) ? Map.of("verdict", aged == null ? "active" : aged) : Map.of(
                 "verdict", "unknown", "cause", aged, "hint", "the token has no iat, and no exp within tokenLifetime");
     }

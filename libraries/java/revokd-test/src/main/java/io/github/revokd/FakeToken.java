@@ -106,6 +106,11 @@ record FakeToken(FakeSettings settings, String payload, Map<?, ?> claims, String
         return iat == null && !mock && (exp == null || exp - settings.maxAge() > now + MAX_AHEAD) ? "lifetime" : null;
     }
 
+    /** Reports whether a logout of the token's session or user would still be held. */
+    boolean retained(long now) {
+        return !session().isEmpty() && time("iat") != null && now - time("iat") <= settings.maxAge();
+    }
+
     /** Reports whether a node that verifies the token finds it expired. */
     boolean lapsed(long now) {
         return time("exp") != null && time("exp") <= now;

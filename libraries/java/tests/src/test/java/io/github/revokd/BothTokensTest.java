@@ -38,13 +38,13 @@ class BothTokensTest {
         @Autowired
         private Revokd revokd;
 
-        @PostMapping({"/*/renew/open", "/*/unlisted/open"})
+        @PostMapping({"/*/renew/open", "/*/{unlisted}/open"})
         String renew(@RequestHeader(Ways.HEADER) String old, @CookieValue String refresh) {
             revokd.allowNow(refresh);
             return Ways.verifies(old) ? NEW : "no old token";
         }
 
-        @PostMapping({"/*/logout/open", "/*/unlisted-logout/open"})
+        @PostMapping({"/*/logout/open", "/*/sign-out/open", "/*/logout-all/open", "/*/blog-outline/open"})
         void logout(@RequestHeader(name = Ways.HEADER, required = false) String old, @CookieValue String refresh) {
             if (old != null) {
                 revokd.logout(old, refresh);
@@ -54,13 +54,13 @@ class BothTokensTest {
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void onlyListedRoutesSeeARevokedToken(boolean reactive, FakeRevokd node) throws ClassNotFoundException {
+    void onlyLogoutsAndListedRoutesSeeARevokedToken(boolean reactive, FakeRevokd node) throws ClassNotFoundException {
         ApplicationContextInitializer<GenericApplicationContext> beans =
                 reactive ? ReactiveWays::register : ServletWays::register;
         try (var app = new SpringApplicationBuilder(reactive ? ReactiveWays.class : ServletWays.class, Routes.class)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
                 .run("--server.address=127.0.0.1", "--server.port=0",
-                        "--revokd.both-tokens=/accepts/renew/open, /accepts/logout/open,/accepts/me")) {
+                        "--revokd.both-tokens=/accepts/renew/open, /accepts/me")) {
             fake = node;
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), "HIDDEN");
@@ -69,17 +69,19 @@ class BothTokensTest {
 
             assertEquals(NEW, post("renew", revoked(), sign()).body());
             assertEquals(401, post("renew", revoked(), revoked()).statusCode(), "without a good refresh token");
-            String refresh = sign();
-            assertEquals(200, post("logout", revoked(), refresh).statusCode());
-            assertEquals(Verdict.REVOKED, fake.client().check(refresh), "the refresh token after the logout");
+            for (String route : List.of("accepts/logout", "credentials/logout", "unnamed/sign-out")) {
+                assertEquals(Verdict.REVOKED, refreshTokenAfter(route), route);
+            }
             assertTrue(browser.status("GET /accepts/me", Ways.HEADER, revoked()) >= 401, "a listed protected route");
             assertEquals(Set.of(), warned, "after listed routes");
 
             assertEquals(401, post("unlisted", revoked(), sign()).statusCode());
             assertEquals(1, warned.size(), "warnings after an unlisted renewal");
+            assertEquals(401, post("log-out", revoked(), sign()).statusCode(), "a path variable makes no logout");
+            assertEquals(Verdict.ACTIVE, refreshTokenAfter("accepts/blog-outline"));
             warned.clear();
-            assertEquals(200, post("unlisted-logout", revoked(), sign()).statusCode());
-            Program.until("the warning after an unlisted logout", () -> !warned.isEmpty());
+            assertEquals(Verdict.ACTIVE, refreshTokenAfter("accepts/logout-all"), "an old token ends no later login");
+            Program.until("the warning after that logout", () -> !warned.isEmpty());
         }
     }
 
@@ -89,6 +91,13 @@ class BothTokensTest {
             var environment = new MockEnvironment().withProperty("revokd.both-tokens", path);
             assertThrows(IllegalArgumentException.class, () -> new RevokdWebFilter().setEnvironment(environment), path);
         }
+    }
+
+    private Verdict refreshTokenAfter(String route) {
+        String refresh = sign();
+        assertEquals(200,
+                browser.status("POST /" + route + "/open", Ways.HEADER, revoked(), "Cookie", "refresh=" + refresh));
+        return fake.client().check(refresh);
     }
 
     private HttpResponse<String> post(String route, String access, String refresh) {

@@ -81,6 +81,7 @@ class DifferentialTest {
         String expired = sign(Map.of("iat", now.minusSeconds(7200), "exp", now.minusSeconds(3600)));
         String foreign = good.replaceFirst("\\..*\\.", ".e30."); // No node can judge it, because it has no claims.
         Map<String, String> tokens = Map.of("good", good, "spent", spent, "expired", expired, "foreign", foreign,
+                "fatal", good.replaceFirst("[^.]*$", "crash"), "locked", sign(Map.of("locked", true)),
                 "forged", good.replaceFirst("[^.]*$", spent.substring(spent.lastIndexOf('.') + 1)));
 
         for (String route : List.of("GET /" + way + "/me", "POST /" + way + "/open")) {

@@ -270,6 +270,8 @@ class NoKeyTest {
                     () -> assertEquals(List.of(), refusals(directory)),
                     () -> each(concat(works, fails), this::marksNothingUnverified),
                     () -> each(fails, this::namesTheLine),
+                    () -> each(works, route -> assertDeletes(1, route, Node.forge(sign("refresh")))),
+                    () -> each(fails, route -> assertDeletes(0, route, sign("refresh"))),
                     () -> each(autoconfigured ? List.of("inferred") : List.of(), this::namesTheHandler));
 
             node.kill();
@@ -399,6 +401,13 @@ class NoKeyTest {
             assertEquals(400, logOut(route, sign("access"), sign("refresh")));
             assertTrue(logged(ADVICE).toString().contains("in a RevokdLogoutHandler"), log.toString());
         }
+    }
+
+    /** The cookie goes only if the application rejects its signature. */
+    private void assertDeletes(int cookies, String route, String refresh) {
+        var response = browser.exchange("POST /" + route, "", "Cookie", "refresh=" + refresh);
+        assertEquals(400, response.statusCode(), route);
+        assertEquals(cookies, response.headers().allValues("Set-Cookie").size(), route + ": deleted cookies");
     }
 
     private void assertLogsOut(String route, String access, String refresh) {

@@ -11,6 +11,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.net.URL;
 import java.net.URLClassLoader;
+import java.net.http.HttpResponse;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -178,7 +179,14 @@ class OwnFilterTest {
             List<String> log = new CopyOnWriteArrayList<>();
             Logger logger = Logger.getLogger("revokd");
             logger.setFilter(line -> log.add(line.getMessage()));
-            assertEquals(200, browser.call("GET /me?session=1", Node.sign()).statusCode());
+            HttpResponse<String> kept = browser.call("GET /me?by=accepts&session=1", Node.sign());
+            assertEquals(500, kept.statusCode());
+            String session = kept.headers().firstValue("Set-Cookie").orElseThrow().split(";")[0];
+            assertEquals(401, browser.status("GET /me", "Cookie", session), "the HTTP session alone");
+            HttpResponse<String> ofKey = browser.exchange("GET /me?session=1", "", "X-Auth-Token", "an API key");
+            session = ofKey.headers().firstValue("Set-Cookie").orElseThrow().split(";")[0];
+            assertEquals(200, browser.status("GET /me?by=accepts&other=" + Node.sign(), "Cookie", session),
+                    "the HTTP session of another login, beside a token");
             assertEquals(302, browser.status("POST /logout", "Cookie", "theme=dark"));
             logger.setFilter(null);
             assertLinesMatch(List.of(".*STATELESS.*", ".*Path.*"), log);

@@ -8,6 +8,7 @@ import java.util.stream.Stream;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.http.ResponseCookie;
 import org.springframework.http.ResponseEntity;
 import org.springframework.security.authentication.AbstractAuthenticationToken;
 import org.springframework.security.authentication.DelegatingReactiveAuthenticationManager;
@@ -99,6 +100,8 @@ class ReactiveWays {
                 .authorizeExchange(all -> all.pathMatchers("/*/open", "/*/*/open").permitAll()
                         .anyExchange().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
+        http.logout(logout -> logout.logoutHandler((sent, user) -> Mono.fromRunnable(
+                () -> sent.getExchange().getResponse().addCookie(ResponseCookie.from("refresh").maxAge(0).build()))));
         if (way.equals("stated")) {
             http.logout(logout -> logout.logoutHandler(new RevokdServerLogoutHandler(revokd).refreshCookie("refresh")));
         }
@@ -134,7 +137,8 @@ class ReactiveWays {
     }
 
     private static Mono<Authentication> user(String way, ServerWebExchange exchange, Revokd revokd) {
-        Mono<String> verified = Mono.justOrEmpty(token(exchange)).filter(Ways::verifies);
+        Mono<String> verified =
+                Mono.justOrEmpty(token(exchange)).filter(token -> way.equals("lenient") || Ways.verifies(token));
         if (way.equals("accepts") && revokd != null) {
             verified = verified.filterWhen(token -> RevokdWebFilter.accepts(revokd, token));
         }

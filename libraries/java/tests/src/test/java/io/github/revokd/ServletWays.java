@@ -52,6 +52,13 @@ class ServletWays {
         }
     }
 
+    record Final() implements OpaqueTokenIntrospector {
+        @Override
+        public OAuth2AuthenticatedPrincipal introspect(String token) {
+            return Ways.introspect(token);
+        }
+    }
+
     @GetMapping("/*/me")
     void me() { }
 
@@ -60,7 +67,7 @@ class ServletWays {
         return Ways.open(token.orElse("no token"), body);
     }
 
-    @PostMapping("/*/leave")
+    @PostMapping({"/*/leave", "/*/leave/open"})
     void leave(HttpServletRequest request) throws ServletException {
         request.logout();
     }
@@ -69,6 +76,7 @@ class ServletWays {
         app.registerBean("decoder", JwtDecoder.class, () -> Ways::decode);
         app.registerBean("introspector", OpaqueTokenIntrospector.class, () -> Ways::introspect);
         app.registerBean("introspector class", Introspector.class, Introspector::new);
+        app.registerBean("introspector record", Final.class, Final::new);
         app.registerBean("provider", AuthenticationProvider.class, ServletWays::provider);
         app.registerBean("opaque provider", AuthenticationProvider.class,
                 () -> new OpaqueTokenAuthenticationProvider(Ways::introspect));
@@ -88,7 +96,7 @@ class ServletWays {
         Authentication bearer = new BearerTokenAuthenticationToken(token);
         return switch (name) {
             case "decoder" -> ((JwtDecoder) bean).decode(token);
-            case "introspector" -> ((OpaqueTokenIntrospector) bean).introspect(token);
+            case "introspector", "introspector record" -> ((OpaqueTokenIntrospector) bean).introspect(token);
             case "introspector class" -> ((Introspector) bean).introspect(token);
             case "provider", "opaque provider" -> ((AuthenticationProvider) bean).authenticate(bearer);
             case "manager", "lambda" -> ((AuthenticationManager) bean).authenticate(bearer);
@@ -131,7 +139,8 @@ class ServletWays {
         return (request, response, chain) -> {
             String token = ((HttpServletRequest) request).getHeader(Ways.HEADER);
             boolean asks = way.equals("accepts") && revokd != null;
-            if (Ways.verifies(token) && (!asks || RevokdFilter.accepts(revokd, token))) {
+            boolean verified = way.equals("lenient") ? token != null : Ways.verifies(token);
+            if (verified && (!asks || RevokdFilter.accepts(revokd, token))) {
                 Authentication user = Ways.user(way.equals("credentials") ? token : null);
                 SecurityContextHolder.getContext().setAuthentication(user);
             }

@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.springframework.http.ResponseEntity;
 import org.springframework.security.authentication.AbstractAuthenticationToken;
+import org.springframework.security.authentication.LockedException;
 import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.oauth2.core.DefaultOAuth2AuthenticatedPrincipal;
 import org.springframework.security.oauth2.core.OAuth2AuthenticatedPrincipal;
@@ -18,7 +19,7 @@ final class Ways {
     /** Takes the place of Authorization, so that the last filter cannot find the token by itself. */
     static final String HEADER = "X-Token";
     /** The filters that verify a token by themselves, and differ in how they name it. */
-    static final List<String> FILTERS = List.of("accepts", "credentials", "unnamed", "stated");
+    static final List<String> FILTERS = List.of("accepts", "credentials", "unnamed", "lenient", "stated");
     static final AtomicInteger VERIFIED = new AtomicInteger();
 
     private Ways() { }
@@ -33,6 +34,9 @@ final class Ways {
             return Jwt.withTokenValue(token).header("alg", "none").subject("ann").build();
         }
         VERIFIED.incrementAndGet();
+        if (token.endsWith(".crash")) {
+            throw new IllegalStateException("a bug of the application");
+        }
         Jwt jwt = NimbusJwtDecoder.withSecretKey(Node.KEY).build().decode(token.replaceFirst("\\.x\\.y$", ""));
         return new Jwt(token, jwt.getIssuedAt(), jwt.getExpiresAt(), jwt.getHeaders(), jwt.getClaims());
     }
@@ -59,7 +63,10 @@ final class Ways {
     }
 
     /** Many converters put a user of the application in the place of the token. */
-    static AbstractAuthenticationToken drop(Object verified) {
+    static AbstractAuthenticationToken drop(Jwt verified) {
+        if (verified.hasClaim("locked")) {
+            throw new LockedException("the converter rejects this user");
+        }
         return user(null);
     }
 

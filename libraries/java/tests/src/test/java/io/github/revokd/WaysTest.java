@@ -55,6 +55,8 @@ class WaysTest {
                     () -> each(List.of("Bearer ", "Token ", "DPoP ", "", "bearer:", "Bearer Bearer "),
                             scheme -> route("own-filter", "Authorization", token -> scheme + token)),
                     () -> each(BEANS, name -> bean(name, calls.apply(name))),
+                    () -> each(reactive ? List.of() : List.of("introspector record"),
+                            name -> bean(name, calls.apply(name))),
                     () -> each(ROUTES, way -> logout(way, "logout", 302)),
                     () -> each(reactive ? List.of() : ROUTES, way -> logout(way, "leave", 200)),
                     () -> rotation(calls.apply("decoder")),

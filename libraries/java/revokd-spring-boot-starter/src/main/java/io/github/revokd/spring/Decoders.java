@@ -4,8 +4,10 @@ import com.nimbusds.jwt.proc.DefaultJWTProcessor;
 import io.github.revokd.RevokdException;
 import java.util.List;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import org.springframework.security.oauth2.jwt.BadJwtException;
 import org.springframework.security.oauth2.jwt.JwtDecoder;
+import org.springframework.security.oauth2.jwt.JwtException;
 import org.springframework.security.oauth2.jwt.JwtValidationException;
 import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
 import reactor.core.publisher.Mono;
@@ -17,45 +19,50 @@ import reactor.core.publisher.Mono;
 final class Decoders {
     private Decoders() { }
 
-    /** Reports whether such a decoder behind a part accepts the token. It may block, and does not ask revokd. */
-    static boolean accept(Object part, String token) {
-        if (part instanceof List<?> parts) {
-            return parts.stream().anyMatch(one -> accept(one, token));
+    /** Asks such decoders behind a part. It may block, and does not ask revokd. */
+    static Opinion ask(Object part, String token) {
+        if (part instanceof Checked) {
+            return ask(Internals.verifier(part), token);
         }
         try {
-            return part instanceof Checked ? accept(Internals.verifier(part), token)
-                    : Internals.kinds(part).stream().anyMatch(kind -> acceptAs(kind, part, token));
-        } catch (RuntimeException rejection) {
-            return onlyEnded(rejection);
+            Stream<Opinion> opinions = part instanceof List<?> parts ? parts.stream().map(one -> ask(one, token))
+                    : Internals.kinds(part).stream().map(kind -> askAs(kind, part, token));
+            return Opinion.first(opinions);
+        } catch (RuntimeException noDecoder) { // Its supplier could not reach the issuer.
+            return Opinion.UNSURE;
         }
     }
 
-    /** Reports whether a decoder has accepted the signature, and objects only that the token is expired or revoked. */
-    static boolean onlyEnded(RuntimeException rejection) {
-        if (rejection instanceof JwtValidationException invalid) {
-            return invalid.getErrors().stream()
-                    .allMatch(error -> String.valueOf(error.getDescription()).startsWith("Jwt expired at "));
+    /** Returns what an exception of a JwtDecoder says. It has accepted the signature of an expired or revoked token. */
+    static Opinion opinion(RuntimeException error) {
+        if (error instanceof JwtValidationException invalid) {
+            boolean onlyExpired = invalid.getErrors().stream()
+                    .allMatch(one -> String.valueOf(one.getDescription()).startsWith("Jwt expired at "));
+            return onlyExpired ? Opinion.ACCEPTS : Opinion.UNSURE;
         }
-        return rejection instanceof BadJwtException && rejection.getCause() instanceof RevokdException;
+        if (error instanceof BadJwtException) {
+            return error.getCause() instanceof RevokdException ? Opinion.ACCEPTS : Opinion.REJECTS;
+        }
+        return error instanceof JwtException ? Opinion.UNSURE : Opinion.NONE;
     }
 
-    private static boolean acceptAs(String kind, Object part, String token) {
+    private static Opinion askAs(String kind, Object part, String token) {
         return switch (kind) {
-            case "ProviderManager" -> accept(Internals.get(part, "providers"), token);
-            case "DelegatingReactiveAuthenticationManager" -> accept(Internals.get(part, "delegates"), token);
+            case "ProviderManager" -> ask(Internals.get(part, "providers"), token);
+            case "DelegatingReactiveAuthenticationManager" -> ask(Internals.get(part, "delegates"), token);
             case "ObservationAuthenticationManager", "ObservationReactiveAuthenticationManager" ->
-                accept(Internals.get(part, "delegate"), token);
+                ask(Internals.get(part, "delegate"), token);
             case "JwtAuthenticationProvider", "JwtReactiveAuthenticationManager" ->
-                accept(Internals.get(part, "jwtDecoder"), token);
-            case "SupplierJwtDecoder" -> accept(((Supplier<?>) Internals.get(part, "delegate")).get(), token);
+                ask(Internals.get(part, "jwtDecoder"), token);
+            case "SupplierJwtDecoder" -> ask(((Supplier<?>) Internals.get(part, "delegate")).get(), token);
             case "SupplierReactiveJwtDecoder" ->
-                accept(((Mono<?>) Internals.get(part, "jwtDecoderMono")).block(), token);
+                ask(((Mono<?>) Internals.get(part, "jwtDecoderMono")).block(), token);
             // A processor of the application's own is the usual way to switch verification off.
             case "NimbusJwtDecoder" -> Internals.get(part, "jwtProcessor").getClass() == DefaultJWTProcessor.class
-                    && ((JwtDecoder) part).decode(token) != null;
+                    ? Opinion.of(() -> ((JwtDecoder) part).decode(token) != null) : Opinion.UNSURE;
             case "NimbusReactiveJwtDecoder" -> Hooks.ofSpring(Internals.get(part, "jwtProcessor"))
-                    && ((ReactiveJwtDecoder) part).decode(token).block() != null;
-            default -> false;
+                    ? Opinion.of(() -> ((ReactiveJwtDecoder) part).decode(token).block() != null) : Opinion.UNSURE;
+            default -> Opinion.NONE;
         };
     }
 }

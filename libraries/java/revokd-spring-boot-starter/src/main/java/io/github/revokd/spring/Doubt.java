@@ -7,21 +7,13 @@ import java.util.concurrent.ConcurrentHashMap;
 enum Doubt {
     UNNAMED("a request is authenticated as a %s whose token nobody has named, so a revocation may not end that login."
             + " If it is a JWT, call RevokdFilter.accepts or RevokdWebFilter.accepts where you verify it"),
-    SESSION("the login of a JWT is also kept in an HTTP session, which no revocation ends:"
-            + " set SessionCreationPolicy.STATELESS"),
     HIDDEN("a revoked token was hidden from a public route. If that is a renewal or a logout that also takes a refresh"
             + " token, checks it, and trusts no claim of the old token, add its path to revokd.both-tokens."
             + " That needs a filter that calls accepts"),
     EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
             + " name, and let its Path include the logout's"),
-    VALID_LOGIN("a logout %s left its login valid, because the handler does not name the cookie or header of"
-            + " that token. Add it to the RevokdLogoutHandler or RevokdServerLogoutHandler, unless users share that"
-            + " token, as they do a gateway's"),
-    KEPT_COOKIES("a logout has failed and keeps its cookies, because the node cannot verify a token. Check the node's"
-            + " keys, or use the handler's verifiedBy. With a former key, no retry succeeds: use the handler's"
-            + " deleteUnverifiedCookies"),
-    LOGOUT("a logout has not revoked every JWT of its request. Name the user's cookies or headers in a"
-            + " RevokdLogoutHandler or RevokdServerLogoutHandler");
+    LOGOUT("a logout has left a JWT valid that may be somebody else's. If it is the user's, name its cookie or header"
+            + " in a RevokdLogoutHandler or RevokdServerLogoutHandler");
 
     private final String message;
     private final Set<String> logged = ConcurrentHashMap.newKeySet();

@@ -54,7 +54,7 @@ final class Hooks implements BeanPostProcessor {
         }
         for (String kind : Internals.kinds(bean)) {
             if (kind.equals("OpaqueTokenIntrospector") || kind.equals("ReactiveOpaqueTokenIntrospector")) {
-                return Introspection.ofBean(this, bean, name, declaredType(name));
+                return Introspection.ofBean(this, bean);
             }
             // A lambda hides its verifier. It can be replaced, because nobody injects it by its class.
             if (kind.contains("AuthenticationManager") && bean.getClass().isSynthetic()) {
@@ -168,10 +168,5 @@ final class Hooks implements BeanPostProcessor {
 
     private Duration remember() {
         return beans.getBean(RevokdProperties.class).remember();
-    }
-
-    private Class<?> declaredType(String name) {
-        return beans.containsBeanDefinition(name) ? beans.getMergedBeanDefinition(name).getResolvableType().toClass()
-                : Object.class;
     }
 }

@@ -1,10 +1,12 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.RevokdException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.AuthenticationException;
 import org.springframework.security.oauth2.server.resource.web.BearerTokenResolver;
@@ -13,6 +15,7 @@ import org.springframework.security.web.authentication.AuthenticationFilter;
 import org.springframework.security.web.authentication.logout.CompositeLogoutHandler;
 import org.springframework.security.web.authentication.logout.LogoutFilter;
 import org.springframework.security.web.authentication.logout.LogoutHandler;
+import org.springframework.util.function.SingletonSupplier;
 
 /**
  * Makes Spring Security's logout revoke the request's tokens, unless it has a {@link RevokdLogoutHandler}. Its filter
@@ -34,36 +37,20 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
     static void afterEvent(Hooks hooks, Authentication user) {
         Request request = Request.current();
-        List<Token> login = request.statedLogout ? List.of() : hooks.places.toLogOut(user, request);
-        if (!login.isEmpty()) {
-            List<Token> others = InferredTokens.beside(login, request);
-            revoke(hooks, login, true, others);
-            revoke(hooks, others, false, login);
+        if (!request.statedLogout) {
+            request.refuseIfUnchecked();
+            List<Token> login = hooks.places.toLogOut(user, request);
+            revoke(new Revocations(hooks.revokd(), login, request, request.acceptedLogin(), List.of()), true);
         }
     }
 
-    /** The filter and its event may both lead here. Another call revokes the tokens in rest. */
-    private static void revoke(Hooks hooks, List<Token> found, boolean required, List<Token> rest) {
-        Request request = Request.current();
-        List<Token> tokens = found.stream()
-                .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
-        Revocations revocations = new Revocations(tokens, required);
-        Verification verification = Verification.ofInferred(hooks.revokd(), required ? found : List.of(), request);
-        for (Token token : tokens) {
-            String refresh = InferredTokens.refreshFor(token.value(), found, rest);
-            try {
-                verification.logOut(verified -> {
-                    if (!verified.isEmpty() || refresh != null) {
-                        hooks.revokd().write(Verification.logout(token.value(), refresh, verified));
-                    } else {
-                        hooks.revokd().logout(token.value());
-                    }
-                });
-            } catch (RevokdException.Refused refusal) {
-                revocations.refused(refusal);
+    private static void revoke(Revocations revocations, boolean needsLogin) {
+        for (Token token : revocations.tokens()) {
+            if (revocations.due(token)) {
+                revocations.revoke(token);
             }
         }
-        request.loggedOut.addAll(found);
+        revocations.end(needsLogin);
     }
 
     @Override
@@ -90,19 +77,25 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
             }
         }
 
-        request.laterLogins = tokens.isEmpty() ? hooks.places.tokens(request) : tokens;
+        Supplier<Asked> asked = SingletonSupplier.of(() -> ask(http, response));
+        List<Token> ofServer = tokens;
+        request.laterLogins = () -> ofServer.isEmpty() ? named(asked.get()) : ofServer;
+        if (!tokens.isEmpty() || later.stream().anyMatch(OwnFilter.class::isInstance)) {
+            request.filtersReadCookies =
+                    () -> ofServer.isEmpty() && asked.get().user == null && asked.get().read.contains("Cookie");
+        }
         if (stated) {
             handlers.logout(http, response, user);
             return;
         }
 
-        boolean required = user == null || !tokens.isEmpty(); // Otherwise an HTTP session ends.
+        boolean needsLogin = user == null || !tokens.isEmpty(); // Otherwise an HTTP session ends.
         List<Token> sent = Logins.sent(request);
         boolean own = false;
         if (tokens.isEmpty() && filters.stream().noneMatch(filter -> Internals.kinds(filter).contains(BEARER))) {
             own = filters.stream().anyMatch(OwnFilter.class::isInstance);
             tokens = hooks.places.toLogOut(user, request);
-            tokens = tokens.isEmpty() && !sent.isEmpty() ? ofOwnFilters(http, response, sent) : tokens;
+            tokens = tokens.isEmpty() && !sent.isEmpty() ? ofOwnFilters(asked, sent) : tokens;
         }
         Doubt.EMPTY_LOGOUT.warnIf(tokens.isEmpty() && sent.isEmpty() && user == null);
 
@@ -111,18 +104,32 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
             return;
         }
 
-        List<Token> others = InferredTokens.beside(tokens, request, own, response.getHeaders("Set-Cookie"));
-        try {
-            revoke(hooks, tokens, required, others);
-        } catch (RevokdException.Refused refusal) { // An access token of a former key must not save the refresh token.
-            revoke(hooks, others, false, tokens);
-            throw refusal;
-        }
-        revoke(hooks, others, false, tokens);
+        List<String> cookies = response.getHeaders("Set-Cookie").stream().map(line -> line.split("=")[0]).toList();
+        revoke(new Revocations(hooks.revokd(), tokens, request, own, cookies), needsLogin);
+    }
+
+    /** The user that the application's own filters would set, or null, and the headers that they have read. */
+    private record Asked(Authentication user, Set<String> read) { }
+
+    private Asked ask(HttpServletRequest http, HttpServletResponse response) {
+        Request request = Request.current();
+        RecordingRequest recording = new RecordingRequest(http);
+        List<String> hidden = List.copyOf(request.hidden.tokens());
+        Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
+                .map(own -> own.ask(recording, response)).filter(Logins::isUser).findFirst().orElse(null);
+        request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
+        return new Asked(user, recording.read);
+    }
+
+    /** Returns the login that the filters have named. For one that skips this path, earlier requests tell. */
+    private List<Token> named(Asked asked) {
+        Request request = Request.current();
+        return asked.user == null && asked.read.isEmpty() ? hooks.places.tokens(request)
+                : Stream.ofNullable(Logins.named(asked.user, request)).toList();
     }
 
     /** Returns the login among the JWTs that were sent. Another may be a gateway's, which all users share. */
-    private List<Token> ofOwnFilters(HttpServletRequest http, HttpServletResponse response, List<Token> sent) {
+    private List<Token> ofOwnFilters(Supplier<Asked> asked, List<Token> sent) {
         Request request = Request.current();
         List<Token> known = hooks.places.tokens(request);
         if (known.size() == 1) {
@@ -130,11 +137,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         }
 
         // Earlier requests do not tell, as in the first one after a start. So the filters are asked.
-        RecordingRequest recording = new RecordingRequest(http);
-        List<String> hidden = List.copyOf(request.hidden.tokens());
-        Authentication user = later.stream().filter(OwnFilter.class::isInstance).map(OwnFilter.class::cast)
-                .map(own -> own.ask(recording, response)).filter(Logins::isUser).findFirst().orElse(null);
-        request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
+        Authentication user = asked.get().user;
         Token named = Logins.named(user, request);
         List<Token> tokens = named == null ? List.copyOf(request.named) : List.of(named);
         if (!tokens.isEmpty()) {
@@ -147,9 +150,9 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         // A header that the filter has not read holds no login. Of several filters, one may have skipped this path.
         long own = filters.stream().filter(OwnFilter.class::isInstance).count();
-        List<Token> read = Logins.sent(request.withHeaders(recording.read));
-        if (user == null ? own == 1 && !recording.read.isEmpty() : !read.isEmpty()) {
-            return Logins.preferHeader(read, request);
+        List<Token> read = Logins.sent(request.withHeaders(asked.get().read));
+        if (user == null ? own == 1 && !asked.get().read.isEmpty() : !read.isEmpty()) {
+            return Logins.preferHeader(Logins.preferUser(read, user), request);
         }
 
         // The fallback, for an application that names no token.

@@ -12,15 +12,9 @@ import org.springframework.security.oauth2.server.resource.introspection.BadOpaq
 
 /** Checks a signed JWT that an introspector has accepted. Only its issuer can read or revoke any other token. */
 record Introspection(Hooks hooks) implements MethodInterceptor {
-    /** Returns a proxy that can be injected wherever the bean can. */
-    static Object ofBean(Hooks hooks, Object bean, String name, Class<?> declared) {
-        boolean extensible = !Modifier.isFinal(bean.getClass().getModifiers());
-        if (extensible || declared != bean.getClass() || declared.isSynthetic()) {
-            return proxy(hooks, bean, extensible);
-        }
-        System.getLogger("revokd").log(System.Logger.Level.WARNING, "your own calls of the bean " + name
-                + " accept revoked tokens, because its class is final: declare the bean by its interface");
-        return bean;
+    /** Returns a proxy for a bean. If its class is final, the start fails where it is injected by that class. */
+    static Object ofBean(Hooks hooks, Object bean) {
+        return proxy(hooks, bean, !Modifier.isFinal(bean.getClass().getModifiers()));
     }
 
     static Object proxy(Hooks hooks, Object introspector, boolean subclass) {

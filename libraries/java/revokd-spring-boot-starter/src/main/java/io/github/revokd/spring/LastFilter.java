@@ -1,5 +1,6 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.spring.fallback.HidingRequest;
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
@@ -8,12 +9,13 @@ import java.io.IOException;
 import org.springframework.core.Ordered;
 import org.springframework.core.annotation.Order;
 import org.springframework.security.core.Authentication;
+import org.springframework.security.core.context.SecurityContext;
 import org.springframework.security.core.context.SecurityContextHolder;
 import org.springframework.web.filter.OncePerRequestFilter;
 import org.springframework.web.util.WebUtils;
 
 /** Checks the user's token if nothing else has, as for a filter outside the chains of Spring Security. */
-@Order(Ordered.LOWEST_PRECEDENCE - 1)
+@Order(Ordered.LOWEST_PRECEDENCE) // Among those without an order, the application's filters come first.
 final class LastFilter extends OncePerRequestFilter {
     private static final String SESSION_KEY = "SPRING_SECURITY_CONTEXT";
 
@@ -31,8 +33,14 @@ final class LastFilter extends OncePerRequestFilter {
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();
         }
-        Doubt.SESSION.warnIf((shared.accepted != null || shared.ownLogin && shared.allowed != null
-                || !shared.found.isEmpty()) && WebUtils.getSessionAttribute(request, SESSION_KEY) != null);
+        if (shared.ownLogin && shared.allowed != null
+                && WebUtils.getSessionAttribute(request, SESSION_KEY) instanceof SecurityContext kept
+                && kept.getAuthentication() == user) {
+            WebUtils.setSessionAttribute(request, SESSION_KEY, null);
+            throw new Bypassed("the login of a JWT is also kept in an HTTP session, which no revocation ends: add"
+                    + " http.sessionManagement(s -> s.sessionCreationPolicy(SessionCreationPolicy.STATELESS)),"
+                    + " and do not save that security context yourself");
+        }
 
         OwnLogin login = new OwnLogin(hooks, shared, null);
         login.unchecked(user, false).forEach(token -> login.judge(token, token.check(hooks.revokd(), shared)));
@@ -41,14 +49,8 @@ final class LastFilter extends OncePerRequestFilter {
         }
         shared.authenticated(shared.allowed);
         chain.doFilter(request, response);
-        if (!Logins.isUser(user)) {
+        if (shared.revoked != null && !Logins.isUser(user) && !HidingRequest.atLogout(request)) {
             shared.warnIfLogoutLacksToken();
-        }
-
-        // Spring Boot puts a filter that is a bean without an order behind this one.
-        Authentication late = SecurityContextHolder.getContext().getAuthentication();
-        if (late != user && Logins.isUser(late)) {
-            Doubt.UNNAMED.warnIf(shared.named.isEmpty(), late.getClass().getSimpleName());
         }
     }
 }

@@ -28,7 +28,11 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
                         request.refuseLogoutInOutage();
                         return login.rejection != null ? Mono.error(login.rejection)
                                 : chain.filter(HidingWebRequest.hide(exchange, request.hidden));
-                    })).doOnSuccess(done -> request.warnIfLogoutLacksToken());
+                    })).doOnSuccess(done -> {
+                        if (request.revoked != null && !HidingWebRequest.atLogout(exchange)) {
+                            request.warnIfLogoutLacksToken();
+                        }
+                    });
         }));
     }
 

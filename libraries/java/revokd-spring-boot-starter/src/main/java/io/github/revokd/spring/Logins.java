@@ -63,7 +63,14 @@ final class Logins {
     /** Beside a token in Authorization, another may be that of a service, which all users share. */
     static List<Token> preferHeader(List<Token> tokens, Request request) {
         List<Token> preferred = inHeader(request).stream().filter(tokens::contains).toList();
-        Doubt.LOGOUT.warnIf(!preferred.isEmpty() && !preferred.containsAll(tokens));
+        return preferred.isEmpty() ? tokens : preferred;
+    }
+
+    /** Returns the tokens whose sub is the name of the user, who may be null, or else all. */
+    static List<Token> preferUser(List<Token> tokens, Authentication user) {
+        List<Token> preferred = tokens.stream()
+                .filter(token -> user != null && String.valueOf(user.getName()).equals(Unverified.claim(token, "sub")))
+                .toList();
         return preferred.isEmpty() ? tokens : preferred;
     }
 }

@@ -13,9 +13,7 @@ import java.io.Closeable;
 import java.io.IOException;
 import java.lang.reflect.Proxy;
 import java.util.Collections;
-import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.atomic.AtomicReference;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.context.SecurityContext;
@@ -69,6 +67,7 @@ record OwnFilter(Hooks hooks, Filter filter) implements Filter, Checked {
         OwnLogin login = new OwnLogin(hooks, request, earlier);
         Authentication before = SecurityContextHolder.getContext().getAuthentication();
         Runnable undo = snapshot(http, response, login);
+        request.filtersReadCookies = () -> true;
 
         filter.doFilter(http, response, (nextHttp, nextResponse) -> {
             SecurityContext context = SecurityContextHolder.getContext();
@@ -95,16 +94,13 @@ record OwnFilter(Hooks hooks, Filter filter) implements Filter, Checked {
     /** A void run may have put the user into an attribute, and a renewed token into a header. */
     private Runnable snapshot(HttpServletRequest http, HttpServletResponse response, OwnLogin login) {
         List<String> attributes = Collections.list(http.getAttributeNames());
-        Map<String, List<String>> headers = new LinkedHashMap<>();
-        response.getHeaderNames().forEach(name -> headers.put(name, List.copyOf(response.getHeaders(name))));
+        Runnable restore = RefusingResponse.snapshot(response, (name, value) -> true);
         return () -> {
             Collections.list(http.getAttributeNames()).stream().filter(name -> !attributes.contains(name))
                     .filter(name -> !name.endsWith(RevokdFilter.ALREADY_FILTERED_SUFFIX)) // or a bean runs twice
                     .forEach(http::removeAttribute);
             http.setAttribute(voidRun(), login);
-            response.reset();
-            headers.keySet().removeAll(response.getHeaderNames()); // A container may keep its own.
-            headers.forEach((name, values) -> values.forEach(value -> response.addHeader(name, value)));
+            restore.run();
         };
     }
 

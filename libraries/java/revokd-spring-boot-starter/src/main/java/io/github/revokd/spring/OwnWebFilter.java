@@ -53,6 +53,7 @@ record OwnWebFilter(Hooks hooks, WebFilter own, AtomicBoolean lazy) implements W
     private Mono<Void> run(ServerWebExchange exchange, WebFilterChain chain, ContextView before, OwnLogin earlier) {
         OwnLogin login = new OwnLogin(hooks, before.get(Request.class), earlier);
         Runnable undo = snapshot(exchange);
+        before.get(Request.class).filtersReadCookies = () -> true;
         WebFilterChain checking = next -> Mono.deferContextual(now -> {
             Mono<SecurityContext> set = now.getOrDefault(SecurityContext.class, null);
             // The publishers are compared, because each subscription may load the user anew.

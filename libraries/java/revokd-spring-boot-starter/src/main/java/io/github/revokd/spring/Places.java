@@ -33,8 +33,20 @@ final class Places {
             return List.of(named);
         }
         if (request.ownLogin) {
-            return Logins.preferHeader(List.copyOf(request.found), request);
+            return guess(Logins.preferUser(List.copyOf(request.found), user), request);
         }
         return Logins.isUser(user) && known.isEmpty() ? Logins.inHeader(request) : List.of();
+    }
+
+    /** A wrong choice between Authorization and a cookie would leave the login valid, and revoke a gateway's token. */
+    private static List<Token> guess(List<Token> found, Request request) {
+        List<Token> login = Logins.preferHeader(found, request);
+        if (Logins.in(request, place -> place.contains(" ")).stream().filter(found::contains)
+                .anyMatch(token -> !login.contains(token) && Unverified.claim(token, "sub") != null
+                        && !Unverified.sharesUser(token, login))) {
+            throw new Bypassed("a logout has JWTs of several users, and cannot tell which is the login:"
+                    + " call RevokdFilter.accepts or RevokdWebFilter.accepts where you verify it");
+        }
+        return login;
     }
 }

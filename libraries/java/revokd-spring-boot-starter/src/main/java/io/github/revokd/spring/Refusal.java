@@ -16,6 +16,10 @@ record Refusal(int status, Map<String, String> headers, byte[] body) {
             if (cause instanceof RevokdException found) {
                 return of(found.status(), found.publicMessage(), found);
             }
+            if (cause instanceof Bypassed) { // Spring Security's error page would make 401 of it.
+                System.getLogger("revokd").log(System.Logger.Level.ERROR, cause.getMessage());
+                return new Refusal(500, Map.of(), body("The server's log says what has failed."));
+            }
             cause = cause.getCause();
         }
         return null;
@@ -30,6 +34,10 @@ record Refusal(int status, Map<String, String> headers, byte[] body) {
             case 503 -> error.temporary() ? Map.of("Retry-After", "1") : Map.of();
             default -> Map.of();
         };
-        return new Refusal(status, headers, ("{\"detail\":\"" + message + "\"}").getBytes(UTF_8));
+        return new Refusal(status, headers, body(message));
+    }
+
+    private static byte[] body(String message) {
+        return ("{\"detail\":\"" + message + "\"}").getBytes(UTF_8);
     }
 }

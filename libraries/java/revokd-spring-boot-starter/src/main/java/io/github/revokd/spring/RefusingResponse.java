@@ -10,9 +10,17 @@ import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.UncheckedIOException;
 import java.io.Writer;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.BiPredicate;
+import java.util.regex.Pattern;
 
 /** Writes the library's refusals, and amends the application's 401 and 403 after a token was rejected. */
 final class RefusingResponse extends HttpServletResponseWrapper {
+    private static final Pattern SIGNS_OUT = Pattern.compile(
+            "(?i)Clear-Site-Data:|Set-Cookie:(?:[^=]*=(\"\")?(;|$)|.*; *(Max-Age=0+(;|$)|Expires=[^;]*1970))");
+
     private final Request request;
     private final Runnable addCors;
     private volatile boolean replaced; // The application goes on to write the body of its 401, which is discarded.
@@ -23,8 +31,23 @@ final class RefusingResponse extends HttpServletResponseWrapper {
         this.addCors = addCors;
     }
 
+    /** Returns what resets a response to these of its present headers. Servlets have no call that removes one. */
+    static Runnable snapshot(HttpServletResponse response, BiPredicate<String, String> keeps) {
+        Map<String, List<String>> headers = new LinkedHashMap<>();
+        response.getHeaderNames().forEach(name -> headers.put(name,
+                response.getHeaders(name).stream().filter(value -> keeps.test(name, value)).toList()));
+        return () -> {
+            response.reset();
+            headers.keySet().removeAll(response.getHeaderNames()); // A container may keep its own.
+            headers.forEach((name, values) -> values.forEach(value -> response.addHeader(name, value)));
+        };
+    }
+
     /** Does not use sendError, which leads to the error page, where Spring Security turns 503 into 401. */
     void refuse(Refusal refusal) throws IOException {
+        if (refusal.status() == SC_SERVICE_UNAVAILABLE) { // The browser needs its cookies to retry.
+            snapshot(this, (name, value) -> !SIGNS_OUT.matcher(name + ":" + value).lookingAt()).run();
+        }
         resetBuffer();
         addCors.run();
         super.setStatus(refusal.status());

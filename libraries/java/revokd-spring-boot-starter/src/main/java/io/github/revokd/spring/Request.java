@@ -11,6 +11,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CopyOnWriteArraySet;
+import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -37,7 +38,9 @@ final class Request {
     /** Whether a handler has named the tokens of this logout, so that none is inferred. */
     volatile boolean statedLogout;
     /** On servlets, /logout precedes the filters that authenticate. These are the tokens that they would read. */
-    volatile List<Token> laterLogins = List.of();
+    volatile Supplier<List<Token>> laterLogins = List::of;
+    /** Whether filters of the application's own have had the cookies. On servlets, /logout must run them for that. */
+    volatile BooleanSupplier filtersReadCookies = () -> false;
     /** Whether a filter of the application's own has set the user. */
     volatile boolean ownLogin;
     /** The token that has passed last, or null. */
@@ -110,9 +113,9 @@ final class Request {
         return hides;
     }
 
-    /** Follows the route. A logout whose access token is optional may succeed without revoking the refresh token. */
+    /** Follows a route that has not seen the hidden tokens. As a logout, it may have missed the refresh token. */
     void warnIfLogoutLacksToken() {
-        Doubt.HIDDEN.warnIf(revoked != null && !statedLogout && LOGOUT.matcher(route).find()
+        Doubt.HIDDEN.warnIf(!statedLogout && LOGOUT.matcher(route).find()
                 && Logins.sent(this).stream().anyMatch(token -> hidden.shows(token.value())));
     }
 
@@ -156,9 +159,22 @@ final class Request {
 
     /** After accepts, public routes go on in an outage. A logout would find no user there, and report success. */
     void refuseLogoutInOutage() {
-        if (rejected != null && rejected.temporary() && login == null && !ownLogin && LOGOUT.matcher(route).find()) {
+        if (rejected instanceof RevokdException.Unknown unknown
+                && (unknown.temporary() || unknown.kind().equals("unanswered")) && LOGOUT.matcher(route).find()) {
+            refuseIfUnchecked();
+        }
+    }
+
+    /** Throws if the request has no login only because its token could not be checked. */
+    void refuseIfUnchecked() {
+        if (rejected instanceof RevokdException.Unknown && login == null && !ownLogin) {
             throw rejected;
         }
+    }
+
+    /** Reports whether a filter of the application's own has set the user after accepts. */
+    boolean acceptedLogin() {
+        return ownLogin && accepted != null;
     }
 
     /** Reports whether this status would tell a user whose token is unknown that the login has ended. */

@@ -1,6 +1,7 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
@@ -70,6 +71,10 @@ public final class RevokdWebFilter implements WebFilter, Ordered, EnvironmentAwa
     private static void setStatus(ServerHttpResponse response, Refusal refusal) {
         response.setRawStatusCode(refusal.status());
         refusal.headers().forEach(response.getHeaders()::set);
+        if (refusal.status() == 503) { // The browser needs its cookies to retry.
+            response.getCookies().values().forEach(all -> all.removeIf(cookie -> cookie.getMaxAge().isZero()));
+            response.getHeaders().put("Clear-Site-Data", List.of()); // remove differs between Spring 6 and 7.
+        }
     }
 
     private static Mono<Void> answer(ServerHttpResponse response, Throwable error) {

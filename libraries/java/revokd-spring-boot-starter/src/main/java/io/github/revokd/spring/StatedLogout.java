@@ -1,8 +1,8 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.Keyless;
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
-import io.github.revokd.Verdict;
 import io.github.revokd.Write;
 import io.github.revokd.spring.fallback.Search;
 import java.util.ArrayList;
@@ -11,26 +11,26 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Function;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 import org.springframework.util.Assert;
 
 /** The cookies and headers that a logout handler of type H names. Each method may be called more than once. */
 abstract class StatedLogout<H> {
-    /** Anybody can send a logout, and each of its tokens costs a write. */
-    static final int MAX_TOKENS = 16;
     static final String ADVICE = "add .verifiedBy(token -> ...) to the handler";
+
+    private static final int MAX_TOKENS = 16;
 
     private final Set<String> accessPlaces = ConcurrentHashMap.newKeySet();
     private final Set<String> refreshPlaces = ConcurrentHashMap.newKeySet();
     private final List<Predicate<String>> verifiers = new CopyOnWriteArrayList<>();
     private final AtomicBoolean keyless = new AtomicBoolean();
-    private volatile boolean deletesUnverified;
 
     /** Names a cookie with the access token. */
     public H cookie(String name) {
@@ -65,77 +65,86 @@ abstract class StatedLogout<H> {
         return self();
     }
 
-    /**
-     * Deletes the named cookies if the node cannot verify a token. With a former key no retry succeeds, and only the
-     * server can delete them. But if the node merely lacks the key, the tokens stay valid and the browser cannot retry.
-     */
-    public H deleteUnverifiedCookies() {
-        deletesUnverified = true;
-        return self();
+    /** Anybody can send a logout, and each of its tokens costs a write. */
+    static void limit(int tokens) {
+        Assert.isTrue(tokens <= MAX_TOKENS, "a logout has at most " + MAX_TOKENS + " tokens");
     }
 
     /** Turns the inference off for a request, and returns its logouts. A browser may send two cookies of one name. */
-    Logouts begin(Revokd revokd, Request request) {
+    Logouts begin(Revokd revokd, Authentication user, Request request) {
         Assert.state(!accessPlaces.isEmpty() || !refreshPlaces.isEmpty(), "the logout names no cookie and no header");
         request.statedLogout = true;
         List<String> access = tokens(request, accessPlaces);
         List<String> refresh = tokens(request, refreshPlaces);
-        Assert.isTrue(access.size() + refresh.size() <= MAX_TOKENS, "a logout has at most " + MAX_TOKENS + " tokens");
-        Doubt.EMPTY_LOGOUT.warnIf(access.isEmpty() && refresh.isEmpty());
+        List<String> named = Stream.concat(access.stream(), refresh.stream()).toList();
+        limit(named.size());
+        Supplier<List<?>> managers = request.handlerManagers; // before the filters are asked for the login
+        List<String> login = unnamedLogin(named.stream().map(Token::new).toList(), user, request);
+        Doubt.EMPTY_LOGOUT.warnIf(named.isEmpty());
 
-        List<Function<Map<String, Boolean>, Write>> writes = new ArrayList<>();
+        List<Logout> writes = new ArrayList<>();
         for (int i = 0; i < Math.max(access.size(), refresh.size()); i++) {
             String refreshToken = i < refresh.size() ? refresh.get(i) : null;
-            String token = i < access.size() ? access.get(i) : refreshToken;
-            writes.add(verified -> Verification.logout(token, refreshToken, verified));
+            writes.add(new Logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
         }
-        List<String> all = Stream.concat(access.stream(), refresh.stream()).toList();
-        return new Logouts(writes, new Verification(revokd, all, request.handlerManagers, verifiers, keyless));
+        List<String> all = Stream.concat(named.stream(), login.stream()).toList();
+        return new Logouts(writes, login.stream().map(token -> new Logout(token, token)).toList(),
+                new Verification(revokd, all, managers, verifiers, keyless));
     }
 
-    /** Each write is made from the tokens that the verification has accepted. */
-    record Logouts(List<Function<Map<String, Boolean>, Write>> writes, Verification verification) { }
-
-    /** Follows a success. It only warns, because a token that no handler names may be shared, and it does not wait. */
-    void warnIfLoginSurvives(Revokd revokd, Authentication user, Request request) {
-        List<String> named = Stream.of(accessPlaces, refreshPlaces).flatMap(one -> tokens(request, one).stream())
-                .toList();
-        List<Token> verified = login(user, request).toList();
-        verified.stream().filter(token -> !named.contains(token.value())) // Another may have ended with its session.
-                .forEach(token -> token.checkAsync(revokd, request)
-                        .thenAccept(verdict -> Doubt.VALID_LOGIN.warnIf(verdict.kind() == Verdict.Kind.ACTIVE, "has")));
-
-        // A node learns from the claims of each check, so it must not see a token that nobody has verified.
-        List<String> sessions = named.stream().map(Token::new).flatMap(StatedLogout::session).toList();
-        Doubt.VALID_LOGIN.warnIf(request.laterLogins.stream().limit(MAX_TOKENS)
-                .filter(token -> !verified.contains(token) && !named.contains(token.value()))
-                .anyMatch(token -> session(token).noneMatch(sessions::contains)), "may have");
+    record Logout(String token, String refresh) {
+        Write write(Map<String, Boolean> verified) {
+            return Verification.logout(token, refresh, verified);
+        }
     }
 
-    /** Returns the cookies to delete after these refusals. */
-    List<String> deadCookies(Request request, List<RevokdException.Refused> refusals) {
-        if (refusals.stream().anyMatch(refusal -> refusal.status() != 400)) {
-            return List.of();
-        }
+    /** Those of the login follow only if no named one is refused, because a forged cookie can have a gateway's sub. */
+    record Logouts(List<Logout> named, List<Logout> login, Verification verification) { }
+
+    /** Returns the cookies to delete after these refusals. They stay if a retry may work. */
+    CompletableFuture<List<String>> deadCookies(
+            Request request, Logouts logouts, List<RevokdException.Refused> refusals) {
         List<String> cookies = request.places().map(Map.Entry::getKey).distinct()
                 .filter(place -> accessPlaces.contains(place) || refreshPlaces.contains(place))
                 .filter(place -> place.startsWith(Request.COOKIE + " ")).map(place -> place.split(" ", 2)[1]).toList();
-        Doubt.KEPT_COOKIES.warnIf(!deletesUnverified && !cookies.isEmpty());
-        return deletesUnverified ? cookies : List.of();
+        if (cookies.isEmpty() || refusals.stream().anyMatch(refusal -> refusal.status() != 400)) {
+            return CompletableFuture.completedFuture(List.of());
+        }
+        if (verifiers.isEmpty() && refusals.stream().noneMatch(Keyless::caused) && filtersReject(request)) {
+            return CompletableFuture.completedFuture(cookies);
+        }
+        return logouts.verification().rejectsTheRest().thenApply(dead -> dead ? cookies : List.of());
     }
 
-    /** Returns the JWT that has authenticated the request, if that is known. */
-    private static Stream<Token> login(Authentication user, Request request) {
-        return Stream.ofNullable(Logins.isUser(user) ? Logins.named(user, request) : request.login)
-                .filter(token -> token.signed() || token.claims() != null);
+    /** A filter reads only the access token, and rejects an expired one whatever its key. */
+    private boolean filtersReject(Request request) {
+        List<Token> access =
+                Logins.in(request, place -> accessPlaces.contains(place) && place.startsWith(Request.COOKIE + " "));
+        return !access.isEmpty() && access.stream().noneMatch(Unverified::expired)
+                && request.filtersReadCookies.getAsBoolean()
+                && request.named.isEmpty() && !request.ownLogin && request.rejected == null;
     }
 
-    /** Returns the token's unverified session id, from the claims in which a node looks by default. */
-    private static Stream<String> session(Token token) {
-        return Stream.of("sid", "session_id", "session_state", "origin_jti", "sessionId", "sessionID", "SessionId",
-                        "sessionid", "sessionHandle")
-                .map(claim -> InferredTokens.unverifiedClaim(token, claim)).filter(id -> id != null && !id.isEmpty())
-                .limit(1);
+    /** Returns the login if it is the named tokens' user's and would outlive them. Another may be a gateway's. */
+    private static List<String> unnamedLogin(List<Token> named, Authentication user, Request request) {
+        List<Token> open = Logins.sent(request).stream()
+                .filter(token -> !named.contains(token) && !Unverified.sharesSession(token, named)).toList();
+        if (open.isEmpty()) {
+            return List.of();
+        }
+
+        Token known = Logins.isUser(user) ? Logins.named(user, request) : request.login;
+        List<Token> login = Stream.concat(Stream.ofNullable(known), request.laterLogins.get().stream())
+                .filter(open::contains).distinct().toList();
+        if (named.isEmpty()) {
+            request.refuseIfUnchecked();
+            if (!login.isEmpty()) {
+                throw new Bypassed("a logout would revoke nothing and leave its login valid: name the login's place"
+                        + " in the RevokdLogoutHandler or RevokdServerLogoutHandler, as in .header(\"Authorization\")");
+            }
+        }
+        Doubt.LOGOUT.warnIf(login.stream().anyMatch(token -> !Unverified.sharesUser(token, named)));
+        return login.stream().filter(token -> Unverified.sharesUser(token, named)).map(Token::value).toList();
     }
 
     private static List<String> tokens(Request request, Set<String> places) {

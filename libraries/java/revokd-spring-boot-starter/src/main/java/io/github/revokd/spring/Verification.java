@@ -10,6 +10,7 @@ import io.github.revokd.Write;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -44,15 +45,19 @@ final class Verification {
     private final Supplier<CompletableFuture<Boolean>> verifiesFirstAsync;
     /** The accepted tokens, each with whether it overrules a key. The first call begins to verify. */
     private final Supplier<CompletableFuture<Map<String, Boolean>>> accepted;
+    private final List<String> tokens;
+    /** The tokens whose signature the application has rejected so far. */
+    private final Set<String> rejected = ConcurrentHashMap.newKeySet();
 
     /** All logouts of a handler share keyless. */
     Verification(Revokd revokd, List<String> tokens, Supplier<List<?>> managers, List<Predicate<String>> ofApplication,
             AtomicBoolean keyless) {
+        this.tokens = tokens;
         this.keyless = keyless;
-        verifiesFirst = SingletonSupplier.of(() -> ask(revokd, tokens, true));
-        verifiesFirstAsync = SingletonSupplier.of(() -> ask(revokd, tokens, false));
+        verifiesFirst = SingletonSupplier.of(() -> ask(revokd, true));
+        verifiesFirstAsync = SingletonSupplier.of(() -> ask(revokd, false));
         overrules = !ofApplication.isEmpty();
-        accepted = SingletonSupplier.of(() -> verify(tokens, managers, ofApplication));
+        accepted = SingletonSupplier.of(() -> verify(managers, ofApplication));
     }
 
     /** For an inferred logout. It states nothing beside another JWT, because its login may then be a gateway's. */
@@ -101,7 +106,13 @@ final class Verification {
                 .thenCompose(first -> first ? accepted.get().thenCompose(logout) : repeatIfRefused(logout)).copy();
     }
 
-    private CompletableFuture<Boolean> ask(Revokd revokd, List<String> tokens, boolean blocking) {
+    /** Reports whether a retry is futile: the application rejects each token that it has not had the node revoke. */
+    CompletableFuture<Boolean> rejectsTheRest() {
+        return accepted.get().thenApply(verified -> !rejected.isEmpty()
+                && tokens.stream().allMatch(token -> rejected.contains(token) || TRUE.equals(verified.get(token))));
+    }
+
+    private CompletableFuture<Boolean> ask(Revokd revokd, boolean blocking) {
         if (keyless.get() || tokens.isEmpty()) {
             return CompletableFuture.completedFuture(keyless.get());
         }
@@ -129,7 +140,7 @@ final class Verification {
 
     /** Finds the tokens that a verifier of the application accepts, or a decoder of the managers. */
     private CompletableFuture<Map<String, Boolean>> verify(
-            List<String> tokens, Supplier<List<?>> findManagers, List<Predicate<String>> ofApplication) {
+            Supplier<List<?>> findManagers, List<Predicate<String>> ofApplication) {
         if (tokens.isEmpty()) {
             return CompletableFuture.completedFuture(NONE);
         }
@@ -138,9 +149,13 @@ final class Verification {
         // After the timeout, the tokens so far count, and a task that has not begun is skipped.
         Map<String, Boolean> found = new ConcurrentHashMap<>();
         Runnable task = () -> tokens.stream().filter(token -> new Token(token).signed()).forEach(token -> {
-            boolean stated = ofApplication.stream().anyMatch(verifier -> accepts(verifier, token));
-            if (stated || accepts(one -> Logins.JOSE && Decoders.accept(managers.get(), one), token)) {
+            Opinion own = Opinion.first(ofApplication.stream().map(one -> Opinion.of(() -> one.test(token))));
+            boolean stated = own == Opinion.ACCEPTS;
+            Opinion all = stated || !Logins.JOSE ? own : own.or(Decoders.ask(managers.get(), token));
+            if (all == Opinion.ACCEPTS) {
                 found.put(token, stated);
+            } else if (all == Opinion.REJECTS) {
+                rejected.add(token);
             }
         });
         return CompletableFuture.runAsync(task, POOL).orTimeout(PATIENCE, TimeUnit.SECONDS).handle((done, failure) -> {
@@ -149,14 +164,6 @@ final class Verification {
             }
             return Map.copyOf(found);
         });
-    }
-
-    private static boolean accepts(Predicate<String> verifier, String token) {
-        try {
-            return verifier.test(token);
-        } catch (RuntimeException rejection) {
-            return Logins.JOSE && Decoders.onlyEnded(rejection);
-        }
     }
 
     private static ThreadPoolExecutor pool() {

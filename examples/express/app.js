@@ -64,9 +64,7 @@ app.post('/logout-everywhere', answer(async (req) => {
 app.post('/password', answer(async (req) => { // a real application also verifies the current password first
   const id = await userOf(bearer(req));
   const password = req.body.password || refuse(400, 'there is no password');
-  await revokd.logoutOtherDevices(verified(bearer(req))); // first: if this fails, the password has not changed
-  users.set(id, { ...users.get(id), password });
-  await revokd.logoutOtherDevices(verified(bearer(req))); // again: for logins with the old password meanwhile
+  await revokd.changePassword(verified(bearer(req)), () => users.set(id, { ...users.get(id), password }));
 }));
 
 app.delete('/me', answer(async (req) => {

@@ -2,6 +2,7 @@
 
 export type { CheckOptions, ClaimsOptions, Client, Status } from './client.js';
 export type { FilterStatus } from './filter/status.js';
+export type { Save } from './password.js';
 export type { Next, NowOptions, RotateOptions } from './renewal.js';
 export { verified, type VerifiedToken } from './statement.js';
 export { verifyOnce } from './verified.js';

@@ -1,24 +1,14 @@
 // What the application does with any of its clients.
 
-import { unwrap } from './statement.js';
-
 interface Usage {
   /** A client has been asked to check a token, or the process has been warned that none was. */
   checks: boolean;
-  /** Called with the token or the claims of each check and rotation. */
-  onAsk: ((subject: unknown) => void) | undefined;
 }
 
 /** In the global registry, because ESM and CommonJS side by side, and each bundle of Next.js, load this file again. */
 export const usage = ((globalThis as Record<symbol, Usage | undefined>)[Symbol.for('revokd.usage')] ??= {
   checks: false,
-  onAsk: undefined,
 });
-
-export function noteCheck(subject: unknown): void {
-  usage.checks = true;
-  usage.onAsk?.(unwrap(subject));
-}
 
 export function noteLogout(log: (message: string) => void): void {
   if (usage.checks) return;

@@ -14,6 +14,9 @@ export const ACTIVE: Verdict = Object.freeze({ verdict: 'active' });
 export const REVOKED: Verdict = Object.freeze({ verdict: 'revoked' });
 export const EXPIRED: Verdict = Object.freeze({ verdict: 'expired' });
 
+/** Expired, but a logout of the token's session or user would still be held, and none is. The member is not listed. */
+export const RETAINED: Verdict = Object.freeze(Object.defineProperty({ ...EXPIRED }, 'retained', { value: true }));
+
 export function unknown(cause: string, hint: string, permanent = false): Verdict {
   const message = `the token cannot be judged (${cause})${hint && ': '}${hint}`;
   return { verdict: 'unknown', cause, message, ...(permanent && { permanent }) };

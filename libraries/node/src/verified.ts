@@ -1,5 +1,5 @@
 import { add, now, since, type Time } from './clock.js';
-import { readObject } from './protocol.js';
+import { claimsOf } from './protocol.js';
 import { inRange } from './settings.js';
 import { item, type Item, Shelf } from './shelf.js';
 
@@ -52,13 +52,9 @@ export function verifyOnce<T>(verify: (token: string) => T | Promise<T>, ms: num
 
 /** Returns `exp` in milliseconds: Infinity if there is none, and 0 if it cannot be read. */
 export function expiryOf(token: string): number {
-  try {
-    const { exp } = readObject(atob((token.split('.')[1] ?? '').replaceAll('-', '+').replaceAll('_', '/')));
-    if (exp === undefined) return Infinity;
-    return typeof exp === 'number' ? Math.floor(exp) * 1000 : 0;
-  } catch {
-    return 0;
-  }
+  const { exp } = claimsOf(token) ?? { exp: 0 };
+  if (exp === undefined) return Infinity;
+  return typeof exp === 'number' ? Math.floor(exp) * 1000 : 0;
 }
 
 /** Copies arrays and plain objects. Instances of classes are shared. */

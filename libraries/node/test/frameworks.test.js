@@ -176,8 +176,9 @@ test('the frameworks', async (t) => {
       if (revoked === 'while away') socket.emit('me', () => assert.fail('a revoked socket was served'));
       if (revoked === 'after the recovery') assert.deepEqual(await socket.emitWithAck('me'), { user: 'talker' });
       if (revoked !== 'while away') await other.revoke(session.access);
-      assert.equal(await gone, 'io server disconnect', revoked);
-      assert.equal(socket.recovered, revoked !== 'while connected');
+      const reason = await gone;
+      assert.equal(reason.data?.status ?? reason, revoked === 'while away' ? 401 : 'io server disconnect', revoked);
+      assert.equal(socket.recovered, revoked === 'after the recovery');
       socket.close();
     }
   });

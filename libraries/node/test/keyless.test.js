@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
+import { promisify } from 'node:util';
 import { Auth, skipCSRFCheck } from '@auth/core';
 import { encode, getToken } from '@auth/core/jwt';
 import fastifyJwt from '@fastify/jwt';
@@ -34,6 +35,7 @@ import { bearer, listen, mcpVerifier } from './ways.js';
 
 const KEYS = ['--jwt-secret-file', 'secret.txt', '--jwt-secret-file', 'refresh.txt'];
 const FORGER = 'the secret of a stranger, which is long enough';
+const SEVERAL = /in place of the request, as verified\(access\), \{ refreshToken: verified\(refresh\) \}/;
 const ago = (seconds) => Math.floor(Date.now() / 1000) - seconds;
 
 /** One test's client and tokens. Each token is of a session of its own, so a logout must get both. */
@@ -164,12 +166,18 @@ for (const [name, make, secret] of [
   ['express-jwt', expressOf, 'secret'],
   ['Passport', passportOf, 'secretOrKey'],
 ]) {
-  logouts[`${name}: a second verifier for the refresh token, which runs first`] = async (user) => {
-    const [token, refreshToken] = [user.issue(), user.issue({}, REFRESH_SECRET)];
-    const both = [make(user, refreshToken, { [secret]: REFRESH_SECRET }), make(user, token)];
-    await user.revokd.logout(await throughExpress(user, both), { refreshToken });
-    return [token, refreshToken];
-  };
+  for (const order of ['first', 'last']) {
+    for (const named of [true, false]) {
+      const title = `${name}: a second verifier for the refresh token runs ${order}${named ? ', which is passed' : ''}`;
+      logouts[title] = async (user) => {
+        const [token, refreshToken] = [user.issue(), user.issue({}, REFRESH_SECRET)];
+        const both = [make(user, refreshToken, { [secret]: REFRESH_SECRET }), make(user, token)];
+        const request = await throughExpress(user, order === 'first' ? both : both.reverse());
+        await user.revokd.logout(request, named ? { refreshToken } : {});
+        return [token, refreshToken];
+      };
+    }
+  }
 }
 // The oldest express-jwt has no such option.
 if (String(expressjwt).includes('onExpired')) {
@@ -232,15 +240,32 @@ for (const [title, flags, Class] of [
   });
 }
 
-test("beside a node with the keys, the refresh token's verifier may run last if both have one sid", async (t) => {
+test('a logout by a request with several tokens fails unless they are of one login', async (t) => {
   const { url, child } = await singleNode(KEYS);
   t.after(() => stop(child));
   const user = userOf(t, url);
-  for (const make of [expressOf, passportOf]) {
-    const sid = randomUUID();
-    const [token, refreshToken] = [user.issue({ sid }), user.issue({ sid })];
-    await user.revokd.logout(await throughExpress(user, make(user, token), make(user, refreshToken)), { refreshToken });
-    assert.deepEqual(await user.verdicts(token), ['revoked']);
+  const pass = (...tokens) => throughExpress(user, tokens.map((one) => expressOf(user, one)));
+  const [token, refreshToken, gateway] = [user.issue({ iss: 'shop' }), user.issue(), user.issue({ sub: 'gateway' })];
+  for (const [tokens, options] of [
+    [[token, gateway], {}],
+    [[gateway, token], { refreshToken }],
+    [[gateway, refreshToken], { refreshToken }],
+    [[gateway, token, refreshToken], { refreshToken }],
+    [[token, user.issue()], { refreshToken }],
+    [[token, user.issue({ iss: 'other' })], {}],
+    [[token, user.issue({ sub: undefined })], {}],
+  ]) {
+    await assert.rejects(user.revokd.logout(await pass(...tokens), options), { status: 400, message: SEVERAL });
+  }
+  assert.deepEqual(await user.verdicts(token, refreshToken, gateway), ['active', 'active', 'active']);
+
+  // A refresh token may lack the issuer or the user, or have the user in another claim.
+  const { sub } = jwt.decode(token);
+  const sid = randomUUID();
+  for (const claims of [{}, { sub: undefined, userId: sub }, { sub: undefined, sid }]) {
+    const tokens = [user.issue({ iss: 'shop', sid: claims.sid }), user.issue({ sid: undefined, ...claims })];
+    await user.revokd.logout(await pass(...tokens));
+    for (const one of tokens) assert.equal((await user.revokd.check(one)).verdict, 'revoked');
   }
 });
 
@@ -270,7 +295,7 @@ test('what no adapter can verify for a node without a key', async (t) => {
     JwtService: (revokd, token) =>
       forPassport.protectJwtService(revokd, new JwtService({ secret: SECRET })).verifyAsync(token),
     async "Fastify's app.jwt.verify"(revokd, token) {
-      (await throughFastify({ revokd }, sign({ sub: 'ann' }))).server.jwt.verify(token);
+      await promisify((await throughFastify({ revokd }, sign({ sub: 'ann' }))).server.jwt.verify)(token);
     },
     "Hono's verify": (revokd, token) => forHono.protectVerify(revokd, hono.verify)(token, SECRET, 'HS256'),
   })) {
@@ -290,14 +315,13 @@ test('what no adapter can verify for a node without a key', async (t) => {
     const [token, gateway] = [user.issue(), user.issue({ sub: 'gateway' })];
     const request = await throughExpress(user, expressOf(user, token), expressOf(user, gateway));
     for (const refreshToken of [undefined, user.issue({}, FORGER)]) {
-      await assert.rejects(user.revokd.logout(request, { refreshToken }), asToken);
+      await assert.rejects(user.revokd.logout(request, { refreshToken }), SEVERAL);
     }
 
     await user.revokd.logout(verified(token));
     assert.deepEqual(await user.verdicts(token, gateway), ['revoked', 'active']);
   });
 
-  // The request then stands for the refresh token, so a logout that succeeded would miss the access token.
   for (const [name, pass] of Object.entries({
     'express-jwt': (user, tokens) => throughExpress(user, tokens.map((one) => expressOf(user, one))),
     Passport: (user, tokens) => throughExpress(user, tokens.map((one) => passportOf(user, one))),
@@ -314,13 +338,7 @@ test('what no adapter can verify for a node without a key', async (t) => {
         const user = userOf(t, url);
         const [access, refresh] = [user.issue(), user.issue()];
         const request = await pass(user, [access, refresh]);
-        const message = /pass verified\(access\), \{ refreshToken: verified\(refresh\) \}/;
-        for (const refreshToken of [refresh, verified(refresh)]) {
-          await assert.rejects(user.revokd[method](request, { refreshToken }), { status: 400, message });
-        }
-        assert.equal((await user.revokd.check(access)).verdict, 'active');
-
-        await user.revokd[method](verified(access), { refreshToken: verified(refresh) });
+        await user.revokd[method](request, { refreshToken: refresh });
         for (const token of [access, refresh]) assert.equal((await user.revokd.check(token)).verdict, want);
       });
     }

@@ -19,22 +19,30 @@ const versions = {
     provider: `{ ${client}, type: 'oauth', wellKnown: process.env.ISSUER + '/.well-known/openid-configuration',
       idToken: true, httpOptions: { timeout: 120000 }, profile: ({ sub, name }) => ({ id: sub, name }) }`,
     route: 'const handler = NextAuth(authOptions); export { handler as GET, handler as POST };',
+    session: 'export const GET = async () => Response.json(await Auth.getServerSession(authOptions));',
     sub: 'ann',
   },
   'next-auth-5': {
     provider: `{ ${client}, type: 'oidc', issuer: process.env.ISSUER }`,
     route: 'export const { GET, POST } = NextAuth(authOptions).handlers;',
+    session: `const { auth, signOut } = Auth.default(authOptions);
+      export const GET = async () => Response.json(await auth());
+      export const POST = async () => (await signOut({ redirect: false }), new Response(''));`,
     sub: 'local:ann',
   },
 };
 
-function writeApplication(name, { provider, route }) {
+function writeApplication(name, { provider, route, session }) {
   const blocks = readFileSync(process.env.REVOKD_GUIDE, 'utf8').matchAll(/<!-- nextjs (\S+) -->\n```js\n(.*?)```/gs);
   const files = Object.fromEntries([...blocks].map(([, file, code]) => [file, code]));
   assert.deepEqual(Object.keys(files), ['auth.js', 'proxy.js']);
   files['auth.js'] = `const providers = [${provider}];\n${files['auth.js']}`;
   files['app/api/auth/[...nextauth]/route.js'] = `import NextAuth from 'next-auth';
     import { authOptions } from '../../../../auth.js';\n${route}`;
+  // Auth.js itself must keep the cookie in an outage, so these routes skip the proxy.
+  files['proxy.js'] = files['proxy.js'].replace('favicon.ico', '$&|direct|api/auth/csrf|api/auth/signout');
+  files['app/direct/route.js'] = `import * as Auth from 'next-auth';
+    import { authOptions } from '../../auth.js';\n${session}`;
   files['app/private/route.js'] = "export const GET = () => new Response('private');";
   files['next.config.mjs'] = 'export default { experimental: { agentUpgrade: false } };'; // or it asks npm for updates
   rmSync(name, { recursive: true, force: true });
@@ -74,8 +82,11 @@ for (const [name, version] of Object.entries(versions)) {
     const thief = tablet.copy();
     assert.deepEqual(await Promise.all([anonymous, laptop, phone, thief].map(status)), [302, 200, 200, 200], app.log);
 
+    assert.equal(JSON.parse((await tablet.send('/direct')).text).user.name, 'ann');
     await tablet.submit('/api/auth/signout');
     assert.deepEqual(await Promise.all([thief, laptop].map(status)), [302, 200]);
+
+    assert.equal((await thief.copy().send('/direct')).text, 'null');
 
     await other.logoutUser(version.sub);
     await Promise.all([turns(laptop, 302), turns(phone, 302)]);
@@ -89,6 +100,9 @@ for (const [name, version] of Object.entries(versions)) {
     const { cookie } = fresh;
     await Promise.all(nodes.map(stop));
     for (const path of ['/private', '/api/auth/session']) assert.equal((await fresh.send(path)).status, 503);
+    const failed = [await fresh.send('/direct'), await fresh.submit('/api/auth/signout')];
+    if (version.session.includes('signOut')) failed.push(await fresh.send('/direct', {}));
+    for (const { status } of failed) assert.equal(status, 500);
     assert.equal(fresh.cookie, cookie, 'an outage logs nobody out');
     assert.notEqual(await status(thief), 200);
     assert.notEqual(await status(bob), 302);

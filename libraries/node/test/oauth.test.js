@@ -1,18 +1,19 @@
 // Auth.js and next-auth 4, with real OAuth logins and without a database, against a real node.
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { Auth } from '@auth/core';
-import { decode, getToken } from '@auth/core/jwt';
+import { decode, encode, getToken } from '@auth/core/jwt';
 import { getRequestListener } from '@hono/node-server';
 import express from 'express';
 import { Revokd } from 'revokd';
 import { checkSession, logoutOtherDevices, protect, unavailable } from 'revokd/authjs';
 import { protectGetServerSession, protectGetToken } from 'revokd/authjs';
 import { Browser, startProvider } from './browser.js';
-import { SECRET, singleNode, stop } from './cluster.js';
+import { SECRET, singleNode, stop, withoutWaiting } from './cluster.js';
 
 const require = createRequire(import.meta.url);
 const { default: NextAuth, getServerSession } = require('next-auth/next');
@@ -26,9 +27,11 @@ const versions = {
     handler: (config) =>
       getRequestListener((request) => Auth(request, { ...config, trustHost: true, basePath: '/api/auth' }), {
         overrideGlobalObjects: false,
+        errorHandler: ({ status }) => new Response('', { status }),
       }),
     token: ({ cookie }, get = getToken, raw) => get({ req: { headers: { cookie } }, secret: SECRET, raw }),
-    jwt: { decode, getToken },
+    jwt: { decode, encode, getToken },
+    cookie: 'authjs.session-token',
     decodeParams: ({ cookies }, salt = 'authjs.session-token') => ({ token: cookies[salt], secret: SECRET, salt }),
     sub: (user) => `local:${user}`,
   },
@@ -49,19 +52,43 @@ const versions = {
         const pairs = (headers.cookie ?? '').split('; ').map((pair) => pair.split('=').map(decodeURIComponent));
         const cookies = Object.fromEntries(pairs);
         const nextauth = path.split('/').slice(3);
-        return NextAuth({ method, headers, body, cookies, query: { ...query, nextauth } }, res, config);
+        const request = { method, headers, body, cookies, query: { ...query, nextauth } };
+        return NextAuth(request, res, config).catch(({ status }) => res.sendStatus(status ?? 500));
       }),
     token: ({ cookies }, get = jwt4.getToken, raw) => get({ req: { cookies, headers: {} }, secret: SECRET, raw }),
     jwt: jwt4,
+    cookie: 'next-auth.session-token',
     decodeParams: ({ cookies }) => ({ token: cookies['next-auth.session-token'], secret: SECRET }),
     sub: (user) => user,
   },
 };
 
+// Only Auth.js 0.41 is installed with @auth/express.
+const { ExpressAuth, getSession } = await import('@auth/express').catch(() => ({}));
+if (ExpressAuth) {
+  const handler = (config) =>
+    express
+      .Router()
+      .use('/api/auth', ExpressAuth({ ...config, trustHost: true }))
+      .get('/page', async (req, res) => res.json(await getSession(req, { ...config, trustHost: true })))
+      .use((error, req, res, next) => (error.status ? res.sendStatus(error.status) : next(error)));
+  versions['@auth/express'] = { ...versions['Auth.js'], handler, sub: (user) => `local:${user}` };
+}
+
 test('OAuth logins', async (t) => {
   const [node, provider] = await Promise.all([singleNode(), startProvider(t)]);
   const revokd = new Revokd({ url: node.url, timeoutMs: 60_000, maxLagMs: 0, log() {} });
   t.after(() => Promise.all([revokd.close(), stop(node.child)]));
+
+  /** Returns a client that fails as in an outage while its member `down` is set. */
+  function flaky() {
+    const client = { down: false };
+    const gone = withoutWaiting(new Revokd({ url: 'http://127.0.0.1:1', log() {} }));
+    for (const name of ['checkClaims', 'revokeSession']) {
+      client[name] = (...args) => (client.down ? gone : revokd)[name](...args);
+    }
+    return Object.assign(client, { ready: () => (client.down ? gone.ready(0) : revokd.ready()) });
+  }
 
   /** `profile` goes to the providers, and `own` to the configuration. */
   async function serve(t, version, { profile, ...own } = {}, through = revokd) {
@@ -82,7 +109,7 @@ test('OAuth logins', async (t) => {
 
   for (const [name, version] of Object.entries(versions)) {
     const users = (...browsers) => Promise.all(browsers.map((browser) => browser.user()));
-    const [ann, bob] = ['ann', 'bob'].map((user) => `${user}-${name.slice(0, 4)}`);
+    const [ann, bob, cyd] = ['ann', 'bob', 'cyd'].map((user) => `${user}-${name.slice(0, 4)}`);
 
     await t.test(`${name}: logouts reach every device and every copy, and log no stack`, async (t) => {
       const { login, errors } = await serve(t, version);
@@ -116,9 +143,9 @@ test('OAuth logins', async (t) => {
         session: ({ token }) => ({ user: { name: token?.sub ?? 'anybody' } }),
       };
       const { login } = await serve(t, version, { callbacks });
-      const [browser, stranger] = [await login('cyd'), await login('stranger')];
-      assert.deepEqual(await users(browser, stranger), [version.sub('cyd'), undefined]);
-      await revokd.blockUser(version.sub('cyd'));
+      const [browser, stranger] = [await login(cyd), await login('stranger')];
+      assert.deepEqual(await users(browser, stranger), [version.sub(cyd), undefined]);
+      await revokd.blockUser(version.sub(cyd));
       assert.equal(await browser.user(), undefined);
     });
 
@@ -139,23 +166,27 @@ test('OAuth logins', async (t) => {
     await t.test(`${name}: with a database, a revoked cookie links no account to its user`, async (t) => {
       const links = {};
       const adapter = {
-        createUser: (user) => ({ ...user, id: `${name}/${user.name}` }),
+        createUser: (user) => ({ ...user, id: `${ann}/${user.name}` }),
         getUser: (id) => ({ id, name: id }),
         getUserByAccount: () => null,
         getUserByEmail: () => null,
         linkAccount: ({ providerAccountId, userId }) => void (links[providerAccountId] = userId.split('/')[1]),
       };
       const own = { adapter, session: { strategy: 'jwt' } };
-      const log = [];
-      await serve(t, version, own, new Revokd({ url: node.url, log: (line) => log.push(line) }));
-      assert.match(log.join(), /can link another account/);
+      await assert.rejects(serve(t, version, own), /jwt: \{ decode \}/);
+      protect(revokd, { ...own, providers: [{ type: 'email' }, () => ({ type: 'credentials' })] }); // These link none.
 
-      const browser = await (await serve(t, version, { ...own, jwt: { decode: version.jwt.decode } })).login('ida');
+      const client = flaky();
+      const { login } = await serve(t, version, { ...own, jwt: { decode: version.jwt.decode } }, client);
+      const browser = await login('ida');
+      client.down = true;
+      await browser.login(provider, 'in an outage', 'second');
+      client.down = false;
       await browser.copy().login(provider, 'before', 'second');
-      await revokd.blockUser(`${name}/ida`);
+      await revokd.blockUser(`${ann}/ida`);
       assert.equal(await browser.copy().user(), undefined);
       await browser.copy().submit('/api/auth/signout'); // counts although the user is blocked
-      await revokd.unblockUser(`${name}/ida`);
+      await revokd.unblockUser(`${ann}/ida`);
       await browser.login(provider, 'after', 'second');
       assert.deepEqual(links, { ida: 'ida', before: 'ida', after: 'after' });
     });
@@ -170,11 +201,47 @@ test('OAuth logins', async (t) => {
       }
     });
 
-    await t.test(`${name}: an outage gives 503 in the guard, and no session without it`, async (t) => {
-      const down = { checkClaims: async () => ({ verdict: 'unknown', cause: 'unanswered', message: '' }) };
-      const browser = await (await serve(t, version, {}, down)).login('eve');
-      assert.equal((await unavailable(down, await version.token(browser))).status, 503);
-      assert.equal(await browser.user(), undefined);
+    await t.test(`${name}: in an outage a session and a sign-out fail, and the cookie stays`, async (t) => {
+      const [client, signOut] = [flaky(), t.mock.fn()];
+      const browser = await (await serve(t, version, { events: { signOut } }, client)).login('eve');
+      const [thief, token] = [browser.copy(), await version.token(browser)];
+      client.down = true;
+      assert.equal((await unavailable(client, token)).status, 503);
+      assert.equal((await browser.send('/api/auth/session')).status, 503);
+      if (name === '@auth/express') assert.equal((await browser.send('/page')).status, 503);
+      assert.equal((await browser.submit('/api/auth/signout')).status, 503);
+      assert.deepEqual([await version.token(browser), signOut.mock.callCount()], [token, 0]);
+
+      client.down = false;
+      assert.equal(await browser.user(), 'eve');
+      await browser.submit('/api/auth/signout');
+      assert.deepEqual([await users(browser, thief), signOut.mock.callCount()], [[undefined, undefined], 1]);
+    });
+
+    await t.test(`${name}: a login by credentials needs a stable id`, async (t) => {
+      const id = randomUUID();
+      const fromRow = { jwt: ({ token, user }) => (user ? { ...token, sub: user._id } : token) };
+      for (const [user, callbacks, want] of [[{ _id: 'row' }], [{ _id: 'row' }, fromRow, 'row'], [{ id }, {}, id]]) {
+        const options = { authorize: () => ({ ...user }) };
+        const providers = [{ id: 'own', name: 'own', type: 'credentials', authorize: () => null, options }];
+        const { base, errors } = await serve(t, version, { providers, callbacks });
+        const browser = new Browser(base);
+        const { status } = await browser.submit('/api/auth/callback/own');
+        assert.equal((await version.token(browser))?.sub, want);
+        if (!want && status !== 500) assert.match(errors.join(), /needs a stable id/);
+      }
+    });
+
+    await t.test(`${name}: a cookie from before the adapter ends if a logout could miss it`, async (t) => {
+      const { base } = await serve(t, version);
+      const [id, iat] = [randomUUID(), Math.floor(Date.now() / 1000)];
+      const own = { sub: id, sid: randomUUID(), login_at: iat, login_end: iat + 3600 };
+      for (const [claims, want] of [[{ sub: 'row-8' }, 'Old'], [{ sub: id }], [{}], [own, 'Old']]) {
+        const params = { ...version.decodeParams({ cookies: {} }), token: { name: 'Old', ...claims } };
+        const browser = new Browser(base, { [version.cookie]: await version.jwt.encode(params) });
+        assert.equal((await version.token(browser, protectGetToken(revokd, version.jwt.getToken)))?.name, want);
+        assert.equal(await browser.user(), want);
+      }
     });
   }
 
@@ -187,6 +254,7 @@ test('OAuth logins', async (t) => {
       () => getServerSession(...args, config),
       () => replacement(...args, config),
       () => replacement(...args, { secret: SECRET, logger: config.logger }),
+      () => replacement(...args, { secret: SECRET, adapter: {}, session: { strategy: 'jwt' } }),
     ];
     for (const read of ways) assert.equal((await read()).user.name, 'fay');
     await revokd.blockUser('fay');

@@ -40,6 +40,13 @@ for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt']]) {
       assert.match((await promisify(execFile)('sh', ['-ec', commands], { env })).stdout, /0 problems/);
     });
 
+    await t.test('a login by JSON works, and one without a body is refused', async () => {
+      const body = JSON.stringify({ user: 'ann', password: 'tulip' });
+      const send = (init) => fetch(`${url}/login`, { method: 'POST', ...init });
+      const token = await (await send({ body, headers: { 'content-type': 'application/json' } })).text();
+      assert.deepEqual([...(await statuses(token)), (await send()).status], [200, 401]);
+    });
+
     await t.test('a forged token logs nobody out', async () => {
       const token = await login();
       const forged = sign(jwt.decode(token), 'the secret of a stranger');
@@ -59,7 +66,7 @@ for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt']]) {
     await t.test('a password reset logs out by the id', async () => {
       const token = await login();
       const other = new Revokd({ url: node.url, timeoutMs: 60_000 });
-      await other.logoutUser('ann').finally(() => other.close());
+      await other.resetPassword('ann', () => {}).finally(() => other.close());
       await until('the logout', async () => (await statuses(token))[0] === 401);
       assert.deepEqual(await statuses(await login()), [200]);
     });

@@ -171,8 +171,35 @@ export async function testRefusals(t, revokd) {
       await Promise.all([event(socket, 'disconnect'), socket.io.engine.close()]);
       await until('the server to notice', () => !io.sockets.sockets.has(id));
     }
-    return { open, drop };
+    return { io, open, drop };
   }
+
+  await t.test('a recovery replays packets and runs handlers only for an active token', async (t) => {
+    const { io, open, drop } = await serveSockets(t, revokd);
+    for (const active of [true, false]) {
+      const [token, seen] = [sign({ sub: 'away' }), []];
+      const socket = await open(token);
+      await drop(socket);
+      if (!active) await revokd.revoke(token);
+      io.once('connection', () => seen.push('handler')).emit('news');
+      socket.io.on('packet', ({ data }) => data?.[0] === 'news' && seen.push('news'));
+      await event(socket.connect(), 'hello', 'connect_error', 'disconnect');
+      assert.deepEqual(seen, active ? ['handler', 'news'] : []);
+    }
+  });
+
+  await t.test('after the store of socket.io is replaced, an unchecked recovery is made again', async (t) => {
+    const { io, open, drop } = await serveSockets(t, revokd);
+    const socket = await open(sign({ sub: 'moved' }));
+    await drop(socket);
+    io.sockets.adapter = Object.create(io.sockets.adapter, {
+      restoreSession: { value: Object.getPrototypeOf(io.sockets.adapter).restoreSession, writable: true },
+    });
+    assert.equal(await event(socket.connect(), 'disconnect'), 'transport close');
+    await until('the server to notice', () => io.sockets.sockets.size === 0);
+    await socket.connect().emitWithAck('data');
+    assert.equal(socket.recovered, true);
+  });
 
   for (const [how, meddle] of Object.entries({
     replaces: (socket) => (socket.data = { room: 1 }),

@@ -73,6 +73,9 @@ forSockets.protect(revokd, new Server().of('/chat'), String);
 export async function reasons(request: Request, any: string) {
   await revokd.logout(request);
   await revokd.logoutOtherDevices(request, { refreshToken: 'a.b.c', reason: 'password_changed' });
+  await revokd.changePassword(request, async () => 1, { refreshToken: any });
+  await revokd.resetPassword(1, () => {}, { issuer: any });
+  await forAuth.changePassword(revokd, {}, () => {});
   await revokd.revokeUser(1, { reason: any });
   await revokd.revoke('a.b.c', { reason: 'LOGOUT', scope: 'session' });
   await revokd.logout(verified(any), { refreshToken: verified(any) });

@@ -192,22 +192,21 @@ for (const [title, Class] of [
 
     await t.test('fresh reads, rotations, revocations and kept tokens', () => stateEach(revokd, active));
 
-    await t.test('a subclass sees the text in the calls that adapters and the client make', async (t) => {
+    await t.test('a subclass sees the text in the calls that adapters make', async (t) => {
       const seen = [];
       const own = new (class extends Class {
         logout = (token) => (seen.push(token), super.logout(token));
-        revoke = (token, options) => (seen.push(token), super.revoke(token, options));
       })({ url, timeoutMs: 60_000, settleMs: 0, log() {} });
       t.after(() => own.close());
       const exp = Math.floor(Date.now() / 1000) - 7200;
       const [token, revoked] = tokensOf(2);
-      const expired = sign({ sub: 'pia', iat: exp - 60, exp });
+      const expired = sign({ sub: 'pia', sid: randomUUID(), iat: exp - 60, exp });
       for (const one of [token, expired]) {
         await logOut(await through(t, bearer(one), passportOf(own, { secretOrKey: SECRET, ignoreExpiration: true })));
       }
 
       await forMcp.protectProvider(own, mcpVerifier({})).revokeToken({}, { token: revoked });
-      assert.deepEqual(seen, [token, expired, expired, revoked]);
+      assert.deepEqual(seen, [token, expired, revoked]);
       for (const one of seen) assert.equal((await revokd.check(one)).verdict, 'revoked');
       await assert.rejects(own.logout(revoked), refused, 'the statement has ended with its call');
     });
@@ -244,11 +243,6 @@ for (const [title, Class] of [
           }
         }
         return through(t, bearer(sign(claims, FORGER)), passportOf(revokd, undefined, Decoding));
-      },
-      'a Hono that ignores headerName'(t, claims) {
-        const headers = { ...bearer(sign({ sub: 'stranger' })), 'x-token': `Bearer ${sign(claims, FORGER)}` };
-        const older = (options) => hono.jwt({ ...options, headerName: undefined });
-        return throughHono(revokd, headers, { headerName: 'x-token' }, older);
       },
       'an MCP verifier that returns another token'(t, claims) {
         const verifyAccessToken = async () => ({ token: sign(claims, FORGER), scopes: [], expiresAt: 2 ** 32 });
@@ -288,7 +282,7 @@ test('only the application overrides the key of a node', async (t) => {
 
   const [token] = tokensOf(1);
   const exp = Math.floor(Date.now() / 1000) - 7200;
-  for (const one of [token, sign({ sub: 'gateway', iat: exp - 60, exp })]) {
+  for (const one of [token, sign({ sub: 'gateway', sid: randomUUID(), iat: exp - 60, exp })]) {
     const request = await through(t, bearer(one), passportOf(revokd, { secretOrKey: SECRET, ignoreExpiration: true }));
     assert.equal((await logOut(request))?.status, 400);
   }
@@ -296,13 +290,13 @@ test('only the application overrides the key of a node', async (t) => {
   assert.deepEqual(await active(token), [true]);
 });
 
-test("MCP's revocation endpoint asks the verifier only after a refusal", async (t) => {
+test("MCP's revocation endpoint does not ask the verifier, and fails for a key that the node lacks", async (t) => {
   const { revokd, active } = await clientOf(t, Revokd);
   const [[token], ran] = [tokensOf(1), t.mock.fn()];
   const provider = forMcp.protectProvider(revokd, mcpVerifier({ ran }));
   await provider.revokeToken({}, { token });
   assert.deepEqual([await active(token), ran.mock.callCount()], [[false], 0]);
-  await provider.revokeToken({}, { token: sign({ sub: 'mia' }, FORGER) });
+  await assert.rejects(provider.revokeToken({}, { token: sign({ sub: 'mia' }, REFRESH_SECRET) }), { status: 400 });
 });
 
 test("a user's logout spares the token of a gateway, whose key the node lacks", async (t) => {

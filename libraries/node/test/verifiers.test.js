@@ -4,12 +4,15 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
+import { promisify } from 'node:util';
 import cors from '@fastify/cors';
 import fastifyJwt from '@fastify/jwt';
 import { revocationHandler } from '@modelcontextprotocol/sdk/server/auth/handlers/revoke.js';
 import { build } from 'esbuild';
 import express from 'express';
 import fastify from 'fastify';
+import { Hono } from 'hono';
+import { jwt as honoJwt } from 'hono/jwt';
 import jwt from 'jsonwebtoken';
 import { Revokd } from 'revokd';
 import * as forAuth from 'revokd/authjs';
@@ -31,25 +34,21 @@ test('verifiers', async (t) => {
   t.after(() => Promise.all([revokd.close(), stop(node.child)]));
   const revoked = async (token = login()) => (await revokd.logout(token), token);
 
-  await t.test('Fastify: jwt.verify withholds the reply and logs, and throws once the verdict is cached', async (t) => {
-    let runs = 0;
-    const send = await inFastify(async ({ server, body }, reply) => {
-      reply.header('access-control-allow-origin', '*');
-      server.jwt.verify(body);
-      runs++;
-      reply.raw.setHeader('x-token', 'new');
-      reply.header('set-cookie', 't=new').send('new');
-      assert.equal(reply.sent, true);
-    })(revokd, t);
-    const token = await revoked();
-    for (const { status, headers } of [await send(token), await send(token)]) {
-      const values = ['access-control-allow-origin', 'set-cookie', 'x-token'].map((name) => headers.get(name));
-      assert.deepEqual([status, values, runs], [401, ['*', null, null], 1]);
+  await t.test('Fastify: jwt.verify throws and logs, unless the running request has accepted that token', async (t) => {
+    const advice = /use await promisify\(app.jwt.verify\)\(token\)/;
+    for (const choices of [{}, { options: {}, inBody: true }]) {
+      const send = await inFastify(async ({ server, body }) => server.jwt.verify(body), choices)(revokd, t);
+      for (const token of [login(), await revoked()]) assert.match(await (await send(token)).text(), advice);
     }
-    assert.match(log.join(), /jwt.verify .* revoked/);
-    const tokens = await Promise.all([0, 1, 2, 3, 4, 5].map((i) => (i % 2 ? revoked() : login())));
-    const bodies = await Promise.all(tokens.map(async (token) => (await send(token)).text()));
-    assert.deepEqual(bodies.map((body) => body === 'new'), [true, false, true, false, true, false]);
+    assert.match(log.join(), advice);
+
+    let later;
+    const route = async ({ server, body }, { raw }) => {
+      later = assert.rejects(once(raw, 'close').then(() => server.jwt.verify(body)), advice);
+      return server.jwt.verify(body);
+    };
+    assert.equal((await (await inFastify(route, { options: {} })(revokd, t))(login())).status, 200);
+    await later;
   });
 
   for (const [name, way] of Object.entries(ways)) {
@@ -74,13 +73,16 @@ test('verifiers', async (t) => {
 
   await testDifferences(t, revokd);
 
-  await t.test('a token that may have been evicted is never accepted in silence', async (t) => {
+  await t.test('a token whose revocation may have been evicted is rejected, and the log says why', async (t) => {
     const old = Math.floor(Date.now() / 1000) - 7200;
     for (const [name, way] of Object.entries(ways)) {
       const warnings = [];
       const client = { check: (token) => revokd.check(token), warn: (_, message) => warnings.push(message) };
       const send = await way(client, t, { times: { ignoreExpiration: true } });
-      if ((await send(login({ iat: old, exp: old + 60 }))).ok) assert.match(warnings.join(), /ignores exp/, name);
+      const { ok } = await send(login({ iat: old, exp: old + 60 })); // testDifferences shows where that passes
+      assert.deepEqual(warnings, [], name);
+      assert.equal((await send(login({ iat: old, exp: old + 60, sid: undefined }))).ok, false, name);
+      if (ok) assert.match(warnings.join(), /give tokens a sid/, name);
     }
   });
 
@@ -156,18 +158,37 @@ test('verifiers', async (t) => {
     assert.equal((await app.inject({ url: '/', headers: bearer(await revoked()) })).statusCode, 401);
   });
 
-  await t.test('an adapter that covers nothing says so', async (t) => {
-    const warnings = [];
-    const client = { check: assert.fail, warn: (_, message) => warnings.push(message) };
-    const inject = (app, options) => app.addHook('onRequest', forFastify.protect(client, options)).inject('/');
-    await inject(fastify(), { required: false });
-    assert.match(warnings.splice(0).join(), /no verifier of @fastify\/jwt/);
+  await t.test('an adapter that covers nothing fails each request', async (t) => {
+    const client = { check: assert.fail };
+    const hooked = (app, options) => app.addHook('onRequest', forFastify.protect(client, options)).get('/', () => '');
+    const older = await fastify().register(fastifyJwt, { secret: SECRET });
+    delete older.jwt.lookupToken;
+    for (const app of [hooked(fastify(), { required: false }), hooked(older, { required: false })]) {
+      for (let i = 0; i < 2; i++) assert.match((await app.inject('/')).body, /finds no verifier/);
+    }
     const namespaced = await fastify().register(fastifyJwt, { secret: SECRET, namespace: 'a' });
-    assert.match((await inject(namespaced, {})).body, /required: false/);
+    assert.match((await hooked(namespaced, {}).inject('/')).body, /required: false/);
 
     const other = () => (request, _, next) => ((request.auth = { sub: 'ann' }), next());
-    await (await inExpress(() => forExpress.protect(client, other, {}))(client, t))(login());
-    assert.match(warnings.join(), /without calling isRevoked/);
+    const response = await (await inExpress(() => forExpress.protect(client, other, {}))(client, t))(login());
+    assert.match(await response.text(), /does not call isRevoked/);
+
+    const ignoring = (options) => honoJwt({ ...options, headerName: undefined });
+    const guard = forHono.protect(client, ignoring, { secret: SECRET, alg: 'HS256', headerName: 'x-token' });
+    const app = new Hono().use(guard).onError(({ message }, c) => c.text(message, 500));
+    const headers = { ...bearer(await revoked()), 'x-token': `Bearer ${login()}` };
+    assert.match(await (await app.request('/', { headers })).text(), /ignores headerName/);
+  });
+
+  await t.test('Fastify: routes outside the plugin that has @fastify/jwt go on', async () => {
+    const app = fastify().addHook('onRequest', forFastify.protect(revokd, { required: false }));
+    app.get('/public', async () => '').register(async (child) => {
+      await child.register(fastifyJwt, { secret: SECRET });
+      child.get('/private', (request) => request.jwtVerify());
+    });
+    const headers = bearer(await revoked());
+    const status = async (url) => (await app.inject({ url, headers })).statusCode;
+    assert.deepEqual([await status('/public'), await status('/none'), await status('/private')], [200, 404, 401]);
   });
 
   await t.test('a replacement for something that is missing fails at the start', () => {
@@ -194,15 +215,12 @@ test('verifiers', async (t) => {
       [async (r) => r.server.jwt.decode(r.body), await revoked()],
       [(r) => r.jwtVerify({ ignoreExpiration: true }), login({ iat: old, exp: old + 60 })],
       [(r) => r.jwtVerify().then(assert.fail, () => (assert.equal(r.user, null), 'guest')), await revoked()],
-      [(r) => (r.server.jwt.verify(r.body), revokd.check(r.body)), await revoked()],
-      [(r) => revokd.checkClaims(r.server.jwt.verify(r.body)), await revoked()],
     ]) {
       assert.equal((await (await inFastify(route)(revokd, t))(token)).status, 200, String(route));
     }
-    assert.match(log.join(), /a verifier ignores exp/);
   });
 
-  await t.test('Fastify: an outage behind jwt.verify gives 503, and a long one stops the handler', async (t) => {
+  await t.test('Fastify: an outage behind jwt.verify gives 503, and stops the handler', async (t) => {
     // A wrong credential makes an outage old at once.
     const url = await listen(t, createServer((_, response) => response.writeHead(401).end()));
     const denied = new Revokd({ url, timeoutMs: 60_000, log: () => {} });
@@ -210,26 +228,26 @@ test('verifiers', async (t) => {
     let runs = 0;
     const send = await inFastify(async ({ server, body }, reply) => {
       try {
-        server.jwt.verify(body);
+        await promisify(server.jwt.verify)(body);
         runs++;
-        await denied.allowNow(body);
       } catch {
         reply.code(401);
       }
       return '';
     })(denied, t);
-    assert.deepEqual([(await send(login())).status, (await send(login())).status, runs], [503, 503, 1]);
+    assert.deepEqual([(await send(login())).status, (await send(login())).status, runs], [503, 503, 0]);
   });
 
-  await t.test('Fastify: a second token does not replace the one that a request logs out', async (t) => {
-    const route = (r) => r.jwtVerify(fromBody).then(() => revokd.logout(r));
+  await t.test('Fastify: a logout behind two verifiers ends both tokens', async (t) => {
+    let first;
+    const route = (r) => ((first = r.server.jwt.lookupToken(r)), r.jwtVerify(fromBody).then(() => revokd.logout(r)));
     const token = login();
     assert.equal((await (await inFastify(route, { options: {}, inBody: true })(revokd, t))(token)).status, 200);
-    await revokd.allow(token);
+    for (const one of [first, token]) await assert.rejects(revokd.allow(one), { name: 'RevokedError' });
   });
 
   await t.test('Fastify: a route that verifies and rotates keeps the grace period and detects reuse', async (t) => {
-    for (const verify of [(r) => r.jwtVerify(), (r) => r.server.jwt.verify(r.body)]) {
+    for (const verify of [(r) => r.jwtVerify(), (r) => promisify(r.server.jwt.verify)(r.body)]) {
       const send = await inFastify(async (r) => (await verify(r), login(await revokd.rotate(r.body))))(revokd, t);
       const first = login();
       const next = await (await send(first)).text();

@@ -5,6 +5,7 @@
 //
 //   times     ignoreExpiration, clockTolerance and maxAge, as jsonwebtoken takes them
 //   settings  the options of the adapter
+//   broken    functions that run in place of the application's, by name
 //   ran       called with the name of each function of the application that runs
 import assert from 'node:assert/strict';
 import { createHmac, createSign, generateKeyPairSync, randomUUID } from 'node:crypto';
@@ -45,9 +46,9 @@ export async function listen(t, server) {
 }
 
 /** Returns a function of the application that reports its calls. */
-const counted =
-  ({ ran }, name, own) =>
-  (...args) => (ran?.(name), own(...args));
+export const counted =
+  ({ ran, broken }, name, own) =>
+  (...args) => (ran?.(name), (broken?.[name] ?? own)(...args));
 
 /** The application's own denylist. */
 const isDenied = (claims) => claims.denied === true;
@@ -84,9 +85,9 @@ const strategyOptions = (choices) => ({
 export const inPassport = (middleware) =>
   inExpress((revokd, choices) => {
     const Class = revokd ? forPassport.protect(revokd, Strategy, choices.settings) : Strategy;
+    const own = (claims, done) => done(null, !isDenied(claims) && claims);
     function verify(claims, done) {
-      choices.ran?.(`the callback of ${this?.name}`);
-      done(null, !isDenied(claims) && claims);
+      return counted(choices, `the callback of ${this?.name}`, own)(claims, done);
     }
     return middleware(new Passport().use(new Class(strategyOptions(choices), verify)));
   });
@@ -110,6 +111,7 @@ export const inFastify =
     return (token) => fetch(url, { method: 'POST', headers: bearer(inBody ? login() : token), body: token });
   };
 export const fromBody = { extractToken: ({ body }) => body };
+const verifyBody = async ({ server, body }) => server.jwt.verify(body);
 const second = (more) => ({
   plugins: [{ namespace: 'a' }, { namespace: 'b', verify: fromBody, ...more }],
   inBody: true,
@@ -141,9 +143,9 @@ const inHonoRoute = (own, argumentsOf) =>
 const verifierOf = (choices) => counted(choices, 'verify', (token) => jwt.verify(token, SECRET, choices.times));
 
 /** The usual middleware of an application that uses socket.io without the adapter. */
-const ownLogin = (verify) => (socket, next) => {
+const ownLogin = (verify) => async (socket, next) => {
   try {
-    socket.data.auth = verify(socket.handshake.auth.token);
+    assert.ok((socket.data.auth = await verify(socket.handshake.auth.token)));
     next();
   } catch {
     next(Object.assign(new Error('the token is not valid'), { data: { status: 401 } }));
@@ -173,9 +175,9 @@ export const mcpVerifier = (choices) => ({
   async verifyAccessToken(token) {
     try {
       // The SDK checks this time in place of exp.
-      return { token, scopes: [], expiresAt: 2 ** 32, extra: verifierOf(choices)(token) };
-    } catch ({ message }) {
-      throw new InvalidTokenError(message);
+      return { token, scopes: [], expiresAt: 2 ** 32, extra: await verifierOf(choices)(token) };
+    } catch (error) {
+      throw new InvalidTokenError(error?.message);
     }
   },
 });
@@ -199,10 +201,11 @@ export const ways = {
   'Fastify: jwtVerify of a namespace': inFastify((r) => r.bJwtVerify(), second()),
   'Fastify: a renamed jwtVerify': inFastify((r) => r.renew(), renamed),
   'Fastify: a renamed jwtVerify(callback)': inFastify((r) => promisify(r.renew).call(r), renamed),
-  'Fastify: jwt.verify(token)': inFastify(async ({ server, body }) => server.jwt.verify(body)),
-  'Fastify: jwt.verify behind another hook': inFastify((r) => r.server.jwt.verify(r.body), { earlier: async () => {} }),
+  'Fastify: jwt.verify(token) behind the hook': inFastify(verifyBody, { options: {} }),
+  'Fastify: jwt.verify behind two hooks': inFastify(verifyBody, { options: {}, earlier: async () => {} }),
+  'Fastify: jwt.verify(token, callback)': inFastify(({ server, body }) => promisify(server.jwt.verify)(body)),
   'Fastify: jwt.verify(token, {}, callback)': inFastify(({ server, body }) => promisify(server.jwt.verify)(body, {})),
-  'Fastify: jwt.verify of a namespace': inFastify(async ({ server, body }) => server.jwt.b.verify(body), second()),
+  'Fastify: jwt.verify of a namespace': inFastify(({ server, body }) => promisify(server.jwt.b.verify)(body), second()),
   'Fastify: jwt.verify with a key function': inFastify((r) => r.server.jwt.verify(r.body, { key: async () => SECRET })),
 
   'Passport: authenticate': inPassport((passport) => passport.authenticate('jwt', { session: false })),

@@ -1,119 +1,134 @@
 import type { Client } from '../client.js';
 import { isObject, text } from '../protocol.js';
-import { sleep } from '../timers.js';
-import { RevokedError, WriteError } from '../verdict.js';
-import type { Receipt } from '../writes.js';
+import { RevokedError, UnknownError } from '../verdict.js';
+import { type Logger, own, protectLogger } from './authjs/logger.js';
 import { activeToken, checkSession, loginOf, withoutUser, withUser } from './authjs/session.js';
 import type { Checks, Token } from './authjs/session.js';
-import { needFunction, publicMessage, warn } from './request.js';
+import { type Provider, type SignIn, UserIds } from './authjs/user-ids.js';
+import { needFunction, publicMessage } from './request.js';
 
+export { changePassword, logoutOtherDevices } from './authjs/logouts.js';
 export { protectWithAuth } from './authjs/with-auth.js';
 export { checkSession };
 
 type Sessions = Pick<Client, 'checkClaims' | 'revokeSession'>;
 type Decode = (params: { req?: Request }) => Token | null | Promise<Token | null>;
 
-interface SignIn {
-  user: { id?: unknown };
-  account?: { type?: string; provider: string; providerAccountId: string | number } | null;
-  profile?: Token;
-}
-
 /** The part of the configuration of Auth.js or next-auth 4 that the adapter reads. */
 interface Config {
   adapter?: unknown;
-  providers?: readonly { type?: string }[];
+  providers?: readonly Provider[];
+  logger?: Logger;
   jwt?: { decode?: Decode };
   session?: { strategy?: string; maxAge?: number };
   callbacks?: {
     signIn?: (params: SignIn) => unknown;
-    jwt?: (params: { token: Token; user?: unknown }) => Token | null | Promise<Token | null>;
-    session?: (params: { session: unknown; token: Token | null }) => unknown;
+    jwt?: (params: { token: Token; user?: object }) => Token | null | Promise<Token | null>;
   };
   events?: { signOut?: (message: { token?: Token | null }) => unknown };
 }
 
 const DEFAULT_MAX_AGE = 30 * 86_400;
-const MAX_WAIT_MS = 10_000;
-const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
+
+/** Enough for the restart of a node. */
+const READY_MS = 5000;
 
 /**
  * Returns the configuration with sessions that can be revoked. Auth.js gives its cookie a new `jti` and `iat` whenever
  * the session is read. So the cookie gets a `sid` and the times of the login, and these are checked.
  *
- * Signing out revokes every copy of the cookie. If that write fails, Auth.js logs the error and only deletes the
- * cookie.
+ * Signing out revokes every copy of the cookie. If that fails, or if a session cannot be checked, the call of Auth.js
+ * rejects with an error that has a `status`, and the cookie stays. This needs the `logger` of the result.
  *
  * Without a database, Auth.js gives a user a new random id at each login. The adapter replaces it with `provider:id`,
- * such as `github:4711`, unless your callbacks set one. Cookies from before you added the adapter still have a random
- * id, which a logout everywhere misses: change the secret once to end them. next-auth 4 keeps the provider's id.
+ * such as `github:4711`, unless your callbacks set one. next-auth 4 keeps the provider's id. A login without a stable
+ * id fails. A cookie from before you added the adapter ends if its `sub` is a UUID, which may be such a random id.
  *
  * The claims that the cookie gains are `sid`, `login_at` and `login_end`.
  */
 export function protect<C extends object>(revokd: Sessions, config: C): C {
-  const { adapter, session, callbacks, events } = config as Config;
+  const { adapter, providers, session, callbacks, events, logger } = config as Config;
   if ((session?.strategy ?? (adapter ? 'database' : 'jwt')) !== 'jwt') {
     throw new TypeError('revokd: sessions in a database need no revokd: delete their rows');
   }
   const maxAge = session?.maxAge ?? DEFAULT_MAX_AGE;
+  const linking = protectLinking(revokd, config);
+  const ids = new UserIds(Boolean(adapter));
 
-  // Without a database Auth.js draws a new user id for each OAuth login, so no revocation could name the user.
-  const drawn = new WeakMap<object, unknown>();
-  const signIn = (params: SignIn): unknown => {
-    if (!adapter && hasDrawnId(params)) {
-      const id = stableId(params);
-      if (id) params.user.id = id;
-      else drawn.set(params.user, params.user.id);
-    }
-    return callbacks?.signIn ? callbacks.signIn(params) : true;
+  const signIn = async (params: SignIn): Promise<unknown> => {
+    ids.settle(params);
+    const allowed = callbacks?.signIn ? await callbacks.signIn(params) : true;
+    // Auth.js takes a cookie that cannot be checked for none, and would give the account to a new user for good.
+    if (allowed && linking.jwt && !linksNothing(params.account ?? {})) await own(demandNode(revokd));
+    return allowed;
   };
 
-  const own: Required<Config>['callbacks']['jwt'] = (params) => (callbacks?.jwt ? callbacks.jwt(params) : params.token);
-  const jwt: typeof own = async (params) => {
+  type Jwt = Required<Required<Config>['callbacks']>['jwt'];
+  const theirs: Jwt = (params) => (callbacks?.jwt ? callbacks.jwt(params) : params.token);
+  const jwt: Jwt = async (params) => {
     if (params.user) {
-      const token = await own(params);
+      const token = await theirs(params);
       const at = Math.floor(Date.now() / 1000);
-      if (!token) return null;
-      const sub = text(token.sub ?? params.token.sub);
-      if (!sub || sub === drawn.get(params.user)) {
-        throw new TypeError('revokd: the user needs a stable id: return one from profile(), or set token.sub in jwt()');
-      }
+      if (!token) return token;
+      const sub = ids.demand(params.user, token.sub ?? params.token.sub);
       return { ...token, sub, sid: crypto.randomUUID(), login_at: at, login_end: at + maxAge };
     }
     const login = loginOf(params.token);
-    // Auth.js deletes the cookie after an error. `unavailable` refuses such a request before it gets here.
-    const active = await activeToken(revokd, params.token);
-    if (!active) return null;
-    const token = await own({ ...params, token: { ...active, ...login } });
+    const active = await own(demandSession(revokd, params.token));
+    const token = await theirs({ ...params, token: { ...active, ...login } });
     return token && { sub: active.sub, ...token, ...login };
   };
-  // next-auth 4 does not end the session when `jwt` returns null. It builds one from the cookie, unless this throws.
-  const readSession: Required<Config>['callbacks']['session'] = (params) => {
-    if (!params.token) throw new RevokedError('the session is revoked or has expired');
-    return callbacks?.session ? callbacks.session(params) : params.session;
-  };
+
   const signOut = async (message: { token?: Token | null }): Promise<void> => {
-    if (message.token) await revokd.revokeSession(text(loginOf(message.token).sid), { reason: 'logout' });
+    const sid = message.token && text(loginOf(message.token).sid); // A cookie without one is not accepted.
+    if (sid) await own(revokd.revokeSession(sid, { reason: 'logout' }));
     await events?.signOut?.(message.token ? { ...message, token: withUser(message.token) } : message);
   };
-  const wrapped = { ...callbacks, signIn, jwt, session: readSession };
-  return { ...config, ...protectLinking(revokd, config), callbacks: wrapped, events: { ...events, signOut } };
+
+  return {
+    ...config,
+    ...linking,
+    ...(providers && { providers: providers.map((one) => ids.watch(one)) }),
+    callbacks: { ...callbacks, signIn, jwt },
+    events: { ...events, signOut },
+    logger: protectLogger(logger),
+  };
 }
 
 /** With a database, a login links its account or passkey to the user of the cookie. Only `decode` sees that cookie. */
 function protectLinking(revokd: Checks, { adapter, providers, jwt }: Config): Config {
-  if (!adapter || providers?.every(({ type }) => type === 'credentials' || type === 'email')) return {};
-  const own = jwt?.decode;
-  if (!own) {
-    warn(revokd, 'linking', 'a revoked cookie can link another account to its user: give protect jwt: { decode }');
-    return {};
+  if (!adapter || providers?.every((one) => linksNothing(typeof one === 'function' ? one({}) : one))) return {};
+  const theirs = jwt?.decode;
+  if (!theirs) {
+    throw new TypeError(
+      'revokd: with an adapter, a revoked cookie could link another account to its user: import decode from ' +
+        'next-auth/jwt or @auth/core/jwt, and give protect jwt: { decode }',
+    );
   }
   const decode: Decode = async (params) => {
-    const token = await own(params);
+    const token = await theirs(params);
     if (!token?.sub) return token; // the cookies for state and PKCE
     return (await checkSession(revokd, token)).verdict === 'active' ? token : withoutUser(token);
   };
   return { jwt: { ...jwt, decode } };
+}
+
+/** It throws for a session that has ended, because next-auth 4 would go on if `jwt` returned null. */
+async function demandSession(revokd: Checks, token: Token): Promise<Token> {
+  const active = await activeToken(revokd, token);
+  if (!active) throw new RevokedError('the session is revoked or has expired');
+  return active;
+}
+
+function linksNothing({ type }: { type?: string }): boolean {
+  return type === 'credentials' || type === 'email';
+}
+
+/** next-auth 4 shows the message to the user, and that of `ready` has the addresses of the nodes. */
+async function demandNode(revokd: Partial<Client>): Promise<void> {
+  await revokd.ready?.(READY_MS).catch((cause: unknown) => {
+    throw new UnknownError('unanswered', 'the session cannot be judged now', { cause });
+  });
 }
 
 /** Returns a replacement for `getToken` or `decode`: null for a revoked session, and UnknownError in an outage. */
@@ -128,52 +143,21 @@ export function protectGetToken<F extends (params: never) => unknown>(revokd: Ch
 }
 
 /** Returns a replacement for `getServerSession` of next-auth 4, which checks the session whatever options it gets. */
-export function protectGetServerSession<F extends (...args: never[]) => unknown>(revokd: Sessions, own: F): F {
-  needFunction('getServerSession', own);
+export function protectGetServerSession<F extends (...args: never[]) => unknown>(revokd: Sessions, get: F): F {
+  needFunction('getServerSession', get);
   const replacement = (...args: (object | undefined)[]): unknown => {
     const at = args.length < 2 ? 0 : 2;
-    args[at] = protect(revokd, args[at] ?? {});
-    return own(...(args as never[]));
+    args[at] = protect(revokd, { ...args[at], providers: [] }); // It drops them anyway.
+    return get(...(args as never[]));
   };
   return replacement as unknown as F;
 }
 
 /**
- * Takes the result of `getToken`, and returns a response with the status 503 if the session cannot be judged. Call it
- * before Auth.js, which would log the user out.
+ * Takes the result of `getToken`, and returns a response with the status 503 if the session cannot be judged. It suits
+ * a middleware in a host that answers 500 to every error, and reads the request's Revokd-After, which Auth.js hides.
  */
 export async function unavailable(revokd: Checks, token: Token | null, req?: Request): Promise<Response | undefined> {
   const verdict = token && (await checkSession(revokd, token, req));
   return verdict?.verdict === 'unknown' ? new Response(publicMessage(verdict), { status: 503 }) : undefined;
-}
-
-/**
- * Takes the result of `getToken`, and logs out the other sessions of its user. Like the client's method, which needs a
- * token that the node can read, it resolves when a new login works.
- */
-export async function logoutOtherDevices(revokd: Pick<Client, 'revokeUser'>, token: Token): Promise<Receipt> {
-  const keep = [{ session: text(loginOf(token).sid) }];
-  const receipt = await revokd.revokeUser(text(token.sub), { keep, reason: 'logout' });
-  const missed = receipt.notes.find(({ kind }) => kind.startsWith('void_'));
-  if (missed) throw new WriteError(503, 'void', missed.message);
-  // The next login gets its time from this clock.
-  const waitMs = (receipt.usableAfter?.getTime() ?? 0) - Date.now();
-  if (waitMs > MAX_WAIT_MS) throw new WriteError(503, 'next_login', `a new login works only in ${waitMs} ms`);
-  if (waitMs > 0) await sleep(waitMs + 2);
-  return receipt;
-}
-
-/** next-auth 4 keeps the provider's id. */
-function hasDrawnId({ user, account }: SignIn): boolean {
-  const oauth = account?.type === 'oauth' || account?.type === 'oidc';
-  return oauth && String(user.id) !== String(account.providerAccountId);
-}
-
-/** Returns `provider:id`, because two providers may give different people the same id. */
-function stableId({ account, profile }: SignIn): string | undefined {
-  if (!account) return undefined;
-  const given = String(account.providerAccountId);
-  // Auth.js draws this id too if `profile()` returns none. A UUID that the provider has not sent may be such a one.
-  const id = RANDOM_UUID.test(given) && !JSON.stringify(profile ?? {}).includes(given) ? text(profile?.sub) : given;
-  return id ? `${account.provider}:${id}` : undefined;
 }

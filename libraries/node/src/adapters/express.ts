@@ -1,7 +1,7 @@
 import { accept, type Accepts } from '../accepted.js';
 import { unknown, UnknownError, type Verdict } from '../verdict.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { answer, canAnswer, checkRequest, demandInPublic, warn } from './request.js';
+import { answer, canAnswer, checkRequest, demandInPublic } from './request.js';
 import type { Checks, UnknownOptions, WithHeaders } from './request.js';
 
 type Middleware = (request: WithHeaders, response: unknown, next: (error?: unknown) => unknown) => unknown;
@@ -76,7 +76,9 @@ export function protect<P extends object, M>(
     const before: unknown = Reflect.get(request, requestProperty);
     const done = (error?: unknown): void => {
       if (!error && !visit.verdict && Reflect.get(request, requestProperty) !== before) {
-        warn(revokd, 'expressjwt', 'the middleware has accepted a token without calling isRevoked, so none is checked');
+        Reflect.set(request, requestProperty, before);
+        next(new TypeError('revokd: the middleware does not call isRevoked: give protect expressjwt of express-jwt 8'));
+        return;
       }
       // The application's own isRevoked may have thrown it too.
       const verdict = error instanceof UnknownError && (visit.verdict ?? unknown(error.kind, ''));

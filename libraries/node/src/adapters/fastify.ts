@@ -17,13 +17,12 @@ export interface Options extends OnceOptions, UnknownOptions {
  * Returns an `onRequest` hook that demands an active token. From its first call on, the application's own calls of the
  * verifiers of @fastify/jwt refuse revoked tokens too.
  *
- * The hook finds the verifiers at its first request, also in a minified bundle, and logs a warning if it finds none. A
- * call of `app.jwt.verify` before that request is not checked. Your `extractToken` is called twice, so it must not
- * change the request.
+ * The hook finds the verifiers at its first request, also in a minified bundle, and throws if it finds none. A call of
+ * `app.jwt.verify` before that request is not checked. Your `extractToken` is called twice, so it must not change the
+ * request.
  *
- * `app.jwt.verify` is synchronous and cannot wait for a node. It throws only if the verdict is cached, or in a long
- * outage. Otherwise your handler runs on with a revoked token: its reply is replaced with 401 or 503, and a warning is
- * logged. So await a check before you change data, write to `reply.raw` or accept a WebSocket.
+ * Without a callback, `app.jwt.verify` cannot wait for a node. So it throws, unless the running request has been
+ * accepted with that token. Call `await promisify(app.jwt.verify)(token)` instead.
  */
 export function protect(revokd: Checks, options: Options = {}): (request: Request, reply?: Reply) => Promise<void> {
   refuseOthers(options, ['verifyOnceMs', 'except', 'required', 'throwUnknown']);

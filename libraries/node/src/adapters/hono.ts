@@ -33,10 +33,11 @@ export function protect<O extends object>(
     return (await app.request('/', { headers: { Authorization: `Bearer ${token}` } })).status === 204;
   };
   const admit = async (c: Context, token: string, claims: unknown): Promise<void> => {
+    if (claims !== undefined && place.headerName && !hasClaims(token, claims)) {
+      throw new TypeError('revokd: this Hono ignores headerName and has verified another token: upgrade Hono');
+    }
     await allow(revokd, token, c);
-    // Older versions of Hono ignore headerName, and have then verified another token.
-    const same = claims !== undefined && (!place.headerName || hasClaims(token, claims));
-    accept(c, token, { verified: same, accepts: hasStaticKey ? accepts : undefined });
+    accept(c, token, { verified: claims !== undefined, accepts: hasStaticKey ? accepts : undefined });
   };
 
   return async (c, next) => {

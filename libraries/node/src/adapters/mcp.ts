@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { accept, SIGNED } from '../accepted.js';
 import type { Client } from '../client.js';
-import { aboutToken } from '../protocol.js';
+import { aboutToken, claimsOf } from '../protocol.js';
 import { refuseOthers } from '../settings.js';
 import { stating } from '../statement.js';
 import { isTransient, type WriteError } from '../verdict.js';
@@ -56,50 +56,50 @@ interface Provider {
 }
 
 const UNVERIFIED =
-  '/revoke has failed: the node has no key, and verifyAccessToken rejects the token. For refresh tokens give the ' +
-  'node the key. Or drop protectProvider, verify each token in revokeToken, and call revokd.logout(verified(token))';
+  '/revoke has failed, because the node cannot verify the token. If it is yours, give the node its key. Or drop ' +
+  'protectProvider, verify each token in revokeToken, and call revokd.logout(verified(token))';
 
 /**
  * Changes the provider of `mcpAuthRouter`, so that the SDK's revocation endpoint logs a JWT out.
  *
- * That route answers 500 if the node cannot revoke a token that your provider accepts. Beside a node without a key it
- * does so for every JWT that your `verifyAccessToken` rejects, because that may be a refresh token.
+ * That route answers 500 for a JWT that the node cannot verify, because it may be a refresh token that stays usable.
+ * A node without a key takes the tokens that your `verifyAccessToken` accepts.
  */
 export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>, provider: P): P {
   const own = (provider as Provider).revokeToken?.bind(provider);
   let keyless: boolean | undefined;
+  const accepts = async (token: string): Promise<unknown> =>
+    SIGNED.test(token) && (provider as Provider).verifyAccessToken?.(token);
   const mayMark = async (token: string): Promise<unknown> => {
-    if (!SIGNED.test(token) || !('text' in aboutToken(token))) return false;
     // A node with a key needs no call of the application's verifier, which may be slow.
     keyless ??= await (revokd as Partial<Client>).lacksKey?.(token);
-    return keyless && (provider as Provider).verifyAccessToken?.(token);
+    return keyless && accepts(token);
   };
 
   (provider as Provider).revokeToken = async (client, request) => {
     const given = request.token;
     // First, because `own` may make the provider forget the token.
-    const mark = (await mayMark(given).catch(() => false)) ? 'verifiedIfKeyless' : undefined;
+    const mark = isJwt(given) && (await mayMark(given).catch(() => false)) ? 'verifiedIfKeyless' : undefined;
     await own?.(client, request); // before the logout, because it may refuse this client
     const { token } = request;
-    if (!('text' in aboutToken(token))) return;
+    if (!isJwt(token)) return;
 
     // A client revokes each of its tokens by itself, so the node must not ask for the refresh token.
     const logout = (): Promise<unknown> => revokd.logout(token, { refreshToken: token });
     await stating(mark, given, logout).catch(async (error: unknown) => {
-      // RFC 7009 answers 200 for an invalid token. If only the node calls it so, it stays usable.
       const { status, unverified } = error as WriteError;
-      if (status !== 400) throw error;
       if (unverified) keyless = true; // the node has changed, or could not be asked
-      const [verified] = await Promise.allSettled([(provider as Provider).verifyAccessToken?.(token)]);
-      if (unverified && verified.status === 'fulfilled' && verified.value && SIGNED.test(token)) {
-        await stating('verifiedIfKeyless', token, logout);
-        return;
-      }
-      if (unverified) warn(revokd, '/revoke', UNVERIFIED);
-      if (unverified || verified.status === 'fulfilled') throw error;
+      if (unverified && (await accepts(token).catch(() => false))) return stating('verifiedIfKeyless', token, logout);
+      if (status === 400) warn(revokd, '/revoke', UNVERIFIED);
+      throw error;
     });
   };
   return provider;
+}
+
+/** An opaque token may have two dots as well. */
+function isJwt(token: string): boolean {
+  return 'text' in aboutToken(token) && claimsOf(token) !== undefined;
 }
 
 /** Cuts a response once it is a stream. A plain one may finish: it may be the answer to the logout itself. */

@@ -20,7 +20,7 @@ interface Options {
 /** A strategy as Passport calls it: for each request it makes an heir of the strategy that has these actions. */
 interface Running {
   readonly _verifOpts?: object;
-  _secretOrKeyProvider: (this: Running, request: WithHeaders, token: string, next: unknown) => void;
+  _secretOrKeyProvider: (this: Running, request: WithHeaders, token: string, next: unknown) => unknown;
   success(user: unknown, info: unknown): void;
   fail(info: unknown): void;
   error(error: unknown): void;
@@ -76,7 +76,8 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
           const accepts = verifierOf(Strategy, options.secretOrKey, strategy._verifOpts);
           accept(request, token, { verified: tokens.get(request) === token, accepts });
           protectLogout(revokd, request, token);
-          await verify.apply(strategy, options.passReqToCallback ? [request, claims, done] : [claims, done]);
+          const result = verify.apply(strategy, options.passReqToCallback ? [request, claims, done] : [claims, done]);
+          if (result instanceof Promise) await result; // A thenable, such as a query of Mongoose, would run again.
         } else if (verdict.verdict !== 'unknown') strategy.fail({ message: publicMessage(verdict) });
         else if (!settings.throwUnknown && canAnswer(res)) answer(res, verdict);
         else demandInPublic(verdict);
@@ -84,7 +85,7 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
       super({ ...options, passReqToCallback: true }, function (this: Running, request: WithHeaders, claims: unknown) {
         const token = tokens.get(request) ?? options.jwtFromRequest(request) ?? '';
         verified?.put(token, claims);
-        admit(this, request, token, claims).catch(this.error.bind(this));
+        admit(this, request, token, claims).catch(failIn(this));
       } as Verify);
 
       // Only this step is given the raw token. Calling the application's extractor again could find another.
@@ -93,10 +94,18 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
       this._secretOrKeyProvider = function (request, token, next) {
         tokens.set(request, token);
         const claims = verified?.get(token);
-        if (claims === undefined) findKey.call(this, request, token, next);
-        else admit(this, request, token, claims).catch(this.error.bind(this));
+        // passport-jwt handles the rejection of an asynchronous provider.
+        if (claims === undefined) return findKey.call(this, request, token, next);
+        return admit(this, request, token, claims).catch(failIn(this));
       };
     }
+  };
+}
+
+/** Passport hands the error to `next`, where a falsy one would let the request in. The words are passport-jwt's. */
+function failIn(strategy: Running): (error: unknown) => void {
+  return (error) => {
+    strategy.error(error || new Error('verify callback failed without providing an error'));
   };
 }
 

@@ -5,6 +5,10 @@ import type { Client } from '../client.js';
 import { ACTIVE, demand, isTransient, UnknownError, type Verdict } from '../verdict.js';
 import { expiryOf } from '../verified.js';
 
+const EVICTED =
+  'a verifier ignores exp, but the token is rejected because its revocation may have been evicted: give tokens a sid ' +
+  'and iat, or renew with a refresh token';
+
 /** The part of a client that adapters need. */
 export type Checks = Pick<Client, 'check'>;
 
@@ -36,26 +40,20 @@ export function refusalOf(verdict: Verdict): { status: number; headers: Record<s
   };
 }
 
-/**
- * A verifier that has accepted a token after its `exp` was told to, as on a route for renewals. A node calls such a
- * token revoked while it has the revocation, and otherwise expired, whether there has been one or not.
- */
-export function unlessExpiryIgnored(revokd: Checks, verdict: Verdict, token: string): Verdict {
-  const expiry = verdict.verdict === 'expired' ? expiryOf(token) : 0;
-  if (!(expiry > 0 && expiry <= Date.now())) return verdict;
-  warn(revokd, 'ignoreExpiration', 'a verifier ignores exp, and has accepted a token whose revocation may be evicted');
-  (revokd as Partial<Client>).noteExpiryIgnored?.();
-  return ACTIVE;
-}
-
 /** Logs through the client. An application's own stub of it has no log. */
 export function warn(revokd: Partial<Client>, kind: string, message: string): void {
   revokd.warn?.(kind, message);
 }
 
-/** Returns the verdict about a token that the application's verifier has accepted. */
+/**
+ * Returns the verdict about a token that the application's verifier has accepted. If that was after its `exp`, the
+ * verifier was told to, as on a route for renewals. Such a token passes only while a logout would still be held.
+ */
 export async function checkRequest(revokd: Checks, request: WithHeaders | undefined, token: string): Promise<Verdict> {
-  return unlessExpiryIgnored(revokd, await revokd.check(token, { after: request?.headers['revokd-after'] }), token);
+  const verdict = await revokd.check(token, { after: request?.headers['revokd-after'] });
+  if ('retained' in verdict) return ACTIVE;
+  if (verdict.verdict === 'expired' && expiryOf(token) <= Date.now()) warn(revokd, 'ignoreExpiration', EVICTED);
+  return verdict;
 }
 
 /** An import that a framework's version lacks must fail at the start, and not as a 401 for each user. */

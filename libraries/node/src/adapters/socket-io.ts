@@ -4,14 +4,20 @@ import { expiryOf } from '../verified.js';
 import { checkRequest, needFunction, publicMessage, type Watches, type WithHeaders } from './request.js';
 import { watch } from './watch.js';
 
+/** What connection state recovery saves of a socket. */
+type Session = { readonly sid: string; readonly data: unknown } | null;
+
+/** The adapter of a namespace, in the sense of socket.io. */
+interface Store {
+  restoreSession?(...args: never[]): Promise<Session>;
+}
+
 interface Socket {
   readonly handshake: WithHeaders & { readonly auth: Readonly<Record<string, unknown>> };
   readonly id: string;
-  readonly connected: boolean;
-  readonly recovered?: boolean;
+  readonly nsp: { readonly adapter: Store };
   readonly data: Record<string, unknown>;
   readonly conn: { close(): unknown };
-  use(middleware: (event: unknown, next: () => void) => void): unknown;
   once(event: 'disconnecting' | 'disconnect', listener: () => void): unknown;
   disconnect(): unknown;
 }
@@ -27,9 +33,9 @@ interface Namespace<S> {
  * `verify` must check the signature, because a logout by the socket states that it has, and throws for a bad token. Its
  * result becomes `socket.data.auth`. The error of a refused client has `data.status`: 401 or 503.
  *
- * If your verifier accepts a token after its `exp`, the adapter checks it once a second instead. With connection state
- * recovery, socket.io replays missed packets before any check. If it has recovered a connection without middleware,
- * pass the token to a logout instead of the socket.
+ * If your verifier accepts a token after its `exp`, the adapter checks it once a second instead. Connection state
+ * recovery restores a session only if its token is still active. If it has skipped the middleware, pass the token to a
+ * logout instead of the socket.
  */
 export function protect<S extends Socket>(
   revokd: Watches,
@@ -59,28 +65,34 @@ export function protect<S extends Socket>(
     admit(socket).then(next, next);
   });
 
+  // socket.io replays the missed packets before any middleware. Without a session it makes a new socket instead.
+  const guarded = new WeakSet<Store>();
+  const guard = (store: Store): void => {
+    const restore = store.restoreSession?.bind(store);
+    if (!restore || guarded.has(store)) return;
+    guarded.add(store);
+    store.restoreSession = async (...args) => {
+      const session = await restore(...args);
+      const token = session && takeOver(session.sid, session.data);
+      return token && (await checkRequest(revokd, undefined, token)).verdict === 'active' ? session : null;
+    };
+  };
+  const { sockets, adapter } = io as { sockets?: { adapter?: Store }; adapter?: Store };
+  guard(sockets?.adapter ?? adapter ?? {});
+
   io.prependListener('connection', (socket) => {
-    const token = admitted.get(socket) ?? takeOver(socket);
-    // Recovered from before this protection, or after `exp`, about which only the skipped verifier can decide.
+    // A dynamic namespace has a store of its own, and an application may have replaced the store.
+    const checked = admitted.has(socket) || guarded.has(socket.nsp.adapter);
+    guard(socket.nsp.adapter);
+    const token = admitted.get(socket) ?? takeOver(socket.id, socket.data);
+    // After `exp`, only the verifier that a recovery has skipped could decide.
     if (!token || (!admitted.has(socket) && expiryOf(token) <= Date.now())) {
       socket.disconnect();
       return;
     }
     socket.once('disconnecting', handOver.bind(undefined, socket, token));
-    const unwatch = watch(revokd, token, () => socket.disconnect());
-    socket.once('disconnect', unwatch);
-    if (admitted.has(socket)) return;
-    // This connection was recovered, and has skipped the middleware. Its events wait for the verdict.
-    const checked = checkRequest(revokd, socket.handshake, token).then(({ verdict }) => {
-      if (verdict === 'unknown') socket.conn.close(); // the client tries again
-      else if (verdict !== 'active') socket.disconnect();
-      return verdict === 'active' && socket.connected;
-    });
-    socket.use((_, next) => {
-      void checked.then((active) => {
-        if (active) next();
-      });
-    });
+    socket.once('disconnect', watch(revokd, token, socket.disconnect.bind(socket)));
+    if (!checked) socket.conn.close(); // the client tries again
   });
 }
 
@@ -92,8 +104,8 @@ function handOver({ id, data }: Socket, token: string): void {
   if (isObject(data)) Reflect.set(data, 'revokd', { id, token: token.slice(0, token.lastIndexOf('.') + 1) });
 }
 
-function takeOver({ id, data, recovered }: Socket): string {
-  const saved = recovered && isObject(data) && data.revokd;
+function takeOver(id: string, data: unknown): string {
+  const saved = isObject(data) && data.revokd;
   return isObject(saved) && saved.id === id ? text(saved.token) : '';
 }
 

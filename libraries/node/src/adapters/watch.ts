@@ -23,14 +23,15 @@ export function watch(revokd: Watches, token: string, close: () => unknown): () 
 }
 
 /**
- * For a token that the verifier has accepted after its `exp`, which onRevoked would report at once. A mere clock
- * tolerance ends when the node first calls the token expired, because its revocation may be evicted from then on.
+ * For a token that the verifier has accepted after its `exp`, which onRevoked would report at once. The connection
+ * ends when its revocation may be evicted. A mere clock tolerance ends when the node first calls the token expired.
  */
 function poll(revokd: Watches, token: string, close: () => unknown): () => void {
   let wasActive = false;
   const look = async (): Promise<void> => {
-    const { verdict } = await revokd.check(token);
-    if (verdict === 'revoked' || (verdict === 'expired' && wasActive)) close();
+    const found = await revokd.check(token);
+    const { verdict } = found;
+    if (verdict === 'revoked' || (verdict === 'expired' && (wasActive || !('retained' in found)))) close();
     wasActive ||= verdict === 'active';
   };
   const timer = setInterval(() => void look().catch(close), 1000).unref();

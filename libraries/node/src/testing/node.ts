@@ -46,7 +46,7 @@ export class MemoryNode {
         return { status: 200, body: this.rotate(request, now) };
       case 'Logout': {
         const written = this.revocations.logout(request, now);
-        return { ...receipt(written), holdUntil: written.usableAfter };
+        return { ...receipt(written), holdUntil: (request as { noWait?: true }).noWait ? 0 : written.usableAfter };
       }
       case 'Revoke':
         return receipt(this.revocations.revoke(request, now));

@@ -35,13 +35,13 @@ export class Revocations {
   }
 
   logout(body: unknown, now: number): Written {
-    const statements = ['verified', 'refreshTokenVerified'];
-    const request = read('Logout', body, ['token', 'who', 'scope', 'refreshToken', 'userClaim', ...statements]);
+    const flags = ['verified', 'refreshTokenVerified', 'noWait'];
+    const request = read('Logout', body, ['token', 'who', 'scope', 'refreshToken', 'userClaim', ...flags]);
     const { scope = 'LOGOUT_SCOPE_SESSION', who } = request;
     const userClaim = text(request.userClaim);
     if (who !== undefined) {
       if (scope !== 'LOGOUT_SCOPE_EVERYWHERE') throw new Refused('conflict', 'a user id needs the scope everywhere');
-      only('a Logout by id', request, ['who', 'scope', 'userClaim', ...COMMON]);
+      only('a Logout by id', request, ['who', 'scope', 'userClaim', 'noWait', ...COMMON]);
       const { user } = only('who of a Logout', who, ['user', 'issuer']);
       const written = this.cutOff(this.matchOfWho(who, userClaim), now + 1, [], now);
       if (!userClaim && this.matchesNobody(text(user))) throw new Refused('void', 'no token seen has such a user');

@@ -32,6 +32,7 @@ interface Cutoff {
 
 export interface Judgement {
   readonly verdict: 'active' | 'revoked' | 'expired' | 'unknown';
+  readonly retained?: boolean;
   readonly cause?: string;
   readonly hint?: string;
 }
@@ -104,8 +105,9 @@ export class Table {
   judge(token: Token, now: number, login = Infinity): Judgement {
     const { iat, exp } = token;
     if (this.revokes(token, now, login)) return { verdict: 'revoked' };
-    if (longExpired(token, now)) return { verdict: 'expired' };
-    if (iat !== undefined) return { verdict: now - iat > this.longestMs ? 'expired' : 'active' };
+    const young = iat !== undefined && now - iat <= this.longestMs;
+    if (longExpired(token, now)) return { verdict: 'expired', retained: young && !!this.sessionOf(token) };
+    if (iat !== undefined) return { verdict: young ? 'active' : 'expired' };
     if (exp !== undefined && exp - this.longestMs <= now + 60_000) return { verdict: 'active' };
     return { verdict: 'unknown', cause: 'lifetime', hint: 'add iat and exp to your tokens' };
   }

@@ -29,18 +29,15 @@ export const open = {
   },
 };
 
+const save = () => sleep(1);
+
 const actions = {
   me: ({ id }) => ({ user: id }),
   logout: async ({ request, refresh: refreshToken }) => /* guide: log out */ 0,
   sid: async ({ sid }) => /* guide: end a session by its id */ 0,
   everywhere: async ({ request }) => /* guide: log out everywhere */ 0,
   reset: async ({ id }) => /* guide: password reset, without a token */ 0,
-  async password({ request, refresh: refreshToken }) {
-    const change = async () => /* guide: new password */ 0;
-    await change();
-    await sleep(1); // saves it
-    return change();
-  },
+  password: async ({ request, refresh: refreshToken }) => /* guide: new password */ 0,
   block: async ({ other: id }) => /* guide: suspend or delete a user */ 0,
   unblock: async ({ other: id }) => /* guide: let the user in again */ 0,
 };

@@ -9,6 +9,7 @@ import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { ExpiredError, Revokd, RevokedError, Rows, UnknownError, verifyOnce } from 'revokd';
 import { Revokd as Edge } from 'revokd/edge';
+import { protectJwtService } from 'revokd/passport';
 import { sign, withoutWaiting } from '../cluster.js';
 
 // The clocks stand still, so that a slow machine changes no count of calls.
@@ -52,6 +53,15 @@ test('allow rejects with an error that has its status, also from memory', async 
     }
   }
   assert.deepEqual(log, ['revokd: the token cannot be judged (lifetime): a hint']);
+});
+
+test('a retained token passes an adapter only on the word of a node that is up to date', async (t) => {
+  for (const [freshMs, want] of [[30_000, 'accepted'], [0, 'UnknownError']]) {
+    const answers = [{ verdict: 'expired', retained: true }];
+    const { revokd } = await setUp(t, () => [200, { run: 'r', position: 1, changed: [], fresh_ms: freshMs, answers }]);
+    const service = protectJwtService(withoutWaiting(revokd), { verifyAsync: async () => 'accepted' });
+    assert.equal(await service.verifyAsync('a.b.sig').catch(({ name }) => name), want);
+  }
 });
 
 test('no signature, and nothing that is not a token, reaches the node', async (t) => {

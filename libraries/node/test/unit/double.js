@@ -84,14 +84,17 @@ test('rows are read again after a revocation and after a reset, which also reope
   assert.deepEqual([await rows.get('key'), await rows.get('key')], [3, 3]);
 });
 
-test('a logout ends an expired token that an adapter accepts, with or without a session', async () => {
-  const client = new Revokd(options);
-  const service = protectJwtService(client, { verifyAsync: async () => ({}) });
+test('an adapter accepts a long expired token only if a logout of its session would be held', async () => {
+  const service = protectJwtService(revokd, { verifyAsync: async () => ({}) });
   const exp = Math.floor(Date.now() / 1000) - 3600;
-  for (const sid of [undefined, 'laptop']) {
-    const token = sign({ sub: 'ann', jti: `of ${sid}`, sid, iat: exp - 60, exp });
-    await service.verifyAsync(token);
-    assert.equal((await client.logout(token)).outcome, 'revoked');
-    await assert.rejects(service.verifyAsync(token), { name: 'RevokedError' });
+  const token = sign({ sub: 'ann', sid: 'laptop', iat: exp - 60, exp });
+  await service.verifyAsync(token);
+  assert.deepEqual(await revokd.check(token), { verdict: 'expired' });
+  await assert.rejects(revokd.allow(token), { name: 'ExpiredError' });
+  await revokd.logout(token);
+  await assert.rejects(service.verifyAsync(token), { name: 'RevokedError' });
+
+  for (const claims of [{ iat: exp - 60 }, { sid: 'pc', iat: undefined }, { sid: 'pc', iat: exp - 91 * 86_400 }]) {
+    await assert.rejects(service.verifyAsync(sign({ sub: 'ann', exp, ...claims })), { name: 'ExpiredError' });
   }
 });

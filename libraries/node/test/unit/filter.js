@@ -165,7 +165,6 @@ test('in an outage new tokens pass as long as remembered ones', async (t) => {
   ]) {
     clock += ms;
     for (const jti of ['first', `t${ms}`]) assert.equal((await revokd.check(tokenOf(jti))).verdict, verdict, jti);
-    if (ms === 30_001) assert.equal(revokd.judgeInOutage(tokenOf('b')).verdict, 'active');
   }
 });
 

@@ -106,22 +106,6 @@ test('close waits for a logout by a request', async () => {
   assert.deepEqual(calls.map(({ ifKeyless }) => ifKeyless), ['token,refreshToken']);
 });
 
-test('the revocation of an expired token states no more than its logout', async () => {
-  const { revokd, calls } = setUp();
-  const expressjwt = (params) => async (request, _, next) => {
-    await params.isRevoked?.(request, {});
-    setImmediate(() => ((request.auth = {}), next()));
-  };
-  const expired = ['{"alg":"HS256"}', '{"exp":1}', 'c'].map((one) => Buffer.from(one).toString('base64url')).join('.');
-  const request = { headers: { authorization: `Bearer ${expired}` } };
-  await new Promise((next) => protect(revokd, expressjwt, {})(request, {}, next));
-  revokd.noteExpiryIgnored();
-  await revokd.logout(request);
-  await revokd.logout(verified(expired));
-  const statements = calls.flatMap(({ body, ifKeyless }) => body.match(/\w*verified\w*(?=":true)/gi) ?? ifKeyless);
-  assert.deepEqual(statements, ['token', 'token', 'verified', 'verified']);
-});
-
 test('a request that is checked again and again does not grow, and its logout still states the token', async () => {
   const { revokd, calls } = setUp();
   const expressjwt = (params) => async (request, _, next) => {

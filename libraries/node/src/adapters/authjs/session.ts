@@ -1,8 +1,9 @@
 // The verdict about a cookie of Auth.js.
 
 import type { Client } from '../../client.js';
+import { text } from '../../protocol.js';
 import { EXPIRED, type Verdict } from '../../verdict.js';
-import { demandInPublic, type WithHeaders } from '../request.js';
+import { demandInPublic, warn, type WithHeaders } from '../request.js';
 
 export type Token = Record<string, unknown>;
 
@@ -12,14 +13,26 @@ export type Checks = Pick<Client, 'checkClaims'>;
 /** From the global registry, because each bundle of Next.js loads this file again. */
 const HIDDEN_USER = Symbol.for('revokd.sub');
 
+/** An id that Auth.js may have drawn for one login. */
+export const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
+
+const UNREACHABLE =
+  'a session from before protect has ended, because a logout could miss it. If you encode session cookies yourself, ' +
+  'give them sub, a random sid, and login_at and login_end in Unix seconds';
+
 /** Takes the result of `getToken`, which checks no revocation, and returns the verdict about its session. */
 export async function checkSession(revokd: Checks, token: Token, request?: Request | WithHeaders): Promise<Verdict> {
   const { sid, login_at: iat, login_end: exp } = loginOf(token);
   // A session that was renewed without end would outlive its revocation.
   if (!(Number(exp) * 1000 > Date.now())) return EXPIRED;
+  const { sub } = withUser(token);
+  if (token.login_at === undefined && (!sid || !sub || RANDOM_UUID.test(text(sub)))) {
+    warn(revokd, 'session', UNREACHABLE);
+    return EXPIRED;
+  }
   const headers = request?.headers ?? {};
   const after = isWeb(headers) ? headers.get('Revokd-After') : headers['revokd-after'];
-  return revokd.checkClaims({ sub: withUser(token).sub, sid, iat, exp }, { after });
+  return revokd.checkClaims({ sub, sid, iat, exp }, { after });
 }
 
 /** Returns null for a session that has ended, and throws if it cannot be checked. */

@@ -2,11 +2,10 @@
 
 import { promisify } from 'node:util';
 import { accept } from '../../accepted.js';
-import { type Checks, checkRequest, warn } from '../request.js';
+import { type Checks, checkRequest } from '../request.js';
 import { verifierBeside, verifierOf } from './app-verify.js';
-import { enforce, type Jwt, jwtsOf, type Request, type Visit, type WholeReply } from './visit.js';
+import { callBack, type Callback, enforce, type Jwt, jwtsOf, type Request, type Visit } from './visit.js';
 
-type Callback = (error: unknown, user?: unknown) => unknown;
 type Parts = Record<'input' | 'signature', string>;
 type Member = (this: Request, ...args: unknown[]) => unknown;
 
@@ -24,7 +23,6 @@ const originals = new WeakMap<object, Member>();
  */
 export function protectRequests(revokd: Checks, request: Request): void {
   const jwts = jwtsOf(request.server);
-  servers.set(request.server, jwts);
   const renamed = [...jwts.keys()].some((name) => !(name in request));
   const takesTwo = (member?: Member): boolean => !!member && (originals.has(member) || member.length === 2);
   let found = 0;
@@ -41,9 +39,12 @@ export function protectRequests(revokd: Checks, request: Request): void {
     }
   }
 
-  if (found >= Math.max(1, jwts.size)) return;
-  const route = request.routeOptions.url ?? 'a missing route';
-  warn(revokd, 'verifiers', `the hook checks no verifier of @fastify/jwt on ${route}, or not that of each namespace`);
+  // A route may be outside the plugin that has @fastify/jwt.
+  const elsewhere = !Reflect.has(request.server, 'jwt') && request.server.printPlugins().includes('@fastify/jwt');
+  if (!elsewhere && found < Math.max(1, jwts.size)) {
+    throw new TypeError('revokd: the hook finds no verifier, or not that of each namespace: register @fastify/jwt 8+');
+  }
+  servers.set(request.server, jwts);
 }
 
 /** Only a namespace needs the decoder. Without one, @fastify/jwt 6 adds none. */
@@ -56,8 +57,7 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
     return `${parts.input}.${parts.signature}`;
   };
 
-  const admit = async (request: Request, options: unknown, before: object): Promise<void> => {
-    const visit = visits.get(request) ?? { revokd, request };
+  const admit = async (visit: Visit, request: Request, options: unknown, before: object): Promise<void> => {
     const after = usersOf(request);
     Object.assign(request, before); // a route with an optional login goes on after a refusal
     const token = await tokenOf(request, options);
@@ -65,7 +65,7 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
     Object.assign(request, after);
     const jwts = servers.get(request.server);
     const accepts = named ? verifierOf(jwts?.get(name)) : verifierBeside(token, jwts);
-    accept(request, token, { verified: true, accepts }, { replace: false });
+    accept(request, token, { verified: true, accepts });
   };
 
   const checked: Member = function (...args) {
@@ -79,14 +79,9 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
       const [error, user] = result;
       const setsUser = result.length > 1 && Object.values(usersOf(this)).includes(user);
       if (error || !(named || setsUser)) return callback(...result);
-      // An error of the callback must not become an unhandled rejection, which would end the process.
-      return admit(this, at > 0 ? args[0] : undefined, before)
-        .then(callback.bind(undefined, null, user), callback)
-        .catch((thrown: unknown) => {
-          const reply = visits.get(this)?.reply as WholeReply | undefined;
-          if (!reply) throw thrown;
-          reply.send(thrown);
-        });
+      const visit = visits.get(this) ?? { revokd, request: this };
+      callBack(visit, admit(visit, this, at > 0 ? args[0] : undefined, before).then(() => user), callback);
+      return undefined;
     };
     return verify.apply(this, args);
   };

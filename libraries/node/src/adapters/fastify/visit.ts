@@ -1,25 +1,19 @@
-import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Verdict } from '../../verdict.js';
 import { type Checks, demandInPublic, refusalOf, type WithHeaders } from '../request.js';
 
 export interface Request extends WithHeaders {
-  readonly server: { readonly jwt: { lookupToken(request: never): string } };
+  readonly server: { readonly jwt: { lookupToken(request: never): string }; printPlugins(): string };
   readonly routeOptions: { readonly url?: string | undefined; readonly method?: unknown };
   jwtVerify(): Promise<unknown>;
 }
 
 export interface Reply {
+  readonly sent: boolean;
   code(status: number): { headers(values: object): { send(body: string): unknown } };
+  send(payload: never): unknown;
 }
 
-/** What only the holding of a reply needs. */
-export interface WholeReply extends Reply {
-  readonly raw: ServerResponse;
-  readonly sent: boolean;
-  getHeaders(): OutgoingHttpHeaders;
-  hijack(): unknown;
-  send(payload: unknown): unknown;
-}
+export type Callback = (error: unknown, user?: unknown) => unknown;
 
 /** `app.jwt`, or one of its namespaces. */
 export interface Jwt {
@@ -44,6 +38,14 @@ export async function enforce({ reply, throwUnknown }: Visit, verdict: Verdict):
   }
   // Also after the 503: Fastify then ignores the error, and code that awaits the verifier must not go on.
   demandInPublic(verdict);
+}
+
+/** An error of the callback goes to the reply. As an unhandled rejection it would end the process. */
+export function callBack({ reply }: Visit, result: Promise<unknown>, callback: Callback): void {
+  void result.then(callback.bind(undefined, null), callback).catch((thrown: unknown) => {
+    if (!reply) throw thrown;
+    reply.send(thrown as never);
+  });
 }
 
 /** Returns each @fastify/jwt of a plugin and of its parents, by the default name of its verifier. */

@@ -1,7 +1,7 @@
 // The token that an adapter has accepted stays with its request, so that a handler can log out by the request.
 
 import { claimsOf } from './protocol.js';
-import { statement, unwrap } from './statement.js';
+import { statedIfKeyless, statement, unwrap } from './statement.js';
 import { WriteError } from './verdict.js';
 import { expiryOf } from './verified.js';
 import { tokenOf } from './writes.js';
@@ -74,10 +74,10 @@ export function loginOf(tokenOrRequest: unknown, refresh: unknown): Login {
   return {
     token,
     verified: statement(tokenOrRequest),
-    verifiedIfKeyless: statement(tokenOrRequest, 'verifiedIfKeyless') ?? proven(token, refreshToken),
+    verifiedIfKeyless: statedIfKeyless(tokenOrRequest) ?? proven(token, refreshToken),
     refreshToken,
     refreshTokenVerified: statement(refresh),
-    refreshTokenVerifiedIfKeyless: statement(refresh, 'verifiedIfKeyless') ?? proven(refreshToken, token),
+    refreshTokenVerifiedIfKeyless: statedIfKeyless(refresh) ?? proven(refreshToken, token),
   };
 }
 

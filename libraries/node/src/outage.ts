@@ -59,7 +59,7 @@ export class Outage {
   }
 
   /** Whether calls have given up waiting, and one has failed lately. */
-  get old(): boolean {
+  private get old(): boolean {
     const { window } = this;
     return window !== undefined && !this.isYoung(window) && since(window.failed, now()) <= IDLE_MS;
   }

@@ -19,3 +19,8 @@ export async function aroundSave(save: Save, logout: (noWait?: true) => Promise<
   }
   return logout();
 }
+
+/** Returns the options with their default reason. */
+export function forPassword<O extends { reason?: unknown }>(options: O): O {
+  return { ...options, reason: options.reason ?? 'password_changed' };
+}

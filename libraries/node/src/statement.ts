@@ -3,17 +3,8 @@
 /** No JSON has a symbol. From the global registry, because ESM and CommonJS side by side load this file twice. */
 const TEXT = Symbol.for('revokd.verified');
 
-/**
- * A node with a key ignores `verifiedIfKeyless`. Adapters state no more, because a token that they have accepted
- * may be another issuer's, or a gateway's that all users share.
- */
-type Statement = 'verified' | 'verifiedIfKeyless';
-
-interface Running {
-  call?: { readonly kind: Statement | undefined; readonly token: string } | undefined;
-}
-
-const running = ((globalThis as Record<symbol, Running | undefined>)[TEXT] ??= {});
+/** The token of the running call of `stating`. */
+const running = ((globalThis as Record<symbol, { token?: string | undefined } | undefined>)[TEXT] ??= {});
 
 /** The result of `verified`. */
 export interface VerifiedToken {
@@ -36,21 +27,26 @@ export function unwrap<T>(value: T | VerifiedToken): T | string {
 }
 
 /** Returns that member of a request. It is undefined rather than false, so that the JSON leaves it out. */
-export function statement(token: unknown, kind: Statement = 'verified'): true | undefined {
-  const marked = kind === 'verified' && unwrap(token) !== token;
-  return marked || (running.call?.kind === kind && running.call.token === token) || undefined;
+export function statement(token: unknown): true | undefined {
+  return unwrap(token) !== token || undefined;
+}
+
+/** Is `statement` for the member `verifiedIfKeyless`. */
+export function statedIfKeyless(token: unknown): true | undefined {
+  return (token !== undefined && running.token === token) || undefined;
 }
 
 /**
- * For calls of a public method with the token's text, which is what subclasses and mocks expect. The statement holds
- * for that text until the method first awaits, so no other call can share it.
+ * States that a token is verified, for a call of a public method with its text, which is what subclasses and mocks
+ * expect. That holds until the method first awaits, so no other call can share it. A node with a key ignores it,
+ * because a token that an adapter has accepted may be another issuer's, or a gateway's that all users share.
  */
-export function stating<T>(kind: Statement | undefined, token: string, call: () => T): T {
-  const before = running.call;
-  running.call = { kind, token };
+export function stating<T>(token: string | undefined, call: () => T): T {
+  const before = running.token;
+  running.token = token;
   try {
     return call();
   } finally {
-    running.call = before;
+    running.token = before;
   }
 }

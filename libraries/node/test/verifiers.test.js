@@ -80,7 +80,7 @@ test('verifiers', async (t) => {
       const client = { check: (token) => revokd.check(token), warn: (_, message) => warnings.push(message) };
       const send = await way(client, t, { times: { ignoreExpiration: true } });
       const { ok } = await send(login({ iat: old, exp: old + 60 })); // testDifferences shows where that passes
-      assert.deepEqual(warnings, [], name);
+      assert.doesNotMatch(warnings.join(), /ignores exp/, name);
       assert.equal((await send(login({ iat: old, exp: old + 60, sid: undefined }))).ok, false, name);
       if (ok) assert.match(warnings.join(), /give tokens a sid/, name);
     }

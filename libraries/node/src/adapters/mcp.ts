@@ -79,17 +79,17 @@ export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>
   (provider as Provider).revokeToken = async (client, request) => {
     const given = request.token;
     // First, because `own` may make the provider forget the token.
-    const mark = isJwt(given) && (await mayMark(given).catch(() => false)) ? 'verifiedIfKeyless' : undefined;
+    const marked = isJwt(given) && (await mayMark(given).catch(() => false)) ? given : undefined;
     await own?.(client, request); // before the logout, because it may refuse this client
     const { token } = request;
     if (!isJwt(token)) return;
 
     // A client revokes each of its tokens by itself, so the node must not ask for the refresh token.
     const logout = (): Promise<unknown> => revokd.logout(token, { refreshToken: token });
-    await stating(mark, given, logout).catch(async (error: unknown) => {
+    await stating(marked, logout).catch(async (error: unknown) => {
       const { status, unverified } = error as WriteError;
       if (unverified) keyless = true; // the node has changed, or could not be asked
-      if (unverified && (await accepts(token).catch(() => false))) return stating('verifiedIfKeyless', token, logout);
+      if (unverified && (await accepts(token).catch(() => false))) return stating(token, logout);
       if (status === 400) warn(revokd, '/revoke', UNVERIFIED);
       throw error;
     });

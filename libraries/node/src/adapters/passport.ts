@@ -131,9 +131,8 @@ function protectLogout(revokd: Partial<Client>, request: object, token: string):
   if (!own) return;
   const logout: Logout = (first, second) => {
     const [options, done] = typeof first === 'function' ? [{}, first as Done] : [first, second];
-    const stated = proofOf(request, token) && 'verifiedIfKeyless';
     // The client logs a failure, so one without a callback is not lost.
-    const outcome = Promise.allSettled([stating(stated, token, () => revokd.logout?.(token))]);
+    const outcome = Promise.allSettled([stating(proofOf(request, token) && token, () => revokd.logout?.(token))]);
     const finish: Done = (error) => void outcome.then(([one]) => done?.(error ?? Reflect.get(one, 'reason')));
     own.call(request, options, done && finish);
   };

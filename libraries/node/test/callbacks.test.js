@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
+import { inspect } from 'node:util';
 import { Auth, skipCSRFCheck } from '@auth/core';
 import * as jwt5 from '@auth/core/jwt';
 import { revocationHandler } from '@modelcontextprotocol/sdk/server/auth/handlers/revoke.js';
@@ -147,6 +148,16 @@ test("an adapter leaves the failures of the application's functions to the frame
       }
     });
   }
+
+  await t.test("next-auth 4 without a logger: the log has an error's stack, and not its members", async (t) => {
+    const { mock } = t.mock.method(console, 'error', () => {});
+    const session = () => Promise.reject(Object.assign(new Error('broken'), { jwt: 'private' }));
+    const config = forAuth.protect(revokd, { secret: SECRET, providers: [], callbacks: { session } });
+    await authVersions['next-auth 4'](config, 'GET', 'session');
+    const logged = inspect(mock.calls.map((call) => call.arguments));
+    assert.match(logged, /JWT_SESSION_ERROR.*broken/s);
+    assert.doesNotMatch(logged, /private/);
+  });
 
   await t.test('Passport: a thenable that the callback returns does not run', async (t) => {
     const then = t.mock.fn();

@@ -188,6 +188,15 @@ export async function testRefusals(t, revokd) {
     }
   });
 
+  await t.test('a recovery also replays the packets that are sent during its check', async (t) => {
+    const chatty = { check: async () => (io.emit('news'), { verdict: 'active' }), onRevoked: () => () => {} };
+    const { io, open, drop } = await serveSockets(t, chatty);
+    const [socket, news] = [await open(sign({ sub: 'away' })), t.mock.fn()];
+    await drop(socket);
+    await socket.on('news', news).connect().emitWithAck('data');
+    assert.equal(news.mock.callCount(), 1);
+  });
+
   await t.test('after the store of socket.io is replaced, an unchecked recovery is made again', async (t) => {
     const { io, open, drop } = await serveSockets(t, revokd);
     const socket = await open(sign({ sub: 'moved' }));

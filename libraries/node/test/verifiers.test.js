@@ -35,7 +35,7 @@ test('verifiers', async (t) => {
   const revoked = async (token = login()) => (await revokd.logout(token), token);
 
   await t.test('Fastify: jwt.verify throws and logs, unless the running request has accepted that token', async (t) => {
-    const advice = /use await promisify\(app.jwt.verify\)\(token\)/;
+    const advice = /use await request.jwtVerify\(\{ extractToken: \(\) => token \}\)/;
     for (const choices of [{}, { options: {}, inBody: true }]) {
       const send = await inFastify(async ({ server, body }) => server.jwt.verify(body), choices)(revokd, t);
       for (const token of [login(), await revoked()]) assert.match(await (await send(token)).text(), advice);

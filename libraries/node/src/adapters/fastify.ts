@@ -18,11 +18,11 @@ export interface Options extends OnceOptions, UnknownOptions {
  * verifiers of @fastify/jwt refuse revoked tokens too.
  *
  * The hook finds the verifiers at its first request, also in a minified bundle, and throws if it finds none. A call of
- * `app.jwt.verify` before that request is not checked. Your `extractToken` is called twice, so it must not change the
- * request.
+ * `app.jwt.verify` before that request is not checked, nor is a reference to it from that time. Your `extractToken` is
+ * called twice, so it must not change the request.
  *
  * Without a callback, `app.jwt.verify` cannot wait for a node. So it throws, unless the running request has been
- * accepted with that token. Call `await promisify(app.jwt.verify)(token)` instead.
+ * accepted with that token. Call `await request.jwtVerify({ extractToken: () => token })` instead.
  */
 export function protect(revokd: Checks, options: Options = {}): (request: Request, reply?: Reply) => Promise<void> {
   refuseOthers(options, ['verifyOnceMs', 'except', 'required', 'throwUnknown']);

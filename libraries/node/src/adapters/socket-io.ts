@@ -74,7 +74,9 @@ export function protect<S extends Socket>(
     store.restoreSession = async (...args) => {
       const session = await restore(...args);
       const token = session && takeOver(session.sid, session.data);
-      return token && (await checkRequest(revokd, undefined, token)).verdict === 'active' ? session : null;
+      if (!token || (await checkRequest(revokd, undefined, token)).verdict !== 'active') return null;
+      // Again, for the packets that were sent during the check. Some stores give a session out only once.
+      return (await restore(...args)) ?? session;
     };
   };
   const { sockets, adapter } = io as { sockets?: { adapter?: Store }; adapter?: Store };

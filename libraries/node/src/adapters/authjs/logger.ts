@@ -24,10 +24,16 @@ export function protectLogger(logger: Logger | undefined): Logger {
     if (failure?.status === 401) return; // The session has ended, so its cookie is to go.
     if (failure) throw failure;
     if (logger?.error) logger.error(...args);
-    else console.error('[auth][error]', ...args);
+    else console.error('[auth][error]', args[0], ...args.slice(1).map(brief));
   };
   // The application's logger may be an instance of a class, whose methods a copy would lack.
   return Object.create(logger ?? null, { error: { value: error, enumerable: true } }) as Logger;
+}
+
+/** next-auth 4 logs only the stack of an error, whose other members may hold tokens. */
+function brief(logged: unknown): unknown {
+  if (logged instanceof Error) return logged.stack;
+  return isObject(logged) ? { ...logged, error: brief(logged.error) } : logged;
 }
 
 /** Auth.js wraps an error as `cause.err`. */

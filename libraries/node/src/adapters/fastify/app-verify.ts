@@ -5,7 +5,7 @@ import { type Accepts, hasAccepted } from '../../accepted.js';
 import { checkRequest, type Checks, warn } from '../request.js';
 import { callBack, type Callback, enforce, type Jwt, type Visit } from './visit.js';
 
-const CANNOT_WAIT = 'app.jwt.verify cannot wait for a node: use await promisify(app.jwt.verify)(token)';
+const CANNOT_WAIT = 'jwt.verify cannot wait for a node: use await request.jwtVerify({ extractToken: () => token })';
 
 /** `app.jwt.verify` gets no request. */
 export const current = new AsyncLocalStorage<Visit>();

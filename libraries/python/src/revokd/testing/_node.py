@@ -24,6 +24,7 @@ _MEMBERS = {
         "refreshToken",
         "refreshTokenVerified",
         "userClaim",
+        "noWait",
         "reason",
         "comment",
     },
@@ -87,6 +88,8 @@ class Node:
         except (Refusal, ValueError):
             return {"verdict": "unknown", "cause": "malformed"}
         verdict = self._table.verdict(self._saw(claims), self._now)
+        if verdict == "expired" and self._table.retains(claims, self._now):
+            return {"verdict": verdict, "retained": True}
         return {"verdict": verdict, **({"cause": "lifetime", "hint": _LIFETIME} if verdict == "unknown" else {})}
 
     def _check(self, request: Body) -> Body:

@@ -48,6 +48,11 @@ class Table:
             return "revoked"
         return "active" if "iat" in claims or expires - life <= now + 60_000 else "unknown"
 
+    def retains(self, claims: Claims, now: int) -> bool:
+        """Reports whether a logout of the token's session or user would still be held, and none is."""
+        young = "iat" in claims and now - claims["iat"] * 1000 <= self.longest_life
+        return young and self.session(claims) is not None and not self.revokes(claims, now, self.issued(claims))
+
     def revokes(self, claims: Claims, now: int, issued: float) -> bool:
         matches = [match for match, _ in self._denied] + [match for match, end in self._blocks if now <= end]
         return any(self.fits(match, claims) for match in matches) or issued < self.cutoff(claims)

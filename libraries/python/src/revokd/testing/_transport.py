@@ -34,7 +34,7 @@ class Transport(Threads):
         method = head.split(b" ", 2)[1].rpartition(b"/")[2].decode()
         if_keyless = head.partition(b"\r\nRevokd-Verified-If-Keyless: ")[2].partition(b"\r\n")[0]
         status, answer = self._call(method, json.loads(body), if_keyless.decode())
-        if method == "Logout" and "usableAfter" in answer:
+        if method == "Logout" and "usableAfter" in answer and not json.loads(body).get("noWait"):
             _wait_until(datetime.fromisoformat(answer["usableAfter"].replace("Z", "+00:00")).timestamp())
         response = Response()
         response.status, response.body = status, json.dumps(answer).encode()

@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import ipaddress
+import socket
 import threading
 import time
 from collections.abc import Callable, Coroutine
@@ -132,19 +134,45 @@ class Tasks(Driver):
         await self._run_until(self._loop.create_task(signal.wait()), self.clock.now() + seconds, step)
 
     async def connect(self, node: int, deadline: float) -> _Connection:
-        address, context = self.nodes.addresses[node], self.nodes.tls()
-        opening = self._loop.create_task(
-            self._loop.create_connection(lambda: _Connection(self.clock), address.host, address.port, ssl=context)
-        )
+        opening = self._loop.create_task(self._open(node))
         try:
             await self._run_until(opening, deadline)
         except asyncio.CancelledError:
             if opening.done() and not opening.cancelled() and opening.exception() is None:
-                opening.result()[1].close()
+                opening.result().close()
             raise
         if opening.cancelled():
             raise TimeoutError
-        return opening.result()[1]
+        return opening.result()
+
+    async def _open(self, node: int) -> _Connection:
+        """Takes three steps, because uvloop logs errors if one call that takes them all is cancelled between two."""
+        address, context, connection = self.nodes.addresses[node], self.nodes.tls(), _Connection(self.clock)
+        plain = await self._dial(await self._resolve(address.host, address.port), address.port, connection)
+        if context:
+            try:
+                secure = await self._loop.start_tls(plain, connection, context, server_hostname=address.host)
+            except BaseException:
+                plain.abort()
+                raise
+            if secure is None:
+                raise ConnectionError("the node has closed the connection")
+            connection.connection_made(secure)
+        return connection
+
+    async def _resolve(self, host: str, port: int) -> list[str]:
+        with contextlib.suppress(ValueError):  # asyncio would queue for a thread even with an address.
+            return [str(ipaddress.ip_address(host))]
+        return [str(found[4][0]) for found in await self._loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
+
+    async def _dial(self, hosts: list[str], port: int, connection: _Connection) -> asyncio.Transport:
+        errors = []
+        for host in hosts:
+            try:
+                return (await self._loop.create_connection(lambda: connection, host, port))[0]
+            except OSError as error:
+                errors.append(error)
+        raise errors[0] if len(errors) == 1 else OSError(", ".join(map(str, errors)))
 
     async def _run_until(self, task: asyncio.Task[Any], deadline: float, step: float = SLICE) -> None:
         """Waits for a task, and cancels it at the deadline."""

@@ -41,7 +41,6 @@ class Expired(Denied):
     """The token expired so long ago that its revocation may be forgotten."""
 
     public = "The token has expired."
-    _retained = False  # A logout of its session or user would still be known, and there is none.
 
 
 class Unknown(RevokdError):
@@ -87,6 +86,7 @@ class Verdict:
     """Why the verdict is unknown: a cause of the node, or "unanswered"."""
     hint: str = ""
     _permanent: bool = field(default=False, repr=False, compare=False)
+    # Of an expired token: a logout of its session or user would still be known, and there is none.
     _retained: bool = field(default=False, repr=False, compare=False)
 
     def __bool__(self) -> NoReturn:
@@ -97,9 +97,7 @@ class Verdict:
         if self.kind == "revoked":
             return Revoked("the token is revoked")
         if self.kind == "expired":
-            expired = Expired("the token has expired")
-            expired._retained = self._retained
-            return expired
+            return Expired("the token has expired")
         error = Unknown(": ".join(filter(None, ["the token cannot be judged", self.cause, self.hint])), self.cause)
         if self._permanent:
             error.public = PERMANENT

@@ -1,6 +1,4 @@
-"""The warnings for an application that has added revokd and checks no token. Each comes once for all clients."""
-
-import functools
+"""The warning for an application that has added revokd and checks no token. It comes once for all clients."""
 
 from ._results import log
 
@@ -20,8 +18,3 @@ def note_logout() -> None:
             "this process logs tokens out but has never checked one: unless another process checks them, "
             "they stay usable. Test it with revokd doctor --url"
         )
-
-
-@functools.cache
-def warn(cause: str) -> None:
-    log.warning("no token is checked, because %s", cause)

@@ -86,6 +86,8 @@ class Bearer(HTTPBearer):
                 claims = await claims
         except self._invalid:
             claims = None
+        if inspect.isgenerator(claims) or inspect.isasyncgen(claims):  # as of a dependency with yield. It has not run.
+            raise TypeError("verify: want a function that returns the claims, not one that yields them")
         if claims is None or claims is False:
             raise HTTPException(401, "The token is not valid.", {"WWW-Authenticate": 'Bearer error="invalid_token"'})
         return claims

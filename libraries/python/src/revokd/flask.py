@@ -1,6 +1,8 @@
 """The adapter for Flask-JWT-Extended."""
 
 import contextlib
+import copy
+import functools
 import inspect
 import os
 import uuid
@@ -9,27 +11,30 @@ from datetime import datetime
 from typing import Any
 
 import flask_jwt_extended
-from flask import Flask, current_app, g, has_app_context, has_request_context, jsonify, request
+from flask import Flask, after_this_request, current_app, g, has_app_context, has_request_context, jsonify, request
 from flask.wrappers import Response
+from flask_jwt_extended.config import config as jwt_config
 from flask_jwt_extended.default_callbacks import default_decode_key_callback
 from flask_jwt_extended.exceptions import RevokedTokenError
 from flask_jwt_extended.view_decorators import _decode_jwt_from_request
 
-from . import _blocks, _unchecked
+from . import _blocks, _flask_request
 from ._client import Revokd, Token
+from ._flask_request import Claims as _Claims
+from ._passwords import Save
+from ._renewal import SESSION_FALLBACKS
 from ._results import Denied, Expired, Receipt, RevokdError
 from ._statement import verified_if_keyless
 from ._verified import Verified
-from ._writes import Reason
+from ._writes import Reason, token_text
 
 __all__ = ["JWTManager"]
-
-_Claims = dict[str, Any]
 
 _ARGUMENTS = tuple(inspect.signature(Revokd).parameters)
 
 # Each of these fails the import if the framework no longer has it.
 _OVERRIDDEN = flask_jwt_extended.JWTManager._decode_jwt_from_config
+_ENCODER = flask_jwt_extended.JWTManager._encode_jwt_from_config
 _DECODE_TOKEN = inspect.unwrap(flask_jwt_extended.decode_token).__code__
 _OWN_CALLERS = [
     inspect.unwrap(function).__code__
@@ -41,10 +46,16 @@ _ADVICE = (
     f"{Revokd._advice}. With a decode_key_loader, put this line before the logout: "
     "with contextlib.suppress(Exception): decode_token(refresh, allow_expired=True)"
 )
+_SEVERAL = (
+    "the request has verified tokens of several users, or more than two: name those of the logout, "
+    "as in jwt.revokd.logout(verified(access), verified(refresh))"
+)
 
 
 class JWTManager(flask_jwt_extended.JWTManager):
     """Takes the place of the framework's JWTManager, so that jwt_required and decode_token ask revokd.
+
+    The tokens that one request makes for one user share a sid, and a renewal keeps it.
 
     Args:
         revokd: the client. The default takes each argument of Revokd from app.config, as in REVOKD_URL and
@@ -72,9 +83,8 @@ class JWTManager(flask_jwt_extended.JWTManager):
     def token(self) -> str:
         """The text of the token that jwt_required has accepted for this request."""
         text: str | None = g.get("_revokd_token")
-        claims, unchecked = g.get("_revokd_sent", (None, None))
-        if text is None and claims is g.get("_jwt_extended_jwt"):  # The route has skip_revocation_check.
-            text = unchecked
+        if text is None:  # The route has skip_revocation_check.
+            text = next(reversed(_flask_request.current().verified()), None)
         if text is None:
             raise RuntimeError("the request has no accepted token: use jwt_required")
         return text
@@ -117,6 +127,19 @@ class JWTManager(flask_jwt_extended.JWTManager):
         """Is Revokd.logout_user for what create_access_token takes. It passes the user_identity_loader."""
         return self.revokd.logout_user(self._user_identity_callback(identity), issuer=issuer, reason=reason)
 
+    def change_password(
+        self, refresh_token: Token | None = None, *, save: Save, reason: Reason = "password_changed"
+    ) -> Receipt:
+        """Is Revokd.change_password with the token of this request."""
+        return self.revokd.change_password(*self._logout_tokens(refresh_token), save=save, reason=reason)
+
+    def reset_password(
+        self, identity: Any, *, save: Save, issuer: str | None = None, reason: Reason = "password_changed"
+    ) -> Receipt:
+        """Is Revokd.reset_password. identity is that of logout_user."""
+        user = self._user_identity_callback(identity)
+        return self.revokd.reset_password(user, save=save, issuer=issuer, reason=reason)
+
     def block_user(self, identity: Any, *, until: datetime | None = None, reason: Reason | None = None) -> Receipt:
         """Refuses all tokens of a user, also later ones. identity is that of logout_user."""
         return self._block("Block", identity, reason, until)
@@ -130,13 +153,21 @@ class JWTManager(flask_jwt_extended.JWTManager):
         return _blocks.write(self.revokd, method, user, claim or "sub", reason, until)
 
     def _logout_tokens(self, refresh_token: Token | None) -> tuple[Token, Token | None]:
-        return self._mark_verified(self.token), refresh_token and self._mark_verified(refresh_token)
+        """A route may have verified both tokens. The node wants the access token first."""
+        verified = _flask_request.current().verified()
+        texts = sorted(verified, key=lambda text: verified[text]["type"] == "refresh") or [self.token]
+        if len(texts) > 1:
+            owners = {(claims.get("iss"), str(claims[jwt_config.identity_claim_key])) for claims in verified.values()}
+            if len(owners) > 1 or len({*texts, token_text(refresh_token or texts[0])}) > 2:
+                raise RuntimeError(_SEVERAL)
+            refresh_token = texts[1]
+        return self._mark_verified(texts[0]), refresh_token and self._mark_verified(refresh_token)
 
     def _mark_verified(self, text: Any) -> Any:
         """Marks a token if the framework's own verifier accepts it, expired or not. It never waits for a key loader."""
         # Another base class may have replaced that verifier by one that only decodes.
         genuine = getattr(super()._decode_jwt_from_config, "__func__", None) is _OVERRIDDEN
-        if genuine and text in (g.get("_revokd_sent", (None, None))[1], *g.get("_revokd_accepted", ())):
+        if genuine and text in (*_flask_request.current().verified(), *g.get("_revokd_accepted", ())):
             return verified_if_keyless(text)
         if self._decode_key_callback is default_decode_key_callback:
             with contextlib.suppress(Exception):  # The text may be anything. The node then judges it.
@@ -148,10 +179,11 @@ class JWTManager(flask_jwt_extended.JWTManager):
         self._configure(app)
         super().init_app(app, add_context_processor)
         app.register_error_handler(RevokdError, _answer)
-        app.before_request(_warn_if_replaced)
+        app.before_request(_refuse_another_manager)
         # A background job may have no context.
         self.revokd._user_claim = lambda: (current_app if has_app_context() else app).config.get("JWT_IDENTITY_CLAIM")
         self.revokd._advice = _ADVICE
+        self.revokd._note_write = _flask_request.note_write  # type: ignore[method-assign]
 
     def _configure(self, app: Flask) -> None:
         config = {name: value for name, value in app.config.get_namespace("REVOKD_").items() if value is not None}
@@ -173,6 +205,34 @@ class JWTManager(flask_jwt_extended.JWTManager):
         self._own_blocklist = callback
         return callback
 
+    # The public hook does not get the claims of the call, among which the application may have its own session.
+    def _encode_jwt_from_config(
+        self, identity: Any, token_type: str, claims: Any = None, *args: Any, **kwargs: Any
+    ) -> str:
+        state, user = _flask_request.current(), self._user_identity_callback(identity)
+        own = {**self._user_claims_callback(identity), **(claims or {})}
+        joins = has_request_context() and not any(own.get(name) for name in ("sid", *SESSION_FALLBACKS))
+        if joins:
+            given = kwargs.get("expires_delta")
+            lifetime = None if token_type != "access" else jwt_config.access_expires if given is None else given
+            session = state.session(str(user), jwt_config.identity_claim_key, lifetime, self.revokd.check)
+            own = {**session, **own, "sid": session["sid"]}
+
+        loaded = copy.copy(self)  # so that each loader of the application runs only once
+        loaded._user_identity_callback, loaded._user_claims_callback = lambda _: user, lambda _: own
+        text: str = super(JWTManager, loaded)._encode_jwt_from_config(identity, token_type, None, *args, **kwargs)
+        if joins or token_type == "refresh":  # An access token with a session of its own is for an API.
+            state.made[str(user)] = (text, state.writes)
+        if joins and token_type == "refresh" and state.verified():
+            after_this_request(functools.partial(self._refuse_if_revoked, text, state.writes))
+        return text
+
+    def _refuse_if_revoked(self, text: str, writes: int, response: Response) -> Response:
+        """A view that rotates by a logout would answer with a token that no longer works."""
+        if writes != _flask_request.current().writes and self.revokd.check(text).kind == "revoked":
+            raise RuntimeError("a logout has ended the session of the new tokens: call it first, or use jwt.rotate()")
+        return response
+
     # The public hook gets only the claims. The text is exact, and finds revocations of tokens without a jti.
     def _decode_jwt_from_config(
         self, encoded_token: str, csrf_value: str | None = None, allow_expired: bool = False
@@ -186,11 +246,13 @@ class JWTManager(flask_jwt_extended.JWTManager):
                 self._verified.put(encoded_token, claims, context)
         g._revokd_decoded = (claims, encoded_token)
         g._revokd_accepted = (encoded_token, *g.get("_revokd_accepted", ())[:7])  # A worker's context never ends.
-        caller = _caller()
+        caller, state = _caller(), _flask_request.current()
         if caller is _OWN_CALLERS[0]:
-            g._revokd_sent = g._revokd_decoded
+            state.verified()  # It takes the former one, which the framework is about to forget.
+            state.sent = g._revokd_decoded
         elif caller not in _OWN_CALLERS:
             self._allow_decoded(claims, encoded_token, allow_expired)
+            state.decoded.append(g._revokd_decoded)
         return claims
 
     def _allow_decoded(self, claims: _Claims, text: str, allow_expired: bool) -> None:
@@ -201,8 +263,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
             except Expired:
                 if not allow_expired:
                     raise
-                with contextlib.suppress(Expired):  # Unlike a fresh read, this tells if an expired token is revoked.
-                    self.revokd.allow(text)
+                self.revokd._allow_expired(text)
         except Denied as error:
             raise RevokedTokenError(header, claims) from error
 
@@ -236,9 +297,12 @@ def _caller() -> object:
     return frame and frame.f_back and frame.f_back.f_code
 
 
-def _warn_if_replaced() -> None:
+def _refuse_another_manager() -> None:
     if not isinstance(current_app.extensions["flask-jwt-extended"], JWTManager):
-        _unchecked.warn("a later JWTManager has replaced revokd's: make that one a revokd.flask.JWTManager")
+        raise RuntimeError(
+            "no token is checked, because a later JWTManager has replaced revokd's: "
+            "make that one a revokd.flask.JWTManager, or call init_app of revokd's after it"
+        )
 
 
 def _answer(error: RevokdError) -> tuple[Response, int]:

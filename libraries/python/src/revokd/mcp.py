@@ -1,10 +1,13 @@
 """The adapter for servers of the Model Context Protocol."""
 
+import inspect
+import traceback
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
 import anyio
+from mcp.server.auth.handlers.revoke import RevocationHandler
 from mcp.server.auth.middleware.bearer_auth import AuthenticatedUser
 from mcp.server.auth.provider import (
     AccessToken,
@@ -17,8 +20,8 @@ from mcp.shared.auth import OAuthClientInformationFull
 from starlette.applications import Starlette
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from . import _asgi, _unchecked
-from ._client import Revokd
+from . import _asgi
+from ._client import Revokd, Token
 from ._results import Denied, RevokdError
 from ._statement import verified_if_keyless
 from ._verified import Verified
@@ -45,18 +48,29 @@ class Verifier:
         access: AccessToken | None = self._verified.get(token)
         if access is None:
             access = await self._verifier.verify_token(token)
-            if access is None:
+            if not access:  # as in the SDK
                 return None
             self._verified.put(token, access)
         exchange = _exchange.get(None)
         try:
             await self._revokd.aio.allow(token, after=exchange.after if exchange else None)
         except Denied:
+            await self._end_if_revoking(token)
             return None
         if exchange:
             exchange.token = token
         self._accept(token)
         return access
+
+    async def _end_if_revoking(self, token: str) -> None:
+        """At /revoke the SDK answers 200 for a token that is not loaded, although its session may go on."""
+        frames = traceback.walk_stack(inspect.currentframe())
+        if any(frame.f_code is RevocationHandler.handle.__code__ for frame, _ in frames):
+            await self._log_out(verified_if_keyless(token))
+
+    async def _log_out(self, token: Token) -> None:
+        # A client revokes each of its tokens by itself, so the node must not ask for the refresh token.
+        await self._revokd.aio.logout(token, token)
 
     def _accept(self, token: str) -> None:
         _accepted.set(((self, token), *_accepted.get(())[:7]))  # A worker's context never ends.
@@ -85,11 +99,12 @@ class Provider(Verifier):
 
     async def load_refresh_token(self, client: OAuthClientInformationFull, refresh_token: str) -> RefreshToken | None:
         loaded: RefreshToken | None = await self._provider.load_refresh_token(client, refresh_token)
-        if loaded is None:
+        if not loaded:
             return None
         try:
             await self._revokd.aio.allow_now(verified_if_keyless(refresh_token))  # It may rely on the node's key.
         except Denied:
+            await self._end_if_revoking(refresh_token)
             return None
         self._accept(refresh_token)
         return loaded
@@ -97,8 +112,7 @@ class Provider(Verifier):
     async def revoke_token(self, token: AccessToken | RefreshToken) -> None:
         # The application may call this with a token that the provider has not loaded.
         text = verified_if_keyless(token.token) if (self, token.token) in _accepted.get(()) else token.token
-        # A client revokes each of its tokens by itself, so the node must not ask for the refresh token.
-        await self._revokd.aio.logout(text, text)  # first, because a retry needs a token that the provider still loads
+        await self._log_out(text)  # first, because a retry needs a token that the provider still loads
         await self._provider.revoke_token(token)
 
 
@@ -111,11 +125,13 @@ class _Exchange:
         self.started = self.ended = self.revoked = False
         self.unwatch: Callable[[], None] = lambda: None
         self._revokd = revokd
+        self._scope = scope
         self._receive = receive
         self._send = send
         self._waits: set[anyio.CancelScope] = set()
 
     async def receive(self) -> Message:
+        self._refuse_unchecked()  # No tool runs before its request is read.
         if not self.revoked:
             with anyio.CancelScope() as wait:
                 self._waits.add(wait)
@@ -126,6 +142,7 @@ class _Exchange:
         return {"type": "http.disconnect"}
 
     async def send(self, message: Message) -> None:
+        self._refuse_unchecked()
         if self.revoked:
             return
         if message["type"] == "http.response.start":
@@ -136,6 +153,16 @@ class _Exchange:
         elif not message.get("more_body"):
             self.ended = True
         await self._send(message)
+
+    def _refuse_unchecked(self) -> None:
+        """The server's verifier may take opaque keys itself, and pass only JWTs on."""
+        if self.token or not isinstance(self._scope.get("user"), AuthenticatedUser):
+            return
+        if dict(self._scope["headers"]).get(b"authorization", b"").count(b".") == 2:
+            raise RuntimeError(
+                "no token is checked, because the MCP server has another verifier: "
+                "pass the one whose protect you call as its token_verifier or auth_server_provider"
+            )
 
     def _revoke(self) -> None:
         self.revoked = True
@@ -168,7 +195,5 @@ class _Middleware:
             exchange.unwatch()
             _exchange.reset(earlier)
 
-        if exchange.token is None and isinstance(scope.get("user"), AuthenticatedUser):
-            _unchecked.warn("the MCP server has another verifier: give it the one whose protect you call")
         if exchange.revoked and not exchange.ended:
             await send({"type": "http.response.body"})

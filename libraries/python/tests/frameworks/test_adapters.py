@@ -109,6 +109,16 @@ def test_fastapi_takes_every_kind_of_verifier(revokd):
         assert (status(verify, sign()), status(verify, sign("another secret"))) == (200, 401)
     assert (status(lambda _: None, sign()), status(lambda _: False, sign())) == (401, 401)
 
+    def generator(token):
+        yield plain(token)
+
+    async def async_generator(token):
+        yield plain(token)
+
+    for verify in generator, async_generator:
+        with pytest.raises(TypeError, match="yields"):
+            status(verify, sign("another secret"))
+
 
 def test_a_renewal_without_rotation_is_not_answered_from_memory(node):
     with Revokd(node.url, timeout=60, follow=False, max_lag=300) as deaf, Revokd(node.url, timeout=60) as other:

@@ -1,7 +1,6 @@
 """Flask, FastAPI and MCP applications answer alike with and without their adapter, except for a revoked token."""
 
 import json
-import logging
 import subprocess
 import sys
 import time
@@ -80,7 +79,9 @@ def flask_app(manager, use):
 def test_flask_verifiers(revokd, way, remember):
     kind, use = FLASK_VERIFIERS[way]
     plain, adapted = extended.JWTManager(), JWTManager(revokd=revokd, remember=remember)
-    assert differences(flask_app(plain, use), flask_app(adapted, use), tokens(revokd, kind)) == {"revoked": 401}
+    evicted = {"long expired": 401} if "allow_expired" in way else {}  # It has no sid.
+    found = differences(flask_app(plain, use), flask_app(adapted, use), tokens(revokd, kind))
+    assert found == {"revoked": 401, **evicted}
 
 
 @pytest.mark.parametrize("way", FLASK_READERS)
@@ -89,16 +90,20 @@ def test_flask_readers(revokd, way):
     assert differences(plain, adapted, tokens(revokd, "access")) == {}
 
 
-def test_flask_reports_that_another_manager_has_taken_its_place(revokd, caplog):
+def test_flask_fails_if_another_manager_has_taken_its_place(revokd):
     """An extension with a JWTManager of its own does that."""
-    for later, reports in [(JWTManager(revokd=revokd), 0), (extended.JWTManager(), 1)]:
-        app = flask.Flask(__name__)
-        JWTManager(app, revokd=revokd)
-        later.init_app(app)
+    app, ours = flask.Flask(__name__), JWTManager(revokd=revokd)
+    app.testing = True
+    for manager in ours, extended.JWTManager():
+        manager.init_app(app)
+    with pytest.raises(RuntimeError, match="no token is checked"):
+        app.test_client().get("/")
 
-        with caplog.at_level(logging.WARNING, "revokd"):
-            assert [app.test_client().get("/").status_code for _ in range(2)] == [404, 404]
-        assert caplog.text.count("no token is checked") == reports
+    for last in ours, JWTManager(revokd=revokd):
+        app = flask.Flask(__name__)
+        for manager in ours, extended.JWTManager(), last:
+            manager.init_app(app)
+        assert app.test_client().get("/").status_code == 404
 
 
 @pytest.mark.parametrize("target", ["JWTManager._decode_jwt_from_config", "view_decorators._decode_jwt_from_request"])
@@ -196,12 +201,31 @@ def test_mcp_provider(revokd, kind, route, refusal):
     assert differences(*calls, tokens(revokd, kind)) == {"revoked": refusal}
 
 
-def test_mcp_reports_a_server_that_got_the_inner_verifier(revokd, caplog):
+def test_mcp_fails_if_the_server_got_the_inner_verifier(revokd):
     own = oauth.ProviderTokenVerifier(StrictProvider())
-    adapter, good = mcp.Verifier(revokd, own), tokens(revokd, "access")["good"]
-    for given, reports in [(adapter, 0), (own, 1)]:
-        app = adapter.protect(mcp_app(token_verifier=given))
+    app = mcp.Verifier(revokd, own).protect(mcp_app(token_verifier=own))
+    assert answer(app, "/me")[0] == 401
+    for path in "/me", "/mcp":
+        with pytest.raises(RuntimeError, match="no token is checked"):
+            answer(app, path, tokens(revokd, "access")["good"])
 
-        with caplog.at_level(logging.WARNING, "revokd"):
-            assert [answer(app, "/me", token)[0] for token in ("", good, good)] == [401, 200, 200]
-        assert caplog.text.count("no token is checked") == reports
+
+def test_mcp_lets_an_outer_verifier_take_opaque_keys_itself(revokd):
+    class Outer:
+        async def verify_token(self, token):
+            own = oauth.AccessToken(token=token, client_id="agent", scopes=[])
+            return own if token == "key" else await adapter.verify_token(token)
+
+    adapter, sent = mcp.Verifier(revokd, oauth.ProviderTokenVerifier(StrictProvider())), tokens(revokd, "access")
+    app = adapter.protect(mcp_app(token_verifier=Outer()))
+    assert [answer(app, "/me", token)[0] for token in ("key", sent["good"], sent["revoked"])] == [200, 200, 401]
+
+
+def test_mcp_takes_false_for_a_rejection_as_the_sdk_does(revokd):
+    class Rejecting:
+        async def verify_token(self, _):
+            return False
+
+    adapter = mcp.Verifier(revokd, Rejecting())
+    plain, adapted = mcp_app(token_verifier=Rejecting()), adapter.protect(mcp_app(token_verifier=adapter))
+    assert answer(adapted, "/me", "opaque") == answer(plain, "/me", "opaque")

@@ -114,6 +114,18 @@ def test_flask_allows_an_expired_token_on_request_unless_it_is_revoked(revokd, k
     assert status() == 401
 
 
+@pytest.mark.parametrize("double", [contextlib.nullcontext, FakeNode])
+@pytest.mark.parametrize("kind", ["access", "refresh"])
+def test_flask_refuses_an_expired_token_whose_revocation_may_have_been_evicted(revokd, kind, double):
+    _, verify = FLASK_VERIFIERS["decode_token, allow_expired"]
+    now, old = int(time.time()), {"sid": uuid.uuid4().hex, "iat": int(time.time()) - 100 * 86400}
+    with double():
+        for claims, status in ({"exp": now - 60}, 200), ({}, 401), (old, 401), ({"sid": old["sid"]}, 200):
+            token = sign(**{"type": kind, "iat": now - 4000, "exp": now - 3600, **claims})
+            assert flask_route(revokd, verify, token)() == status, claims
+        assert revokd.check(token).kind == "expired"
+
+
 def test_flask_logs_out_the_token_of_the_request_and_not_a_decoded_one(revokd):
     own, other = sign(), sign()
 
@@ -254,3 +266,19 @@ def test_the_revocation_endpoint_of_mcp_ends_the_session(revokd, kind):
     assert [post(app, "/revoke", token=tokens[kind], **CLIENT) for _ in range(2)] == [200, 200]
     assert (post(app, "/me", tokens["access"]), mcp_renew(app, tokens["refresh"])) == (401, 400)
     assert own.revoked == [tokens[kind]]
+
+
+@pytest.mark.parametrize("kind", ["access", "refresh"])
+def test_the_revocation_endpoint_of_mcp_ends_the_session_of_a_token_that_alone_is_revoked(revokd, kind):
+    app, sid = mcp_app("auth_server_provider", mcp.Provider(revokd, OwnProvider())), uuid.uuid4().hex
+    token, sibling = sign(type=kind, sid=sid), sign(type="access", sid=sid)
+    revokd.revoke(token)
+    assert (post(app, "/me", token), mcp_renew(app, token), post(app, "/me", sibling)) == (401, 400, 200)
+    assert (post(app, "/revoke", token=token, **CLIENT), post(app, "/me", sibling)) == (200, 401)
+
+
+@pytest.mark.parametrize("kind", ["access", "refresh"])
+def test_the_revocation_endpoint_of_mcp_fails_if_the_node_lacks_the_key(tmp_path, kind):
+    with Node(tmp_path, secret=SECRET[::-1]) as node, Revokd(node.url, timeout=60) as revokd:
+        app = mcp_app("auth_server_provider", mcp.Provider(revokd, OwnProvider()))
+        assert post(app, "/revoke", token=sign(type=kind), **CLIENT) == {"access": 400, "refresh": 503}[kind]

@@ -9,17 +9,12 @@ from django.urls import path
 
 settings.configure(
     SECRET_KEY="super-secret",  # as in the file that revokd reads
-    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"],
+    # With revokd.django, SimpleJWT asks the nodes of REVOKD_URL.
+    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "rest_framework", "revokd.django"],
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.sqlite3"}},
     ROOT_URLCONF="__main__",
     ALLOWED_HOSTS=["127.0.0.1"],
     USE_TZ=True,
-    # These ask the nodes of REVOKD_URL.
-    SIMPLE_JWT={
-        "AUTH_TOKEN_CLASSES": ["revokd.simplejwt.AccessToken"],
-        "TOKEN_REFRESH_SERIALIZER": "revokd.simplejwt.TokenRefreshSerializer",
-    },
-    MIDDLEWARE=["revokd.simplejwt.Middleware"],
 )
 django.setup()
 
@@ -30,7 +25,6 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 from rest_framework_simplejwt.authentication import JWTAuthentication
-from rest_framework_simplejwt.tokens import RefreshToken
 from rest_framework_simplejwt.views import TokenObtainPairView, TokenRefreshView
 from revokd.simplejwt import block_user, client, logout_everywhere
 
@@ -63,12 +57,8 @@ class Password(PrivateView):
         if not request.data.get("password"):
             raise ValidationError("There is no password")
         request.user.set_password(request.data["password"])
-        logout_everywhere(request)  # first: if this fails, the password has not changed
-        request.user.save()
-        logout_everywhere(request)  # again: for logins with the old password meanwhile
-        # Access tokens have the iat of their refresh token and no session, so this device needs new tokens.
-        refresh = RefreshToken.for_user(request.user)
-        return Response({"access": str(refresh.access_token), "refresh": str(refresh)})
+        request.user.save()  # logs the other devices out
+        return Response({})
 
 
 class Me(PrivateView):

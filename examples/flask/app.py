@@ -29,10 +29,8 @@ def logout_everywhere() -> dict:
 @app.post("/password")
 @jwt_required()
 def change_password() -> dict:
-    password, refresh = request.json.get("password") or abort(400), request.json.get("refresh") or abort(400)
-    jwt.logout_other_devices(refresh_token=refresh)  # first: if this fails, the password has not changed
-    users[get_jwt_identity()]["password"] = password
-    jwt.logout_other_devices(refresh_token=refresh)  # again: for logins with the old password meanwhile
+    user, password = users[get_jwt_identity()], request.json.get("password") or abort(400)
+    jwt.change_password(save=lambda: user.update(password=password))  # logs the other devices out
     return {}
 
 

@@ -13,14 +13,11 @@ from users import PASSWORDS, SECRET
 
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"]
 INSTALLED_APPS += ["revokd.django"]
-REVOKD = {"share_sid": True}
-REVOKD["logout_on_password_change"] = False  # only change_password saves passwords here, and it logs out itself
-REVOKD["remember"] = 10
 
 settings.configure(
     SIMPLE_JWT={"ROTATE_REFRESH_TOKENS": True},
     MIDDLEWARE=["django.middleware.security.SecurityMiddleware"],
-    REVOKD=REVOKD,
+    REVOKD={"remember": 10},
     REST_FRAMEWORK={
         "DEFAULT_AUTHENTICATION_CLASSES": ["rest_framework_simplejwt.authentication.JWTAuthentication"],
         "DEFAULT_PERMISSION_CLASSES": ["rest_framework.permissions.IsAuthenticated"],
@@ -76,10 +73,8 @@ def change_password(request):
     user, password = request.user, request.data["password"]
     if not user.check_password(request.data["current"]):
         return Response({}, status=403)
-    simplejwt.logout_other_devices(request)
     user.set_password(password)
-    user.save()
-    simplejwt.logout_other_devices(request)  # for logins with the old password meanwhile
+    user.save()  # logs the other devices out
     return Response({})
 
 

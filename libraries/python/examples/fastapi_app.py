@@ -77,9 +77,7 @@ async def logout_everywhere(token: Token):
 async def change_password(claims: Claims, token: Token, current: Field, password: Field):
     if PASSWORDS[claims["sub"]] != current:
         raise HTTPException(403)
-    await revokd.aio.logout_other_devices(token)
-    PASSWORDS[claims["sub"]] = password
-    await revokd.aio.logout_other_devices(token)  # for logins with the old password meanwhile
+    await revokd.aio.change_password(token, save=lambda: PASSWORDS.update({claims["sub"]: password}))
     return {}
 
 

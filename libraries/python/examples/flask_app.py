@@ -1,7 +1,7 @@
 """Flask-JWT-Extended with revokd: flask --app flask_app run."""
 
 from flask import Flask, abort, request
-from flask_jwt_extended import get_jwt_identity, jwt_required
+from flask_jwt_extended import create_access_token, create_refresh_token, get_jwt_identity, jwt_required
 from users import PASSWORDS, SECRET
 
 from revokd.flask import JWTManager  # in place of that of flask_jwt_extended
@@ -16,8 +16,7 @@ def login():
     user = request.json["username"]
     if user not in PASSWORDS or PASSWORDS[user] != request.json["password"]:
         abort(401)
-    access, refresh = jwt.create_tokens(user)
-    return {"access": access, "refresh": refresh}
+    return {"access": create_access_token(user), "refresh": create_refresh_token(user)}
 
 
 @app.post("/refresh")
@@ -53,9 +52,7 @@ def change_password():
     user, password = get_jwt_identity(), request.json["password"]
     if PASSWORDS[user] != request.json["current"]:
         abort(403)
-    jwt.logout_other_devices()
-    PASSWORDS[user] = password
-    jwt.logout_other_devices()  # for logins with the old password meanwhile
+    jwt.change_password(save=lambda: PASSWORDS.update({user: password}))
     return {}
 
 

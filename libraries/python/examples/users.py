@@ -13,4 +13,4 @@ PASSWORDS = {"ann": "tulip", "bob": "daisy"}
 def sign(user: str, kind: str, seconds: int, **more: object) -> str:
     now = int(time.time())
     claims = {"sub": user, "aud": kind, "jti": uuid.uuid4().hex, "iat": now, "exp": now + seconds}
-    return jwt.encode({**claims, **more}, SECRET)
+    return jwt.encode({**claims, **more}, SECRET, "HS256")

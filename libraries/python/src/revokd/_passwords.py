@@ -21,7 +21,7 @@ def change(write: Callable[[str, list[Body]], Receipt], bodies: list[Body], save
     if inspect.iscoroutinefunction(save):
         raise TypeError(_ASYNCHRONOUS)
 
-    write("Logout", without_wait(bodies))
+    write("Logout", _without_wait(bodies))
     try:
         if inspect.isawaitable(result := save()):
             if inspect.iscoroutine(result):
@@ -39,7 +39,7 @@ async def change_async(
 ) -> Receipt:
     _require_function(save)
 
-    await write("Logout", without_wait(bodies))
+    await write("Logout", _without_wait(bodies))
     try:
         if inspect.isawaitable(result := save()):
             await result
@@ -50,7 +50,7 @@ async def change_async(
     return await write("Logout", bodies)
 
 
-def without_wait(bodies: list[Body]) -> list[Body]:
+def _without_wait(bodies: list[Body]) -> list[Body]:
     return [{**body, "noWait": True} for body in bodies]
 
 

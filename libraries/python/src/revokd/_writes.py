@@ -211,9 +211,14 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
     )
     for note in receipt.notes:
         process.warn(note.kind, f"{note.kind}: {note.message}")
-    if wait and receipt.usable_after:
-        await driver.sleep(min(max(receipt.usable_after.timestamp() - time.time() + 0.001, 0), 10))
+    if wait:
+        await wait_until_usable(driver, receipt)
     return receipt
+
+
+async def wait_until_usable(driver: Driver, receipt: Receipt) -> None:
+    if receipt.usable_after:
+        await driver.sleep(min(max(receipt.usable_after.timestamp() - time.time() + 0.001, 0), 10))
 
 
 @contextlib.contextmanager

@@ -1,12 +1,10 @@
 """The adapter for Django REST framework with SimpleJWT.
 
-"revokd.django" in INSTALLED_APPS turns it on. The classes here are for projects that name them in SIMPLE_JWT instead,
-and for serializers of your own.
+"revokd.django" in INSTALLED_APPS turns it on. The classes here are for views and serializers of your own.
 
-The setting REVOKD may hold the arguments of Revokd, such as "outage_grace", and four more. "remember" is the seconds
+The setting REVOKD may hold the arguments of Revokd, such as "outage_grace", and three more. "remember" is the seconds
 for which a verified token is not verified again. "rotation_grace" is the rotation's grace, as in Revokd.rotate.
-"logout_on_password_change" needs the app, and so does "share_sid", which gives one sid to the tokens of a login that
-calls for_user for each.
+With "logout_on_password_change", True also logs out the device that changes the password, and False logs out none.
 """
 
 import contextlib
@@ -40,15 +38,9 @@ from ._writes import Id, Reason, token_text
 from .django import _outages, _request, _rotations, _stated
 
 __all__ = [
-    "AccessToken",
     "Middleware",
-    "RefreshToken",
     "RenewedToken",
-    "TokenBlacklistSerializer",
-    "TokenObtainPairSerializer",
     "TokenRefreshSerializer",
-    "TokenVerifySerializer",
-    "UntypedToken",
     "block_user",
     "client",
     "end_session",
@@ -66,10 +58,10 @@ _OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change", "sha
 def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
     _refuse_unknown_settings()
+    if apps.apps_ready and not apps.is_installed("revokd.django"):
+        raise ImproperlyConfigured('the classes of SimpleJWT bypass revokd: add "revokd.django" to INSTALLED_APPS')
     made = _Client(**{name: value for name, value in _settings().items() if name not in _OWN_SETTINGS})
     made._user_claim = lambda: _token_setting("USER_ID_CLAIM")
-    if apps.apps_ready and not apps.is_installed("revokd.django"):
-        log.warning('dj-rest-auth and the classes of SimpleJWT bypass revokd: add "revokd.django" to INSTALLED_APPS')
     return made
 
 
@@ -190,7 +182,12 @@ def _refuse_unknown_settings() -> None:
     known = (*inspect.signature(Revokd).parameters, *_OWN_SETTINGS)
     for name in _settings():
         if name not in known:
-            raise ImproperlyConfigured(f'REVOKD["{name}"]: unknown setting: want one of {", ".join(known)}')
+            raise ImproperlyConfigured(f'REVOKD["{name}"]: unknown setting: want one of {", ".join(known[:-1])}')
+    if not _settings().get("share_sid", True):
+        raise ImproperlyConfigured(
+            'REVOKD["share_sid"]: remove it, because the tokens of a login always share a sid. '
+            'For a token that must outlive the logout, add this line: token["sid"] = uuid.uuid4().hex'
+        )
 
 
 def _rotates() -> bool:
@@ -368,42 +365,7 @@ def _end_successors(token: tokens.Token) -> None:
     client().revoke_session(id=sid, issuer=token.payload.get("iss"))
 
 
-class _Checked(tokens.Token):
-    def get_token_backend(self) -> Any:
-        return _Backend(super().get_token_backend())
-
-    def verify(self, *args: Any, **kwargs: Any) -> None:
-        _checking(super(_Checked, type(self)).verify, self, *args, **kwargs)
-
-
-class AccessToken(_Checked, tokens.AccessToken):
-    """For AUTH_TOKEN_CLASSES."""
-
-
-class UntypedToken(_Checked, tokens.UntypedToken):
-    """A token of any type that is not revoked."""
-
-
-class RefreshToken(_Checked, tokens.RefreshToken):
-    """A refresh token that is not revoked. Its check has seen every write that a majority has confirmed."""
-
-    # Older versions copy iat. A refresh token that was kept would then give only revoked access tokens.
-    no_copy_claims = (*tokens.RefreshToken.no_copy_claims, "iat")  # type: ignore[assignment]
-
-    @classmethod
-    def for_user(cls, user: Any) -> Any:
-        token = super().for_user(user)
-        _begin_session(token)
-        return token
-
-    def blacklist(self) -> Any:
-        """Logs out: the token's session ends."""
-        with _api_errors():
-            _end_session(self)
-        return super().blacklist() if _rotations.ENABLED else None
-
-
-class RenewedToken(RefreshToken):
+class RenewedToken(tokens.RefreshToken):
     """A refresh token that is being exchanged. With ROTATE_REFRESH_TOKENS it is spent, and gets the next claims."""
 
     def blacklist(self) -> Any:
@@ -423,7 +385,7 @@ class RenewedToken(RefreshToken):
             raise
 
 
-class _LogoutToken(RefreshToken):
+class _LogoutToken(tokens.RefreshToken):
     _renewal = False  # A logout also works at a node that has no majority.
 
     def check_blacklist(self) -> None:
@@ -434,30 +396,10 @@ class _LogoutToken(RefreshToken):
             raise
 
 
-class TokenObtainPairSerializer(serializers.TokenObtainPairSerializer):
-    """For TOKEN_OBTAIN_SERIALIZER. Both tokens of a login get the same sid."""
-
-    token_class = RefreshToken
-
-
 class TokenRefreshSerializer(serializers.TokenRefreshSerializer):
-    """For TOKEN_REFRESH_SERIALIZER. A renewal does not pass the authentication classes."""
+    """A base for your own TOKEN_REFRESH_SERIALIZER."""
 
     token_class = RenewedToken
-
-
-class TokenBlacklistSerializer(serializers.TokenBlacklistSerializer):
-    """For TOKEN_BLACKLIST_SERIALIZER. A logout is also written at a node that has no majority."""
-
-    token_class = _LogoutToken
-
-
-class TokenVerifySerializer(serializers.TokenVerifySerializer):
-    """For TOKEN_VERIFY_SERIALIZER."""
-
-    def validate(self, attrs: dict[str, Any]) -> dict[Any, Any]:
-        UntypedToken(attrs["token"])
-        return super().validate(attrs)
 
 
 class Middleware:

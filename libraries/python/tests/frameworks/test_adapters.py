@@ -194,57 +194,37 @@ asyncio.run(main())
 """
 
 
-# The example, with the settings that do the same without the app revokd.django.
-WITHOUT_THE_APP = """
-from django.conf import LazySettings
-
-def configure(self, configure=LazySettings.configure, **settings):
-    settings["INSTALLED_APPS"].remove("revokd.django")
-    settings["MIDDLEWARE"] += ["revokd.simplejwt.Middleware"]
-    settings["SIMPLE_JWT"].update(
-        AUTH_TOKEN_CLASSES=["revokd.simplejwt.AccessToken"],
-        TOKEN_OBTAIN_SERIALIZER="revokd.simplejwt.TokenObtainPairSerializer",
-        TOKEN_REFRESH_SERIALIZER="revokd.simplejwt.TokenRefreshSerializer",
-        TOKEN_VERIFY_SERIALIZER="revokd.simplejwt.TokenVerifySerializer",
-        TOKEN_BLACKLIST_SERIALIZER="revokd.simplejwt.TokenBlacklistSerializer",
-    )
-    configure(self, **settings)
-
-LazySettings.configure = configure
-"""
-
-
 def run_django(program, node, directory):
     environment = {**node.environment, "REVOKD_URL": node.url, "JWT_SECRET": SECRET, "PYTHONPATH": str(EXAMPLES)}
     subprocess.run([sys.executable, "-c", program], cwd=directory, env=environment, check=True)
 
 
-@pytest.mark.parametrize("prelude", ["", WITHOUT_THE_APP], ids=["app", "settings"])
-def test_django_under_asgi_renews_tokens_of_an_earlier_login(node, tmp_path, prelude):
-    run_django(prelude + DJANGO, node, tmp_path)
+def test_django_under_asgi_renews_tokens_of_an_earlier_login(node, tmp_path):
+    run_django(DJANGO, node, tmp_path)
 
 
 ROLES = """
 import time, django_app
+from rest_framework_simplejwt import tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
 django_app.settings.REVOKD.update(timeout=60)
 {recipe}
 user = django_app.User.objects.create(id=4711, username="uma")
 user.groups.add(Group.objects.create(name="admin"))
-login = simplejwt.RefreshToken.for_user(user)
+login = tokens.RefreshToken.for_user(user)
 login["roles"] = ["admin"]
 first = RefreshSerializer().validate(dict(refresh=str(login)))
-assert simplejwt.AccessToken(first["access"])["roles"] == ["admin"]
+assert tokens.AccessToken(first["access"])["roles"] == ["admin"]
 
 user.groups.set([Group.objects.create(name="reader")])
 roles_changed(user)
 try:
-    simplejwt.AccessToken(first["access"])
+    tokens.AccessToken(first["access"])
     raise AssertionError("the old roles pass")
 except TokenError:
     time.sleep(1.01 - time.time() % 1)  # A token from the second of the cutoff is refused.
-assert simplejwt.AccessToken(RefreshSerializer().validate(first)["access"])["roles"] == ["reader"]
+assert tokens.AccessToken(RefreshSerializer().validate(first)["access"])["roles"] == ["reader"]
 """
 
 

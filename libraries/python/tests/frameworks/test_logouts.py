@@ -162,7 +162,7 @@ for call, left in [
 ]:
     here, there, other = login(ann), login(ann), login(bob)
     assert all(active(*here, *there, *other))
-    request = SimpleNamespace(auth=simplejwt.AccessToken(here[0].encode()))
+    request = SimpleNamespace(auth=tokens.AccessToken(here[0].encode()))
     call()
     assert active(*here, *there, *other) == [*left, True, True]
 simplejwt.unblock_user(ann)

@@ -53,3 +53,64 @@ def test_django_refuses_an_unknown_setting(program):
     done = run("-c", f"import django, settings; settings.REVOKD['grace'] = 60; {program}")
     assert 'ImproperlyConfigured: REVOKD["grace"]: unknown setting' in done.stderr
     assert "outage_grace" in done.stderr
+
+
+@pytest.mark.parametrize(("value", "fails"), [(True, False), (False, True)])
+def test_django_refuses_to_keep_the_tokens_of_a_login_apart(value, fails):
+    done = run("-c", f"import django, settings; settings.REVOKD['share_sid'] = {value}; django.setup()")
+    assert (bool(done.returncode), 'REVOKD["share_sid"]: remove it' in done.stderr) == (fails, fails)
+
+
+def test_django_fails_without_the_app():
+    done = run("-c", "import django; django.setup(); import revokd.simplejwt as s; s.client()", NO_ADAPTER="1")
+    assert 'ImproperlyConfigured: the classes of SimpleJWT bypass revokd: add "revokd.django"' in done.stderr
+
+
+SERVERS = {
+    "wsgi": """
+from django.core.wsgi import get_wsgi_application
+from io import BytesIO
+application = get_wsgi_application()
+environ = dict(REQUEST_METHOD="GET", PATH_INFO="/user/", SERVER_NAME="localhost", SERVER_PORT="80")
+serve = lambda: application({**environ, "wsgi.input": BytesIO()}, lambda status, _: print(status))
+""",
+    "asgi": """
+import asyncio
+from django.core.asgi import get_asgi_application
+application = get_asgi_application()
+async def send(message):
+    print(message.get("status"))
+async def request():
+    inbox = asyncio.Queue()
+    inbox.put_nowait({"type": "http.request"})
+    await application({"type": "http", "method": "GET", "path": "/user/", "headers": []}, inbox.get, send)
+serve = lambda: asyncio.run(request())
+""",
+}
+SESSION = """
+settings.REST_AUTH["SESSION_LOGIN"] = True
+settings.REST_FRAMEWORK["DEFAULT_AUTHENTICATION_CLASSES"] += ["rest_framework.authentication.SessionAuthentication"]
+"""
+TWICE = """
+for _ in range(2):
+    try:
+        serve()
+    except Exception as error:
+        print(error)
+"""
+
+
+@pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        ("", "401"),
+        (SESSION, 'Set REST_AUTH["SESSION_LOGIN"] = False'),
+        (SESSION + "settings.SILENCED_SYSTEM_CHECKS = ['revokd.E002']", "401"),
+        ("settings.INSTALLED_APPS.remove('dj_rest_auth')", 'Add "dj_rest_auth" to INSTALLED_APPS'),
+    ],
+    ids=["covered", "session", "silenced", "logout"],
+)
+def test_a_server_that_runs_no_checks_fails_each_request_if_django_is_bypassed(server, change, said):
+    done = run("-c", f"import settings\n{change}\n{SERVERS[server]}{TWICE}")
+    assert done.stdout.count(said) == 2, done.stdout + done.stderr

@@ -15,7 +15,6 @@ settings.configure(
     ROOT_URLCONF=__name__,
     ALLOWED_HOSTS=["127.0.0.1"],
     INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "revokd.django"],
-    REVOKD={"share_sid": True},
 )
 wsgi, asgi = get_wsgi_application(), get_asgi_application()
 

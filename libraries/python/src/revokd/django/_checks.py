@@ -1,5 +1,6 @@
 """System checks: the ways to authenticate that revokd does not cover."""
 
+import functools
 import inspect
 import sys
 from collections.abc import Iterable, Iterator
@@ -9,6 +10,9 @@ from typing import Any
 from django.apps import apps
 from django.conf import settings
 from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.core.handlers.asgi import ASGIHandler
+from django.core.handlers.wsgi import WSGIHandler
 from django.urls import get_resolver
 from django.utils.module_loading import import_string
 from rest_framework.authentication import BasicAuthentication, RemoteUserAuthentication, SessionAuthentication
@@ -17,7 +21,7 @@ from rest_framework_simplejwt import settings as jwt_settings
 from rest_framework_simplejwt import tokens
 
 from .. import _url, simplejwt
-from ._passwords import rest_auth, wanted
+from ._passwords import rest_auth
 
 _JWT_LIBRARIES = {"jwt", "jose", "joserfc", "authlib", "jwcrypto"}
 _IMPORTED = (ModuleType, FunctionType, MethodType)
@@ -31,8 +35,19 @@ def coverage(**_: object) -> list[Any]:
     routed = set(_views(get_resolver().url_patterns)) if getattr(settings, "ROOT_URLCONF", None) else set()
     classes = {view for view, _ in routed}
     authenticators = {*rest_settings.DEFAULT_AUTHENTICATION_CLASSES, *(one for _, its in routed for one in its)}
-    found = [*_uncovered(authenticators), *_logouts(classes), *_sessions(authenticators), *_passwords()]
-    return sorted(found, key=str)
+    return sorted([*_uncovered(authenticators), *_logouts(classes), *_sessions(authenticators)], key=str)
+
+
+def before_request(sender: object, **_: object) -> None:
+    """Servers such as gunicorn run no system checks."""
+    if inspect.isclass(sender) and issubclass(sender, WSGIHandler | ASGIHandler):
+        _raise_errors()
+
+
+@functools.cache  # It remembers only a success.
+def _raise_errors() -> None:
+    if errors := [str(one) for one in coverage() if one.is_serious() and not one.is_silenced()]:
+        raise ImproperlyConfigured("\n".join(errors))
 
 
 def url(**_: object) -> list[Any]:
@@ -92,16 +107,17 @@ def _logouts(classes: set[type]) -> Iterator[Any]:
         if not hasattr(logout_view.logout, "revokd"):
             hint = 'Add "dj_rest_auth" to INSTALLED_APPS.'
         elif not all(_reaches_logout(getattr(view, name)) for name in ("post", "logout")):
-            hint = "Call super().logout(request), or revokd.simplejwt.end_session(request, refresh)."
+            hint = "Call super().logout(request), or revokd.simplejwt.end_session(request, refresh). "
+            hint += "If a function of yours does, silence this check."
         else:
             continue
-        yield checks.Warning("This logout does not revoke the access token.", hint, _name(view), "revokd.W003")
+        yield checks.Error("This logout does not revoke the access token.", hint, _name(view), "revokd.E001")
 
 
 def _reaches_logout(method: Any) -> bool:
     names = getattr(getattr(inspect.unwrap(method), "__code__", None), "co_names", ())
     return hasattr(method, "revokd") or any(
-        name.startswith("logout") or name in ("post", "end_session") for name in names
+        name.startswith("logout") or name in ("post", "end_session", "blacklist") for name in names
     )
 
 
@@ -109,13 +125,7 @@ def _sessions(authenticators: set[Any]) -> Iterator[Any]:
     accepted = any(inspect.isclass(one) and issubclass(one, SessionAuthentication) for one in authenticators)
     if accepted and rest_auth("USE_JWT") and rest_auth("SESSION_LOGIN"):
         text = "The login of dj-rest-auth also starts a Django session, which the API accepts and revokd cannot end."
-        yield checks.Warning(text, hint='Set REST_AUTH["SESSION_LOGIN"] = False.', id="revokd.W004")
-
-
-def _passwords() -> Iterator[Any]:
-    if wanted() is None:
-        hint = 'Set REVOKD["logout_on_password_change"] to True, or to False if your own code logs the user out.'
-        yield checks.Warning("A password change or reset leaves the user's tokens valid.", hint, id="revokd.W006")
+        yield checks.Error(text, hint='Set REST_AUTH["SESSION_LOGIN"] = False.', id="revokd.E002")
 
 
 def _name(thing: Any) -> str:

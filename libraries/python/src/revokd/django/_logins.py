@@ -1,96 +1,92 @@
-"""The setting share_sid: a login may call for_user once for each of its tokens."""
+"""The tokens that one request makes for one user share a sid, although it calls for_user once for each."""
 
+import collections
 import contextlib
 import functools
 import uuid
 from collections.abc import Callable
 from typing import Any
 
+from django.core.exceptions import ImproperlyConfigured
 from rest_framework_simplejwt import tokens
 
 from .. import simplejwt
 from .._renewal import SESSION_FALLBACKS
-from .._results import log
-from . import _request
+from . import _request, _rotations
 
 _APART = (
-    "a view has answered with tokens of one user that share no sid, so a logout with one leaves the other valid. "
-    'Set REVOKD["share_sid"] to True, or to False if they are separate on purpose'
+    "the response has a refresh token whose logout would leave its access token valid. Make each access token right "
+    "after its refresh token. If the access token has a session claim of your own, such as session_id, add this line: "
+    'refresh["sid"] = access["session_id"]'
 )
-_SIGNED = (
-    "a view has signed an access token before it made the refresh token, so they share no sid, and a logout with one "
-    "leaves the other valid: make the refresh token first. If they are separate on purpose, give the access token a "
-    "sid of its own"
-)
-_MISMATCHED = (
-    "a view has made several refresh tokens, and answers with one whose sid no access token has, so its logout leaves "
-    "the access token valid. Make each access token right after its refresh token"
-)
-_OWN_CLAIM = (
-    "an access token with a session claim of the project does not get the sid of its refresh token, so a logout with "
-    'one leaves the other valid. Pass both to the logout, and set REVOKD["share_sid"] to False'
-)
+
+_Made = list[tuple[tokens.Token, int]]
 
 
 class _Lent(str):
-    """A sid that share_sid has put into an access token, unlike one that the project has set."""
+    """A sid that for_user has put into an access token, unlike one that the project has set."""
 
 
 def note(token: tokens.Token, user: Any) -> None:
-    """Gives an access token the session of the user's refresh token in this request, or prepares the warning."""
-    request, wanted = _request.current(), simplejwt._settings().get("share_sid")
-    if not request.running or not _is_for_login(token):
-        return
-
-    earlier = request.by_user.setdefault(_identity(user, token), [])
-    if wanted:
-        _share(token, earlier)
-    elif wanted is None and earlier:
-        request.afterwards["share_sid"] = functools.partial(_warn_if_apart, request)
-    earlier.append((token, request.writes))
+    """Gives a new token its session. Outside a request, nothing tells which login an access token belongs to."""
+    request = _request.current()
+    if request.running and _is_for_login(token):
+        earlier = request.by_user.setdefault(_identity(user, token), [])
+        if simplejwt._has_session(token):
+            _begin(token, earlier)
+        else:
+            _join(token, [(one, 0) for one in request.verified if simplejwt._has_session(one)] + earlier)
+        if earlier:
+            request.afterwards["logins"] = functools.partial(_refuse_if_apart, request)
+        earlier.append((token, request.writes))
+    elif simplejwt._has_session(token):
+        simplejwt._begin_session(token)
 
 
 def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
     """A sid would hide the project's own session claim from the node. A view sets that claim after for_user."""
-    if isinstance(token.get("sid"), _Lent) and _has_own_claim(token):
+    if _is_lent(token) and _own_session(token):
         del token["sid"]
-        _warn(_OWN_CLAIM)
-    vars(token)["_revokd_signed"] = True
-    return original(token)
+    text = original(token)
+    first, sid = vars(token).setdefault("_revokd_signed", (text, token.get("sid")))
+    if sid != token.get("sid") and token.token is None and simplejwt._has_session(token) and _rotations.ENABLED:
+        _rotations.replace(token, first, text)
+    return text
 
 
-def _share(token: tokens.Token, earlier: list[tuple[tokens.Token, int]]) -> None:
-    """Only access tokens get another's sid. Two refresh tokens may be for two devices, or one may be dropped.
+def _join(access: tokens.Token, known: _Made) -> None:
+    """It joins the latest token that the request has made or renews. A refresh token may still follow."""
+    latest = next((one for one in reversed(known) if simplejwt._has_session(one[0]) or _is_lent(one[0])), None)
+    if "sid" not in access:
+        _lend(access, latest[0]["sid"] if latest and _may_join(access, *latest) else uuid.uuid4().hex)
 
-    An access token alone gets no sid: the node would take its logout for that of the whole login.
-    """
-    latest = next((one for one in reversed(earlier) if simplejwt._has_session(one[0])), None)
-    if not simplejwt._has_session(token):
-        if latest and _may_join(token, *latest):
-            _lend(token, latest[0]["sid"])
-        return
 
-    token.payload.setdefault("sid", uuid.uuid4().hex)
-    for other, _ in earlier:
-        if not simplejwt._has_session(other) and _user_of(other) == _user_of(token):
-            _lend(other, token["sid"])
-    if latest:
-        _request.current().afterwards["share_sid"] = functools.partial(_warn_if_mismatched, _request.current())
+def _begin(refresh: tokens.Token, earlier: _Made) -> None:
+    """Two refresh tokens get two sessions: they may be for two devices, or the view may blacklist one."""
+    taken = [one.get("sid") for one, _ in earlier if simplejwt._has_session(one)]
+    waiting = [(one, writes) for one, writes in earlier if _is_lent(one) and one["sid"] not in taken]
+    lone = [one for one, writes in waiting if _may_join(refresh, one, writes)]
+    signed = next((one for one in lone if hasattr(one, "_revokd_signed")), None)
+    if signed is not None:
+        refresh.payload.setdefault("sid", str(signed["sid"]))
+    simplejwt._begin_session(refresh)
+    for renewed in _request.current().verified:
+        if renewed.get("sid") == refresh["sid"] and "gen" in renewed:  # Without it, the next rotation is a reuse.
+            refresh["gen"] = renewed["gen"]
+    for access in lone:
+        _lend(access, refresh["sid"])
 
 
 def _lend(access: tokens.Token, sid: Any) -> None:
-    if "sid" in access:
-        return
-    if _has_own_claim(access):
-        _warn(_OWN_CLAIM)
-    elif hasattr(access, "_revokd_signed"):
-        _warn(_SIGNED)
-    else:
-        access["sid"] = _Lent(sid) if isinstance(sid, str) else sid
+    access["sid"] = _Lent(sid) if isinstance(sid, str) else sid
 
 
-def _has_own_claim(token: tokens.Token) -> bool:
-    return any(token.get(name) not in (None, "") for name in SESSION_FALLBACKS)
+def _is_lent(token: tokens.Token) -> bool:
+    return isinstance(token.get("sid"), _Lent)
+
+
+def _own_session(claims: Any) -> Any:
+    return next((claims[name] for name in SESSION_FALLBACKS if claims.get(name) not in (None, "")), None)
 
 
 def _is_for_login(token: tokens.Token) -> bool:
@@ -116,24 +112,16 @@ def _may_join(token: tokens.Token, other: tokens.Token, writes: int) -> bool:
     return writes == _request.current().writes or simplejwt.client().check(str(other)).kind == "active"
 
 
-def _warn_if_apart(request: _request.State) -> None:
+def _refuse_if_apart(request: _request.State) -> None:
     """Only the response tells, because many logins make a pair of tokens and then replace it."""
+    answered: dict[Any, str] = {}  # the session of each token, which may be both in the body and in a cookie
     with contextlib.suppress(Exception):  # A response that cannot be read must not fail the login.
-        answered = _request.claims_in(simplejwt._text_of(request.response))
-        if len({(_user_of(one), one.get("sid")) for one in answered}) > len({*map(_user_of, answered)}):
-            _warn(_APART)
+        found = _request.claims_in(simplejwt._text_of(request.response))
+        answered = {simplejwt._jti(one): str(one.get("sid") or _own_session(one)) for one in found}
+    sizes = collections.Counter(answered.values())
 
-
-def _warn_if_mismatched(request: _request.State) -> None:
-    """Of several refresh tokens, an access token may have got the sid of one that is not its own."""
-    made = [token for earlier in request.by_user.values() for token, _ in earlier]
-    with contextlib.suppress(Exception):  # as in _warn_if_apart
-        answered = [one.get("sid") for one in _request.claims_in(simplejwt._text_of(request.response))]
-        lent = any(isinstance(token.get("sid"), _Lent) and token["sid"] in answered for token in made)
-        if lent and any(simplejwt._has_session(token) and answered.count(token["sid"]) == 1 for token in made):
-            _warn(_MISMATCHED)
-
-
-@functools.cache
-def _warn(message: str) -> None:
-    log.warning(message)
+    for earlier in request.by_user.values():
+        made = [(token, sizes[answered[jti]]) for token, _ in earlier if (jti := simplejwt._jti(token)) in answered]
+        unpaired = any(size != 2 and (_is_lent(token) or "sid" not in token) for token, size in made)
+        if unpaired and any(size == 1 and simplejwt._has_session(token) for token, size in made):
+            raise ImproperlyConfigured(_APART)

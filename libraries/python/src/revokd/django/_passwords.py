@@ -1,11 +1,12 @@
-"""A password change logs the user out everywhere.
+"""A password change logs the user out, except on the device that makes it.
 
 The first logout comes before the commit, so that no password changes while old tokens stay valid. The second comes
-after it, for logins with the old password in between.
+after it, for logins with the old password in between. The user waits for the next second only once.
 """
 
 import inspect
 import sys
+import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -13,14 +14,19 @@ from django.apps import apps
 from django.conf import settings
 from django.contrib.auth import get_user_model
 from django.contrib.auth.base_user import AbstractBaseUser
+from django.contrib.auth.tokens import PasswordResetTokenGenerator
 from django.db import router, transaction
 from django.db.models import QuerySet, signals
 from rest_framework_simplejwt import tokens
 
-from .. import simplejwt
+from .. import _writes, simplejwt
+from .._results import Receipt
+from .._threads import run
 from .._writes import Id
 from . import _request
 from ._wrap import wrap
+
+_pending: dict[Id, Receipt] = {}  # each user's logout that nobody has waited for
 
 
 def install() -> None:
@@ -28,20 +34,31 @@ def install() -> None:
     signals.post_save.connect(_after_save)
     wrap(QuerySet, "update", _update)  # It sends no signal, and serves bulk_update too.
     wrap(QuerySet, "bulk_create", _bulk_create)
+    wrap(PasswordResetTokenGenerator, "check_token", _check_token)
 
 
-def wanted() -> bool | None:
-    """Returns None if no setting decides."""
+def wait_for_new_logins(user: Any) -> None:
+    """Before the commit or after a rollback, only the first logout has run. It would end a token of its second."""
+    if _pending and (receipt := _pending.get(str(getattr(user, simplejwt._token_setting("USER_ID_FIELD"), "")))):
+        run(_writes.wait_until_usable(simplejwt.client()._follower().process.threads, receipt))
+
+
+def _setting(*, default: bool) -> bool:
     own = simplejwt._settings().get("logout_on_password_change")
-    if own is not None:
-        return bool(own)
+    return default if own is None else bool(own)
+
+
+def _caller() -> list[tokens.Token]:
+    """Returns the token whose session stays. A reset keeps none, and neither does a project that has said so."""
     theirs = (
         getattr(tokens.api_settings, "CHECK_REVOKE_TOKEN", False),  # type: ignore[attr-defined]  # as in for_user
         apps.is_installed("dj_rest_auth") and rest_auth("LOGOUT_ON_PASSWORD_CHANGE"),
         getattr(settings, "DJOSER", {}).get("LOGOUT_ON_PASSWORD_CHANGE"),
         getattr(settings, "ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE", False),  # allauth
     )
-    return any(theirs) or None
+    request = _request.current()
+    token = getattr(request.http, "_auth", None)  # The property auth would authenticate.
+    return [token] if isinstance(token, tokens.Token) and not (request.resets or _setting(default=any(theirs))) else []
 
 
 def rest_auth(name: str) -> bool:
@@ -50,7 +67,12 @@ def rest_auth(name: str) -> bool:
 
 
 def _watched(model: type) -> bool:
-    return issubclass(model, AbstractBaseUser) and issubclass(model, get_user_model()) and bool(wanted())
+    return issubclass(model, AbstractBaseUser) and issubclass(model, get_user_model()) and _setting(default=True)
+
+
+def _check_token(original: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    _request.current().resets = True
+    return original(*args, **kwargs)
 
 
 def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fields: Any, **_: object) -> None:
@@ -66,7 +88,7 @@ def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fiel
 
     stored = _stored([instance.pk], using).values()
     instance._revokd_changed = [simplejwt._id_of(user) for user in stored if _differs(user, instance)]
-    _log_out(instance._revokd_changed)
+    _log_out(instance._revokd_changed, wait=False)
 
 
 def _after_save(sender: type, instance: Any, created: bool, using: str, **_: object) -> None:
@@ -101,7 +123,7 @@ def _comparing(users: Any, write: Callable[[], Any]) -> Any:
         result = write()
         after = _stored(keys, database)
         changed = [simplejwt._id_of(user) for key, user in before.items() if _differs(user, after.get(key, user))]
-        _log_out(changed)
+        _log_out(changed, wait=False)
         _log_out_on_commit(changed, database)
     return result
 
@@ -123,20 +145,29 @@ def _log_out_on_commit(users: list[Id], database: str) -> None:
     if not users:
         return
     if not transaction.get_connection(database).in_atomic_block:  # on_commit would raise with AUTOCOMMIT off.
-        _log_out(users)
+        _log_out(users, wait=True)
         return
     # With ATOMIC_REQUESTS, a view that answers the change with new tokens makes them before the commit.
     made = _request.current().logins
     earlier = len(made)
-    transaction.on_commit(lambda: _log_out(users, made[earlier:]), database)
+    transaction.on_commit(lambda: _log_out(users, made[earlier:], wait=True), database)
 
 
-def _log_out(users: list[Id], spared: Sequence[tokens.Token] = ()) -> None:
+def _log_out(users: list[Id], new: Sequence[tokens.Token] = (), *, wait: bool) -> None:
+    for user in users:  # One wait until new logins work is enough for all.
+        _pending[user] = _log_out_user(user, new, wait and user == users[-1])
+    for user, receipt in _pending.copy().items():
+        if not receipt.usable_after or receipt.usable_after.timestamp() < time.time():
+            _pending.pop(user, None)
+
+
+def _log_out_user(user: Id, new: Sequence[tokens.Token], wait: bool) -> Receipt:
     claim = simplejwt._token_setting("USER_ID_CLAIM")
-    for user in users:
-        keep = [simplejwt._marked(token) for token in spared if str(token.get(claim)) == user]
-        last = user == users[-1]  # One wait until new logins work is enough for all.
-        if last and not keep:
-            simplejwt.client().logout_user(user, reason="password_changed")
-        else:
-            simplejwt.client().revoke_user(user, keep=keep, reason="password_changed", wait=last)
+    keep = [simplejwt._marked(token) for token in (*_caller(), *new) if str(token.get(claim)) == user]
+    if any(str(token.get(claim)) == user for token in new):  # for_user has waited, and nobody needs to log in.
+        return simplejwt.client().revoke_user(user, keep=keep, reason="password_changed")
+    if keep:
+        [body] = _writes.for_logout("OTHER_DEVICES", keep[0], None, "password_changed", claim)
+    else:
+        [body] = _writes.for_logout_user(user, None, "password_changed", claim)
+    return simplejwt.client().write("Logout", {**body, "noWait": not wait})

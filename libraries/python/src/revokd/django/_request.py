@@ -24,6 +24,7 @@ class State:
     running: bool = False  # A task that a view has started keeps this state after the request.
     writes: int = 0  # the logouts, revocations and blocks so far, also those that have failed
     stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
+    resets: bool = False  # The view has checked the token of a password reset.
     ended: set[str] = field(default_factory=set)  # the sid of each session that was revoked
     spent: set[str] = field(default_factory=set)  # the jti of each refresh token that was rotated
     repeated: set[str] = field(default_factory=set)  # the jti of each spent token that awaits its renewal or logout

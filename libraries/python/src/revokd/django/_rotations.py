@@ -23,6 +23,11 @@ def outstand(token: Any, text: str) -> Any:
     return OutstandingToken.objects.get_or_create(jti=token[api_settings.JTI_CLAIM], defaults=defaults)[0]
 
 
+def replace(token: Any, old: str, new: str) -> None:
+    """for_user stores a token before the view can give it another sid. Blacklisting that row would end no session."""
+    OutstandingToken.objects.filter(jti=token.get(api_settings.JTI_CLAIM), token=old).update(token=new)
+
+
 def blacklist(token: Any, text: str, grace: float) -> None:
     """Dates the row at the end of the grace period, which tells it from a row that something else has written."""
     row = BlacklistedToken(token=outstand(token, text), blacklisted_at=timezone.now() + timedelta(seconds=grace))

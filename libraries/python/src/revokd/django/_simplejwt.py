@@ -1,7 +1,7 @@
-"""Gives SimpleJWT's own classes, and so all their subclasses, the behavior of those in revokd.simplejwt."""
+"""Makes SimpleJWT's own classes, and so all their subclasses, ask revokd."""
 
-import contextlib
 import functools
+import math
 import time
 from collections.abc import Callable
 from typing import Any
@@ -12,8 +12,7 @@ from rest_framework_simplejwt.backends import TokenBackend
 from rest_framework_simplejwt.exceptions import TokenBackendError, TokenError
 
 from .. import simplejwt
-from .._results import Expired
-from . import _logins, _outages, _request, _rotations, _spent, _stated
+from . import _logins, _outages, _passwords, _request, _rotations, _spent, _stated
 from ._wrap import wrap
 
 _Method = Callable[..., Any]
@@ -32,7 +31,8 @@ def install() -> None:
     wrap(Request, "__init__", _note_request)
 
     refresh: Any = tokens.RefreshToken
-    refresh.no_copy_claims = simplejwt.RefreshToken.no_copy_claims
+    # Older versions copy iat. A refresh token that was kept would then give only revoked access tokens.
+    refresh.no_copy_claims = (*refresh.no_copy_claims, "iat")
     if _rotations.ENABLED:
         wrap(tokens.BlacklistMixin, "verify", simplejwt._checking)
         wrap(tokens.BlacklistMixin, "check_blacklist", _check_blacklist)
@@ -76,8 +76,11 @@ def _check_blacklist(original: _Method, token: Any) -> None:
         return
 
     # This method ignores expiry. Only an ordinary check tells whether an expired token is revoked.
-    with simplejwt._api_errors(), contextlib.suppress(Expired):
-        simplejwt._check_token(token, renewal=simplejwt._renews(token) and token.get("exp", 0) > time.time())
+    with simplejwt._api_errors():
+        if token.get("exp", math.inf) > time.time():
+            simplejwt._check_token(token, renewal=simplejwt._renews(token))
+        else:
+            simplejwt.client()._allow_expired(simplejwt._text(token))
 
 
 def _decode(original: _Method, backend: Any, token: Any, verify: bool = True) -> Any:
@@ -93,18 +96,16 @@ def _decode(original: _Method, backend: Any, token: Any, verify: bool = True) ->
 
 
 def _for_user(original: _Method, cls: type, user: Any) -> Any:
+    _passwords.wait_for_new_logins(user)
     token = original(cls, user)
-    _logins.note(token, user)
-    if simplejwt._has_session(token):  # before token_blacklist stores the token
-        simplejwt._begin_session(token)
+    _logins.note(token, user)  # before token_blacklist stores the token
     _request.current().logins.append(token)
     getattr(user, "__dict__", {}).pop("_revokd_unset", None)  # Its first password now has a token to revoke.
     return token
 
 
 def _blacklist(original: _Method, token: Any) -> Any:
-    blank = token.token is None and simplejwt._is_blank(token)
-    if not blank and not isinstance(token, simplejwt.RefreshToken):
+    if token.token is not None or not simplejwt._is_blank(token):
         with simplejwt._api_errors():
             simplejwt._end_session(token)
     return original(token)

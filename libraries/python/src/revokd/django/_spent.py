@@ -15,7 +15,7 @@ from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.serializers import TokenRefreshSerializer
 
 from .. import simplejwt
-from .._results import RevokdError, log
+from .._results import log
 from . import _request, _rotations
 
 
@@ -36,7 +36,7 @@ def rejected(token: Any) -> None:
         return
 
     if in_grace and "blacklist" not in _calls_of_view(skip_renewal=True):
-        with contextlib.suppress(RevokdError):
+        with contextlib.suppress(TokenError), simplejwt._api_errors():  # An outage ends no session.
             simplejwt._rotate(token)  # The view may give a login for the token, so the node must rule out a reuse.
             vars(token)["_revokd_repeated"] = True
             request.repeated.add(jti)

@@ -1,6 +1,6 @@
 from django.apps import AppConfig, apps
 from django.conf import settings
-from django.core import checks
+from django.core import checks, signals
 
 _MIDDLEWARE = "revokd.simplejwt.Middleware"
 
@@ -27,3 +27,4 @@ class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
             settings.MIDDLEWARE = [_MIDDLEWARE, *settings.MIDDLEWARE]
         checks.register(_checks.coverage, checks.Tags.security)
         checks.register(_checks.url, checks.Tags.security, deploy=True)
+        signals.request_started.connect(_checks.before_request)

@@ -15,14 +15,14 @@ from django.conf import settings
 from django.contrib import admin
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
-from django.test import override_settings
+from django.test import RequestFactory, override_settings
 from django.utils import timezone
-from rest_framework_simplejwt import serializers, tokens
+from rest_framework_simplejwt import serializers, tokens, views
 from rest_framework_simplejwt.exceptions import TokenError
 from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
 from suite import Browser, WithUser, active, in_request
 
-from revokd import Unavailable, simplejwt
+from revokd import Unavailable, Unknown, simplejwt
 from revokd.testing import FakeNode
 
 rows = BlacklistedToken.objects
@@ -234,6 +234,31 @@ class Rows(WithUser):
         tabs = [renew({"refresh": spent})["access"] for _ in range(2)]
         self.assertEqual(active(*tabs), [True, True])
         self.assertRaisesRegex(TokenError, "blacklisted", tokens.RefreshToken, spent)
+
+    def test_a_second_tab_ends_no_session_while_the_nodes_have_no_majority(self):
+        class Tidy(serializers.TokenRefreshSerializer):
+            def validate(self, attrs):
+                token = tokens.RefreshToken(attrs["refresh"])
+                if token.get("closed"):
+                    token.blacklist()
+                return super().validate(attrs)
+
+        def renew():
+            view = simplejwt.Middleware(views.TokenRefreshView.as_view(serializer_class=Tidy))
+            return view(RequestFactory().post("/", {"refresh": shared}))
+
+        shared = str(tokens.RefreshToken.for_user(self.user))
+        first = renew().data
+        with mock.patch.object(simplejwt.client(), "rotate", side_effect=Unknown("no majority", "unanswered")):
+            self.assertEqual(renew().status_code, 503)
+        self.assertEqual((active(*first.values()), renew().status_code), ([True, True], 200))
+
+    def test_check_blacklist_refuses_an_expired_token_whose_revocation_may_have_been_evicted(self):
+        token = tokens.RefreshToken.for_user(self.user)
+        token.payload.update(iat=token["iat"] - 7200, exp=token["iat"] - 3600)
+        tokens.RefreshToken(str(token), verify=False).check_blacklist()
+        del token["sid"]
+        self.assertRaisesRegex(TokenError, "expired", tokens.RefreshToken(str(token), verify=False).check_blacklist)
 
     def test_the_refresh_view_of_the_guide_rotates_and_leaves_both_rows(self):
         page = (Path(__file__).parents[3] / "README.md").read_text()

@@ -1,4 +1,4 @@
-"""Logins that call for_user more than once, with and without the setting share_sid."""
+"""Logins that call for_user more than once."""
 
 import asyncio
 import contextvars
@@ -10,12 +10,12 @@ from unittest import mock
 
 from asgiref.sync import async_to_sync, sync_to_async
 from dj_rest_auth.app_settings import api_settings as rest_auth
-from django.conf import settings
 from django.contrib.auth.models import Group, User
+from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.http import HttpResponse, HttpResponseRedirect, JsonResponse, StreamingHttpResponse
 from django.middleware.gzip import GZipMiddleware
-from django.test import RequestFactory, TransactionTestCase, override_settings
+from django.test import RequestFactory, TransactionTestCase
 from django.utils.functional import SimpleLazyObject
 from passwords import change, new_user
 from rest_framework.decorators import api_view
@@ -25,11 +25,7 @@ from rest_framework_simplejwt.tokens import AccessToken, RefreshToken, SlidingTo
 from suite import Browser, Lax, OwnRefresh, WithUser, active, in_cookie, in_request
 
 from revokd import simplejwt
-from revokd.django import _logins
-
-
-def setting(value):
-    return override_settings(REVOKD={**settings.REVOKD, "share_sid": value})
+from revokd.django import _rotations
 
 
 def pair(user):
@@ -60,19 +56,15 @@ class Obtain(serializers.TokenObtainPairSerializer):
     token_class = WithAccess
 
 
-@setting(True)
 class Shared(WithUser):
     def test_a_logout_with_either_token_ends_both_and_no_other_login(self):
         makers = [kind.for_user for kind in (RefreshToken, AccessToken, SlidingToken, OwnRefresh, Lax)]
-        makers += [simplejwt.RefreshToken.for_user, Obtain.get_token, lambda u: RefreshToken.for_user(u).access_token]
+        makers += [Obtain.get_token, lambda u: RefreshToken.for_user(u).access_token]
         other = in_request(lambda: pair(self.user))
         for both in itertools.product(makers, repeat=2):
-            made = in_request(lambda both=both: [make(self.user) for make in both])
-            first, second = map(str, made)
+            signed = in_request(lambda both=both: [(token := make(self.user), str(token)) for make in both])
+            made, (first, second) = zip(*signed, strict=True)
             sessions = sum(isinstance(token, RefreshToken | SlidingToken) for token in made) + both.count(makers[-1])
-            if sessions == 0:
-                self.assertEqual([sid(first), sid(second)], [None, None])
-                continue
             if sessions == 2:
                 self.assertEqual(len({sid(first), sid(second)} - {None}), 2)
                 continue
@@ -163,8 +155,28 @@ class Shared(WithUser):
             self.assertEqual(active(*map(made.get, makers)), [False, False, True], order)
         self.assertEqual(active(api_token(self.user)), [True])
 
-    def test_a_lone_access_token_has_no_sid(self):
-        self.assertNotIn("sid", in_request(lambda: AccessToken.for_user(self.user)))
+    def test_a_refresh_view_keeps_the_session_also_through_rotations(self):
+        def access_only():
+            RefreshToken(refresh)
+            return str(AccessToken.for_user(self.user))
+
+        def both():
+            return access_only(), str(RefreshToken.for_user(self.user))
+
+        refresh, renew = str(RefreshToken.for_user(self.user)), serializers.TokenRefreshSerializer().validate
+        for _ in range(3):
+            refresh = renew({"refresh": refresh})["refresh"]
+        first, (second, newest) = in_request(access_only), in_request(both)
+        newest = renew({"refresh": newest})["refresh"]
+        self.assertEqual(active(first, second, newest), [True] * 3)
+        RefreshToken(newest).blacklist()
+        self.assertEqual(active(first, second), [False] * 2)
+
+    def test_a_token_for_an_api_does_not_join_the_login_that_asks_for_it(self):
+        refresh, access = in_request(lambda: pair(self.user))
+        for_api = in_request(lambda: AccessToken(access) and str(AccessToken.for_user(self.user)))
+        RefreshToken(refresh).blacklist()
+        self.assertEqual(active(access, for_api), [False, True])
 
     def test_a_session_claim_of_the_project_keeps_its_effect(self):
         def access(claim, session):
@@ -192,19 +204,25 @@ class Shared(WithUser):
 
         self.assertEqual(*in_request(view))
 
-    def test_an_access_token_that_was_signed_first_stays_as_it_is_and_causes_one_warning(self):
-        def view():
-            access = AccessToken.for_user(self.user)
-            signed = str(access)
-            RefreshToken.for_user(self.user)
-            return signed, str(access)
+    def test_a_session_claim_that_parts_the_tokens_fails_with_the_line_that_joins_them(self):
+        def view(line):
+            refresh, access = RefreshToken.for_user(self.user), AccessToken.for_user(self.user)
+            access["session_id"] = uuid.uuid4().hex
+            exec(line, {"refresh": refresh, "access": access})
+            return JsonResponse([str(refresh), str(access)], safe=False)
 
-        _logins._warn.cache_clear()
-        with self.assertLogs("revokd", "WARNING") as logged:
-            for _ in range(2):
-                self.assertEqual(*in_request(view))
-        self.assertEqual(len(logged.output), 1)
-        self.assertIn("make the refresh token first", logged.output[0])
+        with self.assertRaises(ImproperlyConfigured) as raised:
+            in_request(lambda: view(""))
+        line = str(raised.exception).rpartition("line: ")[2]
+        logouts = [lambda text: RefreshToken(text).blacklist(), lambda text: client.revoke_session(id=sid(text))]
+        if _rotations.ENABLED:
+            rows = _rotations.OutstandingToken.objects
+            logouts.append(lambda _: _rotations.BlacklistedToken.objects.create(token=rows.latest("id")))
+        client = simplejwt.client()
+        for log_out in logouts:
+            login = json.loads(in_request(lambda: view(line)).content)
+            log_out(login[0])
+            self.assertEqual(active(*login), [False, False])
 
     def test_a_dropped_refresh_token_can_be_blacklisted_at_once_or_later(self):
         def view(at_once):
@@ -221,21 +239,33 @@ class Shared(WithUser):
                 RefreshToken(dropped[0]).blacklist()
             self.assertEqual(active(*dropped, *kept), [False, False, True, True])
 
-    def test_an_access_token_that_has_joined_another_refresh_token_causes_a_warning(self):
-        def view(order, answered):
-            made = [{"r": RefreshToken, "a": AccessToken}[letter].for_user(self.user) for letter in order]
-            return JsonResponse([str(token) for token in made[-answered:]], safe=False)
+    def test_an_answer_whose_access_token_has_joined_another_refresh_token_fails(self):
+        def view(order, answered, respond=lambda *texts: JsonResponse(texts, safe=False)):
+            made = [str({"r": RefreshToken, "a": AccessToken}[letter].for_user(self.user)) for letter in order]
+            return respond(*made[-answered:])
 
-        for order, answered in ("rar", 2), ("arar", 4):
-            _logins._warn.cache_clear()
-            with self.assertLogs("revokd", "WARNING") as logged:
-                in_request(functools.partial(view, order, answered))
-            self.assertIn("right after its refresh token", logged.output[0])
+        def with_cookie(access, refresh):
+            response = in_cookie(access)
+            response.content = f"{access} {refresh}"
+            return response
 
-        _logins._warn.cache_clear()
-        for order, answered in ("rara", 4), ("rara", 2), ("rra", 2), ("rr", 2):
-            with self.assertNoLogs("revokd"):
-                in_request(functools.partial(view, order, answered))
+        def answer(*arguments):
+            request = RequestFactory().get("/", headers={"Accept-Encoding": "gzip"})
+            return simplejwt.Middleware(GZipMiddleware(lambda _: view(*arguments)))(request)
+
+        def redirect(*both):
+            return HttpResponseRedirect("/?access={}&refresh={}".format(*both))
+
+        for wrong in ("rar", 2), ("arar", 4), ("rar", 2, with_cookie), ("rar", 2, redirect):
+            self.assertRaisesRegex(ImproperlyConfigured, "right after its refresh token", answer, *wrong)
+        for right in ("rara", 4), ("rara", 2), ("rra", 2), ("rr", 2), ("rar", 3), ("raa", 3), ("ar", 2, with_cookie):
+            self.assertEqual(answer(*right).status_code, 200)
+
+    def test_a_response_that_cannot_be_read_stays_as_it_is(self):
+        broken = HttpResponse(b"text", headers={"Content-Encoding": "gzip"})
+        for response in broken, StreamingHttpResponse([b"text"]):
+            self.assertIs(in_request(lambda response=response: pair(self.user) and response), response)
+            self.assertEqual(response.getvalue(), b"text")
 
     def test_a_logout_of_the_other_devices_keeps_a_login_that_has_dropped_a_token(self):
         other = in_request(lambda: pair(self.user))
@@ -256,7 +286,6 @@ class Shared(WithUser):
         ask.assert_not_called()
 
 
-@setting(True)
 class AfterALogout(TransactionTestCase):
     def test_new_tokens_get_a_new_session(self):
         client = simplejwt.client()
@@ -304,60 +333,15 @@ class AfterALogout(TransactionTestCase):
         earlier = str(RefreshToken.for_user(user))
         self.assertEqual(active(*json.loads(in_request(view).content)), [True, True])
 
+    def test_a_view_that_rotates_by_blacklist_and_for_user_answers_with_a_new_session(self):
+        def view(access_first):
+            old = RefreshToken(earlier)
+            kinds = (AccessToken, RefreshToken) if access_first else (RefreshToken, AccessToken)
+            new = [kind.for_user(user) for kind in kinds]
+            old.blacklist()
+            return JsonResponse([*map(str, new)], safe=False)
 
-class Apart(WithUser):
-    def setUp(self):
-        super().setUp()
-        _logins._warn.cache_clear()
-
-    def answer(self, view):
-        request = RequestFactory().get("/", headers={"Accept-Encoding": "gzip"})
-        return simplejwt.Middleware(GZipMiddleware(lambda _: view()))(request)
-
-    def test_the_tokens_stay_apart_and_one_warning_names_the_setting(self):
-        def with_cookie(refresh, access):
-            response = in_cookie(access)
-            response.content = refresh
-            return response
-
-        places = (
-            lambda *both: JsonResponse(both, safe=False),
-            lambda *both: HttpResponseRedirect("/?refresh={}&access={}".format(*both)),
-            with_cookie,
-        )
-        for respond in places:
-            _logins._warn.cache_clear()
-            with self.assertLogs("revokd", "WARNING") as logged:
-                for _ in range(2):
-                    self.answer(lambda respond=respond: respond(*pair(self.user)))
-            self.assertEqual(len(logged.output), 1)
-            self.assertIn('REVOKD["share_sid"]', logged.output[0])
-        self.assertIsNone(sid(in_request(lambda: pair(self.user))[1]))
-
-    def test_either_value_of_the_setting_ends_the_warning(self):
-        for value in True, False:
-            with setting(value), self.assertNoLogs("revokd"):
-                self.answer(lambda: JsonResponse(pair(self.user), safe=False))
-                refresh, access = in_request(lambda: pair(self.user))
-            self.assertEqual(sid(access), sid(refresh) if value else None)
-
-    def test_a_response_with_one_session_for_each_user_causes_no_warning(self):
-        def usual():
-            refresh = RefreshToken.for_user(self.user)
-            return [refresh, refresh.access_token]
-
-        views = {
-            "usual": usual,
-            "the first pair is dropped": lambda: usual() and usual(),
-            "two users": lambda: [*usual(), AccessToken.for_user(new_user())],
-            "a link": lambda: [*usual(), Link.for_user(self.user)],
-        }
-        for name, view in views.items():
-            with self.subTest(name), self.assertNoLogs("revokd"):
-                self.answer(lambda view=view: JsonResponse([*map(str, view())], safe=False))
-
-    def test_a_response_that_cannot_be_read_stays_as_it_is(self):
-        broken = HttpResponse(b"text", headers={"Content-Encoding": "gzip"})
-        for response in broken, StreamingHttpResponse([b"text"]):
-            self.assertIs(in_request(lambda response=response: pair(self.user) and response), response)
-            self.assertEqual(response.getvalue(), b"text")
+        for access_first in False, True:
+            earlier = str(RefreshToken.for_user(user := new_user()))
+            new = json.loads(in_request(functools.partial(view, access_first)).content)
+            self.assertEqual((active(earlier, *new), sid(new[0])), ([False, True, True], sid(new[1])))

@@ -260,11 +260,11 @@ class SecondTab(WithUser):
                 self.send(view, spent)
                 self.assertEqual([browser.me(), browser.renew()], [401, 401])
 
-    def test_a_logout_needs_no_majority(self):
+    def test_a_logout_that_may_be_a_renewal_is_503_without_a_majority_and_can_be_repeated(self):
         browser, spent = self.renewed()
         with mock.patch.object(simplejwt.client(), "rotate", side_effect=Unavailable):
-            self.send(with_serializer(LogoutOrRenewal), spent)
-        self.assertEqual(browser.me(), 401)
+            self.assertEqual([self.send(with_serializer(LogoutOrRenewal), spent), browser.me()], [503, 200])
+        self.assertEqual([self.send(with_serializer(LogoutOrRenewal), spent), browser.me()], [200, 401])
 
     def test_a_logout_that_fails_after_the_view_is_503(self):
         _, spent = self.renewed()

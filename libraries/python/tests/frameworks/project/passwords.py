@@ -1,5 +1,8 @@
 """The logout after a password change."""
 
+import functools
+import io
+import itertools
 import os
 import time
 import uuid
@@ -13,15 +16,18 @@ from django.contrib.auth.forms import AdminPasswordChangeForm
 from django.contrib.auth.hashers import make_password
 from django.contrib.auth.models import User
 from django.contrib.auth.tokens import default_token_generator
+from django.core.management import call_command
 from django.db import transaction
-from django.test import Client, TransactionTestCase, override_settings
+from django.test import Client, RequestFactory, TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
 from django.utils.http import urlsafe_base64_encode
+from rest_framework.decorators import api_view
+from rest_framework.response import Response
 from rest_framework_simplejwt import tokens
 from suite import Browser, active, ids, in_request
 
-from revokd import Unavailable
-from revokd.testing import FakeNode
+from revokd import Unavailable, simplejwt
+from revokd.testing import FakeNode, _transport
 
 NEW = {"new_password1": "rose", "new_password2": "rose"}
 
@@ -35,15 +41,20 @@ def change(user):
     user.save()
 
 
-def reset(user):
+def reset(user, client=None):
     link = {"uid": urlsafe_base64_encode(str(user.pk).encode()), "token": default_token_generator.make_token(user)}
-    Client().post("/password/reset/confirm/", {**link, **NEW})
+    (client or Client()).post("/password/reset/confirm/", {**link, **NEW})
 
 
 def in_admin(user):
     form = AdminPasswordChangeForm(user, {"password1": "rose", "password2": "rose"})
     assert form.is_valid()
     form.save()
+
+
+def by_command(user):
+    with mock.patch("getpass.getpass", return_value="rose"):
+        call_command("changepassword", user.username, stdout=io.StringIO())
 
 
 def upsert(user):
@@ -61,6 +72,7 @@ IN_CODE = {
     "bulk_update": lambda user: (user.set_password("rose"), User.objects.bulk_update([user], ["password"])),
     "upsert": upsert,
     "admin": in_admin,
+    "changepassword": by_command,
 }
 IN_VIEWS = {"change": lambda user: Browser(user).post("/password/change/", NEW), "reset": reset}
 
@@ -72,13 +84,27 @@ def new_user():
 login = tokens.RefreshToken.for_user
 
 
-@setting(True)
+def behind_login(browser, action):
+    view = api_view(["POST"])(lambda request: Response(action(request)))
+    headers = {"Authorization": "Bearer " + browser.cookies["access"].value}
+    return simplejwt.Middleware(view)(RequestFactory().post("/", headers=headers)).data
+
+
+class WithoutACommit(TestCase):
+    """A project's own tests never commit, so only the first logout runs, as before a rollback."""
+
+    def test_a_login_right_after_the_change_works(self):
+        earlier = login(user := new_user())
+        change(user)
+        self.assertEqual(active(earlier, login(user)), [False, True])
+
+
 class Passwords(TransactionTestCase):
     def setUp(self):
         if "REVOKD_URL" not in os.environ:  # Each logout waits for the next second.
             travel = time_machine.travel(time.time())
-            sleep = mock.patch("time.sleep", travel.start().shift)
-            sleep.start()
+            sleep = mock.patch("time.sleep", side_effect=travel.start().shift)
+            self.sleep = sleep.start()
             self.addCleanup(travel.stop)
             self.addCleanup(sleep.stop)
 
@@ -97,19 +123,55 @@ class Passwords(TransactionTestCase):
         self.assertEqual(User.objects.update(password=users[0].password), 3)
         self.assertEqual(active(*logins), [True, False, False])
 
-    def test_the_default_follows_the_settings_of_the_frameworks(self):
-        for own, theirs, stays in [
-            (None, override_settings(), True),
-            (None, mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True), False),
-            (None, mock.patch.object(tokens.api_settings, "CHECK_REVOKE_TOKEN", True), False),
-            (None, override_settings(DJOSER={"LOGOUT_ON_PASSWORD_CHANGE": True}), False),
-            (None, override_settings(ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE=True), False),
-            (False, mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True), True),
+    def test_the_caller_stays_unless_a_setting_says_otherwise(self):
+        for own, theirs, statuses in [
+            (None, override_settings(), (200, 401)),
+            (True, override_settings(), (401, 401)),
+            (None, mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True), (401, 401)),
+            (None, mock.patch.object(tokens.api_settings, "CHECK_REVOKE_TOKEN", True), (401, 401)),
+            (None, override_settings(DJOSER={"LOGOUT_ON_PASSWORD_CHANGE": True}), (401, 401)),
+            (None, override_settings(ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE=True), (401, 401)),
+            (False, mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True), (200, 200)),
         ]:
             with setting(own), theirs:
-                phone = Browser(new_user())
-                IN_VIEWS["change"](phone.user)
-                self.assertEqual(phone.renew(), 200 if stays else 401)
+                laptop, phone = Browser(user := new_user()), Browser(user)
+                self.assertEqual(laptop.post("/password/change/", NEW).status_code, 200)
+                self.assertEqual((laptop.renew(), phone.renew()), statuses)
+
+    def test_a_reset_also_ends_the_session_of_its_browser(self):
+        browser = Browser(new_user())
+        reset(browser.user, browser)
+        self.assertEqual((browser.me(), browser.renew()), (401, 401))
+
+    def test_an_administrator_stays_and_keeps_no_session_of_the_user(self):
+        admin, phone = Browser(new_user()), Browser(new_user())
+        behind_login(admin, lambda _: change(phone.user))
+        self.assertEqual((admin.me(), phone.me()), (200, 401))
+
+    def test_a_view_may_also_log_out_by_itself(self):
+        def view(request):
+            simplejwt.logout_other_devices(request)
+            change(request.user)
+            simplejwt.logout_other_devices(request)
+
+        laptop, phone = Browser(user := new_user()), Browser(user)
+        behind_login(laptop, view)
+        self.assertEqual((laptop.me(), laptop.renew(), phone.me()), (200, 200, 401))
+
+    def test_a_save_waits_once_and_the_next_tokens_work(self):
+        def view(issues, request):
+            change(request.user)
+            return [str(login(request.user))] if issues else []
+
+        for wrap, issues in itertools.product((lambda view: view, transaction.atomic), (False, True)):
+            with self.subTest(wrap=wrap, issues=issues):
+                laptop, phone = Browser(user := new_user()), Browser(user)
+                self.sleep.reset_mock()
+                new = behind_login(laptop, functools.partial(wrap(view), issues))
+                waits = [call for call in self.sleep.call_args_list if call.args[0] > _transport._PROBE]
+                self.assertEqual(len(waits), 1)
+                self.assertEqual(active(*new, login(user)), [True] * (issues + 1))
+                self.assertEqual((laptop.me(), laptop.renew(), phone.me()), (200, 200, 401))
 
     def test_what_is_no_change_needs_no_node(self):
         with FakeNode() as node, node.outage():
@@ -118,6 +180,9 @@ class Passwords(TransactionTestCase):
             User.objects.only("email").get(pk=user.pk).save()
             user.set_password("rose")
             user.save(update_fields=["email"])
+            with mock.patch.dict(os.environ, DJANGO_SUPERUSER_PASSWORD="rose"):
+                call_command("createsuperuser", username="root", email="a@example.com", interactive=False, verbosity=0)
+            User.objects.filter(username="root").delete()  # so that its id is free
             in_request(lambda: change(User.objects.create(username="registers", id=next(ids))))
             IN_CODE["unusable"](User.objects.create_user("has none", id=next(ids)))
 

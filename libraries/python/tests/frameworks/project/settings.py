@@ -19,7 +19,7 @@ REST_AUTH = {
     "JWT_AUTH_REFRESH_COOKIE": "refresh",
 }
 SIMPLE_JWT = {"ROTATE_REFRESH_TOKENS": True, "BLACKLIST_AFTER_ROTATION": True}
-REVOKD = {"timeout": 60, "remember": 10, "logout_on_password_change": True}
+REVOKD = {"timeout": 60, "remember": 10}
 
 if "BLACKLIST" in os.environ:
     INSTALLED_APPS += ["rest_framework_simplejwt.token_blacklist"]

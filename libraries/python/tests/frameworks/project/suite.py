@@ -140,8 +140,8 @@ class DirectUse(WithUser):
     def test_every_class_rejects_a_revoked_token(self):
         refresh = tokens.RefreshToken.for_user(self.user)
         access, sliding = str(refresh.access_token), str(tokens.SlidingToken.for_user(self.user))
-        uses = [(kind, access) for kind in (tokens.AccessToken, tokens.UntypedToken, Lax, simplejwt.AccessToken)]
-        uses += [(kind, str(refresh)) for kind in (tokens.RefreshToken, OwnRefresh, simplejwt.RefreshToken)]
+        uses = [(kind, access) for kind in (tokens.AccessToken, tokens.UntypedToken, Lax)]
+        uses += [(kind, str(refresh)) for kind in (tokens.RefreshToken, OwnRefresh)]
         for kind, text in [*uses, (tokens.SlidingToken, sliding)]:
             kind(text)
         tokens.RefreshToken(str(refresh)).blacklist()
@@ -231,8 +231,8 @@ class Checks(SimpleTestCase):
             found = self.found()
         wanted = {
             ("revokd.W001", "uncovered.OwnAuthentication"),
-            ("revokd.W003", "uncovered.OwnLogout"),
-            ("revokd.W004", None),
+            ("revokd.E001", "uncovered.OwnLogout"),
+            ("revokd.E002", None),
         }
         self.assertEqual(found, wanted)
 
@@ -245,12 +245,6 @@ class Checks(SimpleTestCase):
         names = ["authenticators." + name for name in ("Backend", "Delegating", "OwnParser", "OwnSearch")]
         names += ["rest_framework.authentication.TokenAuthentication", "uncovered.OwnAuthentication"]
         self.assertEqual(self.found(), {("revokd.W001", name) for name in names})
-
-    def test_a_project_must_decide_about_password_changes(self):
-        with override_settings(REVOKD={}):
-            self.assertEqual(self.found(), {("revokd.W006", None)})
-            with mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True):
-                self.assertEqual(self.found(), set())
 
     @override_settings(REVOKD={"url": "", "logout_on_password_change": False})
     def test_a_deployment_needs_a_url(self):

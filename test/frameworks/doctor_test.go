@@ -21,7 +21,8 @@ import (
 // A mistake is planted in a copy of an example, or in the flags of its node.
 type mistake struct {
 	name, example string
-	old, new      string // in the source
+	old, new      string   // in the source
+	withoutSID    []string // the old and new text that keep the adapter from linking the tokens of a login
 	node          func(*framework)
 	everywhere    bool   // it shows in a logout of all devices
 	noRenewal     bool   // the doctor gets no --refresh-url
@@ -58,7 +59,18 @@ var mistakes = []mistake{
 	},
 	{
 		name: "unchecked route", example: "django/app.py",
-		old:  `"AUTH_TOKEN_CLASSES": ["revokd.simplejwt.AccessToken"],`,
+		old: "class Me(PrivateView):\n", new: `import jwt
+
+class Unchecked(JWTAuthentication):
+    def get_validated_token(self, raw_token):
+        try:
+            return jwt.decode(raw_token, settings.SECRET_KEY, ["HS256"])
+        except jwt.InvalidTokenError:
+            return super().get_validated_token(raw_token)
+
+class Me(PrivateView):
+    authentication_classes = [Unchecked]
+`,
 		kind: "still_accepted", says: "/me",
 	},
 	{
@@ -73,12 +85,14 @@ var mistakes = []mistake{
 	{
 		name: "logout forgets the refresh token", example: "flask/app.py",
 		old: `abort(400), request.json.get("refresh"))`, new: "abort(400))",
-		kind: "refresh_accepted", says: "revoke the refresh token at logout",
+		withoutSID: []string{"\nusers = ", "\ndel JWTManager._encode_jwt_from_config\nusers = "},
+		kind:       "refresh_accepted", says: "revoke the refresh token at logout",
 	},
 	{
 		name: "refresh token stays active at the node", example: "django/app.py",
 		old: `access, request.data.get("refresh"))`, new: "access)", noRenewal: true,
-		kind: "survives", says: "token 3",
+		withoutSID: []string{"\nurlpatterns", "\nsys.modules['revokd.simplejwt']._begin_session = id\nurlpatterns"},
+		kind:       "survives", says: "token 3",
 	},
 	{
 		name: "check lets an unreadable token pass", example: "sinatra/app.rb",
@@ -156,7 +170,7 @@ func runDoctor(t *testing.T, examples []framework, keyless bool) {
 
 // plant starts an example with a mistake. The result logs a user in twice, and runs the doctor.
 func plant(t *testing.T, f framework, m mistake) func(everywhere bool) (code int, output string) {
-	source := harness.Rewrite(t, f.source(t), m.old, m.new)
+	source := harness.Rewrite(t, f.source(t), append([]string{m.old, m.new}, m.withoutSID...)...)
 	source = strings.ReplaceAll(source, `"127.0.0.1:8080"`, `"127.0.0.1:"+os.Getenv("PORT")`)
 	file := f.save(t, source)
 	isGo := filepath.Ext(file) == ".go"

@@ -218,7 +218,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
             session = state.session(str(user), jwt_config.identity_claim_key, lifetime, self.revokd.check)
             own = {**session, **own, "sid": session["sid"]}
 
-        loaded = copy.copy(self)  # so that each loader of the application runs only once
+        loaded: Any = copy.copy(self)  # so that each loader of the application runs only once
         loaded._user_identity_callback, loaded._user_claims_callback = lambda _: user, lambda _: own
         text: str = super(JWTManager, loaded)._encode_jwt_from_config(identity, token_type, None, *args, **kwargs)
         if joins or token_type == "refresh":  # An access token with a session of its own is for an API.

@@ -301,7 +301,7 @@ def _rotate(token: tokens.Token) -> Next:
     return client().rotate(_marked(token), grace=_grace())
 
 
-def _jti(token: tokens.Token) -> Any:
+def _jti(token: tokens.Token | dict[str, Any]) -> Any:
     return token.get(_token_setting("JTI_CLAIM"))
 
 

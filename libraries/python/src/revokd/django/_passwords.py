@@ -26,7 +26,7 @@ from .._writes import Id
 from . import _request
 from ._wrap import wrap
 
-_pending: dict[Id, Receipt] = {}  # each user's logout that nobody has waited for
+_pending: dict[Id, Receipt] = {}  # each user's latest logout, until new logins work
 
 
 def install() -> None:
@@ -39,8 +39,14 @@ def install() -> None:
 
 def wait_for_new_logins(user: Any) -> None:
     """Before the commit or after a rollback, only the first logout has run. It would end a token of its second."""
-    if _pending and (receipt := _pending.get(str(getattr(user, simplejwt._token_setting("USER_ID_FIELD"), "")))):
+    receipt = _pending.get(str(getattr(user, simplejwt._token_setting("USER_ID_FIELD"), "")))
+    if receipt and _is_recent(receipt):
         run(_writes.wait_until_usable(simplejwt.client()._follower().process.threads, receipt))
+
+
+def _is_recent(receipt: Receipt) -> bool:
+    """A time far ahead is that of an earlier test, which had its own clock."""
+    return receipt.usable_after is not None and 0 <= receipt.usable_after.timestamp() - time.time() < 10
 
 
 def _setting(*, default: bool) -> bool:
@@ -157,7 +163,7 @@ def _log_out(users: list[Id], new: Sequence[tokens.Token] = (), *, wait: bool) -
     for user in users:  # One wait until new logins work is enough for all.
         _pending[user] = _log_out_user(user, new, wait and user == users[-1])
     for user, receipt in _pending.copy().items():
-        if not receipt.usable_after or receipt.usable_after.timestamp() < time.time():
+        if not _is_recent(receipt):
             _pending.pop(user, None)
 
 

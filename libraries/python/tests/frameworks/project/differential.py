@@ -21,7 +21,7 @@ from rest_framework_simplejwt import serializers
 from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
 from verifiers import ACCESS, REFRESH, SLIDING, VERIFIERS
 
-from revokd import simplejwt
+from revokd import Revokd
 
 KINDS = ACCESS, REFRESH, SLIDING
 
@@ -70,7 +70,7 @@ def answer(verify, text):
 settings.REVOKD.update(rotation_grace=1, settle=0)
 call_command("migrate", verbosity=0)
 user = User.objects.create_user("ann")
-simplejwt.client().revoke_session(id="ended")
+Revokd(timeout=60).revoke_session(id="ended")
 ways = [
     (f"row {row}, {kind.token_type}", verify, kind)
     for (row, (verify, *_)), kind in itertools.product(enumerate(VERIFIERS), KINDS)

@@ -98,6 +98,13 @@ class WithoutACommit(TestCase):
         change(user)
         self.assertEqual(active(earlier, login(user)), [False, True])
 
+    def test_a_change_in_another_year_delays_no_login(self):
+        with FakeNode(), time_machine.travel(time.time() + 400 * 86400):
+            change(user := new_user())
+        with mock.patch("time.sleep") as sleep:
+            login(user)
+        sleep.assert_not_called()
+
 
 class Passwords(TransactionTestCase):
     def setUp(self):

@@ -30,11 +30,14 @@ const faults = {
   'returns false': () => false,
 };
 
+const isOldFastify = require('@fastify/jwt/package.json').version === '8.0.0';
+
 /** Returns the fault as this function can have it. Otherwise the framework alone would hang, or end the process. */
 function faultOf(name, kind) {
   const takesDone = /^the callback|secretOrKeyProvider/.test(name);
   const oldPassport = takesDone && !String(Strategy.prototype.authenticate).includes('handleRejection');
-  const awaited = !oldPassport && !/jwtFromRequest|extractToken|formatUser/.test(name);
+  const oldFastify = isOldFastify && /trusted|the key function/.test(name);
+  const awaited = !oldPassport && !oldFastify && !/jwtFromRequest|extractToken|formatUser/.test(name);
   if (kind.startsWith('rejects')) return awaited && faults[kind];
   if (kind === 'throws') return faults[kind];
   if (name === 'the key function') return async () => faults[kind]();

@@ -36,7 +36,7 @@ export function protectJwt(revokd: Checks, jwt: Jwt): void {
     const token = String(raw);
     // The messages of a WebSocket inherit the store from a request that has ended.
     const store = current.getStore();
-    const visit = store?.reply?.sent === false ? store : { revokd, request: { headers: {} } };
+    const visit: Visit = store?.reply?.sent === false ? store : { revokd, request: { headers: {} } };
     const admit = async (result: unknown): Promise<unknown> => {
       const claims = await result;
       await enforce(visit, await checkRequest(visit.revokd, visit.request, token));
@@ -44,7 +44,7 @@ export function protectJwt(revokd: Checks, jwt: Jwt): void {
     };
     const checked = (callback: Callback): Callback => (error, claims) => {
       if (error) callback(error);
-      else callBack(visit, admit(claims), callback);
+      else callBack(visit.reply, admit(claims), callback);
     };
     const result = verify(raw, ...rest.map((one) => (typeof one === 'function' ? checked(one as Callback) : one)));
     if (rest.some((one) => typeof one === 'function')) return result;

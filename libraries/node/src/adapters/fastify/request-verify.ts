@@ -57,15 +57,18 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
     return `${parts.input}.${parts.signature}`;
   };
 
-  const admit = async (visit: Visit, request: Request, options: unknown, before: object): Promise<void> => {
+  const admit = async (request: Request, options: unknown, before: object, result: unknown): Promise<unknown> => {
+    const visit = visits.get(request) ?? { revokd, request };
     const after = usersOf(request);
     Object.assign(request, before); // a route with an optional login goes on after a refusal
+    const user = await result; // @fastify/jwt 8 may hand on a promise, which can still reject.
     const token = await tokenOf(request, options);
     await enforce(visit, await checkRequest(visit.revokd, request, token));
     Object.assign(request, after);
     const jwts = servers.get(request.server);
     const accepts = named ? verifierOf(jwts?.get(name)) : verifierBeside(token, jwts);
     accept(request, token, { verified: true, accepts });
+    return user;
   };
 
   const checked: Member = function (...args) {
@@ -79,8 +82,7 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
       const [error, user] = result;
       const setsUser = result.length > 1 && Object.values(usersOf(this)).includes(user);
       if (error || !(named || setsUser)) return callback(...result);
-      const visit = visits.get(this) ?? { revokd, request: this };
-      callBack(visit, admit(visit, this, at > 0 ? args[0] : undefined, before).then(() => user), callback);
+      callBack(visits.get(this)?.reply, admit(this, at > 0 ? args[0] : undefined, before, user), callback);
       return undefined;
     };
     return verify.apply(this, args);

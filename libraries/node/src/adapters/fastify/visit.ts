@@ -41,7 +41,7 @@ export async function enforce({ reply, throwUnknown }: Visit, verdict: Verdict):
 }
 
 /** An error of the callback goes to the reply. As an unhandled rejection it would end the process. */
-export function callBack({ reply }: Visit, result: Promise<unknown>, callback: Callback): void {
+export function callBack(reply: Reply | undefined, result: Promise<unknown>, callback: Callback): void {
   void result.then(callback.bind(undefined, null), callback).catch((thrown: unknown) => {
     if (!reply) throw thrown;
     reply.send(thrown as never);

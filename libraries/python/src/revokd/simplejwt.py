@@ -182,8 +182,9 @@ def _refuse_unknown_settings() -> None:
     known = (*inspect.signature(Revokd).parameters, *_OWN_SETTINGS)
     for name in _settings():
         if name not in known:
-            raise ImproperlyConfigured(f'REVOKD["{name}"]: unknown setting: want one of {", ".join(known[:-1])}')
-    if not _settings().get("share_sid", True):
+            wanted = ", ".join(one for one in known if one != "share_sid")
+            raise ImproperlyConfigured(f'REVOKD["{name}"]: unknown setting: want one of {wanted}')
+    if _settings().get("share_sid") is False:  # True says what always happens.
         raise ImproperlyConfigured(
             'REVOKD["share_sid"]: remove it, because the tokens of a login always share a sid. '
             'For a token that must outlive the logout, add this line: token["sid"] = uuid.uuid4().hex'

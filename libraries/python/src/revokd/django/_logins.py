@@ -50,7 +50,8 @@ def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
     text = original(token)
     first, sid = vars(token).setdefault("_revokd_signed", (text, token.get("sid")))
     if sid != token.get("sid") and token.token is None and simplejwt._has_session(token) and _rotations.ENABLED:
-        _rotations.replace(token, first, text)
+        # Later, because an asynchronous view cannot use the database.
+        _request.current().afterwards[first] = functools.partial(_rotations.replace, token, first, text)
     return text
 
 

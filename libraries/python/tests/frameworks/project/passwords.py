@@ -165,6 +165,17 @@ class Passwords(TransactionTestCase):
         behind_login(laptop, view)
         self.assertEqual((laptop.me(), laptop.renew(), phone.me()), (200, 200, 401))
 
+    @setting(False)
+    def test_a_project_that_has_opted_out_can_use_the_client(self):
+        def view(request):
+            simplejwt.client().change_password(request.auth.token, save=lambda: change(request.user))
+
+        laptop, phone = Browser(user := new_user()), Browser(user)
+        behind_login(laptop, view)
+        self.assertEqual((laptop.me(), phone.me()), (200, 401))
+        simplejwt.client().reset_password(user.id, save=lambda: change(user))
+        self.assertEqual(laptop.me(), 401)
+
     def test_a_save_waits_once_and_the_next_tokens_work(self):
         def view(issues, request):
             change(request.user)

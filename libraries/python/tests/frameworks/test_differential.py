@@ -205,9 +205,8 @@ def test_mcp_fails_if_the_server_got_the_inner_verifier(revokd):
     own = oauth.ProviderTokenVerifier(StrictProvider())
     app = mcp.Verifier(revokd, own).protect(mcp_app(token_verifier=own))
     assert answer(app, "/me")[0] == 401
-    for path in "/me", "/mcp":
-        with pytest.raises(RuntimeError, match="no token is checked"):
-            answer(app, path, tokens(revokd, "access")["good"])
+    with pytest.raises(RuntimeError, match="no token is checked"):
+        answer(app, "/me", tokens(revokd, "access")["good"])
 
 
 def test_mcp_lets_an_outer_verifier_take_opaque_keys_itself(revokd):

@@ -133,6 +133,24 @@ func TestPasswordChangeLogsOutAfterAnyEndOfTheSave(t *testing.T) {
 
 func isCancelled(err error) bool { return errors.Is(err, context.Canceled) }
 
+// If the deadline passes during the save, the error blames neither a node nor DNS.
+func TestPasswordChangeReportsItsDeadline(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		u := newPasswordUser(t)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+
+		_, err := u.ResetPassword(ctx, User("ann"), func() error {
+			time.Sleep(4 * time.Second)
+			return nil
+		})
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errNoAddress) {
+			t.Errorf("ResetPassword = %v, want only the deadline as its cause", err)
+		}
+	})
+}
+
 // The password stays as it was if the first logout fails, or if the second would have no effect.
 func TestPasswordIsNotSavedWithoutALogout(t *testing.T) {
 	t.Parallel()

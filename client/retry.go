@@ -298,7 +298,7 @@ func (t *retryState) allRefused() bool {
 
 // causes returns an error that lists why each node failed.
 func (t *retryState) causes() error {
-	if t.callsBegun == 0 {
+	if t.attempts > 0 && t.callsBegun == 0 {
 		return errNoAddress
 	}
 

@@ -469,12 +469,15 @@ func (a *application) checkDevices(after string) {
 	}
 }
 
-// checkOldToken checks that a token is refused if it is so old that its revocation may have expired.
+// checkOldToken checks that a token is refused if it is so old that its revocation may have expired. One that
+// lives well beyond the node's 90 days is unknown at any age, because a new login would not help.
 func (a *application) checkOldToken() {
 	a.Helper()
-	token := a.tokenOfBob(time.Now().AddDate(0, 0, -100), time.Now().Add(time.Hour))
-	if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != http.StatusUnauthorized {
-		a.Errorf("GET /me with a token from 100 days ago: status %d, want 401", status)
+	for days, want := range map[int]int{92: http.StatusUnauthorized, 100: http.StatusServiceUnavailable} {
+		token := a.tokenOfBob(time.Now().AddDate(0, 0, -days), time.Now().Add(time.Hour))
+		if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != want {
+			a.Errorf("GET /me with a token from %d days ago: status %d, want %d", days, status, want)
+		}
 	}
 }
 

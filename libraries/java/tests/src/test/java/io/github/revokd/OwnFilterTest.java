@@ -183,13 +183,15 @@ class OwnFilterTest {
             assertEquals(500, kept.statusCode());
             String session = kept.headers().firstValue("Set-Cookie").orElseThrow().split(";")[0];
             assertEquals(401, browser.status("GET /me", "Cookie", session), "the HTTP session alone");
+            assertEquals(500, browser.call("GET /me?session=1", Node.sign(Map.of("sub", "ann"))).statusCode(),
+                    "a filter that names no token");
             HttpResponse<String> ofKey = browser.exchange("GET /me?session=1", "", "X-Auth-Token", "an API key");
             session = ofKey.headers().firstValue("Set-Cookie").orElseThrow().split(";")[0];
             assertEquals(200, browser.status("GET /me?by=accepts&other=" + Node.sign(), "Cookie", session),
                     "the HTTP session of another login, beside a token");
             assertEquals(302, browser.status("POST /logout", "Cookie", "theme=dark"));
             logger.setFilter(null);
-            assertLinesMatch(List.of(".*STATELESS.*", ".*Path.*"), log);
+            assertLinesMatch(List.of(".*STATELESS.*", ".*STATELESS.*", ".*Path.*"), log);
         }
 
         private void besideOtherTokens() {

@@ -33,9 +33,9 @@ final class LastFilter extends OncePerRequestFilter {
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();
         }
-        if (shared.ownLogin && shared.allowed != null
-                && WebUtils.getSessionAttribute(request, SESSION_KEY) instanceof SecurityContext kept
-                && kept.getAuthentication() == user) {
+        if (shared.ownLogin && WebUtils.getSessionAttribute(request, SESSION_KEY) instanceof SecurityContext kept
+                && kept.getAuthentication() == user
+                && (shared.allowed != null || shared.found.stream().anyMatch(token -> Logins.isOf(token, user)))) {
             WebUtils.setSessionAttribute(request, SESSION_KEY, null);
             throw new Bypassed("the login of a JWT is also kept in an HTTP session, which no revocation ends: add"
                     + " http.sessionManagement(s -> s.sessionCreationPolicy(SessionCreationPolicy.STATELESS)),"

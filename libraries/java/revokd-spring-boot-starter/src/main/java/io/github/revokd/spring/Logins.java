@@ -66,11 +66,13 @@ final class Logins {
         return preferred.isEmpty() ? tokens : preferred;
     }
 
-    /** Returns the tokens whose sub is the name of the user, who may be null, or else all. */
+    /** Returns the tokens of the user, who may be null, or else all. */
     static List<Token> preferUser(List<Token> tokens, Authentication user) {
-        List<Token> preferred = tokens.stream()
-                .filter(token -> user != null && String.valueOf(user.getName()).equals(Unverified.claim(token, "sub")))
-                .toList();
+        List<Token> preferred = tokens.stream().filter(token -> isOf(token, user)).toList();
         return preferred.isEmpty() ? tokens : preferred;
+    }
+
+    static boolean isOf(Token token, Authentication user) {
+        return user != null && user.getName() != null && user.getName().equals(Unverified.claim(token, "sub"));
     }
 }

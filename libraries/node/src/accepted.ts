@@ -29,6 +29,7 @@ interface Proof {
 }
 
 interface Accepted {
+  readonly headers?: { readonly authorization?: string };
   [ALL]?: readonly { readonly token: string; readonly proof: Proof }[];
 }
 
@@ -54,30 +55,27 @@ export function hasAccepted(request: object, token: string): boolean {
   return (request as Accepted)[ALL]?.some((one) => one.token === token) ?? false;
 }
 
-/**
- * Returns the proof for a token of a request, unless the request has a further token. One of the two may be a
- * gateway's, which all users share, and a node without a key cannot tell which.
- */
-export function proofOf(request: object, token: string, partner?: string): Proof | undefined {
-  const all = (request as Accepted)[ALL] ?? [];
-  if (!SIGNED.test(token) || all.some((one) => one.token !== token && one.token !== partner)) return undefined;
-  return all.find((one) => one.token === token && one.proof.verified)?.proof;
+/** Reports whether a verifier has accepted this token and no other, which might be a gateway's that all users share. */
+export function isProven(request: Accepted, token: string): boolean {
+  return !!proofOf(request, token) && (request[ALL] ?? []).every((one) => one.token === token);
 }
 
-/** Takes a token, or a request that an adapter has accepted. */
-export function loginOf(tokenOrRequest: unknown, refresh: unknown): Login {
+function proofOf(request: Accepted = {}, token = ''): Proof | undefined {
+  return request[ALL]?.find((one) => one.token === token && one.proof.verified && SIGNED.test(token))?.proof;
+}
+
+/** Takes a token, or a request that an adapter has accepted. With `spared` the logout is to leave these tokens. */
+export function loginOf(tokenOrRequest: unknown, refresh: unknown, spared: boolean): Login {
   const request = requestOf(tokenOrRequest);
   const given = refresh ? tokenOf('refreshToken', refresh) : undefined;
-  const [token, refreshToken] = request ? tokensOf(request, given) : [tokenOf('token', tokenOrRequest), given];
-  const proven = (one?: string, other?: string): true | undefined =>
-    request && one && proofOf(request, one, other) ? true : undefined;
+  const [token, refreshToken] = request ? tokensOf(request, given, spared) : [tokenOf('token', tokenOrRequest), given];
   return {
     token,
     verified: statement(tokenOrRequest),
-    verifiedIfKeyless: statedIfKeyless(tokenOrRequest) ?? proven(token, refreshToken),
+    verifiedIfKeyless: statedIfKeyless(tokenOrRequest) ?? (proofOf(request, token) && true),
     refreshToken,
     refreshTokenVerified: statement(refresh),
-    refreshTokenVerifiedIfKeyless: statedIfKeyless(refresh) ?? proven(refreshToken, token),
+    refreshTokenVerifiedIfKeyless: statedIfKeyless(refresh) ?? (proofOf(request, refreshToken) && true),
   };
 }
 
@@ -85,32 +83,39 @@ export function loginOf(tokenOrRequest: unknown, refresh: unknown): Login {
 export function verifyRefresh(tokenOrRequest: unknown, login: Login): Promise<unknown> | undefined {
   const { token, refreshToken } = login;
   const stated = login.refreshTokenVerified ?? login.refreshTokenVerifiedIfKeyless;
-  const request = requestOf(tokenOrRequest);
-  if (!request || !refreshToken || stated || !SIGNED.test(refreshToken)) return undefined;
+  if (!refreshToken || stated || !SIGNED.test(refreshToken)) return undefined;
   const note = (good: boolean): unknown => (login.refreshTokenVerifiedIfKeyless = good || undefined);
-  return proofOf(request, token)?.accepts?.(refreshToken).then(note, () => undefined);
+  return proofOf(requestOf(tokenOrRequest), token)?.accepts?.(refreshToken).then(note, () => undefined);
 }
 
 /** Returns the access token and the refresh token of a request, which may have passed a verifier for each. */
-function tokensOf(request: Accepted, given: string | undefined): [string, string | undefined] {
+function tokensOf(request: Accepted, given: string | undefined, spared: boolean): [string, string | undefined] {
   const all = [...new Set(request[ALL]?.map(({ token }) => token))];
-  // The refresh token is the one that the caller names, or else the one that lives longer.
-  const rank = (token: string): number => (token === given ? Infinity : Math.min(expiryOf(token), Number.MAX_VALUE));
+  // The refresh token is the one that the caller names, or else that is not in the header, or else that lives longer.
+  const life = (token: string): number => (request.headers?.authorization?.endsWith(token) ? 0 : expiryOf(token));
+  const rank = (token: string): number => (token === given ? Infinity : Math.min(life(token), Number.MAX_VALUE));
   const [token, second, third] = all.sort((a, b) => rank(a) - rank(b));
   if (!token) {
     throw new WriteError(400, 'missing', 'token: want its text, or a request that an adapter of revokd has accepted');
   }
   if (!second) return [token, given];
-  if (third || (given && given !== second) || !agree(token, second)) throw new WriteError(400, 'conflict', SEVERAL);
+
+  const [a = {}, b = {}] = [token, second].map(claimsOf);
+  const [user, other] = [a, b].map((claims) => USER_CLAIMS.map((name) => idIn(claims[name])).find(Boolean));
+  const otherIssuer = !!a.iss && !!b.iss && a.iss !== b.iss;
+  const sid = idIn(a.sid) === idIn(b.sid) ? idIn(a.sid) : '';
+  const named = second === given;
+  // The session covers the second token, whose key the node may lack. A short id counts only for one user.
+  if (!third && !named && sid && !otherIssuer && (user === other || sid.length >= 32)) return [token, given];
+  // A token of another user or issuer may be a gateway's. One that nobody has named may be that of a mailed link.
+  const agree = named ? !user || !other || user === other : !spared && !!user && user === other;
+  if (third || (given && !named) || !(sid || (agree && !otherIssuer))) throw new WriteError(400, 'conflict', SEVERAL);
   return [token, second];
 }
 
-/** Reports whether two tokens are of one user. Otherwise one may be a gateway's, which a logout must spare. */
-function agree(...tokens: [string, string]): boolean {
-  const [a = {}, b = {}] = tokens.map(claimsOf);
-  const [one, other] = [a, b].map((claims) => JSON.stringify(USER_CLAIMS.map((name) => claims[name]).find(Boolean)));
-  if (a.iss && b.iss && a.iss !== b.iss) return false;
-  return one && other ? one === other : !!a.sid && a.sid === b.sid;
+/** An id may be a number in one token and text in another. */
+function idIn(claim: unknown): string {
+  return typeof claim === 'string' ? claim : claim ? JSON.stringify(claim) : '';
 }
 
 function requestOf(tokenOrRequest: unknown): Accepted | undefined {

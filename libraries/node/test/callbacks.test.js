@@ -145,7 +145,13 @@ test("an adapter leaves the failures of the application's functions to the frame
           broken[name] = faultOf(name, kind);
           const fresh = login(); // which no adapter remembers
           const want = await answerOf(sends[0], fresh);
-          for (const send of sends.slice(1)) assert.deepEqual(await answerOf(send, fresh), want, `${name} ${kind}`);
+          // Without the adapter a session may go on although jwt() has returned no token.
+          const ends = name === 'jwt' && title.endsWith('GET session') && want[1].includes('user');
+          for (const send of sends.slice(1)) {
+            const got = await answerOf(send, fresh);
+            if (ends) assert.match(got[1], /"body":"(null|\{\})","session":\[false\]/, kind);
+            else assert.deepEqual(got, want, `${name} ${kind}`);
+          }
         }
         delete broken[name];
       }
@@ -170,7 +176,8 @@ test("an adapter leaves the failures of the application's functions to the frame
   });
 
   await t.test('Fastify: an error in the callback of jwt.verify reaches the reply', async (t) => {
-    const send = await inFastify(({ server, body }) => void server.jwt.verify(body, {}, faults.throws))(revokd, t);
+    const route = ({ server, body }) => void server.jwt.verify(body, { key: async () => SECRET }, faults.throws);
+    const send = await inFastify(route)(revokd, t);
     assert.equal((await send(token)).status, 500);
   });
 });

@@ -4,11 +4,13 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
-import { promisify } from 'node:util';
 import { Auth, skipCSRFCheck } from '@auth/core';
 import { encode, getToken } from '@auth/core/jwt';
 import fastifyJwt from '@fastify/jwt';
+import { auth } from '@modelcontextprotocol/sdk/client/auth.js';
+import { InvalidGrantError } from '@modelcontextprotocol/sdk/server/auth/errors.js';
 import { revocationHandler } from '@modelcontextprotocol/sdk/server/auth/handlers/revoke.js';
+import { mcpAuthRouter } from '@modelcontextprotocol/sdk/server/auth/router.js';
 import { JwtService } from '@nestjs/jwt';
 import { AuthGuard, PassportStrategy } from '@nestjs/passport';
 import express from 'express';
@@ -30,7 +32,7 @@ import * as forPassport from 'revokd/passport';
 import * as forSockets from 'revokd/socket.io';
 import { Server } from 'socket.io';
 import { io as connect } from 'socket.io-client';
-import { REFRESH_SECRET, SECRET, sign, singleNode, stop } from './cluster.js';
+import { REFRESH_SECRET, SECRET, sign, singleNode, stop, withoutWaiting } from './cluster.js';
 import { bearer, listen, mcpVerifier } from './ways.js';
 
 const KEYS = ['--jwt-secret-file', 'secret.txt', '--jwt-secret-file', 'refresh.txt'];
@@ -269,6 +271,112 @@ test('a logout by a request with several tokens fails unless they are of one log
   }
 });
 
+test('two verified tokens of one login', async (t) => {
+  for (const flags of [['--no-issuer'], KEYS.slice(0, 2), KEYS]) {
+    const { url, child } = await singleNode(flags);
+    t.after(() => stop(child));
+    const user = userOf(t, url);
+    const { revokd } = user;
+    const verdicts = (...tokens) => Promise.all(tokens.map(async (one) => (await revokd.check(one)).verdict));
+    const pass = async (first, second) => {
+      const [token, other] = [sign(first), sign(second, REFRESH_SECRET)];
+      const inHeader = (request, _, next) => (Object.assign(request.headers, bearer(token)), next());
+      const verifiers = [expressOf(user, other, { secret: REFRESH_SECRET }), expressOf(user, token)];
+      return [await throughExpress(user, inHeader, verifiers), token, other];
+    };
+
+    await t.test(`${flags}: a second token of the session needs no key`, async () => {
+      for (const exp of [ago(-60), ago(-86_400)]) {
+        const claims = { sub: randomUUID(), sid: randomUUID() };
+        const [request, ...tokens] = await pass(claims, { ...claims, exp });
+        await revokd.changePassword(request, () => {});
+        assert.deepEqual(await verdicts(...tokens), ['active', 'active']);
+        await revokd.logout(request);
+        assert.deepEqual(await verdicts(...tokens), ['revoked', 'revoked']);
+      }
+    });
+
+    await t.test(`${flags}: a logout of the other devices spares no token of another session unasked`, async () => {
+      const sub = randomUUID();
+      const [request, token, link] = await pass({ sub, sid: randomUUID() }, { sub, jti: randomUUID() });
+      await assert.rejects(revokd.logoutOtherDevices(request), { status: 400, message: SEVERAL });
+      await assert.rejects(revokd.changePassword(request, assert.fail), { status: 400, message: SEVERAL });
+      await revokd.changePassword(verified(token), () => {});
+      assert.deepEqual(await verdicts(token, link), ['active', 'revoked']);
+    });
+
+    if (flags.length === 2) continue; // The node lacks the key of a refresh token that is passed.
+    await t.test(`${flags}: a refresh token that is passed may name its user in another way, or not`, async () => {
+      const sid = randomUUID();
+      for (const [first, second] of [
+        [{ sub: 'ann' }, {}],
+        [{ sub: '7' }, { sub: 7 }],
+        [{ sub: '8', sid }, { userId: 8, sid }],
+        [{ sub: '9', sid: `${sid}9` }, { email: 'nine@example.com', sid: `${sid}9` }],
+      ]) {
+        const [request, token, refreshToken] = await pass(first, { jti: randomUUID(), ...second });
+        await revokd.logout(request, { refreshToken });
+        assert.deepEqual(await verdicts(token, refreshToken), ['revoked', 'revoked']);
+      }
+    });
+  }
+});
+
+test("MCP's /token checks a JWT refresh token, and the SDK's client logs in again only if it is revoked", async (t) => {
+  for (const flags of [['--no-issuer'], KEYS.slice(0, 2)]) {
+    const { url, child } = await singleNode(flags);
+    t.after(() => stop(child));
+    const { revokd, issue, log } = userOf(t, url);
+    const gone = withoutWaiting(new Revokd({ url: 'http://127.0.0.1:1', log() {} }));
+    let [down, exchanges] = [false, 0];
+    const checkNow = t.mock.fn((token) => (down ? gone : revokd).checkNow(token));
+    const provider = forMcp.protectProvider(
+      { checkNow, ready: () => (down === 'before' ? gone.ready(0) : revokd.ready()) },
+      {
+        clientsStore: { getClient: (id) => ({ client_id: id }) },
+        async exchangeRefreshToken(_, token) {
+          exchanges++;
+          if (token === forged) throw new InvalidGrantError('forged');
+          return { access_token: issue(), token_type: 'bearer' };
+        },
+      },
+    );
+    const app = express();
+    const serverUrl = await listen(t, createServer(app));
+    app.use(mcpAuthRouter({ provider, issuerUrl: new URL(serverUrl) }));
+
+    /** Returns what the client makes of the answer, and whether it keeps its tokens. */
+    async function renew(refresh_token) {
+      let tokens = { refresh_token, issuer: `${serverUrl}/` };
+      const client = {
+        redirectUrl: serverUrl,
+        clientMetadata: {},
+        clientInformation: () => ({ client_id: 'app', issuer: `${serverUrl}/` }),
+        tokens: () => tokens,
+        invalidateCredentials: () => (tokens = undefined),
+        saveTokens() {},
+        saveCodeVerifier() {},
+        redirectToAuthorization() {},
+      };
+      return [await auth(client, { serverUrl }).catch((error) => error.errorCode), !!tokens];
+    }
+    const [refresh, forged] = [issue({}, REFRESH_SECRET), issue({}, FORGER)];
+    assert.deepEqual([await renew(forged), checkNow.mock.callCount()], [['REDIRECT', false], 0]);
+    assert.deepEqual([await renew(refresh), log], [['AUTHORIZED', true], []]);
+
+    // In an outage the provider must not spend the token.
+    [down, exchanges] = ['before', 0];
+    assert.deepEqual([await renew(refresh), exchanges], [['temporarily_unavailable', true], 0]);
+    assert.deepEqual(await renew('an.opaque.token'), ['AUTHORIZED', true]);
+    down = 'meanwhile';
+    assert.deepEqual(await renew(refresh), ['temporarily_unavailable', true]);
+    down = false;
+
+    await revokd.logoutUser(jwt.decode(refresh).sub);
+    assert.deepEqual(await renew(refresh), ['REDIRECT', false]);
+  }
+});
+
 test('what no adapter can verify for a node without a key', async (t) => {
   const { url, child } = await singleNode(['--no-issuer']);
   t.after(() => stop(child));
@@ -294,8 +402,8 @@ test('what no adapter can verify for a node without a key', async (t) => {
   for (const [name, verify] of Object.entries({
     JwtService: (revokd, token) =>
       forPassport.protectJwtService(revokd, new JwtService({ secret: SECRET })).verifyAsync(token),
-    async "Fastify's app.jwt.verify"(revokd, token) {
-      await promisify((await throughFastify({ revokd }, sign({ sub: 'ann' }))).server.jwt.verify)(token);
+    async "Fastify's verify"(revokd, token) {
+      await forFastify.verify(revokd, (await throughFastify({ revokd }, sign({ sub: 'ann' }))).server.jwt, token);
     },
     "Hono's verify": (revokd, token) => forHono.protectVerify(revokd, hono.verify)(token, SECRET, 'HS256'),
   })) {

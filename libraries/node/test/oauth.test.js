@@ -149,6 +149,15 @@ test('OAuth logins', async (t) => {
       assert.equal(await browser.user(), undefined);
     });
 
+    await t.test(`${name}: the application's jwt callback ends a session with null`, async (t) => {
+      let banned = false;
+      const { login } = await serve(t, version, { callbacks: { jwt: ({ token }) => (banned ? null : token) } });
+      const browser = await login('joe');
+      assert.equal(await browser.user(), 'joe');
+      banned = true;
+      assert.deepEqual([await browser.user(), await version.token(browser)], [undefined, null]);
+    });
+
     await t.test(`${name}: the replacements for getToken and decode`, async (t) => {
       const browser = await (await serve(t, version)).login('hal');
       const down = { checkClaims: async () => ({ verdict: 'unknown', cause: 'unanswered', message: '' }) };

@@ -33,7 +33,8 @@ express()
 // @ts-expect-error express-jwt needs its algorithms
 forExpress.protect(revokd, expressjwt, { secret });
 
-fastify().addHook('onRequest', forFastify.protect(revokd));
+const app = fastify().addHook('onRequest', forFastify.protect(revokd));
+void forFastify.verify<{ sub: string }>(revokd, app.jwt, 'token', { key: secret }).then(({ sub }) => sub.length);
 
 const options = { secretOrKey: secret, jwtFromRequest: ExtractJwt.fromAuthHeaderAsBearerToken() };
 const Checked = forPassport.protect(revokd, Strategy, { verifyOnceMs: 1 });

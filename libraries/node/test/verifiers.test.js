@@ -4,12 +4,12 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
-import { promisify } from 'node:util';
 import cors from '@fastify/cors';
 import fastifyJwt from '@fastify/jwt';
 import { revocationHandler } from '@modelcontextprotocol/sdk/server/auth/handlers/revoke.js';
 import { build } from 'esbuild';
 import express from 'express';
+import { expressjwt } from 'express-jwt';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { jwt as honoJwt } from 'hono/jwt';
@@ -35,7 +35,7 @@ test('verifiers', async (t) => {
   const revoked = async (token = login()) => (await revokd.logout(token), token);
 
   await t.test('Fastify: jwt.verify throws and logs, unless the running request has accepted that token', async (t) => {
-    const advice = /use await request.jwtVerify\(\{ extractToken: \(\) => token \}\)/;
+    const advice = /use await verify\(revokd, app.jwt, token\) of revokd\/fastify/;
     for (const choices of [{}, { options: {}, inBody: true }]) {
       const send = await inFastify(async ({ server, body }) => server.jwt.verify(body), choices)(revokd, t);
       for (const token of [login(), await revoked()]) assert.match(await (await send(token)).text(), advice);
@@ -49,6 +49,78 @@ test('verifiers', async (t) => {
     };
     assert.equal((await (await inFastify(route, { options: {} })(revokd, t))(login())).status, 200);
     await later;
+  });
+
+  await t.test('Fastify: with a static key jwt.verify calls back at once, or throws', async (t) => {
+    let server;
+    const route = async (request) => {
+      let claims = 'the handler has gone on';
+      (server = request.server).jwt.verify(request.body, (_, result) => (claims = result));
+      return claims;
+    };
+    assert.equal((await (await (await inFastify(route, { options: {} })(revokd, t))(login())).json()).sub, 'ann');
+    assert.equal((await (await inFastify(route)(revokd, t))(await revoked())).status, 500);
+    assert.throws(() => server.jwt.verify(login(), () => {}), /cannot wait/);
+  });
+
+  await t.test('Fastify: a request fails with 500 even if it catches the error of jwt.verify', async () => {
+    const endings = [
+      () => 'bye',
+      (reply) => reply.code(204).send(),
+      (reply) => reply.redirect('/'),
+      () => Promise.reject(Object.assign(new Error('bad token'), { statusCode: 401 })),
+    ];
+    for (const handled of [false, true]) {
+      const [app, errors] = [await fastify().register(fastifyJwt, { secret: SECRET }), []];
+      app.addHook('onRequest', forFastify.protect(revokd, { required: false })).addHook('onSend', async () => {});
+      if (handled) app.setErrorHandler(async (error, _, reply) => (errors.push(error.name), reply.code(401).send()));
+      app.get('/:ending', async ({ params }, reply) => {
+        for (let i = 0; i < 2; i++) assert.throws(() => app.jwt.verify(login()));
+        return endings[params.ending](reply);
+      });
+      for (const i of endings.keys()) assert.equal((await app.inject(`/${i}`)).statusCode, 500);
+      assert.deepEqual(errors, handled ? endings.map(() => 'TypeError') : []);
+    }
+  });
+
+  await t.test('Fastify: verify takes a second key, leaves the request alone, and needs none', async (t) => {
+    const key = 'the secret of invitations, which is long enough';
+    const invitation = jwt.sign({ sub: 'boss', sid: 'an invitation to the team' }, key, { expiresIn: '1h' });
+    const app = await fastify().register(fastifyJwt, { secret: SECRET });
+    const inviter = async () => (await forFastify.verify(revokd, app.jwt, invitation, { key })).sub;
+    app.addHook('onRequest', forFastify.protect(revokd));
+    app.get('/', async (request) => [await inviter(), request.user.sub, !!(await revokd.logout(request))]);
+    t.after(() => app.close());
+
+    assert.equal(await inviter(), 'boss');
+    assert.deepEqual((await app.inject({ url: '/', headers: bearer(login()) })).json(), ['boss', 'ann', true]);
+    assert.equal(await inviter(), 'boss');
+    await assert.rejects(forFastify.verify(revokd, app.jwt, invitation), /signature/);
+    await assert.rejects(forFastify.verify(revokd, app.jwt, await revoked()), { status: 401 });
+  });
+
+  await t.test("Fastify: a plugin's namespace does not fail the routes of its parent", async () => {
+    const app = await fastify().register(fastifyJwt, { secret: SECRET, namespace: 'user' });
+    app.addHook('onRequest', forFastify.protect(revokd, { required: false }));
+    app.get('/me', (request) => request.userJwtVerify()).register(async (child) => {
+      await child.register(fastifyJwt, { secret: SECRET, namespace: 'admin' });
+      child.get('/admin', (request) => request.adminJwtVerify());
+    });
+    for (const [token, want] of [[login(), 200], [await revoked(), 401]]) {
+      for (const url of ['/me', '/admin']) {
+        assert.equal((await app.inject({ url, headers: bearer(token) })).statusCode, want);
+      }
+    }
+  });
+
+  await t.test('Express: a middleware may run twice at once on one request', async () => {
+    for (const [token, want] of [[login(), undefined], [await revoked(), 401]]) {
+      const middleware = forExpress.protect(revokd, expressjwt, { secret: SECRET, algorithms: ['HS256'] });
+      const request = { headers: bearer(token) };
+      const run = () => new Promise((done) => middleware(request, {}, (error) => done(error?.status ?? error)));
+      assert.deepEqual(await Promise.all([run(), run()]), [want, want]);
+      assert.equal(request.auth?.sub, want ? undefined : 'ann');
+    }
   });
 
   for (const [name, way] of Object.entries(ways)) {
@@ -82,7 +154,7 @@ test('verifiers', async (t) => {
       const { ok } = await send(login({ iat: old, exp: old + 60 })); // testDifferences shows where that passes
       assert.doesNotMatch(warnings.join(), /ignores exp/, name);
       assert.equal((await send(login({ iat: old, exp: old + 60, sid: undefined }))).ok, false, name);
-      if (ok) assert.match(warnings.join(), /give tokens a sid/, name);
+      if (ok) assert.match(warnings.join(), /give tokens a sid.*token lifetime/, name);
     }
   });
 
@@ -220,7 +292,7 @@ test('verifiers', async (t) => {
     }
   });
 
-  await t.test('Fastify: an outage behind jwt.verify gives 503, and stops the handler', async (t) => {
+  await t.test('Fastify: an outage behind verify gives 503, and stops the handler', async (t) => {
     // A wrong credential makes an outage old at once.
     const url = await listen(t, createServer((_, response) => response.writeHead(401).end()));
     const denied = new Revokd({ url, timeoutMs: 60_000, log: () => {} });
@@ -228,7 +300,7 @@ test('verifiers', async (t) => {
     let runs = 0;
     const send = await inFastify(async ({ server, body }, reply) => {
       try {
-        await promisify(server.jwt.verify)(body);
+        await forFastify.verify(denied, server.jwt, body);
         runs++;
       } catch {
         reply.code(401);
@@ -247,7 +319,7 @@ test('verifiers', async (t) => {
   });
 
   await t.test('Fastify: a route that verifies and rotates keeps the grace period and detects reuse', async (t) => {
-    for (const verify of [(r) => r.jwtVerify(), (r) => promisify(r.server.jwt.verify)(r.body)]) {
+    for (const verify of [(r) => r.jwtVerify(), (r) => forFastify.verify(revokd, r.server.jwt, r.body)]) {
       const send = await inFastify(async (r) => (await verify(r), login(await revokd.rotate(r.body))))(revokd, t);
       const first = login();
       const next = await (await send(first)).text();

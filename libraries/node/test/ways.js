@@ -96,7 +96,7 @@ export const inPassport = (middleware) =>
 export const inFastify =
   (route, { plugins = [{}], options = { except: ['/'] }, inBody, earlier } = {}) =>
   async (revokd, t, choices = {}) => {
-    const app = fastify();
+    const app = fastify().decorate('revokd', revokd);
     const { clockTolerance = 0, ...times } = choices.times ?? {};
     for (const plugin of plugins) {
       const verify = { ...times, clockTolerance: clockTolerance * 1000, ...plugin.verify };
@@ -112,6 +112,9 @@ export const inFastify =
   };
 export const fromBody = { extractToken: ({ body }) => body };
 const verifyBody = async ({ server, body }) => server.jwt.verify(body);
+const verifyIn = async ({ server: { revokd }, body }, jwt) =>
+  revokd ? forFastify.verify(revokd, jwt, body) : jwt.verify(body);
+const keyFunction = { key: async () => SECRET };
 const second = (more) => ({
   plugins: [{ namespace: 'a' }, { namespace: 'b', verify: fromBody, ...more }],
   inBody: true,
@@ -203,10 +206,11 @@ export const ways = {
   'Fastify: a renamed jwtVerify(callback)': inFastify((r) => promisify(r.renew).call(r), renamed),
   'Fastify: jwt.verify(token) behind the hook': inFastify(verifyBody, { options: {} }),
   'Fastify: jwt.verify behind two hooks': inFastify(verifyBody, { options: {}, earlier: async () => {} }),
-  'Fastify: jwt.verify(token, callback)': inFastify(({ server, body }) => promisify(server.jwt.verify)(body)),
-  'Fastify: jwt.verify(token, {}, callback)': inFastify(({ server, body }) => promisify(server.jwt.verify)(body, {})),
-  'Fastify: jwt.verify of a namespace': inFastify(({ server, body }) => promisify(server.jwt.b.verify)(body), second()),
-  'Fastify: jwt.verify with a key function': inFastify((r) => r.server.jwt.verify(r.body, { key: async () => SECRET })),
+  'Fastify: jwt.verify(token, callback)': inFastify((r) => promisify(r.server.jwt.verify)(r.body), { options: {} }),
+  'Fastify: jwt.verify with a key function': inFastify((r) => r.server.jwt.verify(r.body, keyFunction)),
+  'Fastify: the same with a callback': inFastify((r) => promisify(r.server.jwt.verify)(r.body, keyFunction)),
+  'Fastify: verify': inFastify((r) => verifyIn(r, r.server.jwt)),
+  'Fastify: verify of a namespace': inFastify((r) => verifyIn(r, r.server.jwt.b), second()),
 
   'Passport: authenticate': inPassport((passport) => passport.authenticate('jwt', { session: false })),
   'Passport: authorize': inPassport((passport) => passport.authorize('jwt')),

@@ -1,11 +1,11 @@
 import type { Client } from '../client.js';
 import { isObject, text } from '../protocol.js';
-import { RevokedError, UnknownError } from '../verdict.js';
+import { RevokedError } from '../verdict.js';
 import { type Logger, own, protectLogger } from './authjs/logger.js';
 import { activeToken, checkSession, loginOf, withoutUser, withUser } from './authjs/session.js';
 import type { Checks, Token } from './authjs/session.js';
 import { type Provider, type SignIn, UserIds } from './authjs/user-ids.js';
-import { needFunction, publicMessage } from './request.js';
+import { demandNode, needFunction, publicMessage } from './request.js';
 
 export { changePassword, logoutOtherDevices } from './authjs/logouts.js';
 export { protectWithAuth } from './authjs/with-auth.js';
@@ -23,22 +23,20 @@ interface Config {
   session?: { strategy?: string; maxAge?: number };
   callbacks?: {
     signIn?: (params: SignIn) => unknown;
-    jwt?: (params: { token: Token; user?: object }) => Token | null | Promise<Token | null>;
+    jwt?: (params: { token: Token; user?: object }) => Token | null | undefined | Promise<Token | null | undefined>;
   };
   events?: { signOut?: (message: { token?: Token | null }) => unknown };
 }
 
 const DEFAULT_MAX_AGE = 30 * 86_400;
 
-/** Enough for the restart of a node. */
-const READY_MS = 5000;
-
 /**
  * Returns the configuration with sessions that can be revoked. Auth.js gives its cookie a new `jti` and `iat` whenever
  * the session is read. So the cookie gets a `sid` and the times of the login, and these are checked.
  *
  * Signing out revokes every copy of the cookie. If that fails, or if a session cannot be checked, the call of Auth.js
- * rejects with an error that has a `status`, and the cookie stays. This needs the `logger` of the result.
+ * rejects with an error that has a `status`, and the cookie stays. This needs the `logger` of the result. Catch that
+ * error where your framework does not, as in Express 4, or it ends the process.
  *
  * Without a database, Auth.js gives a user a new random id at each login. The adapter replaces it with `provider:id`,
  * such as `github:4711`, unless your callbacks set one. next-auth 4 keeps the provider's id. A login without a stable
@@ -74,9 +72,12 @@ export function protect<C extends object>(revokd: Sessions, config: C): C {
       return { ...token, sub, sid: crypto.randomUUID(), login_at: at, login_end: at + maxAge };
     }
     const login = loginOf(params.token);
-    const active = await own(demandSession(revokd, params.token));
-    const token = await theirs({ ...params, token: { ...active, ...login } });
-    return token && { sub: active.sub, ...token, ...login };
+    const active = await own(activeToken(revokd, params.token));
+    const token = active && (await theirs({ ...params, token: { ...active, ...login } }));
+    if (token) return { sub: active.sub, ...token, ...login };
+    // next-auth 4 would go on with a session that has no token.
+    if (token !== null) throw new TypeError('revokd: jwt() must return a token, or null to end the session');
+    return own(Promise.reject(new RevokedError('the session is revoked or has expired')));
   };
 
   const signOut = async (message: { token?: Token | null }): Promise<void> => {
@@ -113,22 +114,8 @@ function protectLinking(revokd: Checks, { adapter, providers, jwt }: Config): Co
   return { jwt: { ...jwt, decode } };
 }
 
-/** It throws for a session that has ended, because next-auth 4 would go on if `jwt` returned null. */
-async function demandSession(revokd: Checks, token: Token): Promise<Token> {
-  const active = await activeToken(revokd, token);
-  if (!active) throw new RevokedError('the session is revoked or has expired');
-  return active;
-}
-
 function linksNothing({ type }: { type?: string }): boolean {
   return type === 'credentials' || type === 'email';
-}
-
-/** next-auth 4 shows the message to the user, and that of `ready` has the addresses of the nodes. */
-async function demandNode(revokd: Partial<Client>): Promise<void> {
-  await revokd.ready?.(READY_MS).catch((cause: unknown) => {
-    throw new UnknownError('unanswered', 'the session cannot be judged now', { cause });
-  });
 }
 
 /** Returns a replacement for `getToken` or `decode`: null for a revoked session, and UnknownError in an outage. */

@@ -15,12 +15,6 @@ interface Params {
   secret?: unknown;
 }
 
-/** One run of the middleware. `isRevoked` does not get the raw token, and the claims may have rounded numbers. */
-interface Visit {
-  token?: ReturnType<Required<Params>['getToken']>;
-  verdict?: Verdict;
-}
-
 /** Returns `expressjwt(params)`, which also refuses revoked tokens, and answers 503 if a token cannot be checked. */
 export function protect<P extends object, M>(
   revokd: Checks,
@@ -43,52 +37,49 @@ export function protect<P extends object, M>(
   // A function for the key is the application's, and may wait or have side effects.
   const proof = { verified: true, accepts: typeof secret === 'function' ? undefined : accepts };
 
-  const visits = new WeakMap<WithHeaders, Visit>();
-  const tokenOf = (request: WithHeaders, visit = visits.get(request) ?? {}): Visit['token'] =>
-    (visit.token ??= getToken ? Promise.resolve(getToken(request)) : bearer(request));
-  const admit = async (request: WithHeaders, visit = visits.get(request) ?? {}): Promise<string | undefined> => {
-    const token = (await tokenOf(request, visit)) ?? '';
-    visit.verdict ??= await checkRequest(revokd, request, token);
-    if (visit.verdict.verdict === 'unknown') demandInPublic(visit.verdict);
-    if (visit.verdict.verdict !== 'active') return undefined; // express-jwt words the refusal
-    accept(request, token, proof);
-    return token;
-  };
-
-  const hook: Params['isRevoked'] = async (request, decoded) => {
-    if (isRevoked && (await isRevoked(request, decoded))) return true;
-    const token = await admit(request);
-    if (token) verified?.put(token, decoded.payload);
-    return token === undefined;
-  };
-  const inner = expressjwt({ ...rest, ...(getToken && { getToken: tokenOf }), isRevoked: hook } as P) as Middleware;
-
-  /** Logs the request in with a token that was verified a moment ago, and reports whether it has. */
-  const recall = async (request: WithHeaders): Promise<boolean> => {
-    const claims = verified?.get((await tokenOf(request)) ?? '');
-    const token = claims === undefined ? undefined : await admit(request);
-    if (token) Reflect.set(request, requestProperty, claims);
-    return token !== undefined;
-  };
+  // Each run has hooks of its own, because one request may have several runs at once.
   const middleware: Middleware = (request, response, next) => {
-    const visit: Visit = {};
-    visits.set(request, visit);
+    let found: ReturnType<Required<Params>['getToken']>;
+    let verdict: Verdict | undefined;
+    // `isRevoked` does not get the raw token, and the claims may have rounded numbers.
+    const tokenOf = (): typeof found => (found ??= getToken ? Promise.resolve(getToken(request)) : bearer(request));
+    const admit = async (): Promise<string | undefined> => {
+      const token = (await tokenOf()) ?? '';
+      verdict ??= await checkRequest(revokd, request, token);
+      if (verdict.verdict === 'unknown') demandInPublic(verdict);
+      if (verdict.verdict !== 'active') return undefined; // express-jwt words the refusal
+      accept(request, token, proof);
+      return token;
+    };
+    const hook: Params['isRevoked'] = async (_, decoded) => {
+      if (isRevoked && (await isRevoked(request, decoded))) return true;
+      const token = await admit();
+      if (token) verified?.put(token, decoded.payload);
+      return token === undefined;
+    };
+    const inner = expressjwt({ ...rest, ...(getToken && { getToken: tokenOf }), isRevoked: hook } as P) as Middleware;
+
+    /** Logs the request in with a token that was verified a moment ago, and reports whether it has. */
+    const recall = async (): Promise<boolean> => {
+      const claims = verified?.get((await tokenOf()) ?? '');
+      return claims !== undefined && !!(await admit()) && Reflect.set(request, requestProperty, claims);
+    };
     const before: unknown = Reflect.get(request, requestProperty);
     const done = (error?: unknown): void => {
-      if (!error && !visit.verdict && Reflect.get(request, requestProperty) !== before) {
+      if (!error && !verdict && Reflect.get(request, requestProperty) !== before) {
         Reflect.set(request, requestProperty, before);
         next(new TypeError('revokd: the middleware does not call isRevoked: give protect expressjwt of express-jwt 8'));
         return;
       }
       // The application's own isRevoked may have thrown it too.
-      const verdict = error instanceof UnknownError && (visit.verdict ?? unknown(error.kind, ''));
-      if (verdict && !throwUnknown && canAnswer(response)) answer(response, verdict);
+      const outage = error instanceof UnknownError && (verdict ?? unknown(error.kind, ''));
+      if (outage && !throwUnknown && canAnswer(response)) answer(response, outage);
       else next(withoutTrace(error));
     };
     if (!verified) return inner(request, response, done);
-    return recall(request).then((known) => (known ? next() : inner(request, response, done)), done);
+    return recall().then((known) => (known ? next() : inner(request, response, done)), done);
   };
-  return Object.assign(middleware, inner) as M; // with `unless`
+  return Object.assign(middleware, expressjwt(rest as P)); // with `unless`
 }
 
 /** Express logs the stack of each error that no handler takes, and a revoked token is no fault of the program. */

@@ -6,6 +6,8 @@ import { protectRequests, servers, verifySignature, visits } from './fastify/req
 import { enforce, type Jwt, jwtsOf, type Reply, type Request } from './fastify/visit.js';
 import { checkRequest, type Checks, type UnknownOptions } from './request.js';
 
+export { verify } from './fastify/app-verify.js';
+
 export interface Options extends OnceOptions, UnknownOptions {
   /** Routes that need no token, as they are declared. */
   except?: readonly string[] | undefined;
@@ -21,8 +23,8 @@ export interface Options extends OnceOptions, UnknownOptions {
  * `app.jwt.verify` before that request is not checked, nor is a reference to it from that time. Your `extractToken` is
  * called twice, so it must not change the request.
  *
- * Without a callback, `app.jwt.verify` cannot wait for a node. So it throws, unless the running request has been
- * accepted with that token. Call `await request.jwtVerify({ extractToken: () => token })` instead.
+ * Unless its key is a function, `app.jwt.verify` cannot wait for a node. So it throws, and its request fails with 500,
+ * unless that request has been accepted with the token. Call `await verify(revokd, app.jwt, token)` instead.
  */
 export function protect(revokd: Checks, options: Options = {}): (request: Request, reply?: Reply) => Promise<void> {
   refuseOthers(options, ['verifyOnceMs', 'except', 'required', 'throwUnknown']);

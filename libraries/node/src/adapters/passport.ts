@@ -1,4 +1,4 @@
-import { accept, type Accepts, proofOf } from '../accepted.js';
+import { accept, type Accepts, isProven } from '../accepted.js';
 import type { Client } from '../client.js';
 import { refuseOthers } from '../settings.js';
 import { stating } from '../statement.js';
@@ -131,8 +131,9 @@ function protectLogout(revokd: Partial<Client>, request: object, token: string):
   if (!own) return;
   const logout: Logout = (first, second) => {
     const [options, done] = typeof first === 'function' ? [{}, first as Done] : [first, second];
+    const proven = isProven(request, token) ? token : undefined;
     // The client logs a failure, so one without a callback is not lost.
-    const outcome = Promise.allSettled([stating(proofOf(request, token) && token, () => revokd.logout?.(token))]);
+    const outcome = Promise.allSettled([stating(proven, () => revokd.logout?.(token))]);
     const finish: Done = (error) => void outcome.then(([one]) => done?.(error ?? Reflect.get(one, 'reason')));
     own.call(request, options, done && finish);
   };

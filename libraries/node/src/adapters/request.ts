@@ -7,7 +7,10 @@ import { expiryOf } from '../verified.js';
 
 const EVICTED =
   'a verifier ignores exp, but the token is rejected because its revocation may have been evicted: give tokens a sid ' +
-  'and iat, or renew with a refresh token';
+  'and iat, and renew them within the token lifetime of the node, or renew with a refresh token';
+
+/** Enough for the restart of a node. */
+const READY_MS = 5000;
 
 /** The part of a client that adapters need. */
 export type Checks = Pick<Client, 'check'>;
@@ -54,6 +57,13 @@ export async function checkRequest(revokd: Checks, request: WithHeaders | undefi
   if ('retained' in verdict) return ACTIVE;
   if (verdict.verdict === 'expired' && expiryOf(token) <= Date.now()) warn(revokd, 'ignoreExpiration', EVICTED);
   return verdict;
+}
+
+/** Rejects in an outage. The user may read the message, and that of `ready` has the addresses of the nodes. */
+export async function demandNode(revokd: Partial<Client>): Promise<void> {
+  await revokd.ready?.(READY_MS).catch((cause: unknown) => {
+    throw new UnknownError('unanswered', 'the session cannot be judged now', { cause });
+  });
 }
 
 /** An import that a framework's version lacks must fail at the start, and not as a 401 for each user. */

@@ -3,57 +3,82 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { type Accepts, hasAccepted } from '../../accepted.js';
 import { checkRequest, type Checks, warn } from '../request.js';
-import { callBack, type Callback, enforce, type Jwt, type Visit } from './visit.js';
+import { callBack, type Callback, doom, enforce, type Jwt, type Visit } from './visit.js';
 
-const CANNOT_WAIT = 'jwt.verify cannot wait for a node: use await request.jwtVerify({ extractToken: () => token })';
+const CANNOT_WAIT = 'jwt.verify cannot wait for a node: use await verify(revokd, app.jwt, token) of revokd/fastify';
 
 /** `app.jwt.verify` gets no request. */
 export const current = new AsyncLocalStorage<Visit>();
 
-const verifiers = new WeakMap<Jwt, Accepts>();
+/** Each `verify` as it was before the check was put into it. */
+const originals = new WeakMap<object, Jwt['verify']>();
 
-/** Returns the verifier as it was before the check was put into it. */
-export function verifierOf(jwt: Jwt | undefined): Accepts | undefined {
-  return jwt && verifiers.get(jwt);
+export function verifierOf(jwt: Jwt | undefined): Accepts {
+  return async (token) => {
+    const verify = jwt && originals.get(jwt);
+    if (!verify || !hasStaticKey(verify)) return false;
+    // In @fastify/jwt 8 the options of a call replace those of the plugin. Later versions ignore an undefined maxAge.
+    const maxAge = jwt.options.verify?.maxAge ? 2 ** 32 : undefined;
+    return !!(await verify(token, { ...jwt.options.verify, ignoreExpiration: true, maxAge }));
+  };
 }
 
 /** @fastify/jwt does not tell whose a renamed verifier is, so a namespace counts only if it accepts both tokens. */
 export function verifierBeside(token: string, jwts: ReadonlyMap<string, Jwt> | undefined): Accepts {
   return async (other) => {
-    const both = [...(jwts?.values() ?? [])].map(verifierOf).map(async (is) => (await is?.(token)) && is?.(other));
+    const both = [...(jwts?.values() ?? [])].map(verifierOf).map(async (is) => (await is(token)) && is(other));
     return (await Promise.allSettled(both)).some((one) => one.status === 'fulfilled' && one.value);
   };
 }
 
-export function protectJwt(revokd: Checks, jwt: Jwt): void {
-  if (verifiers.has(jwt)) return;
-  const { verify } = jwt;
-  // In @fastify/jwt 8 the options of a call replace those of the plugin. Later versions ignore an undefined maxAge.
-  const maxAge = jwt.options.verify?.maxAge ? 2 ** 32 : undefined;
-  const lenient = { ...jwt.options.verify, ignoreExpiration: true, maxAge };
-  verifiers.set(jwt, async (token) => hasStaticKey(verify) && !!(await verify(token, lenient)));
-  jwt.verify = (raw, ...rest) => {
-    const token = String(raw);
-    // The messages of a WebSocket inherit the store from a request that has ended.
-    const store = current.getStore();
-    const visit: Visit = store?.reply?.sent === false ? store : { revokd, request: { headers: {} } };
-    const admit = async (result: unknown): Promise<unknown> => {
-      const claims = await result;
-      await enforce(visit, await checkRequest(visit.revokd, visit.request, token));
-      return claims;
-    };
-    const checked = (callback: Callback): Callback => (error, claims) => {
-      if (error) callback(error);
-      else callBack(visit.reply, admit(claims), callback);
-    };
-    const result = verify(raw, ...rest.map((one) => (typeof one === 'function' ? checked(one as Callback) : one)));
-    if (rest.some((one) => typeof one === 'function')) return result;
+/**
+ * Is `app.jwt.verify(token, options)`, and then rejects as `allow` does. It needs no request, and does not change one.
+ * In an outage the running request gets 503, even if you catch the error.
+ */
+export async function verify<T = unknown>(
+  revokd: Checks,
+  jwt: { verify(token: string): unknown },
+  token: string,
+  options?: object,
+): Promise<T> {
+  const original = originals.get(jwt) ?? (jwt as Jwt).verify;
+  return admit({ ...visitOf(revokd), revokd }, token, original(token, options)) as Promise<T>;
+}
 
-    if (result instanceof Promise) return admit(result); // as with a key function
-    if (hasAccepted(visit.request, token)) return result;
-    warn(revokd, 'jwt.verify', CANNOT_WAIT); // handlers turn every error into 401
-    throw new TypeError(`revokd: ${CANNOT_WAIT}`);
+export function protectJwt(revokd: Checks, jwt: Jwt): void {
+  if (originals.has(jwt)) return;
+  const original = jwt.verify;
+  originals.set(jwt, original);
+  jwt.verify = (raw, ...rest) => {
+    const [token, visit] = [String(raw), visitOf(revokd)];
+    const callback = rest.find((one) => typeof one === 'function') as Callback | undefined;
+    const result = original(raw, ...rest.filter((one) => one !== callback));
+    // Only with a key function does the caller expect to wait. Otherwise a callback runs at once.
+    if (result instanceof Promise) {
+      const admitted = admit(visit, token, result);
+      if (callback) callBack(visit.reply, admitted, callback);
+      return callback ? undefined : admitted;
+    }
+    if (hasAccepted(visit.request, token)) return callback ? callback(null, result) : result;
+
+    // Handlers take every error for a bad token, and may then log out without it.
+    const error = new TypeError(`revokd: ${CANNOT_WAIT}`);
+    warn(revokd, 'jwt.verify', CANNOT_WAIT);
+    if (visit.reply) doom(visit.reply, error);
+    throw error;
   };
+}
+
+/** The messages of a WebSocket inherit the store from a request that has ended. */
+function visitOf(revokd: Checks): Visit {
+  const store = current.getStore();
+  return store?.reply?.sent === false ? store : { revokd, request: { headers: {} } };
+}
+
+async function admit(visit: Visit, token: string, result: unknown): Promise<unknown> {
+  const claims = await result;
+  await enforce(visit, await checkRequest(visit.revokd, visit.request, token));
+  return claims;
 }
 
 /**

@@ -25,7 +25,7 @@ export function protectRequests(revokd: Checks, request: Request): void {
   const jwts = jwtsOf(request.server);
   const renamed = [...jwts.keys()].some((name) => !(name in request));
   const takesTwo = (member?: Member): boolean => !!member && (originals.has(member) || member.length === 2);
-  let found = 0;
+  let found = false;
 
   // Each Fastify plugin has a prototype for its requests, which inherits from that of its parent.
   for (let owner = Reflect.getPrototypeOf(request); owner; owner = Reflect.getPrototypeOf(owner)) {
@@ -35,15 +35,13 @@ export function protectRequests(revokd: Checks, request: Request): void {
       const [decode, verify] = [members[i - 1], members[i]];
       if (!verify || !(jwts.has(name) || (renamed && [decode, verify].every(takesTwo)))) continue;
       if (!originals.has(verify)) Reflect.set(owner, name, withCheck(revokd, name, jwts.has(name), verify, decode));
-      found++;
+      found = true;
     }
   }
 
   // A route may be outside the plugin that has @fastify/jwt.
   const elsewhere = !Reflect.has(request.server, 'jwt') && request.server.printPlugins().includes('@fastify/jwt');
-  if (!elsewhere && found < Math.max(1, jwts.size)) {
-    throw new TypeError('revokd: the hook finds no verifier, or not that of each namespace: register @fastify/jwt 8+');
-  }
+  if (!elsewhere && !found) throw new TypeError('revokd: the hook finds no verifier: register @fastify/jwt 8+');
   servers.set(request.server, jwts);
 }
 

@@ -48,6 +48,13 @@ export function callBack(reply: Reply | undefined, result: Promise<unknown>, cal
   });
 }
 
+/** Makes the request fail with 500, whatever it sends. The error handler gets the error, and words the answer. */
+export function doom(reply: Reply, error: Error): void {
+  const [send, errors] = [reply.send.bind(reply), [error]];
+  reply.code(500); // for an answer that is in its onSend hooks
+  reply.send = (payload) => (reply.code(500), send((errors.pop() ?? payload) as never));
+}
+
 /** Returns each @fastify/jwt of a plugin and of its parents, by the default name of its verifier. */
 export function jwtsOf(server: object | null): Map<string, Jwt> {
   if (!server) return new Map();

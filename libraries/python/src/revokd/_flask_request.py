@@ -1,26 +1,34 @@
 """The tokens of a Flask request, and the session that a new one joins."""
 
 import uuid
-from collections.abc import Callable
-from datetime import timedelta
-from typing import Any
+from typing import NamedTuple
 
-import jwt
-from flask import after_this_request, g, has_request_context, request
+from flask import after_this_request, current_app, g, has_request_context, request
+from flask.wrappers import Response
+from flask_jwt_extended.config import config
 
-from ._results import Verdict
+from . import _logins
+from ._logins import Claims
 
-Claims = dict[str, Any]
+_APART = "the view's access token has joined the caller's login: make the refresh token first, or use jwt.create_tokens"
+
+
+class Known(NamedTuple):
+    claims: Claims
+    text: str
+    writes: int  # those before it was made or accepted, or -1 if revokd was not asked
 
 
 class State:
     def __init__(self) -> None:
         self.sent: tuple[Claims | None, str] = (None, "")  # the latest token of jwt_required, which may yet reject it
-        self.decoded: list[tuple[Claims, str]] = []  # the tokens that decode_token has accepted
-        self.made: dict[str, tuple[str, int]] = {}  # the latest new token of each user, with the writes before it
+        self._accepted: dict[str, Known] = {}  # by revokd, also in decode_token
+        self._made: dict[str, Known] = {}
         self.writes = 0  # the logouts, revocations and blocks so far, also those that have failed
-        self.answered = False  # The view has returned.
         self._verified: dict[str, Claims] = {}
+        self._lone: set[str] = set()  # each sid that an access token has begun, until a refresh token joins it
+        self._prolonged: set[str] = set()  # the users whose access token the view has prolonged
+        self._cookies: str | None = None  # those that the view has set, once it has returned
 
     def verified(self) -> dict[str, Claims]:
         """Returns the tokens that jwt_required has accepted. The framework itself keeps only the latest."""
@@ -29,31 +37,69 @@ class State:
             self._verified[text] = claims
         return self._verified
 
-    def session(
-        self, user: str, claim: str, lifetime: timedelta | bool | None, check: Callable[[str], Verdict]
-    ) -> Claims:
-        """Returns the claims that put a new token into its session. Only an access token has a lifetime here."""
-        text, writes = self.made.get(user) or (self._renewed(user, claim, lifetime), 0)
-        old = jwt.decode(text, options={"verify_signature": False}) if text else {}
-        names = ["sid", "gen"]
-        if text and writes != self.writes and check(text).kind != "active":
-            # After a logout, a view logs in anew. A hook that prolongs cookies must not undo the logout.
-            names = [*names, "iat"] if self.answered else []
-        return {"sid": uuid.uuid4().hex, **{name: old[name] for name in names if old.get(name)}}
+    def session(self, user: str, kind: str, lifetime: float) -> Claims:
+        """Returns the claims that put a new token into its session."""
+        unchecked = {text: Known(claims, text, -1) for text, claims in self.verified().items()}
+        sent = [one for one in _of(user, unchecked | self._accepted) if one.text not in self._made]
+        made = _of(user, self._made)
+        logins, renewed = ([one for one in some if one.claims["type"] == "refresh"] for some in (made, sent))
+        lone = [one for one in made if one.claims.get("sid") in self._lone]
 
-    def _renewed(self, user: str, claim: str, lifetime: timedelta | bool | None) -> str:
-        """An access token with another lifetime than the caller's is no renewal, but for an API or a link."""
-        known = [*((claims, text) for text, claims in self.verified().items()), *self.decoded]
-        for claims, text in sorted(known, key=lambda one: one[0]["type"] != "refresh"):
-            lived = "exp" in claims and timedelta(seconds=claims["exp"] - claims.get("iat", 0))
-            renews = claims["type"] == "refresh" or (lifetime is not None and (self.answered or lived == lifetime))
-            if renews and str(claims.get(claim)) == user:
-                return text
-        return ""
+        if self._cookies is not None:  # A hook prolongs the caller's cookie, unless the view has replaced it.
+            choice = [*(one for one in made if one.text in self._cookies), *renewed, *sent]
+            choice += logins if sent else logins + lone
+        elif kind == "refresh":
+            choice = renewed + lone
+        else:
+            alike = [one for one in sent if _logins.prolongs(_logins.lifetime(one.claims), lifetime)]
+            choice = logins + renewed + ([] if alike and _logins.new_login_follows() else alike) + lone
 
-    def _note_answer(self, response: Any) -> Any:
-        self.answered = True
+        old = next((one for one in choice if one.claims.get("sid") and self._kind(one) == "active"), None)
+        claims: Claims = {name: old.claims[name] for name in ("sid", "gen") if name in old.claims} if old else {}
+        if not old and self._cookies is not None and sent and self._kind(sent[0]) != "active":
+            claims = {name: sent[0].claims[name] for name in ("sid", "iat") if name in sent[0].claims}  # It stays dead.
+        elif not old and self._cookies is not None and sent:
+            _logins.note_lone()
+        claims.setdefault("sid", uuid.uuid4().hex)
+
+        if kind == "refresh":
+            if not old and user in self._prolonged and self.writes == made[0].writes:
+                raise RuntimeError(_APART)
+            self._lone.discard(claims["sid"])
+        elif not old:
+            self._lone.add(claims["sid"])
+        elif old in sent and not renewed:
+            self._prolonged.add(user)
+        return claims
+
+    def accept(self, claims: Claims, text: str) -> None:
+        self._accepted[text] = Known(claims, text, self.writes)
+
+    def note(self, text: str) -> None:
+        for claims in _logins.tokens_in(text).values():
+            self._made[text] = Known(claims, text, self.writes)
+            _logins.refresh_made |= claims["type"] == "refresh"
+
+    def _kind(self, token: Known) -> str:
+        """After a write, only a node knows what is left."""
+        revokd = current_app.extensions["flask-jwt-extended"].revokd
+        return "active" if token.writes == self.writes else str(revokd.check(token.text).kind)
+
+    def _answer(self, response: Response) -> Response:
+        self._cookies = str(response.headers.getlist("Set-Cookie"))
+        if self._made and (self.writes or self._lone):
+            answer = f"{response.headers} {response.get_data() if response.is_sequence else b''!r}"
+            for token in (one for text, one in self._made.items() if text in answer):
+                if self._kind(token) == "revoked":
+                    raise RuntimeError(f"{_logins.REVOKED}, or use jwt.rotate()")
+                if token.claims.get("sid") in self._lone:
+                    _logins.note_lone()
         return response
+
+
+def _of(user: str, tokens: dict[str, Known]) -> list[Known]:
+    """Returns the user's tokens, the latest first."""
+    return [one for one in reversed(tokens.values()) if str(one.claims.get(config.identity_claim_key)) == user]
 
 
 def current() -> State:
@@ -62,7 +108,7 @@ def current() -> State:
         return State()
     if (state := getattr(request, "_revokd", None)) is None:
         state = request._revokd = State()  # type: ignore[attr-defined]
-        after_this_request(state._note_answer)  # It runs before the application's after_request.
+        after_this_request(state._answer)  # It runs before the application's after_request.
     return state
 
 

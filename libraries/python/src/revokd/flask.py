@@ -2,8 +2,8 @@
 
 import contextlib
 import copy
-import functools
 import inspect
+import math
 import os
 import uuid
 from collections.abc import Callable
@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import Any
 
 import flask_jwt_extended
-from flask import Flask, after_this_request, current_app, g, has_app_context, has_request_context, jsonify, request
+from flask import Flask, current_app, g, has_app_context, has_request_context, jsonify, request
 from flask.wrappers import Response
 from flask_jwt_extended.config import config as jwt_config
 from flask_jwt_extended.default_callbacks import default_decode_key_callback
@@ -20,7 +20,7 @@ from flask_jwt_extended.view_decorators import _decode_jwt_from_request
 
 from . import _blocks, _flask_request
 from ._client import Revokd, Token
-from ._flask_request import Claims as _Claims
+from ._logins import Claims as _Claims
 from ._passwords import Save
 from ._renewal import SESSION_FALLBACKS
 from ._results import Denied, Expired, Receipt, RevokdError
@@ -179,7 +179,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
         self._configure(app)
         super().init_app(app, add_context_processor)
         app.register_error_handler(RevokdError, _answer)
-        app.before_request(_refuse_another_manager)
+        app.before_request(_before_request)
         # A background job may have no context.
         self.revokd._user_claim = lambda: (current_app if has_app_context() else app).config.get("JWT_IDENTITY_CLAIM")
         self.revokd._advice = _ADVICE
@@ -211,27 +211,19 @@ class JWTManager(flask_jwt_extended.JWTManager):
     ) -> str:
         state, user = _flask_request.current(), self._user_identity_callback(identity)
         own = {**self._user_claims_callback(identity), **(claims or {})}
-        joins = has_request_context() and not any(own.get(name) for name in ("sid", *SESSION_FALLBACKS))
-        if joins:
-            given = kwargs.get("expires_delta")
-            lifetime = None if token_type != "access" else jwt_config.access_expires if given is None else given
-            session = state.session(str(user), jwt_config.identity_claim_key, lifetime, self.revokd.check)
+        if has_request_context() and not any(own.get(name) for name in ("sid", *SESSION_FALLBACKS)):
+            lifetime = jwt_config.access_expires if kwargs.get("expires_delta") is None else kwargs["expires_delta"]
+            now = datetime.now()  # The lifetime may be a relativedelta.
+            session = state.session(
+                str(user), token_type, (now + lifetime - now).total_seconds() if lifetime else math.inf
+            )
             own = {**session, **own, "sid": session["sid"]}
 
         loaded: Any = copy.copy(self)  # so that each loader of the application runs only once
         loaded._user_identity_callback, loaded._user_claims_callback = lambda _: user, lambda _: own
         text: str = super(JWTManager, loaded)._encode_jwt_from_config(identity, token_type, None, *args, **kwargs)
-        if joins or token_type == "refresh":  # An access token with a session of its own is for an API.
-            state.made[str(user)] = (text, state.writes)
-        if joins and token_type == "refresh" and state.verified():
-            after_this_request(functools.partial(self._refuse_if_revoked, text, state.writes))
+        state.note(text)
         return text
-
-    def _refuse_if_revoked(self, text: str, writes: int, response: Response) -> Response:
-        """A view that rotates by a logout would answer with a token that no longer works."""
-        if writes != _flask_request.current().writes and self.revokd.check(text).kind == "revoked":
-            raise RuntimeError("a logout has ended the session of the new tokens: call it first, or use jwt.rotate()")
-        return response
 
     # The public hook gets only the claims. The text is exact, and finds revocations of tokens without a jti.
     def _decode_jwt_from_config(
@@ -252,7 +244,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
             state.sent = g._revokd_decoded
         elif caller not in _OWN_CALLERS:
             self._allow_decoded(claims, encoded_token, allow_expired)
-            state.decoded.append(g._revokd_decoded)
+            state.accept(claims, encoded_token)
         return claims
 
     def _allow_decoded(self, claims: _Claims, text: str, allow_expired: bool) -> None:
@@ -275,6 +267,8 @@ class JWTManager(flask_jwt_extended.JWTManager):
         except Denied:
             return True
         g._revokd_token = text
+        if text:
+            _flask_request.current().accept(claims, text)
         return bool(self._own_blocklist and self._own_blocklist(header, claims))
 
     def _allow(self, header: _Claims, claims: _Claims, text: str | None) -> None:
@@ -297,7 +291,8 @@ def _caller() -> object:
     return frame and frame.f_back and frame.f_back.f_code
 
 
-def _refuse_another_manager() -> None:
+def _before_request() -> None:
+    _flask_request.current()  # so that it sees the view return
     if not isinstance(current_app.extensions["flask-jwt-extended"], JWTManager):
         raise RuntimeError(
             "no token is checked, because a later JWTManager has replaced revokd's: "

@@ -1,5 +1,6 @@
 """The adapter for servers of the Model Context Protocol."""
 
+import functools
 import inspect
 import traceback
 from collections.abc import Callable
@@ -22,7 +23,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from . import _asgi
 from ._client import Revokd, Token
-from ._results import Denied, RevokdError
+from ._results import Denied, RevokdError, log
 from ._statement import verified_if_keyless
 from ._verified import Verified
 
@@ -77,6 +78,13 @@ class Verifier:
 
     def protect(self, app: Starlette) -> Starlette:
         """Makes the server's app answer 503 for Unknown, heed Revokd-After, and end the streams of revoked tokens."""
+        for middleware in app.user_middleware:
+            used = getattr(middleware.kwargs.get("backend"), "token_verifier", None)
+            if _class_of(used) is _class_of(self._verifier):
+                raise RuntimeError(
+                    "no token is checked, because the MCP server has the inner verifier or provider: give it the one "
+                    "whose protect you call, or one of another class that passes your users' tokens to that"
+                )
         app.add_middleware(_Middleware, revokd=self._revokd)
         return app
 
@@ -125,13 +133,11 @@ class _Exchange:
         self.started = self.ended = self.revoked = False
         self.unwatch: Callable[[], None] = lambda: None
         self._revokd = revokd
-        self._scope = scope
         self._receive = receive
         self._send = send
         self._waits: set[anyio.CancelScope] = set()
 
     async def receive(self) -> Message:
-        self._refuse_unchecked()  # No tool runs before its request is read.
         if not self.revoked:
             with anyio.CancelScope() as wait:
                 self._waits.add(wait)
@@ -142,7 +148,6 @@ class _Exchange:
         return {"type": "http.disconnect"}
 
     async def send(self, message: Message) -> None:
-        self._refuse_unchecked()
         if self.revoked:
             return
         if message["type"] == "http.response.start":
@@ -153,16 +158,6 @@ class _Exchange:
         elif not message.get("more_body"):
             self.ended = True
         await self._send(message)
-
-    def _refuse_unchecked(self) -> None:
-        """The server's verifier may take opaque keys itself, and pass only JWTs on."""
-        if self.token or not isinstance(self._scope.get("user"), AuthenticatedUser):
-            return
-        if dict(self._scope["headers"]).get(b"authorization", b"").count(b".") == 2:
-            raise RuntimeError(
-                "no token is checked, because the MCP server has another verifier: "
-                "pass the one whose protect you call as its token_verifier or auth_server_provider"
-            )
 
     def _revoke(self) -> None:
         self.revoked = True
@@ -195,5 +190,17 @@ class _Middleware:
             exchange.unwatch()
             _exchange.reset(earlier)
 
+        if exchange.token is None and isinstance(scope.get("user"), AuthenticatedUser):
+            _warn()
         if exchange.revoked and not exchange.ended:
             await send({"type": "http.response.body"})
+
+
+def _class_of(verifier: object) -> type:
+    return type(verifier.provider if isinstance(verifier, ProviderTokenVerifier) else verifier)
+
+
+@functools.cache
+def _warn() -> None:
+    """It is no error, because the server's verifier may take API keys or a partner's tokens itself."""
+    log.warning("the MCP server has accepted a token without revokd's verifier, so no logout ends that token")

@@ -28,7 +28,7 @@ from rest_framework.exceptions import APIException
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
-from . import _blocks
+from . import _blocks, _logins
 from ._client import Revokd, Token
 from ._renewal import Next
 from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
@@ -53,13 +53,16 @@ __all__ = [
 
 _OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change", "share_sid")
 
+if apps.apps_ready and not apps.is_installed("revokd.django"):
+    raise ImproperlyConfigured(
+        'SimpleJWT bypasses revokd: add "revokd.django" to INSTALLED_APPS, and name its own classes in SIMPLE_JWT'
+    )
+
 
 @functools.cache
 def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
     _refuse_unknown_settings()
-    if apps.apps_ready and not apps.is_installed("revokd.django"):
-        raise ImproperlyConfigured('the classes of SimpleJWT bypass revokd: add "revokd.django" to INSTALLED_APPS')
     made = _Client(**{name: value for name, value in _settings().items() if name not in _OWN_SETTINGS})
     made._user_claim = lambda: _token_setting("USER_ID_CLAIM")
     return made
@@ -106,7 +109,10 @@ def logout_everywhere(request: Any, refresh_token: Token | None = None, *, reaso
 
 def logout_other_devices(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
     """Is Revokd.logout_other_devices with the token that has authenticated a request of REST framework."""
-    return client().logout_other_devices(*_tokens_of(request, refresh_token), reason=reason)
+    access, refresh = _tokens_of(request, refresh_token)
+    receipt = client().logout_other_devices(access, refresh, reason=reason)
+    _request.current().kept = refresh
+    return receipt
 
 
 def logout_user(user: Any, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
@@ -438,23 +444,27 @@ def _error_response(error: RevokdError) -> JsonResponse:
 
 def _finish(state: _request.State, response: Any) -> Any:
     """Runs after the view, which alone decides what becomes of the tokens that it has made."""
+    if state.logins or (state.issued and state.writes):
+        with contextlib.suppress(Exception):  # A response that cannot be read must not fail the login.
+            state.answered = _logins.tokens_in(_text_of(response))
+    new = [*map(_jti, state.issued)]
+    for text, claims in state.answered.items():
+        if state.writes and _jti(claims) in new:
+            if claims.get("sid") in state.ended:
+                raise _rotation_error()
+            if client().check(text).kind == "revoked":
+                raise ImproperlyConfigured(_logins.REVOKED)
+
     for token in state.issued:
-        if token.get("sid") in state.ended and _contains(response, token):
-            raise _rotation_error()
         if _rotations.ENABLED and isinstance(token, RenewedToken) and token.token:
             _rotations.outstand(token, str(token))  # A logout that blacklists the user's rows must find a new one.
 
-    state.response = response
     try:
         for step in state.afterwards.values():
             step()
     except RevokdError as error:
         return _error_response(error)
     return response
-
-
-def _contains(response: Any, token: tokens.Token) -> bool:
-    return str(token).split(".")[1] in _text_of(response)  # A second signature may differ from the first.
 
 
 def _text_of(response: Any) -> str:

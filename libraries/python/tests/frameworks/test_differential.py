@@ -203,21 +203,22 @@ def test_mcp_provider(revokd, kind, route, refusal):
 
 def test_mcp_fails_if_the_server_got_the_inner_verifier(revokd):
     own = oauth.ProviderTokenVerifier(StrictProvider())
-    app = mcp.Verifier(revokd, own).protect(mcp_app(token_verifier=own))
-    assert answer(app, "/me")[0] == 401
     with pytest.raises(RuntimeError, match="no token is checked"):
-        answer(app, "/me", tokens(revokd, "access")["good"])
+        mcp.Verifier(revokd, own).protect(mcp_app(token_verifier=own))
+    with pytest.raises(RuntimeError, match="no token is checked"):
+        mcp.Provider(revokd, own.provider).protect(mcp_app(auth_server_provider=StrictProvider()))
 
 
-def test_mcp_lets_an_outer_verifier_take_opaque_keys_itself(revokd):
+@pytest.mark.parametrize("key", ["key", "sk.live.4f9a0c", sign("a partner's secret" * 2)], ids=["plain", "dots", "JWT"])
+def test_mcp_lets_an_outer_verifier_take_other_tokens_itself(revokd, key):
     class Outer:
         async def verify_token(self, token):
             own = oauth.AccessToken(token=token, client_id="agent", scopes=[])
-            return own if token == "key" else await adapter.verify_token(token)
+            return own if token == key else await adapter.verify_token(token)
 
     adapter, sent = mcp.Verifier(revokd, oauth.ProviderTokenVerifier(StrictProvider())), tokens(revokd, "access")
     app = adapter.protect(mcp_app(token_verifier=Outer()))
-    assert [answer(app, "/me", token)[0] for token in ("key", sent["good"], sent["revoked"])] == [200, 200, 401]
+    assert [answer(app, "/me", token)[0] for token in (key, sent["good"], sent["revoked"])] == [200, 200, 401]
 
 
 def test_mcp_takes_false_for_a_rejection_as_the_sdk_does(revokd):

@@ -20,7 +20,7 @@ from flask_jwt_extended import (
 from rig import SECRET, Node, sign
 from test_logouts import active
 
-from revokd import Revokd
+from revokd import Revokd, _logins
 from revokd.flask import JWTManager
 
 
@@ -103,10 +103,10 @@ def test_a_renewal_keeps_the_session(app):
 
 
 def test_a_new_pair_of_a_session_that_rotates_is_no_reuse(app):
-    access, refresh = app.run(app.pair)
+    _, refresh = app.run(app.pair)
     for _ in range(3):
-        access, refresh = app.run(app.rotate, refresh)
-    _, refresh = app.run(app.pair, access)
+        _, refresh = app.run(app.rotate, refresh)
+    _, refresh = app.run(app.pair, refresh)
     assert active(app.revokd, *app.run(app.rotate, refresh)) == [True, True]
 
 
@@ -152,6 +152,70 @@ def test_tokens_that_a_view_makes_after_a_logout_are_a_new_login(app, logout):
     new = app.run(lambda: getattr(app, logout)() and app.pair(), old[1])
     assert active(app.revokd, *old, *new) == [False, False, True, True]
     assert claim(new[0]) == claim(new[1]) != claim(old[0])
+
+
+def test_a_pair_behind_an_access_token_is_another_login(app):
+    own = app.run(app.pair)
+    for view in app.pair, lambda: (app.refresh(), app.access()):
+        other = app.run(view, own[0])
+        assert claim(other[0]) == claim(other[1]) != claim(own[0])
+        app.run(lambda: app.change_password(save=dict).outcome, own[0])
+        assert active(app.revokd, *own, *other) == [True, True, False, False]
+
+
+def test_a_pair_that_the_code_of_its_view_does_not_show_fails_with_advice(app):
+    makers = app.access, app.refresh
+    with pytest.raises(RuntimeError, match="make the refresh token first"):
+        app.run(lambda: [make() for make in makers], app.run(app.pair)[0])
+
+
+def test_a_login_joins_no_revoked_token_that_the_route_lets_pass(app):
+    def login():
+        verify_jwt_in_request(verify_type=False, skip_revocation_check=True)
+        return {"new": app.pair() if "pair" in flask.request.args else [app.access()]}
+
+    app.app.get("/login")(login)
+    old = app.run(app.pair)
+    app.log_out(old[0])
+    for token, path in itertools.product(old, ["/login", "/login?pair"]):
+        new = app.app.test_client().get(path, headers={"Authorization": f"Bearer {token}"}).json["new"]
+        assert all(active(app.revokd, *new))
+
+
+def test_an_access_token_before_a_logout_works_or_fails_with_advice(app):
+    old = app.run(app.access)
+    assert active(app.revokd, old, app.run(lambda: [app.access(), app.logout()][0], old)) == [False, True]
+    with pytest.raises(RuntimeError, match="before you make it"):
+        app.run(lambda: [app.access(), app.logout_everywhere()][0], app.run(app.access))
+
+
+def test_a_hook_prolongs_the_caller_and_not_what_the_view_has_made_for_others(app):
+    @app.app.after_request
+    def prolong(response):
+        response.headers["New"] = app.access()
+        return response
+
+    @app.app.get("/login")
+    def login():
+        verify_jwt_in_request()
+        access, refresh = app.pair()
+        set_access_cookies(response := flask.jsonify(refresh), access)
+        return response
+
+    own = app.run(app.pair)[0]
+    for view in app.pair, lambda: app.access(expires_delta=timedelta(days=30)):
+        assert claim(app.get(view, own).headers["New"]) == claim(own)
+    response = app.app.test_client().get("/login", headers={"Authorization": f"Bearer {own}"})
+    assert claim(response.headers["New"]) == claim(response.json) != claim(own)
+
+
+def test_an_access_token_that_joins_no_login_causes_a_warning(app, caplog):
+    _logins._warn.cache_clear()
+    for token in app.run(app.pair):
+        app.run(app.access, token)
+    assert "joins no login" not in caplog.text
+    app.run(app.access)
+    assert "joins no login" in caplog.text
 
 
 def test_a_rotation_by_a_later_logout_fails_with_advice(app):

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from copy import copy
 
 import pytest
-from rig import EXAMPLES, Node, patient, sign, until
+from rig import Node, patient, sign, until
 
 from revokd import Revokd
 
@@ -182,11 +182,3 @@ def test_mcp_server(tmp_path):
 
             node.kill()
             assert Session(app, sign(aud="access", sub="bob")).begin() == 503
-
-
-def test_an_mcp_server_that_got_the_inner_verifier_begins_no_session(node, tmp_path, capfd):
-    program = (EXAMPLES / "mcp_app.py").read_text().replace("token_verifier=verifier", "token_verifier=YourVerifier()")
-    (tmp_path / "app.py").write_text(program)
-    with patient(tmp_path, node.url, "uvicorn", "app:app", *UVICORN, path=f"{tmp_path}:{EXAMPLES}") as app:
-        assert Session(app, sign(aud="access")).begin() == 500
-        until(lambda: "no token is checked" in capfd.readouterr().err, "the advice")

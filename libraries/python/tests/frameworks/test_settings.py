@@ -41,16 +41,8 @@ def test_flask_leaves_the_settings_to_an_application_that_makes_its_own_client()
     assert JWTManager(app, revokd=client).revokd is client
 
 
-@pytest.mark.parametrize(
-    "program",
-    [
-        "django.setup()",
-        "settings.INSTALLED_APPS.remove('revokd.django'); django.setup(); import revokd.simplejwt as s; s.client()",
-    ],
-    ids=["at the start", "without the app"],
-)
-def test_django_refuses_an_unknown_setting(program):
-    done = run("-c", f"import django, settings; settings.REVOKD['grace'] = 60; {program}")
+def test_django_refuses_an_unknown_setting():
+    done = run("-c", "import django, settings; settings.REVOKD['grace'] = 60; django.setup()")
     assert 'ImproperlyConfigured: REVOKD["grace"]: unknown setting' in done.stderr
     assert "outage_grace" in done.stderr
 
@@ -62,8 +54,8 @@ def test_django_refuses_to_keep_the_tokens_of_a_login_apart(value, fails):
 
 
 def test_django_fails_without_the_app():
-    done = run("-c", "import django; django.setup(); import revokd.simplejwt as s; s.client()", NO_ADAPTER="1")
-    assert 'ImproperlyConfigured: the classes of SimpleJWT bypass revokd: add "revokd.django"' in done.stderr
+    done = run("-c", "import django; django.setup(); import revokd.simplejwt", NO_ADAPTER="1")
+    assert 'ImproperlyConfigured: SimpleJWT bypasses revokd: add "revokd.django"' in done.stderr
 
 
 SERVERS = {

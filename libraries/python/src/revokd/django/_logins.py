@@ -1,7 +1,6 @@
 """The tokens that one request makes for one user share a sid, although it calls for_user once for each."""
 
 import collections
-import contextlib
 import functools
 import uuid
 from collections.abc import Callable
@@ -10,7 +9,7 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 from rest_framework_simplejwt import tokens
 
-from .. import simplejwt
+from .. import _logins, simplejwt
 from .._renewal import SESSION_FALLBACKS
 from . import _request, _rotations
 
@@ -27,6 +26,12 @@ class _Lent(str):
     """A sid that for_user has put into an access token, unlike one that the project has set."""
 
 
+class _Prolonged(_Lent):
+    """The sid of the caller's access token."""
+
+    lifetime: float
+
+
 def note(token: tokens.Token, user: Any) -> None:
     """Gives a new token its session. Outside a request, nothing tells which login an access token belongs to."""
     request = _request.current()
@@ -35,18 +40,27 @@ def note(token: tokens.Token, user: Any) -> None:
         if simplejwt._has_session(token):
             _begin(token, earlier)
         else:
-            _join(token, [(one, 0) for one in request.verified if simplejwt._has_session(one)] + earlier)
-        if earlier:
-            request.afterwards["logins"] = functools.partial(_refuse_if_apart, request)
+            _join(token, earlier)
+        request.afterwards["logins"] = functools.partial(_refuse_if_apart, request)
         earlier.append((token, request.writes))
     elif simplejwt._has_session(token):
         simplejwt._begin_session(token)
 
 
+def payload(token: tokens.Token) -> Any:
+    """Is Token.payload. A view changes a token after for_user, and may sign it without SimpleJWT."""
+    claims = vars(token).get("payload")
+    if claims is None:
+        raise AttributeError("payload")
+    if isinstance(sid := claims.get("sid"), _Lent) and not simplejwt._has_session(token):
+        if _own_session(claims):  # A sid would hide that claim from the node.
+            del claims["sid"]
+        elif isinstance(sid, _Prolonged) and not _logins.prolongs(sid.lifetime, _logins.lifetime(claims)):
+            claims["sid"] = _Lent(uuid.uuid4().hex)
+    return claims
+
+
 def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
-    """A sid would hide the project's own session claim from the node. A view sets that claim after for_user."""
-    if _is_lent(token) and _own_session(token):
-        del token["sid"]
     text = original(token)
     first, sid = vars(token).setdefault("_revokd_signed", (text, token.get("sid")))
     if sid != token.get("sid") and token.token is None and simplejwt._has_session(token) and _rotations.ENABLED:
@@ -55,11 +69,21 @@ def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
     return text
 
 
-def _join(access: tokens.Token, known: _Made) -> None:
-    """It joins the latest token that the request has made or renews. A refresh token may still follow."""
-    latest = next((one for one in reversed(known) if simplejwt._has_session(one[0]) or _is_lent(one[0])), None)
-    if "sid" not in access:
-        _lend(access, latest[0]["sid"] if latest and _may_join(access, *latest) else uuid.uuid4().hex)
+def _join(access: tokens.Token, earlier: _Made) -> None:
+    """It joins the latest login that the request has made or renews, or else the caller's. One may still follow."""
+    if "sid" in access:
+        return
+    request = _request.current()
+    known = [*((one, 0) for one in request.verified), *earlier][::-1]
+    choice = [one for one in known if simplejwt._has_session(one[0])]
+    choice += [one for one in known if one[0] is request.auth and not _logins.new_login_follows()]
+    choice += [one for one in known if _is_lent(one[0])]
+    old = next((one for one, writes in choice if _may_join(access, one, writes)), None)
+    if old is not None and old is request.auth and not simplejwt._has_session(old) and isinstance(old["sid"], str):
+        access["sid"] = sid = _Prolonged(old["sid"])
+        sid.lifetime = _logins.lifetime(old)
+    else:
+        _lend(access, uuid.uuid4().hex if old is None else old["sid"])
 
 
 def _begin(refresh: tokens.Token, earlier: _Made) -> None:
@@ -67,10 +91,12 @@ def _begin(refresh: tokens.Token, earlier: _Made) -> None:
     taken = [one.get("sid") for one, _ in earlier if simplejwt._has_session(one)]
     waiting = [(one, writes) for one, writes in earlier if _is_lent(one) and one["sid"] not in taken]
     lone = [one for one, writes in waiting if _may_join(refresh, one, writes)]
+    lone = [one for one in lone if not (isinstance(one["sid"], _Prolonged) and hasattr(one, "_revokd_signed"))]
     signed = next((one for one in lone if hasattr(one, "_revokd_signed")), None)
     if signed is not None:
         refresh.payload.setdefault("sid", str(signed["sid"]))
     simplejwt._begin_session(refresh)
+    _logins.refresh_made = True
     for renewed in _request.current().verified:
         if renewed.get("sid") == refresh["sid"] and "gen" in renewed:  # Without it, the next rotation is a reuse.
             refresh["gen"] = renewed["gen"]
@@ -79,7 +105,7 @@ def _begin(refresh: tokens.Token, earlier: _Made) -> None:
 
 
 def _lend(access: tokens.Token, sid: Any) -> None:
-    access["sid"] = _Lent(sid) if isinstance(sid, str) else sid
+    access["sid"] = _Lent(sid) if type(sid) is str else sid
 
 
 def _is_lent(token: tokens.Token) -> bool:
@@ -115,10 +141,7 @@ def _may_join(token: tokens.Token, other: tokens.Token, writes: int) -> bool:
 
 def _refuse_if_apart(request: _request.State) -> None:
     """Only the response tells, because many logins make a pair of tokens and then replace it."""
-    answered: dict[Any, str] = {}  # the session of each token, which may be both in the body and in a cookie
-    with contextlib.suppress(Exception):  # A response that cannot be read must not fail the login.
-        found = _request.claims_in(simplejwt._text_of(request.response))
-        answered = {simplejwt._jti(one): str(one.get("sid") or _own_session(one)) for one in found}
+    answered = {simplejwt._jti(one): str(one.get("sid") or _own_session(one)) for one in request.answered.values()}
     sizes = collections.Counter(answered.values())
 
     for earlier in request.by_user.values():
@@ -126,3 +149,6 @@ def _refuse_if_apart(request: _request.State) -> None:
         unpaired = any(size != 2 and (_is_lent(token) or "sid" not in token) for token, size in made)
         if unpaired and any(size == 1 and simplejwt._has_session(token) for token, size in made):
             raise ImproperlyConfigured(_APART)
+        logins = [one.get("sid") for one in (*request.verified, *(one for one, _ in earlier)) if not _is_lent(one)]
+        if any(_is_lent(token) and token["sid"] not in logins for token, _ in made):
+            _logins.note_lone()

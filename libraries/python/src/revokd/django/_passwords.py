@@ -4,9 +4,11 @@ The first logout comes before the commit, so that no password changes while old 
 after it, for logins with the old password in between. The user waits for the next second only once.
 """
 
+import functools
 import inspect
 import sys
 import time
+import traceback
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -14,16 +16,19 @@ from django.apps import apps
 from django.conf import settings
 from django.contrib.auth import get_user_model
 from django.contrib.auth.base_user import AbstractBaseUser
+from django.contrib.auth.hashers import check_password
 from django.contrib.auth.tokens import PasswordResetTokenGenerator
 from django.db import router, transaction
 from django.db.models import QuerySet, signals
 from rest_framework_simplejwt import tokens
 
 from .. import _writes, simplejwt
+from .._client import Token
+from .._logins import tokens_in
 from .._results import Receipt
 from .._threads import run
 from .._writes import Id
-from . import _request
+from . import _request, _stated
 from ._wrap import wrap
 
 _pending: dict[Id, Receipt] = {}  # each user's latest logout, until new logins work
@@ -54,8 +59,8 @@ def _setting(*, default: bool) -> bool:
     return default if own is None else bool(own)
 
 
-def _caller() -> list[tokens.Token]:
-    """Returns the token whose session stays. A reset keeps none, and neither does a project that has said so."""
+def _caller(user: Id) -> list[Token]:
+    """Returns the tokens whose sessions stay. A reset keeps none, and neither does a project that has said so."""
     theirs = (
         getattr(tokens.api_settings, "CHECK_REVOKE_TOKEN", False),  # type: ignore[attr-defined]  # as in for_user
         apps.is_installed("dj_rest_auth") and rest_auth("LOGOUT_ON_PASSWORD_CHANGE"),
@@ -63,8 +68,20 @@ def _caller() -> list[tokens.Token]:
         getattr(settings, "ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE", False),  # allauth
     )
     request = _request.current()
-    token = getattr(request.http, "_auth", None)  # The property auth would authenticate.
-    return [token] if isinstance(token, tokens.Token) and not (request.resets or _setting(default=any(theirs))) else []
+    if request.resets or _setting(default=any(theirs)) or not _is_of(user, request.auth):
+        return []
+    # The refresh token may have another sid. Only the body and cookies count: a link can put a token into the URL.
+    named = tokens_in(repr([getattr(request.http, name, None) for name in ("_full_data", "COOKIES")]))
+    kind = simplejwt._token_setting("TOKEN_TYPE_CLAIM")
+    valid = (
+        text for text, claims in named.items() if claims.get(kind) == "refresh" and _is_of(user, _stated.parse(text))
+    )
+    refresh = request.kept or next(map(simplejwt._marked_refresh, valid), None)
+    return [simplejwt._marked(request.auth), *filter(None, [refresh])]
+
+
+def _is_of(user: Id, token: Any) -> bool:
+    return isinstance(token, tokens.Token) and str(token.get(simplejwt._token_setting("USER_ID_CLAIM"))) == user
 
 
 def rest_auth(name: str) -> bool:
@@ -93,8 +110,29 @@ def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fiel
         return
 
     stored = _stored([instance.pk], using).values()
-    instance._revokd_changed = [simplejwt._id_of(user) for user in stored if _differs(user, instance)]
+    changed = [user for user in stored if _differs(user, instance) and not _is_login(user, instance)]
+    instance._revokd_changed = [*map(simplejwt._id_of, changed)]
     _log_out(instance._revokd_changed, wait=False)
+
+
+def _is_login(old: Any, new: Any) -> bool:
+    """A login may store the same password again, as with LDAP. A change or reset to the same one still logs out."""
+    request, password = _request.current(), getattr(new, "_password", None)
+    in_backend = any(
+        frame.f_code.co_name == "authenticate" for frame, _ in traceback.walk_stack(inspect.currentframe())
+    )
+    possible = in_backend or (request.running and request.auth is None and not request.resets)
+    if not (possible and password and check_password(password, old.password)):  # last, because a hash is slow
+        return False
+    if not in_backend:  # It may be the project's own reset.
+        user = simplejwt._id_of(old)
+        request.afterwards[f"password {user}"] = functools.partial(_log_out_unless_logged_in, user, request)
+    return True
+
+
+def _log_out_unless_logged_in(user: Id, request: _request.State) -> None:
+    if not any(_is_of(user, token) for token in request.logins):
+        _log_out([user], wait=True)
 
 
 def _after_save(sender: type, instance: Any, created: bool, using: str, **_: object) -> None:
@@ -169,11 +207,11 @@ def _log_out(users: list[Id], new: Sequence[tokens.Token] = (), *, wait: bool) -
 
 def _log_out_user(user: Id, new: Sequence[tokens.Token], wait: bool) -> Receipt:
     claim = simplejwt._token_setting("USER_ID_CLAIM")
-    keep = [simplejwt._marked(token) for token in (*_caller(), *new) if str(token.get(claim)) == user]
-    if any(str(token.get(claim)) == user for token in new):  # for_user has waited, and nobody needs to log in.
-        return simplejwt.client().revoke_user(user, keep=keep, reason="password_changed")
+    keep, made = _caller(user), [simplejwt._marked(token) for token in new if _is_of(user, token)]
+    if made:  # for_user has waited, and nobody needs to log in.
+        return simplejwt.client().revoke_user(user, keep=keep + made, reason="password_changed")
     if keep:
-        [body] = _writes.for_logout("OTHER_DEVICES", keep[0], None, "password_changed", claim)
+        [body] = _writes.for_logout("OTHER_DEVICES", keep[0], keep[1] if keep[1:] else None, "password_changed", claim)
     else:
         [body] = _writes.for_logout_user(user, None, "password_changed", claim)
     return simplejwt.client().write("Logout", {**body, "noWait": not wait})

@@ -2,25 +2,23 @@
 
 import contextlib
 import functools
-import re
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
-import jwt
 from rest_framework_simplejwt.settings import api_settings
 
+from .._logins import tokens_in
 from .._results import Unknown
-
-_MAX_SENT = 100  # tokens of a request or a response that are read
 
 
 @dataclass
 class State:
     http: Any = None  # Django's request, or that of REST framework once a view has made it
     after: str | None = None  # the header Revokd-After
-    response: Any = None  # once the view has returned
+    answered: dict[str, Any] = field(default_factory=dict)  # the tokens in the response, with their claims
+    kept: Any = None  # the refresh token that the view has passed to logout_other_devices
     running: bool = False  # A task that a view has started keeps this state after the request.
     writes: int = 0  # the logouts, revocations and blocks so far, also those that have failed
     stated: bool = False  # The view has called end_session, so nothing else counts as a logout.
@@ -39,21 +37,17 @@ class State:
     verified: list[Any] = field(default_factory=list)  # the tokens that were accepted
     afterwards: dict[str, Callable[[], None]] = field(default_factory=dict)  # what runs after the view, once a key
 
+    @property
+    def auth(self) -> Any:
+        """The token that has authenticated the request. REST framework's own property would authenticate."""
+        return getattr(self.http, "_auth", None)
+
     @functools.cached_property
     def sent(self) -> list[Any]:
         """The jti of each token that the client has sent. A view may also have tokens from the database."""
         # Only what the view has read of the body, which can be read only once.
         parts = [getattr(self.http, name, None) for name in ("headers", "GET", "_post", "_full_data", "_body")]
-        return [claims.get(api_settings.JTI_CLAIM) for claims in claims_in(repr(parts))]
-
-
-def claims_in(message: str) -> list[dict[str, Any]]:
-    """Returns the claims of each token in a text, unverified."""
-    found = []
-    for text in re.findall(r"eyJ[\w.-]+", message)[:_MAX_SENT]:
-        with contextlib.suppress(jwt.InvalidTokenError):
-            found.append(jwt.decode(text, options={"verify_signature": False}))
-    return found
+        return [claims.get(api_settings.JTI_CLAIM) for claims in tokens_in(repr(parts)).values()]
 
 
 _state: ContextVar[State] = ContextVar("revokd_request")

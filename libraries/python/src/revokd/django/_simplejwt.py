@@ -26,6 +26,7 @@ def install() -> None:
     wrap(tokens.Token, "get_token_backend", lambda original, token: simplejwt._Backend(original(token)))
     wrap(tokens.Token, "for_user", _for_user)
     wrap(tokens.Token, "__str__", _logins.sign)
+    setattr(tokens.Token, "payload", property(_logins.payload, _set_payload))  # noqa: B010
     wrap(TokenBackend, "decode", _decode)
     wrap(simplejwt._Backend, "decode", _decode)  # It skips the former for a token that it remembers.
     wrap(Request, "__init__", _note_request)
@@ -55,6 +56,10 @@ def _init(original: _Method, self: Any, token: Any = None, verify: bool = True) 
     else:  # A subclass may have replaced verify.
         self.token = token
         simplejwt._checking(original, self, token, verify)
+
+
+def _set_payload(token: Any, claims: Any) -> None:
+    vars(token)["payload"] = claims
 
 
 def _note_request(original: _Method, self: Any, *args: Any, **kwargs: Any) -> None:

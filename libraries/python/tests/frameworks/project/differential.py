@@ -7,10 +7,13 @@ import json
 import time
 import uuid
 from datetime import timedelta
+from unittest import mock
 
 import django
 
 django.setup()
+with mock.patch("django.apps.apps.is_installed"):  # The module verifiers imports it, also in the run without the app.
+    __import__("revokd.simplejwt")
 
 import jwt
 from django.conf import settings

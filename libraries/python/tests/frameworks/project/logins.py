@@ -6,8 +6,10 @@ import functools
 import itertools
 import json
 import uuid
+from datetime import timedelta
 from unittest import mock
 
+import jwt
 from asgiref.sync import async_to_sync, sync_to_async
 from dj_rest_auth.app_settings import api_settings as rest_auth
 from django.contrib.auth.models import Group, User
@@ -17,14 +19,14 @@ from django.http import HttpResponse, HttpResponseRedirect, JsonResponse, Stream
 from django.middleware.gzip import GZipMiddleware
 from django.test import RequestFactory, TransactionTestCase
 from django.utils.functional import SimpleLazyObject
-from passwords import change, new_user
+from passwords import behind_login, change, new_user
 from rest_framework.decorators import api_view
 from rest_framework.response import Response
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.tokens import AccessToken, RefreshToken, SlidingToken
 from suite import Browser, Lax, OwnRefresh, WithUser, active, in_cookie, in_request
 
-from revokd import simplejwt
+from revokd import _logins, simplejwt
 from revokd.django import _rotations
 
 
@@ -178,6 +180,53 @@ class Shared(WithUser):
         RefreshToken(refresh).blacklist()
         self.assertEqual(active(access, for_api), [False, True])
 
+    def test_an_access_token_joins_the_caller_unless_it_has_another_lifetime(self):
+        def for_api(_):
+            token = AccessToken.for_user(self.user)
+            token.set_exp(lifetime=timedelta(days=30))
+            return str(token)
+
+        browser = Browser(self.user)
+        made = [behind_login(browser, view) for view in (lambda _: str(AccessToken.for_user(self.user)), for_api)]
+        simplejwt.client().logout(made[0])
+        self.assertEqual((browser.renew(), active(*made)), (401, [False, True]))
+
+    def test_a_pair_behind_an_access_token_is_another_login(self):
+        def plain(_):
+            return str(AccessToken.for_user(self.user)), str(RefreshToken.for_user(self.user))
+
+        def signed_late(_):
+            return [*map(str, [kind.for_user(self.user) for kind in kinds])]
+
+        @api_view(["GET"])
+        def hidden(_):
+            return JsonResponse([str(kind.for_user(self.user)) for kind in kinds], safe=False)
+
+        kinds, browser = (AccessToken, RefreshToken), Browser(self.user)
+        own = browser.cookies["access"].value
+        for view in plain, signed_late:
+            access, refresh = behind_login(browser, view)
+            self.assertTrue(sid(access) == sid(refresh) != sid(own))
+        with self.assertRaisesRegex(ImproperlyConfigured, "right after its refresh token"):
+            simplejwt.Middleware(hidden)(RequestFactory().get("/", headers={"Authorization": f"Bearer {own}"}))
+
+    def test_an_access_token_that_joins_no_login_causes_a_warning(self):
+        _logins._warn.cache_clear()
+        with self.assertNoLogs("revokd"):
+            refresh, _ = json.loads(in_request(lambda: JsonResponse(pair(self.user), safe=False)).content)
+            in_request(lambda: RefreshToken(refresh) and HttpResponse(str(AccessToken.for_user(self.user))))
+        with self.assertLogs("revokd") as logs:
+            in_request(lambda: HttpResponse(str(AccessToken.for_user(self.user))))
+        self.assertIn("joins no login", logs.output[0])
+
+    def test_no_sid_hides_a_session_claim_from_a_project_that_signs_by_itself(self):
+        def view(put):
+            put(token := AccessToken.for_user(self.user))
+            return jwt.encode(token.payload, "k" * 32)
+
+        for put in lambda one: one.__setitem__("session_id", "s"), lambda one: one.payload.update(session_id="s"):
+            self.assertIsNone(sid(in_request(functools.partial(view, put))))
+
     def test_a_session_claim_of_the_project_keeps_its_effect(self):
         def access(claim, session):
             token = AccessToken.for_user(self.user)
@@ -311,6 +360,19 @@ class AfterALogout(TransactionTestCase):
                 self.assertEqual(active(*old, *new), [False, False, True, True])
                 self.assertEqual(sid(new[0]), sid(new[1]))
                 self.assertNotEqual(sid(new[0]), sid(old[0]))
+
+    def test_an_answer_with_tokens_that_the_view_has_revoked_fails(self):
+        def view(end):
+            RefreshToken(earlier)
+            new = [str(kind.for_user(user)) for kind in (AccessToken, RefreshToken)]
+            end()
+            return JsonResponse(new, safe=False)
+
+        ends = lambda: simplejwt.end_session(RequestFactory().get("/"), earlier), lambda: change(user)
+        for end in ends:
+            earlier = str(RefreshToken.for_user(user := new_user()))
+            with self.assertRaisesRegex(ImproperlyConfigured, "before you make it"):
+                in_request(functools.partial(view, end))
 
     def test_the_logout_of_an_earlier_login_does_not_part_the_new_tokens(self):
         def view():

@@ -84,10 +84,10 @@ def new_user():
 login = tokens.RefreshToken.for_user
 
 
-def behind_login(browser, action):
+def behind_login(browser, action, path="/", **body):
     view = api_view(["POST"])(lambda request: Response(action(request)))
     headers = {"Authorization": "Bearer " + browser.cookies["access"].value}
-    return simplejwt.Middleware(view)(RequestFactory().post("/", headers=headers)).data
+    return simplejwt.Middleware(view)(RequestFactory().post(path, body, headers=headers)).data
 
 
 class WithoutACommit(TestCase):
@@ -164,6 +164,46 @@ class Passwords(TransactionTestCase):
         laptop, phone = Browser(user := new_user()), Browser(user)
         behind_login(laptop, view)
         self.assertEqual((laptop.me(), laptop.renew(), phone.me()), (200, 200, 401))
+
+    def test_the_caller_keeps_a_refresh_token_of_another_session_if_it_names_it(self):
+        def saves(request):
+            request.data.get("password")
+            change(request.user)
+
+        def passes(request):
+            simplejwt.logout_other_devices(request, refresh)
+            change(request.user)
+
+        for view, place, stays in (saves, "body", True), (passes, None, True), (saves, "URL", False):
+            laptop, phone = Browser(user := new_user()), Browser(user)
+            refresh = str(login(user))
+            body = {"a": str(login(new_user())), "b": phone.cookies["refresh"].value[:-4], "c": refresh}
+            behind_login(laptop, view, f"/?r={refresh}" if place == "URL" else "/", **body if place == "body" else {})
+            self.assertEqual((laptop.me(), phone.me(), *active(refresh)), (200, 401, stays))
+
+    def test_a_login_that_stores_the_same_password_is_no_change(self):
+        def authenticate():
+            change(user)
+
+        change(user := new_user())
+        earlier = login(user)
+        with FakeNode() as node, node.outage():
+            self.assertIn("sid", in_request(lambda: change(user) or login(user)))
+            authenticate()
+        self.assertEqual(active(earlier), [True])
+
+    def test_a_change_or_reset_to_the_same_password_logs_out(self):
+        def with_new_tokens(user):
+            behind_login(browser, lambda _: change(user) or str(login(user)))
+
+        for way in change, reset, with_new_tokens, lambda user: in_request(lambda: change(user)):
+            browser = Browser(user := new_user())
+            User.objects.filter(pk=user.pk).update(password=make_password("rose"))
+            user.refresh_from_db()
+            earlier = login(user)
+            browser.cookies["access"] = str(login(user).access_token)
+            way(user)
+            self.assertEqual(active(earlier), [False])
 
     @setting(False)
     def test_a_project_that_has_opted_out_can_use_the_client(self):

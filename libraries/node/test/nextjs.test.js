@@ -43,6 +43,14 @@ function writeApplication(name, { provider, route, session }) {
   files['proxy.js'] = files['proxy.js'].replace('favicon.ico', '$&|direct|api/auth/csrf|api/auth/signout');
   files['app/direct/route.js'] = `import * as Auth from 'next-auth';
     import { authOptions } from '../../auth.js';\n${session}`;
+  // A route handler has the same headers and cookies as a server action.
+  files['app/password/route.js'] = `import { cookies, headers } from 'next/headers';
+    import { changePassword } from 'revokd/authjs';
+    import { revokd, tokenOf } from '../../auth.js';
+    export async function POST() {
+      await changePassword(revokd, await tokenOf({ headers: await headers(), cookies: await cookies() }), () => {});
+      return new Response('');
+    }`;
   files['app/private/route.js'] = "export const GET = () => new Response('private');";
   files['next.config.mjs'] = 'export default { experimental: { agentUpgrade: false } };'; // or it asks npm for updates
   rmSync(name, { recursive: true, force: true });
@@ -87,6 +95,18 @@ for (const [name, version] of Object.entries(versions)) {
     assert.deepEqual(await Promise.all([thief, laptop].map(status)), [302, 200]);
 
     assert.equal((await thief.copy().send('/direct')).text, 'null');
+
+    // Over HTTPS the cookie has another name, which Auth.js 5 also uses as the salt.
+    const { encode, decode } = await import(`${name}/jwt`);
+    const [cookieName, value] = Object.entries(laptop.cookies).find(([key]) => key.endsWith('.session-token'));
+    const salt = (text) => ({ secret: SECRET, salt: name === 'next-auth' ? '' : text });
+    const token = await decode({ token: value, ...salt(cookieName) });
+    const secure = `__Secure-${cookieName}`;
+    assert.equal(await status(new Browser(base, { [secure]: await encode({ token, ...salt(secure) }) })), 200);
+
+    const desktop = await login('ann');
+    assert.equal((await laptop.send('/password', {})).status, 200, app.log);
+    assert.deepEqual(await Promise.all([laptop, desktop].map(status)), [200, 302]);
 
     await other.logoutUser(version.sub);
     await Promise.all([turns(laptop, 302), turns(phone, 302)]);

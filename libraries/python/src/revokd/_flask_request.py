@@ -37,11 +37,14 @@ class State:
             self._verified[text] = claims
         return self._verified
 
+    def unchecked_renewals(self, user: str) -> list[Known]:
+        """Returns the refresh tokens that a view renews without asking revokd, unless it may have ended them."""
+        unchecked = [one for one in self._sent_by(user) if one.writes < 0 and one.claims["type"] == "refresh"]
+        return unchecked if self._cookies is None and not self.writes else []
+
     def session(self, user: str, kind: str, lifetime: float) -> Claims:
         """Returns the claims that put a new token into its session."""
-        unchecked = {text: Known(claims, text, -1) for text, claims in self.verified().items()}
-        sent = [one for one in _of(user, unchecked | self._accepted) if one.text not in self._made]
-        made = _of(user, self._made)
+        sent, made = self._sent_by(user), _of(user, self._made)
         logins, renewed = ([one for one in some if one.claims["type"] == "refresh"] for some in (made, sent))
         lone = [one for one in made if one.claims.get("sid") in self._lone]
 
@@ -79,6 +82,10 @@ class State:
         for claims in _logins.tokens_in(text).values():
             self._made[text] = Known(claims, text, self.writes)
             _logins.refresh_made |= claims["type"] == "refresh"
+
+    def _sent_by(self, user: str) -> list[Known]:
+        unchecked = {text: Known(claims, text, -1) for text, claims in self.verified().items()}
+        return [one for one in _of(user, unchecked | self._accepted) if one.text not in self._made]
 
     def _kind(self, token: Known) -> str:
         """After a write, only a node knows what is left."""

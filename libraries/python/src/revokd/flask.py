@@ -210,6 +210,9 @@ class JWTManager(flask_jwt_extended.JWTManager):
         self, identity: Any, token_type: str, claims: Any = None, *args: Any, **kwargs: Any
     ) -> str:
         state, user = _flask_request.current(), self._user_identity_callback(identity)
+        for renewed in state.unchecked_renewals(str(user)):  # or skip_revocation_check would undo a logout
+            self._allow_decoded(renewed.claims, renewed.text, False)
+            state.accept(renewed.claims, renewed.text)
         own = {**self._user_claims_callback(identity), **(claims or {})}
         if has_request_context() and not any(own.get(name) for name in ("sid", *SESSION_FALLBACKS)):
             lifetime = jwt_config.access_expires if kwargs.get("expires_delta") is None else kwargs["expires_delta"]

@@ -177,9 +177,22 @@ def test_a_login_joins_no_revoked_token_that_the_route_lets_pass(app):
     app.app.get("/login")(login)
     old = app.run(app.pair)
     app.log_out(old[0])
-    for token, path in itertools.product(old, ["/login", "/login?pair"]):
-        new = app.app.test_client().get(path, headers={"Authorization": f"Bearer {token}"}).json["new"]
+    for path in "/login", "/login?pair":
+        new = app.app.test_client().get(path, headers={"Authorization": f"Bearer {old[0]}"}).json["new"]
         assert all(active(app.revokd, *new))
+
+
+@pytest.mark.parametrize("claims", [None, {"sid": "the-session-of-the-application"}])
+def test_a_route_that_skips_the_check_renews_no_revoked_refresh_token(app, claims):
+    def renew():
+        verify_jwt_in_request(refresh=True, skip_revocation_check=True)
+        return {"access": app.access(additional_claims=claims)}
+
+    app.app.get("/renew")(renew)
+    headers = {"Authorization": f"Bearer {app.run(lambda: app.refresh(additional_claims=claims))}"}
+    assert app.app.test_client().get("/renew", headers=headers).status_code == 200
+    app.revokd.logout_user(app.user)
+    assert app.app.test_client().get("/renew", headers=headers).status_code == 401
 
 
 def test_an_access_token_before_a_logout_works_or_fails_with_advice(app):

@@ -92,12 +92,16 @@ def _begin(refresh: tokens.Token, earlier: _Made) -> None:
     waiting = [(one, writes) for one, writes in earlier if _is_lent(one) and one["sid"] not in taken]
     lone = [one for one, writes in waiting if _may_join(refresh, one, writes)]
     lone = [one for one in lone if not (isinstance(one["sid"], _Prolonged) and hasattr(one, "_revokd_signed"))]
-    signed = next((one for one in lone if hasattr(one, "_revokd_signed")), None)
-    if signed is not None:
-        refresh.payload.setdefault("sid", str(signed["sid"]))
+    request = _request.current()
+    # A spent token that still has its jti has no successor yet.
+    renewals = [one for one in request.verified if isinstance(one, simplejwt.RenewedToken)]
+    spent = [one for one in renewals if simplejwt._jti(one) in request.spent and one.get("sid") not in taken]
+    joined = [one for one in lone if hasattr(one, "_revokd_signed")]
+    if joined := joined + [one for one in spent if _may_join(refresh, one, 0)]:
+        refresh.payload.setdefault("sid", str(joined[0]["sid"]))
     simplejwt._begin_session(refresh)
     _logins.refresh_made = True
-    for renewed in _request.current().verified:
+    for renewed in request.verified:
         if renewed.get("sid") == refresh["sid"] and "gen" in renewed:  # Without it, the next rotation is a reuse.
             refresh["gen"] = renewed["gen"]
     for access in lone:

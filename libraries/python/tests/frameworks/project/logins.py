@@ -174,6 +174,18 @@ class Shared(WithUser):
         RefreshToken(newest).blacklist()
         self.assertEqual(active(first, second), [False] * 2)
 
+    def test_a_view_that_spends_a_token_and_calls_for_user_keeps_the_session(self):
+        def view():
+            simplejwt.RenewedToken(refresh).blacklist()
+            return pair(self.user)
+
+        refresh, first = in_request(lambda: pair(self.user))
+        for _ in range(3):
+            refresh, access = in_request(view)
+        self.assertEqual(active(first, access, refresh), [True] * 3)
+        RefreshToken(refresh).blacklist()
+        self.assertEqual(active(first, access), [False] * 2)
+
     def test_a_token_for_an_api_does_not_join_the_login_that_asks_for_it(self):
         refresh, access = in_request(lambda: pair(self.user))
         for_api = in_request(lambda: AccessToken(access) and str(AccessToken.for_user(self.user)))

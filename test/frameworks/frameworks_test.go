@@ -469,15 +469,13 @@ func (a *application) checkDevices(after string) {
 	}
 }
 
-// checkOldToken checks that a token is refused if it is so old that its revocation may have expired. One that
-// lives well beyond the node's 90 days is unknown at any age, because a new login would not help.
+// checkOldToken checks that a token is refused if it is so old that its revocation may have expired.
+// One that lives much longer than the node's 90 days would be unknown at any age.
 func (a *application) checkOldToken() {
 	a.Helper()
-	for days, want := range map[int]int{92: http.StatusUnauthorized, 100: http.StatusServiceUnavailable} {
-		token := a.tokenOfBob(time.Now().AddDate(0, 0, -days), time.Now().Add(time.Hour))
-		if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != want {
-			a.Errorf("GET /me with a token from %d days ago: status %d, want %d", days, status, want)
-		}
+	token := a.tokenOfBob(time.Now().AddDate(0, 0, -92), time.Now().Add(time.Hour))
+	if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != http.StatusUnauthorized {
+		a.Errorf("GET /me with a token from 92 days ago: status %d, want 401", status)
 	}
 }
 

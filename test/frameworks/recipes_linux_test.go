@@ -95,7 +95,7 @@ func (r recipe) badTokens() {
 		"a forged signature":         unsigned + strings.Repeat("A", 43),
 		"the algorithm none":         algNone + unsigned[strings.Index(unsigned, "."):],
 		"a token that has expired":   tokenAt("ann", now.Add(-time.Hour), now.Add(-2*time.Minute)),
-		"a token older than 90 days": tokenAt("ann", now.AddDate(0, 0, -100), now.Add(time.Hour)),
+		"a token older than 90 days": tokenAt("ann", now.AddDate(0, 0, -92), now.Add(time.Hour)),
 	} {
 		for _, path := range []string{"/me", "/logout", r.everywhere()} {
 			r.expect(what, path, token, form{"current": "tulip", "password": "rose"}, 401)

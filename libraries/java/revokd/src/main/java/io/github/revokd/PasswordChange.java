@@ -15,7 +15,9 @@ final class PasswordChange {
     private final Write second;
 
     PasswordChange(Revokd revokd, Write logout) {
-        Settings.require(logout.method.equals("Logout"), "logout: want Write.logoutOtherDevices or Write.logoutUser");
+        Object scope = logout.bodies.get(0).get("scope");
+        Settings.require("LOGOUT_SCOPE_OTHER_DEVICES".equals(scope) || "LOGOUT_SCOPE_EVERYWHERE".equals(scope),
+                "logout: want Write.logoutOtherDevices, Write.logoutEverywhere or Write.logoutUser");
         this.revokd = revokd;
         second = logout.bodies.get(0).containsKey("reason") ? logout : logout.reason(Reason.PASSWORD_CHANGED);
         first = second.withoutWait();

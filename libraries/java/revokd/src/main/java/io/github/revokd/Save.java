@@ -12,7 +12,8 @@ public interface Save<E extends Exception> {
 
     /**
      * The compiler picks this type for a lambda that has a result. As a plain Save, one that returns a Mono would
-     * compile too, and store nothing.
+     * compile too, and store nothing. It also picks it for a reference to an overloaded method, so call a void one in
+     * a lambda.
      */
     @FunctionalInterface
     interface WithResult<E extends Exception> extends Save<E> {

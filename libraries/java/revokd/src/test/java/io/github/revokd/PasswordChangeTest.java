@@ -110,6 +110,8 @@ class PasswordChangeTest {
         assertThrows(NullPointerException.class, () -> revokd.resetPassword("ann", null));
         assertThrows(NullPointerException.class, () -> revokd.resetPasswordAsync("ann", null));
         assertThrows(IllegalArgumentException.class, () -> revokd.changePassword(Write.tokens("a.b.c"), this::save));
+        assertThrows(IllegalArgumentException.class,
+                () -> revokd.changePassword(Write.logout("a.b.c", null), this::save));
         assertEquals(List.of(), node.writes);
 
         assertThrows(IllegalArgumentException.class, () -> revokd.changePassword("a.b.c", this::saveAsync));

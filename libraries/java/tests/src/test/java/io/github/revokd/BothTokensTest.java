@@ -6,9 +6,11 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.revokd.spring.RevokdWebFilter;
 import java.net.http.HttpResponse;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.UUID;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -38,29 +40,33 @@ class BothTokensTest {
         @Autowired
         private Revokd revokd;
 
-        @PostMapping({"/*/renew/open", "/*/{unlisted}/open"})
+        @PostMapping({"/*/renew/open", "/*/unlisted/open"})
         String renew(@RequestHeader(Ways.HEADER) String old, @CookieValue String refresh) {
             revokd.allowNow(refresh);
             return Ways.verifies(old) ? NEW : "no old token";
         }
 
-        @PostMapping({"/*/logout/open", "/*/sign-out/open", "/*/logout-all/open", "/*/blog-outline/open"})
-        void logout(@RequestHeader(name = Ways.HEADER, required = false) String old, @CookieValue String refresh) {
+        @PostMapping({"/*/logout/open", "/*/sign-out/open", "/*/revoke/open", "/*/blog-outline/open"})
+        String logout(@RequestHeader(name = Ways.HEADER, required = false) String old, @CookieValue String refresh) {
             if (old != null) {
                 revokd.logout(old, refresh);
             }
+            return old == null ? "no old token" : "an old token";
         }
+
+        @PostMapping("/*/logoff/open")
+        void withoutBody() { }
     }
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void onlyLogoutsAndListedRoutesSeeARevokedToken(boolean reactive, FakeRevokd node) throws ClassNotFoundException {
+    void onlyListedRoutesSeeARevokedToken(boolean reactive, FakeRevokd node) throws ClassNotFoundException {
         ApplicationContextInitializer<GenericApplicationContext> beans =
                 reactive ? ReactiveWays::register : ServletWays::register;
         try (var app = new SpringApplicationBuilder(reactive ? ReactiveWays.class : ServletWays.class, Routes.class)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
                 .run("--server.address=127.0.0.1", "--server.port=0",
-                        "--revokd.both-tokens=/accepts/renew/open, /accepts/me")) {
+                        "--revokd.both-tokens=/accepts/renew/open, /accepts/logout/open,/accepts/me")) {
             fake = node;
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), "HIDDEN");
@@ -69,7 +75,7 @@ class BothTokensTest {
 
             assertEquals(NEW, post("renew", revoked(), sign()).body());
             assertEquals(401, post("renew", revoked(), revoked()).statusCode(), "without a good refresh token");
-            for (String route : List.of("accepts/logout", "credentials/logout", "unnamed/sign-out")) {
+            for (String route : List.of("accepts/logout", "credentials/logout", "unnamed/sign-out", "accepts/logoff")) {
                 assertEquals(Verdict.REVOKED, refreshTokenAfter(route), route);
             }
             assertTrue(browser.status("GET /accepts/me", Ways.HEADER, revoked()) >= 401, "a listed protected route");
@@ -77,11 +83,29 @@ class BothTokensTest {
 
             assertEquals(401, post("unlisted", revoked(), sign()).statusCode());
             assertEquals(1, warned.size(), "warnings after an unlisted renewal");
-            assertEquals(401, post("log-out", revoked(), sign()).statusCode(), "a path variable makes no logout");
             assertEquals(Verdict.ACTIVE, refreshTokenAfter("accepts/blog-outline"));
             warned.clear();
-            assertEquals(Verdict.ACTIVE, refreshTokenAfter("accepts/logout-all"), "an old token ends no later login");
-            Program.until("the warning after that logout", () -> !warned.isEmpty());
+            assertEquals(Verdict.ACTIVE, refreshTokenAfter("accepts/revoke"), "the route may end something else");
+            Program.until("the warning after that route", () -> !warned.isEmpty());
+            theStarterEndsTheLoginAtAnUnlistedLogout();
+        }
+    }
+
+    private void theStarterEndsTheLoginAtAnUnlistedLogout() {
+        Map<String, String> session = Map.of("sub", "ann", "sid", UUID.randomUUID().toString());
+        String old = Node.sign(session);
+        fake.client().revoke(old);
+        List<String> tokens = List.of(Node.sign(session), sign(), Node.sign(Map.of("sub", "bea")));
+        assertEquals("no old token", post("sign-out", old, tokens.get(2)).body());
+        assertEquals(List.of(Verdict.REVOKED, Verdict.ACTIVE, Verdict.ACTIVE),
+                tokens.stream().map(fake.client()::check).toList(), "its session, a later login and another user");
+
+        Map<String, Object> claims = new HashMap<>(Map.of("sub", "ann"));
+        List.of("sid", "jti", "iat", "exp").forEach(name -> claims.put(name, null));
+        for (String route : List.of("sign-out", "logoff")) {
+            HttpResponse<String> failed = post(route, revoked(), Node.sign(claims));
+            assertEquals(400, failed.statusCode(), route + " with a refresh token that the node refuses");
+            assertTrue(failed.body().matches("\\{\"detail\":.*}"), failed.body());
         }
     }
 

@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
@@ -17,10 +18,15 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.web.servlet.FilterRegistrationBean;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.security.core.context.SecurityContextHolder;
+import org.springframework.security.core.context.SecurityContextImpl;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.RequestParam;
+import org.springframework.web.bind.annotation.RestController;
 
 /** With no setting and no handler, a logout ends the whole login or fails, and spares the tokens of others. */
 @WithFakeRevokd
@@ -31,13 +37,54 @@ class DefaultsTest {
     private FakeRevokd fake;
     private Browser browser;
 
-    static class Unordered {
+    @RestController
+    static class Additions {
+        @GetMapping("/*/invite")
+        void invite(@RequestParam String token) { }
+
+        @Bean
+        FilterRegistrationBean<Filter> ordered() {
+            return at(1, outside("ordered"));
+        }
+
         /** Spring Boot puts it behind Spring Security, and behind every filter that has an order. */
         @Bean
         Filter late() {
+            return outside("late");
+        }
+
+        /** Answers by itself, as a filter for downloads does. */
+        @Bean
+        Filter files() {
+            return (request, response, chain) -> {
+                if (request.getParameter("file") == null) {
+                    chain.doFilter(request, response);
+                }
+            };
+        }
+
+        /** Stands for the user of an HTTP session, who is there before the filters of a chain. */
+        @Bean
+        FilterRegistrationBean<Filter> session() {
+            return at(-101, (request, response, chain) -> {
+                if (request.getParameter("session") != null) {
+                    ((HttpServletRequest) request).getSession()
+                            .setAttribute("SPRING_SECURITY_CONTEXT", new SecurityContextImpl(Ways.user(null)));
+                }
+                chain.doFilter(request, response);
+            });
+        }
+
+        private static FilterRegistrationBean<Filter> at(int order, Filter filter) {
+            var registration = new FilterRegistrationBean<>(filter);
+            registration.setOrder(order);
+            return registration;
+        }
+
+        private static Filter outside(String parameter) {
             return (any, response, chain) -> {
                 HttpServletRequest request = (HttpServletRequest) any;
-                if (request.getParameter("late") != null && request.getHeader("Authorization") != null) {
+                if (request.getParameter(parameter) != null && request.getHeader("Authorization") != null) {
                     SecurityContextHolder.getContext().setAuthentication(Ways.user(null));
                 }
                 chain.doFilter(request, response);
@@ -50,7 +97,7 @@ class DefaultsTest {
     void eachWay(boolean reactive, FakeRevokd node) {
         ApplicationContextInitializer<GenericApplicationContext> beans =
                 reactive ? ReactiveWays::register : ServletWays::register;
-        try (var app = new SpringApplicationBuilder(Unordered.class, reactive ? ReactiveWays.class : ServletWays.class)
+        try (var app = new SpringApplicationBuilder(Additions.class, reactive ? ReactiveWays.class : ServletWays.class)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
                 .run("--server.address=127.0.0.1", "--server.port=0")) {
             fake = node;
@@ -58,19 +105,24 @@ class DefaultsTest {
             List<Executable> tests = new ArrayList<>();
             for (String way : List.of("decoder", "accepts", "credentials", "unnamed")) {
                 String logout = "POST /" + way + "/logout";
-                tests.add(() -> endsTheUsersOtherTokens(logout, 302));
+                if (!reactive || !way.equals("unnamed")) {
+                    tests.add(() -> endsTheUsersOtherTokens(logout, 302));
+                }
                 tests.add(() -> endsALoginWithoutAGoodAccessToken(logout, !way.equals("decoder")));
+                tests.add(() -> anExpiredTokenDoesNotChooseTheUser(logout));
                 tests.add(() -> keepsTheCookiesInAnOutage(logout));
-                if (!reactive) {
+                if (!reactive && !way.equals("unnamed")) {
                     tests.add(() -> endsTheUsersOtherTokens("POST /" + way + "/leave", 200));
                 }
             }
             tests.add(() -> failsIfItCannotTellTheLogin(reactive ? "POST /unnamed/logout" : "POST /unnamed/leave"));
             tests.add(this::failsIfTheNodeRefusesTheRefreshToken);
             tests.add(this::aForgedTokenDoesNotChooseTheUser);
-            tests.add(this::anExpiredTokenPassesOnlyWhileItsLogoutWouldBeHeld);
+            tests.add(this::anExpiredTokenBesideALoginChangesNothing);
             if (!reactive) {
-                tests.add(this::aFilterWithoutAnOrderIsChecked);
+                tests.add(this::filtersOutsideTheChainsAreChecked);
+                tests.add(this::anExpiredTokenDoesNotEndAnHttpSession);
+                tests.add(this::anHttpSessionIsApartFromTheJwts);
                 tests.add(this::aPublicLogoutFailsInAnOutage);
             }
             assertAll(tests);
@@ -97,6 +149,13 @@ class DefaultsTest {
         }
     }
 
+    private void anExpiredTokenDoesNotChooseTheUser(String route) {
+        List<String> tokens = List.of(sign("bea"), Node.sign(Map.of("sid", "other " + route)));
+        assertEquals(302, browser.status(route, "X-Refresh-Token", tokens.get(0), "X-Other", expired("other " + route),
+                "Cookie", "chat=" + expired(null)), route);
+        assertVerdicts(route + " beside an expired token of somebody else", tokens, REVOKED, ACTIVE);
+    }
+
     private void keepsTheCookiesInAnOutage(String route) {
         HttpResponse<String> good = browser.exchange(route, "", "Cookie", "refresh=" + sign("ann"));
         assertEquals(1, good.headers().allValues("Set-Cookie").size(), route + " deletes the cookie");
@@ -114,6 +173,15 @@ class DefaultsTest {
         assertEquals(500, browser.status(route, Ways.HEADER, tokens.get(0), "Cookie", "access=" + tokens.get(0),
                 "Authorization", "Bearer " + tokens.get(1)), route);
         assertVerdicts(route, tokens, ACTIVE, ACTIVE);
+
+        String login = sign("7");
+        assertEquals(500, browser.status(route, Ways.HEADER, login, "Authorization", "Bearer " + login,
+                "Cookie", "newsletter=" + sign("ann")), route + " beside a cookie with the user's name");
+
+        tokens = List.of(sign("ann"), sign("visitor"));
+        assertTrue(browser.status(route, Ways.HEADER, tokens.get(0), "Authorization", "Bearer " + tokens.get(0),
+                "Cookie", "chat=" + tokens.get(1)) < 400, route + " if Authorization has the user's name");
+        assertVerdicts(route, tokens, REVOKED, ACTIVE);
     }
 
     private void failsIfTheNodeRefusesTheRefreshToken() {
@@ -146,18 +214,31 @@ class DefaultsTest {
         assertVerdicts("the same sub at two issuers", namesakes, REVOKED, ACTIVE);
     }
 
-    /** This filter names no token, and takes an expired one. */
-    private void anExpiredTokenPassesOnlyWhileItsLogoutWouldBeHeld() {
-        assertEquals(200, browser.status("GET /lenient/me", Ways.HEADER, expired("a session")));
-        assertEquals(401, browser.status("GET /lenient/me", Ways.HEADER, expired(null)));
-        assertEquals(200, browser.status("GET /lenient/me", Ways.HEADER, sign("ann"), "Cookie", "a=" + expired(null)));
+    private void anExpiredTokenBesideALoginChangesNothing() {
+        assertEquals(200, browser.status("GET /unnamed/invite?token=" + expired(null), Ways.HEADER, sign("ann")));
     }
 
-    private void aFilterWithoutAnOrderIsChecked() {
+    private void filtersOutsideTheChainsAreChecked() {
         String token = sign("ann");
         assertEquals(400, browser.exchange("POST /accepts/open?late", "a", "Authorization", token).statusCode());
+        assertEquals(200, browser.status("GET /accepts/open?ordered&file", "Authorization", token));
         fake.client().logout(token);
         assertEquals(401, browser.exchange("POST /accepts/open?late", "a", "Authorization", token).statusCode());
+        assertEquals(401, browser.status("GET /accepts/open?ordered&file", "Authorization", token));
+    }
+
+    private void anExpiredTokenDoesNotEndAnHttpSession() {
+        assertEquals(200, browser.status("GET /decoder/me?session", "Authorization", "Bearer " + expired(null)));
+    }
+
+    private void anHttpSessionIsApartFromTheJwts() {
+        String refresh = sign("bea");
+        assertEquals(302, browser.status("POST /decoder/logout?session", "Cookie", "refresh_token=" + refresh));
+        assertEquals(200, browser.status("POST /decoder/leave?session", "Cookie", "refresh_token=" + refresh));
+        assertVerdicts("another login's refresh token", List.of(refresh), ACTIVE);
+
+        String refused = Node.sign(without("sid", "jti", "iat", "exp"));
+        assertEquals(302, browser.status("POST /accepts/logout?session", "Cookie", "refresh_token=" + refused));
     }
 
     /** The path does not tell that this is a logout. */

@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import static io.github.revokd.Program.until;
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -12,16 +13,19 @@ import jakarta.servlet.Filter;
 import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletRequest;
 import java.io.IOException;
-import java.io.UncheckedIOException;
 import java.net.http.HttpResponse;
 import java.nio.file.Path;
+import java.sql.SQLException;
 import java.time.Instant;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Predicate;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -41,6 +45,7 @@ import org.springframework.security.core.context.SecurityContextHolder;
 import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
 import org.springframework.security.web.server.SecurityWebFilterChain;
+import org.springframework.test.util.ReflectionTestUtils;
 import org.springframework.web.server.WebFilter;
 import org.springframework.web.util.WebUtils;
 import reactor.core.publisher.Mono;
@@ -52,6 +57,12 @@ class LogoutHandlerTest {
     private static final String NEW_KEY = ".bmV3";
     private static final String FORMER_KEY = ".b2xk";
     private static final String UNREACHABLE_KEY = ".ZmFy";
+    private static final String THROWING_KEY = ".YmFk";
+
+    /** Has the name of jjwt's exception. */
+    private static final class SignatureException extends RuntimeException {
+        private static final long serialVersionUID = 1;
+    }
 
     private Revokd revokd;
     private Browser browser;
@@ -101,7 +112,7 @@ class LogoutHandlerTest {
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void theHandler(boolean reactive, @TempDir Path directory) throws IOException {
+    void theHandler(boolean reactive, @TempDir Path directory) throws IOException, ClassNotFoundException {
         try (Node node = Node.in(directory, false)) {
             node.start();
             try (var app = new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class)
@@ -110,12 +121,15 @@ class LogoutHandlerTest {
                             "--revokd.timeout=60")) {
                 revokd = app.getBean(Revokd.class);
                 browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
-                assertAll(this::endsALoginThatItDoesNotName, this::failsIfItFindsOnlyTheLogin, this::sparesAGateway,
-                        this::keepsCookiesForARetry, this::deletesCookiesThatTheFilterRejects);
+                assertAll(this::warnsIfTheLoginStaysValid, this::keepsCookiesForARetry,
+                        this::deletesCookiesThatTheFilterRejects);
 
                 Predicate<String> verifier = token -> {
                     if (token.endsWith(UNREACHABLE_KEY)) {
-                        throw new UncheckedIOException(new IOException("the issuer's keys cannot be fetched"));
+                        throw new IllegalStateException(new SQLException("the keys cannot be read"));
+                    }
+                    if (token.endsWith(THROWING_KEY)) {
+                        throw new SignatureException();
                     }
                     return verifies(token);
                 };
@@ -144,41 +158,46 @@ class LogoutHandlerTest {
         }
     }
 
-    /** This is the first request, so the starter has not yet seen where the filter finds a login. */
-    private void endsALoginThatItDoesNotName() {
-        String login = Node.sign(Map.of("sub", "ann"));
-        assertEquals(302, logOut("refresh=" + Node.sign(Map.of("sub", "ann")), Ways.HEADER, login).statusCode());
-        assertEquals(Verdict.REVOKED, revokd.check(login));
+    private void warnsIfTheLoginStaysValid() throws ClassNotFoundException {
+        forget("VALID_LOGIN");
+        List<String> log = new CopyOnWriteArrayList<>();
+        Logger logger = Logger.getLogger("revokd");
+        logger.setFilter(line -> !line.getMessage().contains("left its login valid") || log.add("warned"));
+        try {
+            String login = Node.sign(Map.of("sub", "bea"));
+            browser.status("GET /any", Ways.HEADER, login);
+            for (String claim : List.of("sid", "session_id", "session_state", "origin_jti", "sessionId")) {
+                Map<String, Object> session = new HashMap<>(Map.of("sub", "ann"));
+                session.put("sid", null);
+                session.put(claim, UUID.randomUUID());
+                String header = Node.sign(session);
+                assertEquals(302, logOut("refresh=" + Node.sign(session), Ways.HEADER, header).statusCode());
+                assertEquals(Verdict.Kind.REVOKED, revokd.check(header).kind(), claim);
+            }
+            assertEquals(302, logOut("access=" + Node.sign(), "X-Gateway", Node.sign()).statusCode());
+            assertEquals(List.of(), log, "after logouts that end their login");
 
-        for (String claim : List.of("sid", "session_id", "session_state", "origin_jti", "sessionId")) {
-            Map<String, Object> session = new HashMap<>(Map.of("sub", "ann"));
-            session.put("sid", null);
-            session.put(claim, UUID.randomUUID());
-            String header = Node.sign(session).replaceFirst("\\.[^.]*$", NEW_KEY); // A logout of its own would fail.
-            assertEquals(302, logOut("refresh=" + Node.sign(session), Ways.HEADER, header).statusCode(), claim);
-            assertEquals(Verdict.REVOKED, revokd.check(header), claim);
+            assertEquals(302, logOut("refresh=" + Node.sign(Map.of("sub", "bea")), Ways.HEADER, login).statusCode());
+            assertEquals(302, logOut("theme=dark", Ways.HEADER, login).statusCode(), "a retry without the cookie");
+            until("the warning", () -> !log.isEmpty());
+            assertEquals(Verdict.ACTIVE, revokd.check(login), "a token that the handler does not name");
+        } finally {
+            logger.setFilter(null);
         }
     }
 
-    private void failsIfItFindsOnlyTheLogin() {
-        assertEquals(500, logOut("theme=dark", Ways.HEADER, Node.sign()).statusCode());
-        assertEquals(302, logOut("theme=dark", "X-Gateway", Node.sign()).statusCode(), "a visitor behind a gateway");
-    }
-
-    /** Here the gateway's token is the login of the request. */
-    private void sparesAGateway() {
-        String gateway = Node.sign(Map.of("sub", "gateway"));
-        assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, gateway).statusCode());
-        String forged = Node.forge(Node.sign(Map.of("sub", "gateway")));
-        assertEquals(400, logOut("refresh=" + forged, Ways.HEADER, gateway).statusCode());
-        assertEquals(Verdict.ACTIVE, revokd.check(gateway));
-    }
-
     /** On servlets the logout precedes the filter. A node would learn from the claims of whatever it is asked about. */
-    private void checksNoUnverifiedLogin() {
+    private void checksNoUnverifiedLogin() throws ClassNotFoundException {
+        Set<?> warned = forget("VALID_LOGIN");
         Map<Verdict.Kind, Long> before = revokd.status().verdicts();
         assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, Node.forge(Node.sign())).statusCode());
+        until("the warning", () -> !warned.isEmpty());
         assertEquals(before, revokd.status().verdicts(), "checks");
+
+        warned.clear();
+        Map<String, String> blank = Map.of("sid", "");
+        assertEquals(302, logOut("refresh=" + Node.sign(blank), Ways.HEADER, Node.sign(blank)).statusCode());
+        until("the warning for an empty session id", () -> !warned.isEmpty());
 
         String ofNull = Node.sign().replaceFirst("\\..*\\.", ".bnVsbA."); // the payload is null
         assertEquals(302, logOut("refresh=" + Node.sign(), Ways.HEADER, ofNull).statusCode());
@@ -200,6 +219,7 @@ class LogoutHandlerTest {
 
     private void deletesCookiesOfAFormerKey() {
         assertFails(signed(UNREACHABLE_KEY), signed(UNREACHABLE_KEY), List.of());
+        assertFails(signed(THROWING_KEY), signed(THROWING_KEY), List.of("access", "refresh"));
         assertFails("", signed(FORMER_KEY), List.of("access", "refresh"));
         assertFails(signed(FORMER_KEY), signed(FORMER_KEY), List.of("access", "refresh"));
 
@@ -221,6 +241,14 @@ class LogoutHandlerTest {
 
     private HttpResponse<String> logOut(String cookies, String header, String value) {
         return browser.exchange("POST /logout", "", "Cookie", cookies, header, value);
+    }
+
+    /** Returns the emptied record of a warning. A process logs each once, and other tests have run in this one. */
+    private static Set<?> forget(String warning) throws ClassNotFoundException {
+        Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), warning);
+        Set<?> logged = (Set<?>) ReflectionTestUtils.getField(doubt, "logged");
+        logged.clear();
+        return logged;
     }
 
     private static String signed(String key) {

@@ -137,8 +137,7 @@ class ReactiveWays {
     }
 
     private static Mono<Authentication> user(String way, ServerWebExchange exchange, Revokd revokd) {
-        Mono<String> verified =
-                Mono.justOrEmpty(token(exchange)).filter(token -> way.equals("lenient") || Ways.verifies(token));
+        Mono<String> verified = Mono.justOrEmpty(token(exchange)).filter(Ways::verifies);
         if (way.equals("accepts") && revokd != null) {
             verified = verified.filterWhen(token -> RevokdWebFilter.accepts(revokd, token));
         }

@@ -139,8 +139,7 @@ class ServletWays {
         return (request, response, chain) -> {
             String token = ((HttpServletRequest) request).getHeader(Ways.HEADER);
             boolean asks = way.equals("accepts") && revokd != null;
-            boolean verified = way.equals("lenient") ? token != null : Ways.verifies(token);
-            if (verified && (!asks || RevokdFilter.accepts(revokd, token))) {
+            if (Ways.verifies(token) && (!asks || RevokdFilter.accepts(revokd, token))) {
                 Authentication user = Ways.user(way.equals("credentials") ? token : null);
                 SecurityContextHolder.getContext().setAuthentication(user);
             }

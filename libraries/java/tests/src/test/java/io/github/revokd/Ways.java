@@ -19,7 +19,7 @@ final class Ways {
     /** Takes the place of Authorization, so that the last filter cannot find the token by itself. */
     static final String HEADER = "X-Token";
     /** The filters that verify a token by themselves, and differ in how they name it. */
-    static final List<String> FILTERS = List.of("accepts", "credentials", "unnamed", "lenient", "stated");
+    static final List<String> FILTERS = List.of("accepts", "credentials", "unnamed", "stated");
     static final AtomicInteger VERIFIED = new AtomicInteger();
 
     private Ways() { }

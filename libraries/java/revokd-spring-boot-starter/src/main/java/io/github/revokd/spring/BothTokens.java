@@ -7,8 +7,8 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.Assert;
 
 /**
- * The property revokd.both-tokens: the paths of the renewals that see a revoked token. Only the application knows
- * whether a route relies on the refresh token alone, or also trusts the claims of the old access token.
+ * The property revokd.both-tokens: the paths of the routes that see a revoked token. Only the application knows whether
+ * a route relies on the refresh token alone, or also trusts the claims of the old access token.
  */
 final class BothTokens {
     static final String PROPERTY = "revokd.both-tokens";

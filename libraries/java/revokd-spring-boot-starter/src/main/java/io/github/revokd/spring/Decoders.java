@@ -7,7 +7,6 @@ import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.springframework.security.oauth2.jwt.BadJwtException;
 import org.springframework.security.oauth2.jwt.JwtDecoder;
-import org.springframework.security.oauth2.jwt.JwtException;
 import org.springframework.security.oauth2.jwt.JwtValidationException;
 import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
 import reactor.core.publisher.Mono;
@@ -43,7 +42,7 @@ final class Decoders {
         if (error instanceof BadJwtException) {
             return error.getCause() instanceof RevokdException ? Opinion.ACCEPTS : Opinion.REJECTS;
         }
-        return error instanceof JwtException ? Opinion.UNSURE : Opinion.NONE;
+        return Opinion.UNSURE;
     }
 
     private static Opinion askAs(String kind, Object part, String token) {

@@ -12,6 +12,9 @@ enum Doubt {
             + " That needs a filter that calls accepts"),
     EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
             + " name, and let its Path include the logout's"),
+    VALID_LOGIN("a logout %s left its login valid, because the handler does not name the cookie or header of"
+            + " that token. Add it to the RevokdLogoutHandler or RevokdServerLogoutHandler, unless users share that"
+            + " token, as they do a gateway's"),
     LOGOUT("a logout has left a JWT valid that may be somebody else's. If it is the user's, name its cookie or header"
             + " in a RevokdLogoutHandler or RevokdServerLogoutHandler");
 

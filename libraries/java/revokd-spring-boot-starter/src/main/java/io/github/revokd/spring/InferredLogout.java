@@ -6,7 +6,6 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.function.Supplier;
-import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.AuthenticationException;
 import org.springframework.security.oauth2.server.resource.web.BearerTokenResolver;
@@ -40,11 +39,12 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         if (!request.statedLogout) {
             request.refuseIfUnchecked();
             List<Token> login = hooks.places.toLogOut(user, request);
-            revoke(new Revocations(hooks.revokd(), login, request, request.acceptedLogin(), List.of()), true);
+            boolean session = Logins.inSession(user, request);
+            revoke(new Revocations(hooks, login, request, session, request.acceptedLogin(), List.of()), true);
         }
     }
 
-    private static void revoke(Revocations revocations, boolean needsLogin) {
+    static void revoke(Revocations revocations, boolean needsLogin) {
         for (Token token : revocations.tokens()) {
             if (revocations.due(token)) {
                 revocations.revoke(token);
@@ -79,7 +79,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
 
         Supplier<Asked> asked = SingletonSupplier.of(() -> ask(http, response));
         List<Token> ofServer = tokens;
-        request.laterLogins = () -> ofServer.isEmpty() ? named(asked.get()) : ofServer;
+        request.laterLogins = tokens.isEmpty() ? hooks.places.tokens(request) : tokens;
         if (!tokens.isEmpty() || later.stream().anyMatch(OwnFilter.class::isInstance)) {
             request.filtersReadCookies =
                     () -> ofServer.isEmpty() && asked.get().user == null && asked.get().read.contains("Cookie");
@@ -90,6 +90,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         }
 
         boolean needsLogin = user == null || !tokens.isEmpty(); // Otherwise an HTTP session ends.
+        boolean session = tokens.isEmpty() && Logins.inSession(user, request);
         List<Token> sent = Logins.sent(request);
         boolean own = false;
         if (tokens.isEmpty() && filters.stream().noneMatch(filter -> Internals.kinds(filter).contains(BEARER))) {
@@ -105,7 +106,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         }
 
         List<String> cookies = response.getHeaders("Set-Cookie").stream().map(line -> line.split("=")[0]).toList();
-        revoke(new Revocations(hooks.revokd(), tokens, request, own, cookies), needsLogin);
+        revoke(new Revocations(hooks, tokens, request, session, own, cookies), needsLogin);
     }
 
     /** The user that the application's own filters would set, or null, and the headers that they have read. */
@@ -119,13 +120,6 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
                 .map(own -> own.ask(recording, response)).filter(Logins::isUser).findFirst().orElse(null);
         request.hidden.tokens().retainAll(hidden); // The application's handlers run before those filters.
         return new Asked(user, recording.read);
-    }
-
-    /** Returns the login that the filters have named. For one that skips this path, earlier requests tell. */
-    private List<Token> named(Asked asked) {
-        Request request = Request.current();
-        return asked.user == null && asked.read.isEmpty() ? hooks.places.tokens(request)
-                : Stream.ofNullable(Logins.named(asked.user, request)).toList();
     }
 
     /** Returns the login among the JWTs that were sent. Another may be a gateway's, which all users share. */
@@ -152,7 +146,7 @@ record InferredLogout(Hooks hooks, LogoutHandler handlers, List<?> filters, List
         long own = filters.stream().filter(OwnFilter.class::isInstance).count();
         List<Token> read = Logins.sent(request.withHeaders(asked.get().read));
         if (user == null ? own == 1 && !asked.get().read.isEmpty() : !read.isEmpty()) {
-            return Logins.preferHeader(Logins.preferUser(read, user), request);
+            return Places.guess(read, user, request);
         }
 
         // The fallback, for an application that names no token.

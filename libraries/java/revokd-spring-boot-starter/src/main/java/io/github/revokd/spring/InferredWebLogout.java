@@ -14,12 +14,13 @@ record InferredWebLogout(Hooks hooks, ServerLogoutHandler handlers) implements S
         return Monos.inRequest(request -> {
             request.refuseIfUnchecked();
             return handlers.logout(exchange, user).then(Mono.defer(() -> request.statedLogout ? Mono.empty()
-                    : revoke(new Revocations(hooks.revokd(), hooks.places.toLogOut(user, request), request,
-                            request.acceptedLogin(), exchange.getExchange().getResponse().getCookies().keySet()))));
+                    : revoke(new Revocations(hooks, hooks.places.toLogOut(user, request), request,
+                            Logins.inSession(user, request), request.acceptedLogin(),
+                            exchange.getExchange().getResponse().getCookies().keySet()))));
         });
     }
 
-    private static Mono<Void> revoke(Revocations revocations) {
+    static Mono<Void> revoke(Revocations revocations) {
         return Flux.fromIterable(revocations.tokens())
                 .concatMap(token -> !revocations.due(token) ? Mono.empty() : Monos.of(revocations.revokeAsync(token))
                         .doOnError(RevokdException.Refused.class, refusal -> revocations.refused(token, refusal))

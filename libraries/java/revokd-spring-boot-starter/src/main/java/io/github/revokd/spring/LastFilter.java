@@ -1,28 +1,36 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.spring.fallback.HidingRequest;
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import org.springframework.core.Ordered;
-import org.springframework.core.annotation.Order;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.context.SecurityContext;
 import org.springframework.security.core.context.SecurityContextHolder;
+import org.springframework.security.web.util.OnCommittedResponseWrapper;
 import org.springframework.web.filter.OncePerRequestFilter;
 import org.springframework.web.util.WebUtils;
 
-/** Checks the user's token if nothing else has, as for a filter outside the chains of Spring Security. */
-@Order(Ordered.LOWEST_PRECEDENCE) // Among those without an order, the application's filters come first.
-final class LastFilter extends OncePerRequestFilter {
+/**
+ * Checks the user's token if nothing else has, as for a filter outside the chains of Spring Security. One runs before
+ * the filters that have no order, because they may answer by themselves. One runs after, because they may set the user.
+ */
+final class LastFilter extends OncePerRequestFilter implements Ordered {
     private static final String SESSION_KEY = "SPRING_SECURITY_CONTEXT";
 
     private final Hooks hooks;
+    private final int order;
 
-    LastFilter(Hooks hooks) {
+    LastFilter(Hooks hooks, int order) {
         this.hooks = hooks;
+        this.order = order;
+    }
+
+    @Override
+    public int getOrder() {
+        return order;
     }
 
     @Override
@@ -32,7 +40,31 @@ final class LastFilter extends OncePerRequestFilter {
         Authentication user = SecurityContextHolder.getContext().getAuthentication();
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();
+        } else if (user != shared.checkedUser) {
+            check(user, request, shared);
         }
+        shared.authenticated(shared.allowed);
+        if (order != LOWEST_PRECEDENCE || Logins.isUser(user) || !shared.hidesFromLogout()) {
+            chain.doFilter(request, response);
+            return;
+        }
+
+        var ending = new OnCommittedResponseWrapper(response) { // A failure must reach the client.
+            @Override
+            protected void onResponseCommitted() {
+                if (shared.missedLogout()) {
+                    InferredLogout.revoke(new Revocations(hooks, shared), true);
+                }
+            }
+        };
+        try {
+            chain.doFilter(request, ending);
+        } finally {
+            ending.onResponseCommitted();
+        }
+    }
+
+    private void check(Authentication user, HttpServletRequest request, Request shared) {
         if (shared.ownLogin && WebUtils.getSessionAttribute(request, SESSION_KEY) instanceof SecurityContext kept
                 && kept.getAuthentication() == user
                 && (shared.allowed != null || shared.found.stream().anyMatch(token -> Logins.isOf(token, user)))) {
@@ -47,10 +79,6 @@ final class LastFilter extends OncePerRequestFilter {
         if (login.rejection != null) {
             throw login.rejection;
         }
-        shared.authenticated(shared.allowed);
-        chain.doFilter(request, response);
-        if (shared.revoked != null && !Logins.isUser(user) && !HidingRequest.atLogout(request)) {
-            shared.warnIfLogoutLacksToken();
-        }
+        shared.checkedUser = user;
     }
 }

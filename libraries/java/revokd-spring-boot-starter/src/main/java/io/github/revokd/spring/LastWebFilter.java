@@ -26,14 +26,20 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
             return unchecked.map(loaded -> login.unchecked(loaded.getAuthentication(), false))
                     .flatMap(tokens -> Monos.judge(hooks.revokd(), login, tokens, request)).then(Mono.defer(() -> {
                         request.refuseLogoutInOutage();
-                        return login.rejection != null ? Mono.error(login.rejection)
-                                : chain.filter(HidingWebRequest.hide(exchange, request.hidden));
-                    })).doOnSuccess(done -> {
-                        if (request.revoked != null && !HidingWebRequest.atLogout(exchange)) {
-                            request.warnIfLogoutLacksToken();
-                        }
-                    });
+                        return login.rejection != null ? Mono.error(login.rejection) : route(exchange, chain, request);
+                    }));
         }));
+    }
+
+    private Mono<Void> route(ServerWebExchange exchange, WebFilterChain chain, Request request) {
+        ServerWebExchange hiding = HidingWebRequest.hide(exchange, request.hidden);
+        if (!request.hidesFromLogout()) {
+            return chain.filter(hiding);
+        }
+        Mono<Void> ending = Mono.defer(() -> request.missedLogout()
+                ? InferredWebLogout.revoke(new Revocations(hooks, request)) : Mono.empty());
+        exchange.getResponse().beforeCommit(() -> ending); // A response without a body is committed after the filters.
+        return chain.filter(hiding).then(ending);
     }
 
     /** A public route loads no user from the application's repository, so nothing else checks the login. */

@@ -66,10 +66,9 @@ final class Logins {
         return preferred.isEmpty() ? tokens : preferred;
     }
 
-    /** Returns the tokens of the user, who may be null, or else all. */
-    static List<Token> preferUser(List<Token> tokens, Authentication user) {
-        List<Token> preferred = tokens.stream().filter(token -> isOf(token, user)).toList();
-        return preferred.isEmpty() ? tokens : preferred;
+    /** Reports whether the user has a login that no JWT or own filter has made, such as an HTTP session's. */
+    static boolean inSession(Authentication user, Request request) {
+        return isUser(user) && named(user, request) == null && !request.ownLogin;
     }
 
     static boolean isOf(Token token, Authentication user) {

@@ -1,10 +1,7 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.RevokdException;
-import java.io.IOException;
 import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
-import org.springframework.core.NestedExceptionUtils;
 
 /** What a verifier of the application says about a token's signature. Among several, the earliest constant counts. */
 enum Opinion {
@@ -14,9 +11,9 @@ enum Opinion {
         try {
             return verifier.getAsBoolean() ? ACCEPTS : REJECTS;
         } catch (RuntimeException error) {
-            boolean outage = error instanceof RevokdException
-                    || NestedExceptionUtils.getMostSpecificCause(error) instanceof IOException; // It fetches keys.
-            return (outage ? UNSURE : REJECTS).or(Logins.JOSE ? Decoders.opinion(error) : NONE);
+            // Any other exception may pass, as when the keys cannot be fetched.
+            boolean ofSignature = error.getClass().getSimpleName().contains("Signature") && error.getCause() == null;
+            return ofSignature ? REJECTS : Logins.JOSE ? Decoders.opinion(error) : UNSURE;
         }
     }
 

@@ -1,6 +1,5 @@
 package io.github.revokd.spring;
 
-import io.github.revokd.Retained;
 import io.github.revokd.RevokdException;
 import io.github.revokd.Verdict;
 import io.github.revokd.spring.fallback.Hidden;
@@ -55,9 +54,7 @@ final class OwnLogin {
             if (outage && (named == null || token == named)) {
                 throw why; // A public route must not take the user for logged out.
             }
-            // A filter that names no token may take an expired one, whose revocation the node has evicted.
-            boolean notRevoked = why instanceof RevokdException.Expired && (named != null || Retained.covers(verdict))
-                    || FOREIGN.contains(verdict.cause());
+            boolean notRevoked = why instanceof RevokdException.Expired || FOREIGN.contains(verdict.cause());
             if (token == named || !notRevoked && !outage) {
                 hidden.tokens().add(token.value());
                 request.hideIfRevoked(token, why);

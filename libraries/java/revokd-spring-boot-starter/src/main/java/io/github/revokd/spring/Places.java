@@ -33,17 +33,25 @@ final class Places {
             return List.of(named);
         }
         if (request.ownLogin) {
-            return guess(Logins.preferUser(List.copyOf(request.found), user), request);
+            return guess(List.copyOf(request.found), user, request);
         }
         return Logins.isUser(user) && known.isEmpty() ? Logins.inHeader(request) : List.of();
     }
 
-    /** A wrong choice between Authorization and a cookie would leave the login valid, and revoke a gateway's token. */
-    private static List<Token> guess(List<Token> found, Request request) {
+    /** Returns the expired tokens where logins are. They authenticate nobody, but their sessions may go on. */
+    List<Token> expired(Request request) {
+        return (known.isEmpty() ? Logins.inHeader(request) : tokens(request)).stream().filter(Unverified::expired)
+                .toList();
+    }
+
+    /** A wrong choice of Authorization would leave the login valid, and revoke a gateway's token. */
+    static List<Token> guess(List<Token> found, Authentication user, Request request) {
         List<Token> login = Logins.preferHeader(found, request);
-        if (Logins.in(request, place -> place.contains(" ")).stream().filter(found::contains)
-                .anyMatch(token -> !login.contains(token) && Unverified.claim(token, "sub") != null
-                        && !Unverified.sharesUser(token, login))) {
+        List<Token> outsideHeaders = Logins.in(request, place -> place.contains(" "));
+        if (user != null && login.stream().noneMatch(token -> Logins.isOf(token, user)) && found.stream()
+                .filter(token -> !login.contains(token) && !Unverified.sharesUser(token, login))
+                .anyMatch(token -> Logins.isOf(token, user)
+                        || outsideHeaders.contains(token) && Unverified.claim(token, "sub") != null)) {
             throw new Bypassed("a logout has JWTs of several users, and cannot tell which is the login:"
                     + " call RevokdFilter.accepts or RevokdWebFilter.accepts where you verify it");
         }

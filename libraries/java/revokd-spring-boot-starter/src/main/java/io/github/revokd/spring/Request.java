@@ -22,6 +22,8 @@ final class Request {
     static final String QUERY = "?";
     static final String COOKIE = "cookie";
     private static final Pattern LOGOUT = Pattern.compile("(?i)^DELETE |(log|sign)[-_]?(out|off)|revoke");
+    private static final Pattern SURE_LOGOUT =
+            Pattern.compile("(?i)(?<![a-z])(log[-_]?(out|off)|sign[-_]?out)(?![a-z])|^DELETE .*/(session|login)$");
 
     /** The header Revokd-After, or empty. */
     final String after;
@@ -38,7 +40,7 @@ final class Request {
     /** Whether a handler has named the tokens of this logout, so that none is inferred. */
     volatile boolean statedLogout;
     /** On servlets, /logout precedes the filters that authenticate. These are the tokens that they would read. */
-    volatile Supplier<List<Token>> laterLogins = List::of;
+    volatile List<Token> laterLogins = List.of();
     /** Whether filters of the application's own have had the cookies. On servlets, /logout must run them for that. */
     volatile BooleanSupplier filtersReadCookies = () -> false;
     /** Whether a filter of the application's own has set the user. */
@@ -59,6 +61,8 @@ final class Request {
     final Set<Token> loggedOut = new CopyOnWriteArraySet<>();
     /** On WebFlux, a publisher of the security context that checks whatever it loads, or null. */
     volatile Object checkedContext;
+    /** On servlets, the user that a {@link LastFilter} has checked, or null. */
+    volatile Object checkedUser;
 
     private final String route;
     private final Supplier<Stream<Entry<String, String>>> parts;
@@ -113,10 +117,21 @@ final class Request {
         return hides;
     }
 
-    /** Follows a route that has not seen the hidden tokens. As a logout, it may have missed the refresh token. */
-    void warnIfLogoutLacksToken() {
-        Doubt.HIDDEN.warnIf(!statedLogout && LOGOUT.matcher(route).find()
+    boolean verifiedAndHidden(Token token) {
+        return named.contains(token) && !hidden.shows(token.value());
+    }
+
+    /** Reports whether the route may be a logout that does not see its login, because that is revoked. */
+    boolean hidesFromLogout() {
+        return revoked != null && login == null && !ownLogin && LOGOUT.matcher(route).find();
+    }
+
+    /** Follows such a route. Reports whether the starter must end the login, and warns if the path does not tell. */
+    boolean missedLogout() {
+        boolean sure = SURE_LOGOUT.matcher(route).find();
+        Doubt.HIDDEN.warnIf(!statedLogout && !sure
                 && Logins.sent(this).stream().anyMatch(token -> hidden.shows(token.value())));
+        return !statedLogout && sure;
     }
 
     /** Returns a request that has only the query and these headers. */

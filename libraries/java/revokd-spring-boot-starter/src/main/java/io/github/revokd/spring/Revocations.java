@@ -6,6 +6,7 @@ import io.github.revokd.RevokdException;
 import io.github.revokd.Write;
 import java.util.Collection;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -17,6 +18,8 @@ final class Revocations {
     private final Revokd revokd;
     private final Request request;
     private final List<Token> login;
+    private final boolean onlySession;
+    private final List<Token> refresh;
     private final List<Token> ofClient;
     private final List<Token> tokens;
     private final Verification ofLogin;
@@ -24,17 +27,29 @@ final class Revocations {
     private final List<Token> revoked = new CopyOnWriteArrayList<>();
     private final Map<Token, RevokdException.Refused> refusals = new ConcurrentHashMap<>();
 
-    /** {@link InferredTokens#ofClient} explains the last two parameters. */
-    Revocations(Revokd revokd, List<Token> found, Request request, boolean ownFilter, Collection<String> cookies) {
-        this.revokd = revokd;
+    /** With session, an HTTP session ends. {@link InferredTokens#ofClient} explains the last two parameters. */
+    Revocations(Hooks hooks, List<Token> found, Request request, boolean session, boolean ownFilter,
+            Collection<String> cookies) {
+        revokd = hooks.revokd();
         this.request = request;
-        login = found.stream().filter(token -> Token.parse(token.value()) != null).toList();
-        ofClient = InferredTokens.ofClient(login, request, ownFilter, cookies);
+        Stream<Token> hidden = request.hidden.tokens().stream().map(Token::new);
+        login = (found.isEmpty() && !session && !request.ownLogin ? hidden : found.stream())
+                .filter(token -> Token.parse(token.value()) != null).distinct().toList();
+        onlySession = session && (login.isEmpty() || !ownFilter);
+        refresh = Logins.in(request, place -> !onlySession && place.toLowerCase(Locale.ROOT).contains("refresh"));
+        List<Token> expired = login.isEmpty() && !session ? hooks.places.expired(request) : List.of();
+        ofClient = InferredTokens.ofClient(login, request, ownFilter, cookies, refresh, expired);
         Stream<Token> ofUser = Logins.sent(request).stream().filter(token -> Unverified.sharesUser(token, login));
-        tokens = Stream.of(login.stream(), ofClient.stream(), ofUser).flatMap(some -> some).distinct().toList();
+        tokens = session && !ownFilter ? login
+                : Stream.of(login.stream(), ofClient.stream(), ofUser).flatMap(some -> some).distinct().toList();
         StatedLogout.limit(tokens.size());
         ofLogin = Verification.ofInferred(revokd, login, request);
         ofOthers = Verification.ofInferred(revokd, List.of(), request);
+    }
+
+    /** Is for a logout route from which the revoked login was hidden. */
+    Revocations(Hooks hooks, Request request) {
+        this(hooks, List.of(), request, false, false, List.of());
     }
 
     /** Returns the tokens in the order of their logouts. The logout filter and its event may both lead here. */
@@ -50,7 +65,7 @@ final class Revocations {
     void revoke(Token token) {
         try {
             verification(token).logOut(verified -> {
-                if (verified.isEmpty() && tokens.size() == 1) {
+                if (isPlain(token, verified)) {
                     revokd.logout(token.value());
                 } else {
                     revokd.write(write(token, verified));
@@ -64,7 +79,7 @@ final class Revocations {
 
     /** The caller passes a refusal to {@link #refused}. */
     CompletableFuture<?> revokeAsync(Token token) {
-        return verification(token).logOutAsync(verified -> verified.isEmpty() && tokens.size() == 1
+        return verification(token).logOutAsync(verified -> isPlain(token, verified)
                 ? revokd.logoutAsync(token.value()) : revokd.writeAsync(write(token, verified)))
                 .thenRun(() -> revoked.add(token));
     }
@@ -80,7 +95,8 @@ final class Revocations {
         refusals.forEach((token, refusal) -> {
             if (refusal.status() != 400 || noLogin && login.contains(token) || continuesLogin(token)) {
                 throw Keyless.advise(refusal, "name the user's cookies or headers in a RevokdLogoutHandler or"
-                        + " RevokdServerLogoutHandler, with .verifiedBy(token -> ...)");
+                        + " RevokdServerLogoutHandler, with .verifiedBy(token -> ...). If a route of yours revokes"
+                        + " them, add its path to " + BothTokens.PROPERTY);
             }
         });
         Doubt.LOGOUT.warnIf(!refusals.isEmpty() || !tokens.containsAll(Logins.sent(request)));
@@ -88,7 +104,7 @@ final class Revocations {
 
     /** Reports whether a refused token is the user's own, as with a second key for refresh tokens, and is valid. */
     private boolean continuesLogin(Token token) {
-        return (Unverified.sharesUser(token, revoked) || InferredTokens.refresh(request).contains(token))
+        return !onlySession && (Unverified.sharesUser(token, revoked) || refresh.contains(token))
                 && !Unverified.sharesSession(token, revoked) && !Unverified.expired(token);
     }
 
@@ -96,8 +112,13 @@ final class Revocations {
         return login.contains(token) ? ofLogin : ofOthers;
     }
 
+    private boolean isPlain(Token token, Map<String, Boolean> verified) {
+        return verified.isEmpty() && tokens.size() == 1 && !request.verifiedAndHidden(token);
+    }
+
     /** Among several, each token stands in for its refresh token, so that the node does not ask for that. */
     private Write write(Token token, Map<String, Boolean> verified) {
-        return Verification.logout(token.value(), tokens.size() > 1 ? token.value() : null, verified);
+        return Verification.logout(token.value(), tokens.size() > 1 ? token.value() : null,
+                request.verifiedAndHidden(token) ? Map.of(token.value(), false) : verified);
     }
 }

@@ -13,6 +13,7 @@ import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.core.Ordered;
 import org.springframework.core.env.Environment;
 import org.springframework.security.authentication.event.LogoutSuccessEvent;
 import org.springframework.security.core.Authentication;
@@ -64,7 +65,14 @@ public class RevokdAutoConfiguration {
         @Bean
         @ConditionalOnClass(Authentication.class)
         LastFilter revokdLastFilter(Hooks hooks) {
-            return new LastFilter(hooks);
+            return new LastFilter(hooks, Ordered.LOWEST_PRECEDENCE - 1);
+        }
+
+        /** Among the filters without an order, those of the application come first. */
+        @Bean
+        @ConditionalOnClass(LogoutHandler.class)
+        LastFilter revokdVeryLastFilter(Hooks hooks) {
+            return new LastFilter(hooks, Ordered.LOWEST_PRECEDENCE);
         }
     }
 

@@ -4,6 +4,7 @@ import io.github.revokd.Keyless;
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
 import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import org.springframework.http.ResponseCookie;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.web.server.WebFilterExchange;
@@ -30,23 +31,19 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
     public Mono<Void> logout(WebFilterExchange exchange, Authentication user) {
         return Mono.deferContextual(context -> {
             Request request = context.getOrDefault(Request.class, RevokdWebFilter.read(exchange.getExchange()));
-            Logouts logouts = begin(revokd, user, request);
-            return Flux.just(logouts.named(), logouts.login())
-                    .concatMap(step -> logOut(step, logouts.verification()).filter(refusals -> !refusals.isEmpty())
-                            .flatMap(refusals -> Monos.of(deadCookies(request, logouts, refusals))
+            List<RevokdException.Refused> refusals = new CopyOnWriteArrayList<>();
+            Logouts logouts = begin(revokd, request);
+            var started = logouts.writes().stream().map(write -> logouts.verification() // All start at once.
+                    .logOutAsync(verified -> revokd.writeAsync(write.apply(verified)))).toList();
+            return Flux.fromIterable(started)
+                    .concatMap(write -> Monos.of(write).doOnError(RevokdException.Refused.class, refusals::add)
+                            .onErrorComplete(RevokdException.Refused.class))
+                    .then(Mono.defer(() -> refusals.isEmpty() ? Mono.empty()
+                            : Monos.of(deadCookies(request, logouts, refusals))
                                     .doOnNext(cookies -> delete(cookies, exchange.getExchange()))
                                     .then(Mono.error(() -> Keyless.advise(refusals.get(0), ADVICE)))))
-                    .then();
+                    .then(Mono.fromRunnable(() -> warnIfLoginSurvives(revokd, user, request)));
         });
-    }
-
-    /** Starts all at once, and returns their refusals. */
-    private Mono<List<RevokdException.Refused>> logOut(List<Logout> step, Verification verification) {
-        var started = step.stream().map(
-                logout -> verification.logOutAsync(verified -> revokd.writeAsync(logout.write(verified)))).toList();
-        return Flux.fromIterable(started).concatMap(write -> Monos.of(write)
-                .then(Mono.<RevokdException.Refused>empty()).onErrorResume(RevokdException.Refused.class, Mono::just))
-                .collectList();
     }
 
     private static void delete(List<String> cookies, ServerWebExchange exchange) {

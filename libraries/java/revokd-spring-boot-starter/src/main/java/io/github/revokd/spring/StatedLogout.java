@@ -3,6 +3,7 @@ package io.github.revokd.spring;
 import io.github.revokd.Keyless;
 import io.github.revokd.Revokd;
 import io.github.revokd.RevokdException;
+import io.github.revokd.Verdict;
 import io.github.revokd.Write;
 import io.github.revokd.spring.fallback.Search;
 import java.util.ArrayList;
@@ -15,8 +16,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 import java.util.function.Predicate;
-import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.springframework.security.core.Authentication;
 import org.springframework.util.Assert;
@@ -58,7 +59,8 @@ abstract class StatedLogout<H> {
      * one. <b>It must return true only for a valid signature</b>, and should do so for an expired token too. It runs
      * only if the node cannot verify tokens, in another thread, and may block for up to 3 seconds.
      *
-     * <p>An exception means false, unless a JwtDecoder throws it only because the token is expired or revoked.
+     * <p>An exception means false, unless a JwtDecoder throws it only because the token is expired or revoked. It
+     * deletes no cookie unless it is a BadJwtException or has Signature in its name, as those of jjwt and java-jwt do.
      */
     public H verifiedBy(Predicate<String> verifier) {
         verifiers.add(Objects.requireNonNull(verifier, "verifier"));
@@ -71,35 +73,45 @@ abstract class StatedLogout<H> {
     }
 
     /** Turns the inference off for a request, and returns its logouts. A browser may send two cookies of one name. */
-    Logouts begin(Revokd revokd, Authentication user, Request request) {
+    Logouts begin(Revokd revokd, Request request) {
         Assert.state(!accessPlaces.isEmpty() || !refreshPlaces.isEmpty(), "the logout names no cookie and no header");
         request.statedLogout = true;
         List<String> access = tokens(request, accessPlaces);
         List<String> refresh = tokens(request, refreshPlaces);
         List<String> named = Stream.concat(access.stream(), refresh.stream()).toList();
         limit(named.size());
-        Supplier<List<?>> managers = request.handlerManagers; // before the filters are asked for the login
-        List<String> login = unnamedLogin(named.stream().map(Token::new).toList(), user, request);
-        Doubt.EMPTY_LOGOUT.warnIf(named.isEmpty());
+        if (named.isEmpty()) {
+            request.refuseIfUnchecked();
+            Doubt.EMPTY_LOGOUT.warnIf(true);
+        }
 
-        List<Logout> writes = new ArrayList<>();
+        List<Function<Map<String, Boolean>, Write>> writes = new ArrayList<>();
         for (int i = 0; i < Math.max(access.size(), refresh.size()); i++) {
             String refreshToken = i < refresh.size() ? refresh.get(i) : null;
-            writes.add(new Logout(i < access.size() ? access.get(i) : refreshToken, refreshToken));
+            String token = i < access.size() ? access.get(i) : refreshToken;
+            writes.add(verified -> Verification.logout(token, refreshToken, verified));
         }
-        List<String> all = Stream.concat(named.stream(), login.stream()).toList();
-        return new Logouts(writes, login.stream().map(token -> new Logout(token, token)).toList(),
-                new Verification(revokd, all, managers, verifiers, keyless));
+        return new Logouts(writes, new Verification(revokd, named, request.handlerManagers, verifiers, keyless));
     }
 
-    record Logout(String token, String refresh) {
-        Write write(Map<String, Boolean> verified) {
-            return Verification.logout(token, refresh, verified);
-        }
-    }
+    /** Each write is made from the tokens that the verification has accepted. */
+    record Logouts(List<Function<Map<String, Boolean>, Write>> writes, Verification verification) { }
 
-    /** Those of the login follow only if no named one is refused, because a forged cookie can have a gateway's sub. */
-    record Logouts(List<Logout> named, List<Logout> login, Verification verification) { }
+    /** Follows a success. It only warns, because a token that no handler names may be shared, and it does not wait. */
+    void warnIfLoginSurvives(Revokd revokd, Authentication user, Request request) {
+        List<Token> named = Stream.of(accessPlaces, refreshPlaces).flatMap(one -> tokens(request, one).stream())
+                .map(Token::new).toList();
+        List<Token> verified = Stream.ofNullable(Logins.isUser(user) ? Logins.named(user, request) : request.login)
+                .filter(token -> token.signed() || token.claims() != null).toList();
+        verified.stream().filter(token -> !named.contains(new Token(token.value()))) // It may share their session.
+                .forEach(token -> token.checkAsync(revokd, request)
+                        .thenAccept(verdict -> Doubt.VALID_LOGIN.warnIf(verdict.kind() == Verdict.Kind.ACTIVE, "has")));
+
+        // A node learns from the claims of each check, so it must not see a token that nobody has verified.
+        Doubt.VALID_LOGIN.warnIf(request.laterLogins.stream().limit(MAX_TOKENS)
+                .filter(token -> !verified.contains(token) && !named.contains(token))
+                .anyMatch(token -> !Unverified.sharesSession(token, named)), "may have");
+    }
 
     /** Returns the cookies to delete after these refusals. They stay if a retry may work. */
     CompletableFuture<List<String>> deadCookies(
@@ -123,28 +135,6 @@ abstract class StatedLogout<H> {
         return !access.isEmpty() && access.stream().noneMatch(Unverified::expired)
                 && request.filtersReadCookies.getAsBoolean()
                 && request.named.isEmpty() && !request.ownLogin && request.rejected == null;
-    }
-
-    /** Returns the login if it is the named tokens' user's and would outlive them. Another may be a gateway's. */
-    private static List<String> unnamedLogin(List<Token> named, Authentication user, Request request) {
-        List<Token> open = Logins.sent(request).stream()
-                .filter(token -> !named.contains(token) && !Unverified.sharesSession(token, named)).toList();
-        if (open.isEmpty()) {
-            return List.of();
-        }
-
-        Token known = Logins.isUser(user) ? Logins.named(user, request) : request.login;
-        List<Token> login = Stream.concat(Stream.ofNullable(known), request.laterLogins.get().stream())
-                .filter(open::contains).distinct().toList();
-        if (named.isEmpty()) {
-            request.refuseIfUnchecked();
-            if (!login.isEmpty()) {
-                throw new Bypassed("a logout would revoke nothing and leave its login valid: name the login's place"
-                        + " in the RevokdLogoutHandler or RevokdServerLogoutHandler, as in .header(\"Authorization\")");
-            }
-        }
-        Doubt.LOGOUT.warnIf(login.stream().anyMatch(token -> !Unverified.sharesUser(token, named)));
-        return login.stream().filter(token -> Unverified.sharesUser(token, named)).map(Token::value).toList();
     }
 
     private static List<String> tokens(Request request, Set<String> places) {

@@ -1,6 +1,5 @@
 package io.github.revokd.spring.fallback;
 
-import jakarta.servlet.DispatcherType;
 import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletRequestWrapper;
@@ -11,7 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
 
-/** A request without its {@link Hidden} tokens. A logout route sees them. */
+/** A request without its {@link Hidden} tokens. */
 public final class HidingRequest extends HttpServletRequestWrapper {
     private final Hidden hidden;
 
@@ -20,16 +19,10 @@ public final class HidingRequest extends HttpServletRequestWrapper {
         this.hidden = hidden;
     }
 
-    /** Reports whether Spring MVC has chosen a logout route. After a forward, the filters run again. */
-    public static boolean atLogout(HttpServletRequest http) {
-        return http.getDispatcherType() == DispatcherType.REQUEST && Hidden.isLogout(http.getMethod(),
-                http.getAttribute("org.springframework.web.servlet.HandlerMapping.bestMatchingPattern"));
-    }
-
     @Override
     public String getHeader(String name) {
         String value = super.getHeader(name);
-        return hidden().shows(value) ? value : shown(name).stream().findFirst().orElse(null);
+        return hidden.shows(value) ? value : shown(name).stream().findFirst().orElse(null);
     }
 
     @Override
@@ -39,31 +32,30 @@ public final class HidingRequest extends HttpServletRequestWrapper {
 
     @Override
     public Enumeration<String> getHeaderNames() {
-        return hidden().tokens().isEmpty() ? super.getHeaderNames() : Collections.enumeration(
+        return hidden.tokens().isEmpty() ? super.getHeaderNames() : Collections.enumeration(
                 Collections.list(super.getHeaderNames()).stream().filter(name -> !shown(name).isEmpty()).toList());
     }
 
     @Override
     public Cookie[] getCookies() {
         Cookie[] all = super.getCookies();
-        return all == null ? null
-                : Stream.of(all).filter(one -> hidden().shows(one.getValue())).toArray(Cookie[]::new);
+        return all == null ? null : Stream.of(all).filter(one -> hidden.shows(one.getValue())).toArray(Cookie[]::new);
     }
 
     @Override
     public String getQueryString() {
-        return hidden().rest(super.getQueryString(), "&");
+        return hidden.rest(super.getQueryString(), "&");
     }
 
     @Override
     public String getParameter(String name) {
         String value = super.getParameter(name);
-        return hidden().shows(value) ? value : null;
+        return hidden.shows(value) ? value : null;
     }
 
     @Override
     public String[] getParameterValues(String name) {
-        return hidden().tokens().isEmpty() ? super.getParameterValues(name) : getParameterMap().get(name);
+        return hidden.tokens().isEmpty() ? super.getParameterValues(name) : getParameterMap().get(name);
     }
 
     @Override
@@ -74,15 +66,11 @@ public final class HidingRequest extends HttpServletRequestWrapper {
     @Override
     public Map<String, String[]> getParameterMap() {
         Map<String, String[]> shown = new LinkedHashMap<>(super.getParameterMap());
-        shown.values().removeIf(values -> !Stream.of(values).allMatch(hidden()::shows));
+        shown.values().removeIf(values -> !Stream.of(values).allMatch(hidden::shows));
         return shown;
     }
 
-    private Hidden hidden() {
-        return hidden.tokens().isEmpty() || atLogout(this) ? Hidden.NONE : hidden;
-    }
-
     private List<String> shown(String header) {
-        return hidden().header(header, Collections.list(super.getHeaders(header)));
+        return hidden.header(header, Collections.list(super.getHeaders(header)));
     }
 }

@@ -4,6 +4,7 @@ import java.net.URI;
 import java.util.function.Function;
 import org.springframework.http.HttpCookie;
 import org.springframework.http.HttpHeaders;
+import org.springframework.http.server.reactive.ServerHttpRequest;
 import org.springframework.http.server.reactive.ServerHttpRequestDecorator;
 import org.springframework.util.LinkedMultiValueMap;
 import org.springframework.util.MultiValueMap;
@@ -12,29 +13,22 @@ import org.springframework.web.util.UriComponentsBuilder;
 
 /** Is {@link HidingRequest} for WebFlux. */
 public final class HidingWebRequest extends ServerHttpRequestDecorator {
-    private final ServerWebExchange exchange;
     private final Hidden hidden;
 
-    private HidingWebRequest(ServerWebExchange exchange, Hidden hidden) {
-        super(exchange.getRequest());
-        this.exchange = exchange;
+    private HidingWebRequest(ServerHttpRequest http, Hidden hidden) {
+        super(http);
         this.hidden = hidden;
-    }
-
-    public static boolean atLogout(ServerWebExchange exchange) {
-        return Hidden.isLogout(exchange.getRequest().getMethod().name(),
-                exchange.getAttribute("org.springframework.web.reactive.HandlerMapping.bestMatchingPattern"));
     }
 
     public static ServerWebExchange hide(ServerWebExchange exchange, Hidden hidden) {
         return hidden.tokens().isEmpty() ? exchange
-                : exchange.mutate().request(new HidingWebRequest(exchange, hidden)).build();
+                : exchange.mutate().request(new HidingWebRequest(exchange.getRequest(), hidden)).build();
     }
 
     @Override
     public HttpHeaders getHeaders() {
         HttpHeaders shown = new HttpHeaders();
-        super.getHeaders().forEach((name, all) -> hidden().header(name, all).forEach(value -> shown.add(name, value)));
+        super.getHeaders().forEach((name, all) -> hidden.header(name, all).forEach(value -> shown.add(name, value)));
         return shown;
     }
 
@@ -51,17 +45,13 @@ public final class HidingWebRequest extends ServerHttpRequestDecorator {
     @Override
     public URI getURI() {
         URI uri = super.getURI();
-        return hidden().shows(uri.getRawQuery()) ? uri : URI.create(UriComponentsBuilder.fromUri(uri)
-                .replaceQuery(hidden().rest(uri.getRawQuery(), "&")).build().toUriString());
-    }
-
-    private Hidden hidden() {
-        return atLogout(exchange) ? Hidden.NONE : hidden;
+        return hidden.shows(uri.getRawQuery()) ? uri : URI.create(UriComponentsBuilder.fromUri(uri)
+                .replaceQuery(hidden.rest(uri.getRawQuery(), "&")).build().toUriString());
     }
 
     private <T> MultiValueMap<String, T> shown(MultiValueMap<String, T> all, Function<T, String> text) {
         MultiValueMap<String, T> shown = new LinkedMultiValueMap<>();
-        all.forEach((name, values) -> values.stream().filter(value -> hidden().shows(text.apply(value)))
+        all.forEach((name, values) -> values.stream().filter(value -> hidden.shows(text.apply(value)))
                 .forEach(value -> shown.add(name, value)));
         return shown;
     }

@@ -7,10 +7,7 @@ import { test } from 'node:test';
 import { Auth, skipCSRFCheck } from '@auth/core';
 import { encode, getToken } from '@auth/core/jwt';
 import fastifyJwt from '@fastify/jwt';
-import { auth } from '@modelcontextprotocol/sdk/client/auth.js';
-import { InvalidGrantError } from '@modelcontextprotocol/sdk/server/auth/errors.js';
 import { revocationHandler } from '@modelcontextprotocol/sdk/server/auth/handlers/revoke.js';
-import { mcpAuthRouter } from '@modelcontextprotocol/sdk/server/auth/router.js';
 import { JwtService } from '@nestjs/jwt';
 import { AuthGuard, PassportStrategy } from '@nestjs/passport';
 import express from 'express';
@@ -32,7 +29,7 @@ import * as forPassport from 'revokd/passport';
 import * as forSockets from 'revokd/socket.io';
 import { Server } from 'socket.io';
 import { io as connect } from 'socket.io-client';
-import { REFRESH_SECRET, SECRET, sign, singleNode, stop, withoutWaiting } from './cluster.js';
+import { REFRESH_SECRET, SECRET, sign, singleNode, stop } from './cluster.js';
 import { bearer, listen, mcpVerifier } from './ways.js';
 
 const KEYS = ['--jwt-secret-file', 'secret.txt', '--jwt-secret-file', 'refresh.txt'];
@@ -319,61 +316,6 @@ test('two verified tokens of one login', async (t) => {
         assert.deepEqual(await verdicts(token, refreshToken), ['revoked', 'revoked']);
       }
     });
-  }
-});
-
-test("MCP's /token checks a JWT refresh token, and the SDK's client logs in again only if it is revoked", async (t) => {
-  for (const flags of [['--no-issuer'], KEYS.slice(0, 2)]) {
-    const { url, child } = await singleNode(flags);
-    t.after(() => stop(child));
-    const { revokd, issue, log } = userOf(t, url);
-    const gone = withoutWaiting(new Revokd({ url: 'http://127.0.0.1:1', log() {} }));
-    let [down, exchanges] = [false, 0];
-    const checkNow = t.mock.fn((token) => (down ? gone : revokd).checkNow(token));
-    const provider = forMcp.protectProvider(
-      { checkNow, ready: () => (down === 'before' ? gone.ready(0) : revokd.ready()) },
-      {
-        clientsStore: { getClient: (id) => ({ client_id: id }) },
-        async exchangeRefreshToken(_, token) {
-          exchanges++;
-          if (token === forged) throw new InvalidGrantError('forged');
-          return { access_token: issue(), token_type: 'bearer' };
-        },
-      },
-    );
-    const app = express();
-    const serverUrl = await listen(t, createServer(app));
-    app.use(mcpAuthRouter({ provider, issuerUrl: new URL(serverUrl) }));
-
-    /** Returns what the client makes of the answer, and whether it keeps its tokens. */
-    async function renew(refresh_token) {
-      let tokens = { refresh_token, issuer: `${serverUrl}/` };
-      const client = {
-        redirectUrl: serverUrl,
-        clientMetadata: {},
-        clientInformation: () => ({ client_id: 'app', issuer: `${serverUrl}/` }),
-        tokens: () => tokens,
-        invalidateCredentials: () => (tokens = undefined),
-        saveTokens() {},
-        saveCodeVerifier() {},
-        redirectToAuthorization() {},
-      };
-      return [await auth(client, { serverUrl }).catch((error) => error.errorCode), !!tokens];
-    }
-    const [refresh, forged] = [issue({}, REFRESH_SECRET), issue({}, FORGER)];
-    assert.deepEqual([await renew(forged), checkNow.mock.callCount()], [['REDIRECT', false], 0]);
-    assert.deepEqual([await renew(refresh), log], [['AUTHORIZED', true], []]);
-
-    // In an outage the provider must not spend the token.
-    [down, exchanges] = ['before', 0];
-    assert.deepEqual([await renew(refresh), exchanges], [['temporarily_unavailable', true], 0]);
-    assert.deepEqual(await renew('an.opaque.token'), ['AUTHORIZED', true]);
-    down = 'meanwhile';
-    assert.deepEqual(await renew(refresh), ['temporarily_unavailable', true]);
-    down = false;
-
-    await revokd.logoutUser(jwt.decode(refresh).sub);
-    assert.deepEqual(await renew(refresh), ['REDIRECT', false]);
   }
 });
 

@@ -3,9 +3,9 @@ import { accept, SIGNED } from '../accepted.js';
 import type { Client } from '../client.js';
 import { aboutToken, claimsOf } from '../protocol.js';
 import { refuseOthers } from '../settings.js';
-import { stating, verified } from '../statement.js';
+import { stating } from '../statement.js';
 import { isTransient, type WriteError } from '../verdict.js';
-import { checkRequest, demandNode, publicMessage, warn, type Watches } from './request.js';
+import { checkRequest, publicMessage, warn, type Watches } from './request.js';
 import { watch } from './watch.js';
 
 export interface Options {
@@ -53,7 +53,6 @@ export function protect(
 interface Provider {
   verifyAccessToken?(token: string): Promise<unknown>;
   revokeToken?(client: unknown, request: { token: string }): Promise<void>;
-  exchangeRefreshToken?(client: unknown, token: string, ...rest: unknown[]): Promise<unknown>;
 }
 
 const UNVERIFIED =
@@ -61,13 +60,13 @@ const UNVERIFIED =
   'protectProvider, verify each token in revokeToken, and call revokd.logout(verified(token))';
 
 /**
- * Changes the provider of `mcpAuthRouter`, so that `/token` refuses a revoked JWT and `/revoke` logs a JWT out.
+ * Changes the provider of `mcpAuthRouter`, so that `/revoke` logs a JWT out. It cannot check a token at `/token`,
+ * because only `exchangeRefreshToken` verifies it there, and may spend it.
  *
  * `/revoke` answers 500 for a JWT that the node cannot verify, because it may be a refresh token that stays usable.
  * A node without a key takes the tokens that your `verifyAccessToken` accepts.
  */
-export function protectProvider<P extends object>(revokd: Pick<Client, 'logout' | 'checkNow'>, provider: P): P {
-  protectRenewal(revokd, provider);
+export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>, provider: P): P {
   const own = (provider as Provider).revokeToken?.bind(provider);
   let keyless: boolean | undefined;
   const accepts = async (token: string): Promise<unknown> =>
@@ -97,30 +96,6 @@ export function protectProvider<P extends object>(revokd: Pick<Client, 'logout' 
     });
   };
   return provider;
-}
-
-function protectRenewal(revokd: Pick<Client, 'checkNow'>, provider: Provider): void {
-  const own = provider.exchangeRefreshToken?.bind(provider);
-  if (!own) return;
-  provider.exchangeRefreshToken = async (client, token, ...rest) => {
-    if (!isJwt(token)) return own(client, token, ...rest);
-    // Only the exchange verifies the token, so the check comes after it. It may spend the token, so not in an outage.
-    await demandNode(revokd).catch(() => refuse('TemporarilyUnavailableError', 'the token cannot be judged now'));
-    const tokens = await own(client, token, ...rest);
-    const verdict = await revokd.checkNow(verified(token));
-    if (verdict.verdict === 'active') return tokens;
-    if (verdict.verdict !== 'unknown') return refuse('InvalidGrantError', publicMessage(verdict));
-    return refuse(isTransient(verdict) ? 'TemporarilyUnavailableError' : 'ServerError', publicMessage(verdict));
-  };
-}
-
-type Errors = Record<'InvalidGrantError' | 'TemporarilyUnavailableError' | 'ServerError', ErrorConstructor>;
-
-/** The SDK answers 500 to every error that is not of its own classes, and its client then starts a new login. */
-async function refuse(name: keyof Errors, message: string): Promise<never> {
-  // @ts-expect-error The SDK is the application's dependency.
-  const errors = (await import('@modelcontextprotocol/sdk/server/auth/errors.js')) as Errors;
-  throw new errors[name](message);
 }
 
 /** An opaque token may have two dots as well. */

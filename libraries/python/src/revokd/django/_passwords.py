@@ -121,7 +121,8 @@ def _is_login(old: Any, new: Any) -> bool:
     in_backend = any(
         frame.f_code.co_name == "authenticate" for frame, _ in traceback.walk_stack(inspect.currentframe())
     )
-    possible = in_backend or (request.running and request.auth is None and not request.resets)
+    anonymous = request.running and request.auth is None and not request.resets
+    possible = in_backend or (anonymous and not _setting(default=False))
     if not (possible and password and check_password(password, old.password)):  # last, because a hash is slow
         return False
     if not in_backend:  # It may be the project's own reset.

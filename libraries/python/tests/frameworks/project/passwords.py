@@ -192,6 +192,13 @@ class Passwords(TransactionTestCase):
             authenticate()
         self.assertEqual(active(earlier), [True])
 
+    def test_with_the_setting_a_reset_to_the_same_password_logs_out_although_it_logs_in(self):
+        change(user := new_user())
+        earlier = login(user)
+        with setting(True):
+            new = in_request(lambda: change(user) or login(user))
+        self.assertEqual(active(earlier, new), [False, True])
+
     def test_a_change_or_reset_to_the_same_password_logs_out(self):
         def with_new_tokens(user):
             behind_login(browser, lambda _: change(user) or str(login(user)))

@@ -60,7 +60,7 @@ var functions = map[string]any{
 	"revokdauth.Decode": revokdauth.Decode, "revokdauth.Logout": revokdauth.Logout,
 	"revokdauth.LogoutEverywhere": revokdauth.LogoutEverywhere, "revokdauth.New": revokdauth.New,
 	"revokdauth.LogoutOtherDevices": revokdauth.LogoutOtherDevices, "revokdauth.User": revokdauth.User,
-	"revokdauth.Token": revokdauth.Token,
+	"revokdauth.Token": revokdauth.Token, "revokdauth.ChangePassword": revokdauth.ChangePassword,
 
 	"revokdgrpc.FromContext": revokdgrpc.FromContext,
 	"revokdgrpc.New":         revokdgrpc.New, "revokdgrpc.NewContext": revokdgrpc.NewContext,

@@ -90,7 +90,7 @@ class Fetcher implements Transport {
 
   addresses(): readonly Address[] {
     this.url ??= findUrl(this.options);
-    if (!this.url) throw new Error(`${NO_URL}: set it or the option url: an edge runtime reads no REVOKD_URL_FILE`);
+    if (!this.url) throw new Error(`${NO_URL}: set the option url, or that variable. An edge runtime reads no file`);
     return this.url.addresses;
   }
 

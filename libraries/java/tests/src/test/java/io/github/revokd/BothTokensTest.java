@@ -40,13 +40,13 @@ class BothTokensTest {
         @Autowired
         private Revokd revokd;
 
-        @PostMapping({"/*/renew/open", "/*/unlisted/open"})
+        @PostMapping({"/*/open/renew", "/*/open/unlisted"})
         String renew(@RequestHeader(Ways.HEADER) String old, @CookieValue String refresh) {
             revokd.allowNow(refresh);
             return Ways.verifies(old) ? NEW : "no old token";
         }
 
-        @PostMapping({"/*/logout/open", "/*/sign-out/open", "/*/revoke/open", "/*/blog-outline/open"})
+        @PostMapping({"/*/open/logout", "/*/open/sign-out", "/*/open/revoke", "/*/open/blog-outline"})
         String logout(@RequestHeader(name = Ways.HEADER, required = false) String old, @CookieValue String refresh) {
             if (old != null) {
                 revokd.logout(old, refresh);
@@ -54,7 +54,7 @@ class BothTokensTest {
             return old == null ? "no old token" : "an old token";
         }
 
-        @PostMapping("/*/logoff/open")
+        @PostMapping("/*/open/logoff")
         void withoutBody() { }
     }
 
@@ -66,7 +66,7 @@ class BothTokensTest {
         try (var app = new SpringApplicationBuilder(reactive ? ReactiveWays.class : ServletWays.class, Routes.class)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
                 .run("--server.address=127.0.0.1", "--server.port=0",
-                        "--revokd.both-tokens=/accepts/renew/open, /accepts/logout/open,/accepts/me")) {
+                        "--revokd.both-tokens=/accepts/open/renew, /accepts/open/logout,/accepts/me")) {
             fake = node;
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), "HIDDEN");
@@ -119,14 +119,13 @@ class BothTokensTest {
 
     private Verdict refreshTokenAfter(String route) {
         String refresh = sign();
-        assertEquals(200,
-                browser.status("POST /" + route + "/open", Ways.HEADER, revoked(), "Cookie", "refresh=" + refresh));
+        assertEquals(200, browser.status("POST /" + route.replace("/", "/open/"), Ways.HEADER, revoked(),
+                "Cookie", "refresh=" + refresh));
         return fake.client().check(refresh);
     }
 
     private HttpResponse<String> post(String route, String access, String refresh) {
-        return browser.exchange("POST /accepts/" + route + "/open", "", Ways.HEADER, access, "Cookie",
-                "refresh=" + refresh);
+        return browser.exchange("POST /accepts/open/" + route, "", Ways.HEADER, access, "Cookie", "refresh=" + refresh);
     }
 
     private String revoked() {

@@ -97,7 +97,7 @@ class ReactiveWays {
     private static SecurityWebFilterChain chain(String way, ServerHttpSecurity http, Revokd revokd) {
         http.securityMatcher(ServerWebExchangeMatchers.pathMatchers("/" + way + "/**"))
                 .csrf(csrf -> csrf.disable())
-                .authorizeExchange(all -> all.pathMatchers("/*/open", "/*/*/open").permitAll()
+                .authorizeExchange(all -> all.pathMatchers("/*/open/**", "/*/*/open").permitAll()
                         .anyExchange().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
         http.logout(logout -> logout.logoutHandler((sent, user) -> Mono.fromRunnable(

@@ -108,7 +108,7 @@ class ServletWays {
     private static SecurityFilterChain chain(String way, HttpSecurity http, Revokd revokd) throws Exception {
         http.securityMatcher(request -> request.getRequestURI().startsWith("/" + way + "/"))
                 .csrf(csrf -> csrf.disable()).authorizeHttpRequests(all -> all
-                        .requestMatchers(request -> request.getRequestURI().matches(".*/open|/stated/leave"))
+                        .requestMatchers(request -> request.getRequestURI().matches(".*/open(/.*)?|/stated/leave"))
                         .permitAll()
                         .anyRequest().authenticated())
                 .logout(logout -> logout.logoutUrl("/" + way + "/logout"));

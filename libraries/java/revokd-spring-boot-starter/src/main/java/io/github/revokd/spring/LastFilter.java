@@ -4,6 +4,7 @@ import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
+import jakarta.servlet.http.HttpServletResponseWrapper;
 import java.io.IOException;
 import org.springframework.core.Ordered;
 import org.springframework.security.core.Authentication;
@@ -52,16 +53,20 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
         var ending = new OnCommittedResponseWrapper(response) { // A failure must reach the client.
             @Override
             protected void onResponseCommitted() {
-                if (shared.missedLogout()) {
+                if (shared.missedLogout(getStatus())) {
                     InferredLogout.revoke(new Revocations(hooks, shared), true);
                 }
             }
         };
         try {
-            chain.doFilter(request, ending);
-        } finally {
-            ending.onResponseCommitted();
+            chain.doFilter(request, new EarlyStatus(ending));
+        } catch (ServletException | RuntimeException error) {
+            if (shared.lacksHidden) { // Any other error may be a denial, which has no status yet.
+                ending.onResponseCommitted();
+            }
+            throw error;
         }
+        ending.onResponseCommitted();
     }
 
     private void check(Authentication user, HttpServletRequest request, Request shared) {
@@ -80,5 +85,24 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
             throw login.rejection;
         }
         shared.checkedUser = user;
+    }
+
+    /** Spring's wrapper reports the commit before sendError has set the status. */
+    private static final class EarlyStatus extends HttpServletResponseWrapper {
+        EarlyStatus(HttpServletResponse response) {
+            super(response);
+        }
+
+        @Override
+        public void sendError(int status) throws IOException {
+            setStatus(status);
+            super.sendError(status);
+        }
+
+        @Override
+        public void sendError(int status, String message) throws IOException {
+            setStatus(status);
+            super.sendError(status, message);
+        }
     }
 }

@@ -3,10 +3,13 @@ package io.github.revokd.spring;
 import io.github.revokd.RevokdException;
 import io.github.revokd.Verdict;
 import io.github.revokd.spring.fallback.HidingWebRequest;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.springframework.core.Ordered;
 import org.springframework.core.annotation.Order;
+import org.springframework.http.HttpStatusCode;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
 import org.springframework.security.core.context.SecurityContext;
+import org.springframework.web.server.MissingRequestValueException;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
 import org.springframework.web.server.WebFilterChain;
@@ -36,10 +39,16 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
         if (!request.hidesFromLogout()) {
             return chain.filter(hiding);
         }
-        Mono<Void> ending = Mono.defer(() -> request.missedLogout()
-                ? InferredWebLogout.revoke(new Revocations(hooks, request)) : Mono.empty());
+        AtomicBoolean failed = new AtomicBoolean();
+        Mono<Void> ending = Mono.defer(() -> {
+            HttpStatusCode status = exchange.getResponse().getStatusCode();
+            return !failed.get() && request.missedLogout(status == null ? 200 : status.value())
+                    ? InferredWebLogout.revoke(new Revocations(hooks, request)) : Mono.empty();
+        });
         exchange.getResponse().beforeCommit(() -> ending); // A response without a body is committed after the filters.
-        return chain.filter(hiding).then(ending);
+        return chain.filter(hiding).onErrorResume(MissingRequestValueException.class,
+                        missing -> (request.hides(missing.getName()) ? ending : Mono.empty()).then(Mono.error(missing)))
+                .then(ending).doOnError(error -> failed.set(true)); // A denial may become a redirect.
     }
 
     /** A public route loads no user from the application's repository, so nothing else checks the login. */
@@ -48,6 +57,9 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
                 .concatMap(token -> Monos.of(token.checkAsync(hooks.revokd(), request)).doOnNext(Verdict::allow)
                         .doOnError(RevokdException.class, why -> request.hideIfRevoked(token, why))
                         .onErrorComplete(RevokdException.class))
+                // The load names the token as verified, without which a node that has no key refuses its logout.
+                .then(Mono.defer(() -> request.hidesFromLogout() && request.isSureLogout()
+                        ? ReactiveSecurityContextHolder.getContext().onErrorComplete() : Mono.empty()))
                 .then(Mono.empty());
     }
 }

@@ -4,10 +4,18 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.github.revokd.RevokdException;
 import java.util.Map;
+import java.util.regex.Pattern;
 
 /** The answer to a request that has ended with an error of the library. */
 record Refusal(int status, Map<String, String> headers, byte[] body) {
     private static final int MAX_CAUSES = 16;
+    private static final Pattern SIGNS_OUT = Pattern.compile(
+            "(?i)Clear-Site-Data:|Set-Cookie:(?:[^=]*=(\"\")?(;|$)|.*; *(Max-Age=0+(;|$)|Expires=[^;]*1970))");
+
+    /** Reports whether this header of a response makes a browser delete a cookie. */
+    static boolean signsOut(String name, String value) {
+        return SIGNS_OUT.matcher(name + ":" + value).lookingAt();
+    }
 
     /** Returns null if the error has another cause. */
     static Refusal of(Throwable error) {

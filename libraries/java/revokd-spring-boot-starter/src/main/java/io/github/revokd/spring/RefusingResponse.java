@@ -14,13 +14,9 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.BiPredicate;
-import java.util.regex.Pattern;
 
 /** Writes the library's refusals, and amends the application's 401 and 403 after a token was rejected. */
 final class RefusingResponse extends HttpServletResponseWrapper {
-    private static final Pattern SIGNS_OUT = Pattern.compile(
-            "(?i)Clear-Site-Data:|Set-Cookie:(?:[^=]*=(\"\")?(;|$)|.*; *(Max-Age=0+(;|$)|Expires=[^;]*1970))");
-
     private final Request request;
     private final Runnable addCors;
     private volatile boolean replaced; // The application goes on to write the body of its 401, which is discarded.
@@ -46,7 +42,7 @@ final class RefusingResponse extends HttpServletResponseWrapper {
     /** Does not use sendError, which leads to the error page, where Spring Security turns 503 into 401. */
     void refuse(Refusal refusal) throws IOException {
         if (refusal.status() == SC_SERVICE_UNAVAILABLE) { // The browser needs its cookies to retry.
-            snapshot(this, (name, value) -> !SIGNS_OUT.matcher(name + ":" + value).lookingAt()).run();
+            snapshot(this, (name, value) -> !Refusal.signsOut(name, value)).run();
         }
         resetBuffer();
         addCors.run();

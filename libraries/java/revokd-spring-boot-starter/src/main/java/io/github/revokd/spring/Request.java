@@ -22,8 +22,12 @@ final class Request {
     static final String QUERY = "?";
     static final String COOKIE = "cookie";
     private static final Pattern LOGOUT = Pattern.compile("(?i)^DELETE |(log|sign)[-_]?(out|off)|revoke");
-    private static final Pattern SURE_LOGOUT =
-            Pattern.compile("(?i)(?<![a-z])(log[-_]?(out|off)|sign[-_]?out)(?![a-z])|^DELETE .*/(session|login)$");
+    private static final Pattern SURE_LOGOUT = Pattern.compile(
+            "(?i)(?!GET |HEAD |OPTIONS ).*/(log[-_]?(out|off)|sign[-_]?out)/?|DELETE .*/(session|login)/?");
+    /** A path with admin or an id may log out somebody other than the caller. */
+    private static final Pattern OF_ANOTHER = Pattern.compile(
+            "(?i)(?<![a-z])admin|/(\\d+|[\\da-f-]{16,}|(user|account|session|device)s?/(?!me/)[^/]+)/.");
+    private static final Set<Integer> DENIALS = Set.of(401, 403, 404, 405);
 
     /** The header Revokd-After, or empty. */
     final String after;
@@ -37,6 +41,8 @@ final class Request {
     volatile boolean bothTokens;
     /** Why they are hidden, or null. */
     volatile RevokdException revoked;
+    /** Whether the route has failed only because it requires a hidden value. */
+    volatile boolean lacksHidden;
     /** Whether a handler has named the tokens of this logout, so that none is inferred. */
     volatile boolean statedLogout;
     /** On servlets, /logout precedes the filters that authenticate. These are the tokens that they would read. */
@@ -114,6 +120,7 @@ final class Request {
         boolean hides = places().filter(place -> !hidden.shows(place.getValue())).map(Entry::getKey)
                 .anyMatch(key -> key.equalsIgnoreCase(name) || key.endsWith(" " + name));
         Doubt.HIDDEN.warnIf(hides);
+        lacksHidden |= hides;
         return hides;
     }
 
@@ -126,12 +133,21 @@ final class Request {
         return revoked != null && login == null && !ownLogin && LOGOUT.matcher(route).find();
     }
 
-    /** Follows such a route. Reports whether the starter must end the login, and warns if the path does not tell. */
-    boolean missedLogout() {
-        boolean sure = SURE_LOGOUT.matcher(route).find();
-        Doubt.HIDDEN.warnIf(!statedLogout && !sure
-                && Logins.sent(this).stream().anyMatch(token -> hidden.shows(token.value())));
-        return !statedLogout && sure;
+    /** Reports whether the method and the path tell that the caller's own login is to end. */
+    boolean isSureLogout() {
+        return SURE_LOGOUT.matcher(route).matches() && !OF_ANOTHER.matcher(route).find();
+    }
+
+    /** Follows a route that hidesFromLogout. Reports whether the starter must end the login, and warns in doubt. */
+    boolean missedLogout(int status) {
+        if (statedLogout) {
+            return false;
+        }
+        boolean missed = isSureLogout() && (lacksHidden || !DENIALS.contains(status));
+        // Without a session id, nothing leads to a refresh token in the body or in a database.
+        Doubt.HIDDEN.warnIf(missed ? hidden.tokens().stream().map(Token::new).noneMatch(Unverified::hasSession)
+                : Logins.sent(this).stream().anyMatch(token -> hidden.shows(token.value())));
+        return missed;
     }
 
     /** Returns a request that has only the query and these headers. */

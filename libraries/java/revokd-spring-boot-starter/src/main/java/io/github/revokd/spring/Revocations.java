@@ -94,12 +94,18 @@ final class Revocations {
         boolean noLogin = needsLogin && refusals.keySet().containsAll(login);
         refusals.forEach((token, refusal) -> {
             if (refusal.status() != 400 || noLogin && login.contains(token) || continuesLogin(token)) {
-                throw Keyless.advise(refusal, "name the user's cookies or headers in a RevokdLogoutHandler or"
-                        + " RevokdServerLogoutHandler, with .verifiedBy(token -> ...). If a route of yours revokes"
-                        + " them, add its path to " + BothTokens.PROPERTY);
+                throw Keyless.advise(refusal, advice(token));
             }
         });
         Doubt.LOGOUT.warnIf(!refusals.isEmpty() || !tokens.containsAll(Logins.sent(request)));
+    }
+
+    private String advice(Token refused) {
+        return !request.hidden.shows(refused.value()) && !request.named.contains(refused)
+                ? "call RevokdFilter.accepts or RevokdWebFilter.accepts after your filter has verified it"
+                : "name the user's cookies or headers in a RevokdLogoutHandler or RevokdServerLogoutHandler, with"
+                        + " .verifiedBy(token -> ...). If a route of yours revokes them, add its path to "
+                        + BothTokens.PROPERTY;
     }
 
     /** Reports whether a refused token is the user's own, as with a second key for refresh tokens, and is valid. */

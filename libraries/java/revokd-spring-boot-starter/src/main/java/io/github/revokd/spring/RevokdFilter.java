@@ -29,7 +29,8 @@ import org.springframework.web.filter.OncePerRequestFilter;
  * revoke}.
  *
  * <p>Public routes do not see a revoked token: one that requires its header or cookie gives 401. The property
- * {@code revokd.both-tokens} lists the paths of those that do. At an unlisted logout, the starter ends the login.
+ * {@code revokd.both-tokens} lists the paths of those that do. After an unlisted {@code POST} to a path that ends in
+ * {@code /logout}, the starter ends that token's session.
  */
 public final class RevokdFilter extends OncePerRequestFilter implements Ordered, ApplicationContextAware {
     static final int ORDER = HIGHEST_PRECEDENCE + 100;

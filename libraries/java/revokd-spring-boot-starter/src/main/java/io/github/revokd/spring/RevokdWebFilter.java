@@ -1,6 +1,7 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -73,6 +74,11 @@ public final class RevokdWebFilter implements WebFilter, Ordered, EnvironmentAwa
         refusal.headers().forEach(response.getHeaders()::set);
         if (refusal.status() == 503) { // The browser needs its cookies to retry.
             response.getCookies().values().forEach(all -> all.removeIf(cookie -> cookie.getMaxAge().isZero()));
+            List<String> cookies = new ArrayList<>(); // The method get differs between Spring 6 and 7.
+            response.getHeaders().forEach((name, values) -> values.stream()
+                    .filter(value -> name.equalsIgnoreCase("Set-Cookie") && !Refusal.signsOut(name, value))
+                    .forEach(cookies::add));
+            response.getHeaders().put("Set-Cookie", cookies);
             response.getHeaders().put("Clear-Site-Data", List.of()); // remove differs between Spring 6 and 7.
         }
     }

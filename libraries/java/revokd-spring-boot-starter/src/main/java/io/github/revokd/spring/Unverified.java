@@ -26,6 +26,10 @@ final class Unverified {
         return value == null || value.equals("") ? null : value.toString();
     }
 
+    static boolean hasSession(Token token) {
+        return SESSION.stream().anyMatch(name -> claim(token, name) != null);
+    }
+
     static boolean expired(Token token) {
         return claims(token).get("exp") instanceof Number exp && exp.longValue() < System.currentTimeMillis() / 1000;
     }

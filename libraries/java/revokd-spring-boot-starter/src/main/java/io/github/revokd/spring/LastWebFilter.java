@@ -4,9 +4,13 @@ import io.github.revokd.RevokdException;
 import io.github.revokd.Verdict;
 import io.github.revokd.spring.fallback.HidingWebRequest;
 import java.util.concurrent.atomic.AtomicBoolean;
+import org.reactivestreams.Publisher;
 import org.springframework.core.Ordered;
 import org.springframework.core.annotation.Order;
+import org.springframework.core.io.buffer.DataBuffer;
 import org.springframework.http.HttpStatusCode;
+import org.springframework.http.server.reactive.ServerHttpResponse;
+import org.springframework.http.server.reactive.ServerHttpResponseDecorator;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
 import org.springframework.security.core.context.SecurityContext;
 import org.springframework.web.server.MissingRequestValueException;
@@ -46,7 +50,14 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
                     ? InferredWebLogout.revoke(new Revocations(hooks, request)) : Mono.empty();
         });
         exchange.getResponse().beforeCommit(() -> ending); // A response without a body is committed after the filters.
-        return chain.filter(hiding).onErrorResume(MissingRequestValueException.class,
+        // Spring 6 writes no error once a body has failed in beforeCommit, so a body waits for the logout.
+        ServerHttpResponse waiting = new ServerHttpResponseDecorator(exchange.getResponse()) {
+            @Override
+            public Mono<Void> writeWith(Publisher<? extends DataBuffer> body) {
+                return super.writeWith(Flux.from(body).delayUntil(buffer -> ending));
+            }
+        };
+        return chain.filter(hiding.mutate().response(waiting).build()).onErrorResume(MissingRequestValueException.class,
                         missing -> (request.hides(missing.getName()) ? ending : Mono.empty()).then(Mono.error(missing)))
                 .then(ending).doOnError(error -> failed.set(true)); // A denial may become a redirect.
     }

@@ -114,7 +114,7 @@ crash: ## kill -9 loop on the real process, REVOKD_CRASH_ROUNDS rounds (default 
 
 .PHONY: crashes
 crashes: ## every crash of recorded histories of the journal, FACTOR times as many as in CI (default 10)
-	REVOKD_CRASH_FACTOR=$${FACTOR:-10} go test -tags long -count=1 -timeout 60m -v ./journal
+	REVOKD_CRASH_FACTOR=$${FACTOR:-10} go test -tags long -count=1 -timeout 60m -v ./internal/journal
 
 .PHONY: partitions
 partitions: ## a cluster in network namespaces: cuts and loss, REVOKD_PARTITION_SECONDS each (default 60); root, iproute2, nftables
@@ -160,7 +160,7 @@ bench-quick: ## the same with small sizes: shows that it works
 
 .PHONY: bench-go
 bench-go: ## Go benchmarks of the packages, COUNT times (default 6), in the format of benchstat
-	go test -run '^$$' -bench . -benchmem -count $${COUNT:-6} -timeout 120m ./revocation ./ttlstore ./bloom ./journal ./token ./node ./client
+	go test -run '^$$' -bench . -benchmem -count $${COUNT:-6} -timeout 120m ./internal/revocation ./ttlstore ./bloom ./internal/journal ./internal/token ./internal/node ./client
 
 .PHONY: readme-figures
 readme-figures: ## the report and the figures in README.md and docs/performance.md, from bench/results

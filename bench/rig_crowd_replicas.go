@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // replicas are the Go clients in a process of a crowd.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // filledNode starts a single node with count revocations of so many shapes.

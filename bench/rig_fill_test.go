@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/gobuild"
-	"github.com/revokd/revokd/revocation"
 )
 
 // withProgram returns options with a freshly built revokd.

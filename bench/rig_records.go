@@ -3,7 +3,7 @@ package main
 import (
 	"errors"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // recordMaker returns the records that a node stores for the logout of an id.

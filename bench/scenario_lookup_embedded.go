@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	embedded "github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	embedded "github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 const singleName = "revokd as an embedded single node"

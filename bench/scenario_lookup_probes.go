@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // probe is a verified token, in the form that each store takes.

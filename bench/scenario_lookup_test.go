@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Every filled store rejects exactly the revoked tokens. The benchmark writes a node's journal directly, so a change of

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // clockCost is the median time between two readings of the clock. It is subtracted from each timing.

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 const (

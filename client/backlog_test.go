@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // A busy process takes longer to leave a node that has failed, but does so before it would refuse good tokens.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
-	"github.com/revokd/revokd/revocation"
 )
 
 // These benchmarks measure checks, memory and lookups on nodes, at 1 M records and, without -short, at 10 M:

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // itemsExpireAt is the expiry of all items of tokenItems. It is fixed, so that an item that is sent again adds nothing

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // mixedTokens returns 36 tokens, and revokes some of them on s. The first has no claims, so it is Unknown. Of the 35

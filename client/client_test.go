@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/sweep"
-	"github.com/revokd/revokd/revocation"
 )
 
 // A client sees its own revocation of a token or of a user as soon as the call returns.

@@ -18,8 +18,8 @@ import (
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/revocation"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // busyRotator is a client that appears to have the maximum of rotations in flight, so that further ones join a batch.

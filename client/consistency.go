@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/view"
-	"github.com/revokd/revokd/revocation"
 )
 
 // HeaderAfter is the HTTP header that carries consistency tokens from one service to the next. Each token names writes

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // WithAfter adds each consistency token to the context once, however often it is given.

@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/internal/token"
 	"github.com/revokd/revokd/revokdtest"
-	"github.com/revokd/revokd/token"
 )
 
 // exampleT stands for the *testing.T that an example does not have.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // A replica that does not read delays neither the writes nor another replica, and misses nothing. The test uses

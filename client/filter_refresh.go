@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/view"
-	"github.com/revokd/revokd/revocation"
 )
 
 // refreshFilter replaces the filter whenever it is old or many records have arrived since it was built, until ctx ends.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/revocation"
 )
 
 const (

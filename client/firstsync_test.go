@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/revocation"
 )
 
 // openWithoutWaiting opens a client, but does not wait until it is ready. beforeSession, unless nil, runs before each

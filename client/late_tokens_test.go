@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/logtest"
-	"github.com/revokd/revokd/revocation"
 )
 
 // A token that was issued well after its session was revoked suggests that the issuer reuses session ids. The token is

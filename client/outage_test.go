@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // startPhases are the states of a start in which a node can fail. Each function opens the client of h so that it stays

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // After the machine was paused, jump-filtered time (see [node.Node.Now]) lags behind the wall clock on the node and its

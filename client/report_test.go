@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/revocation"
 )
 
 // noteKinds returns the kinds of the notes in a receipt.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/transport"
-	"github.com/revokd/revokd/revocation"
 )
 
 // startSession rotates a first refresh token, r0, with a grace period of a minute. The token has neither sid nor jti,

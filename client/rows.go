@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // RowsConfig configures [Rows]. Zero fields mean the defaults.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 var errNoRow = errors.New("no such key")

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/internal/shared/version"
 	"github.com/revokd/revokd/internal/shared/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // headerClient carries the name of the replica; see ReplicationService.Exchange.

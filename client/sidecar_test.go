@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Libraries use cached verdicts for as long as FreshFor says. That ends when the replica becomes too stale, and at once

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/sweep"
-	"github.com/revokd/revokd/revocation"
 )
 
 // limitedNetwork is a network whose node has a limited capacity: for each new connection it stands still for cost.

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
-	"github.com/revokd/revokd/revocation"
 )
 
 // awaitIdle waits until the client has planned a long pause before its next tick, as it does while nobody checks

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/revocation"
 )
 
 // InsideHost returns what a verifier with a cache of tokens needs of a client. Like [Inside], it is only for revokd's

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/revocation"
 )
 
 // clears checks a token by its summary, as a verifier does for a token in its cache.

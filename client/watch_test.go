@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/revocation"
 )
 
 // callbackCounter counts the callbacks of OnRevoked by name.

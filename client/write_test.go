@@ -14,7 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // RevokeWho, BlockWho and UnblockWho find a user whose id is in user_id instead of sub. The client's checks see each

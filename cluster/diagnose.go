@@ -68,7 +68,7 @@ func (m *Members) speaksHTTP(at netip.AddrPort) bool {
 const maxJoinFailuresShown = 3
 
 // Conditions returns the reasons why this node has not joined any other. It returns nil if it has joined one or has not
-// tried yet. For revokd's own packages only.
+// tried yet.
 func (m *Members) Conditions() health.List {
 	if t := m.joinFailures.Load(); t != nil {
 		return *t

@@ -6,9 +6,9 @@ import (
 	"regexp"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/platform"
-	"github.com/revokd/revokd/journal"
 )
 
 // ErrStopped means that the node has ended without a failure: it was closed, or an operator has removed it from the

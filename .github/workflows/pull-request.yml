@@ -84,4 +84,4 @@ jobs:
       - run: go run ./cmd/revokd demo
       # The tests of other packages assume Unix: signals, file modes, or removing a locked file.
       - run: go test ./embedded ./revokdtest ./internal/audit ./internal/shared/atomicfile ./internal/shared/clock ./internal/shared/platform
-      - run: go test ./journal -run TestOS
+      - run: go test ./internal/journal -run TestOS

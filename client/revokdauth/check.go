@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // checkCache is the process-wide cache of [Check]. It maps a token to its [revocation.Summary], the hashes of its

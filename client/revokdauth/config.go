@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Config says which tokens are valid. Set exactly one of SecretFile, Secret, PublicKey and JWKSURL. Other zero fields

@@ -6,7 +6,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Logout ends the session of the request: see [client.Client.Logout]. The error is [ErrNoToken] if ctx is not that of

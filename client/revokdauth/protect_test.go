@@ -29,10 +29,10 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/logtest"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/token"
 	"github.com/revokd/revokd/revokdtest"
-	"github.com/revokd/revokd/token"
 )
 
 // must returns v, and panics if err is not nil.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/revocation"
 )
 
 // claimRules holds the requirements of a [Config] that package token does not check, such as required claims. They

@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/internal/token"
 	"github.com/revokd/revokd/revokdtest"
-	"github.com/revokd/revokd/token"
 )
 
 // ownSecret is the application's secret, which the node does not have.

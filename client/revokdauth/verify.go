@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // The errors of this package. Errors may also match those of packages client and token.

@@ -37,10 +37,10 @@ import (
 	"github.com/revokd/revokd/client/revokdhttp"
 	"github.com/revokd/revokd/client/revokdjwt"
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
+	revokdtoken "github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
-	revokdtoken "github.com/revokd/revokd/token"
 )
 
 // functions lists the exported functions by name, because reflection finds only methods. TestClientSurvivesBadArguments

@@ -33,10 +33,10 @@ import (
 	"github.com/revokd/revokd/embedded"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	revokdtoken "github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revokdtest"
-	revokdtoken "github.com/revokd/revokd/token"
 )
 
 // wantStatus checks that err maps to the HTTP status want, and to the corresponding gRPC code. Only a 503 may ask for a

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // PassOnUnary and PassOnStream send the consistency token of the caller's context, and it reaches the server's check

@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdgrpc"
 	"github.com/revokd/revokd/client/revokdhttp"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/revokdtest"
 )
 

@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
-	"github.com/revokd/revokd/revocation"
 )
 
 // TestMain runs the tests, and fails if they leak goroutines.

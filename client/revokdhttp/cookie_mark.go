@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/setcookie"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Browsers delete a cookie whatever its value is. So a refusal that arrives after the cookie of a new session, as in

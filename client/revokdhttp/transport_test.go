@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // The consistency token of a request reaches the check and the handler, and Transport passes it on to the next service.

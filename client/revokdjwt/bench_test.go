@@ -7,7 +7,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // BenchmarkClaims times Claims for new and for cached tokens, beside golang-jwt alone. It is meant for profiling. The

@@ -21,9 +21,9 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/sweep"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // reference is what Verifier.Verify must do, apart from the revocation check. It has no cache: golang-jwt parses and

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/pki"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Call describes who sent a request, and over which protocol.

@@ -16,11 +16,11 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Limits of a credentials file.

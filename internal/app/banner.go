@@ -6,7 +6,7 @@ import (
 	"io"
 	"net"
 
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // printBanner prints the node's addresses and commands to try. It writes the whole banner with a single Write, so that

@@ -14,9 +14,9 @@ import (
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // lastBackupFile is the file in a node's directory that records the time of its last successful backup.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // startingNode is the part of [node.Node] that adviseReset watches.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // DomainConfig configures a single token issuer by flags, instead of an --issuers file. All tokens then share one

@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // A follower implements [service.Replica] by delegating to its current replica. Until the first node has been reached

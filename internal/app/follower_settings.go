@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/settings"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Policy returns the issuer settings received from the nodes, because revocations must be checked with the settings

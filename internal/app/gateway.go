@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clientapi"
@@ -30,8 +31,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // GatewayConfig configures [Gateway]. Zero fields mean the defaults.

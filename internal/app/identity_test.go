@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/internal/testkit/modetest"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // A dev node stores its keys in one private file, and gets the same keys at its next start.

@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/token"
 )
 
 // maxIssuersFileBytes is the size limit of the --issuers file. It allows token.MaxIssuers entries with the longest

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/textfile"
-	"github.com/revokd/revokd/revocation"
 )
 
 var yearsPattern = regexp.MustCompile(`^p?(\d{1,2})\s*y(?:ears?|rs?)?$`)

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // chooseNodeName chooses the node's name, which is also the name of its data directory.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // A node without --node-name takes the name of the existing data. It refuses to start empty next to the data of a

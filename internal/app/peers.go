@@ -20,14 +20,14 @@ import (
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/front/peer"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
 )
 
 // DefaultGossipAddr is the default gossip address of a member of a cluster.

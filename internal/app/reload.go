@@ -14,7 +14,7 @@ import (
 
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/shared/pki"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // setPolicyTimeout limits the wait for the disk when changed issuer settings are journaled.

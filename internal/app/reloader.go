@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/node"
 )
 
 const (

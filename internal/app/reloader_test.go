@@ -18,9 +18,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/testkit/logtest"
-	"github.com/revokd/revokd/node"
 )
 
 // watchedFile is a file under a reloader. Its content is invalid if it starts with "bad".

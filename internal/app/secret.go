@@ -9,8 +9,8 @@ import (
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/pki"
-	"github.com/revokd/revokd/revocation"
 )
 
 func (c *AgentConfig) hasSecret() bool { return c.ClusterSecretFile != "" }

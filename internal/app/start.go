@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
 )
 
 // A node that starts empty accepts every revoked token. This file tells a new node, for which that is right, from one

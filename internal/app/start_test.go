@@ -10,7 +10,7 @@ import (
 
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/front/provider"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // ValidateConfig checks the settings of an agent and every file that they name. It returns the names of the issuers and

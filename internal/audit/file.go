@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/internal/journal"
 )
 
 // file is the file that is being written.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
-	"github.com/revokd/revokd/journal"
 )
 
 // hangingFS is a file system whose writes, once hangs is set, block until the channel thawed is closed.

@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/stall"
-	"github.com/revokd/revokd/journal"
 )
 
 // The errors of this package.

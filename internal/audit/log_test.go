@@ -18,11 +18,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/internal/testkit/modetest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
-	"github.com/revokd/revokd/journal"
 )
 
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/internal/journal"
 )
 
 var errCrashed = errors.New("the machine is off")

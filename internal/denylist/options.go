@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Now is the time by a node's two clocks, in Unix milliseconds. They differ after the wall clock has jumped.

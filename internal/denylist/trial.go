@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/jwtpart"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Trial is a dry run for a migration from Redis. Given the commands that an application sends to Redis, it predicts

@@ -9,10 +9,10 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/meter"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Access returns the collector of the metrics about TLS and authentication. insecure says that the API is exposed

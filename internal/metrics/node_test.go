@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // scrape returns the page that a collector makes.

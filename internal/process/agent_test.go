@@ -13,9 +13,9 @@ import (
 
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/process"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
-	"github.com/revokd/revokd/node"
 )
 
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // unreachable lists the sentinel errors that never reach a caller of the API, each with the reason.
@@ -86,7 +86,7 @@ var reachable = map[string]error{
 // cannot turn into "internal error" unnoticed.
 func TestEverySentinelHasACode(t *testing.T) {
 	for _, pkg := range []string{"token", "revocation", "node", "journal"} {
-		for _, name := range sentinels(t, "../../"+pkg) {
+		for _, name := range sentinels(t, "../"+pkg) {
 			name = pkg + "." + name
 			err, ok := reachable[name]
 			if !ok && unreachable[name] == "" {

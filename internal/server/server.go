@@ -46,9 +46,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Config of a [Server]. Zero fields mean the defaults.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/revocation"
 )
 
 // AttachmentLookup asks for the attachment (the stored Redis value) of a revocation that a check has found. A

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Ready returns an error if writes are being refused because the audit log cannot be written.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/audit"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // A write that too few nodes have confirmed is still in force, so its audit line says "unconfirmed" and not "refused".

@@ -14,9 +14,9 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // auditUntrustedJob audits the job of an unauthenticated caller; line fills in the audit line of the i-th write

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // reasonsToLogOut are the reasons of a block after which no earlier token may ever work again. A block with any other

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/view"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Explain is like [Checker.Check], but lists the lookups, updates no metrics, and ignores req.Freshness unless that

@@ -1,8 +1,8 @@
 package service
 
 import (
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // CheckRequest is the input of a check. It gives the token in one of four ways: as IDs, Claims, Text or Token. The

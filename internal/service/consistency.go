@@ -3,9 +3,9 @@ package service
 import (
 	"context"
 
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // FreshRead caches the result of a fresh read, which waits for all writes that a majority has confirmed. The checks of

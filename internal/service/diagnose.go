@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // maxDiagnosedTokens is the largest number of tokens for [Writer.Diagnose], besides the refresh token.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/revocation"
 )
 
 // DiagnosedLogout says what a logout would do.

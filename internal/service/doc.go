@@ -18,7 +18,7 @@
 //     nomatch.go and issuers.go (warnings), queue.go (group commit), unauthenticated.go, withdraw.go and rotate*.go
 //     (refresh tokens).
 //   - Logouts: logout.go (start here), logout_*.go (what to revoke), diagnose*.go (dry runs) and provider.go (messages
-//     of identity providers). revocation/identity.go explains how a token's user and session are found.
+//     of identity providers). internal/revocation/identity.go explains how a token's user and session are found.
 //   - Reporting on writes: audit*.go, tracing.go and failing.go (why logouts fail).
 //   - For single protocols: attachments.go (Redis values) and console.go.
 //

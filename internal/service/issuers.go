@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/settings"
-	"github.com/revokd/revokd/revocation"
 )
 
 // otherIssuerNotes returns a note if a write logs out or blocks a user, and may miss that user's tokens from a related

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/revocation"
 )
 
 // LogoutScope says what a [LogoutRequest] revokes.

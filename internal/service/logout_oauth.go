@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // RevokeToken revokes a token as RFC 7009 asks: a refresh token with its session, and any other token alone. refresh is

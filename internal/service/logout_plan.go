@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/keyless"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // noteReasonUnknown is the kind of the note which says that an unknown reason was replaced by "logout".

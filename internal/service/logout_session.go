@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/stepresult"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // endSession plans the revocation of t's session. If t names no session, it plans the revocation of t itself and of

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // userOf returns the match for all tokens of the same user as c. claim is the claim that names the user, if the caller

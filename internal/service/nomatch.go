@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // NoMatchNotes returns warnings that the matches in place select no token, or may select none, for example because they

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // ProviderLogout holds the revocations that a message from an identity provider asks for.

@@ -3,8 +3,8 @@ package service
 import (
 	"slices"
 
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // noSessionClaim is the reserved claim that a check computes for a token that has iat and names no session.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/node"
 )
 
 // writeQueue implements group commit for single write requests. A request that arrives while the queue is idle is

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // addExemption exempts a token or a session from the request's cutoff. An exemption that matches no valid token is

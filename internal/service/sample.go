@@ -3,9 +3,9 @@ package service
 import (
 	"strings"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/jwtpart"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Sample describes a checked token that has a valid signature, or claims that the caller vouches for. It is valid only

@@ -9,8 +9,8 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/node"
 )
 
 // spanStartKey is the context key for the time at which the span of a write began.

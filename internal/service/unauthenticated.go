@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // An unauthenticated caller ([access.Call.Untrusted]) presents no credential, only a signed token or message. Anybody

@@ -17,13 +17,13 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // statedNow is the fixed time of these tests. It is the end of a second, because a logout waits for the next one.

@@ -3,7 +3,7 @@ package service
 import (
 	"context"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // WithdrawalRequest returns the write request that takes back the denies of a token's session and jti. For a token

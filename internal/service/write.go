@@ -14,11 +14,11 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // These aliases let the protocol packages use the types without importing access or node.

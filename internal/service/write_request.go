@@ -1,7 +1,7 @@
 package service
 
 import (
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // WriteRequest is a revocation, a block or an unblock as a caller has asked for it. [Writer.Resolve] validates it and

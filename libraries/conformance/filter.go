@@ -8,9 +8,9 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // mixesPerSeed is the number of mixes that have all layouts and all kinds of revocations.

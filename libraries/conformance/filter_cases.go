@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
-	"github.com/revokd/revokd/revocation"
 )
 
 // filterCases has a case for each rule of the filter. Each begins after [filterLab.prepare], and uses tokens that

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge/edgetest"
+	revokd "github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
-	revokd "github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // filterLab is a node in this process, a proxy before it, and a client with the filter. The clocks of node and client

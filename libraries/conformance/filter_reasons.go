@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
-	"github.com/revokd/revokd/revocation"
 )
 
 // recentTokens is the number of new tokens from which a library takes its reason.

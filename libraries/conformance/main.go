@@ -21,7 +21,7 @@ const defaultParts = "scripts,bugs,vectors,nodes,filter,stray,conditions"
 
 var (
 	parts        = flag.String("parts", defaultParts, "README.md lists them all")
-	vectorsFile  = flag.String("vectors", "revocation/testdata/vectors.txt", "the test vectors")
+	vectorsFile  = flag.String("vectors", "internal/revocation/testdata/vectors.txt", "the test vectors")
 	program      = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
 	firstSeed    = flag.Uint64("seed", 1, "the first history on real nodes")
 	seeds        = flag.Uint64("seeds", 1, "the number of histories")

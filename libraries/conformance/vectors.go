@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge/edgetest"
+	revokd "github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
-	revokd "github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // vectors replays the test vectors of package revocation through the library. The vectors have exact times, so each

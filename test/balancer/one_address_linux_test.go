@@ -16,9 +16,9 @@ import (
 	"connectrpc.com/connect"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/applab"
 	"github.com/revokd/revokd/test/internal/faultlab"
 	"github.com/revokd/revokd/test/internal/harness"

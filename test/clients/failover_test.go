@@ -14,10 +14,10 @@ import (
 	"time"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/history"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 

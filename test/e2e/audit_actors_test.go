@@ -14,9 +14,9 @@ import (
 	"connectrpc.com/connect"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/internal/harness"
-	"github.com/revokd/revokd/token"
 )
 
 // Revoking an actor revokes the tokens that name it in their act claim, and no others. The API, the gateway endpoint,

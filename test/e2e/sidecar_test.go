@@ -18,8 +18,8 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	goclient "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/token"
 	"github.com/revokd/revokd/test/internal/harness"
-	"github.com/revokd/revokd/token"
 )
 
 // sidecarRotates: rotations go to the node, and the sidecar knows of a reuse when it answers.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/token"
 	"github.com/revokd/revokd/test/internal/harness"
-	"github.com/revokd/revokd/token"
 )
 
 // TestManyIssuers runs a cluster, a sidecar and a restore with the most issuers and the longest names.

@@ -15,12 +15,12 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/oracle"
+	"github.com/revokd/revokd/internal/token"
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
-	"github.com/revokd/revokd/token"
 )
 
 // oracleAsking is one question to one node.

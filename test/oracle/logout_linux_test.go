@@ -16,13 +16,13 @@ import (
 	"connectrpc.com/connect"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/oracle"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
-	"github.com/revokd/revokd/token"
 )
 
 // TestOracleLogouts shows that each kind of logout, for each form of token, either revokes exactly its user's tokens

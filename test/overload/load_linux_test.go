@@ -20,11 +20,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/faultlab"
 	"github.com/revokd/revokd/test/internal/harness"
 )

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/revocation"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/applab"
 	"github.com/revokd/revokd/test/internal/faultlab"
 	"github.com/revokd/revokd/test/internal/harness"

@@ -18,9 +18,9 @@ import (
 
 	replica "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
+	"github.com/revokd/revokd/internal/token"
 	"github.com/revokd/revokd/test/internal/harness"
 	"github.com/revokd/revokd/test/internal/netlab"
-	"github.com/revokd/revokd/token"
 )
 
 // shop is an application that logs users in, checks their tokens and logs them out, all the time. It does so with

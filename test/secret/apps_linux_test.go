@@ -12,10 +12,10 @@ import (
 	"time"
 
 	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/token"
 	"github.com/revokd/revokd/test/internal/applab"
 	"github.com/revokd/revokd/test/internal/harness"
 	"github.com/revokd/revokd/test/internal/netlab"
-	"github.com/revokd/revokd/token"
 )
 
 // urlClient is a client that is configured by a REVOKD_URL alone.

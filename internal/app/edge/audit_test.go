@@ -12,12 +12,12 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/journal"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Every write gets an audit line with its request id, whether it succeeds or is refused. A check gets none. The

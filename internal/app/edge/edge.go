@@ -34,14 +34,14 @@ import (
 	"github.com/revokd/revokd/internal/front/rpc"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/trust"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Settings holds the settings of all protocols. Each protocol declares its own flags.

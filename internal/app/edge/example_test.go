@@ -10,9 +10,9 @@ import (
 
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // This example serves a development node on a free port, revokes a session, and checks the claims of two sessions.

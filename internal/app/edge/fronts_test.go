@@ -19,15 +19,15 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
 	"github.com/revokd/revokd/ttlstore"
 )
 

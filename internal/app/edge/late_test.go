@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
 )
 
 const userWriteBody = `{"who":{"user":"canary"}}`

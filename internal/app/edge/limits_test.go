@@ -22,6 +22,8 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
@@ -29,9 +31,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/reference"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // limit is a row of docs/operations/limits.md.
@@ -199,11 +199,11 @@ func TestPublishedLimits(t *testing.T) {
 		tables.Add("Limits of fields", name, fmt.Sprintf(format, values...))
 	}
 	const request = "internal/server/connectapi/request.go"
-	earliest := time.UnixMilli(constantInSource(t, "revocation/plan.go", "earliestPlausibleTime")).UTC()
+	earliest := time.UnixMilli(constantInSource(t, "internal/revocation/plan.go", "earliestPlausibleTime")).UTC()
 	field("match", "%d claims; names of %s without control characters; strings of %s",
 		revocation.MaxMatchClaims, size(revocation.MaxNameBytes), size(revocation.MaxValueBytes))
 	field("idempotency key", "remembered for %s",
-		span(constantInSource(t, "node/write_idempotency.go", "idempotencyTTL")))
+		span(constantInSource(t, "internal/node/write_idempotency.go", "idempotencyTTL")))
 	field("`issuedBefore`", "from the year %d to %s ahead of the node's clock",
 		earliest.Year(), span(revocation.MaxAhead))
 	field("`expiresAt`", "at most %s ahead (%d years with a "+

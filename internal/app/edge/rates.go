@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // Rates are the write rate limits, in records per second. Zero fields mean the defaults.

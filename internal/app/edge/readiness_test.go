@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
 )
 
 // A node that can check but not write passes /readyz?fallback=true, unless another node is ready.

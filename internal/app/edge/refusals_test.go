@@ -15,14 +15,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/reference"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
 )
 
 // refusalRow is an entry of testdata/refusals, from which a row of docs/api/refusals.md is generated.
@@ -111,10 +111,10 @@ func TestEveryRefusalHasARow(t *testing.T) {
 
 	// The other kinds are not listed anywhere, so search the source for them.
 	for _, source := range []struct{ files, kind, answer string }{
-		{"../../../revocation/*.go", `FieldError\{.*? Kind: "(\w+)"`, "`invalid_argument`"},
+		{"../../../internal/revocation/*.go", `FieldError\{.*? Kind: "(\w+)"`, "`invalid_argument`"},
 		{"../../*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
 		{"../../front/*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
-		{"../../../revocation/note.go", `\tNote\w+ += "(\w+)"`, "note"},
+		{"../../../internal/revocation/note.go", `\tNote\w+ += "(\w+)"`, "note"},
 		{"../../shared/health/kinds.go", `\bNote: +"(\w+)"`, "`Status`"},
 	} {
 		files, err := filepath.Glob(source.files)

@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/front/oauth"
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // stopAndReadSummaries stops the server, and returns the lines about requests that changed nothing.

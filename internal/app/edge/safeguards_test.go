@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
 )
 
 // voidNotes returns the kinds and messages of the notes which warn that a write matches no token (is "void").

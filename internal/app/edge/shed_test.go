@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/node"
 )
 
 const checkPath = "/revokd.v1.RevocationService/Check"

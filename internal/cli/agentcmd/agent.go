@@ -15,8 +15,8 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/process"
-	"github.com/revokd/revokd/node"
 )
 
 // agentSettings holds the agent's configuration and the flags that are bound to it.

@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/internal/shared/textfile"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // keyByColumnName maps common column names, normalized by [normalizeName], to the JSON keys of a line.

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 func parseLine(line []byte) (req *revokdv1.RevokeRequest, exp bool, err error) {

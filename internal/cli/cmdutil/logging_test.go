@@ -96,7 +96,7 @@ func TestSubsystemsListsAllLoggers(t *testing.T) {
 	named := regexp.MustCompile(`\.Logger\.Named\("([a-z]+)"\)`)
 	found := map[string]bool{}
 	root := filepath.Join("..", "..", "..")
-	for _, dir := range []string{"internal", "node", "journal", "cluster", "token"} {
+	for _, dir := range []string{"internal", "cluster"} {
 		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
 				return err

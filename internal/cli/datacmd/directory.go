@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/shared/lineage"
-	"github.com/revokd/revokd/journal"
 )
 
 // This file decides which backups in a directory to keep or restore. The newest may come from an empty cluster that has

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
-	"github.com/revokd/revokd/node"
 )
 
 // errUnavailable means that a node is stale or not ready, so the backup should be tried on another node.

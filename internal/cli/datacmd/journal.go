@@ -13,8 +13,8 @@ import (
 
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/shared/textfile"
-	"github.com/revokd/revokd/node"
 )
 
 func journalCommand(c *cmdutil.Env) *cobra.Command {

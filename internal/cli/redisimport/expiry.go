@@ -9,7 +9,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/revokd/revokd/internal/denylist"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // This file computes the expiry of imported revocations. A repeated import should get the same expiry for each key: if

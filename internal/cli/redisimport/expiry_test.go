@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // An imported revocation expires when its Redis key does. A key without a TTL gets no end, in a form that is the

@@ -17,9 +17,9 @@ import (
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/revocation"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
 )
 
 func devCommand(c *cmdutil.Env) *cobra.Command {

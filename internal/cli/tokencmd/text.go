@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/revocation"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // enumNames returns the names of an enum's values in the form that users type, in the order of their numbers and

@@ -19,13 +19,13 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/token"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/token"
 )
 
 // Agent holds the settings and callbacks from the program that runs the node, such as revokd agent. All fields may be

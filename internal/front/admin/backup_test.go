@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
 )
 
 // postBackup sends POST /backup, and returns the response and its body. header is empty, or one name and its value.

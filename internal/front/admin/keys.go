@@ -11,12 +11,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // gossipKeys lists or changes the gossip keys. The audit log gets the id of a key, never the key.

@@ -11,12 +11,12 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
 )
 
 // A revocation that names no issuer applies to all. If there are several issuers, Status counts such records in a note.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // historyRow is an audit log entry, put into words for the History page.

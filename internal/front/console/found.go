@@ -10,12 +10,12 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/wire"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
 )
 
 // The states that a lookup can report for a token or an id.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/stepresult"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // A lookup by id has fewer claims than a token. A rule can depend on a missing one, such as the tenant. The page then

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // The API decides what a person may do. This file predicts it, so that a page offers nothing that would be refused.

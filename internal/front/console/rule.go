@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/stepresult"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // noKeyIDClaim is a pseudo-claim that stands for "the check did not say which key signed the token". Revoking a signing

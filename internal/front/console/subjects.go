@@ -5,10 +5,10 @@ import (
 	"html/template"
 	"slices"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // claimNameFor returns the name of the claim that holds an issuer's user, session or other id. issuer may be nil.

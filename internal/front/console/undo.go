@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // undoTarget identifies a rule that rejects new logins, so that exactly this rule can be lifted or withdrawn.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // A provider may sign for anybody's application. So its token authenticates a request only once an audience is stated.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // statusWithCookie returns the status of a request with an access token and an unnamed cookie.

@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/token"
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
-	"github.com/revokd/revokd/token"
 )
 
 // startGateway starts a node with these gateway settings, and with the cache of verified tokens turned on.

@@ -12,10 +12,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/tagfilter"
-	"github.com/revokd/revokd/revocation"
 )
 
 // fakeTable has a number of cutoffs, which take 8 bytes each.

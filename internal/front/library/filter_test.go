@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge/edgetest"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // filterLab is a node with a fake clock, and a library that follows it.

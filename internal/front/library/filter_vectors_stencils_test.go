@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // outcome is what a library makes of a token.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // An expired token is marked as retained only while the node would still hold a logout of it. So a token that was

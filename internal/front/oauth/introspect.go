@@ -10,7 +10,7 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/keyless"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // introspect serves token introspection (RFC 7662): it tells a resource server whether a token is active, and if so

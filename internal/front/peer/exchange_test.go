@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/shared/pki"
-	"github.com/revokd/revokd/node"
 )
 
 // A node must use the name in its certificate, and a client may use any, but may not pose as a node. Without TLS the

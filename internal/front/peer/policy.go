@@ -6,7 +6,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // gatewayAllows reports whether a gateway lets a token pass. Any other answer than 200 and 401 fails the test.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // KeycloakPath is the path to enter as a Keycloak client's Admin URL. Keycloak appends the name of the action.

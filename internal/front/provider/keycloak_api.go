@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Limits of calls to Keycloak.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Keycloak before 26.5 saves no event when a session times out, so each login of the past year may look like an open

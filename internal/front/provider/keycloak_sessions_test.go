@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/revocation"
 )
 
 const resetPassword = "ACTION USER users/u/reset-password"

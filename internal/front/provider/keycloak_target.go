@@ -3,8 +3,8 @@ package provider
 import (
 	"cmp"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
 )
 
 // target selects the tokens of a realm that were issued up to a time. Empty fields match all tokens.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // A user logs in just before and just after an event, within one second. The first login is revoked, whatever its sub.

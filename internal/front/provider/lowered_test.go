@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // A token that is revoked while the maximum token lifetime is lowered stays revoked after the lifetime is raised again.

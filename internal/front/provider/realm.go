@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // realm polls the admin events and the user events of one Keycloak realm. After a start, every node reads all events

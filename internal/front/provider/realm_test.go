@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // validSecret is the client secret that a fakeRealm accepts.

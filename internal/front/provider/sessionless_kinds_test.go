@@ -9,7 +9,7 @@ import (
 
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Which tokens without a session end with one depends on whether the issuer's logins name theirs.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // The end of a session also revokes its user's earlier tokens that name no session, by whichever message it arrives.

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"maps"
 
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // streamUpdatedEvent announces a stream's new status: enabled, paused or disabled (Shared Signals Framework 1.0,

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // A security event revokes its subject's tokens up to the time of the event. Harmless event types revoke nothing, and

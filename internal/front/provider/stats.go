@@ -14,9 +14,9 @@ import (
 
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/revocation"
 )
 
 // logoutStats records the outcomes of logouts. Most providers send a logout once and tell nobody if it fails, so the

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // subject names a user (RFC 9493), or a session or a token (Shared Signals 1.0).

@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // UniversalPath is where Okta asks for a Universal Logout (draft-parecki-oauth-global-token-revocation).

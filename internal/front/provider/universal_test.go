@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // A Universal Logout must be addressed to this endpoint, and revokes only users of the issuers that its sender may log

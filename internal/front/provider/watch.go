@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // The pauses between two polls of a realm.

@@ -13,12 +13,12 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/keyformat"
 	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // WebhookPath is where providers send webhooks. All issuers share it: the sender is identified by the secret that

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 const webhookSecret = "0123456789abcdef0123456789abcdef"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // describeLogout formats each revocation of l as its claims without iss, and its cutoff relative to noon, as in "sub:u

@@ -17,9 +17,9 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/revocation"
 )
 
 // jwt has the header {"alg":"HS256","typ":"JWT"} and the claims {"jti":"7"}.

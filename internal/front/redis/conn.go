@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/transport/rawsock"
-	"github.com/revokd/revokd/revocation"
 )
 
 // conn is a connection with the state that Redis keeps for a client.

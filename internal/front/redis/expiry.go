@@ -2,7 +2,7 @@ package redis
 
 import (
 	"github.com/revokd/revokd/internal/denylist"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // This file has the commands that change the TTL of a key or delete it. A revocation cannot be shortened, so they fail

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
 )
 
 // checkCommand answers REVOKD.CHECK.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Older releases stored one value per key prefix in a file on the node, rather than one value per key. The first start

@@ -13,10 +13,10 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/node"
 )
 
 // The writes of concurrent clients are batched, but each keeps its own reply, audit line and quota.

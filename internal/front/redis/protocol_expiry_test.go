@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/revocation"
 )
 
 const day = 24 * time.Hour

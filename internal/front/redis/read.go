@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
-	"github.com/revokd/revokd/revocation"
 )
 
 // keyState is the result of looking up a Redis key. The key exists if revoked is true: either its token is revoked, or

@@ -13,10 +13,10 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
-	"github.com/revokd/revokd/revocation"
 )
 
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }

@@ -5,7 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/revokd/revokd/internal/denylist"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // unsafeString returns b as a string without copying it. The string is valid only while b is unchanged.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
 )
 
 // request is the revocation or the check that a command asks for. It has either a JWT or ids.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // A sidecar warns in /readyz and in its log if it sees a token that was issued after its session was revoked. The

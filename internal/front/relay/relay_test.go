@@ -31,9 +31,9 @@ import (
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/wait"
+	"github.com/revokd/revokd/internal/token"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/token"
 )
 
 const annRequest = `{"who":{"user":"canary-ann"}}`

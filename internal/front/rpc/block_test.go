@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // verdictOf returns the verdict of a token of the user 7 with these further claims.

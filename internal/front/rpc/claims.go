@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // maxClaimDepth is an upper bound on the nesting of claims, including a chain of "act" claims. ParseClaims enforces the

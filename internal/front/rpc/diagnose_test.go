@@ -13,8 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
+	"github.com/revokd/revokd/internal/token"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/token"
 )
 
 // signAll signs a token of the user 7 for each list of claims. $1 and $2 stand for random ids.

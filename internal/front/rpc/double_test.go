@@ -18,7 +18,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 var updateDouble = flag.Bool("update", false, "write the vectors for the test doubles of the libraries anew")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // app plays an application: it signs tokens, and calls a node to check them and log them out.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // device is one session of the user 7, with its current access and refresh token.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/token"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/token"
 )
 
 // advanceToEndOfSecond moves a new fixture's clock, which starts at a half second, to 1 ms before a whole second. A

@@ -6,12 +6,12 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // adapterVerified reports whether this node is to rely on [wire.HeaderVerifiedIfKeyless] for the token in a field.

@@ -5,11 +5,11 @@ import (
 	"context"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 func (f *Front) rotate(ctx context.Context, r *server.Request, m *pb.RotateRequest) (*pb.RotateResponse, error) {

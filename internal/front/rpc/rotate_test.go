@@ -8,8 +8,8 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/token"
 )
 
 // Rotate refuses invalid claims and grace periods, names the field, and stores nothing. It accepts the highest valid

@@ -12,7 +12,7 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // The field who of a revocation names a user, client or session without naming a claim. It matches that id in each of

@@ -1,8 +1,8 @@
 package connectapi
 
 import (
+	"github.com/revokd/revokd/internal/revocation"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // AttachmentOf converts an attachment from protobuf, and returns nil if m is nil. An attachment is the value that a

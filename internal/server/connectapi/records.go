@@ -2,9 +2,9 @@ package connectapi
 
 import (
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Undoing is a request that undoes a block or a revocation: an UnblockRequest or a WithdrawRequest.

@@ -1,9 +1,9 @@
 package connectapi
 
 import (
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // ResultOf converts the response to a write from protobuf. In r.Rule, only ExpiresAt is set.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // ErrAction means that the caller may not make this kind of write. It may be joined with a [*revocation.FieldError]

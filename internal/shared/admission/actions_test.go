@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // A mistake in a list of actions is an error. It must not yield the empty set, which allows everything.

@@ -3,7 +3,7 @@ package admission
 import (
 	"slices"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Caller is the author of a write, with its rights and limits.

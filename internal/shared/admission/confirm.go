@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // ErrConfirm means that the request denies every token, or every token of an issuer. It must be repeated with the

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // askedFor returns the demand for a confirmation that an admin gets for r.

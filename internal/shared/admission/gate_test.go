@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // maxGrantsInError limits how many of the caller's grants an error message lists.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // limitedTo returns a remote caller with these grants.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // ErrQuota means that the number of live records has reached a quota. The [*QuotaError] says which. Nothing was

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // expiryBucket rounds a deadline up by at most 64 s or an eighth of the remaining time, keeps the order of deadlines,

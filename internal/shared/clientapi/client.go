@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Client is a client with a replica of all records. The methods listed here are documented on service.Replica.

@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/voters"
-	"github.com/revokd/revokd/journal"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // The keys under which package node stores the ids of origins, voters and the journal in a journal's metadata.

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/lineage"
 	"github.com/revokd/revokd/internal/testkit/wait"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // backUp runs a single node on dir, logs the users out, and returns the name of a backup.

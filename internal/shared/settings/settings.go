@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Set is the settings of one process, or those that a journal was written with.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Position identifies a record by its origin (one run of the node that wrote it) and its sequence number. A replica

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 const afterNow = int64(1_700_000_000_000)

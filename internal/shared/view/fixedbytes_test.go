@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/fixedbytes"
-	"github.com/revokd/revokd/revocation"
 )
 
 const formatsFile = "testdata/formats.txt"

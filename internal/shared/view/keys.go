@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Keys is what a node tells its peers about its fingerprint keys, the secrets with which it hashes revoked claims.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Times of [LateTokens], in milliseconds.

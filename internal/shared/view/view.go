@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Store implements [replication.Store] on a table of revocations.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Merge refuses a user's logout if its cutoff (tokens issued before it are revoked) or its expiry is too far in the

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Replica is the part of a node or client that a check with a consistency token needs.

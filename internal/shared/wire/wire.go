@@ -7,8 +7,8 @@ import (
 	"math"
 	"strings"
 
+	"github.com/revokd/revokd/internal/revocation"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Match validates the claims in a protobuf Match, and converts them to a [revocation.Match]. Errors are

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/node"
 )
 
 // Pipe is one end of a stream between two nodes in memory.

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/internal/journal"
 )
 
 // FaultyFS is a file system whose writes fail while On is set.

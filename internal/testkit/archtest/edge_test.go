@@ -15,8 +15,8 @@ const (
 
 // lowerLayers has the node, the client, and the packages below them.
 var lowerLayers = []string{
-	"node", "client", "client/", "token", "revocation", "cluster", "cluster/replication", "cluster/voters", "journal",
-	"ttlstore", "bloom", shared,
+	"internal/node", "client", "client/", "token", "internal/token", "revocation", "internal/revocation", "cluster",
+	"cluster/replication", "cluster/voters", "internal/journal", "ttlstore", "bloom", shared,
 }
 
 // among reports whether a package is in a list. A name with a slash at its end stands for all packages below it.
@@ -35,7 +35,8 @@ func brokenRule(pkg, imp string) string {
 		return "no front imports another front"
 	case among(imp, fronts) && !among(pkg, "internal/app", "internal/app/"):
 		return "only app imports fronts"
-	case front && !among(path.Base(pkg), "admin", "peer") && among(imp, "node", "cluster", "cluster/", "journal"):
+	case front && !among(path.Base(pkg), "admin", "peer") &&
+		among(imp, "internal/node", "cluster", "cluster/", "internal/journal"):
 		return "among the fronts only admin and peer know the node"
 	case front && !among(path.Base(pkg), "admin", "console") && imp == "internal/audit":
 		return "only the service writes the audit, only admin searches it, and only the console shows its lines"
@@ -46,8 +47,8 @@ func brokenRule(pkg, imp string) string {
 		return "the server does not know the service"
 	case !among(pkg, "internal/", "cmd/", "embedded", "revokdtest") && among(imp, edge...):
 		return "public packages do not know the edge"
-	case among(pkg, lowerLayers...) && among(imp, "internal/") && !among(imp, shared):
-		return "the node, the client and what lies below them import only the shared part of internal"
+	case among(pkg, lowerLayers...) && among(imp, "internal/") && !among(imp, lowerLayers...):
+		return "the node, the client and what lies below them import only each other and the shared part of internal"
 	}
 	return ""
 }
@@ -93,8 +94,8 @@ func TestLayeringViolationsAreFound(t *testing.T) {
 		{"internal/access", imports("proto/revokd/v1"), "no protocol"},
 		{"internal/server", imports("internal/service"), "does not know the service"},
 		{"client", imports("internal/refusal"), "public packages"},
-		{"node", imports("internal/audit"), "only the shared part"},
-		{shared + "view", imports("internal/audit"), "only the shared part"},
+		{"internal/node", imports("internal/audit"), "the shared part"},
+		{shared + "view", imports("internal/audit"), "the shared part"},
 	} {
 		f, err := parse(c.pkg+"/a.go", "package a\n"+c.source)
 		if err != nil {

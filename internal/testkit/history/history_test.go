@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 const (

@@ -4,9 +4,9 @@
 // A known bug is a file NAME.txt in a folder of any name:
 //
 //	bug: records are evicted at their ExpiresAt
-//	fails: ./revocation TestRecordLastsUntilExpiresAtPlusSlack
+//	fails: ./internal/revocation TestRecordLastsUntilExpiresAtPlusSlack
 //
-//	in: revocation
+//	in: internal/revocation
 //	- return addSat(until, t.slack)
 //	+ return until
 //

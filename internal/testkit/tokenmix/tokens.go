@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // Policy returns the settings of the issuers in the layouts.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/token"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // kind is a kind of revocation.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 

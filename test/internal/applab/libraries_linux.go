@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/history"
-	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/test/internal/faultlab"
 	"github.com/revokd/revokd/test/internal/harness"
 	"github.com/revokd/revokd/test/internal/netlab"

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/revocation"
 )
 
 // store is a map-based model of revocation.Table that implements replication.Store.

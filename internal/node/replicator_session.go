@@ -1,0 +1,285 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/view"
+)
+
+// ErrSession means that a session cannot begin, or that a newer session with the same node has replaced it.
+var ErrSession = errors.New("the session is not wanted")
+
+// Stream carries whole messages, in order, between a node and another node or a client replica. Send and Receive are
+// each called by one goroutine at a time. Close makes both return.
+type Stream interface {
+	Send(message []byte) error
+	Receive() (message []byte, err error)
+	Close()
+}
+
+// SessionPeer describes the other end of a stream.
+type SessionPeer struct {
+	Name   string // from its certificate; on a loopback address it is not verified
+	Client bool   // the peer is a client replica, not a node
+	Dialed bool   // this node opened the connection
+	// Kin is what a node that has opened the connection says of its voters.
+	Kin cluster.Kin
+	// Version, Address and Credential are the release of a client, its network address and the name of its
+	// credential. They serve only to describe it in [Node.Followers].
+	Version, Address, Credential string
+}
+
+const (
+	// maxClients is the largest number of client replicas that follow this node.
+	maxClients = 4096
+	// sessionTimeout is how long a peer may be silent before its session is closed. Each side sends a message at least
+	// once a second.
+	sessionTimeout = 5 * time.Second
+)
+
+// session is a replication connection with a peer node or a client replica.
+type session struct {
+	id        replication.PeerID
+	peer      SessionPeer
+	stream    Stream
+	wake      chan struct{} // tells sendLoop that there may be something to send
+	ended     chan struct{} // closed when the session has ended
+	failOnce  sync.Once     // makes only the first call of fail count
+	err       error         // why the session has ended; set before ended is closed
+	began     time.Duration // on the monotonic clock
+	lastHeard time.Duration // monotonic time of the last message; guarded by replicator.mu
+	keys      *view.Keys    // the peer's latest key ring, or nil; guarded by replicator.mu
+	scheduled bool          // sendNow is about to be called; guarded by replicator.mu
+
+	// sending is held from taking a message out of the state machine until the stream has it, so that messages keep
+	// their order. It is taken before replicator.mu, and guards the fields below.
+	sending   sync.Mutex
+	buffer    []byte
+	unflushed bool // sendNow has left sendLoop the rest of a message
+}
+
+// wakeSender makes the session's sendLoop look for messages to send. It never blocks.
+func (s *session) wakeSender() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// fail ends the session. Only the first error counts.
+func (s *session) fail(err error) {
+	s.failOnce.Do(func() {
+		s.err = err
+		close(s.ended)
+		s.stream.Close()
+	})
+}
+
+func (s *session) hasEnded() bool {
+	select {
+	case <-s.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// Session exchanges records with another node or a client replica over a stream, until either side ends it. It returns
+// the reason and closes the stream. There is at most one session per peer node. If two nodes dial each other at once,
+// the connection opened by the node whose name sorts first wins.
+func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) error {
+	s, err := n.replicator.openSession(stream, peer)
+	if err != nil {
+		stream.Close()
+		return err
+	}
+	defer n.replicator.closeSession(s)
+	defer context.AfterFunc(ctx, func() {
+		s.fail(ctx.Err())
+		n.replicator.mu.Lock()
+		defer n.replicator.mu.Unlock()
+		n.replicator.diskRoomFreed.Broadcast() // wake receiveLoop if it waits for the disk
+	})()
+
+	var writer sync.WaitGroup
+	writer.Go(func() { n.replicator.sendLoop(s) })
+	n.replicator.receiveLoop(s)
+	writer.Wait()
+	s.sending.Lock() // for good: the fan-out may still have s in its queue, and the stream is the caller's again
+	return s.err
+}
+
+// openSession registers a session and tells the state machine, or returns why the session is refused.
+func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, error) {
+	// Gossip keeps such a node out, but it may have met this one before either knew its voters.
+	if g := r.n.Gossip(); g != nil && !g.Admits(peer.Kin) {
+		return nil, fmt.Errorf("%w: the two nodes follow different voters", ErrSession)
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	switch {
+	case r.core == nil || r.ended:
+		return nil, fmt.Errorf("%w: %w", ErrSession, ErrNotReady)
+	case peer.Name == "":
+		return nil, fmt.Errorf("%w: the peer has no name", ErrSession)
+	case peer.Client && len(r.sessions)-len(r.nodeSessions) >= maxClients:
+		return nil, fmt.Errorf("%w: %d clients", ErrBusy, maxClients)
+	case !peer.Client && peer.Name == r.n.cfg.Name:
+		return nil, fmt.Errorf("%w: the peer has the same name as this node", ErrSession)
+	}
+
+	// There is one session per node. If both nodes have dialed, the one whose name sorts first keeps its connection.
+	if old := r.nodeSessions[peer.Name]; old != nil && !peer.Client {
+		if peer.Dialed != old.peer.Dialed && peer.Dialed != (r.n.cfg.Name < peer.Name) {
+			return nil, fmt.Errorf("%w: there is one already", ErrSession)
+		}
+		// The old session is dead, or the peer would not have opened a new one.
+		old.fail(fmt.Errorf("%w: replaced by a newer one", ErrSession))
+		r.unregister(old)
+		r.diskRoomFreed.Broadcast()
+	}
+
+	r.lastSessionID++
+	s := &session{
+		id: r.lastSessionID, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}),
+		lastHeard: r.n.cfg.Clock.Mono(),
+	}
+	s.began = s.lastHeard
+	r.sessions[s.id] = s
+	if !peer.Client {
+		r.nodeSessions[peer.Name] = s
+	}
+
+	r.stepLocked(replication.Connected{Peer: s.id, Name: peer.Name, Client: peer.Client})
+	return s, nil
+}
+
+// closeSession unregisters a session that has ended.
+func (r *replicator) closeSession(s *session) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unregister(s)
+}
+
+// unregister removes a session and tells the state machine, unless that has happened already. r.mu must be held.
+func (r *replicator) unregister(s *session) {
+	if r.sessions[s.id] != s {
+		return
+	}
+
+	delete(r.sessions, s.id)
+	if r.nodeSessions[s.peer.Name] == s {
+		delete(r.nodeSessions, s.peer.Name)
+	}
+	r.stepLocked(replication.Disconnected{Peer: s.id})
+}
+
+// receiveLoop handles messages until the session ends. It pauses while more than maxUnwrittenBytes wait for the disk.
+func (r *replicator) receiveLoop(s *session) {
+	for {
+		message, err := s.stream.Receive()
+		if err != nil {
+			s.fail(err)
+			return
+		}
+
+		r.mu.Lock()
+		for r.unwrittenBytes > maxUnwrittenBytes && !r.ended && !s.hasEnded() {
+			r.diskRoomFreed.Wait()
+		}
+		s.lastHeard = r.n.cfg.Clock.Mono()
+		s.scheduled = s.peer.Client
+		if r.sessions[s.id] == s {
+			r.stepLocked(replication.Received{Peer: s.id, Message: message})
+		}
+		r.mu.Unlock()
+
+		// A client that speaks is served out of turn: it may wait for the answer to a probe, or for its own write.
+		if s.peer.Client {
+			r.sendNow(s)
+		}
+	}
+}
+
+// closeSilentSessions ends the sessions whose peers have been silent for longer than sessionTimeout. It is needed
+// because a partition causes no read error.
+func (r *replicator) closeSilentSessions() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.n.cfg.Clock.Mono()
+	if r.unwrittenBytes > maxUnwrittenBytes || r.load.justResumed(now) { // this node has not been reading
+		return
+	}
+
+	sessions := maps.Values(r.nodeSessions)
+	if now >= r.clientsDueAt { // a tick can come every millisecond, and there may be thousands of clients
+		r.clientsDueAt = now + sessionTimeout/10
+		sessions = maps.Values(r.sessions)
+	}
+	for s := range sessions {
+		if now-s.lastHeard > sessionTimeout {
+			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
+			// Unregister now, because the stream may block much longer. While the session is registered, this node
+			// ignores what other nodes report about the peer, and so could become stale.
+			r.unregister(s)
+		}
+	}
+}
+
+// Reauthenticate makes the node forget the datagram keys of nodes that have no session or are about to lose it, so that
+// it gossips no records with them until they authenticate again. Call it after closing the connections whose
+// credentials are no longer trusted.
+func (n *Node) Reauthenticate() { n.replicator.step(replication.ForgetSigners{}) }
+
+// Follower is a client replica that has a session with this node.
+type Follower struct {
+	SessionPeer
+	Connected time.Duration // the age of the session
+	// ViewAge is the staleness, relative to a quorum, that the follower last reported, plus the time since that report.
+	// It is the largest Duration if the follower has never synced or does not report it.
+	ViewAge time.Duration
+}
+
+// AgedStream is a [Stream] whose other end reports its staleness.
+type AgedStream interface {
+	Stream
+	// ViewAge returns the staleness in the peer's last message, if there was one. Any goroutine may call it.
+	ViewAge() (age time.Duration, ok bool)
+}
+
+// Followers lists the client replicas by name.
+func (n *Node) Followers() []Follower {
+	var list []Follower
+	r := n.replicator
+	r.mu.Lock()
+	now := n.cfg.Clock.Mono()
+	for _, s := range r.sessions {
+		if !s.peer.Client {
+			continue
+		}
+		f := Follower{SessionPeer: s.peer, Connected: now - s.began, ViewAge: view.Oldest}
+		if stream, ok := s.stream.(AgedStream); ok {
+			if age, ok := stream.ViewAge(); ok {
+				f.ViewAge = age + now - s.lastHeard
+			}
+		}
+		list = append(list, f)
+	}
+	r.mu.Unlock()
+
+	slices.SortFunc(list, func(a, b Follower) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Address, b.Address))
+	})
+	return list
+}

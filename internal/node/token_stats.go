@@ -1,0 +1,209 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/journal"
+	"github.com/revokd/revokd/internal/revocation"
+)
+
+const (
+	// maxReporters is how many limited credentials, those that may not revoke every user, get token statistics of their
+	// own. When there are more, the one that has not reported for the longest time is evicted.
+	maxReporters          = 64
+	reportExchangeTimeout = time.Second // for one exchange of reports with another node
+)
+
+// tokenStats is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
+// from other nodes.
+//
+// Clients report what their tokens look like, and such reports cannot be verified. A limited credential, one that may
+// not revoke every user, must not be able to make the logouts of others fail. So its reports can cause plain warnings
+// for any writer. But a note that says "matches no token", which makes a logout report an error, they can cause only
+// for its own writes.
+type tokenStats struct {
+	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
+	all     *revocation.Seen // with those reports
+	// checkedKinds and rotatedKinds have the kinds of tokens that were checked, and rotated, since the last tick. The
+	// first token of each kind is always added to the statistics.
+	checkedKinds, rotatedKinds revocation.Variety
+
+	mu        sync.Mutex // guards reporters
+	reporters []reporter // one per limited credential, the most recently heard last
+}
+
+// reporter is a limited credential with what it has reported.
+type reporter struct {
+	name string // its Writer.ID
+	seen *revocation.Seen
+}
+
+// reportedBy returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if
+// necessary.
+func (s *tokenStats) reportedBy(name string) *revocation.Seen {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := reporter{name, revocation.NewSeen()}
+	if i := slices.IndexFunc(s.reporters, func(r reporter) bool { return r.name == name }); i >= 0 {
+		r = s.reporters[i]
+		s.reporters = slices.Delete(s.reporters, i, i+1)
+	} else if len(s.reporters) == maxReporters {
+		s.reporters = slices.Delete(s.reporters, 0, 1)
+	}
+	s.reporters = append(s.reporters, r)
+	return r.seen
+}
+
+// reliablyShows reports whether finding is true of statistics that no other limited credential can have forged:
+// s.trusted, or the own reports of the writer by. by may be nil.
+func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.Seen) bool) bool {
+	if finding(s.trusted) {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	own := func(r reporter) bool { return r.name == by.ID && finding(r.seen) }
+	return by != nil && slices.ContainsFunc(s.reporters, own)
+}
+
+// Saw adds the claims of a token with a valid signature to the node's token statistics, so that it can warn of
+// revocations that would match no real token. Sampled checks do the same.
+func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, 0) }
+
+// SawAs is [Node.Saw] for a token that was presented in another way than in a check.
+func (n *Node) SawAs(c *revocation.Claims, use revocation.Use) {
+	policy, now := n.Policy(), n.statsClock()
+	n.tokenStats.trusted.AddAs(policy, c, use, now)
+	n.tokenStats.all.AddAs(policy, c, use, now)
+}
+
+// statsClock returns the time of the token statistics in Unix milliseconds: the corrected wall clock, which also dates
+// cutoffs. [Node.Now] may lag, and would make new tokens look issued in the future.
+func (n *Node) statsClock() int64 {
+	now := n.cfg.Clock.Now()
+	if n.members != nil {
+		c := &n.members.clockCorrection
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		now = now.Add(c.by)
+	}
+	return now.UnixMilli()
+}
+
+// RefreshSurvives reports whether the node has seen refresh tokens that would stay valid if c's session were revoked,
+// because either they or c have no session id, and whether c's login is sure to have one. by may be nil.
+func (n *Node) RefreshSurvives(c *revocation.Claims, by *Writer) (maybe, sure bool) {
+	policy, now := n.Policy(), n.Now()
+	proves := func(s *revocation.Seen) bool { return s.RefreshSurvives(policy, c, true, now) }
+	return n.tokenStats.all.RefreshSurvives(policy, c, false, now), n.tokenStats.reliablyShows(by, proves)
+}
+
+// SureMiss says why r, the cutoff for a user, is sure to leave tokens of that user valid, or returns "". by may be nil.
+func (n *Node) SureMiss(r *revocation.Request, by *Writer) (why string) {
+	n.tokenStats.reliablyShows(by, func(s *revocation.Seen) bool {
+		why = s.SureMiss(n.Policy(), r, n.Now())
+		return why != ""
+	})
+	return why
+}
+
+// Lead returns how many milliseconds ahead the node puts a cutoff for m, because it has seen that the issuer's clock is
+// fast, or 0. by may be nil.
+func (n *Node) Lead(m revocation.Match, by *Writer) (lead int64) {
+	n.tokenStats.reliablyShows(by, func(s *revocation.Seen) bool {
+		lead = max(lead, s.Lead(n.Policy(), m, n.statsClock()))
+		return false // ask the writer's own reports too
+	})
+	return lead
+}
+
+// Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.ReportAt].
+type Report struct {
+	Seen []byte // the encoded statistics that the sender trusts
+	// Hearsay is like Seen, but includes the less trusted reports of credentials that may not revoke every user.
+	Hearsay []byte
+}
+
+// Report returns what the node knows about tokens, for another node.
+func (n *Node) Report() Report {
+	now := n.statsClock()
+	return Report{n.tokenStats.trusted.ReportAt(now), n.tokenStats.all.ReportAt(now)}
+}
+
+// Learn merges the report of another node or a client replica into the token statistics. limited is the [Writer.ID] of
+// the sender's credential if that may not revoke every user, and otherwise empty. The report of such a sender is not
+// trusted.
+func (n *Node) Learn(r Report, limited string) {
+	policy := n.Policy()
+	now := n.statsClock()
+	to := n.tokenStats.trusted
+	if limited != "" {
+		to = n.tokenStats.reportedBy(limited)
+	}
+	n.tokenStats.all.Merge(policy, r.Seen, now)
+	n.tokenStats.all.Merge(policy, r.Hearsay, now)
+	to.Merge(policy, r.Seen, now)
+}
+
+// exchangeReportsLoop exchanges reports on tokens with the connected nodes whenever this node has learned something,
+// because any node may take the next write. It runs until ctx ends. A failed exchange is not retried: the next one
+// makes up for it, as does the periodic poll of the peers' policies.
+func (m *membership) exchangeReportsLoop(ctx context.Context) error {
+	// A node gets a report when its session is new, or when the version of either statistic has changed.
+	type state struct {
+		session      replication.PeerID
+		trusted, all uint64
+	}
+	var lastReport map[string]state
+	return m.n.every(ctx, tickInterval, func() {
+		trusted, all := m.n.tokenStats.trusted.Version(), m.n.tokenStats.all.Version()
+		if all == 0 { // the node knows of no token yet
+			return
+		}
+
+		next := make(map[string]state, len(lastReport))
+		var calls sync.WaitGroup
+		for name, id := range m.n.replicator.peerSessions() {
+			next[name] = state{id, trusted, all}
+			if next[name] != lastReport[name] {
+				calls.Go(func() { m.exchangeReports(ctx, name) })
+			}
+		}
+		calls.Wait()
+		lastReport = next
+	})
+}
+
+// exchangeReports sends this node's report to the named node, and learns from the report that comes back.
+func (m *membership) exchangeReports(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, reportExchangeTimeout)
+	defer cancel()
+	theirs, err := m.cfg.Share(ctx, name, m.addrOf(name), m.n.Report())
+	if err != nil {
+		m.n.log.Debug("another node has not taken the report on tokens", "node", name, "error", err)
+		return
+	}
+	m.n.Learn(theirs, "")
+}
+
+// peerSessions returns the sessions with other nodes, by name.
+func (r *replicator) peerSessions() map[string]replication.PeerID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ids := make(map[string]replication.PeerID, len(r.nodeSessions))
+	for name, s := range r.nodeSessions {
+		ids[name] = s.id
+	}
+	return ids
+}
+
+// putTokenStats adds the trusted token statistics to a batch of the journal, if they have changed.
+func (n *Node) putTokenStats(b *journal.Batch) {
+	if seen, changed := n.tokenStats.trusted.Marshal(); changed {
+		n.putLargeValue(b, metaSeenClaims, seen)
+	}
+}

@@ -1,0 +1,96 @@
+package node
+
+import (
+	"errors"
+
+	"github.com/revokd/revokd/internal/revocation"
+)
+
+// ErrLockout: the revocation would also refuse the next login, because the token of the request does not say when it
+// was issued. Nothing was written.
+var ErrLockout = errors.New("the next login would be refused too: " + revocation.UndatedAdvice(0))
+
+// noMatchNotes returns warnings if the tokens seen so far show that a request matches none: they lack the claim that it
+// names, or its id has lost digits. by may be nil.
+func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocation.Note) {
+	// No warning is due for lifting a rule, or for a request whose ids were taken from an actual token.
+	if r.Action != revocation.Revoke && r.Action != revocation.Block || r.Token != nil {
+		return nil
+	}
+
+	// A note that the request matches no token makes a logout report an error. The statistics in tokenStats.all include
+	// what any client claims to have seen, so a client could lie to make the logouts of others fail. The note is
+	// therefore added only if the trusted statistics, or those that this writer has sent itself, confirm it.
+	policy := n.Policy()
+	place := revocation.Place{Match: r.Match, Also: r.Also}
+	lacksClaim := func(s *revocation.Seen) bool {
+		_, ok := s.Lacking(policy, place)
+		return ok
+	}
+	if note, ok := n.tokenStats.all.Lacking(policy, place); ok && n.tokenStats.reliablyShows(by, lacksClaim) {
+		notes = append(notes, note)
+	}
+
+	// An id that has been through a floating-point number may have lost digits. Void means that the note says "matches
+	// no token", which needs reliable evidence as above.
+	misprinted := func(s *revocation.Seen) bool {
+		note, _ := s.Misprinted(policy, r.Match)
+		return note.Void()
+	}
+	note, ok := n.tokenStats.all.Misprinted(policy, r.Match)
+	if ok && (!note.Void() || n.tokenStats.reliablyShows(by, misprinted)) {
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// addAdvice adds notes to a plan and corrects its UsableAfter, based on the tokens that the node has seen and on the
+// other rules in force. It never refuses the request: anybody can influence which tokens the node sees, and could
+// otherwise make the logouts of others fail.
+func (n *Node) addAdvice(r *revocation.Request, plan *revocation.Plan, by *Writer) {
+	policy := n.Policy()
+	main := plan.Main()
+	now := n.Now()
+
+	// Warn if tokens have several claims for the user, session, client or tenant, and the request matches only one.
+	if note, ok := n.tokenStats.all.SeveralFor(policy, r); ok {
+		plan.Notes = append(plan.Notes, note)
+	}
+
+	// Promise no time for the next login if the cutoff may reject that login too.
+	nextLogin := n.tokenStats.all.Outlook(policy, main, now)
+	if nextLogin.Note.Kind != "" {
+		plan.Notes = append(plan.Notes, nextLogin.Note)
+	}
+	doubtful := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
+	if nextLogin.Doubtful && n.tokenStats.reliablyShows(by, doubtful) {
+		plan.UsableAfter = 0
+	}
+
+	// Raise or clear UsableAfter if another rule, such as a block, would reject the next login.
+	n.table.Passes(plan, now)
+}
+
+// addWithdrawalAdvice adds a note to the plan of a withdrawal if it leaves a cutoff that may reject the next login.
+func (n *Node) addWithdrawalAdvice(r *revocation.Request, plan *revocation.Plan) {
+	if plan.UsableAfter == 0 || r.Token != nil { // only the withdrawal of a session or jti leaves a cutoff
+		return
+	}
+	cutoff := revocation.Revocation{Match: plan.Main().Match, Class: revocation.ClassIssuedBefore}
+	if nextLogin := n.tokenStats.all.Outlook(n.Policy(), cutoff, n.Now()); nextLogin.Note.Kind != "" {
+		plan.Notes = append(plan.Notes, nextLogin.Note)
+	}
+}
+
+// warnIfLockedOut logs a warning, once per run, if a cutoff has rejected a token without an issue time. Such a token
+// may be a new login.
+func (n *Node) warnIfLockedOut(c *revocation.Claims, v *revocation.Verdict) {
+	if v.Status != revocation.Revoked || v.Rule.Class != revocation.ClassIssuedBefore {
+		return
+	}
+	if _, dated := n.Policy().IssuedAt(c); !dated && n.warnedLockout.CompareAndSwap(false, true) {
+		n.log.Warn("the node refuses a token that may be a new login: the token has no iat, and its user was " +
+			"logged out everywhere; add iat to the tokens, start the node with --token-lifetime, " +
+			"or let them in with revokd withdraw")
+	}
+}

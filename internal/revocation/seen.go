@@ -1,0 +1,273 @@
+package revocation
+
+import (
+	"encoding/json"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// A [Seen] tracks at most maxSeenIssuers issuers, and maxSeenNames claim names in each list of an issuer. It ignores
+// further ones.
+const (
+	maxSeenIssuers = 32
+	maxSeenNames   = 64
+)
+
+// Seen collects statistics of verified tokens: for each issuer of the policy the names of their claims, the format and
+// length of the ids, and whether the tokens have iat. It keeps no values. Nodes need it because a revocation by a claim
+// that no token has would succeed without any effect.
+//
+// A write that may miss its tokens, or may reject the next login, gets a [Note]. Seen is only a sample, so it takes
+// more to fail a logout: see seen_sure.go, [Seen.Lacking], [Seen.Misprinted] and [Outlook].
+//
+// Methods may be called concurrently.
+type Seen struct {
+	// OnCutShort is called with a warning when a lifetime setting ends tokens before their exp, at most twice a day for
+	// each issuer. It must be set before the first use, and must not call methods of the Seen. It may be nil.
+	OnCutShort func(warning string)
+
+	mu         sync.Mutex
+	issuers    map[string]*seenTokens // by [Policy.seenKey]
+	needsSave  bool                   // there is something new to save since the last Marshal
+	hasNewKind bool                   // an issuer has gained a further [tokenKind] since the last Marshal
+}
+
+// seenTokens describes the tokens of one issuer. Its exported fields are stored and sent as JSON, so their names must
+// not change.
+type seenTokens struct {
+	Names           []string            // the claims seen that this package knows, such as sub or user_id; sorted
+	Forms           map[string]idFormat // by claim: the id formats of users, sessions, clients, tenants and tokens
+	otherNames      []string            // all other claims, sorted; not saved, because anybody can invent such names
+	otherNamesValid bool                // a token has arrived since the process started, so otherNames is meaningful
+	Dated           bool                // some tokens have iat
+	Floats          bool                // some claim was a string holding a float that may have lost digits
+	Undated         time.Duration       // the longest remaining lifetime of a token without iat; 0 if there was none
+	Actors          *seenTokens         // Names and Forms of the parties in the act claim; nil if there were none
+
+	Rounded   bool // some user ids are floats of at least 2^53, which may have lost digits
+	Unrounded bool // some user ids are not such floats
+
+	// Users says which formats of user ids belong to one user, and which to many.
+	Users userFormats `json:",omitzero"`
+	// Lengths has, for each id claim, the set of lengths that its values had, as bits from [lengthBit]. It is indexed
+	// like knownClaims.
+	Lengths [placeTenant + 1]uint64 `json:",omitzero"`
+
+	Kinds []tokenKind `json:",omitempty"` // the kinds of tokens that people use, sorted by Until
+
+	recent recentTokens
+
+	Roles        [len(rolePlaces)]seenRole // the claims that name the user, session, client and tenant
+	UndatedUntil int64                     // by this time the tokens without iat have expired, in Unix milliseconds
+
+	// CutAge is the age at which a lifetime setting ends some tokens before their exp, and CutSeen is the Unix time at
+	// which such a token was seen. Both are in milliseconds.
+	CutAge, CutSeen int64 `json:",omitempty"`
+
+	// integerClaims are the claims that had a whole number in every token since the process started. It is nil before
+	// the first token.
+	integerClaims []string
+}
+
+// NewSeen returns an empty Seen.
+func NewSeen() *Seen { return &Seen{issuers: map[string]*seenTokens{}} }
+
+// Add records a token with a valid signature, and its actors. now is the wall clock in Unix milliseconds.
+func (s *Seen) Add(p *Policy, c *Claims, now int64) { s.AddAs(p, c, 0, now) }
+
+// Use is a set of facts on how a token was presented. It is empty for a check.
+type Use uint8
+
+// The elements of a [Use].
+const (
+	AsRefresh Use = 1 << iota // as a refresh token, even if its claims do not say that it is one
+	InLogout                  // to be logged out
+)
+
+// AddAs is like [Seen.Add], for any use of the token.
+func (s *Seen) AddAs(p *Policy, c *Claims, use Use, now int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if t := s.addClaims(p, c); t != nil {
+		s.recordRoles(t, c)
+		s.recordTimes(t, p, c, now)
+		t.narrowIntegerClaims(func(claim string) bool {
+			_, ok := c.Lookup(claim).Version()
+			return ok
+		})
+		s.recordKind(t, p, c, use, now)
+	}
+
+	// An actor counts for its own issuer, which may differ from that of the token.
+	for _, a := range c.actors() {
+		if t := s.addClaims(p, a.withRoleClaims(p.settings(a.Issuer()))); t != nil {
+			if t.Actors == nil {
+				t.Actors = &seenTokens{}
+			}
+			s.recordNamesAndFormats(t.Actors, a)
+		}
+	}
+}
+
+// addClaims records the claims of c under its issuer and returns that entry. It returns nil if the issuer is not
+// configured, or would exceed maxSeenIssuers. The caller holds s.mu.
+func (s *Seen) addClaims(p *Policy, c *Claims) *seenTokens {
+	name, ok := p.seenKey(c.Issuer())
+	if !ok {
+		return nil
+	}
+	t := s.ensureEntry(name)
+	if t != nil {
+		s.recordNamesAndFormats(t, c)
+		s.recordUsableIDs(t, c, p.settings(c.Issuer()))
+		s.recordUserRounding(t, c, p.settings(c.Issuer()))
+	}
+	return t
+}
+
+// ensureEntry returns the entry with this key, and creates it if necessary. It returns nil if a new one would exceed
+// maxSeenIssuers. The caller holds s.mu.
+func (s *Seen) ensureEntry(name string) *seenTokens {
+	if s.issuers[name] == nil && len(s.issuers) < maxSeenIssuers {
+		s.issuers[strings.Clone(name)] = &seenTokens{}
+		s.needsSave = true
+	}
+	return s.issuers[name]
+}
+
+// setFlag sets *flag if found is true, and marks s as changed if the flag was clear. The caller holds s.mu.
+func (s *Seen) setFlag(flag *bool, found bool) {
+	if found && !*flag {
+		*flag = true
+		s.needsSave = true
+	}
+}
+
+// addBits adds bits to the bit set *set, and marks s as changed if any was new. The caller holds s.mu.
+func addBits[T idFormat | uint64](s *Seen, set *T, bits T) {
+	s.needsSave = s.needsSave || bits&^*set != 0
+	*set |= bits
+}
+
+// recordNamesAndFormats adds the names of c's claims, and the formats of its ids, to t. The caller holds s.mu.
+func (s *Seen) recordNamesAndFormats(t *seenTokens, c *Claims) {
+	t.otherNamesValid = true
+
+	for i := range c.known[:placeKID] {
+		// Record the name only if the token itself has it. If user_id has stood in for a missing sub, for example, then
+		// the token does not have sub.
+		if c.known[i].kind != KindMissing && (i > placeTenant || c.fallbackRanks[i] == 0) {
+			s.addName(t, knownClaims[i])
+		}
+		if i >= placeUser && i <= placeTenant {
+			s.addFormat(t, knownClaims[i], idFormatOf(c.known[i]))
+			addBits(s, &t.Lengths[i], lengthBit(c.known[i]))
+			s.setFlag(&t.Floats, isInexactFloat(c.known[i]))
+		}
+	}
+
+	for i := range c.others {
+		s.addName(t, c.others[i].name)
+		s.setFlag(&t.Floats, isInexactFloat(c.others[i].value))
+	}
+}
+
+// addFormat records that the claim name has had an id of the format f. The caller holds s.mu.
+func (s *Seen) addFormat(t *seenTokens, name string, f idFormat) {
+	if t.Forms[name]|f == t.Forms[name] {
+		return
+	}
+	if t.Forms == nil {
+		t.Forms = map[string]idFormat{}
+	}
+	t.Forms[name] |= f
+	s.needsSave = true
+}
+
+// addName records the name of a claim in t.Names if this package knows it, and otherwise in t.otherNames. t.otherNames
+// is not saved, so only a new name in t.Names marks s as changed. The caller holds s.mu.
+func (s *Seen) addName(t *seenTokens, name string) {
+	_, rank := fallbackFor(name)
+	known := rank != 0 || knownIndex(name) >= 0
+	list := &t.otherNames
+	if known {
+		list = &t.Names
+	}
+	if i, found := slices.BinarySearch(*list, name); !found && len(*list) < maxSeenNames {
+		*list = slices.Insert(*list, i, strings.Clone(name))
+		s.needsSave = s.needsSave || known
+	}
+}
+
+// seenKey returns the key of an issuer in Seen.issuers: its name or pattern in the policy, or "" if p.Together is set.
+// ok is false if the issuer is not configured.
+func (p *Policy) seenKey(issuer string) (name string, ok bool) {
+	if p.Together {
+		return "", true
+	}
+	return p.listedName(issuer)
+}
+
+// entriesFor iterates over the entry of the issuer that m names, or over those of all configured issuers if m has no
+// iss. It skips entries that are left over from another policy. The caller holds s.mu.
+func (s *Seen) entriesFor(p *Policy, m Match) iter.Seq2[string, *seenTokens] {
+	return func(yield func(string, *seenTokens) bool) {
+		iss, named := m.Get("iss")
+		wanted, known := p.seenKey(iss.s)
+		for name, t := range s.issuers {
+			entry, ok := p.seenKey(name)
+			if ok && entry == name && (!named || known && name == wanted) && !yield(name, t) {
+				return
+			}
+		}
+	}
+}
+
+// mayHaveClaim reports whether any token had the claim, or one that stands in for it, as user_id does for sub. If that
+// is unknown, because t.otherNames was lost in a restart or is full, it returns true.
+func (t *seenTokens) mayHaveClaim(name string) bool {
+	place := knownIndex(name)
+	if _, rank := fallbackFor(name); place < 0 && rank == 0 {
+		return !t.otherNamesValid || len(t.otherNames) == maxSeenNames || slices.Contains(t.otherNames, name)
+	}
+	return slices.ContainsFunc(t.Names, func(seen string) bool {
+		to, rank := fallbackFor(seen)
+		return seen == name || rank != 0 && to == place
+	})
+}
+
+// Marshal returns s as JSON. If s has nothing new to save since the last call, it returns nil and false.
+func (s *Seen) Marshal() (b []byte, changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.needsSave {
+		return nil, false
+	}
+	s.needsSave = false
+	s.hasNewKind = false
+	b, err := json.Marshal(s.issuers)
+	return b, err == nil
+}
+
+// Unmarshal loads the output of [Seen.Marshal], for the issuers of which s knows nothing yet. It ignores data that it
+// cannot parse, because s learns again from the next tokens. Until then, writes go without all that [Seen] contributes:
+// its warnings, and its refusals of logouts that seem to miss their tokens or to reject the next login.
+func (s *Seen) Unmarshal(b []byte) {
+	var issuers map[string]*seenTokens
+	if json.Unmarshal(b, &issuers) != nil {
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, t := range issuers {
+		if t != nil && s.issuers[name] == nil {
+			t.CutSeen = 0 // drop the warning, because the lifetime may have been raised since
+			s.issuers[name] = t
+		}
+	}
+}

@@ -105,6 +105,7 @@ var imports = map[string]string{
 	"ttlstore":                         "bloom",
 	"bloom":                            "",
 	"internal/shared/atomicfile":       "internal/shared/platform",
+	"internal/shared/backoff":          "",
 	"internal/shared/platform":         "",
 	"internal/shared/nowait":           "",
 	"internal/shared/vouch":            "",

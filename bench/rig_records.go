@@ -28,7 +28,7 @@ func cutoffs(planner *revocation.Table) recordMaker {
 func denies(key revocation.Key, of int) recordMaker {
 	shape := revocation.Shape{Names: []string{"iss", shapes[of]}}
 	names, _ := revocation.NewRing(key).Names(shape, 0) // the ring has the key
-	tweak := shape.Tweak(revocation.ClassDeny)
+	tweak := revocation.Tweak(shape, revocation.ClassDeny)
 	record := revocation.Record{
 		Shape: shape.ID(), Class: revocation.ClassDeny,
 		Value: cutoff.UnixMilli(), ExpiresAt: uint32(started.Add(lifetime).Unix()),

@@ -252,7 +252,7 @@ func newClient(cfg Config) *Client {
 	c.detached.running = make(map[*detachedWrite]struct{})
 	c.watch.init()
 	c.reports.late.FromProvider = c.reports.isProvider
-	c.reports.seen = revocation.NewSeen()
+	c.reports.seen = revocation.NewTokenStats()
 	c.reports.wake = make(chan struct{}, 1)
 	c.fresh.Store(&view.Freshness{})
 	return c

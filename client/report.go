@@ -25,7 +25,7 @@ const (
 // to warn when a logout matches no token, or would reject the next login too. Claim values are never sent.
 type reports struct {
 	sampler revocation.Sampler
-	seen    *revocation.Seen
+	seen    *revocation.TokenStats
 	wake    chan struct{} // signaled by tick, at most once in sampleInterval
 
 	mu         sync.Mutex

@@ -212,7 +212,7 @@ func (w *watch) kind(c *Client, id kindID) kind {
 	if !ok {
 		return kind{list: -1}
 	}
-	k := kind{list: w.listOf(table.Ring(), id.key, &shape), tweak: shape.Tweak(id.class)}
+	k := kind{list: w.listOf(table.Ring(), id.key, &shape), tweak: revocation.Tweak(shape, id.class)}
 	if len(w.kinds) < 4*maxLists {
 		w.kinds[id] = k
 	}

@@ -143,7 +143,7 @@ func New(cfg Config) (*Node, error) {
 	n.idempotency = newIdempotencyCache()
 	n.ring = newRingState()
 	n.checkSampler.recent = revocation.NewSample(maxSampledChecks)
-	n.tokenStats.trusted, n.tokenStats.all = revocation.NewSeen(), revocation.NewSeen()
+	n.tokenStats.trusted, n.tokenStats.all = revocation.NewTokenStats(), revocation.NewTokenStats()
 	n.checkSampler.budget.Store(maxSampleBurst)
 	n.replicator = newReplicator(n)
 	n.resetClockGuard(time.Time{})

@@ -96,7 +96,7 @@ func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *r
 // checkSeenLifetimes returns an error if the configured policy would refuse tokens that the node has accepted under the
 // stored one. The operator should learn that at the start, and not from the users.
 func (n *Node) checkSeenLifetimes(configured revocation.Policy, stored *revocation.Policy) error {
-	seen := revocation.NewSeen()
+	seen := revocation.NewTokenStats()
 	b, _ := n.getLargeValue(metaSeenClaims)
 	seen.Unmarshal(b)
 	return cmp.Or(configured.Validate(), seen.NewlyRefused(stored, &configured))

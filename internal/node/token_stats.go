@@ -26,8 +26,8 @@ const (
 // for any writer. But a note that says "matches no token", which makes a logout report an error, they can cause only
 // for its own writes.
 type tokenStats struct {
-	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
-	all     *revocation.Seen // with those reports
+	trusted *revocation.TokenStats // without the reports of limited credentials; only this is stored in the journal
+	all     *revocation.TokenStats // with those reports
 	// checkedKinds and rotatedKinds have the kinds of tokens that were checked, and rotated, since the last tick. The
 	// first token of each kind is always added to the statistics.
 	checkedKinds, rotatedKinds revocation.Variety
@@ -39,15 +39,15 @@ type tokenStats struct {
 // reporter is a limited credential with what it has reported.
 type reporter struct {
 	name string // its Writer.ID
-	seen *revocation.Seen
+	seen *revocation.TokenStats
 }
 
 // reportedBy returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if
 // necessary.
-func (s *tokenStats) reportedBy(name string) *revocation.Seen {
+func (s *tokenStats) reportedBy(name string) *revocation.TokenStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := reporter{name, revocation.NewSeen()}
+	r := reporter{name, revocation.NewTokenStats()}
 	if i := slices.IndexFunc(s.reporters, func(r reporter) bool { return r.name == name }); i >= 0 {
 		r = s.reporters[i]
 		s.reporters = slices.Delete(s.reporters, i, i+1)
@@ -60,7 +60,7 @@ func (s *tokenStats) reportedBy(name string) *revocation.Seen {
 
 // reliablyShows reports whether finding is true of statistics that no other limited credential can have forged:
 // s.trusted, or the own reports of the writer by. by may be nil.
-func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.Seen) bool) bool {
+func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.TokenStats) bool) bool {
 	if finding(s.trusted) {
 		return true
 	}
@@ -98,13 +98,13 @@ func (n *Node) statsClock() int64 {
 // because either they or c have no session id, and whether c's login is sure to have one. by may be nil.
 func (n *Node) RefreshSurvives(c *revocation.Claims, by *Writer) (maybe, sure bool) {
 	policy, now := n.Policy(), n.Now()
-	proves := func(s *revocation.Seen) bool { return s.RefreshSurvives(policy, c, true, now) }
+	proves := func(s *revocation.TokenStats) bool { return s.RefreshSurvives(policy, c, true, now) }
 	return n.tokenStats.all.RefreshSurvives(policy, c, false, now), n.tokenStats.reliablyShows(by, proves)
 }
 
 // SureMiss says why r, the cutoff for a user, is sure to leave tokens of that user valid, or returns "". by may be nil.
 func (n *Node) SureMiss(r *revocation.Request, by *Writer) (why string) {
-	n.tokenStats.reliablyShows(by, func(s *revocation.Seen) bool {
+	n.tokenStats.reliablyShows(by, func(s *revocation.TokenStats) bool {
 		why = s.SureMiss(n.Policy(), r, n.Now())
 		return why != ""
 	})
@@ -114,14 +114,14 @@ func (n *Node) SureMiss(r *revocation.Request, by *Writer) (why string) {
 // Lead returns how many milliseconds ahead the node puts a cutoff for m, because it has seen that the issuer's clock is
 // fast, or 0. by may be nil.
 func (n *Node) Lead(m revocation.Match, by *Writer) (lead int64) {
-	n.tokenStats.reliablyShows(by, func(s *revocation.Seen) bool {
+	n.tokenStats.reliablyShows(by, func(s *revocation.TokenStats) bool {
 		lead = max(lead, s.Lead(n.Policy(), m, n.statsClock()))
 		return false // ask the writer's own reports too
 	})
 	return lead
 }
 
-// Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.ReportAt].
+// Report describes the tokens that a node or a client replica has seen: see [revocation.TokenStats.ReportAt].
 type Report struct {
 	Seen []byte // the encoded statistics that the sender trusts
 	// Hearsay is like Seen, but includes the less trusted reports of credentials that may not revoke every user.

@@ -87,7 +87,7 @@ func (n *Node) spell(r *revocation.Request, by *Writer, wall, filtered int64) (r
 		fitted := *r
 		fitted.Also = slices.Concat(r.Also, seen.SameUser(policy, r))
 		if r.IssuedBefore == 0 { // a cutoff with a time of its own is taken as it is
-			locksOut := func(s *revocation.Seen) bool { return s.Outlook(policy, main, filtered).Sure }
+			locksOut := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, filtered).Sure }
 			if r.Token == nil && !r.Reported && n.tokenStats.reliablyShows(by, locksOut) && locksOut(n.tokenStats.all) {
 				return revocation.Plan{}, ErrLockout
 			}

@@ -23,7 +23,7 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 	// therefore added only if the trusted statistics, or those that this writer has sent itself, confirm it.
 	policy := n.Policy()
 	place := revocation.Place{Match: r.Match, Also: r.Also}
-	lacksClaim := func(s *revocation.Seen) bool {
+	lacksClaim := func(s *revocation.TokenStats) bool {
 		_, ok := s.Lacking(policy, place)
 		return ok
 	}
@@ -33,7 +33,7 @@ func (n *Node) noMatchNotes(r *revocation.Request, by *Writer) (notes []revocati
 
 	// An id that has been through a floating-point number may have lost digits. Void means that the note says "matches
 	// no token", which needs reliable evidence as above.
-	misprinted := func(s *revocation.Seen) bool {
+	misprinted := func(s *revocation.TokenStats) bool {
 		note, _ := s.Misprinted(policy, r.Match)
 		return note.Void()
 	}
@@ -62,7 +62,7 @@ func (n *Node) addAdvice(r *revocation.Request, plan *revocation.Plan, by *Write
 	if nextLogin.Note.Kind != "" {
 		plan.Notes = append(plan.Notes, nextLogin.Note)
 	}
-	doubtful := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
+	doubtful := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, now).Doubtful }
 	if nextLogin.Doubtful && n.tokenStats.reliablyShows(by, doubtful) {
 		plan.UsableAfter = 0
 	}

@@ -30,7 +30,7 @@ func (n *Node) Sandbox() (*Sandbox, error) {
 	s := &Node{cfg: n.cfg, log: hclog.NewNullLogger(), table: table, replicator: n.replicator, members: n.members}
 	s.now.Store(n.Now())
 	s.caughtUp.Store(true)
-	s.tokenStats.trusted, s.tokenStats.all = revocation.NewSeen(), revocation.NewSeen()
+	s.tokenStats.trusted, s.tokenStats.all = revocation.NewTokenStats(), revocation.NewTokenStats()
 	s.Learn(n.Report(), "")
 	return &Sandbox{s, n}, nil
 }

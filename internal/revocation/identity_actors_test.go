@@ -394,7 +394,7 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, match: "uid=2", wantNote: true},
 	} {
 		// Let the statistics see the token, and confirm whether the write really misses it.
-		table, seen := newTable(t, c.policy), NewSeen()
+		table, seen := newTable(t, c.policy), NewTokenStats()
 		token := claims(t, datedPayload(c.token))
 		seen.Add(table.Policy(), token, t0)
 		applyRequest(t, table, Request{Match: match(t, c.match)}, t0)
@@ -404,9 +404,9 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 
 		// The note is the same before and after a restart.
 		state, _ := seen.Marshal()
-		restored := NewSeen()
+		restored := NewTokenStats()
 		restored.Unmarshal(state)
-		for _, seen := range []*Seen{seen, restored} {
+		for _, seen := range []*TokenStats{seen, restored} {
 			note, hasNote := seen.Unmatched(table.Policy(), match(t, c.match))
 			if hasNote != c.wantNote {
 				t.Errorf("Unmatched(%s) after seeing %s = %+v, want a note: %v", c.match, c.token, note, c.wantNote)
@@ -502,7 +502,7 @@ func tokenWithActor(t *testing.T) (table *Table, token *Claims, wantMatches map[
 func TestSeenIncludesClaimsOfActors(t *testing.T) {
 	// The user is the number 42, so only the actor shows that ids can be words, or be in uid and client_id.
 	table, token, matches := tokenWithActor(t)
-	seen := NewSeen()
+	seen := NewTokenStats()
 	seen.Add(table.Policy(), token, t0)
 
 	for text := range matches {
@@ -548,7 +548,7 @@ func TestBaseFingerprintsIncludeActors(t *testing.T) {
 		}
 		found := 0
 		for _, base := range names.AppendBases(nil, token) {
-			if base.Xor(r.Shape.Tweak(r.Class)) == table.Record(r).Fingerprint {
+			if base.Xor(Tweak(r.Shape, r.Class)) == table.Record(r).Fingerprint {
 				found++
 			}
 		}
@@ -574,7 +574,7 @@ func TestActorMatchesUserAndClientClaimsTogether(t *testing.T) {
 
 	// The token's base fingerprints must include that of the record, which is its fingerprint without the Tweak.
 	token := claims(t, datedPayload(`"uid":"ann","app":"web","act":{"sub":"planner","client_id":"x"}`))
-	want := table.Record(r).Fingerprint.Xor(r.Shape.Tweak(r.Class))
+	want := table.Record(r).Fingerprint.Xor(Tweak(r.Shape, r.Class))
 	if !slices.Contains(names.AppendBases(nil, token), want) {
 		t.Errorf("AppendBases lacks the base of the record, want it to contain %v", want)
 	}

@@ -137,7 +137,7 @@ func TestLateFallbacksNeedNoFurtherRecords(t *testing.T) {
 		},
 	} {
 		// Plan and store the request on a node that has seen all four tokens.
-		table, seen := newTable(t, oneDomainPolicy), NewSeen()
+		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
 		all := []string{phone, laptop, other, bare}
 		for _, claims := range all {
 			seen.Add(policy, datedClaims(t, claims), t0)
@@ -204,7 +204,7 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 		policy := newTable(t, c.policy).Policy()
 
 		// Ask statistics that were saved and loaded again, so that the note is known to work after a restart too.
-		before, seen := NewSeen(), NewSeen()
+		before, seen := NewTokenStats(), NewTokenStats()
 		before.Add(policy, datedClaims(t, c.claims), t0)
 		stored, _ := before.Marshal()
 		seen.Unmarshal(stored)
@@ -290,17 +290,17 @@ func TestGinJWTUserDoesNotDependOnOrderOfSetters(t *testing.T) {
 	}
 }
 
-// "identity" names the user only beside orig_iat, as in tokens of gin-jwt. Without it Seen must notice that the tokens
+// "identity" names the user only beside orig_iat, as in tokens of gin-jwt. Without it TokenStats must notice that the tokens
 // name no user at all, so that the revocation of a user gets a warning.
 func TestSeenFindsNoUserInIdentityWithoutOrigIAT(t *testing.T) {
 	// Each token maps to whether it lacks a user. lackingRole returns a negative role if none is lacking.
 	for claims, want := range map[string]bool{
 		`"account":"bob","identity":"admin"`: true, `"identity":"bob","orig_iat":1`: false,
 	} {
-		table, seen := newTable(t, oneDomainPolicy), NewSeen()
+		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
 		seen.Add(table.Policy(), datedClaims(t, claims), t0)
 		if role, _ := seen.lackingRole(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
-			t.Errorf("after seeing %s, Seen finds that tokens lack a user = %v, want %v", claims, !want, want)
+			t.Errorf("after seeing %s, TokenStats finds that tokens lack a user = %v, want %v", claims, !want, want)
 		}
 	}
 }

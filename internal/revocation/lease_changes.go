@@ -151,7 +151,7 @@ func (c *Changes) logMerge(r *Record, s *shape) {
 		return
 	}
 
-	// A fingerprint is the hash of the match XORed with a constant for the shape and class ([Shape.Tweak]). Undo that,
+	// A fingerprint is the hash of the match XORed with a constant for the shape and class ([Tweak]). Undo that,
 	// to get the hash. In a part, the low half is that of the hash already.
 	low := r.Fingerprint.Lo
 	if !r.IsPart() {

@@ -366,7 +366,7 @@ func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
 			continue
 		}
 
-		seen := NewSeen()
+		seen := NewTokenStats()
 		logout := &Request{Match: must(ParseMatch("sub=u"))}
 		for notes, date := range []int64{c.want / 1000, c.want/1000 + 1} {
 			seen.Add(table.Policy(), claims(t, fmt.Sprintf(c.layout, date)), wall)

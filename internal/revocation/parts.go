@@ -238,7 +238,7 @@ func (p parent) partFingerprint(to partPath) Fingerprint {
 type parents [2]parent
 
 // parentsOf returns the [parents] of the record with these claim values. starts has the hash state after the shape's
-// claim names, for each key slot, and tweak is the record's [Shape.Tweak].
+// claim names, for each key slot, and tweak is the record's [Tweak].
 func (v *snapshot) parentsOf(starts *[2]sip, values []*Value, tweak Fingerprint) (list parents) {
 	for keySlot := range list {
 		if v.ring.keys[keySlot].key != (Key{}) {

@@ -152,7 +152,7 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			c.payload["iss"], c.payload["sub"] = "a", "ann"
 			old, next := token(t, t0-1, c.payload), token(t, t0+1000, c.payload)
 			n := &testNode{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}
-			seen := NewSeen()
+			seen := NewTokenStats()
 			seen.Add(n.Policy(), old, t0)
 			for _, r := range c.writes(n.Policy(), old) {
 				plan, err := n.SpellFor(seen, r, t0, t0)

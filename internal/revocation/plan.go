@@ -30,7 +30,7 @@ func (t *Table) Spell(r Request, wall, filtered int64) (Plan, error) {
 
 // SpellFor is like [Table.Spell], but also uses seen, the statistics of the tokens checked so far. It warns if such
 // tokens outlive the revocation. seen may be nil.
-func (t *Table) SpellFor(seen *Seen, r Request, wall, filtered int64) (Plan, error) {
+func (t *Table) SpellFor(seen *TokenStats, r Request, wall, filtered int64) (Plan, error) {
 	// A request that selects stored records by fingerprint has no match to plan.
 	if len(r.Records) > 0 {
 		return t.planRecords(&r, wall, filtered)

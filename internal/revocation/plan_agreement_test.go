@@ -57,7 +57,7 @@ func checkAllWays(t testing.TB, table *Table, c *Claims, now int64) Verdict {
 	// lead to the revoking rule too.
 	names, _ := table.Ring().Names(*v.Rule.Shape, 0)
 	if !slices.ContainsFunc(names.AppendBases(nil, c), func(base Fingerprint) bool {
-		r, ok := table.Get(base.Xor(v.Rule.Shape.Tweak(v.Rule.Class)), now)
+		r, ok := table.Get(base.Xor(Tweak(*v.Rule.Shape, v.Rule.Class)), now)
 		return ok && r.Class == v.Rule.Class
 	}) {
 		t.Errorf("AppendBases() leads to no record of %s, want the one that revoked the token", v.Rule.Shape)

@@ -16,7 +16,7 @@ const NoteOutlived = "outlived"
 
 // extendRetention extends the records of plan until r.Token can no longer be Active, and adds a [NoteOutlived] if it
 // cannot. It also adds that note if seen, which may be nil, knows of other matching tokens that outlive the records.
-func (p *Policy) extendRetention(plan *Plan, r *Request, seen *Seen, now clocks) {
+func (p *Policy) extendRetention(plan *Plan, r *Request, seen *TokenStats, now clocks) {
 	main := plan.Main()
 	if r.Token != nil && !p.extendRetentionForToken(plan, r, now) {
 		return
@@ -83,7 +83,7 @@ func (p *Policy) extendRetentionForToken(plan *Plan, r *Request, now clocks) boo
 
 // hasUndatedTokensOutliving reports whether s has seen tokens without iat that m may match, that live longer than their
 // issuer's settings allow, and that may still be valid at until. Times are Unix milliseconds.
-func (s *Seen) hasUndatedTokensOutliving(p *Policy, m Match, until, now int64) bool {
+func (s *TokenStats) hasUndatedTokensOutliving(p *Policy, m Match, until, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -109,7 +109,7 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 		// The seen token has iat, so a check rejects it once it is too old.
 		{iat: t0 / 1000, days: 500, r: Request{Match: match(t, "sub=u")}, want: false},
 	} {
-		table, seen := newTable(t, oneDomainPolicy), NewSeen()
+		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
 		seen.Add(table.Policy(),
 			token(t, t0, map[string]any{"sub": "u", "iat": c.iat, "exp": (t0 + c.days*day) / 1000}), t0)
 

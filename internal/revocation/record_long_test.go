@@ -285,7 +285,7 @@ func TestNodeWarnsOnceOfTokensThatEndEarly(t *testing.T) {
 		// Only a replica sees the token, and reports it to the node three times. logged gets the warnings in the
 		// wording of CutShort, which puts "some" in front.
 		var logged []string
-		replica, node := NewSeen(), NewSeen()
+		replica, node := NewTokenStats(), NewTokenStats()
 		node.OnCutShort = func(text string) { logged = append(logged, "some "+text) }
 		for i := range int64(3) {
 			replica.Add(c.policy, c.token, t0+i)

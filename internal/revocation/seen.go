@@ -9,24 +9,24 @@ import (
 	"time"
 )
 
-// A [Seen] tracks at most maxSeenIssuers issuers, and maxSeenNames claim names in each list of an issuer. It ignores
+// A [TokenStats] tracks at most maxSeenIssuers issuers, and maxSeenNames claim names in each list of an issuer. It ignores
 // further ones.
 const (
 	maxSeenIssuers = 32
 	maxSeenNames   = 64
 )
 
-// Seen collects statistics of verified tokens: for each issuer of the policy the names of their claims, the format and
+// TokenStats collects statistics of verified tokens: for each issuer of the policy the names of their claims, the format and
 // length of the ids, and whether the tokens have iat. It keeps no values. Nodes need it because a revocation by a claim
 // that no token has would succeed without any effect.
 //
-// A write that may miss its tokens, or may reject the next login, gets a [Note]. Seen is only a sample, so it takes
-// more to fail a logout: see seen_sure.go, [Seen.Lacking], [Seen.Misprinted] and [Outlook].
+// A write that may miss its tokens, or may reject the next login, gets a [Note]. TokenStats is only a sample, so it takes
+// more to fail a logout: see seen_sure.go, [TokenStats.Lacking], [TokenStats.Misprinted] and [Outlook].
 //
 // Methods may be called concurrently.
-type Seen struct {
+type TokenStats struct {
 	// OnCutShort is called with a warning when a lifetime setting ends tokens before their exp, at most twice a day for
-	// each issuer. It must be set before the first use, and must not call methods of the Seen. It may be nil.
+	// each issuer. It must be set before the first use, and must not call methods of the TokenStats. It may be nil.
 	OnCutShort func(warning string)
 
 	mu         sync.Mutex
@@ -72,11 +72,11 @@ type seenTokens struct {
 	integerClaims []string
 }
 
-// NewSeen returns an empty Seen.
-func NewSeen() *Seen { return &Seen{issuers: map[string]*seenTokens{}} }
+// NewTokenStats returns an empty TokenStats.
+func NewTokenStats() *TokenStats { return &TokenStats{issuers: map[string]*seenTokens{}} }
 
 // Add records a token with a valid signature, and its actors. now is the wall clock in Unix milliseconds.
-func (s *Seen) Add(p *Policy, c *Claims, now int64) { s.AddAs(p, c, 0, now) }
+func (s *TokenStats) Add(p *Policy, c *Claims, now int64) { s.AddAs(p, c, 0, now) }
 
 // Use is a set of facts on how a token was presented. It is empty for a check.
 type Use uint8
@@ -87,8 +87,8 @@ const (
 	InLogout                  // to be logged out
 )
 
-// AddAs is like [Seen.Add], for any use of the token.
-func (s *Seen) AddAs(p *Policy, c *Claims, use Use, now int64) {
+// AddAs is like [TokenStats.Add], for any use of the token.
+func (s *TokenStats) AddAs(p *Policy, c *Claims, use Use, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -115,7 +115,7 @@ func (s *Seen) AddAs(p *Policy, c *Claims, use Use, now int64) {
 
 // addClaims records the claims of c under its issuer and returns that entry. It returns nil if the issuer is not
 // configured, or would exceed maxSeenIssuers. The caller holds s.mu.
-func (s *Seen) addClaims(p *Policy, c *Claims) *seenTokens {
+func (s *TokenStats) addClaims(p *Policy, c *Claims) *seenTokens {
 	name, ok := p.seenKey(c.Issuer())
 	if !ok {
 		return nil
@@ -131,7 +131,7 @@ func (s *Seen) addClaims(p *Policy, c *Claims) *seenTokens {
 
 // ensureEntry returns the entry with this key, and creates it if necessary. It returns nil if a new one would exceed
 // maxSeenIssuers. The caller holds s.mu.
-func (s *Seen) ensureEntry(name string) *seenTokens {
+func (s *TokenStats) ensureEntry(name string) *seenTokens {
 	if s.issuers[name] == nil && len(s.issuers) < maxSeenIssuers {
 		s.issuers[strings.Clone(name)] = &seenTokens{}
 		s.needsSave = true
@@ -140,7 +140,7 @@ func (s *Seen) ensureEntry(name string) *seenTokens {
 }
 
 // setFlag sets *flag if found is true, and marks s as changed if the flag was clear. The caller holds s.mu.
-func (s *Seen) setFlag(flag *bool, found bool) {
+func (s *TokenStats) setFlag(flag *bool, found bool) {
 	if found && !*flag {
 		*flag = true
 		s.needsSave = true
@@ -148,13 +148,13 @@ func (s *Seen) setFlag(flag *bool, found bool) {
 }
 
 // addBits adds bits to the bit set *set, and marks s as changed if any was new. The caller holds s.mu.
-func addBits[T idFormat | uint64](s *Seen, set *T, bits T) {
+func addBits[T idFormat | uint64](s *TokenStats, set *T, bits T) {
 	s.needsSave = s.needsSave || bits&^*set != 0
 	*set |= bits
 }
 
 // recordNamesAndFormats adds the names of c's claims, and the formats of its ids, to t. The caller holds s.mu.
-func (s *Seen) recordNamesAndFormats(t *seenTokens, c *Claims) {
+func (s *TokenStats) recordNamesAndFormats(t *seenTokens, c *Claims) {
 	t.otherNamesValid = true
 
 	for i := range c.known[:placeKID] {
@@ -177,7 +177,7 @@ func (s *Seen) recordNamesAndFormats(t *seenTokens, c *Claims) {
 }
 
 // addFormat records that the claim name has had an id of the format f. The caller holds s.mu.
-func (s *Seen) addFormat(t *seenTokens, name string, f idFormat) {
+func (s *TokenStats) addFormat(t *seenTokens, name string, f idFormat) {
 	if t.Forms[name]|f == t.Forms[name] {
 		return
 	}
@@ -190,7 +190,7 @@ func (s *Seen) addFormat(t *seenTokens, name string, f idFormat) {
 
 // addName records the name of a claim in t.Names if this package knows it, and otherwise in t.otherNames. t.otherNames
 // is not saved, so only a new name in t.Names marks s as changed. The caller holds s.mu.
-func (s *Seen) addName(t *seenTokens, name string) {
+func (s *TokenStats) addName(t *seenTokens, name string) {
 	_, rank := fallbackFor(name)
 	known := rank != 0 || knownIndex(name) >= 0
 	list := &t.otherNames
@@ -203,7 +203,7 @@ func (s *Seen) addName(t *seenTokens, name string) {
 	}
 }
 
-// seenKey returns the key of an issuer in Seen.issuers: its name or pattern in the policy, or "" if p.Together is set.
+// seenKey returns the key of an issuer in TokenStats.issuers: its name or pattern in the policy, or "" if p.Together is set.
 // ok is false if the issuer is not configured.
 func (p *Policy) seenKey(issuer string) (name string, ok bool) {
 	if p.Together {
@@ -214,7 +214,7 @@ func (p *Policy) seenKey(issuer string) (name string, ok bool) {
 
 // entriesFor iterates over the entry of the issuer that m names, or over those of all configured issuers if m has no
 // iss. It skips entries that are left over from another policy. The caller holds s.mu.
-func (s *Seen) entriesFor(p *Policy, m Match) iter.Seq2[string, *seenTokens] {
+func (s *TokenStats) entriesFor(p *Policy, m Match) iter.Seq2[string, *seenTokens] {
 	return func(yield func(string, *seenTokens) bool) {
 		iss, named := m.Get("iss")
 		wanted, known := p.seenKey(iss.s)
@@ -241,7 +241,7 @@ func (t *seenTokens) mayHaveClaim(name string) bool {
 }
 
 // Marshal returns s as JSON. If s has nothing new to save since the last call, it returns nil and false.
-func (s *Seen) Marshal() (b []byte, changed bool) {
+func (s *TokenStats) Marshal() (b []byte, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.needsSave {
@@ -253,10 +253,10 @@ func (s *Seen) Marshal() (b []byte, changed bool) {
 	return b, err == nil
 }
 
-// Unmarshal loads the output of [Seen.Marshal], for the issuers of which s knows nothing yet. It ignores data that it
-// cannot parse, because s learns again from the next tokens. Until then, writes go without all that [Seen] contributes:
+// Unmarshal loads the output of [TokenStats.Marshal], for the issuers of which s knows nothing yet. It ignores data that it
+// cannot parse, because s learns again from the next tokens. Until then, writes go without all that [TokenStats] contributes:
 // its warnings, and its refusals of logouts that seem to miss their tokens or to reject the next login.
-func (s *Seen) Unmarshal(b []byte) {
+func (s *TokenStats) Unmarshal(b []byte) {
 	var issuers map[string]*seenTokens
 	if json.Unmarshal(b, &issuers) != nil {
 		return

@@ -12,7 +12,7 @@ import (
 )
 
 // A write that matches some tokens of a user can still miss others: those from before the application changed its
-// format, or refresh tokens with fewer claims. So Seen also lists the kinds of people's tokens that are in use.
+// format, or refresh tokens with fewer claims. So TokenStats also lists the kinds of people's tokens that are in use.
 
 const (
 	// maxSeenKinds limits the kinds of one issuer. A further kind replaces the one that expires first.
@@ -77,7 +77,7 @@ func (s *Settings) isServiceToken(c *Claims) bool {
 
 // recordKind records the [tokenKind] of c. It skips expired tokens. Unless c is a refresh token, it also skips tokens
 // of services, and checks that gave only ids instead of a token. The caller holds s.mu.
-func (s *Seen) recordKind(t *seenTokens, p *Policy, c *Claims, use Use, now int64) {
+func (s *TokenStats) recordKind(t *seenTokens, p *Policy, c *Claims, use Use, now int64) {
 	refresh := use&AsRefresh != 0 || c.IsRefresh()
 	settings := p.settings(c.Issuer())
 	remaining := settings.lifetimeLeft(c, now)
@@ -136,7 +136,7 @@ func (c *Claims) isGuest() bool {
 // addKind records that tokens of kind k, with these ids and k's evidence, are valid until the time until. It adds
 // margin to that time, so that s changes less often, and allocates only if s changes. It returns its own copy of
 // ids, or nil if there is no room. The caller holds s.mu.
-func (s *Seen) addKind(
+func (s *TokenStats) addKind(
 	t *seenTokens, k tokenKind, ids map[string]idFormat, until, margin, now int64,
 ) (stored map[string]idFormat) {
 	i := slices.IndexFunc(t.Kinds, func(o tokenKind) bool {
@@ -171,8 +171,8 @@ func (s *Seen) addKind(
 }
 
 // Urgent reports whether s should be saved soon, because it has learned of a further kind of token since the last
-// [Seen.Marshal]. That kind may be rare, so a restart should not forget it.
-func (s *Seen) Urgent() bool {
+// [TokenStats.Marshal]. That kind may be rare, so a restart should not forget it.
+func (s *TokenStats) Urgent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hasNewKind
@@ -180,7 +180,7 @@ func (s *Seen) Urgent() bool {
 
 // mergeKinds adds the token kinds of another process's report to t. It skips those that are malformed, expired, or
 // valid for implausibly long. The caller holds s.mu.
-func (s *Seen) mergeKinds(t *seenTokens, r *issuerReport, settings *Settings, now int64) {
+func (s *TokenStats) mergeKinds(t *seenTokens, r *issuerReport, settings *Settings, now int64) {
 	for _, k := range r.Kinds[:min(len(r.Kinds), maxSeenKinds)] {
 		if k.Lead != 0 { // the sender's clock may be the wrong one
 			k.Lead += r.Now - now
@@ -197,7 +197,7 @@ func (s *Seen) mergeKinds(t *seenTokens, r *issuerReport, settings *Settings, no
 
 // Survivors returns a warning if some of a user's tokens may stay valid after r, a write for a user or a session,
 // because r misses a kind of token that is in use. class is the rule that r writes, and now is in Unix milliseconds.
-func (s *Seen) Survivors(p *Policy, r *Request, class Class, now int64) []Note {
+func (s *TokenStats) Survivors(p *Policy, r *Request, class Class, now int64) []Note {
 	if slices.ContainsFunc(r.Match.claims, func(c claim) bool { return isTokenIDClaim(c.name) || NodeClaim(c.name) }) {
 		return nil
 	}
@@ -221,7 +221,7 @@ func (s *Seen) Survivors(p *Policy, r *Request, class Class, now int64) []Note {
 // missedKinds returns a phrase for each kind of token that m and r.Also may miss. If m covers several issuers and
 // matches tokens of some, it leaves out the other issuers, because the user is most likely not theirs. The caller holds
 // s.mu.
-func (s *Seen) missedKinds(p *Policy, m Match, r *Request, class Class, now int64) (missed []string) {
+func (s *TokenStats) missedKinds(p *Policy, m Match, r *Request, class Class, now int64) (missed []string) {
 	var ofUnmatchedIssuers []string
 	anyIssuerMatched := false
 	oneSession := p.OneSession(m)

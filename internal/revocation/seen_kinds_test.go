@@ -15,10 +15,10 @@ type twoKindsCase struct {
 	want   string // a part of the expected warning; empty: no warning
 }
 
-// seeBoth returns a Seen that has seen the two tokens of c at t0. Unless c says otherwise, they expire an hour later.
-func (c twoKindsCase) seeBoth(t *testing.T, p *Policy) *Seen {
+// seeBoth returns a TokenStats that has seen the two tokens of c at t0. Unless c says otherwise, they expire an hour later.
+func (c twoKindsCase) seeBoth(t *testing.T, p *Policy) *TokenStats {
 	t.Helper()
-	seen := NewSeen()
+	seen := NewTokenStats()
 	seen.Add(p, claims(t, datedPayload(`"sub":"7"`+c.first)), t0)
 	seen.Add(p, claims(t, datedPayload(c.second)), t0)
 	return seen
@@ -73,7 +73,7 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	for name, c := range twoKindsCases() {
 		t.Run(name, func(t *testing.T) {
-			seen, peer, restarted := c.seeBoth(t, p), NewSeen(), NewSeen()
+			seen, peer, restarted := c.seeBoth(t, p), NewTokenStats(), NewTokenStats()
 			peer.Merge(p, seen.Report(), t0)
 			stored, _ := seen.Marshal()
 			restarted.Unmarshal(stored)
@@ -82,7 +82,7 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 				c.match = "sub=7"
 			}
 			r := &Request{Match: match(t, c.match), Within: match(t, c.within)}
-			for node, s := range map[string]*Seen{"original": seen, "peer": peer, "restarted": restarted} {
+			for node, s := range map[string]*TokenStats{"original": seen, "peer": peer, "restarted": restarted} {
 				notes := s.Survivors(p, r, ClassIssuedBefore, t0)
 				if (len(notes) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(notes), c.want) {
 					t.Errorf("%s node: Survivors = %v, want %q", node, notes, c.want)
@@ -96,7 +96,7 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 	}
 }
 
-// A second kind of token that a logout may miss makes Seen urgent to save, so that a restart does not forget it. Saving
+// A second kind of token that a logout may miss makes TokenStats urgent to save, so that a restart does not forget it. Saving
 // ends the urgency.
 func TestNewTokenKindIsUrgentUntilSaved(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
@@ -117,7 +117,7 @@ func TestNewTokenKindIsUrgentUntilSaved(t *testing.T) {
 func TestOwnReportComingBackChangesNothing(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	for name, c := range twoKindsCases() {
-		seen, peer := c.seeBoth(t, p), NewSeen()
+		seen, peer := c.seeBoth(t, p), NewTokenStats()
 		peer.Merge(p, seen.Report(), t0)
 
 		before := seen.Version()
@@ -132,7 +132,7 @@ func TestOwnReportComingBackChangesNothing(t *testing.T) {
 // that it covers.
 func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": {}, "b": {}}}).Policy()
-	seen := NewSeen()
+	seen := NewTokenStats()
 	// The users of the issuer a are numbers, and those of b are names.
 	for _, token := range []string{`"a","sub":"7"`, `"a","sub":"8"`, `"b","sub":"ann"`, `"b","sub":"bob"`} {
 		seen.Add(p, claims(t, datedPayload(`"iss":`+token)), t0)
@@ -155,7 +155,7 @@ func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 func TestSurvivorsWarnsOfIDFormatsWithinAUserPool(t *testing.T) {
 	pool := Settings{UserPool: "shop"}
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": pool, "b": pool}}).Policy()
-	seen := NewSeen()
+	seen := NewTokenStats()
 	seen.Add(p, claims(t, datedPayload(`"iss":"a","sub":"7"`)), t0)
 	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"ann"`)), t0)
 	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"bob"`)), t0)
@@ -164,10 +164,10 @@ func TestSurvivorsWarnsOfIDFormatsWithinAUserPool(t *testing.T) {
 	}
 }
 
-// Seen keeps at most maxSeenKinds kinds of tokens for an issuer, however many it is shown.
+// TokenStats keeps at most maxSeenKinds kinds of tokens for an issuer, however many it is shown.
 func TestSeenLimitsTheTokenKindsOfAnIssuer(t *testing.T) {
 	p := newTable(t, Policy{Together: true}).Policy()
-	seen := NewSeen()
+	seen := NewTokenStats()
 	// Each claim that can stand in for sub yields four kinds: three formats of the id, and one with a session. Later
 	// tokens expire later, so that they replace earlier kinds.
 	for i, name := range fallbacks[placeUser].early {
@@ -177,6 +177,6 @@ func TestSeenLimitsTheTokenKindsOfAnIssuer(t *testing.T) {
 	}
 	// With Together, all tokens count for the issuer "".
 	if n := len(seen.issuers[""].Kinds); n != maxSeenKinds {
-		t.Errorf("Seen has %d kinds, want %d", n, maxSeenKinds)
+		t.Errorf("TokenStats has %d kinds, want %d", n, maxSeenKinds)
 	}
 }

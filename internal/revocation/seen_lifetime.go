@@ -10,14 +10,14 @@ import (
 
 // This file warns the operator when a lifetime setting ends tokens before their exp.
 
-// cutShortWarningPeriod is for how many milliseconds [Seen.CutShort] warns after it has seen a token that a lifetime
+// cutShortWarningPeriod is for how many milliseconds [TokenStats.CutShort] warns after it has seen a token that a lifetime
 // setting ends before its exp.
 const cutShortWarningPeriod = int64(24 * time.Hour / time.Millisecond)
 
 // recordCutShort records that a lifetime setting ends the tokens of t at this age, before their exp, and calls
 // s.OnCutShort. at is when such a token was seen, and both are in milliseconds. To keep warnings rare, it does nothing
 // for half of cutShortWarningPeriod after that. The caller holds s.mu.
-func (s *Seen) recordCutShort(t *seenTokens, settings *Settings, age, at int64) {
+func (s *TokenStats) recordCutShort(t *seenTokens, settings *Settings, age, at int64) {
 	if at < t.CutSeen+cutShortWarningPeriod/2 {
 		return
 	}
@@ -30,7 +30,7 @@ func (s *Seen) recordCutShort(t *seenTokens, settings *Settings, age, at int64) 
 
 // CutShort returns a warning for each issuer that has had, within the last day, a token which a lifetime setting ends
 // before its exp. now is in Unix milliseconds.
-func (s *Seen) CutShort(p *Policy, now int64) (list []string) {
+func (s *TokenStats) CutShort(p *Policy, now int64) (list []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -63,7 +63,7 @@ func (p *Policy) Revivals(now int64) []string {
 
 // NewlyRefused returns an error if s has seen tokens that outlive a lifetime which is only a default, and that next
 // would refuse although old let them age out.
-func (s *Seen) NewlyRefused(old, next *Policy) error {
+func (s *TokenStats) NewlyRefused(old, next *Policy) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

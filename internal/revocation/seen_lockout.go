@@ -28,7 +28,7 @@ type Outlook struct {
 }
 
 // Outlook predicts the effect of r, the main revocation of a plan, on the next login. now is in Unix milliseconds.
-func (s *Seen) Outlook(p *Policy, r Revocation, now int64) Outlook {
+func (s *TokenStats) Outlook(p *Policy, r Revocation, now int64) Outlook {
 	switch r.Class {
 	case ClassIssuedBefore:
 		return s.cutoffOutlook(p, r.Match, now)
@@ -42,9 +42,9 @@ func (s *Seen) Outlook(p *Policy, r Revocation, now int64) Outlook {
 const setLifetimeAdvice = "set their exact lifetime, not in years, with " +
 	"--token-lifetime (lifetime_without_iat in an issuers file)"
 
-// cutoffOutlook is [Seen.Outlook] for a cutoff. A cutoff rejects every token whose time of issue is unknown, so the
+// cutoffOutlook is [TokenStats.Outlook] for a cutoff. A cutoff rejects every token whose time of issue is unknown, so the
 // next login needs iat, or a LifetimeWithoutIAT from which that time follows.
-func (s *Seen) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
+func (s *TokenStats) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -60,7 +60,7 @@ func (s *Seen) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 		case stated == 0:
 			o.Note.Message = "some tokens have no iat, and those of later logins are refused too: add iat to all, or " +
 				setLifetimeAdvice
-		default: // the lifetime is configured, and Seen cannot verify it: a token with little time left may just be old
+		default: // the lifetime is configured, and TokenStats cannot verify it: a token with little time left may just be old
 			o.Note.Message = exactLifetimeWarning(stated)
 		}
 		o.Sessions = o.Sessions || t.mayHaveClaim(DefaultSessionClaim)
@@ -110,9 +110,9 @@ func UndatedAdvice(left time.Duration) string {
 	return advice
 }
 
-// belowOutlook is [Seen.Outlook] for a threshold on claim. The rule also rejects tokens in which the claim is missing
+// belowOutlook is [TokenStats.Outlook] for a threshold on claim. The rule also rejects tokens in which the claim is missing
 // or is not a whole number.
-func (s *Seen) belowOutlook(p *Policy, m Match, claim string) Outlook {
+func (s *TokenStats) belowOutlook(p *Policy, m Match, claim string) Outlook {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -134,7 +134,7 @@ func (s *Seen) belowOutlook(p *Policy, m Match, claim string) Outlook {
 }
 
 // recordTimes records whether a token has iat and, if not, its remaining lifetime. The caller holds s.mu.
-func (s *Seen) recordTimes(t *seenTokens, p *Policy, c *Claims, now int64) {
+func (s *TokenStats) recordTimes(t *seenTokens, p *Policy, c *Claims, now int64) {
 	settings := p.settings(c.Issuer())
 	if settings.endsBeforeExp(c) {
 		s.recordCutShort(t, settings, settings.retention(c, settings.issuedAt(c)), now)
@@ -162,7 +162,7 @@ func (s *Seen) recordTimes(t *seenTokens, p *Policy, c *Claims, now int64) {
 	}
 }
 
-// seenLifetimeCap returns the longest lifetime that a [Seen] records. Longer ones are capped to it.
+// seenLifetimeCap returns the longest lifetime that a [TokenStats] records. Longer ones are capped to it.
 func (p *Policy) seenLifetimeCap() time.Duration { return max(p.Ceiling, MaxCeiling) }
 
 // narrowIntegerClaims removes from t.integerClaims the claims for which isInteger is false. isInteger describes a

@@ -5,7 +5,7 @@ import "slices"
 // Lacking returns a "matches no token" note if the matches in place name a user, session, client or tenant by a claim
 // that all tokens seen so far have lacked. It also does so for a user id that cannot occur in the tokens, such as a
 // number where all users are e-mail addresses. It returns no note until a token of the issuers concerned has been seen.
-func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
+func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -59,7 +59,7 @@ func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
 // lackingRole looks for a claim of m that names a user, session, client or tenant, and that can match none of the
 // tokens seen. It returns which of the four that is, as an index in rolePlaces, and the claim. role is -1 if there is
 // no such claim. The caller holds s.mu.
-func (s *Seen) lackingRole(p *Policy, m Match) (role int, name string) {
+func (s *TokenStats) lackingRole(p *Policy, m Match) (role int, name string) {
 	var room [maxSeenIssuers]*seenTokens // on the stack, because every write comes here
 	seen := room[:0]
 	for _, t := range s.entriesFor(p, m) {
@@ -160,7 +160,7 @@ func (p *Policy) roleOfClaim(m Match, name string) int {
 // Misprinted returns a note if an id in m has been converted to a floating-point number and may have lost digits,
 // unless tokens have had such ids too. It also returns a note in the opposite case: the user ids in tokens are such
 // numbers, and the id in m is not.
-func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
+func (s *TokenStats) Misprinted(p *Policy, m Match) (Note, bool) {
 	const advice = ". Pass the id with all its digits, as a string or an integer, or log out by the token"
 	for _, c := range m.claims {
 		// The tokens have rounded ids, and the request may have the exact one.
@@ -195,7 +195,7 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 
 // hasInexactIDs reports whether tokens of the issuers that m covers have had an id such as "1.23457e+07": a number that
 // was printed as a float, and may have lost digits.
-func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
+func (s *TokenStats) hasInexactIDs(p *Policy, m Match) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.entriesFor(p, m) {
@@ -209,7 +209,7 @@ func (s *Seen) hasInexactIDs(p *Policy, m Match) bool {
 // hasRoundedUserIDs describes the user ids of the issuers that m covers. rounded is true if name is the user claim of
 // such an issuer, and some of its ids were floats of at least 2^53, which may have lost digits. others is true if there
 // were user ids of any other kind.
-func (s *Seen) hasRoundedUserIDs(p *Policy, m Match, name string) (rounded, others bool) {
+func (s *TokenStats) hasRoundedUserIDs(p *Policy, m Match, name string) (rounded, others bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for issuer, t := range s.entriesFor(p, m) {

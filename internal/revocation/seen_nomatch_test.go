@@ -58,7 +58,7 @@ func TestLogoutByIDNotesWhenItMatchesNoToken(t *testing.T) {
 		{"no", `"sub":"access","no":1e30`, map[string]string{"1e+30": "", "5": number}, ""},
 	} {
 		p := reportPolicy(t, Policy{Together: true, Default: Settings{UserClaim: c.userClaim}})
-		seen := NewSeen()
+		seen := NewTokenStats()
 		for token := range strings.FieldsSeq(c.tokens) {
 			seen.Add(p, claimsf(t, "{%s}", token), reportNow)
 		}

@@ -8,12 +8,12 @@ import (
 	"unicode"
 )
 
-// maxReportBytes is the size in bytes of the largest report that [Seen.Merge] reads. A usual one has under 1 KiB for
+// maxReportBytes is the size in bytes of the largest report that [TokenStats.Merge] reads. A usual one has under 1 KiB for
 // each issuer.
 const maxReportBytes = 256 << 10
 
-// issuerReport is what a [Seen.ReportAt] says about one issuer. It is a seenTokens, with exported copies of the fields
-// that [Seen.Marshal] does not save.
+// issuerReport is what a [TokenStats.ReportAt] says about one issuer. It is a seenTokens, with exported copies of the fields
+// that [TokenStats.Marshal] does not save.
 type issuerReport struct {
 	seenTokens
 	Actors   *issuerReport `json:",omitempty"`
@@ -23,10 +23,10 @@ type issuerReport struct {
 	Now      int64         `json:",omitempty"` // the sender's clock, if a kind of token was dated ahead of it
 }
 
-// ReportAt encodes s for [Seen.Merge] in another process, or returns nil if s is empty. The report has the names of
+// ReportAt encodes s for [TokenStats.Merge] in another process, or returns nil if s is empty. The report has the names of
 // claims and of configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no value
-// of a claim. now is in Unix milliseconds, by the clock that was passed to [Seen.Add].
-func (s *Seen) ReportAt(now int64) []byte {
+// of a claim. now is in Unix milliseconds, by the clock that was passed to [TokenStats.Add].
+func (s *TokenStats) ReportAt(now int64) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.issuers) == 0 {
@@ -59,7 +59,7 @@ func (t *seenTokens) report() *issuerReport {
 }
 
 // Version returns a number that changes when s learns something that is worth a new report. It is 0 if s is empty.
-func (s *Seen) Version() (v uint64) {
+func (s *TokenStats) Version() (v uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.issuers {
@@ -68,7 +68,7 @@ func (s *Seen) Version() (v uint64) {
 	return v
 }
 
-// version returns t's share of [Seen.Version]. It sums quantities that only grow, so any change alters the sum.
+// version returns t's share of [TokenStats.Version]. It sums quantities that only grow, so any change alters the sum.
 func (t *seenTokens) version() uint64 {
 	if t == nil {
 		return 0
@@ -103,10 +103,10 @@ func (t *seenTokens) version() uint64 {
 	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil+t.CutSeen) + t.Actors.version()
 }
 
-// Merge adds to s the result of [Seen.ReportAt] in another process. A repeated report changes nothing, so nodes can
+// Merge adds to s the result of [TokenStats.ReportAt] in another process. A repeated report changes nothing, so nodes can
 // pass reports on. The sender is not trusted: s keeps its limits, and ignores issuers that p does not have and whatever
 // is malformed. now is in Unix milliseconds.
-func (s *Seen) Merge(p *Policy, report []byte, now int64) {
+func (s *TokenStats) Merge(p *Policy, report []byte, now int64) {
 	var all map[string]*issuerReport
 	if len(report) > maxReportBytes || json.Unmarshal(report, &all) != nil {
 		return
@@ -145,7 +145,7 @@ func isPrintableName(name string) bool {
 }
 
 // mergeNames adds the claim names of a report to t, with the formats and lengths of its ids. The caller holds s.mu.
-func (s *Seen) mergeNames(t *seenTokens, r *issuerReport) {
+func (s *TokenStats) mergeNames(t *seenTokens, r *issuerReport) {
 	t.otherNamesValid = t.otherNamesValid || r.Complete
 	s.setFlag(&t.Floats, r.Floats)
 	s.setFlag(&t.Rounded, r.Rounded)
@@ -168,7 +168,7 @@ func (s *Seen) mergeNames(t *seenTokens, r *issuerReport) {
 
 // mergeRoles adds to t the claims that, according to a report, name the user, session, client and tenant. It takes only
 // names that this package knows for that purpose. The caller holds s.mu.
-func (s *Seen) mergeRoles(t *seenTokens, r *issuerReport) {
+func (s *TokenStats) mergeRoles(t *seenTokens, r *issuerReport) {
 	for role, place := range rolePlaces {
 		merge := func(list *[]string, names []string) {
 			for _, name := range names {
@@ -184,7 +184,7 @@ func (s *Seen) mergeRoles(t *seenTokens, r *issuerReport) {
 }
 
 // mergeTimes adds what a report says about iat and lifetimes to t, as far as it is plausible. The caller holds s.mu.
-func (s *Seen) mergeTimes(t *seenTokens, r *issuerReport, p *Policy, issuer string, now int64) {
+func (s *TokenStats) mergeTimes(t *seenTokens, r *issuerReport, p *Policy, issuer string, now int64) {
 	longest := p.seenLifetimeCap()
 	if r.CutAge > 0 && r.CutSeen > now-cutShortWarningPeriod && r.CutSeen < now+cutShortWarningPeriod {
 		s.recordCutShort(t, p.settings(issuer), r.CutAge, r.CutSeen)

@@ -30,7 +30,7 @@ func claimsf(t *testing.T, format string, a ...any) *Claims {
 }
 
 // allWarnings returns, as one string, all that s says about writes for the user 7.
-func allWarnings(s *Seen, p *Policy) string {
+func allWarnings(s *TokenStats, p *Policy) string {
 	place, _ := p.Find(Who{User: String("7")})
 	m := place.Match
 	lacking, _ := s.Lacking(p, place)
@@ -43,7 +43,7 @@ func allWarnings(s *Seen, p *Policy) string {
 
 // forEachReplica runs f as a subtest for replicas that have seen various kinds of tokens under the policy p. Every
 // string value in those tokens contains the word canary.
-func forEachReplica(t *testing.T, f func(t *testing.T, replica *Seen, p *Policy)) {
+func forEachReplica(t *testing.T, f func(t *testing.T, replica *TokenStats, p *Policy)) {
 	for name, c := range map[string]struct {
 		settings Settings
 		tokens   []string // the claims of each token that the replica sees
@@ -67,7 +67,7 @@ func forEachReplica(t *testing.T, f func(t *testing.T, replica *Seen, p *Policy)
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := reportPolicy(t, Policy{Together: true, Default: c.settings})
-			replica := NewSeen()
+			replica := NewTokenStats()
 			for i := range 20 { // each token is seen repeatedly, with a later exp each time
 				for _, token := range c.tokens {
 					replica.Add(p, claimsf(t, `{"iss":"canary",%s,"exp":%d}`, token, reportNow/1000+60+i), reportNow)
@@ -82,8 +82,8 @@ func forEachReplica(t *testing.T, f func(t *testing.T, replica *Seen, p *Policy)
 // have gone back and forth.
 func TestReportGivesANodeTheWarningsOfTheReplica(t *testing.T) {
 	t.Parallel()
-	forEachReplica(t, func(t *testing.T, replica *Seen, p *Policy) {
-		node := NewSeen()
+	forEachReplica(t, func(t *testing.T, replica *TokenStats, p *Policy) {
+		node := NewTokenStats()
 		for round := range 2 {
 			node.Merge(p, replica.Report(), reportNow)
 			replica.Merge(p, node.Report(), reportNow)
@@ -101,10 +101,10 @@ func TestReportGivesANodeTheWarningsOfTheReplica(t *testing.T) {
 // A report contains no value of a claim: the tokens have the word canary in their values, and the report must not.
 func TestReportContainsNoClaimValues(t *testing.T) {
 	t.Parallel()
-	forEachReplica(t, func(t *testing.T, replica *Seen, p *Policy) {
+	forEachReplica(t, func(t *testing.T, replica *TokenStats, p *Policy) {
 		// Exchange reports with a node first, so that what comes back is covered too. In the second exchange, both
 		// merge into what they have kept from the first.
-		node := NewSeen()
+		node := NewTokenStats()
 		for range 2 {
 			node.Merge(p, replica.Report(), reportNow)
 			replica.Merge(p, node.Report(), reportNow)
@@ -117,11 +117,11 @@ func TestReportContainsNoClaimValues(t *testing.T) {
 }
 
 // Reports come from untrusted senders, so Merge takes only what is plausible and within its limits. The subtests look
-// at one Seen after a flood of bad reports.
+// at one TokenStats after a flood of bad reports.
 func TestMergeDistrustsReports(t *testing.T) {
 	t.Parallel()
 	p := reportPolicy(t, Policy{Issuers: map[string]Settings{"a": {}, "t*": {}}})
-	s := NewSeen()
+	s := NewTokenStats()
 
 	// Each report invents new claim names and issuers. It also has a name that is a newline and one that is too long,
 	// an absurd lifetime, and actors of actors. The last report is not JSON. Only the issuer a has a valid entry:
@@ -139,15 +139,15 @@ func TestMergeDistrustsReports(t *testing.T) {
 	// The other issuers are ignored.
 	a := s.issuers["a"]
 	if len(s.issuers) != 1 {
-		t.Fatalf("Seen has %d issuers, want only a: %s", len(s.issuers), s.Report())
+		t.Fatalf("TokenStats has %d issuers, want only a: %s", len(s.issuers), s.Report())
 	}
 
 	t.Run("lists of claim names stop at their limit", func(t *testing.T) {
 		if len(a.otherNames) != maxSeenNames {
-			t.Errorf("Seen has %d other claims, want %d", len(a.otherNames), maxSeenNames)
+			t.Errorf("TokenStats has %d other claims, want %d", len(a.otherNames), maxSeenNames)
 		}
 		if len(a.integerClaims) > 2*maxSeenNames {
-			t.Errorf("Seen has %d integer claims, want at most %d", len(a.integerClaims), 2*maxSeenNames)
+			t.Errorf("TokenStats has %d integer claims, want at most %d", len(a.integerClaims), 2*maxSeenNames)
 		}
 		if len(a.Actors.otherNames) != maxSeenNames {
 			t.Errorf("the actors have %d other claims, want %d", len(a.Actors.otherNames), maxSeenNames)
@@ -205,9 +205,9 @@ func TestSamplerOfferAllocatesNothing(t *testing.T) {
 
 // A Sampler keeps one token of each kind, so a rare kind is not crowded out by a common one.
 func TestSamplerCatchesARareKindOfToken(t *testing.T) {
-	s, seen := new(Sampler), NewSeen()
+	s, seen := new(Sampler), NewTokenStats()
 	common := claimsf(t, `{"scope":"x","act":{"client_id":"y"}}`)
-	rare := claimsf(t, `{"tid":1,"a":2}`) // tid stands in for tenant_id, so Seen finds it under that name too
+	rare := claimsf(t, `{"tid":1,"a":2}`) // tid stands in for tenant_id, so TokenStats finds it under that name too
 	offerCommonThenRare(s, common, rare)
 	s.Drain(seen, reportPolicy(t, Policy{Together: true}), reportNow)
 
@@ -224,7 +224,7 @@ func TestSamplerCatchesARareKindOfToken(t *testing.T) {
 
 // A Sampler keeps a copy of a token, so the caller may reuse its Claims before the next Drain.
 func TestSamplerKeepsACopyOfTheClaims(t *testing.T) {
-	s, seen := new(Sampler), NewSeen()
+	s, seen := new(Sampler), NewTokenStats()
 	c := claimsf(t, `{"tid":1,"a":2}`)
 	s.Offer(c)
 	// A sorts before a, so it could displace a if the sampler shared the caller's list of claims.
@@ -305,9 +305,9 @@ func TestLackingReportsOnlyASubWithoutAReadableID(t *testing.T) {
 	t.Parallel()
 	p := reportPolicy(t, Policy{Together: true})
 	for sub, id := range userIDsInSub {
-		seen := NewSeen()
+		seen := NewTokenStats()
 		seen.Add(p, claimsf(t, `{"sub":%s}`, sub), reportNow)
-		place, _ := p.Find(Who{User: String("5")}) // need not be this token's user, because Seen keeps no values
+		place, _ := p.Find(Who{User: String("5")}) // need not be this token's user, because TokenStats keeps no values
 		if _, lacking := seen.Lacking(p, place); lacking == id.isID() {
 			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !id.isID())
 		}

@@ -15,7 +15,7 @@ type seenRole struct {
 }
 
 // insertSorted adds a name to a sorted list of a seenRole, unless it is there already. The caller holds s.mu.
-func (s *Seen) insertSorted(list *[]string, name string) {
+func (s *TokenStats) insertSorted(list *[]string, name string) {
 	if i, found := slices.BinarySearch(*list, name); !found {
 		*list = slices.Insert(*list, i, strings.Clone(name))
 		s.needsSave = true
@@ -23,7 +23,7 @@ func (s *Seen) insertSorted(list *[]string, name string) {
 }
 
 // recordUsableIDs records which of user, session, client and tenant c has a usable id for. The caller holds s.mu.
-func (s *Seen) recordUsableIDs(t *seenTokens, c *Claims, settings *Settings) {
+func (s *TokenStats) recordUsableIDs(t *seenTokens, c *Claims, settings *Settings) {
 	for role, place := range rolePlaces {
 		if v := &c.known[place]; !t.Roles[role].Named && !v.isMissingOrEmpty() {
 			s.setFlag(&t.Roles[role].Named, c.idValue(knownClaims[place], settings).kind != KindUnusable)
@@ -32,7 +32,7 @@ func (s *Seen) recordUsableIDs(t *seenTokens, c *Claims, settings *Settings) {
 }
 
 // recordRoles records which claims a token uses for its user, session, client and tenant. The caller holds s.mu.
-func (s *Seen) recordRoles(t *seenTokens, c *Claims) {
+func (s *TokenStats) recordRoles(t *seenTokens, c *Claims) {
 	// addIfDifferent records a claim that could name a role, but has another id than the one in use for that role.
 	addIfDifferent := func(name string, v Value) {
 		place, ok := placeOfAliasClaim(name)
@@ -57,7 +57,7 @@ var roleWords = [4]string{"user", "session", "client", "tenant"}
 
 // Several returns a warning if m names a user, session, client or tenant, and the tokens have several claims that could
 // hold that id, such as sub and uid. It says which claim is matched, and how to match the others.
-func (s *Seen) Several(p *Policy, m Match) (Note, bool) {
+func (s *TokenStats) Several(p *Policy, m Match) (Note, bool) {
 	if slices.ContainsFunc(m.claims, func(c claim) bool { return isTokenIDClaim(c.name) }) {
 		return Note{}, false
 	}
@@ -88,7 +88,7 @@ func (s *Seen) Several(p *Policy, m Match) (Note, bool) {
 
 // claimsForRole returns the claims with which m's user, session, client or tenant is compared, and the other claims in
 // which tokens have such an id. role selects one of the four, as an index in rolePlaces. The caller holds s.mu.
-func (s *Seen) claimsForRole(p *Policy, m Match, role int) (matched, others []string) {
+func (s *TokenStats) claimsForRole(p *Policy, m Match, role int) (matched, others []string) {
 	canonical := knownClaims[rolePlaces[role]]
 	for issuer, t := range s.entriesFor(p, m) {
 		configured := p.settings(issuer).roleClaims()[role]
@@ -131,10 +131,10 @@ func (t *seenTokens) idMayBelongTo(names []string, id Value) bool {
 	})
 }
 
-// SeveralFor is [Seen.Several] for a request. If the request was made from a token, its id cannot have been meant for
+// SeveralFor is [TokenStats.Several] for a request. If the request was made from a token, its id cannot have been meant for
 // another claim. Such a request gets the warning only if its sub looks like a constant that all users share, such as
 // "login".
-func (s *Seen) SeveralFor(p *Policy, r *Request) (Note, bool) {
+func (s *TokenStats) SeveralFor(p *Policy, r *Request) (Note, bool) {
 	note, ok := s.Several(p, r.Match)
 	if r.Token == nil {
 		return note, ok
@@ -161,7 +161,7 @@ func compareByIDLikelihood(a, b string) int {
 
 // recordUserRounding records whether the user id of a token or an actor is a rounded float. If sub is an object, an
 // array or a float, it also records the formats of the ids that a check would read from it. The caller holds s.mu.
-func (s *Seen) recordUserRounding(t *seenTokens, c *Claims, settings *Settings) {
+func (s *TokenStats) recordUserRounding(t *seenTokens, c *Claims, settings *Settings) {
 	for _, name := range [...]string{"sub", settings.UserClaim} {
 		if name == "" {
 			continue

@@ -103,7 +103,7 @@ func (s *Sampler) store(c *Claims) {
 }
 
 // Drain adds the tokens that s holds to seen, and forgets them. now is in Unix milliseconds.
-func (s *Sampler) Drain(seen *Seen, p *Policy, now int64) {
+func (s *Sampler) Drain(seen *TokenStats, p *Policy, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.numTokens {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Most of what a Seen knows only justifies a note, because an issuer also signs guests' carts, mail links and the odd
+// Most of what a TokenStats knows only justifies a note, because an issuer also signs guests' carts, mail links and the odd
 // token. This file has the evidence on which a logout fails, or moves its cutoff.
 
 // sharedTTL is for how many milliseconds a kind counts as shared after a further user has shown a token of it.
@@ -26,7 +26,7 @@ type kindEvidence struct {
 func (e *kindEvidence) tooFarAhead() bool { return e.Lead > MaxAhead.Milliseconds() }
 
 // addEvidence adds e, which is from one token or from a report, to the evidence of k. The caller holds s.mu.
-func (s *Seen) addEvidence(k *tokenKind, e kindEvidence, now int64) {
+func (s *TokenStats) addEvidence(k *tokenKind, e kindEvidence, now int64) {
 	before := k.kindEvidence
 	ttl := sharedTTL
 	if k.Ahead {
@@ -47,7 +47,7 @@ func (s *Seen) addEvidence(k *tokenKind, e kindEvidence, now int64) {
 
 // Lead returns how many milliseconds after now a cutoff for m must be, to cover the newest tokens of an issuer whose
 // clock is up to [MaxAhead] fast. It returns 0 if the configured skew suffices.
-func (s *Seen) Lead(p *Policy, m Match, now int64) (lead int64) {
+func (s *TokenStats) Lead(p *Policy, m Match, now int64) (lead int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.entriesFor(p, m) {
@@ -71,7 +71,7 @@ func (k *tokenKind) movesCutoffs(now int64) bool {
 
 // SureMiss says why r, the cutoff for a user, leaves tokens of that user valid, and what cures it. It returns "" unless
 // that is sure for each issuer that the user may belong to.
-func (s *Seen) SureMiss(p *Policy, r *Request, now int64) (why string) {
+func (s *TokenStats) SureMiss(p *Policy, r *Request, now int64) (why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for issuer, t := range s.entriesFor(p, r.Match) {
@@ -86,7 +86,7 @@ func (s *Seen) SureMiss(p *Policy, r *Request, now int64) (why string) {
 	return why
 }
 
-// sureMiss is [Seen.SureMiss] for the issuer with these settings.
+// sureMiss is [TokenStats.SureMiss] for the issuer with these settings.
 func (t *seenTokens) sureMiss(p *Policy, settings *Settings, r *Request, now int64) string {
 	reaches := func(k tokenKind) bool {
 		return slices.ContainsFunc(append([]Match{r.Match}, r.Also...), func(m Match) bool {
@@ -140,7 +140,7 @@ func (t *seenTokens) hasKindWithSub() bool {
 // RefreshSurvives reports whether refresh tokens are in use that would stay valid if c's session were revoked, because
 // either they or c have no session id. If sure is set, it also demands evidence that c's login has such a token. now is
 // in Unix milliseconds.
-func (s *Seen) RefreshSurvives(p *Policy, c *Claims, sure bool, now int64) bool {
+func (s *TokenStats) RefreshSurvives(p *Policy, c *Claims, sure bool, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name, _ := p.seenKey(c.Issuer())

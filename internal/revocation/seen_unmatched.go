@@ -9,7 +9,7 @@ import (
 // Unmatched returns a warning if m is likely to match nothing: no token seen so far had one of its claims or a fallback
 // for it, or the values had another format. If likely is false, the note is zero or rests on weaker evidence, such as
 // the length of an id. Such a note is only worth showing to somebody who imports a list of revocations.
-func (s *Seen) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
+func (s *TokenStats) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -105,7 +105,7 @@ func lengthBit(v Value) uint64 {
 
 // actorMismatch returns a warning if m names a user or a client by a claim that no actor (a party in act) has. m would
 // then miss the tokens in which that user or client acts for others. The caller holds s.mu.
-func (s *Seen) actorMismatch(p *Policy, m Match) (Note, bool) {
+func (s *TokenStats) actorMismatch(p *Policy, m Match) (Note, bool) {
 	for _, c := range m.claims {
 		var actors []*seenTokens
 		found := false

@@ -36,7 +36,7 @@ var idHashSeed = maphash.MakeSeed()
 
 // recordUserFormat records the format of a token's user id in u.Any. It adds the format to u.Many if a different user
 // had it before, and to u.Switched if this session had a user id of another format. The caller holds s.mu.
-func (s *Seen) recordUserFormat(u *userFormats, user, session Value) {
+func (s *TokenStats) recordUserFormat(u *userFormats, user, session Value) {
 	f := idFormatOf(user)
 	if f == 0 {
 		return
@@ -89,7 +89,7 @@ var outrankedIDClaims = slices.DeleteFunc(slices.Clone(fallbacks[placeUser].late
 
 // SameUser returns further matches that r, a cutoff, needs to reach all tokens of a user whose id is in one of
 // outrankedIDClaims. A request by id gets them once the tokens have shown such a claim beside a profile claim.
-func (s *Seen) SameUser(p *Policy, r *Request) (also []Match) {
+func (s *TokenStats) SameUser(p *Policy, r *Request) (also []Match) {
 	iss, _ := r.Match.Get("iss")
 	if !p.isForAllOfSub(r.Match) || p.settings(iss.s).UserClaim != "" {
 		return nil

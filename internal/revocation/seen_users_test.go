@@ -41,7 +41,7 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 		},
 	} {
 		p := newTable(t, Policy{Together: true}).Policy()
-		seen, peer, restarted := NewSeen(), NewSeen(), NewSeen()
+		seen, peer, restarted := NewTokenStats(), NewTokenStats(), NewTokenStats()
 		for token := range strings.FieldsSeq(c.tokens) {
 			seen.Add(p, claims(t, datedPayload(token)), t0)
 		}
@@ -49,7 +49,7 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 		stored, _ := seen.Marshal()
 		restarted.Unmarshal(stored)
 
-		for node, s := range map[string]*Seen{"original": seen, "peer": peer, "restarted": restarted} {
+		for node, s := range map[string]*TokenStats{"original": seen, "peer": peer, "restarted": restarted} {
 			// A logout by token has the token in its request, and a logout by id has nil.
 			for token, want := range map[*Claims]bool{claims(t, datedPayload(bob)): c.byToken, nil: c.byID} {
 				notes := s.Survivors(p, &Request{Match: match(t, "sub=bob"), Token: token}, ClassIssuedBefore, t0)
@@ -66,7 +66,7 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 // format for that of a single user.
 func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T) {
 	p := newTable(t, Policy{Together: true}).Policy()
-	seen, node := NewSeen(), NewSeen()
+	seen, node := NewTokenStats(), NewTokenStats()
 	seen.Add(p, claims(t, datedPayload(`"sub":5`)), t0)
 	seen.issuers[""].Users = userFormats{} // release 0.5 does not have this field
 	node.Merge(p, seen.Report(), t0)

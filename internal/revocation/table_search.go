@@ -8,7 +8,7 @@ import (
 )
 
 // Names hashes the values that a token has for one list of claim names. Such a hash is called a base fingerprint: XORed
-// with [Shape.Tweak], it gives the fingerprint of a record that matches the token. A program that holds many tokens can
+// with [Tweak], it gives the fingerprint of a record that matches the token. A program that holds many tokens can
 // index them by base fingerprint, and find those that a new record affects without checking each. Create a Names with
 // [Ring.Names]. It is immutable.
 type Names struct {
@@ -84,7 +84,7 @@ func (c *Claims) actorVariants(names []claimName) []*Claims {
 
 // Tweak returns the constant that makes the fingerprints of this shape and class differ from those of other rules on
 // the same claim values. A record's fingerprint is the hash of its values (see [Names]) XORed with the tweak.
-func (s Shape) Tweak(c Class) Fingerprint { return tweak(s, c.group()) }
+func Tweak(s Shape, c Class) Fingerprint { return tweak(s, c.group()) }
 
 // Xor returns the XOR of two fingerprints.
 func (f Fingerprint) Xor(t Fingerprint) Fingerprint { return f.xor(t) }

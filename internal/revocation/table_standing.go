@@ -95,7 +95,7 @@ func (t *Table) standing(r Record, now int64) (_ Standing, ok bool) {
 }
 
 // splitFingerprint splits a record's fingerprint into the two values whose XOR it is: the hash of its match, and the
-// [Shape.Tweak] for its shape and class.
+// [Tweak] for its shape and class.
 func (s *shape) splitFingerprint(r *Record) (base, classTweak Fingerprint) {
 	classTweak = s.findClass(r.Class.group(), r.KeyNumber()&1).tweak
 	return r.Fingerprint.xor(classTweak), classTweak
@@ -143,7 +143,7 @@ func (t *Table) planRecords(r *Request, wall, now int64) (plan Plan, err error) 
 
 		rev := Revocation{
 			Shape: *s.Shape, Class: s.Class, Reason: r.Reason,
-			stored: &storedRecordRef{f.xor(s.Shape.Tweak(s.Class)), uint16(current.KeyNumber())},
+			stored: &storedRecordRef{f.xor(Tweak(*s.Shape, s.Class)), uint16(current.KeyNumber())},
 		}
 		switch {
 		case r.Action == Unblock && s.Class == ClassBlock:
@@ -184,7 +184,7 @@ func (s *storedRecordRef) record(r *Revocation) Record {
 		return partRecord(r, s.parents(r.part.parentShape, r.part.parentClass)[s.flags&1], uint8(s.flags))
 	}
 	return Record{
-		Fingerprint: s.base.xor(r.Shape.Tweak(r.Class)), Value: r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt,
+		Fingerprint: s.base.xor(Tweak(r.Shape, r.Class)), Value: r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt,
 		Class: r.Class, Reason: r.Reason, Flags: r.flags() | s.flags,
 	}
 }

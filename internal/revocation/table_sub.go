@@ -29,8 +29,8 @@ func (p *Policy) sparedAsNoUser(r *Record, c *Claims) bool {
 
 // showsLinks reports whether tokens with a row id are in use at the issuers of m whose stated user claim is sub, and
 // seem to be links at each: other tokens have sub, and none with a row id has a session or is a refresh token. A write
-// that spares them therefore gets a note from [Seen.Survivors].
-func (s *Seen) showsLinks(p *Policy, m Match, now int64) (found bool) {
+// that spares them therefore gets a note from [TokenStats.Survivors].
+func (s *TokenStats) showsLinks(p *Policy, m Match, now int64) (found bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	inUse := func(k tokenKind) bool { return isRowIDClaim(k.User) && k.Until >= now }
@@ -48,7 +48,7 @@ func (s *Seen) showsLinks(p *Policy, m Match, now int64) (found bool) {
 
 // ConfineToSub gives flagSubOnly to the plan's rules for a user, if seen shows links. It leaves out a rule that will
 // merge with a stored one without the flag, whose tokens must stay revoked. now is in Unix milliseconds.
-func (t *Table) ConfineToSub(seen *Seen, plan *Plan, now int64) {
+func (t *Table) ConfineToSub(seen *TokenStats, plan *Plan, now int64) {
 	p := t.Policy()
 	for i := range plan.Revocations {
 		r := &plan.Revocations[i]

@@ -15,7 +15,7 @@ var libraries = []library{
 		"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port",
 		"client internal/shared/wire internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect " +
 			"internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/ " +
-			"internal/shared/bulkstream",
+			"internal/shared/bulkstream internal/nodepool internal/replica",
 	},
 	{"connectrpc.com/grpchealth", "Apache-2.0", "the health service that gRPC clients ask", "internal/front/rpc"},
 	{"connectrpc.com/grpcreflect", "Apache-2.0", "lets grpcurl list the API", "internal/front/rpc"},
@@ -33,7 +33,7 @@ var libraries = []library{
 		"client internal/shared/clientapi internal/cli internal/cli/ internal/app internal/audit " +
 			"internal/shared/pki internal/token internal/node internal/journal cluster internal/app/edge " +
 			"internal/app/edge/edgetest internal/server internal/service internal/front/ embedded internal/process " +
-			"internal/shared/slogbridge internal/shared/health",
+			"internal/shared/slogbridge internal/shared/health internal/nodepool internal/replica",
 	},
 	{"github.com/hashicorp/go-msgpack/v2", "MIT", "decodes memberlist's messages as memberlist does, to see what may pass", "cluster"},
 	{"github.com/hashicorp/memberlist", "MPL-2.0", "membership and failure detection", "cluster"},
@@ -84,7 +84,7 @@ var libraries = []library{
 		"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API",
 		"client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 " +
 			"proto/revokd/envoy/v1 internal/server/connectapi internal/shared/transport/exchange internal/server " +
-			"internal/front/ internal/shared/bulkstream internal/shared/wire",
+			"internal/front/ internal/shared/bulkstream internal/shared/wire internal/nodepool internal/replica",
 	},
 	{"pgregory.net/rapid", "MPL-2.0", "property tests", ""},
 }

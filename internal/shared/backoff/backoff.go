@@ -11,7 +11,8 @@ type Exponential struct{ Min, Max time.Duration }
 
 // Limit returns the pause before a retry, of which the first has the number 0.
 func (e Exponential) Limit(retry int) time.Duration {
-	if retry = max(retry, 0); e.Min <= e.Max>>retry {
+	retry = max(retry, 0)
+	if e.Min <= e.Max>>retry {
 		return e.Min << retry
 	}
 	return e.Max

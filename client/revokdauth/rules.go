@@ -59,7 +59,7 @@ func (r *claimRules) check(c *revocation.Claims) error {
 			return fmt.Errorf("the claim %s lacks the value of Config.Require", name)
 		}
 	}
-	if c.IsRefresh(r.requiredNames...) {
+	if revocation.IsRefresh(c, r.requiredNames...) {
 		return errRefreshToken
 	}
 

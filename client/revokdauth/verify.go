@@ -144,9 +144,9 @@ var errUnreadableUser = errors.New("the user claim has no value that can be read
 // token for another user's.
 func setUser(host clientapi.Host, t *token.Token) error {
 	claim, known := host.UserClaim(t.Issuer)
-	user, ok := t.Claims.UserID(claim)
+	user, ok := revocation.UserID(t.Claims, claim)
 	switch {
-	case !known && (!ok || !t.Claims.OnlyUser(user)):
+	case !known && (!ok || !revocation.OnlyUser(t.Claims, user)):
 		user = "" // the user claim is not known yet, and a guess might be another user's id
 	case !ok:
 		return wrapVerifyError(errUnreadableUser)

@@ -90,7 +90,8 @@ func parseUnverifiedToken(name *Name) Token {
 	text := func(v any) string { s, _ := v.(string); return s }
 	t := Token{Raw: string(name.ID), jti: text(claims.Jti), expires: int64(claims.Exp * 1000)}
 	parsed, err := revocation.ParseClaims(payload)
-	refresh := err == nil && parsed.IsRefresh() || strings.Contains(strings.ToLower(string(name.Prefix)), "refresh")
+	refresh := err == nil && revocation.IsRefresh(parsed) ||
+		strings.Contains(strings.ToLower(string(name.Prefix)), "refresh")
 	t.Kind = TokenKind{refresh, header.Alg, text(claims.Iss), 0}
 	if claims.Iat > 0 && claims.Exp > 0 {
 		t.Kind.lifetimeMinutes = int64(claims.Exp-claims.Iat+30) / 60

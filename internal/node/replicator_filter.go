@@ -25,7 +25,7 @@ const (
 type filterCache struct {
 	mu        sync.Mutex     // guards the fields below
 	filter    *view.Filtered // nil if there is none
-	outline   *view.Filtered // of filter, or of the one that is being built or will be built next
+	header    *view.Filtered // of filter, or of the one that is being built or will be built next
 	builtAt   time.Duration  // when the build of filter began, on the monotonic clock
 	buildTime time.Duration  // how long that build took
 	// buildDone is closed when the build in progress ends. It is nil if there is none.
@@ -34,10 +34,10 @@ type filterCache struct {
 
 // Filter returns a Bloom filter of all live records, with the version vector from which a client replica continues. The
 // filter is at most maxAge old, unless rebuilding it that often would take too much CPU time. 0 means half a minute.
-// With [view.Brief], the result has only the outline of a large filter. Callers share the filter and must not change
+// With [view.Brief], the result has only the header of a large filter. Callers share the filter and must not change
 // it. Errors match [ErrNotReady], or are those of ctx.
 func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
-	outlineOnly := maxAge == view.Brief && view.HasLargeFilter(n.table)
+	headerOnly := maxAge == view.Brief && view.HasLargeFilter(n.table)
 	if maxAge <= 0 || maxAge > maxFilterAge {
 		maxAge = maxFilterAge
 	}
@@ -55,14 +55,14 @@ func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered
 		reuse := f.filter != nil && (now-f.builtAt < filterReuseFactor*f.buildTime ||
 			now-f.builtAt < maxAge && !filterLags(f.filter, origins, vector))
 
-		// The caller of an outline asks for the filter next, and cannot use one that is older than the outline.
+		// The caller of a header asks for the filter next, and cannot use one that is older than the header.
 		if !reuse && f.buildDone == nil {
-			f.outline = view.Outline(n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
+			f.header = view.FilterHeader(n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
 		}
-		if outlineOnly || reuse {
+		if headerOnly || reuse {
 			filter := f.filter
-			if outlineOnly {
-				filter = f.outline
+			if headerOnly {
+				filter = f.header
 			}
 			f.mu.Unlock()
 			return filter, nil

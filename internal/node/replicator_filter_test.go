@@ -86,7 +86,7 @@ func TestSweepDropsAnOldFilter(t *testing.T) {
 	}
 }
 
-// A starting client gets a small filter whole, and of a large one only the outline. That is never newer than the filter
+// A starting client gets a small filter whole, and of a large one only the header. That is never newer than the filter
 // which it gets next, or it could not use that.
 func TestBriefFilter(t *testing.T) {
 	n, stop := runNode(t, Config{Clock: clocktest.New(start)})
@@ -112,7 +112,7 @@ func TestBriefFilter(t *testing.T) {
 
 	write(1000)
 	if f := filter(view.Brief); f.Filter == nil {
-		t.Error("Filter(Brief) of a small table is an outline, want the filter")
+		t.Error("Filter(Brief) of a small table is a header, want the filter")
 	}
 
 	n.filters.sweep(math.MaxInt64)
@@ -120,12 +120,12 @@ func TestBriefFilter(t *testing.T) {
 		write(1000)
 	}
 	if f := filter(view.Brief); f.Filter != nil || len(f.Live) != 1 || n.filters.filter != nil {
-		t.Errorf("Filter(Brief) of a large table = %+v, want an outline with one class, and no build", f)
+		t.Errorf("Filter(Brief) of a large table = %+v, want a header with one class, and no build", f)
 	}
 
 	cached := filter(0)
 	write(1)
 	if f := filter(view.Brief); f.Filter != nil || !slices.Equal(f.Origins, cached.Origins) {
-		t.Errorf("Filter(Brief) = %+v, want an outline with the origins of the cached filter, %+v", f, cached.Origins)
+		t.Errorf("Filter(Brief) = %+v, want a header with the origins of the cached filter, %+v", f, cached.Origins)
 	}
 }

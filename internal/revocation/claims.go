@@ -151,9 +151,8 @@ func (c *Claims) Find(name string) Value {
 	return *c.value(&n)
 }
 
-// HasAudience reports whether aud is one of the accepted strings, or an array of strings that contains one of them. For
-// revokd's own packages only.
-func (c *Claims) HasAudience(accepted []string) (found bool) {
+// HasAudience reports whether aud is one of the accepted strings, or an array of strings that contains one of them.
+func HasAudience(c *Claims, accepted []string) (found bool) {
 	list := c.known[placeAudience : placeAudience+1]
 	if list[0].kind == KindArray {
 		list = c.elements(&list[0])

@@ -20,7 +20,7 @@ import (
 // [ErrDuplicateClaim], and never quote the payload.
 func ParseClaims(payload []byte) (*Claims, error) {
 	c := new(Claims)
-	if err := c.Parse(payloadString(payload)); err != nil {
+	if err := ParseInto(c, payloadString(payload)); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -32,9 +32,9 @@ func payloadString(payload []byte) string {
 	return string(payload[:min(len(payload), MaxPayloadBytes+1)])
 }
 
-// Parse is [ParseClaims] with fewer allocations. It overwrites c and reuses its memory, so no copy of c may be in use.
-// The claims share the memory of payload. After an error c has no claims. For revokd's own packages only.
-func (c *Claims) Parse(payload string) error {
+// ParseInto is [ParseClaims] with fewer allocations. It overwrites c and reuses its memory, so no copy of c may be in
+// use. The claims share the memory of payload. After an error c has no claims.
+func ParseInto(c *Claims, payload string) error {
 	s := parserScratchPool.Get().(*parserScratch)
 	defer parserScratchPool.Put(s)
 

@@ -290,8 +290,8 @@ func TestGinJWTUserDoesNotDependOnOrderOfSetters(t *testing.T) {
 	}
 }
 
-// "identity" names the user only beside orig_iat, as in tokens of gin-jwt. Without it TokenStats must notice that the tokens
-// name no user at all, so that the revocation of a user gets a warning.
+// "identity" names the user only beside orig_iat, as in tokens of gin-jwt. Without it TokenStats must notice that the
+// tokens name no user at all, so that the revocation of a user gets a warning.
 func TestSeenFindsNoUserInIdentityWithoutOrigIAT(t *testing.T) {
 	// Each token maps to whether it lacks a user. lackingRole returns a negative role if none is lacking.
 	for claims, want := range map[string]bool{

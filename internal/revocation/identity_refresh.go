@@ -105,9 +105,8 @@ func integerError(field string, v Value, limit string) error {
 }
 
 // IsRefresh reports whether the token declares itself a refresh token, as those of common libraries and providers do: a
-// claim such as typ or token_use begins with "refresh". Claims named in except are ignored. For revokd's own packages
-// only.
-func (c *Claims) IsRefresh(except ...string) bool {
+// claim such as typ or token_use begins with "refresh". Claims named in except are ignored.
+func IsRefresh(c *Claims, except ...string) bool {
 	const prefix = "refresh"
 	for _, name := range [...]string{"typ", "type", "token_type", "tokenType", "token_use"} {
 		i, ok := c.searchOthers(name) // not Lookup, which can call IsRefresh: that cycle makes checks allocate

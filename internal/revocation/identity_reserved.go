@@ -112,7 +112,7 @@ func (c *Claims) sessionlessValue() *Value {
 	switch {
 	case !c.known[placeSession].isMissingOrEmpty(), !c.hasIAT:
 		return &missingValue
-	case !c.hasExp, c.exp-c.iat > maxBriefLifetime.Milliseconds(), c.IsRefresh():
+	case !c.hasExp, c.exp-c.iat > maxBriefLifetime.Milliseconds(), IsRefresh(c):
 		return &lastingSessionless
 	}
 	return &briefSessionless
@@ -139,9 +139,8 @@ func (c *Claims) isWhole() bool {
 }
 
 // SetLookup declares that c is not the claims of a real token, but was built to look up a token id or session id. Its
-// times are made up, so it also matches the revocations that a logout writes for checks by id alone. For revokd's own
-// packages only.
-func (c *Claims) SetLookup() { c.known[placeGivenInput] = givenOnlyIDs }
+// times are made up, so it also matches the revocations that a logout writes for checks by id alone.
+func SetLookup(c *Claims) { c.known[placeGivenInput] = givenOnlyIDs }
 
 // givenInputValue classifies a check that has the claims c but not the raw token, by how complete these claims are. The
 // result is the value of the reserved claim tokenGivenInput.

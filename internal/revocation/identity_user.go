@@ -8,12 +8,12 @@ import (
 )
 
 // UserID returns the id of the token's user, as checks read it. claim is the issuer's [Settings.UserClaim], or "" for
-// sub and its fallbacks. For revokd's own packages only.
+// sub and its fallbacks.
 //
 // id is empty if the token lacks the claim. If the value contains no single id, id is the text of the whole value, so
 // that different users still get different results. ok is false if not even that text is known, as for a JSON pointer
 // into an array.
-func (c *Claims) UserID(claim string) (id string, ok bool) {
+func UserID(c *Claims, claim string) (id string, ok bool) {
 	name := cmp.Or(claim, "sub")
 	v := c.idValue(name, &Settings{UserClaim: claim})
 	if claim == "sub" && c.hasFallbackUser() { // a stated claim has no fallbacks
@@ -62,9 +62,8 @@ var nonUserClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope
 	"typ type token_type token_use")
 
 // OnlyUser reports whether id is the only possible user id in the token: each other claim has the same value or cannot
-// name a user. A replica that does not know the issuer's [Settings.UserClaim] can then still rely on id. For revokd's
-// own packages only.
-func (c *Claims) OnlyUser(id string) bool {
+// name a user. A replica that does not know the issuer's [Settings.UserClaim] can then still rely on id.
+func OnlyUser(c *Claims, id string) bool {
 	for _, o := range c.others {
 		place, hasRole := placeOfAliasClaim(o.name)
 		notUser := hasRole && place != placeUser || o.value.kind == KindBool ||

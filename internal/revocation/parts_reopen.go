@@ -23,8 +23,8 @@ import (
 const flagReopened = 1 << 9
 
 // DeniesID reports whether the rule denies a session or a jti that later logins can have too. [Withdraw] turns it into
-// a cutoff. For revokd's own packages only.
-func (r Rule) DeniesID() bool { return r.Shape != nil && isReopenable(r.Shape, r.Class) }
+// a cutoff.
+func DeniesID(r Rule) bool { return r.Shape != nil && isReopenable(r.Shape, r.Class) }
 
 // isReopenable reports whether rules of this shape and class deny an id that a later login can have too. That excludes
 // signing keys, and rules that pin one token by its hash or its times.

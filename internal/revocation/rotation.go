@@ -172,7 +172,7 @@ func (t *Table) Spent(c *Claims, payload []byte, now int64) bool {
 	// An access token has the session of its refresh token, and looks like generation 0. A derived session belongs to
 	// one token.
 	id := c.known[placeJTI]
-	if err != nil || !c.IsRefresh() && (!r.sessionDerived || id.isID() && p.uniqueness(c, id).repeats()) {
+	if err != nil || !IsRefresh(c) && (!r.sessionDerived || id.isID() && p.uniqueness(c, id).repeats()) {
 		return false
 	}
 	stored, _ := t.HeldMark(&r, now)

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// A [TokenStats] tracks at most maxSeenIssuers issuers, and maxSeenNames claim names in each list of an issuer. It ignores
-// further ones.
+// A [TokenStats] tracks at most maxSeenIssuers issuers, and maxSeenNames claim names in each list of an issuer. It
+// ignores further ones.
 const (
 	maxSeenIssuers = 32
 	maxSeenNames   = 64
 )
 
-// TokenStats collects statistics of verified tokens: for each issuer of the policy the names of their claims, the format and
-// length of the ids, and whether the tokens have iat. It keeps no values. Nodes need it because a revocation by a claim
-// that no token has would succeed without any effect.
+// TokenStats collects statistics of verified tokens: for each issuer of the policy the names of their claims, the
+// format and length of the ids, and whether the tokens have iat. It keeps no values. Nodes need it because a revocation
+// by a claim that no token has would succeed without any effect.
 //
-// A write that may miss its tokens, or may reject the next login, gets a [Note]. TokenStats is only a sample, so it takes
-// more to fail a logout: see seen_sure.go, [TokenStats.Lacking], [TokenStats.Misprinted] and [Outlook].
+// A write that may miss its tokens, or may reject the next login, gets a [Note]. TokenStats is only a sample, so it
+// takes more to fail a logout: see seen_sure.go, [TokenStats.Lacking], [TokenStats.Misprinted] and [Outlook].
 //
 // Methods may be called concurrently.
 type TokenStats struct {
@@ -203,8 +203,8 @@ func (s *TokenStats) addName(t *seenTokens, name string) {
 	}
 }
 
-// seenKey returns the key of an issuer in TokenStats.issuers: its name or pattern in the policy, or "" if p.Together is set.
-// ok is false if the issuer is not configured.
+// seenKey returns the key of an issuer in TokenStats.issuers: its name or pattern in the policy, or "" if p.Together is
+// set. ok is false if the issuer is not configured.
 func (p *Policy) seenKey(issuer string) (name string, ok bool) {
 	if p.Together {
 		return "", true
@@ -253,9 +253,10 @@ func (s *TokenStats) Marshal() (b []byte, changed bool) {
 	return b, err == nil
 }
 
-// Unmarshal loads the output of [TokenStats.Marshal], for the issuers of which s knows nothing yet. It ignores data that it
-// cannot parse, because s learns again from the next tokens. Until then, writes go without all that [TokenStats] contributes:
-// its warnings, and its refusals of logouts that seem to miss their tokens or to reject the next login.
+// Unmarshal loads the output of [TokenStats.Marshal], for the issuers of which s knows nothing yet. It ignores data
+// that it cannot parse, because s learns again from the next tokens. Until then, writes go without all that
+// [TokenStats] contributes: its warnings, and its refusals of logouts that seem to miss their tokens or to reject the
+// next login.
 func (s *TokenStats) Unmarshal(b []byte) {
 	var issuers map[string]*seenTokens
 	if json.Unmarshal(b, &issuers) != nil {

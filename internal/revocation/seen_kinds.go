@@ -78,7 +78,7 @@ func (s *Settings) isServiceToken(c *Claims) bool {
 // recordKind records the [tokenKind] of c. It skips expired tokens. Unless c is a refresh token, it also skips tokens
 // of services, and checks that gave only ids instead of a token. The caller holds s.mu.
 func (s *TokenStats) recordKind(t *seenTokens, p *Policy, c *Claims, use Use, now int64) {
-	refresh := use&AsRefresh != 0 || c.IsRefresh()
+	refresh := use&AsRefresh != 0 || IsRefresh(c)
 	settings := p.settings(c.Issuer())
 	remaining := settings.lifetimeLeft(c, now)
 	if remaining <= 0 || !refresh && (settings.isServiceToken(c) || *c.knownValue(placeGivenInput) == givenOnlyIDs) {
@@ -108,7 +108,7 @@ func (s *TokenStats) recordKind(t *seenTokens, p *Policy, c *Claims, use Use, no
 	t.recent.add(settings, c, use, s.addKind(t, k, ids, now+remaining, remaining/8, now), now)
 
 	// Anybody can get a guest's token, so it says nothing about the ids of users, or the clock that dates their logins.
-	id, _ := c.UserID(settings.UserClaim)
+	id, _ := UserID(c, settings.UserClaim)
 	ofUser := id != "" && !c.isGuest()
 	if ofUser {
 		s.recordUserFormat(&t.Users, user, session)

@@ -15,7 +15,8 @@ type twoKindsCase struct {
 	want   string // a part of the expected warning; empty: no warning
 }
 
-// seeBoth returns a TokenStats that has seen the two tokens of c at t0. Unless c says otherwise, they expire an hour later.
+// seeBoth returns a TokenStats that has seen the two tokens of c at t0. Unless c says otherwise, they expire an hour
+// later.
 func (c twoKindsCase) seeBoth(t *testing.T, p *Policy) *TokenStats {
 	t.Helper()
 	seen := NewTokenStats()
@@ -96,8 +97,8 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 	}
 }
 
-// A second kind of token that a logout may miss makes TokenStats urgent to save, so that a restart does not forget it. Saving
-// ends the urgency.
+// A second kind of token that a logout may miss makes TokenStats urgent to save, so that a restart does not forget it.
+// Saving ends the urgency.
 func TestNewTokenKindIsUrgentUntilSaved(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	for name, c := range twoKindsCases() {

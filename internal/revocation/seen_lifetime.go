@@ -10,8 +10,8 @@ import (
 
 // This file warns the operator when a lifetime setting ends tokens before their exp.
 
-// cutShortWarningPeriod is for how many milliseconds [TokenStats.CutShort] warns after it has seen a token that a lifetime
-// setting ends before its exp.
+// cutShortWarningPeriod is for how many milliseconds [TokenStats.CutShort] warns after it has seen a token that a
+// lifetime setting ends before its exp.
 const cutShortWarningPeriod = int64(24 * time.Hour / time.Millisecond)
 
 // recordCutShort records that a lifetime setting ends the tokens of t at this age, before their exp, and calls

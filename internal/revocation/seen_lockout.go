@@ -42,8 +42,8 @@ func (s *TokenStats) Outlook(p *Policy, r Revocation, now int64) Outlook {
 const setLifetimeAdvice = "set their exact lifetime, not in years, with " +
 	"--token-lifetime (lifetime_without_iat in an issuers file)"
 
-// cutoffOutlook is [TokenStats.Outlook] for a cutoff. A cutoff rejects every token whose time of issue is unknown, so the
-// next login needs iat, or a LifetimeWithoutIAT from which that time follows.
+// cutoffOutlook is [TokenStats.Outlook] for a cutoff. A cutoff rejects every token whose time of issue is unknown, so
+// the next login needs iat, or a LifetimeWithoutIAT from which that time follows.
 func (s *TokenStats) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,7 +60,7 @@ func (s *TokenStats) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 		case stated == 0:
 			o.Note.Message = "some tokens have no iat, and those of later logins are refused too: add iat to all, or " +
 				setLifetimeAdvice
-		default: // the lifetime is configured, and TokenStats cannot verify it: a token with little time left may just be old
+		default: // the lifetime is configured, and cannot be verified: a token with little time left may just be old
 			o.Note.Message = exactLifetimeWarning(stated)
 		}
 		o.Sessions = o.Sessions || t.mayHaveClaim(DefaultSessionClaim)
@@ -110,8 +110,8 @@ func UndatedAdvice(left time.Duration) string {
 	return advice
 }
 
-// belowOutlook is [TokenStats.Outlook] for a threshold on claim. The rule also rejects tokens in which the claim is missing
-// or is not a whole number.
+// belowOutlook is [TokenStats.Outlook] for a threshold on claim. The rule also rejects tokens in which the claim is
+// missing or is not a whole number.
 func (s *TokenStats) belowOutlook(p *Policy, m Match, claim string) Outlook {
 	s.mu.Lock()
 	defer s.mu.Unlock()

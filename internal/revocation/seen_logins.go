@@ -38,7 +38,7 @@ type refreshToken struct {
 
 // tokenIDs returns the hashes of the ids of c.
 func (s *Settings) tokenIDs(c *Claims) (ids tokenIDs) {
-	user, _ := c.UserID(s.UserClaim)
+	user, _ := UserID(c, s.UserClaim)
 	claims := s.roleClaims()
 	ids.user = hashID(user)
 	ids.session = hashID(c.idText(c.idValue(claims[sessionRole], s)))
@@ -64,7 +64,7 @@ func (r *refreshToken) learnOwner(access tokenIDs) {
 // add records c. kind has the IDs of its [tokenKind].
 func (l *recentTokens) add(s *Settings, c *Claims, use Use, kind map[string]idFormat, now int64) {
 	ids, lifetime := s.tokenIDs(c), s.lifetimeLeft(c, s.issuedAt(c))
-	refresh := use&AsRefresh != 0 || c.IsRefresh()
+	refresh := use&AsRefresh != 0 || IsRefresh(c)
 	for i := range l.refresh {
 		r := &l.refresh[i]
 		r.learnOwner(ids)
@@ -86,7 +86,7 @@ func (l *recentTokens) add(s *Settings, c *Claims, use Use, kind map[string]idFo
 	if c.hasIAT {
 		r.issued = c.iat
 	}
-	if c.IsRefresh() { // its type tells it from an access token that lives as long
+	if IsRefresh(c) { // its type tells it from an access token that lives as long
 		r.lifetime++
 	}
 	for _, access := range l.access {

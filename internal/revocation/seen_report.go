@@ -8,12 +8,12 @@ import (
 	"unicode"
 )
 
-// maxReportBytes is the size in bytes of the largest report that [TokenStats.Merge] reads. A usual one has under 1 KiB for
-// each issuer.
+// maxReportBytes is the size in bytes of the largest report that [TokenStats.Merge] reads. A usual one has under 1 KiB
+// for each issuer.
 const maxReportBytes = 256 << 10
 
-// issuerReport is what a [TokenStats.ReportAt] says about one issuer. It is a seenTokens, with exported copies of the fields
-// that [TokenStats.Marshal] does not save.
+// issuerReport is what a [TokenStats.ReportAt] says about one issuer. It is a seenTokens, with exported copies of the
+// fields that [TokenStats.Marshal] does not save.
 type issuerReport struct {
 	seenTokens
 	Actors   *issuerReport `json:",omitempty"`
@@ -23,9 +23,9 @@ type issuerReport struct {
 	Now      int64         `json:",omitempty"` // the sender's clock, if a kind of token was dated ahead of it
 }
 
-// ReportAt encodes s for [TokenStats.Merge] in another process, or returns nil if s is empty. The report has the names of
-// claims and of configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no value
-// of a claim. now is in Unix milliseconds, by the clock that was passed to [TokenStats.Add].
+// ReportAt encodes s for [TokenStats.Merge] in another process, or returns nil if s is empty. The report has the names
+// of claims and of configured issuers, the formats and lengths of ids, and roughly how long tokens live. It has no
+// value of a claim. now is in Unix milliseconds, by the clock that was passed to [TokenStats.Add].
 func (s *TokenStats) ReportAt(now int64) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,9 +103,9 @@ func (t *seenTokens) version() uint64 {
 	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil+t.CutSeen) + t.Actors.version()
 }
 
-// Merge adds to s the result of [TokenStats.ReportAt] in another process. A repeated report changes nothing, so nodes can
-// pass reports on. The sender is not trusted: s keeps its limits, and ignores issuers that p does not have and whatever
-// is malformed. now is in Unix milliseconds.
+// Merge adds to s the result of [TokenStats.ReportAt] in another process. A repeated report changes nothing, so nodes
+// can pass reports on. The sender is not trusted: s keeps its limits, and ignores issuers that p does not have and
+// whatever is malformed. now is in Unix milliseconds.
 func (s *TokenStats) Merge(p *Policy, report []byte, now int64) {
 	var all map[string]*issuerReport
 	if len(report) > maxReportBytes || json.Unmarshal(report, &all) != nil {

@@ -131,9 +131,9 @@ func (t *seenTokens) idMayBelongTo(names []string, id Value) bool {
 	})
 }
 
-// SeveralFor is [TokenStats.Several] for a request. If the request was made from a token, its id cannot have been meant for
-// another claim. Such a request gets the warning only if its sub looks like a constant that all users share, such as
-// "login".
+// SeveralFor is [TokenStats.Several] for a request. If the request was made from a token, its id cannot have been meant
+// for another claim. Such a request gets the warning only if its sub looks like a constant that all users share, such
+// as "login".
 func (s *TokenStats) SeveralFor(p *Policy, r *Request) (Note, bool) {
 	note, ok := s.Several(p, r.Match)
 	if r.Token == nil {

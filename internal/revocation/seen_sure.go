@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Most of what a TokenStats knows only justifies a note, because an issuer also signs guests' carts, mail links and the odd
-// token. This file has the evidence on which a logout fails, or moves its cutoff.
+// Most of what a TokenStats knows only justifies a note, because an issuer also signs guests' carts, mail links and the
+// odd token. This file has the evidence on which a logout fails, or moves its cutoff.
 
 // sharedTTL is for how many milliseconds a kind counts as shared after a further user has shown a token of it.
 const sharedTTL = int64(24 * time.Hour / time.Millisecond)

@@ -22,7 +22,7 @@ func (p *Policy) sparedAsNoUser(r *Record, c *Claims) bool {
 	}
 	s := p.settings(c.Issuer())
 	return s.subOnly() && c.enclosingToken() == nil && idFormatOf(c.known[placeUser]) == formatNumber &&
-		!s.hasSession(c) && !c.IsRefresh() && !slices.ContainsFunc(c.others, func(o claim) bool {
+		!s.hasSession(c) && !IsRefresh(c) && !slices.ContainsFunc(c.others, func(o claim) bool {
 		return personClaimPattern.MatchString(o.name) || slices.Contains(rightsClaims, o.name)
 	})
 }

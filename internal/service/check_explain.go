@@ -96,14 +96,14 @@ func (c *Checker) LockoutAdvice(e *Explanation) string {
 	for _, s := range e.Steps {
 		switch _, dated := c.Policy().IssuedAt(e.claims); {
 		case s.Result != stepresult.Revokes:
-		case !dated && (s.Class == revocation.ClassIssuedBefore || s.Found.DeniesID()),
+		case !dated && (s.Class == revocation.ClassIssuedBefore || revocation.DeniesID(*s.Found)),
 			s.Class == revocation.ClassDeny && c.Policy().TokenRepeats(e.claims):
 			return "new logins with the same claims are refused too, because " + revocation.UndatedAdvice(0) +
 				". Or an administrator lets them in, and the old ones with them: revokd withdraw TOKEN"
-		case s.Found.DeniesID() && c.lateTokens.ProviderSession(e.claims, *s.Found):
+		case revocation.DeniesID(*s.Found) && c.lateTokens.ProviderSession(e.claims, *s.Found):
 			return "while this session goes on at the identity provider, new logins in that browser are refused " +
 				"too. End it there"
-		case s.Found.DeniesID():
+		case revocation.DeniesID(*s.Found):
 			return "if new logins get the same session id or jti, they are refused too. An administrator lets them " +
 				"in with this token: revokd withdraw TOKEN"
 		}

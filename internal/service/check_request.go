@@ -51,7 +51,7 @@ func (r *CheckResult) User() string {
 }
 
 // IsRefresh reports whether the token calls itself a refresh token. It is false if Err is set.
-func (r *CheckResult) IsRefresh() bool { return r.claims != nil && r.claims.IsRefresh() }
+func (r *CheckResult) IsRefresh() bool { return r.claims != nil && revocation.IsRefresh(r.claims) }
 
 // cacheHit reports whether the verifier's cache showed the token to be Active, so that it was not parsed.
 func (r *CheckResult) cacheHit() bool { return r.cached.Raw != "" }

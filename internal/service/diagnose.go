@@ -109,7 +109,7 @@ func (w *Writer) examineToken(ctx context.Context, d *Diagnosis, raw string, ref
 		c := verified.Claims
 		t.Identity = policy.Identify(c)
 		t.KeyName = w.checker.verifier.KeyName(bare)
-		t.Refresh = refresh || c.IsRefresh()
+		t.Refresh = refresh || revocation.IsRefresh(c)
 		t.AcceptedUntil, hint = policy.End(c)
 		verdict, _ = w.node.Explain(c)
 		hint = cmp.Or(policy.Hint(c, verdict.Cause), hint)

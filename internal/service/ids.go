@@ -202,7 +202,7 @@ func (c *Checker) syntheticTokens(ids *IDs) (tokens []revocation.Claims, err err
 			// SetLookup tells the check that the token's times are made up. They are real enough if the caller has
 			// given both a user and a time of issue, which tell apart the tokens that share a jti.
 			if ids.IssuedAt == 0 || who.User.Kind() == revocation.KindMissing {
-				t.SetLookup()
+				revocation.SetLookup(&t)
 			}
 			err := errors.Join(t.Set("iss", who.Issuer), t.Set("jti", revocation.String(jti)))
 			for _, m := range layout {

@@ -107,7 +107,7 @@ func (p *logoutPlan) verify(ctx context.Context, in writeToken, refresh bool) (*
 	}
 
 	p.keyErr = cmp.Or(p.keyErr, keyErr)
-	refresh = refresh || t.Claims.IsRefresh()
+	refresh = refresh || revocation.IsRefresh(t.Claims)
 	p.writer.node.SawAs(t.Claims, useOf(refresh)|revocation.InLogout)
 	return &requestToken{t.Claims, in.raw, refresh}, nil
 }

@@ -82,7 +82,7 @@ func (c *Checker) verifyUnlessCachedActive(
 	if err == nil {
 		// A refresh token gets no summary, so that it is parsed at each check: [CheckResult.IsRefresh] needs its
 		// claims.
-		if !t.Claims.IsRefresh() {
+		if !revocation.IsRefresh(t.Claims) {
 			e.Summary = c.replica.Summarize(t.Claims, e.Summary)
 		}
 		// Set the user after the summary is made. If the policy changes in between, that invalidates the summary, so an
@@ -100,7 +100,7 @@ func (c *Checker) setUser(t *token.Token) {
 	}
 	claim, known := c.UserClaim(t.Issuer)
 	t.User = token.UserOf(t.Claims, claim)
-	if !known && !t.Claims.OnlyUser(t.User) {
+	if !known && !revocation.OnlyUser(t.Claims, t.User) {
 		t.User = "" // the claim is only a guess, and another claim of the token may name the real user
 	}
 }

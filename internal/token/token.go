@@ -180,9 +180,9 @@ func (i *issuer) acceptVouched(ctx context.Context, e *Entry, p *parsedToken, ke
 }
 
 // UserOf returns the user's id from the named claim, or "" if there is none. An empty name selects sub or a usual
-// equivalent, as in [revocation.Claims.UserID].
+// equivalent, as in [revocation.UserID].
 func UserOf(c *revocation.Claims, claim string) string {
-	id, _ := c.UserID(claim)
+	id, _ := revocation.UserID(c, claim)
 	return id
 }
 
@@ -329,7 +329,7 @@ func (p *parsedToken) parseJSON(
 		c, o, err = revocation.ParseObject(b)
 	} else {
 		c = into
-		err = into.Parse(unsafeString(b))
+		err = revocation.ParseInto(into, unsafeString(b))
 	}
 	switch {
 	case errors.Is(err, revocation.ErrDuplicateClaim):
@@ -395,7 +395,7 @@ func (i *issuer) checkClaims(p *parsedToken, now int64) error {
 
 	// HasAudience is the fast path. If it fails, decode aud from the JSON, to tell a malformed aud from a wrong one and
 	// to find values that Claims cannot represent.
-	if len(i.Audiences) > 0 && !p.claims.HasAudience(i.Audiences) {
+	if len(i.Audiences) > 0 && !revocation.HasAudience(p.claims, i.Audiences) {
 		aud, err := parseAudiences(p.payload)
 		if err != nil {
 			return err

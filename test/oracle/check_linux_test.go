@@ -153,7 +153,7 @@ func (a *oracleAsking) asGateway(address, body string) string {
 	}
 	cause := res.Header.Get("X-Revokd-Cause")
 	passes := "200 active"
-	if claims, err := revocation.ParseClaims(a.payload()); err == nil && claims.IsRefresh() {
+	if claims, err := revocation.ParseClaims(a.payload()); err == nil && revocation.IsRefresh(claims) {
 		passes = "200 none" // it is no login
 	}
 	return harness.AnswerTable{passes: {"active"}, "401 revoked": {"revoked"}, "503 unknown": {"unknown " + cause}}.

@@ -155,7 +155,7 @@ func (e *evaluation) isLeftover(raw string, stray []string) bool {
 	}
 
 	logins := e.active[:]
-	if !old.IsRefresh() {
+	if !revocation.IsRefresh(old) {
 		logins = slices.Concat(logins, e.refresh)
 	}
 	for i, other := range slices.Concat(logins, stray) {

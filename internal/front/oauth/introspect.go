@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/keyless"
@@ -73,7 +74,7 @@ func activeResponse(t *token.Token) map[string]any {
 	if json.Unmarshal(claims["cnf"], &bound) == nil && bound.JKT != "" {
 		answer["token_type"] = "DPoP"
 	}
-	if t.Claims.IsRefresh() { // only access tokens have a type (RFC 6749, section 7.1)
+	if revocation.IsRefresh(t.Claims) { // only access tokens have a type (RFC 6749, section 7.1)
 		delete(answer, "token_type")
 	}
 	return answer

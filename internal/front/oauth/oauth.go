@@ -142,7 +142,7 @@ var unverifiableTokenKinds = strings.Fields("unknown_issuer unknown_key algorith
 func isRefreshToken(raw string) bool {
 	raw, _ = revocation.Clean("token", raw) // on error, parsing fails below
 	claims, err := token.ParseUnverified(raw)
-	return err == nil && claims.IsRefresh()
+	return err == nil && revocation.IsRefresh(claims)
 }
 
 // respondError writes the OAuth error response for r. A permanent error gets 400 with code, and a temporary one gets

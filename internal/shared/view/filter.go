@@ -33,7 +33,7 @@ const (
 )
 
 // Brief is a special value for the maximum age in a request for a Bloom filter. It asks the node to leave the filter
-// out if it is large, and to send only the metadata ([Outline]). A starting client uses it to be ready quickly.
+// out if it is large, and to send only its header ([FilterHeader]). A starting client uses it to be ready quickly.
 const Brief time.Duration = -1
 
 // Filtered is a Bloom filter of all live records of a replica, plus the state that a client needs to resume replication
@@ -46,7 +46,7 @@ type Filtered struct {
 	Guarded int64
 	Origins []FilteredOrigin
 	Live    []revocation.LiveClass
-	Filter  *bloom.Filter // nil in an [Outline]
+	Filter  *bloom.Filter // nil in a [FilterHeader]
 }
 
 // FilteredOrigin is an origin (one run of a node), with the sequence number up to which the filter has all its records.
@@ -79,15 +79,15 @@ func Filter(
 	}
 
 	// Collect the metadata after the scan, so that it also lists the kinds of records that were added during the scan.
-	f := Outline(table, keyID, origins, vector, now)
+	f := FilterHeader(table, keyID, origins, vector, now)
 	f.Filter = filter
 	return f, nil
 }
 
-// Outline is like [Filter], but returns only the metadata, without scanning the table for a Bloom filter. That tells a
-// client which kinds of records exist. To check a token, the client then has to ask a node about each record that could
-// apply.
-func Outline(
+// FilterHeader is like [Filter], but returns only the metadata, without scanning the table for a Bloom filter. That
+// tells a client which kinds of records exist. To check a token, the client then has to ask a node about each record
+// that could apply.
+func FilterHeader(
 	table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry,
 	now int64,
 ) *Filtered {
@@ -111,8 +111,8 @@ func filterBitsFor(table *revocation.Table) uint64 {
 // HasLargeFilter reports whether the filter of table is too large for a request with [Brief].
 func HasLargeFilter(table *revocation.Table) bool { return filterBitsFor(table) > 8*smallFilterBytes }
 
-// filterHeader is the JSON header that precedes the Bloom filter. Numbers that can exceed 53 bits are strings.
-type filterHeader struct {
+// jsonHeader is the JSON header that precedes the Bloom filter. Numbers that can exceed 53 bits are strings.
+type jsonHeader struct {
 	Version int               `json:"version"`
 	KeyID   uint64            `json:"key_id,string"`
 	Keys    []headerKey       `json:"keys,omitempty"`
@@ -137,7 +137,7 @@ type headerKey struct {
 type headerLiveClass struct {
 	Shape      []byte `json:"shape"` // the encoded shape (claim names)
 	Class      uint8  `json:"class"`
-	Key        uint8  `json:"key,omitempty"` // which of the keys in filterHeader.Keys the records were hashed with
+	Key        uint8  `json:"key,omitempty"` // which of the keys in jsonHeader.Keys the records were hashed with
 	Until      uint32 `json:"until"`
 	MarkedFrom uint32 `json:"marked_from,omitempty"`
 }
@@ -147,7 +147,7 @@ const filteredVersion = 1
 // WriteTo writes the length of the JSON header (four bytes, big-endian), the header, and then the Bloom filter, if f
 // has one, in the format of [bloom.Filter.WriteTo].
 func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
-	d := filterHeader{Version: filteredVersion, KeyID: f.KeyID, Guarded: f.Guarded}
+	d := jsonHeader{Version: filteredVersion, KeyID: f.KeyID, Guarded: f.Guarded}
 	for _, k := range f.Keys {
 		d.Keys = append(d.Keys, headerKey{uint64(k.ID), k.Number})
 	}
@@ -215,7 +215,7 @@ func readFilterHeader(in io.Reader) (*Filtered, error) {
 		return nil, fmt.Errorf("read filter: %w", err)
 	}
 
-	var d filterHeader
+	var d jsonHeader
 	if err := json.Unmarshal(text, &d); err != nil || len(text) != int(n) {
 		return nil, fmt.Errorf("%w: malformed description", ErrFilter)
 	}
@@ -251,7 +251,7 @@ func readFilterHeader(in io.Reader) (*Filtered, error) {
 	return f, nil
 }
 
-// readFilter completes the outline f with the Bloom filter that follows it, and returns f.
+// readFilter completes the header f with the Bloom filter that follows it, and returns f.
 func (f *Filtered) readFilter(in io.Reader, limit int64) (_ *Filtered, err error) {
 	if f.Filter, err = bloom.ReadFrom(in, limit); err != nil {
 		return nil, err

@@ -128,7 +128,7 @@ func TestReadBrief(t *testing.T) {
 		"one from before an eviction": {bits: 1 << 20},
 		"one beyond the limit":        {bits: 8 << 20, wantErr: bloom.ErrTooLarge},
 	} {
-		f := Outline(filledTable(t), testKeyID, nil, nil, now)
+		f := FilterHeader(filledTable(t), testKeyID, nil, nil, now)
 		if tt.bits > 0 {
 			f.Filter, _ = bloom.FromSize(tt.bits, filterHashes)
 			f.Filter.SetLabel(testKeyID, now)

@@ -37,8 +37,8 @@ func TestKeysHaveFixedBytes(t *testing.T) {
 	}
 }
 
-// The same holds for the outline from which a client starts. Package bloom pins the filter that may follow it.
-func TestOutlineHasFixedBytes(t *testing.T) {
+// The same holds for the filter header from which a client starts. Package bloom pins the filter that may follow it.
+func TestFilterHeaderHasFixedBytes(t *testing.T) {
 	want := &Filtered{
 		KeyID: 1 << 60, Guarded: 1_800_000_000_000,
 		Keys:    []revocation.RingKey{{ID: 2, Number: 3}},
@@ -58,7 +58,7 @@ func TestOutlineHasFixedBytes(t *testing.T) {
 
 	got, err := ReadBrief(bytes.NewReader(file.Bytes(t, "outline")), 1<<20)
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("ReadBrief(outline) = %+v, %v; want %+v", got, err, want)
+		t.Errorf("ReadBrief(header) = %+v, %v; want %+v", got, err, want)
 	}
 }
 

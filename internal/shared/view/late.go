@@ -40,7 +40,7 @@ type warner interface{ Warn(msg string, args ...any) }
 func (l *LateTokens) Note(log warner, p *revocation.Policy, c *revocation.Claims, by revocation.Rule, now int64) {
 	issued, dated := p.IssuedAt(c)
 	last := l.warnedAt.Load()
-	if !dated || issued <= by.Value || last <= now && now < last+lateWarnEvery || !by.DeniesID() ||
+	if !dated || issued <= by.Value || last <= now && now < last+lateWarnEvery || !revocation.DeniesID(by) ||
 		issued <= by.Value+lateTolerance+p.Settings(c.Issuer()).Skew.Milliseconds() {
 		return
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/backoff"
 	"github.com/revokd/revokd/internal/shared/health"
 )
 
@@ -103,7 +104,9 @@ func (m *Members) addSeeds(seeds []string) error {
 // rejoinLoop runs join rounds until ctx ends or another node turns out to have this node's name. memberlist itself
 // never retries a join.
 func (m *Members) rejoinLoop(ctx context.Context) {
-	for backoff := firstRejoinDelay; ; backoff *= 2 {
+	quick := backoff.Exponential{Min: firstRejoinDelay, Max: 2 * m.cfg.RejoinEvery}
+	starting := true // no other member has been seen yet
+	for round := 0; ; round++ {
 		began := max(m.cfg.Clock.Mono(), 1)
 		met := m.joinRound(ctx)
 		m.savePeers()
@@ -114,10 +117,10 @@ func (m *Members) rejoinLoop(ctx context.Context) {
 
 		// Jitter of ±50% keeps nodes that started together from joining at the same moment.
 		pause := m.cfg.RejoinEvery/2 + rand.N(m.cfg.RejoinEvery)
-		if live, _, _ := m.peersByStatus(); len(live) > 1 || backoff > m.cfg.RejoinEvery {
-			backoff = m.cfg.RejoinEvery // the quick retries after startup are over
-		} else {
-			pause = min(pause, backoff)
+		live, _, _ := m.peersByStatus()
+		starting = starting && len(live) <= 1
+		if starting {
+			pause = min(pause, quick.Limit(round))
 		}
 		if !m.ownsName.Load() {
 			pause = min(pause, nameCheckInterval)

@@ -10,6 +10,7 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/internal/shared/backoff"
 )
 
 // dialState is the reconnection state for one peer. membership.mu guards it. Times are on the monotonic clock.
@@ -17,7 +18,7 @@ type dialState struct {
 	inProgress    bool          // a dial or its session is in progress
 	lastConnected time.Duration // when the peer last had a session, or else when dialing it began
 	nextAttempt   time.Duration // earliest time of the next attempt
-	backoff       time.Duration // the current pause between attempts, before jitter
+	retries       int           // pauses since the backoff last started over
 	lastWarning   time.Duration // time of the last warning that there is no session; 0: none since the last session
 	lastErr       error         // of the last attempt
 }
@@ -147,15 +148,15 @@ func (m *membership) dialAndServe(ctx context.Context, name, addr string, d *dia
 	now := m.n.cfg.Clock.Mono()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	d.backoff = min(max(2*d.backoff, minDialBackoff), maxDialBackoff)
 	if now-began > sessionTimeout {
-		d.backoff = minDialBackoff
+		d.retries = 0
 	}
 	d.lastErr = err
 	d.inProgress = false
-	d.nextAttempt = now + d.backoff/2 + time.Duration(randomUint64()%uint64(d.backoff/2))
+	d.nextAttempt = now + backoff.Exponential{Min: minDialBackoff, Max: maxDialBackoff}.Delay(d.retries)
+	d.retries++
 	if timedOut { // a pause would only delay the recovery from a partition
-		d.backoff = 0
+		d.retries = 0
 		d.nextAttempt = now
 		m.wakeDialer()
 	}

@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/revokd/revokd/internal/shared/backoff"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
@@ -505,7 +506,7 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 	// [issuer.requestRefetch] wakes it.
 	var pause, wait time.Duration
 	var due time.Time // the earliest time of the next regular read
-	retry := firstRetryDelay
+	retries := 0
 	failing := false
 	for sleep(ctx, pause, nil) && sleep(ctx, wait, i.refetchRequests) {
 		i.readSem <- struct{}{} // waits at most as long as a fetch takes
@@ -533,7 +534,7 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 			}
 			pause = 0
 			wait = every
-			retry = firstRetryDelay
+			retries = 0
 			failing = false
 		case ctx.Err() != nil:
 			return
@@ -548,7 +549,7 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 					"issuer", i.Name, "error", err, "condition", health.KeysUnavailable.Name)
 			}
 			pause = firstRetryDelay
-			wait = retry - firstRetryDelay
+			wait = backoff.Exponential{Min: firstRetryDelay, Max: every}.Limit(retries) - firstRetryDelay
 			failing = true
 			if status, ok := errors.AsType[*statusError](err); ok {
 				pause = max(pause, status.retryAfter)
@@ -556,7 +557,7 @@ func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
 			// Back off only if the verifier is ready, because incoming tokens then trigger an earlier read. A verifier
 			// that is not ready gets no traffic, so only this loop can notice that the provider is back.
 			if v.Ready() {
-				retry = min(2*retry, every)
+				retries++
 			}
 		}
 		wait -= rand.N(wait/5 + 1) // subtract up to 20% as jitter; due allows for that

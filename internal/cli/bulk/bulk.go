@@ -34,12 +34,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/shared/backoff"
 	"github.com/revokd/revokd/internal/shared/bulkstream"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -50,12 +50,10 @@ import (
 // input, because each JSON line can have different keys.
 const maxIgnoredColumns = 100
 
-// Retry limit and exponential backoff for a chunk.
-const (
-	maxAttempts    = 8
-	initialBackoff = 100 * time.Millisecond
-	maxBackoff     = 5 * time.Second
-)
+// maxAttempts is how often a chunk is sent, with chunkBackoff between the attempts.
+const maxAttempts = 8
+
+var chunkBackoff = backoff.Exponential{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 
 // Progress counts the lines, from the start of the file, that are settled: acknowledged by the node or rejected.
 type Progress struct {
@@ -231,9 +229,8 @@ func (r *chunkSender) sendChunk(ctx context.Context, c chunk) (*revokdv1.RevokeS
 
 // waitBeforeRetry waits before a retry, with exponential backoff and jitter. It returns early if ctx is canceled.
 func waitBeforeRetry(ctx context.Context, attempt int) {
-	d := min(initialBackoff<<(attempt-1), maxBackoff)
 	select {
-	case <-time.After(d/2 + rand.N(d/2)):
+	case <-time.After(chunkBackoff.Delay(attempt - 1)):
 	case <-ctx.Done():
 	}
 }

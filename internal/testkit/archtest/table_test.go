@@ -74,7 +74,7 @@ var imports = map[string]string{
 	"internal/node": "cluster cluster/replication cluster/voters internal/shared/admission " +
 		"internal/shared/atomicfile internal/shared/clock internal/shared/settings internal/shared/view " +
 		"internal/journal internal/revocation internal/shared/lineage internal/shared/health " +
-		"internal/shared/platform internal/shared/textfile internal/shared/stall ttlstore",
+		"internal/shared/platform internal/shared/textfile internal/shared/stall internal/shared/backoff ttlstore",
 
 	"internal/shared/admission": "internal/revocation",
 	"internal/shared/lineage":   "cluster/voters internal/journal internal/revocation",
@@ -85,6 +85,7 @@ var imports = map[string]string{
 	// Meaning: the only packages that know what a token is
 	"internal/revocation": "internal/shared/stepresult internal/shared/tagfilter ttlstore",
 	"internal/token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile " +
+		"internal/shared/backoff " +
 		"internal/revocation ttlstore internal/shared/health internal/shared/nowait " +
 		"internal/shared/transport/bearer internal/shared/vouch internal/shared/keyless",
 
@@ -92,7 +93,7 @@ var imports = map[string]string{
 	"internal/journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform " +
 		"internal/shared/stall",
 	"cluster": "internal/shared/health internal/shared/atomicfile internal/shared/clock " +
-		"internal/shared/platform",
+		"internal/shared/platform internal/shared/backoff",
 
 	"cluster/replication":               "cluster/replication/internal/next",
 	"cluster/replication/internal/next": "",

@@ -41,6 +41,6 @@
 //
 // # Goroutines
 //
-// With [Config.JWKSURL] or [Config.SecretFile], [New] starts the goroutines of token.Verifier.Run, which refresh the
-// keys. They end when the client is closed. All functions and methods may be called concurrently.
+// With [Config.JWKSURL] or [Config.SecretFile], [New] starts the goroutines that refresh the keys. They end when the
+// client is closed. All functions and methods may be called concurrently.
 package revokdauth

@@ -59,12 +59,9 @@ func logout(ctx context.Context, method logoutMethod, o []client.Option) (client
 // hasSigned reports whether a key that v has at hand has signed raw, which may have expired. It applies none of the
 // rules for access tokens, and so must not cache the token.
 func (v *Verifier) hasSigned(raw string) bool {
-	noWait, cancel := context.WithCancel(context.Background())
-	cancel()
-
 	var e token.Entry
 	v.tokenVerifier.Find(raw, v.now().UnixMilli(), &e)
-	_, err := v.tokenVerifier.VerifyEntry(noWait, &e)
+	_, err := v.tokenVerifier.Verify(context.Background(), raw, token.Options{Entry: &e, NoFetch: true})
 	// These errors arise only after the signature. An audience or a type may be what marks a refresh token.
 	return err == nil || errors.Is(err, token.ErrExpired) || errors.Is(err, token.ErrAudience) ||
 		errors.Is(err, token.ErrType)

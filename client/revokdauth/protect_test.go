@@ -463,7 +463,8 @@ func TestKeyIDDecidesWhichTokensPassAfterKeyRevocation(t *testing.T) {
 		// A node that is configured with the bare secret takes it for a key without an id. So for that node, the
 		// revocation of "old" does not affect a token without a kid.
 		node := must(token.NewVerifier(token.Config{Issuers: []token.Issuer{{Secret: n.Secret}}, Together: true}))
-		verified := must(node.Verify(t.Context(), before[bySecret][withoutKID], time.Now().UnixMilli()))
+		atNow := token.Options{Now: time.Now().UnixMilli()}
+		verified := must(node.Verify(t.Context(), before[bySecret][withoutKID], atNow))
 		if err := n.Allow(verified.Claims); err != nil {
 			t.Errorf("Allow(a token without a kid, as a node sees it) = %v, want nil", err)
 		}

@@ -105,7 +105,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 		return r, nil
 	}
 
-	t, err := v.tokenVerifier.VerifyEntry(ctx, &e)
+	t, err := v.tokenVerifier.Verify(ctx, raw, token.Options{Entry: &e})
 	if err == nil {
 		err = v.rules.check(t.Claims) // before e.Keep, so that a token which breaks a rule is never cached
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdgrpc"
-	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/revocation"
 )
 
 func ExampleProtect() {

@@ -47,8 +47,8 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
-	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/revocation"
 )
 
 // The errors of this package. Errors may also match those of package client.

@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/setcookie"
-	"github.com/revokd/revokd/internal/token"
+	"github.com/revokd/revokd/token"
 )
 
 // Browsers delete a cookie whatever its value is. So a refusal that arrives after the cookie of a new session, as in
@@ -46,7 +46,7 @@ func mayBeReplaced(c *client.Client, raw string) bool {
 	// A blocked user gets no new token, and a logout of the other devices was made in another browser.
 	verdict, steps := client.InsideHost(c).Inspect(claims)
 	if verdict.Rule.Class == revocation.ClassBlock || slices.ContainsFunc(steps, func(s revocation.Step) bool {
-		return s.Result == "revokes" && (s.Class == revocation.ClassBlock || s.HasExemptions)
+		return s.Result == revocation.StepRevokes && (s.Class == revocation.ClassBlock || s.HasExemptions)
 	}) {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
-	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/revocation"
 )
 
 // The example of package revokdauth runs such a service.

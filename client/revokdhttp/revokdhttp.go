@@ -43,8 +43,8 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
-	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/token"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
 )
 
 // The errors of this package. Errors may also match those of package client.

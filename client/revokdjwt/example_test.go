@@ -10,7 +10,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdjwt"
-	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/revocation"
 )
 
 // Verify replaces jwt.Parse. In a service, Allow is a method of a client.Client.

@@ -59,9 +59,9 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/token"
+	"github.com/revokd/revokd/revocation"
 )
 
 // ErrConfig: the configuration cannot be used.
@@ -93,7 +93,7 @@ type Config struct {
 	// Audience lists the accepted values of aud. If it is empty, aud is not checked.
 	Audience []string
 	// Leeway is the tolerated clock skew for exp and nbf. It is at most 5 min, so that a token is never accepted after
-	// its revocation has expired. The leeway for nbf is at least [token.MaxEarly].
+	// its revocation has expired. The leeway for nbf is at least a minute.
 	Leeway time.Duration
 	// NewClaims makes the value that golang-jwt decodes into, so that the caller can use its own claims type. Nil:
 	// jwt.MapClaims. Each call must return a new pointer or a new jwt.MapClaims, or requests would see each other's
@@ -398,17 +398,4 @@ func (p *validityPeriod) containsNow(clock func() time.Time) bool {
 	}
 	now := clock()
 	return (!p.hasFrom || !now.Before(p.from)) && (!p.hasUntil || now.Before(p.until))
-}
-
-// acceptsIssuer reports whether the issuer of a token is acceptable.
-func (v *Verifier) acceptsIssuer(c *revocation.Claims) bool {
-	iss := c.Issuer()
-	switch {
-	case v.cfg.AnyIssuer:
-		return true
-	case v.cfg.NoIssuer:
-		kind := c.Lookup("iss").Kind()
-		return kind == revocation.KindMissing || kind == revocation.KindString && iss == ""
-	}
-	return iss != "" && revocation.MatchIssuer(v.cfg.Issuer, iss)
 }

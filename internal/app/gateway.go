@@ -28,7 +28,6 @@ import (
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/internal/token"
@@ -133,7 +132,7 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	}
 	if cfg.Domain.NoIssuer && !cfg.Gateway.Verified {
 		return errors.New("--no-issuer: not allowed: a gateway without a key would reject every token. Replace it by " +
-			keyless.Flags + ". If your proxy verifies the tokens itself, add --gateway-verified")
+			token.KeyFlags + ". If your proxy verifies the tokens itself, add --gateway-verified")
 	}
 	f, err := newFollower(cfg)
 	if err != nil {

@@ -48,7 +48,7 @@ func TestMintedTokensVerify(t *testing.T) {
 		if err != nil {
 			t.Fatalf("Mint with alg %q = %v, want nil", alg, err)
 		}
-		tok, err := v.Verify(t.Context(), raw, now.UnixMilli())
+		tok, err := v.Verify(t.Context(), raw, token.Options{Now: now.UnixMilli()})
 		if err != nil {
 			t.Fatalf("Verify with alg %q = %v, want nil", alg, err)
 		}
@@ -85,7 +85,7 @@ func TestMintKeepsMillisecondsOfIssuedAt(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	tok, err := newVerifier(t, i).Verify(t.Context(), raw, now.UnixMilli())
+	tok, err := newVerifier(t, i).Verify(t.Context(), raw, token.Options{Now: now.UnixMilli()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +146,7 @@ func TestJWKSHasOnlyPublicKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
+		if _, err := v.Verify(t.Context(), raw, token.Options{Now: now.UnixMilli()}); err != nil {
 			t.Errorf("Verify of an %s token with the public keys = %v, want nil", alg, err)
 		}
 	}

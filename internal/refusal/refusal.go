@@ -17,7 +17,6 @@ import (
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/keyless"
-	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -115,10 +114,10 @@ func Of(err error) (r Refusal) {
 
 // addDetails fills in details from the typed errors that err wraps. If several set the same field, the last one wins.
 func (r *Refusal) addDetails(err error) {
-	if errors.Is(err, nowait.ErrRefetchPending) {
+	if errors.Is(err, token.ErrRefetchPending) {
 		r.ValueKind = valueKindUnknownKey
 	}
-	if errors.Is(err, keyless.Err) {
+	if errors.Is(err, token.ErrKeyless) {
 		r.ValueKind = keyless.ValueKind
 	}
 

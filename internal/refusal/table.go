@@ -77,10 +77,10 @@ var table = []row{
 	is(token.ErrAlgorithm, InvalidArgument, "algorithm", "token", "the token's algorithm is not one of its issuer's"),
 	is(ErrLogoutTokenKey, InvalidArgument, "unknown_issuer", "token",
 		"a logout token counts only if the node verifies it: name its user or session instead, or replace "+
-			"--no-issuer by "+keyless.Flags),
-	is(keyless.Err, InvalidArgument, "unknown_issuer", "token",
+			"--no-issuer by "+token.KeyFlags),
+	is(token.ErrKeyless, InvalidArgument, "unknown_issuer", "token",
 		"there is no key to verify the token: "+keyless.IfAccepted+keyless.Mark+
-			". Or name its ids instead, or replace --no-issuer by "+keyless.Flags),
+			". Or name its ids instead, or replace --no-issuer by "+token.KeyFlags),
 	is(token.ErrNoIssuer, InvalidArgument, "unknown_issuer", "token",
 		"the token has no iss, and this node has no issuer for such tokens: start it with --jwt-secret-file, or "+
 			"add an entry with \"issuer\": \"\" to the file of --issuers"),

@@ -3,13 +3,11 @@ package revocation
 // Step is one lookup of [Table.Explain].
 type Step struct {
 	// Actor says whose claims were looked up: 0 is the token itself, 1 is the latest actor in act, and so on.
-	Actor int
-	Shape *Shape // the claims that were looked up
-	Class Class  // the class of Found, or else the one that was looked up (block includes unblock)
-	// Result is the outcome of the lookup: miss, missing_claim, unusable_claim, revokes, may_revoke, kept (the token is
-	// exempt), not_below, lifted, withdrawn, ended or unknown_class.
-	Result string
-	Found  *Rule // the record that the lookup has found, or nil
+	Actor  int
+	Shape  *Shape // the claims that were looked up
+	Class  Class  // the class of Found, or else the one that was looked up (block includes unblock)
+	Result string // [StepMiss] or one of the constants beside it
+	Found  *Rule  // the record that the lookup has found, or nil
 	// ComparedClaim says why a threshold could not be compared with the token's claim: the claim is "missing" or
 	// "malformed" (not an integer or not a time). Such a token counts as below the threshold. Otherwise it is "".
 	ComparedClaim string
@@ -17,6 +15,21 @@ type Step struct {
 	// HasExemptions says that Found is a cutoff that spares some tokens, as a logout of the other devices does.
 	HasExemptions bool
 }
+
+// The values of [Step.Result], which the API passes on in its explanations.
+const (
+	StepMiss          = "miss"           // there is no record
+	StepRevokes       = "revokes"        // the record revokes the token
+	StepMayRevoke     = "may_revoke"     // the check cannot tell whether the record applies to this token
+	StepKept          = "kept"           // the token was exempted from a "log out everywhere"
+	StepNotBelow      = "not_below"      // the token's claim has reached the record's threshold
+	StepLifted        = "lifted"         // an unblock has ended the block
+	StepEnded         = "ended"          // the block has expired
+	StepWithdrawn     = "withdrawn"      // an admin has undone the revocation
+	StepUnknownClass  = "unknown_class"  // a later release wrote a type of rule that this one cannot apply
+	StepMissingClaim  = "missing_claim"  // the token lacks a claim, so nothing was looked up
+	StepUnusableClaim = "unusable_claim" // a claim cannot be compared, such as an object
+)
 
 // Explain returns the verdict of [Table.Check], and also every lookup of the check with its result. It allocates.
 func (t *Table) Explain(c *Claims, now int64) (Verdict, []Step) {

@@ -1,7 +1,5 @@
 package revocation
 
-import "github.com/revokd/revokd/internal/shared/stepresult"
-
 // lookupResult is the outcome of one lookup of a check: the effect that the record, if there is one, has on the token.
 type lookupResult uint8
 
@@ -22,17 +20,17 @@ const (
 // String returns the value for [Step.Result].
 func (r lookupResult) String() string {
 	return [...]string{
-		miss:             stepresult.Miss,
-		revokes:          stepresult.Revokes,
-		mayRevoke:        stepresult.MayRevoke,
-		tokenExempt:      stepresult.Kept,
-		thresholdReached: stepresult.NotBelow,
-		lifted:           stepresult.Lifted,
-		blockEnded:       stepresult.Ended,
-		unknownClass:     stepresult.UnknownClass,
-		missingClaim:     stepresult.MissingClaim,
-		unusableClaim:    stepresult.UnusableClaim,
-		withdrawn:        stepresult.Withdrawn,
+		miss:             StepMiss,
+		revokes:          StepRevokes,
+		mayRevoke:        StepMayRevoke,
+		tokenExempt:      StepKept,
+		thresholdReached: StepNotBelow,
+		lifted:           StepLifted,
+		blockEnded:       StepEnded,
+		unknownClass:     StepUnknownClass,
+		missingClaim:     StepMissingClaim,
+		unusableClaim:    StepUnusableClaim,
+		withdrawn:        StepWithdrawn,
 	}[r]
 }
 

@@ -10,8 +10,6 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/keyless"
-	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -114,7 +112,7 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 	case NoToken:
 	case Unknown:
 		// The caller may retry, because the key may be new. But most such key ids are made up, and must not page.
-		if errors.Is(res.Err, nowait.ErrRefetchPending) {
+		if errors.Is(res.Err, token.ErrRefetchPending) {
 			c.statusCounters[Invalid].Inc()
 			break
 		}
@@ -127,7 +125,7 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		}
 	default:
 		c.statusCounters[res.Status].Inc()
-		if req.NeedsToken && errors.Is(res.Err, keyless.Err) {
+		if req.NeedsToken && errors.Is(res.Err, token.ErrKeyless) {
 			c.WarnKeyless()
 		}
 	}
@@ -149,9 +147,9 @@ func (c *Checker) parseOrVerify(ctx context.Context, req *CheckRequest, res *Che
 	case req.Claims != nil:
 		res.claims = req.Claims
 	case req.Verified:
-		t, _, res.Err = c.verifyStated("token", req.Token)
+		t, res.Err = c.verify(ctx, "token", req.Token, statedOptions, nil)
 	case req.Text.Value == "":
-		t, res.Err = c.verifyWithShortcut(ctx, "token", req.Token, shortcut)
+		t, res.Err = c.verify(ctx, "token", req.Token, token.Options{}, shortcut)
 	case req.Text.Verified:
 		res.claims, res.Err = req.Text.parse(c.replica.Now())
 	default:

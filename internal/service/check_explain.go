@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
@@ -95,7 +94,7 @@ func (c *Checker) LockoutAdvice(e *Explanation) string {
 	// A rule that is meant for old tokens also rejects new ones if those have no iat, or repeat an id.
 	for _, s := range e.Steps {
 		switch _, dated := c.Policy().IssuedAt(e.claims); {
-		case s.Result != stepresult.Revokes:
+		case s.Result != revocation.StepRevokes:
 		case !dated && (s.Class == revocation.ClassIssuedBefore || revocation.DeniesID(*s.Found)),
 			s.Class == revocation.ClassDeny && c.Policy().TokenRepeats(e.claims):
 			return "new logins with the same claims are refused too, because " + revocation.UndatedAdvice(0) +
@@ -116,12 +115,12 @@ func (c *Checker) LockoutAdvice(e *Explanation) string {
 func (e *Explanation) WithdrawalAdvice() string {
 	for _, s := range e.Steps {
 		// A record for token.nokid, a claim that no real token has, is found by checks that lack the key id.
-		if s.Result == stepresult.MayRevoke && slices.Contains(s.Shape.Names, "token.nokid") {
+		if s.Result == revocation.StepMayRevoke && slices.Contains(s.Shape.Names, "token.nokid") {
 			return "a signing key is revoked, and this check does not know the key id of its token: send it. If the " +
 				"revocation is a mistake, an administrator takes it back: revokd withdraw with the same --kid"
 		}
 
-		if s.Result != stepresult.Revokes || !s.Found.Withdrawable() {
+		if s.Result != revocation.StepRevokes || !s.Found.Withdrawable() {
 			continue
 		}
 		command := "revokd withdraw with the same --kid"

@@ -95,9 +95,9 @@ func (w *Writer) examineToken(ctx context.Context, d *Diagnosis, raw string, ref
 	d.Tokens = append(d.Tokens, t)
 
 	// Verify and check the token. Without a key, take it as an application would state it.
-	verified, err := w.checker.verify(ctx, "token", raw)
+	verified, err := w.checker.verify(ctx, "token", raw, token.Options{}, nil)
 	if w.checker.Keyless() {
-		verified, _, err = w.checker.verifyStated("token", raw)
+		verified, err = w.checker.verify(ctx, "token", raw, statedOptions, nil)
 	}
 	policy := w.node.Policy()
 	refused := refusal.Of(err)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -108,14 +107,14 @@ func (w *Writer) trackLogout(plan *logoutPlan, byCommand bool, err error) {
 func (w *Writer) recordMarkedLogout(byCommand bool) {
 	w.worksWithoutKeys.Store(true)
 	if !byCommand {
-		w.checker.verifier.LearnVerified(func([]string) []string { return []string{keyless.ProofID} })
+		w.checker.verifier.LearnVerified(func([]string) []string { return []string{token.KeylessProofID} })
 	}
 }
 
 // seenMarkedLogout reports whether the node has no key, and knows that logouts work without one.
 func (w *Writer) seenMarkedLogout() bool {
 	return w.worksWithoutKeys.Load() ||
-		w.checker.Keyless() && len(w.checker.verifier.WhichVerified([]string{keyless.ProofID})) > 0
+		w.checker.Keyless() && len(w.checker.verifier.WhichVerified([]string{token.KeylessProofID})) > 0
 }
 
 // tokenRejections are the kinds of refusals that a foreign token and a wrong setting have in common.

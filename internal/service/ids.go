@@ -10,7 +10,6 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -110,7 +109,7 @@ func (c *Checker) checkIgnoringExpired(
 	for i := range tokens {
 		_, steps := c.replica.Explain(&tokens[i])
 		for _, s := range steps {
-			if s.Result == stepresult.Revokes && slices.Contains(s.Shape.Names, "jti") &&
+			if s.Result == revocation.StepRevokes && slices.Contains(s.Shape.Names, "jti") &&
 				int64(s.Found.ExpiresAt)*1000 > now {
 				return revocation.Verdict{Status: revocation.Revoked, Rule: *s.Found}
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/internal/shared/keyless"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // noteReasonUnknown is the kind of the note which says that an unknown reason was replaced by "logout".
@@ -101,12 +101,12 @@ type requestToken struct {
 // verify verifies a token of the logout, and adds it to the node's statistics of tokens. An expired token is no error.
 // refresh says that the caller has passed it as a refresh token.
 func (p *logoutPlan) verify(ctx context.Context, in writeToken, refresh bool) (*requestToken, error) {
-	t, keyErr, err := p.writer.checker.verifyFor(ctx, p.caller, in, awaitRefetch)
+	t, err := p.writer.checker.verifyFor(ctx, p.caller, in, awaitRefetch)
 	if t == nil {
 		return nil, err
 	}
 
-	p.keyErr = cmp.Or(p.keyErr, keyErr)
+	p.keyErr = cmp.Or(p.keyErr, t.KeyErr)
 	refresh = refresh || revocation.IsRefresh(t.Claims)
 	p.writer.node.SawAs(t.Claims, useOf(refresh)|revocation.InLogout)
 	return &requestToken{t.Claims, in.raw, refresh}, nil
@@ -129,7 +129,7 @@ func (p *logoutPlan) verifyRefreshToken(ctx context.Context, logout *LogoutReque
 	t, err := p.verify(ctx, writeToken{"refresh_token", logout.RefreshToken, logout.RefreshVerified}, true)
 	if err != nil {
 		why := "this concerns the refresh token, and the rest of the logout was stored"
-		if !errors.Is(err, keyless.Err) { // which has advice of its own
+		if !errors.Is(err, token.ErrKeyless) { // which has advice of its own
 			why += ". Pass a refresh token only if it is a JWT that the node can verify"
 		}
 		p.incompleteErr = refusal.Because(err, why)

@@ -7,7 +7,6 @@ import (
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/stepresult"
 )
 
 // endSession plans the revocation of t's session. If t names no session, it plans the revocation of t itself and of
@@ -101,7 +100,7 @@ func (p *logoutPlan) addSessionRequest(r revocation.Request, c *revocation.Claim
 	if r.Cutoff {
 		_, steps := p.writer.node.Explain(c)
 		for _, s := range steps {
-			if s.Result == stepresult.Revokes && s.Class == revocation.ClassIssuedBefore {
+			if s.Result == revocation.StepRevokes && s.Class == revocation.ClassIssuedBefore {
 				req.IssuedBefore = s.Found.Value
 			}
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -147,7 +146,7 @@ func (w *Writer) defaultIssuer(by *access.Caller) (revocation.Value, error) {
 func (w *Writer) resolveToken(
 	ctx context.Context, by *access.Caller, req *WriteRequest, mode refetchMode, resolved *revocation.Request,
 ) error {
-	t, keyErr, err := w.checker.verifyFor(ctx, by, writeToken{"token", req.Token, req.Verified}, mode)
+	t, err := w.checker.verifyFor(ctx, by, writeToken{"token", req.Token, req.Verified}, mode)
 	if errors.Is(err, token.ErrKind) { // it may be the logout token of an identity provider
 		return w.resolveLogoutToken(ctx, by, req, resolved)
 	}
@@ -157,7 +156,7 @@ func (w *Writer) resolveToken(
 
 	claims := t.Claims
 	policy := w.node.Policy()
-	if keyErr == nil || !req.Pasted {
+	if t.KeyErr == nil || !req.Pasted {
 		w.node.Saw(claims)
 	}
 	resolved.Token = claims
@@ -182,7 +181,7 @@ func (w *Writer) resolveToken(
 		return err
 	}
 	err = narrowToGrants(by, claims, resolved)
-	return cmp.Or(err, confineStated(by, resolved, keyErr))
+	return cmp.Or(err, confineStated(by, resolved, t.KeyErr))
 }
 
 // resolveSingleToken fills in the request that revokes only this token. The revocation lasts until the token's exp.
@@ -227,7 +226,7 @@ func (w *Writer) resolveLogoutToken(
 ) error {
 	logout, err := w.checker.ReadLogout(ctx, req.Token, w.cfg.ReadLogoutToken)
 	switch {
-	case errors.Is(err, keyless.Err): // the caller has marked it as verified, so that is no advice
+	case errors.Is(err, token.ErrKeyless): // the caller has marked it as verified, so that is no advice
 		return errors.Join(refusal.ErrLogoutTokenKey, err)
 	case err != nil:
 		return refusal.InField("token", err)

@@ -41,7 +41,7 @@ func (w *Writer) exemptionMatches(
 	if exemption.Kind == ExemptToken {
 		// No grant limits this statement, because the caller could as well name the session or the jti.
 		in := writeToken{"keep.token", exemption.Value, exemption.Verified}
-		t, _, err := w.checker.verifyFor(ctx, nil, in, ignoreRefetch)
+		t, err := w.checker.verifyFor(ctx, nil, in, ignoreRefetch)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -186,11 +186,11 @@ func (w *Writer) verifyRenewal(
 		return none, ErrGraceOutOfRange
 	case claims == nil:
 		var t *token.Token
-		t, keyErr, err = w.checker.verifyFor(ctx, by, writeToken{"token", r.Token, r.Verified}, mode)
+		t, err = w.checker.verifyFor(ctx, by, writeToken{"token", r.Token, r.Verified}, mode)
 		if err != nil {
 			return none, err
 		}
-		claims = t.Claims
+		claims, keyErr = t.Claims, t.KeyErr
 		payload = func() []byte { return payloadOf(r.Token) }
 	}
 

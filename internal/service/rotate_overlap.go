@@ -9,7 +9,6 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/stepresult"
 )
 
 // An application signs the new tokens some time after its rotation. A cutoff that falls in between misses them, because
@@ -132,7 +131,7 @@ func (w *Writer) overtaken(r *recentRotation) bool {
 	overlaps := false
 	for _, s := range steps {
 		switch {
-		case s.Result != stepresult.Revokes:
+		case s.Result != revocation.StepRevokes:
 		case s.Class == revocation.ClassDeny:
 			return false
 		case s.Class == revocation.ClassIssuedBefore:

@@ -7,15 +7,8 @@ import (
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/internal/token"
 )
-
-// verify verifies a raw token. field is the name of the request field that holds it, for use in errors. With
-// [token.ErrExpired] it returns the token too.
-func (c *Checker) verify(ctx context.Context, field, raw string) (*token.Token, error) {
-	return c.verifyWithShortcut(ctx, field, raw, nil)
-}
 
 // cacheShortcut lets a check end as soon as the verifier's cache shows that its token is Active. A function that takes
 // the shortcut fills in result, and returns neither a token nor an error.
@@ -24,12 +17,12 @@ type cacheShortcut struct {
 	result    *CheckResult
 }
 
-// verifyWithShortcut is like verify. But if shortcut is not nil and the verifier's cache shows that the token is
-// Active, it fills in shortcut.result and returns nil, nil.
-func (c *Checker) verifyWithShortcut(
-	ctx context.Context, field, raw string, shortcut *cacheShortcut,
+// verify verifies a raw token at the current time. field is the name of the request field that holds it, for use in
+// errors. With [token.ErrExpired] it returns the token too. shortcut may be nil.
+func (c *Checker) verify(
+	ctx context.Context, field, raw string, o token.Options, shortcut *cacheShortcut,
 ) (*token.Token, error) {
-	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
+	t, err := c.verifyByBothClocks(ctx, raw, o, shortcut)
 
 	// Strip quotes, spaces and the auth scheme only after a failure, because most callers send the bare token.
 	if errors.Is(err, token.ErrMalformed) && raw != "" {
@@ -38,7 +31,7 @@ func (c *Checker) verifyWithShortcut(
 			return nil, refusal.InField(field, cleanErr)
 		}
 		if clean != raw {
-			t, err = c.verifyByBothClocks(ctx, clean, shortcut)
+			t, err = c.verifyByBothClocks(ctx, clean, o, shortcut)
 		}
 	}
 	return t, refusal.InField(field, err)
@@ -46,15 +39,19 @@ func (c *Checker) verifyWithShortcut(
 
 // verifyByBothClocks verifies a token by the wall clock. If that clock may have jumped, it also verifies by the
 // jump-filtered clock, and returns [node.ErrClock] if the token is valid by only one of them.
-func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, shortcut *cacheShortcut) (*token.Token, error) {
+func (c *Checker) verifyByBothClocks(
+	ctx context.Context, raw string, o token.Options, shortcut *cacheShortcut,
+) (*token.Token, error) {
 	wall, trusted := c.replica.Wall()
+	o.Now = wall
 	if trusted && shortcut != nil {
-		return c.verifyUnlessCachedActive(ctx, raw, wall, shortcut)
+		return c.verifyUnlessCachedActive(ctx, raw, o, shortcut)
 	}
 
-	t, err := c.verifier.Verify(ctx, raw, wall)
+	t, err := c.verifier.Verify(ctx, raw, o)
 	if !trusted {
-		_, filteredErr := c.verifier.Verify(ctx, raw, c.replica.Now())
+		o.Now = c.replica.Now()
+		_, filteredErr := c.verifier.Verify(ctx, raw, o)
 		// The jump-filtered clock lags after a pause, so it is not trusted to say that a token is not valid yet.
 		if passesTimeChecks(err) != passesTimeChecks(filteredErr) && !errors.Is(filteredErr, token.ErrNotYetValid) {
 			return nil, node.ErrClock
@@ -67,10 +64,10 @@ func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, shortcut *
 // verifyUnlessCachedActive fills in shortcut.result and returns nil, nil if the verifier's cache shows that the token
 // is Active. Otherwise it verifies the token, and caches a [revocation.Summary] of it for the next check.
 func (c *Checker) verifyUnlessCachedActive(
-	ctx context.Context, raw string, now int64, shortcut *cacheShortcut,
+	ctx context.Context, raw string, o token.Options, shortcut *cacheShortcut,
 ) (*token.Token, error) {
 	var e token.Entry
-	if c.verifier.Find(raw, now, &e) {
+	if c.verifier.Find(raw, o.Now, &e) {
 		if v := c.replica.Clears(e.Summary, shortcut.freshness); v.Status == revocation.Active {
 			shortcut.result.cached = e.Cached()
 			shortcut.result.Verdict = v
@@ -78,7 +75,8 @@ func (c *Checker) verifyUnlessCachedActive(
 		}
 	}
 
-	t, err := c.verifier.VerifyEntry(ctx, &e)
+	o.Entry = &e
+	t, err := c.verifier.Verify(ctx, raw, o)
 	if err == nil {
 		// A refresh token gets no summary, so that it is parsed at each check: [CheckResult.IsRefresh] needs its
 		// claims.
@@ -114,21 +112,14 @@ func passesTimeChecks(err error) bool {
 // issuer has replaced its key under the same id. A check refuses such a token at once, but callers do not repeat a
 // refused write, so the token would stay valid. mode says what to do until the key set has been refetched.
 func (c *Checker) verifyToWrite(ctx context.Context, field, raw string, mode refetchMode) (*token.Token, error) {
-	t, err := c.verify(ctx, field, raw)
+	t, err := c.verify(ctx, field, raw, token.Options{}, nil)
 	if !errors.Is(err, token.ErrSignature) || mode == ignoreRefetch {
 		return t, err
 	}
 
-	if mode == retryAfterRefetch {
-		ctx = canceledCtx
-	}
-	bare, _ := revocation.Clean("token", raw) // cannot fail: verify has parsed it
-	// Unlike Verify, VerifyReport waits for the refetch after a wrong signature. But if the rate limit forbids one, the
-	// caller must retry: otherwise any visitor could hold an application's worker with a forged token.
-	if _, err := c.verifier.VerifyReport(nowait.With(ctx), bare); err != nil {
-		return nil, refusal.InField(field, err)
-	}
-	return c.verify(ctx, field, raw)
+	// If the rate limit forbids a refetch, the caller must retry: otherwise any visitor could hold an application's
+	// worker with a forged token.
+	return c.verify(ctx, field, raw, token.Options{Recheck: true, NoFetch: mode == retryAfterRefetch}, nil)
 }
 
 // refetchMode says what a write does about a wrong signature while the key set has not been refetched yet.

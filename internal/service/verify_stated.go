@@ -8,7 +8,6 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/vouch"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -16,13 +15,8 @@ import (
 // decide. If one of them fits, the call is the same as without the statement: a token without a kid gets the id of that
 // key, the key counts as proven, and the caller needs no right to name claims.
 
-// verifyStated is like verify, for a token that the caller says it has verified. It waits for no keys. keyErr is not
-// nil if the result rests on the statement, and says why no key has verified the token.
-func (c *Checker) verifyStated(field, raw string) (t *token.Token, keyErr, err error) {
-	var statement vouch.Statement
-	t, err = c.verify(vouch.With(canceledCtx, &statement), field, raw)
-	return t, refusal.InField(field, statement.KeyErr), err
-}
+// statedOptions verify a token that the caller says it has verified.
+var statedOptions = token.Options{CallerVerified: true, NoFetch: true}
 
 // writeToken is a token in a request to write.
 type writeToken struct {
@@ -31,24 +25,26 @@ type writeToken struct {
 	stated bool // the caller says that it has verified the token
 }
 
-// verifyFor returns the token of a write by a caller. The results are those of [Checker.verifyStated].
+// verifyFor returns the token of a write by a caller.
 func (c *Checker) verifyFor(
 	ctx context.Context, by *access.Caller, in writeToken, mode refetchMode,
-) (t *token.Token, keyErr, err error) {
+) (*token.Token, error) {
 	// A statement may not suffice for a caller with grants, so it is worth waiting for a key that makes it needless.
 	var signedErr error
 	if !in.stated || by != nil && slices.ContainsFunc(by.Grants, isPartOfIssuer) {
-		t, signedErr = c.verifyToWrite(ctx, in.field, in.raw, mode)
+		t, err := c.verifyToWrite(ctx, in.field, in.raw, mode)
 		if !in.stated || t != nil {
-			return t, nil, signedErr
+			return t, err
 		}
+		signedErr = err
 	}
 
-	t, keyErr, err = c.verifyStated(in.field, in.raw)
-	if keyErr != nil {
-		keyErr = cmp.Or(signedErr, keyErr) // only signedErr tells whether a retry may find the key
+	t, err := c.verify(ctx, in.field, in.raw, statedOptions, nil)
+	if t != nil && t.KeyErr != nil {
+		// Only signedErr tells whether a retry may find the key.
+		t.KeyErr = cmp.Or(signedErr, refusal.InField(in.field, t.KeyErr))
 	}
-	return t, keyErr, err
+	return t, err
 }
 
 // isPartOfIssuer reports whether a grant names more than an issuer, such as a tenant.

@@ -9,8 +9,6 @@ import (
 
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/keyless"
-	"github.com/revokd/revokd/internal/shared/nowait"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -44,13 +42,11 @@ func (c *Checker) verifyText(ctx context.Context, text *Text, shortcut *cacheSho
 		raw = rest
 	}
 
-	if text.OnlyIfValid {
-		ctx = canceledCtx // an unknown key is usually another site's, so leave the refetch to the background
-	}
-	t, err := c.verifyByBothClocks(ctx, raw, shortcut)
+	// With OnlyIfValid, an unknown key is usually another site's.
+	t, err := c.verifyByBothClocks(ctx, raw, token.Options{NoFetch: text.OnlyIfValid}, shortcut)
 	switch {
 	case err == nil:
-	case text.OnlyIfValid && !errors.Is(err, node.ErrClock) && !errors.Is(err, nowait.ErrNoKeysYet),
+	case text.OnlyIfValid && !errors.Is(err, node.ErrClock) && !errors.Is(err, token.ErrNoKeysYet),
 		!text.IsBareToken && slices.ContainsFunc(notBareTokenErrors, func(e error) bool { return errors.Is(err, e) }),
 		text.IgnoreOtherIssuers && errors.Is(err, token.ErrUnknownIssuer):
 		return nil, errNoToken
@@ -81,7 +77,7 @@ func (c *Checker) ignoreIfUpToDate(ctx context.Context, t *revocation.Claims, f 
 // nobody.
 func (c *Checker) WarnKeyless() {
 	if c.hintIsDue(&c.keylessLoggedAt) {
-		c.log.Warn("a gateway or an introspection has asked about a token", "error", keyless.Err)
+		c.log.Warn("a gateway or an introspection has asked about a token", "error", token.ErrKeyless)
 	}
 }
 

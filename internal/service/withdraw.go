@@ -11,7 +11,7 @@ import (
 func (w *Writer) WithdrawalRequest(ctx context.Context, raw string) WriteRequest {
 	req := WriteRequest{Target: ByPrepared, Request: revocation.Request{Action: revocation.Withdraw}}
 	// Without a key, the token stands for its ids, which the administrator could name as well.
-	t, _, err := w.checker.verifyFor(ctx, nil, writeToken{"token", raw, w.checker.Keyless()}, ignoreRefetch)
+	t, err := w.checker.verifyFor(ctx, nil, writeToken{"token", raw, w.checker.Keyless()}, ignoreRefetch)
 	if t == nil {
 		req.Err = err
 		return req

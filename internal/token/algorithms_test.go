@@ -23,7 +23,7 @@ func TestDotNetAlgorithmNamesAreAliases(t *testing.T) {
 	verify := func(i Issuer, s signer, alg string) error {
 		i.Name = iss
 		v := must(NewVerifier(Config{Issuers: []Issuer{i}}))
-		_, err := v.Verify(t.Context(), s.sign(fmt.Sprintf(`{"alg":%q}`, alg), payload("")), now.UnixMilli())
+		_, err := v.Verify(t.Context(), s.sign(fmt.Sprintf(`{"alg":%q}`, alg), payload("")), atNow)
 		return err
 	}
 

@@ -101,7 +101,7 @@ func (m *cache) kidNumber(kid string) uint8 {
 //	if v.Find(raw, now, &e) && table.Clears(&e.Summary, ...) {
 //		return // active
 //	}
-//	t, err := v.VerifyEntry(ctx, &e)
+//	t, err := v.Verify(ctx, raw, token.Options{Entry: &e})
 //	table.Summarize(t.Claims, ..., &e.Summary)
 //	e.Keep(t)
 //	// check t.Claims
@@ -113,7 +113,7 @@ type Entry struct {
 	cache    *cache // where Keep stores the token; nil if it must not be cached
 	record   cacheRecord
 	cacheHit bool          // Find has found the token in the cache, and within its validity period
-	storage  *tokenStorage // storage of the token that VerifyEntry has returned
+	storage  *tokenStorage // storage of the token that Verify has returned
 }
 
 // Find looks up raw in the cache, and stores the result in *e. It reports whether the token has been verified with the
@@ -191,7 +191,7 @@ func cacheExpiry(c *revocation.Claims, leeway time.Duration) uint32 {
 
 func clampSeconds(s float64) uint32 { return uint32(min(max(s, 0), math.MaxUint32)) }
 
-// Keep stores the entry in the cache, with e.Summary and t.User. t is the token that [Verifier.VerifyEntry] has
+// Keep stores the entry in the cache, with e.Summary and t.User. t is the token that [Verifier.Verify] has
 // returned for e without an error.
 func (e *Entry) Keep(t *Token) {
 	if e.cache == nil {
@@ -219,7 +219,7 @@ func (e *Entry) Keep(t *Token) {
 	}
 }
 
-// Recycle lets a later verification reuse the memory of the token that [Verifier.VerifyEntry] has returned. Nothing may
+// Recycle lets a later verification reuse the memory of the token that [Verifier.Verify] has returned. Nothing may
 // refer to that token, its claims or their strings any more.
 func (e *Entry) Recycle() {
 	storagePool.Put(e.storage)

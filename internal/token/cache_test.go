@@ -95,7 +95,7 @@ func TestCachedTokenIsVerifiedAgainAfterChange(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v, setKeys := cachingVerifier(t, ampleCacheBytes)
-			if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
+			if _, err := v.Verify(t.Context(), raw, atNow); err != nil {
 				t.Fatal(err)
 			}
 			if c.change != nil {
@@ -104,7 +104,7 @@ func TestCachedTokenIsVerifiedAgainAfterChange(t *testing.T) {
 
 			at := now.Add(c.later).UnixMilli()
 			miss := !v.Find(raw, at, new(Entry))
-			if _, err := v.Verify(t.Context(), raw, at); !errors.Is(err, c.err) || miss != c.miss {
+			if _, err := v.Verify(t.Context(), raw, Options{Now: at}); !errors.Is(err, c.err) || miss != c.miss {
 				t.Errorf("Verify() = %v, cache miss: %t, want %v, %t", err, miss, c.err, c.miss)
 			}
 		})
@@ -115,7 +115,7 @@ func TestCachedTokenIsVerifiedAgainAfterChange(t *testing.T) {
 func TestCacheMatchesOnlyExactToken(t *testing.T) {
 	v, _ := cachingVerifier(t, ampleCacheBytes)
 	raw := ed.token()
-	if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); err != nil {
+	if _, err := v.Verify(t.Context(), raw, atNow); err != nil {
 		t.Fatal(err)
 	}
 
@@ -125,11 +125,11 @@ func TestCacheMatchesOnlyExactToken(t *testing.T) {
 			other = "B"
 		}
 		changed := raw[:i] + other + raw[i+1:]
-		if _, err := v.Verify(t.Context(), changed, now.UnixMilli()); err == nil {
+		if _, err := v.Verify(t.Context(), changed, atNow); err == nil {
 			t.Errorf("Verify(cached token with character %d changed) = nil, want an error", i)
 		}
 	}
-	if _, err := v.Verify(t.Context(), raw+" ", now.UnixMilli()); err == nil {
+	if _, err := v.Verify(t.Context(), raw+" ", atNow); err == nil {
 		t.Error("Verify(cached token with a trailing space) = nil, want an error")
 	}
 }
@@ -273,7 +273,7 @@ func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
 				raw := ed.sign(header, fmt.Sprintf(`{"iss":%q,%*s"sub":%s}`, iss, pad, "", c.user))
 				var e Entry
 				v.Find(raw, now.UnixMilli(), &e)
-				want := must(v.VerifyEntry(t.Context(), &e))
+				want := must(v.Verify(t.Context(), e.raw, Options{Entry: &e}))
 				e.Summary[0] = 1
 				e.Keep(want)
 
@@ -287,8 +287,8 @@ func TestCachedTokenEqualsVerifiedToken(t *testing.T) {
 				}
 
 				// Both ways to get the token from the cached entry agree with the first verification.
-				if got := must(v.VerifyEntry(t.Context(), &e)); !reflect.DeepEqual(got, want) {
-					t.Errorf("user %s: the second VerifyEntry() = %+v, want %+v", c.user, got, want)
+				if got := must(v.Verify(t.Context(), e.raw, Options{Entry: &e})); !reflect.DeepEqual(got, want) {
+					t.Errorf("user %s: the second Verify() = %+v, want %+v", c.user, got, want)
 				}
 				if cached := e.Cached(); c.keepsSummary && !reflect.DeepEqual(must(cached.Parse()), want) {
 					t.Errorf("user %s: Cached().Parse() = %+v, want %+v", c.user, must(cached.Parse()), want)
@@ -305,7 +305,7 @@ func TestKeepAfterKeyRemovalCachesNothing(t *testing.T) {
 	raw := ed.token()
 	var e Entry
 	v.Find(raw, now.UnixMilli(), &e)
-	verified := must(v.VerifyEntry(t.Context(), &e))
+	verified := must(v.Verify(t.Context(), e.raw, Options{Entry: &e}))
 
 	setKeys(rs) // removes ed, which has signed the token
 	e.Keep(verified)
@@ -382,7 +382,7 @@ func TestUserComesFromUserClaim(t *testing.T) {
 		{claims: `{"iss":"` + iss + `","exp":9999999999}`, want: ""},
 	} {
 		v := newVerifier(t, func(i *Issuer) { i.UserClaim = c.claim })
-		tok, err := v.Verify(t.Context(), ed.sign(ed.header(), c.claims), now.UnixMilli())
+		tok, err := v.Verify(t.Context(), ed.sign(ed.header(), c.claims), atNow)
 		if err != nil || tok.User != c.want || tok.Payload != c.claims {
 			t.Errorf("Verify(%s) = %+v, %v, want that payload and user %q", c.claims, tok, err, c.want)
 		}
@@ -394,7 +394,7 @@ func BenchmarkRemembered(b *testing.B) {
 	raw, ctx := ec256.token(), b.Context()
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := v.Verify(ctx, raw, now.UnixMilli()); err != nil {
+		if _, err := v.Verify(ctx, raw, atNow); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -2,8 +2,8 @@
 // keys of configured issuers, and ignores keys and key URLs in a token's header.
 //
 //	v, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{{Name: "https://id.example", Discovery: true}}})
-//	go v.Run(ctx)                                             // fetches the keys and keeps them fresh
-//	t, err := v.Verify(ctx, raw, time.Now().UnixMilli())      // t.Claims are verified if err is nil
+//	go v.Run(ctx)                                        // fetches the keys and keeps them fresh
+//	t, err := v.Verify(ctx, raw, token.Options{Now: now}) // t.Claims are verified if err is nil
 //
 // # Guarantees
 //

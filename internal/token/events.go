@@ -98,7 +98,7 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 	// realm whose keys could not be fetched may have signed the token.
 	err = all.unknownIssuerError(false)
 	for _, i := range realms {
-		_, failed := v.verifySignature(ctx, i, p, true)
+		_, failed := v.verifySignature(ctx, i, p, reportOptions)
 		if failed == nil {
 			return i.newReport(p, i.Name), nil
 		}

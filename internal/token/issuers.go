@@ -3,6 +3,7 @@ package token
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -11,7 +12,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/keyless"
 )
 
 // issuerSet is the immutable set of issuers of one configuration.
@@ -134,7 +134,7 @@ func (s *issuerSet) fallbackIssuer(name string, noIss bool) (*issuer, error) {
 		exact := i.discoveredName.Load()
 		if exact == nil {
 			i.requestRefetch()
-			return nil, errNoKeysYet
+			return nil, ErrNoKeysYet
 		}
 		if *exact == name {
 			return i, nil
@@ -147,6 +147,17 @@ func (s *issuerSet) fallbackIssuer(name string, noIss bool) (*issuer, error) {
 	return nil, s.unknownIssuerError(noIss)
 }
 
+// ErrKeyless accompanies [ErrUnknownIssuer] under --no-issuer. It says nothing about the token, which may be good or
+// revoked. Its text is for callers that cannot mark a token as verified, such as identity providers.
+var ErrKeyless = errors.New("revokd has no key to verify the token: replace --no-issuer by " + KeyFlags)
+
+// KeyFlags are the flags that give a node a key.
+const KeyFlags = "--jwt-secret-file, --issuer, --jwks-url or --issuers"
+
+// KeylessProofID stands among the ids of the keys that have verified a token, which nodes save and tell each other. It
+// says that an application marks the tokens of its logouts as verified.
+const KeylessProofID = "no-issuer.verified"
+
 // keyless reports whether the only issuer has NoKeys.
 func (s *issuerSet) keyless() bool { return s.first != nil && s.first.NoKeys }
 
@@ -156,7 +167,7 @@ func (s *issuerSet) unknownIssuerError(noIss bool) error {
 		err = ErrNoIssuer
 	}
 	if s.keyless() {
-		return fmt.Errorf("%w: %w", err, keyless.Err)
+		return fmt.Errorf("%w: %w", err, ErrKeyless)
 	}
 	return err
 }

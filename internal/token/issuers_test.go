@@ -44,8 +44,8 @@ func TestIssClaimSelectsIssuer(t *testing.T) {
 		{iss: `"iss":"https://login.example/a1/v2.0"`, by: ec256, want: ErrUnknownKey},
 		{iss: `"iss":"https://login.example/abc/v2.0"`, by: ec521, want: nil},
 	} {
-		tok, err := v.Verify(t.Context(), c.by.sign(c.by.header(), fmt.Sprintf(`{%s,"exp":%d}`, c.iss, now.Unix()+9)),
-			now.UnixMilli())
+		raw := c.by.sign(c.by.header(), fmt.Sprintf(`{%s,"exp":%d}`, c.iss, now.Unix()+9))
+		tok, err := v.Verify(t.Context(), raw, atNow)
 		if !errors.Is(err, c.want) {
 			t.Errorf("Verify(%s, signed with %s) = %v, want %v", c.iss, c.by.kid, err, c.want)
 		}
@@ -57,7 +57,7 @@ func TestIssClaimSelectsIssuer(t *testing.T) {
 
 // If all issuers have names, a token without iss fails with ErrNoIssuer, which also matches ErrUnknownIssuer.
 func TestTokenWithoutIssIsRefused(t *testing.T) {
-	_, err := newVerifier(t, nil).Verify(t.Context(), ed.sign(ed.header(), `{"sub":"a"}`), now.UnixMilli())
+	_, err := newVerifier(t, nil).Verify(t.Context(), ed.sign(ed.header(), `{"sub":"a"}`), atNow)
 	if !errors.Is(err, ErrNoIssuer) || !errors.Is(err, ErrUnknownIssuer) {
 		t.Errorf("Verify(no iss) = %v, want ErrNoIssuer and ErrUnknownIssuer", err)
 	}
@@ -123,8 +123,7 @@ func TestIssMustEqualDiscoveredName(t *testing.T) {
 		s := newKeyServer(t, keySet(ed)) // its name has no / at the end
 		v := must(NewVerifier(Config{Issuers: []Issuer{{Name: s.URL + given, Discovery: true}}, Together: true}))
 		verify := func(name string) error {
-			_, err := v.Verify(t.Context(), ed.sign(ed.header(), strings.Replace(payload(""), iss, name, 1)),
-				now.UnixMilli())
+			_, err := v.Verify(t.Context(), ed.sign(ed.header(), strings.Replace(payload(""), iss, name, 1)), atNow)
 			return err
 		}
 		if err := verify(s.URL); !errors.Is(err, ErrKeysUnavailable) {

@@ -33,7 +33,7 @@ func TestTokensSignedByJJWTVerify(t *testing.T) {
 		secrets, tokens := savedByJJWT(t, program)
 		for i, secret := range secrets {
 			v := must(secretFilesVerifier(t, secret+"\n"))
-			if token, err := v.Verify(t.Context(), tokens[i], now.UnixMilli()); err != nil || token.User != "ann" {
+			if token, err := v.Verify(t.Context(), tokens[i], atNow); err != nil || token.User != "ann" {
 				t.Errorf("%s, %s: Verify() = %+v, %v, want a token of user ann", program, secret, token, err)
 			}
 			expectVerify(t, v, program+", a secret other than "+secret, tokens[(i+1)%len(tokens)], ErrSignature)

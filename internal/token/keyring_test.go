@@ -143,7 +143,7 @@ func TestSkippedKeysAreLoggedOnce(t *testing.T) {
 	}
 }
 
-// A token without a kid gets the id of the key that verifies it, before the callback of VerifyWith sees the claims.
+// A token without a kid gets the id of the key that verifies it.
 func TestTokenWithoutKeyIDGetsIDOfItsKey(t *testing.T) {
 	// Configure as many keys as are tried for a token without a kid, and sign with the last one.
 	var many []signer
@@ -154,17 +154,12 @@ func TestTokenWithoutKeyIDGetsIDOfItsKey(t *testing.T) {
 	last := many[len(many)-1]
 
 	for _, header := range []string{`{"alg":"HS256"}`, `{"alg":"HS256","kid":""}`, `{"alg":"HS256","kid":null}`} {
-		var callbackKID string
-		tok, err := v.VerifyWith(t.Context(), last.sign(header, payload("")), now.UnixMilli(),
-			func(c *revocation.Claims) {
-				callbackKID, _ = c.Lookup(revocation.HeaderKID).AsString()
-			})
+		tok, err := v.Verify(t.Context(), last.sign(header, payload("")), atNow)
 		if err != nil {
-			t.Fatalf("VerifyWith(header %s) = %v, want nil", header, err)
+			t.Fatalf("Verify(header %s) = %v, want nil", header, err)
 		}
-		if kid, _ := tok.Claims.Lookup(revocation.HeaderKID).AsString(); kid != last.kid || callbackKID != kid {
-			t.Errorf("VerifyWith(header %s) gave kid %q, and %q in the callback, want %q",
-				header, kid, callbackKID, last.kid)
+		if kid, _ := tok.Claims.Lookup(revocation.HeaderKID).AsString(); kid != last.kid {
+			t.Errorf("Verify(header %s) gave kid %q, want %q", header, kid, last.kid)
 		}
 	}
 }
@@ -177,8 +172,8 @@ func TestSecretWithoutIDGivesEmptyKeyID(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	tok, err := v.Verify(t.Context(), newSigner("HS256", "", []byte("secret")).sign(`{"alg":"HS256"}`, payload("")),
-		now.UnixMilli())
+	raw := newSigner("HS256", "", []byte("secret")).sign(`{"alg":"HS256"}`, payload(""))
+	tok, err := v.Verify(t.Context(), raw, atNow)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,7 +187,7 @@ func TestKeyWithoutIDAcceptsAnyKeyID(t *testing.T) {
 	set := []byte(`{"keys":[` + editedJWK(ed, map[string]any{"kid": nil}) + `]}`)
 	v := newVerifier(t, func(i *Issuer) { i.KeysJSON = set })
 
-	tok, err := v.Verify(t.Context(), ed.token(), now.UnixMilli())
+	tok, err := v.Verify(t.Context(), ed.token(), atNow)
 	if err != nil {
 		t.Fatal(err)
 	}

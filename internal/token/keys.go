@@ -96,13 +96,11 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 }
 
 // verifySignature returns the key that has signed the token, and records the outcome to detect misconfigured keys.
-// report says that the token is an event [Report], for which it may wait until the key set can be refetched. A rejected
-// report does not count against the keys, because anybody can post one, and it may be tried on several issuers.
-func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToken, report bool) (key, error) {
+func (v *Verifier) verifySignature(ctx context.Context, i *issuer, p *parsedToken, o Options) (key, error) {
 	keys := i.keys.Load()
-	k, err := i.findSigningKeyWithRefetch(ctx, p, keys, report)
+	k, err := i.findSigningKeyWithRefetch(ctx, p, keys, o)
 	if err != nil {
-		if keys != nil && !report {
+		if keys != nil && !o.Recheck {
 			v.countRejection(i, *keys, p, err)
 		}
 		return k, err

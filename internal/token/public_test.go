@@ -93,7 +93,7 @@ func newTogetherVerifier(i Issuer) (*Verifier, error) {
 }
 
 func verifyTokenOf(t *testing.T, v *Verifier, s signer) error {
-	_, err := v.Verify(t.Context(), s.sign(fmt.Sprintf(`{"alg":%q}`, s.alg), payload("")), now.UnixMilli())
+	_, err := v.Verify(t.Context(), s.sign(fmt.Sprintf(`{"alg":%q}`, s.alg), payload("")), atNow)
 	return err
 }
 

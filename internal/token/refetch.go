@@ -8,15 +8,17 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
-// errRefetchPending is returned if a token's key may be newer than the key set, which has not been fetched again yet.
-var errRefetchPending = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrRefetchPending)
-
-// errNoKeysYet is returned for the tokens of an issuer whose key set has never been fetched.
-var errNoKeysYet = fmt.Errorf("%w: %w", ErrKeysUnavailable, nowait.ErrNoKeysYet)
+// These errors also match [ErrKeysUnavailable].
+var (
+	// ErrRefetchPending says that the provider is healthy, and the call has merely not waited for the next fetch.
+	// Anybody can cause it by sending a token with a made-up key id.
+	ErrRefetchPending = fmt.Errorf("%w: the set lacks the key of the token, and is fetched again soon",
+		ErrKeysUnavailable)
+	// ErrNoKeysYet says that the issuer has no keys at all, so that none of its tokens can be verified.
+	ErrNoKeysYet = fmt.Errorf("%w: none has been fetched yet", ErrKeysUnavailable)
+)
 
 // maxUnknownKeyTokens limits the tokens with an unknown key that an issuer remembers.
 const maxUnknownKeyTokens = 1024
@@ -67,17 +69,15 @@ func (s *unknownKeyTokens) hasGoodReadAfter(read uint64) bool {
 }
 
 // findSigningKeyWithRefetch returns the key that has signed a token. It first tries keys, the current set. If that
-// fails, it rereads the set, rate limit permitting, and tries again. With mayWait it waits until the rate limit permits
-// the read, unless ctx has [nowait.With]. Without mayWait, a wrong signature under a known key id fails at once.
-func (i *issuer) findSigningKeyWithRefetch(
-	ctx context.Context, p *parsedToken, keys *[]key, mayWait bool,
-) (key, error) {
+// fails, it rereads the set, rate limit permitting, and tries again. Without o.Recheck, a wrong signature under a known
+// key id fails at once.
+func (i *issuer) findSigningKeyWithRefetch(ctx context.Context, p *parsedToken, keys *[]key, o Options) (key, error) {
 	if !slices.Contains(i.Algorithms, p.alg) {
 		return key{}, ErrAlgorithm
 	}
 	if keys == nil {
 		i.requestRefetch()
-		return key{}, errNoKeysYet
+		return key{}, ErrNoKeysYet
 	}
 
 	k, err := p.findSigningKey(*keys)
@@ -89,15 +89,15 @@ func (i *issuer) findSigningKeyWithRefetch(
 	// often the token is forged, so refuse it at once and refetch in the background. Record its arrival first, so that
 	// a later call for the same token can rely on that refetch.
 	arrival := i.unknownKeyTokens.add(p)
-	if errors.Is(err, errNamedKeyMismatch) && !mayWait {
+	if errors.Is(err, errNamedKeyMismatch) && !o.Recheck {
 		i.requestRefetch()
 		return k, err
 	}
 
 	// Reread the set, and try again if it has changed.
-	refetchErr := i.refetch(ctx, arrival, mayWait)
-	for mayWait && !nowait.In(ctx) && errors.Is(refetchErr, errRefetchPending) && sleep(ctx, i.refetchDelay(), nil) {
-		refetchErr = i.refetch(ctx, arrival, mayWait)
+	refetchErr := i.refetch(ctx, arrival, o)
+	for o.awaitRateLimit && errors.Is(refetchErr, ErrRefetchPending) && sleep(ctx, i.refetchDelay(), nil) {
+		refetchErr = i.refetch(ctx, arrival, o)
 	}
 	if current := i.keys.Load(); current != keys {
 		k, err = p.findSigningKey(*current)
@@ -110,14 +110,14 @@ func (i *issuer) findSigningKeyWithRefetch(
 	case i.lastReadFailed():
 		return key{}, ErrKeysUnavailable
 	}
-	return key{}, errRefetchPending
+	return key{}, ErrRefetchPending
 }
 
 // refetch rereads the key set if the rate limit allows it. arrival is the result of [unknownKeyTokens.add] for the
 // token in question. For keys from a URL, refetch returns nil only if a fetch that began after the token's arrival has
-// succeeded; its errors match [ErrKeysUnavailable]. With mayWait, key files are reread regardless of the rate limit,
+// succeeded; its errors match [ErrKeysUnavailable]. With o.Recheck, key files are reread regardless of the rate limit,
 // which costs one stat for each unchanged file.
-func (i *issuer) refetch(ctx context.Context, arrival uint64, mayWait bool) error {
+func (i *issuer) refetch(ctx context.Context, arrival uint64, o Options) error {
 	fromURL := i.keySourceURL() != ""
 
 	// Do not make requests wait for a provider that is down or slow. The background goroutine retries.
@@ -129,7 +129,7 @@ func (i *issuer) refetch(ctx context.Context, arrival uint64, mayWait bool) erro
 	switch {
 	case !fromURL:
 		ctx = context.WithoutCancel(ctx) // reading a file is quick, so do it even if ctx is done
-	case ctx.Err() != nil: // the caller cannot wait, so leave the fetch to the background goroutine
+	case o.NoFetch || ctx.Err() != nil: // the caller cannot wait, so leave the fetch to the background goroutine
 		if i.unknownKeyTokens.hasGoodReadAfter(arrival) {
 			return nil
 		}
@@ -144,12 +144,12 @@ func (i *issuer) refetch(ctx context.Context, arrival uint64, mayWait bool) erro
 		return ErrKeysUnavailable
 	}
 
-	if (mayWait && !fromURL || i.refetchLimiter.Allow()) && i.readKeys(ctx) != nil && fromURL {
+	if (o.Recheck && !fromURL || i.refetchLimiter.Allow()) && i.readKeys(ctx) != nil && fromURL {
 		i.requestRefetch()
 		return ErrKeysUnavailable
 	}
 	if fromURL && !i.unknownKeyTokens.hasGoodReadAfter(arrival) {
-		return errRefetchPending
+		return ErrRefetchPending
 	}
 	return nil
 }

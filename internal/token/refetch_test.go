@@ -188,19 +188,19 @@ func TestEndedContextRefetchesInBackground(t *testing.T) {
 		provider.keys.Store(new(keySet(ed, rs)))
 		fresh := rs.token()
 		before := provider.requests.Load()
-		if _, err := v.Verify(ended, fresh, now.UnixMilli()); err != nil && !errors.Is(err, ErrKeysUnavailable) {
+		if _, err := v.Verify(ended, fresh, atNow); err != nil && !errors.Is(err, ErrKeysUnavailable) {
 			t.Fatalf("Verify before the fetch = %v, want nil or ErrKeysUnavailable", err)
 		}
 
 		synctest.Wait()
-		if _, err := v.Verify(ended, fresh, now.UnixMilli()); err != nil {
+		if _, err := v.Verify(ended, fresh, atNow); err != nil {
 			t.Fatalf("Verify after the fetch = %v, want nil", err)
 		}
 
 		// Such refetches obey the rate limit, and the ended context does not count as a failure of the provider.
 		madeUp := ed.sign(`{"alg":"EdDSA","kid":"made-up"}`, payload(""))
 		for range 50 {
-			_, err := v.Verify(ended, madeUp, now.UnixMilli())
+			_, err := v.Verify(ended, madeUp, atNow)
 			if err == nil || v.issuers.Load().first.lastReadFailed() {
 				t.Fatalf("Verify(a made-up key id) = %v with %+v, want an error and no failed read", err, v.Keys())
 			}
@@ -227,7 +227,7 @@ func TestNewKeyUnderSameIDIsRefetched(t *testing.T) {
 		expect := func(what string, s signer, want error) {
 			t.Helper()
 			synctest.Wait()
-			_, err := v.Verify(t.Context(), s.token(), now.UnixMilli())
+			_, err := v.Verify(t.Context(), s.token(), atNow)
 			if !errors.Is(err, want) {
 				t.Fatalf("Verify(%s) = %v, want %v", what, err, want)
 			}
@@ -288,7 +288,7 @@ func TestRefetchesShareOneLimit(t *testing.T) {
 			provider.status.Store(c.then)
 			const rounds = 2 * 59 // two a second, for 59 s
 			for n := range rounds {
-				_, _ = v.Verify(t.Context(), tokens[n%len(tokens)], now.UnixMilli())
+				_, _ = v.Verify(t.Context(), tokens[n%len(tokens)], atNow)
 				v.Refetch(iss)
 				time.Sleep(time.Second / 2) // virtual: just under a minute in all
 			}
@@ -324,8 +324,8 @@ func TestFailedSignatureDoesNotWait(t *testing.T) {
 		began := time.Now()
 		for range 3 {
 			synctest.Wait()
-			_, forged := v.Verify(t.Context(), forger.token(), now.UnixMilli())
-			_, good := v.Verify(t.Context(), ed.token(), now.UnixMilli())
+			_, forged := v.Verify(t.Context(), forger.token(), atNow)
+			_, good := v.Verify(t.Context(), ed.token(), atNow)
 			if !errors.Is(forged, ErrSignature) || good != nil || time.Since(began) > 0 {
 				t.Fatalf("Verify(forged) = %v and Verify(good) = %v after %s, want ErrSignature and nil at once",
 					forged, good, time.Since(began))
@@ -461,7 +461,7 @@ func TestVerifyReportReusesEarlierRefetch(t *testing.T) {
 		began := time.Now()
 		raw := forger.token()
 
-		_, _ = v.Verify(t.Context(), raw, now.UnixMilli()) // fails, and starts a refetch in the background
+		_, _ = v.Verify(t.Context(), raw, atNow) // fails, and starts a refetch in the background
 		synctest.Wait()
 		if _, err := v.VerifyReport(t.Context(), raw); !errors.Is(err, ErrSignature) || time.Since(began) > 0 {
 			t.Errorf("VerifyReport = %v after %s, want ErrSignature at once", err, time.Since(began))

@@ -15,6 +15,10 @@ var nonAccessTypes = []string{
 	"logout+jwt", "secevent+jwt", "dpop+jwt", "global-token-revocation+jwt", "token-introspection+jwt",
 }
 
+// reportOptions verify a [Report]. A rejected one must not count against the keys, because anybody can post one, and it
+// may be tried on several issuers.
+var reportOptions = Options{Recheck: true, awaitRateLimit: true}
+
 // Report is a token with a valid signature that reports an event, such as a logout token.
 type Report struct {
 	Token
@@ -38,7 +42,7 @@ func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.verifySignature(ctx, i, p, true); err != nil {
+	if _, err := v.verifySignature(ctx, i, p, reportOptions); err != nil {
 		return nil, err
 	}
 	return i.newReport(p, p.claims.Issuer()), nil

@@ -15,7 +15,6 @@ import (
 	"unsafe"
 
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/vouch"
 )
 
 // The errors of this package. Each is a reason to refuse a token.
@@ -47,13 +46,9 @@ type Token struct {
 	Issuer  string
 	User    string // the user, from the claim that the issuer's settings name; may be empty
 	Payload string // the signed JSON object
-}
 
-// Verify verifies a token. now is the current time in Unix milliseconds. If the error is [ErrExpired], Verify also
-// returns the token, because its signature is valid. ctx limits the wait for a key set, which is read again if the
-// token has an unknown key id.
-func (v *Verifier) Verify(ctx context.Context, raw string, now int64) (*Token, error) {
-	return v.VerifyWith(ctx, raw, now, nil)
+	// KeyErr says why no key has verified a token that was accepted for [Options.CallerVerified]. Otherwise it is nil.
+	KeyErr error
 }
 
 // ParseUnverified reads the claims of a token like Verify, including header.kid and token.sha256, and refuses malformed
@@ -76,56 +71,64 @@ func ReadUnverified(raw string) (*Token, error) {
 	return p.token(""), nil
 }
 
-// VerifyWith is Verify with a callback. If begin is not nil, it is called with the claims, usually before the signature
-// is verified. The caller can then start a revocation lookup, whose memory accesses overlap with the verification. If
-// VerifyWith returns an error, the claims may be forged, so discard whatever begin has computed.
-func (v *Verifier) VerifyWith(
-	ctx context.Context, raw string, now int64, begin func(*revocation.Claims),
-) (*Token, error) {
-	var e Entry
-	v.Find(raw, now, &e)
-	t, err := v.verify(ctx, &e, begin)
-	if err == nil && !e.cacheHit {
-		e.Keep(t)
+// Options are the options of [Verifier.Verify].
+type Options struct {
+	Now int64 // the current time in Unix milliseconds
+
+	// Entry, if not nil, is the lookup of the token that the caller has made with [Verifier.Find], whose time replaces
+	// Now. Verify then leaves caching the result to [Entry.Keep].
+	Entry *Entry
+
+	// CallerVerified says that the caller has verified the signature. The keys are still tried, but they do not decide:
+	// see [Token.KeyErr].
+	CallerVerified bool
+
+	// NoFetch leaves the fetch of a key set that may lack the token's key to the background.
+	NoFetch bool
+
+	// Recheck is for the second try after [ErrSignature]. The issuer may have replaced a key and kept its id, so the
+	// rejection is final only if the key set has been read since the first try. It does not count against the keys.
+	Recheck bool
+
+	awaitRateLimit bool // with Recheck: wait until the rate limit allows a fetch
+}
+
+// Verify verifies a token. If the error is [ErrExpired], Verify also returns the token, because its signature is valid.
+// ctx limits the wait for a key set, which is read again if the token has an unknown key id.
+func (v *Verifier) Verify(ctx context.Context, raw string, o Options) (*Token, error) {
+	e := o.Entry
+	if e == nil {
+		e = new(Entry)
+		v.Find(raw, o.Now, e)
+	} else if e.raw != raw { // a hit for another token must not pass for this one's signature
+		return nil, errors.New("the entry is that of another token")
 	}
-	return t, err
-}
 
-// VerifyEntry is [Verifier.Verify] for the token and the time that [Verifier.Find] was given. It leaves caching the
-// result to [Entry.Keep].
-func (v *Verifier) VerifyEntry(ctx context.Context, e *Entry) (*Token, error) {
-	return v.verify(ctx, e, nil)
-}
-
-func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.Claims)) (*Token, error) {
-	headerSlot := v.headers.slot(e.raw)
+	headerSlot := v.headers.slot(raw)
 	e.storage = storagePool.Get().(*tokenStorage)
 	p := &parsedToken{header: headerSlot.Load(), storage: e.storage}
-	if err := p.read(e.raw); err != nil {
+	if err := p.read(raw); err != nil {
 		return nil, err
 	}
 	issuers := v.issuers.Load()
 	iss, err := issuers.forToken(p.claims)
 	if err != nil {
 		iss = issuers.withoutKeys(p.claims)
-		if iss == nil {
+		if iss == nil || !o.CallerVerified {
 			return nil, err
 		}
-		return iss.acceptVouched(ctx, e, p, err)
-	}
-
-	// begin needs the key id, because a revocation may name it. If the header has no kid, the id is known only once a
-	// key has verified the signature, so begin is called further below.
-	if begin != nil && p.kid != "" {
-		begin(p.claims)
+		return iss.acceptWithoutKey(e, p, err)
 	}
 
 	// Verify the signature, unless the cache says that this was done before.
 	signerKID := e.signerKID()
 	if !e.cacheHit {
-		k, err := v.verifySignature(ctx, iss, p, false)
+		k, err := v.verifySignature(ctx, iss, p, o)
+		if err != nil && o.CallerVerified {
+			return iss.acceptWithoutKey(e, p, err)
+		}
 		if err != nil {
-			return iss.acceptVouched(ctx, e, p, err)
+			return nil, err
 		}
 
 		// A token without a kid gets the id of the key that verified it, even if that id is empty. If header.kid were
@@ -144,10 +147,6 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 		p.claims.SetHeaderKID(*signerKID)
 	}
 
-	if begin != nil && p.kid == "" {
-		begin(p.claims)
-	}
-
 	t := p.token(UserOf(p.claims, iss.userClaim))
 	if e.cacheHit {
 		return t, nil
@@ -156,6 +155,9 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	case err == nil:
 		v.proofs.add(iss.claimsProofID)
 		e.prepareRecord(p, iss, signerKID)
+		if o.Entry == nil {
+			e.Keep(t)
+		}
 		return t, nil
 	case errors.Is(err, ErrExpired):
 		return t, err
@@ -164,19 +166,17 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 }
 
-// acceptVouched ends the verification of a token that no key has verified. It returns keyErr, unless ctx has the
-// caller's statement that it has verified the token.
-func (i *issuer) acceptVouched(ctx context.Context, e *Entry, p *parsedToken, keyErr error) (*Token, error) {
-	if !vouch.Excuses(ctx, keyErr) {
-		return nil, keyErr
-	}
-	e.cache = nil // the statement is for one call
+// acceptWithoutKey ends the verification of a token that only the caller has verified.
+func (i *issuer) acceptWithoutKey(e *Entry, p *parsedToken, keyErr error) (*Token, error) {
+	e.cache = nil // the caller's statement is for one call
 
 	err := i.checkClaims(p, e.now)
 	if err != nil && !errors.Is(err, ErrExpired) {
 		return nil, err
 	}
-	return p.token(UserOf(p.claims, i.userClaim)), err
+	t := p.token(UserOf(p.claims, i.userClaim))
+	t.KeyErr = keyErr
+	return t, err
 }
 
 // UserOf returns the user's id from the named claim, or "" if there is none. An empty name selects sub or a usual

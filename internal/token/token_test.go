@@ -113,7 +113,7 @@ func payload(extra string) string {
 
 // verifyErr returns the error of verifying raw at the time now.
 func verifyErr(t *testing.T, v *Verifier, raw string) error {
-	_, err := v.Verify(t.Context(), raw, now.UnixMilli())
+	_, err := v.Verify(t.Context(), raw, atNow)
 	return err
 }
 
@@ -156,7 +156,7 @@ func TestAlgorithmNeedsMatchingKeyType(t *testing.T) {
 			}
 
 			// The token verifies, and its result has the key id, the issuer and the token's hash.
-			tok, err := v.Verify(t.Context(), s.token(), now.UnixMilli())
+			tok, err := v.Verify(t.Context(), s.token(), atNow)
 			if err != nil {
 				t.Errorf("Verify(%s with key %s) = %v, want nil", alg, s.kid, err)
 				continue
@@ -258,7 +258,7 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 			raw: other.sign(other.header(), fmt.Sprintf(`{"iss":%q,"exp":1}`, iss)), want: ErrSignature,
 		},
 	} {
-		tok, err := newVerifier(t, c.change).Verify(t.Context(), c.raw, now.UnixMilli())
+		tok, err := newVerifier(t, c.change).Verify(t.Context(), c.raw, atNow)
 		if !errors.Is(err, c.want) {
 			t.Errorf("Verify(%s) = %v, want %v", name, err, c.want)
 		}
@@ -316,7 +316,7 @@ func TestVerifyAcceptsEdgeCases(t *testing.T) {
 			at = now
 		}
 
-		if _, err := newVerifier(t, c.change).Verify(t.Context(), c.raw, at.UnixMilli()); err != nil {
+		if _, err := newVerifier(t, c.change).Verify(t.Context(), c.raw, Options{Now: at.UnixMilli()}); err != nil {
 			t.Errorf("Verify(%s) = %v, want nil", name, err)
 		}
 	}
@@ -324,7 +324,7 @@ func TestVerifyAcceptsEdgeCases(t *testing.T) {
 
 // Verify returns an expired token along with ErrExpired, so that a caller can tell that it needs no revocation.
 func TestExpiredTokenIsReturnedWithError(t *testing.T) {
-	tok, err := newVerifier(t, nil).Verify(t.Context(), ed.token(), now.Add(time.Hour).UnixMilli())
+	tok, err := newVerifier(t, nil).Verify(t.Context(), ed.token(), Options{Now: now.Add(time.Hour).UnixMilli()})
 	if !errors.Is(err, ErrExpired) || tok == nil || tok.Claims.Issuer() != iss {
 		t.Fatalf("Verify(expired token) = %v, %v, want the token and ErrExpired", tok, err)
 	}
@@ -353,14 +353,21 @@ func TestVerifyAcceptsUpToMaxSize(t *testing.T) {
 	expectVerify(t, v, "MaxSize+1 bytes", strings.Repeat("x", MaxSize+1), ErrTooLarge)
 }
 
-// The callback of VerifyWith gets the same Claims that the returned token has.
-func TestVerifyWithPassesClaimsToCallback(t *testing.T) {
-	var callbackClaims *revocation.Claims
-	tok, err := newVerifier(t, nil).VerifyWith(t.Context(), ed.token(), now.UnixMilli(),
-		func(c *revocation.Claims) { callbackClaims = c })
-	if err != nil || callbackClaims != tok.Claims {
-		t.Fatalf("VerifyWith() = %v, %v, want a token with the claims %p that the callback got",
-			tok, err, callbackClaims)
+// atNow verifies a token at the time now.
+var atNow = Options{Now: now.UnixMilli()}
+
+// The cache's entry for one token does not stand in for the signature of another.
+func TestVerifyRefusesEntryOfAnotherToken(t *testing.T) {
+	v := must(NewVerifier(Config{Issuers: []Issuer{{Name: iss, KeysJSON: keySet(ed)}}, Remember: 1 << 20}))
+	good := ed.token()
+	must(v.Verify(t.Context(), good, atNow))
+
+	var e Entry
+	if !v.Find(good, atNow.Now, &e) {
+		t.Fatal("Find(a verified token) = false, want true")
+	}
+	if tok, err := v.Verify(t.Context(), forger.token(), Options{Entry: &e}); err == nil {
+		t.Errorf("Verify(a forged token, the entry of a good one) = %+v, want an error", tok)
 	}
 }
 
@@ -591,7 +598,7 @@ func TestOutageLogHasNoClaimValues(t *testing.T) {
 
 	// Send a token during the outage, and then end the outage. The token's sub and jti contain "canary".
 	runAndWait(t, v, func() bool { return v.Keys()[0].Err != "" })
-	_, _ = v.Verify(t.Context(), ed.token(), now.UnixMilli())
+	_, _ = v.Verify(t.Context(), ed.token(), atNow)
 	good := keySet(ed)
 	s.body.Store(&good)
 	wait.For(t, 10*time.Second, "Run has retried the fetch", func() bool { return v.Keys()[0].Keys == 1 })
@@ -626,7 +633,7 @@ func FuzzVerify(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw string) {
 		var tok *Token
 		var err error
-		alloctest.AtMost(t, 20*len(raw)+64<<10, func() { tok, err = v.Verify(t.Context(), raw, now.UnixMilli()) })
+		alloctest.AtMost(t, 20*len(raw)+64<<10, func() { tok, err = v.Verify(t.Context(), raw, atNow) })
 		if err == nil && tok == nil {
 			t.Fatal("Verify() = nil, nil, want a token or an error")
 		}
@@ -646,7 +653,7 @@ func BenchmarkVerify(b *testing.B) {
 		b.Run(s.alg, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := v.Verify(b.Context(), raw, now.UnixMilli()); err != nil {
+				if _, err := v.Verify(b.Context(), raw, atNow); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -660,9 +667,9 @@ func ExampleVerifier_Verify() {
 		panic(err)
 	}
 	raw := ed.token()
-	tok, err := v.Verify(context.Background(), raw, now.UnixMilli())
+	tok, err := v.Verify(context.Background(), raw, atNow)
 	fmt.Println(tok.Claims.Issuer(), err)
-	_, err = v.Verify(context.Background(), raw[:len(raw)-8]+"AAAAAAAA", now.UnixMilli())
+	_, err = v.Verify(context.Background(), raw[:len(raw)-8]+"AAAAAAAA", atNow)
 	fmt.Println(errors.Is(err, ErrSignature))
 	// Output:
 	// https://id.example <nil>

@@ -13,7 +13,6 @@ import (
 
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/internal/shared/health"
-	"github.com/revokd/revokd/internal/shared/keyless"
 )
 
 // This file detects misconfigured keys. One valid signature proves that a key is the right one. A wrong signature
@@ -84,7 +83,7 @@ func (v *Verifier) LearnVerified(ask func(ids []string) []string) {
 	var ids []string
 	issuers := v.issuers.Load()
 	if issuers.keyless() {
-		ids = append(ids, keyless.ProofID)
+		ids = append(ids, KeylessProofID)
 	}
 	for _, i := range issuers.list {
 		if keys := i.keys.Load(); keys != nil {

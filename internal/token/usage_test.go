@@ -9,15 +9,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/revokd/revokd/internal/shared/nowait"
 )
 
 // sendTokens verifies a token of s n times, and ignores the results.
 func sendTokens(t *testing.T, v *Verifier, s signer, n int) {
 	raw := s.token()
 	for range n {
-		_, _ = v.Verify(t.Context(), raw, now.UnixMilli())
+		_, _ = v.Verify(t.Context(), raw, atNow)
 	}
 }
 
@@ -157,7 +155,7 @@ func TestIdleKeyIsReportedOnlyForTokensThatNameIt(t *testing.T) {
 	forger := newSigner("EdDSA", ed.kid, must(ed25519Key()))
 	sendAs := func(name string, s signer) {
 		for range rejectionThreshold {
-			_, _ = v.Verify(t.Context(), s.sign(s.header(), `{"iss":"`+name+`"}`), now.UnixMilli())
+			_, _ = v.Verify(t.Context(), s.sign(s.header(), `{"iss":"`+name+`"}`), atNow)
 		}
 	}
 
@@ -209,13 +207,13 @@ func TestCanceledRefetchIsNotAnOutage(t *testing.T) {
 		raw := rs.token()
 		for range 100 {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			_, err := v.Verify(ctx, raw, now.UnixMilli())
+			_, err := v.Verify(ctx, raw, atNow)
 			<-ctx.Done()
 			cancel()
 			if err == nil {
 				return
 			}
-			if failure := v.Keys()[0].Err; failure != "" || !errors.Is(err, nowait.ErrRefetchPending) {
+			if failure := v.Keys()[0].Err; failure != "" || !errors.Is(err, ErrRefetchPending) {
 				t.Fatalf("Verify() = %v and the keys have the error %q, want a pending refetch", err, failure)
 			}
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/internal/shared/stepresult"
 	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -357,7 +356,7 @@ func (f *lookupResult) collectRules(a explanation) (refused bool) {
 		}
 
 		r := ruleViewOf(step, a, f.Token != nil)
-		revokes := step.GetResult() == stepresult.Revokes
+		revokes := step.GetResult() == revocation.StepRevokes
 		_, answered := f.knownClaims[step.GetCompared()]
 		switch {
 		// This rule only revokes tokens issued before a time that is at most seconds away, so it does not keep the user

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/stepresult"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -157,7 +157,7 @@ func (v *request) askForMissingClaims(f *lookupResult, answers []explanation) {
 	for _, a := range answers {
 		for _, step := range a.GetSteps() {
 			claims := f.missingClaims(step, a)
-			if step.GetResult() != stepresult.SkippedMissingClaim || len(claims) == 0 {
+			if step.GetResult() != wire.StepSkippedMissingClaim || len(claims) == 0 {
 				continue
 			}
 

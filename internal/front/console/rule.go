@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/stepresult"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -87,8 +86,8 @@ func describeOwners(claims []string, roles map[string]string) string {
 func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool) ruleView {
 	found := step.GetFound()
 	r := ruleView{
-		InForce: step.GetResult() == stepresult.Revokes || step.GetResult() == stepresult.MayRevoke ||
-			!token && step.GetResult() == stepresult.NotBelow,
+		InForce: step.GetResult() == revocation.StepRevokes || step.GetResult() == revocation.StepMayRevoke ||
+			!token && step.GetResult() == revocation.StepNotBelow,
 		Ends: refusesLogins(found), Claims: found.GetClaims(), Until: found.GetExpiresAt().AsTime(),
 	}
 	if found.GetReason() != revokdv1.Reason_REASON_UNSPECIFIED {
@@ -145,22 +144,22 @@ func ruleViewOf(step *revokdv1.ExplainResponse_Step, in explanation, token bool)
 		r.Text = "A key of the issuer was revoked. Tokens that it has signed are rejected."
 	}
 
-	if r.InForce && step.GetResult() == stepresult.Revokes {
+	if r.InForce && step.GetResult() == revocation.StepRevokes {
 		r.undo = undoTargetOf(step, in.claims)
 	}
 
 	// If the rule has no effect, say why.
 	switch step.GetResult() {
-	case stepresult.NotBelow:
+	case revocation.StepNotBelow:
 		if token || r.Ends {
 			r.InForce = false
 			r.Text += " This token is newer."
 		}
-	case stepresult.Kept:
+	case revocation.StepKept:
 		r.Text += " This token was exempted."
-	case stepresult.Withdrawn:
+	case revocation.StepWithdrawn:
 		r.Text += " That was taken back."
-	case stepresult.Ended:
+	case revocation.StepEnded:
 		r.Text += " That has ended."
 	}
 	return r

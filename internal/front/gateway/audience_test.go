@@ -49,7 +49,7 @@ func TestProviderTokenNeedsAudienceToAuthenticate(t *testing.T) {
 
 			own := f.mint("ann", "aud", "shop")
 			wait.ForSuccess(t, 20*time.Second, "the keys are fetched", func() error {
-				_, err := v.Verify(ctx, own, now.UnixMilli())
+				_, err := v.Verify(ctx, own, token.Options{Now: now.UnixMilli()})
 				return err
 			})
 			f.checker = service.NewChecker(f, v, hclog.New(&hclog.LoggerOptions{Output: &f.log}))

@@ -10,7 +10,6 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -36,8 +35,8 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 		server.JSON(w, http.StatusOK, activeResponse(a.Token))
 	case a.Status == service.Unknown:
 		respondUnavailable(w)
-	case errors.Is(a.Err, keyless.Err):
-		server.JSON(w, http.StatusOK, map[string]any{"active": false, "error_description": keyless.Err.Error()})
+	case errors.Is(a.Err, token.ErrKeyless):
+		server.JSON(w, http.StatusOK, map[string]any{"active": false, "error_description": token.ErrKeyless.Error()})
 	default:
 		server.JSON(w, http.StatusOK, map[string]any{"active": false})
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -158,8 +157,8 @@ func respondError(w http.ResponseWriter, r refusal.Refusal, code string) {
 	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" {
 		body["error_description"] = r.Message
 	}
-	if errors.Is(r.Cause, keyless.Err) {
-		body["error_description"] = keyless.Err.Error()
+	if errors.Is(r.Cause, token.ErrKeyless) {
+		body["error_description"] = token.ErrKeyless.Error()
 	}
 	server.JSON(w, status, body)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/keyless"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // errorCodes maps the Kind of a [refusal.Refusal] to a Redis error code. The code is the first word of an error reply,
@@ -49,9 +50,10 @@ func (c *conn) countAndFormatError(err error, write bool) string {
 	return code + " " + refusalText(r)
 }
 
-// errNoKey replaces the API's message for [keyless.Err], because no command of this protocol marks a token as verified.
+// errNoKey replaces the API's message for [token.ErrKeyless], because no command of this protocol marks a token as
+// verified.
 const errNoKey = "there is no key to verify the token: use its jti or other ids instead, or replace --no-issuer by " +
-	keyless.Flags
+	token.KeyFlags
 
 func refusalText(r refusal.Refusal) string {
 	if r.ValueKind == keyless.ValueKind {

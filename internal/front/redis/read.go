@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // keyState is the result of looking up a Redis key. The key exists if revoked is true: either its token is revoked, or
@@ -72,7 +72,7 @@ func (c *conn) lookUpKey(key []byte) (e keyState, err error) {
 func (c *conn) checkTokenOrJTI(name *denylist.Name) (service.CheckResult, error) {
 	if name.JWT {
 		a, err := c.check(service.CheckRequest{Token: string(name.ID)})
-		if errors.Is(a.Err, keyless.Err) { // every token would read as revoked
+		if errors.Is(a.Err, token.ErrKeyless) { // every token would read as revoked
 			err = a.Err
 		}
 		return a, err

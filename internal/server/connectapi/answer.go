@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/stepresult"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -72,8 +72,8 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 		step := &pb.ExplainResponse_Step{
 			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),
 		}
-		if s.Result == stepresult.MissingClaim {
-			step.Result = stepresult.SkippedMissingClaim
+		if s.Result == revocation.StepMissingClaim {
+			step.Result = wire.StepSkippedMissingClaim
 		}
 		if s.Shape != nil {
 			step.Claims = s.Shape.Names

@@ -131,3 +131,6 @@ func MatchMessage(m revocation.Match) *pb.Match {
 	}
 	return out
 }
+
+// StepSkippedMissingClaim is what the API calls [revocation.StepMissingClaim].
+const StepSkippedMissingClaim = "skipped_missing_claim"

@@ -54,7 +54,7 @@ func brokenRule(pkg, imp string) string {
 }
 
 // serviceOnly are the methods that no front calls: those that verify a token, and those that write the audit.
-var serviceOnly = []string{"Verify", "VerifyWith", "VerifyEntry", "VerifyReport", "Append", "AppendEach"}
+var serviceOnly = []string{"Verify", "VerifyReport", "Append", "AppendEach"}
 
 func checkEdge(files []file) []string {
 	var p problems

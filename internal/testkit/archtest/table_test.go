@@ -58,11 +58,11 @@ var imports = map[string]string{
 	"client": "bloom cluster/replication internal/shared/ proto/revokd/v1 proto/revokd/v1/revokdv1connect " +
 		"internal/revocation ttlstore",
 
-	"client/revokdauth": "client internal/shared/clientapi internal/revocation internal/token",
-	"client/revokdgrpc": "client client/revokdauth client/revokdhttp internal/shared/clientapi internal/revocation",
-	"client/revokdhttp": "client client/revokdauth internal/shared/setcookie internal/revocation internal/token",
+	"client/revokdauth": "client internal/shared/clientapi internal/revocation internal/token revocation",
+	"client/revokdgrpc": "client client/revokdauth client/revokdhttp internal/shared/clientapi revocation",
+	"client/revokdhttp": "client client/revokdauth internal/shared/setcookie internal/revocation revocation token",
 	"client/revokdjwt": "client internal/shared/clientapi internal/shared/keyformat client/revokdjwt/internal/recent " +
-		"internal/revocation internal/token",
+		"internal/revocation internal/token revocation",
 
 	// A whole node in another program
 	"embedded": "client internal/app internal/app/edge internal/meter internal/shared/slogbridge " +
@@ -83,11 +83,9 @@ var imports = map[string]string{
 	"token":      "internal/token revocation",
 
 	// Meaning: the only packages that know what a token is
-	"internal/revocation": "internal/shared/stepresult internal/shared/tagfilter ttlstore",
+	"internal/revocation": "internal/shared/tagfilter ttlstore",
 	"internal/token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile " +
-		"internal/shared/backoff " +
-		"internal/revocation ttlstore internal/shared/health internal/shared/nowait " +
-		"internal/shared/transport/bearer internal/shared/vouch internal/shared/keyless",
+		"internal/revocation ttlstore internal/shared/health internal/shared/transport/bearer internal/shared/backoff",
 
 	// Movement
 	"internal/journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform " +
@@ -108,12 +106,9 @@ var imports = map[string]string{
 	"internal/shared/atomicfile":       "internal/shared/platform",
 	"internal/shared/backoff":          "",
 	"internal/shared/platform":         "",
-	"internal/shared/nowait":           "",
-	"internal/shared/vouch":            "",
 	"internal/shared/keyless":          "",
 	"internal/shared/jwtpart":          "",
 	"internal/shared/setcookie":        "",
-	"internal/shared/stepresult":       "",
 	"internal/shared/tagfilter":        "",
 	"internal/shared/textfile":         "",
 	"internal/shared/stall":            "",

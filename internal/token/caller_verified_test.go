@@ -6,15 +6,11 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/revokd/revokd/internal/shared/vouch"
 )
 
-// verifyStated verifies raw at the time at, with a statement. keyErr is what the verifier has stored in that.
-func verifyStated(t *testing.T, v *Verifier, raw string, at time.Time) (tok *Token, keyErr, err error) {
-	var statement vouch.Statement
-	tok, err = v.Verify(vouch.With(t.Context(), &statement), raw, at.UnixMilli())
-	return tok, statement.KeyErr, err
+// verifyStated verifies raw at the time at, with the caller's statement that it has verified the token.
+func verifyStated(t *testing.T, v *Verifier, raw string, at time.Time) (*Token, error) {
+	return v.Verify(t.Context(), raw, Options{Now: at.UnixMilli(), CallerVerified: true})
 }
 
 // forger has the id of the key ed, but another key.
@@ -37,10 +33,9 @@ func TestStatementExcusesTheKeyForOneCall(t *testing.T) {
 		c.cfg.Remember = 1 << 20
 		v, raw := must(NewVerifier(c.cfg)), c.by.token()
 
-		tok, keyErr, err := verifyStated(t, v, raw, now)
-		if err != nil || tok.User != "canary-sub" || !errors.Is(keyErr, c.keyErr) {
-			t.Errorf("%s: Verify(stated) = %v, %v with KeyErr %v; want the token, nil and %v",
-				name, tok, err, keyErr, c.keyErr)
+		tok, err := verifyStated(t, v, raw, now)
+		if err != nil || tok.User != "canary-sub" || !errors.Is(tok.KeyErr, c.keyErr) {
+			t.Errorf("%s: Verify(stated) = %+v, %v; want the token with KeyErr %v", name, tok, err, c.keyErr)
 		}
 		expectVerify(t, v, name+", no longer stated", raw, c.keyErr)
 	}
@@ -61,7 +56,7 @@ func TestStatementExcusesNoClaim(t *testing.T) {
 		"other audience": {payload(`,"aud":"admin"`), now, ErrAudience},
 		"other issuer":   {strings.Replace(payload(`,"aud":"shop"`), iss, "other", 1), now, ErrUnknownIssuer},
 	} {
-		tok, _, err := verifyStated(t, v, forger.sign(forger.header(), c.payload), c.at)
+		tok, err := verifyStated(t, v, forger.sign(forger.header(), c.payload), c.at)
 		if !errors.Is(err, c.want) || (tok != nil) != errors.Is(c.want, ErrExpired) {
 			t.Errorf("%s: Verify(stated) = %v, %v; want %v, and a token only if it has expired", name, tok, err, c.want)
 		}
@@ -79,7 +74,7 @@ func TestStatementBeforeAndAfterDiscovery(t *testing.T) {
 		t.Helper()
 		for name, want := range wants {
 			raw := forger.sign(forger.header(), strings.Replace(payload(""), iss, name, 1))
-			if _, _, err := verifyStated(t, v, raw, now); !errors.Is(err, want) {
+			if _, err := verifyStated(t, v, raw, now); !errors.Is(err, want) {
 				t.Errorf("Verify(a stated token of %s) %s = %v, want %v", name, when, err, want)
 			}
 		}

@@ -85,17 +85,20 @@ func limitsOfNode(l server.Limits) []limit {
 			"message nesting depth", count(server.MaxNesting), "128", "",
 			"internal/front/rpc TestDecodingLimitsValuesAndDepth",
 		},
-		{"token", size(token.MaxSize), "64 KiB", "", "token TestVerifyAcceptsUpToMaxSize"},
-		{"claims of a check", size(revocation.MaxPayloadBytes), "64 KiB", "", "revocation TestParseClaimsRefuses"},
+		{"token", size(token.MaxSize), "64 KiB", "", "internal/token TestVerifyAcceptsUpToMaxSize"},
+		{
+			"claims of a check", size(revocation.MaxPayloadBytes), "64 KiB", "",
+			"internal/revocation TestParseClaimsRefuses",
+		},
 		{
 			"claim nesting depth, excluding `act`", count(revocation.MaxDepth), "8", "",
-			"revocation TestParseClaimsRefuses",
+			"internal/revocation TestParseClaimsRefuses",
 		},
 		{
 			"actors in `act` (more give unknown)", count(revocation.MaxActors), "16", "",
-			"revocation TestRevocationMatchesActorsInAct",
+			"internal/revocation TestRevocationMatchesActorsInAct",
 		},
-		{"claim value", size(revocation.MaxValueBytes), "512 bytes", "", "revocation TestParseMatch"},
+		{"claim value", size(revocation.MaxValueBytes), "512 bytes", "", "internal/revocation TestParseMatch"},
 		{
 			"live claim sets", count(revocation.MaxLiveShapes), "64", "",
 			"internal/app/edge TestClaimCombinationsAreLimitedPerNode",

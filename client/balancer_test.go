@@ -17,22 +17,20 @@ import (
 	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
-
-// oneAddress stands for the address of a load balancer. The tests' dialers decide where it leads.
-var oneAddress = []string{"127.0.0.1:1"}
 
 // balancer simulates a load balancer. It numbers its connections from 1, and each one can be frozen separately, as if
 // it led to a node of its own.
 type balancer struct {
-	network
+	rig.Network
 	dialed atomic.Int32
 	stream atomic.Int32 // the number of the connection that has the latest replication stream
 }
 
 func (b *balancer) dial(ctx context.Context, network, _ string) (net.Conn, error) {
 	number := b.dialed.Add(1)
-	conn, err := b.network.dial(ctx, network, fmt.Sprint(number))
+	conn, err := b.Network.Dial(ctx, network, fmt.Sprint(number))
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +55,7 @@ func (c balancedConn) Write(b []byte) (int, error) {
 func (b *balancer) freeze(except int32) {
 	for i := range b.dialed.Load() + 1 {
 		if i != except {
-			b.frozen.Store(fmt.Sprint(i), true)
+			b.Frozen.Store(fmt.Sprint(i), true)
 		}
 	}
 }
@@ -79,9 +77,9 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
-				b := &balancer{network: network{to: newServer(t, anyPort).addr}}
-				c := openReady(t, Config{Addrs: oneAddress, Dial: b.dial, Mode: test.mode})
+			rig.InVirtualTime(t, func(t *testing.T) {
+				b := &balancer{Network: rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}}
+				c := OpenReady(t, Config{Addrs: rig.OneAddress, Dial: b.dial, Mode: test.mode})
 
 				// The first write leaves a connection in the pool, which then freezes.
 				if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "bob"}); err != nil {
@@ -102,7 +100,7 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 				if _, err := c.Revoke(ctx, Match{"iss": "i", "sub": "alice"}); err != nil {
 					t.Fatalf("Revoke after the freeze = %v, want success", err)
 				}
-				wantStatus(t, c, "t", revocation.Revoked)
+				WantStatus(t, c, "t", revocation.Revoked)
 				if sessions := c.Status().Sessions; test.lives && sessions != 1 {
 					t.Errorf("Status().Sessions = %d, want 1: the working stream must be kept", sessions)
 				}
@@ -115,8 +113,8 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 // address, without waiting for the earlier ones, until one gets through.
 func TestWriteRetriesPastSilentNodesBehindBalancer(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, assumeBalancer: true})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, assumeBalancer: true})
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 		defer cancel()
 
@@ -138,21 +136,21 @@ func TestWriteRetriesPastSilentNodesBehindBalancer(t *testing.T) {
 // the client goes on until it reaches another node.
 func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		disk := &apitest.FaultyFS{FS: journal.OS()}
-		full := newServerWith(t, anyPort,
-			node.Config{Key: testKey, Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk})
-		healthy := &balancer{network: network{to: newServer(t, anyPort).addr}}
+		full := rig.NewServerWith(t, rig.AnyPort,
+			node.Config{Key: rig.Key, Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk})
+		healthy := &balancer{Network: rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}}
 
 		var redialed atomic.Int32
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if disk.On.Load() && redialed.Add(1) <= maxAttempts {
-				return dialServer(ctx, network, full.addr)
+				return rig.Dial(ctx, network, full.Addr)
 			}
 			return healthy.dial(ctx, network, addr)
 		}
-		c := openReady(t, Config{Addrs: oneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
-		apitest.Eventually(t, "the node with the disk is ready", func() bool { return len(full.node.Ready()) == 0 })
+		c := OpenReady(t, Config{Addrs: rig.OneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
+		apitest.Eventually(t, "the node with the disk is ready", func() bool { return len(full.Node.Ready()) == 0 })
 
 		disk.On.Store(true)
 		defer disk.On.Store(false)
@@ -170,9 +168,9 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 // keeps reconnecting until it reaches a node that has it.
 func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		lacks, has := newServer(t, anyPort), newServer(t, anyPort)
-		r, err := openReady(t, Config{Addrs: []string{has.addr}}).Revoke(t.Context(), Match{"iss": "i", "sub": "alice"})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		lacks, has := rig.NewServer(t, rig.AnyPort), rig.NewServer(t, rig.AnyPort)
+		r, err := OpenReady(t, Config{Addrs: []string{has.Addr}}).Revoke(t.Context(), Match{"iss": "i", "sub": "alice"})
 		if err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}
@@ -181,14 +179,14 @@ func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 		var dialed atomic.Int32
 		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 			if dialed.Add(1) <= 8 {
-				return dialServer(ctx, network, lacks.addr)
+				return rig.Dial(ctx, network, lacks.Addr)
 			}
-			return dialServer(ctx, network, has.addr)
+			return rig.Dial(ctx, network, has.Addr)
 		}
-		c := openReady(t, Config{Addrs: oneAddress, Dial: dial, assumeBalancer: true})
+		c := OpenReady(t, Config{Addrs: rig.OneAddress, Dial: dial, assumeBalancer: true})
 
 		r.Confirmed = nil // both nodes have the same name, so the list cannot tell them apart
-		if err := c.awaitWrite(t.Context(), r, oneAddress[0]); err != nil {
+		if err := c.awaitWrite(t.Context(), r, rig.OneAddress[0]); err != nil {
 			t.Errorf("awaitWrite = %v after %d connections, want success", err, dialed.Load())
 		}
 	})
@@ -198,28 +196,28 @@ func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 // gets to a healthy node once the balancer has noticed.
 func TestClientLeavesPartitionedNodeBehindBalancer(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		// A cluster node that is given no peers reaches no other node.
-		partitioned := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-		healthy := newServer(t, anyPort)
-		healthy.revoke(t, denyOldTokens(t, 0, 1)...)
+		partitioned := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
+		healthy := rig.NewServer(t, rig.AnyPort)
+		healthy.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 
 		var to atomic.Pointer[string]
-		to.Store(&partitioned.addr)
+		to.Store(&partitioned.Addr)
 		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return dialServer(ctx, network, *to.Load())
+			return rig.Dial(ctx, network, *to.Load())
 		}
 
-		c, err := openClient(t.Context(), Config{Addrs: oneAddress, Dial: dial})
+		c, err := OpenClient(t.Context(), Config{Addrs: rig.OneAddress, Dial: dial})
 		if err != nil {
 			t.Fatalf("Open: %v", err)
 		}
 		defer c.Close()
-		waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node != "" })
+		WaitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node != "" })
 
-		to.Store(&healthy.addr)
-		waitFor(t, c, "a session with the healthy node", c.canAnswer)
-		wantStatus(t, c, "old0", revocation.Revoked)
+		to.Store(&healthy.Addr)
+		WaitFor(t, c, "a session with the healthy node", c.canAnswer)
+		WantStatus(t, c, "old0", revocation.Revoked)
 	})
 }
 
@@ -230,22 +228,22 @@ func announceAlone(c *edge.Config) { c.Alone = c.Node.Alone }
 // even when the cluster is down, because it lacks the cluster's revocations.
 func TestClientAvoidsStrayNode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		stray, member := newServer(t, anyPort, announceAlone), newServer(t, anyPort)
-		member.revoke(t, denyOldTokens(t, 0, 1)...)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		stray, member := rig.NewServer(t, rig.AnyPort, announceAlone), rig.NewServer(t, rig.AnyPort)
+		member.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 
 		// Each client ranks the nodes at random, so open several.
 		var c *Client
 		for range 10 {
-			c = openReady(t, Config{Addrs: []string{stray.addr, member.addr}, MinBackoff: time.Millisecond})
-			wantStatus(t, c, "old0", revocation.Revoked)
+			c = OpenReady(t, Config{Addrs: []string{stray.Addr, member.Addr}, MinBackoff: time.Millisecond})
+			WantStatus(t, c, "old0", revocation.Revoked)
 		}
 
-		member.stop()
+		member.Stop()
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}); !errors.Is(err, transport.ErrAlone) {
 			t.Errorf("Revoke while only the stray node is up = %v, want ErrAlone", err)
 		}
-		if n := len(stray.node.Followers()); n > 0 {
+		if n := len(stray.Node.Followers()); n > 0 {
 			t.Errorf("%d clients follow the stray node, want 0", n)
 		}
 	})
@@ -255,27 +253,27 @@ func TestClientAvoidsStrayNode(t *testing.T) {
 // client moves to the cluster.
 func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		first, member := newServer(t, anyPort, announceAlone), newServer(t, anyPort)
-		member.revoke(t, denyOldTokens(t, 0, 1)...)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		first, member := rig.NewServer(t, rig.AnyPort, announceAlone), rig.NewServer(t, rig.AnyPort)
+		member.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 
 		// At first only the single node can be reached, and it takes writes.
 		var up atomic.Bool
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if addr == member.addr && !up.Load() {
+			if addr == member.Addr && !up.Load() {
 				return nil, platform.ErrConnRefused
 			}
-			return dialServer(ctx, network, addr)
+			return rig.Dial(ctx, network, addr)
 		}
 		// The periodic rebalancing is an hour away, so it cannot be what moves the client.
-		c := openReady(t, Config{Addrs: []string{first.addr, member.addr}, Dial: dial, firstBalanceInterval: time.Hour})
+		c := OpenReady(t, Config{Addrs: []string{first.Addr, member.Addr}, Dial: dial, firstBalanceInterval: time.Hour})
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "bob"}); err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}
 
 		up.Store(true)
-		waitFor(t, c, "the cluster's revocation", func() bool {
-			return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked
+		WaitFor(t, c, "the cluster's revocation", func() bool {
+			return c.Check(rig.AliceClaims(t, "old0")).Status == revocation.Revoked
 		})
 	})
 }

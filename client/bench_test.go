@@ -14,6 +14,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // These benchmarks measure checks, memory and lookups on nodes, at 1 M records and, without -short, at 10 M:
@@ -104,7 +105,8 @@ func heapBytes() int64 {
 // [revocation.Shape].
 func plannedRecord(b *testing.B, table *revocation.Table, text string, now int64) revocation.Record {
 	b.Helper()
-	p, err := table.Plan(revocation.Request{Match: parseMatch(b, text), ExpiresAt: statedExpiry(text, now)}, now, now)
+	req := revocation.Request{Match: rig.ParseMatch(b, text), ExpiresAt: statedExpiry(text, now)}
+	p, err := table.Plan(req, now, now)
 	if err != nil {
 		b.Fatalf("Plan: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
@@ -31,19 +32,19 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
-				after := s.revoke(t, denyOldTokens(t, 0, 1)...)
-				n := &network{to: s.addr}
-				n.down.Store(threeNodes[0], true)
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
+				after := s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+				n := &rig.Network{To: s.Addr}
+				n.Down.Store(rig.ThreeNodes[0], true)
 
 				var log logtest.Buffer
 				cfg := test.cfg
-				cfg.Addrs = threeNodes[:1]
-				cfg.Dial = n.dial
-				cfg.Logger = loggerTo(&log)
+				cfg.Addrs = rig.ThreeNodes[:1]
+				cfg.Dial = n.Dial
+				cfg.Logger = rig.LoggerTo(&log)
 				cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
-				c, err := openClient(t.Context(), cfg)
+				c, err := OpenClient(t.Context(), cfg)
 				if err != nil {
 					t.Fatalf("Open: %v", err)
 				}
@@ -51,7 +52,7 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 
 				// Without a node every verdict is Unknown. That includes a token of five years: only the node's policy
 				// can tell whether it lives too long.
-				revoked, lasting := aliceClaims(t, "old0"), aliceClaims(t, "lasting")
+				revoked, lasting := rig.AliceClaims(t, "old0"), rig.AliceClaims(t, "lasting")
 				lasting.SetExpiresAt(time.Now().AddDate(5, 0, 0).UnixMilli())
 				for _, v := range c.CheckBatch(nil, []*revocation.Claims{revoked, lasting}) {
 					if err := c.Decide(v); v.Cause != revocation.CauseNotReady || !errors.Is(err, test.want) {
@@ -69,18 +70,18 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 				if st := c.Status(); st.Ready {
 					t.Errorf("Status() without a node = %+v, want not ready", st)
 				}
-				waitFor(t, c, "the cause in the log", func() bool { return log.Count("connection refused") == 1 })
+				WaitFor(t, c, "the cause in the log", func() bool { return log.Count("connection refused") == 1 })
 
 				// The node becomes reachable.
-				n.down.Clear()
+				n.Down.Clear()
 				if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil); err != nil {
 					t.Errorf("RevokeAll: %v", err)
 				}
 				if err := c.Ready(t.Context()); err != nil {
 					t.Fatalf("Ready: %v", err)
 				}
-				wantStatus(t, c, "old0", revocation.Revoked)
-				wantStatus(t, c, "good", revocation.Active)
+				WantStatus(t, c, "old0", revocation.Revoked)
+				WantStatus(t, c, "good", revocation.Active)
 			})
 		})
 	}
@@ -88,10 +89,10 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 
 // A client that has never reached a node can be closed. Ready then returns ErrClosed instead of waiting.
 func TestCloseWithoutANodeEndsReady(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
-		n := new(network)
-		n.down.Store(threeNodes[0], true)
-		c, err := openClient(t.Context(), Config{Addrs: threeNodes[:1], Dial: n.dial, OnUnknown: Allow()})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		n := new(rig.Network)
+		n.Down.Store(rig.ThreeNodes[0], true)
+		c, err := OpenClient(t.Context(), Config{Addrs: rig.ThreeNodes[:1], Dial: n.Dial, OnUnknown: Allow()})
 		if err != nil {
 			t.Fatalf("Open: %v", err)
 		}
@@ -106,14 +107,14 @@ func TestCloseWithoutANodeEndsReady(t *testing.T) {
 // must not silently turn the checks off.
 func TestOpenDoesNotFailOpenWhenRefused(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort, func(c *edge.Config) { c.Identity = nil }) // refuses the first call of Open
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort, func(c *edge.Config) { c.Identity = nil }) // refuses the first call of Open
 
 		ctx, cancel := context.WithCancel(t.Context())
 		var log logtest.Buffer
 		ended := make(chan error)
 		go func() {
-			_, err := openClient(ctx, Config{Addrs: []string{s.addr}, OnUnknown: Allow(), Logger: loggerTo(&log)})
+			_, err := OpenClient(ctx, Config{Addrs: []string{s.Addr}, OnUnknown: Allow(), Logger: rig.LoggerTo(&log)})
 			ended <- err
 		}()
 
@@ -139,39 +140,39 @@ func TestOpenDoesNotFailOpenWhenRefused(t *testing.T) {
 // it has.
 func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		// rotated returns a node that has switched to key as its second one, and has then revoked the token
 		// "old<key[0]>". So the two nodes have different keys under the same number, and have revoked old7 and old8.
-		rotated := func(key revocation.Key) *server {
-			s := newServer(t, anyPort)
-			s.revoke(t, denyOldTokens(t, 0, 1)...)
-			changeKeys(t, s, node.KeyChange{Add: key})
-			changeKeys(t, s, node.KeyChange{Use: key.ID()})
-			s.revoke(t, denyOldTokens(t, int(key[0]), 1)...)
+		rotated := func(key revocation.Key) *rig.Server {
+			s := rig.NewServer(t, rig.AnyPort)
+			s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+			rig.ChangeKeys(t, s, node.KeyChange{Add: key})
+			rig.ChangeKeys(t, s, node.KeyChange{Use: key.ID()})
+			s.Revoke(t, rig.DenyOldTokens(t, int(key[0]), 1)...)
 			return s
 		}
 		before, after := rotated(revocation.Key{7}), rotated(revocation.Key{8})
 
 		// The second node can be reached only once the first is gone.
 		var gone atomic.Bool
-		cfg := Config{Addrs: []string{before.addr, after.addr}, MaxStaleness: 300 * time.Millisecond}
+		cfg := Config{Addrs: []string{before.Addr, after.Addr}, MaxStaleness: 300 * time.Millisecond}
 		cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if addr == after.addr && !gone.Load() {
+			if addr == after.Addr && !gone.Load() {
 				return nil, errors.New("connection refused")
 			}
-			return dialServer(ctx, network, addr)
+			return rig.Dial(ctx, network, addr)
 		}
-		c := openReady(t, cfg)
+		c := OpenReady(t, cfg)
 
-		before.stop()
+		before.Stop()
 		gone.Store(true)
-		waitFor(t, c, "ErrKeyChanged and an Unknown verdict", func() bool {
+		WaitFor(t, c, "ErrKeyChanged and an Unknown verdict", func() bool {
 			return errors.Is(c.Status().LastError, ErrKeyChanged) &&
-				c.Check(aliceClaims(t, "old8")).Status == revocation.Unknown
+				c.Check(rig.AliceClaims(t, "old8")).Status == revocation.Unknown
 		})
-		wantStatus(t, c, "old7", revocation.Revoked)
+		WantStatus(t, c, "old7", revocation.Revoked)
 
-		waitFor(t, c, "the key as the cause for the log", func() bool {
+		WaitFor(t, c, "the key as the cause for the log", func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return strings.Contains(c.unknownReason(), "another fingerprint key")
@@ -183,16 +184,16 @@ func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 // relies on that to open a new client.
 func TestStatusReportsChangedFirstKey(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		before := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{before.addr}, MaxStaleness: 300 * time.Millisecond})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		before := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{before.Addr}, MaxStaleness: 300 * time.Millisecond})
 
-		before.stop()
-		newServerWith(t, before.addr, node.Config{Key: revocation.Key{9}})
-		waitFor(t, c, "ErrKeyChanged", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
+		before.Stop()
+		rig.NewServerWith(t, before.Addr, node.Config{Key: revocation.Key{9}})
+		WaitFor(t, c, "ErrKeyChanged", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
 
 		// Once the replica is stale, it surveys the nodes, and comes to the same result.
-		waitFor(t, c, "a survey that finds the other key", func() bool {
+		WaitFor(t, c, "a survey that finds the other key", func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return c.failover.keyMismatch
@@ -203,16 +204,16 @@ func TestStatusReportsChangedFirstKey(t *testing.T) {
 // While Open waits for a node, it logs one warning with the addresses and the cause. The warning goes to the configured
 // logger, or else to the default logger of slog.
 func TestOpenLogsWhyItWaits(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		defer slog.SetDefault(slog.Default())
 		for name, set := range map[string]func(*Config, *logtest.Buffer){
-			"hclog":   func(c *Config, l *logtest.Buffer) { c.Logger = loggerTo(l) },
+			"hclog":   func(c *Config, l *logtest.Buffer) { c.Logger = rig.LoggerTo(l) },
 			"slog":    func(c *Config, l *logtest.Buffer) { c.Slog = slog.New(slog.NewTextHandler(l, nil)) },
 			"default": func(_ *Config, l *logtest.Buffer) { slog.SetDefault(slog.New(slog.NewTextHandler(l, nil))) },
 		} {
 			var log logtest.Buffer
 			ctx, cancel := context.WithCancel(t.Context())
-			cfg := Config{Addrs: threeNodes[:1], MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
+			cfg := Config{Addrs: rig.ThreeNodes[:1], MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
 			cfg.openLogDelay = time.Millisecond
 
 			// Every dial fails. Once the warning is there, the next dial ends Open.
@@ -224,10 +225,10 @@ func TestOpenLogsWhyItWaits(t *testing.T) {
 			}
 			set(&cfg, &log)
 
-			if _, err := openClient(ctx, cfg); !errors.Is(err, ErrUnavailable) {
+			if _, err := OpenClient(ctx, cfg); !errors.Is(err, ErrUnavailable) {
 				t.Errorf("%s: Open = %v, want ErrUnavailable", name, err)
 			}
-			wantOnce := []string{"WARN", "waiting for a revokd node", "addresses=" + threeNodes[0], "no route"}
+			wantOnce := []string{"WARN", "waiting for a revokd node", "addresses=" + rig.ThreeNodes[0], "no route"}
 			for _, text := range wantOnce {
 				if log.Count(text) != 1 {
 					t.Errorf("%s: the log has %q %d times, want once:\n%s", name, text, log.Count(text), &log)
@@ -239,7 +240,7 @@ func TestOpenLogsWhyItWaits(t *testing.T) {
 
 // A configuration with both Slog and Logger is invalid.
 func TestOpenRejectsTwoLoggers(t *testing.T) {
-	both := Config{Addrs: threeNodes, Slog: slog.Default(), Logger: loggerTo(new(logtest.Buffer))}
+	both := Config{Addrs: rig.ThreeNodes, Slog: slog.Default(), Logger: rig.LoggerTo(new(logtest.Buffer))}
 	if _, err := Open(t.Context(), both); !errors.Is(err, ErrConfig) {
 		t.Errorf("Open with Slog and Logger = %v, want ErrConfig", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // itemsExpireAt is the expiry of all items of tokenItems. It is fixed, so that an item that is sent again adds nothing
@@ -34,9 +35,9 @@ func tokenItems(from, to int) iter.Seq[Item] {
 // RevokeAll revokes a list that takes three chunks. Its progress reports count up to the length of the list.
 func TestRevokeAllRevokesListOfSeveralChunks(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		const n = 2*maxChunkItems + 100
 		var steps []int64
@@ -57,18 +58,18 @@ func TestRevokeAllRevokesListOfSeveralChunks(t *testing.T) {
 
 		// Check both ends of the list, and both sides of a chunk boundary.
 		for _, i := range []int{0, maxChunkItems - 1, maxChunkItems, n - 1} {
-			wantStatus(t, c, fmt.Sprint("t", i), revocation.Revoked)
+			WantStatus(t, c, fmt.Sprint("t", i), revocation.Revoked)
 		}
-		wantStatus(t, c, fmt.Sprint("t", n), revocation.Active)
+		WantStatus(t, c, fmt.Sprint("t", n), revocation.Active)
 	})
 }
 
 // Items that are sent again count as covered, so an interrupted caller can safely resume early.
 func TestRevokeAllCountsRepeatedItemsAsCovered(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		const n = 100
 		if _, err := c.RevokeAll(t.Context(), tokenItems(0, n), nil); err != nil {
@@ -86,9 +87,9 @@ func TestRevokeAllCountsRepeatedItemsAsCovered(t *testing.T) {
 // An empty list is not an error.
 func TestRevokeAllAcceptsEmptyList(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		if got, err := c.RevokeAll(t.Context(), tokenItems(0, 0), nil); err != nil || got.Acknowledged != 0 {
 			t.Errorf("RevokeAll(no items) = %+v, %v, want success with none acknowledged", got, err)
@@ -99,9 +100,9 @@ func TestRevokeAllAcceptsEmptyList(t *testing.T) {
 // An invalid item does not stop RevokeAll. It is listed with its index, whether the node or the client has refused it.
 func TestRevokeAllGoesOnPastRefusedItems(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		// Items 1 to 7 are invalid. The first and the last two are valid.
 		good := Item{Match: Match{"iss": "i", "jti": "t1"}}
@@ -136,16 +137,16 @@ func TestRevokeAllGoesOnPastRefusedItems(t *testing.T) {
 		if !slices.Equal(where, []int64{1, 2, 3, 4, 5, 6, 7}) {
 			t.Errorf("the refused indexes are %v, want 1 to 7", where)
 		}
-		wantStatus(t, c, "t9", revocation.Revoked)
+		WantStatus(t, c, "t9", revocation.Revoked)
 	})
 }
 
 // An option that is invalid, or that suits only a single write, fails the whole call.
 func TestRevokeAllRejectsUnsuitableOptions(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		for name, o := range map[string]Option{
 			"ExpiresAt":         ExpiresAt(time.Now()),
@@ -163,9 +164,9 @@ func TestRevokeAllRejectsUnsuitableOptions(t *testing.T) {
 // All refusals are counted, but only MaxRefused of them are listed.
 func TestRevokeAllListsAtMostMaxRefused(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		got, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 			for range MaxRefused + 5 {
@@ -184,11 +185,11 @@ func TestRevokeAllListsAtMostMaxRefused(t *testing.T) {
 // RevokeAll returns each kind of note once, with the number of items that got it in all chunks together.
 func TestRevokeAllCountsNotesAcrossChunks(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		policy := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {}}}
-		if err := s.node.SetPolicy(t.Context(), policy); err != nil {
+		if err := s.Node.SetPolicy(t.Context(), policy); err != nil {
 			t.Fatalf("SetPolicy: %v", err)
 		}
 
@@ -255,7 +256,7 @@ func (l *responseDropper) RoundTrip(r *http.Request) (*http.Response, error) {
 // does not if the caller has fixed the cutoff with IssuedBefore or IdempotencyKey.
 func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		subject := func(o ...Option) func(*Client) error {
 			return func(c *Client) error {
 				_, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}, o...)
@@ -278,8 +279,8 @@ func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 			{"IssuedBefore fixes the cutoff", "/Revoke", subject(IssuedBefore(time.Now())), revocation.Active},
 			{"IdempotencyKey fixes the cutoff", "/Revoke", subject(IdempotencyKey("k")), revocation.Active},
 		} {
-			s := newServer(t, anyPort)
-			old, renewed := aliceClaims(t, "old"), aliceClaims(t, "renewed")
+			s := rig.NewServer(t, rig.AnyPort)
+			old, renewed := rig.AliceClaims(t, "old"), rig.AliceClaims(t, "renewed")
 
 			// Lose the first response, and issue the renewed token at that moment.
 			l := &responseDropper{path: test.path, afterLoss: func() {
@@ -288,7 +289,7 @@ func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 				time.Sleep(time.Until(time.UnixMilli(at + 2))) // so that the retry's cutoff, in milliseconds, is later
 			}}
 			l.toLose.Store(1)
-			c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, l.wrap)
+			c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, MinBackoff: time.Millisecond}, l.wrap)
 
 			if err := test.revoke(c); err != nil {
 				t.Fatalf("%s: the write = %v, want success", test.name, err)
@@ -306,10 +307,10 @@ func TestRetryAfterLostResponseMovesCutoff(t *testing.T) {
 // A chunk whose response is lost is sent again as a whole, up to the last attempt that the client may make.
 func TestRevokeAllResendsChunkAfterLostResponse(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
 		l := &responseDropper{path: "/RevokeStream"}
-		c := openWrapped(t, Config{Addrs: []string{s.addr}}, l.wrap)
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}}, l.wrap)
 
 		for _, lost := range []int32{1, maxAttempts - 1} {
 			l.toLose.Store(lost)
@@ -326,10 +327,10 @@ func TestRevokeAllResendsChunkAfterLostResponse(t *testing.T) {
 // got them.
 func TestRevokeAllFailsWhenEveryResponseIsLost(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
 		l := &responseDropper{path: "/RevokeStream"}
-		c := openWrapped(t, Config{Addrs: []string{s.addr}}, l.wrap)
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}}, l.wrap)
 
 		l.toLose.Store(1000) // more than the client ever tries
 		got, err := c.RevokeAll(t.Context(), tokenItems(0, 10), nil)
@@ -342,9 +343,9 @@ func TestRevokeAllFailsWhenEveryResponseIsLost(t *testing.T) {
 // RevokeAll returns the error of a context that has ended.
 func TestRevokeAllFailsWithCancelledContext(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

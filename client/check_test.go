@@ -17,19 +17,20 @@ import (
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // mixedTokens returns 36 tokens, and revokes some of them on s. The first has no claims, so it is Unknown. Of the 35
 // others, which span three prefetch batches, every third is revoked and 23 stay active.
-func mixedTokens(t *testing.T, s *server) []*revocation.Claims {
+func mixedTokens(t *testing.T, s *rig.Server) []*revocation.Claims {
 	t.Helper()
 	tokens := []*revocation.Claims{new(revocation.Claims)}
 	for i := range 2*prefetchBatch + 3 {
 		id := "token-id-" + strconv.Itoa(i)
-		tokens = append(tokens, aliceClaims(t, id))
+		tokens = append(tokens, rig.AliceClaims(t, id))
 		if i%3 == 0 {
 			expires := time.Now().Add(time.Hour).UnixMilli()
-			s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+id), ExpiresAt: expires})
+			s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti="+id), ExpiresAt: expires})
 		}
 	}
 	return tokens
@@ -39,12 +40,12 @@ func mixedTokens(t *testing.T, s *server) []*revocation.Claims {
 func TestCheckBatchAgreesWithCheck(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
 
 				tokens := mixedTokens(t, s)
-				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-				waitCaughtUp(t, c, s)
+				c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: 10 * time.Second})
+				WaitCaughtUp(t, c, s)
 
 				// agree compares both calls for all tokens, and checks how many are active.
 				agree := func(wantActive int) {
@@ -81,14 +82,14 @@ func TestCheckBatchAgreesWithCheck(t *testing.T) {
 // In Full mode CheckBatch does not allocate if its result slice has room. The test is not parallel, because it counts
 // the allocations of the whole process.
 func TestCheckBatchDoesNotAllocate(t *testing.T) {
-	s := newServer(t, anyPort)
+	s := rig.NewServer(t, rig.AnyPort)
 	tokens := mixedTokens(t, s)
-	c := openReady(t, Config{Addrs: []string{s.addr}})
-	waitCaughtUp(t, c, s)
+	c := OpenReady(t, Config{Addrs: []string{s.Addr}})
+	WaitCaughtUp(t, c, s)
 
 	// The client compares its records with the node's in the background (anti-entropy). Wait for the end of
 	// the first round, whose allocations would be counted too.
-	waitFor(t, c, "the end of the first anti-entropy round", func() bool {
+	WaitFor(t, c, "the end of the first anti-entropy round", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		stats := c.core.Stats()
@@ -113,7 +114,7 @@ type pausableConn struct {
 }
 
 func (s *pausableDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := dialServer(ctx, network, addr)
+	c, err := rig.Dial(ctx, network, addr)
 	return pausableConn{c, s}, err
 }
 
@@ -155,14 +156,15 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 		{"many clients, whose surveys the busy node has not answered", 10, 40 * time.Second, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
-				s.revoke(t, denyOldTokens(t, 0, 1)...)
-				clk := &shiftedWallClock{Clock: testClock()}
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
+				s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+				clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
 				dialers := make(map[*Client]*pausableDialer)
 				for range test.clients {
 					dialer := new(pausableDialer)
-					c := openReady(t, Config{Addrs: []string{s.addr}, Dial: dialer.dial, clock: clk})
+					c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}, Dial: dialer.dial},
+						clientapi.Hooks{Clock: clk})
 					dialers[c] = dialer
 					c.mu.Lock()
 					c.failover.surveying = true // prevents real surveys: the test sets their result
@@ -173,13 +175,13 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 				for _, dialer := range dialers {
 					dialer.setPaused(true)
 				}
-				clk.offset.Store(int64(test.syncTime))
+				clk.Offset.Store(int64(test.syncTime))
 
 				// With a context that has ended, Ready succeeds only if it has nothing to wait for.
 				ended, end := context.WithCancel(t.Context())
 				end()
 				for c, dialer := range dialers {
-					waitFor(t, c, "a stale replica", c.needsFailover)
+					WaitFor(t, c, "a stale replica", c.needsFailover)
 					c.mu.Lock()
 					c.failover.noBetterNode = test.noBetterNode
 					c.mu.Unlock()
@@ -197,8 +199,8 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 					if err := c.Ready(limit); err != nil {
 						t.Fatalf("Ready: %v", err)
 					}
-					wantStatus(t, c, "alive", revocation.Active)
-					wantStatus(t, c, "old0", revocation.Revoked)
+					WantStatus(t, c, "alive", revocation.Active)
+					WantStatus(t, c, "old0", revocation.Revoked)
 				}
 			})
 		})
@@ -209,9 +211,9 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 // and one warning in the log says what would help.
 func TestPermanentUnknownMatchesErrRefused(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, log := newServer(t, anyPort), new(logtest.Buffer)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, log := rig.NewServer(t, rig.AnyPort), new(logtest.Buffer)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 		token, err := revocation.ParseClaims([]byte(`{"iss":"i","sub":"canary"}`)) // "canary" must not reach the log
 		if err != nil {
 			t.Fatalf("revocation.ParseClaims: %v", err)
@@ -233,9 +235,9 @@ func TestPermanentUnknownMatchesErrRefused(t *testing.T) {
 // A stale replica may recover, so its error matches ErrUnknown but not ErrRefused.
 func TestStaleVerdictDoesNotMatchErrRefused(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		stale := c.Decide(revocation.Verdict{Status: revocation.Unknown, Cause: revocation.CauseStale})
 		if !errors.Is(stale, ErrUnknown) || errors.Is(stale, ErrRefused) {
@@ -248,7 +250,7 @@ func TestStaleVerdictDoesNotMatchErrRefused(t *testing.T) {
 // consistency token of a write that c has.
 func replicaChecks(t *testing.T, c *Client, after string) map[string]func(*revocation.Claims) revocation.Verdict {
 	type claimSet = *revocation.Claims
-	ctx, in, o := t.Context(), Inside(c), CheckOptions{Freshness: c.cfg.Freshness}
+	ctx, in, o := t.Context(), SidecarOf(c), CheckOptions{Freshness: c.cfg.Freshness}
 	checks := everyCheck(ctx, WithAfter(ctx, after), c)
 	delete(checks, "CheckNow")
 	checks["CheckFresh"] = func(k claimSet) revocation.Verdict { return c.CheckFresh(k, o) }
@@ -279,17 +281,17 @@ func replicaChecks(t *testing.T, c *Client, after string) map[string]func(*revoc
 // that the replica has still count.
 func TestEveryCheckRefusesOnPartitionedReplica(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		s, clk := newServer(t, anyPort), &shiftedWallClock{Clock: testClock()}
-		n := &network{to: s.addr}
-		c := openReady(t, Config{Addrs: oneAddress, Dial: n.dial, Mode: mode, clock: clk})
-		checks := replicaChecks(t, c, s.revoke(t, denyOldTokens(t, 0, 1)...))
-		waitCaughtUp(t, c, s)
-		known, missed := aliceClaims(t, "old0"), aliceClaims(t, "old1")
+		s, clk := rig.NewServer(t, rig.AnyPort), &rig.ShiftedWallClock{Clock: rig.Clock()}
+		n := &rig.Network{To: s.Addr}
+		c := OpenReadyWith(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, Mode: mode}, clientapi.Hooks{Clock: clk})
+		checks := replicaChecks(t, c, s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...))
+		WaitCaughtUp(t, c, s)
+		known, missed := rig.AliceClaims(t, "old0"), rig.AliceClaims(t, "old1")
 
-		n.frozen.Store(oneAddress[0], true)
-		s.revoke(t, denyOldTokens(t, 1, 1)...)
-		clk.offset.Store(int64(time.Minute))
-		waitFor(t, c, "a stale replica", func() bool { return c.Status().QuorumAge > c.cfg.MaxStaleness })
+		n.Frozen.Store(rig.OneAddress[0], true)
+		s.Revoke(t, rig.DenyOldTokens(t, 1, 1)...)
+		clk.Offset.Store(int64(time.Minute))
+		WaitFor(t, c, "a stale replica", func() bool { return c.Status().QuorumAge > c.cfg.MaxStaleness })
 
 		ended, end := context.WithCancel(t.Context()) // spares the wait for a fresh read
 		end()
@@ -329,28 +331,28 @@ var stalenessCases = []struct {
 }
 
 // logOutBob revokes the tokens that bob got more than a minute ago. His later ones are valid, but hit a filter.
-func logOutBob(t *testing.T, s *server) (after string) {
+func logOutBob(t *testing.T, s *rig.Server) (after string) {
 	t.Helper()
 	cutoff := time.Now().Add(-time.Minute).UnixMilli()
-	return s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})
+	return s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})
 }
 
 // Every kind of check obeys Config.Freshness and Config.MaxStaleness, even if a fresh node has answered its lookup.
 func TestEveryCheckObeysConfiguredStaleness(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		s := newServer(t, anyPort)
+		s := rig.NewServer(t, rig.AnyPort)
 		after := logOutBob(t, s)
 
 		for _, tt := range stalenessCases {
-			c := openReady(t, Config{
-				Addrs: []string{s.addr}, Mode: mode, AskTimeout: time.Minute,
+			c := OpenReady(t, Config{
+				Addrs: []string{s.Addr}, Mode: mode, AskTimeout: time.Minute,
 				Freshness: tt.level, MaxStaleness: tt.limit,
 			})
 			setStaleness(c, tt.quorum, tt.all)
 
 			for call, check := range replicaChecks(t, c, after) {
 				for _, user := range []string{"ann", "bob"} {
-					if v := check(userClaims(t, user, "good")); v.Status != tt.want {
+					if v := check(rig.UserClaims(t, user, "good")); v.Status != tt.want {
 						t.Errorf("%s: %s(%s) = %s (%s), want %s", tt.name, call, user, v.Status, v.Cause, tt.want)
 					}
 				}
@@ -362,10 +364,10 @@ func TestEveryCheckObeysConfiguredStaleness(t *testing.T) {
 // The staleness limits of a single check replace those of Config, whether they are stricter or not.
 func TestCheckObeysItsOwnStaleness(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		s := newServer(t, anyPort)
+		s := rig.NewServer(t, rig.AnyPort)
 		logOutBob(t, s)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: time.Minute})
-		ann, bob := userClaims(t, "ann", "good"), userClaims(t, "bob", "good")
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: time.Minute})
+		ann, bob := rig.UserClaims(t, "ann", "good"), rig.UserClaims(t, "bob", "good")
 
 		for _, tt := range stalenessCases {
 			setStaleness(c, tt.quorum, tt.all)
@@ -375,7 +377,7 @@ func TestCheckObeysItsOwnStaleness(t *testing.T) {
 			}
 			if mode == Full {
 				f := clientapi.Freshness{All: tt.level == All, Any: tt.level == Any, MaxStaleness: tt.limit}
-				got["CheckAfter"], got["Clears"] = Inside(c).CheckAfter(t.Context(), ann, f, nil), clears(c, ann, f)
+				got["CheckAfter"], got["Clears"] = SidecarOf(c).CheckAfter(t.Context(), ann, f, nil), clears(c, ann, f)
 			}
 
 			for call, v := range got {
@@ -390,14 +392,14 @@ func TestCheckObeysItsOwnStaleness(t *testing.T) {
 // A replica that lacks a part of its first copy accepts no token by any kind of check, even if any staleness will do.
 func TestEveryCheckRefusesOnIncompleteReplica(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		s := newServer(t, anyPort)
+		s := rig.NewServer(t, rig.AnyPort)
 		after := logOutBob(t, s)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, Freshness: Any})
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, Freshness: Any})
 		stopReplication(c)
 		c.ready.Store(false)
 
 		for call, check := range replicaChecks(t, c, after) {
-			if v := check(aliceClaims(t, "good")); v.Cause != revocation.CauseNotReady {
+			if v := check(rig.AliceClaims(t, "good")); v.Cause != revocation.CauseNotReady {
 				t.Errorf("%s = %s (%s), want Unknown (not_ready)", call, v.Status, v.Cause)
 			}
 		}
@@ -436,9 +438,9 @@ func TestDecideFailsOpenOnlyWithinPolicy(t *testing.T) {
 // Nil claims stand for a request without a token. Every check refuses them, and a batch goes on after them.
 func TestEveryCheckTreatsNilClaimsAsRevoked(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		s := newServer(t, anyPort)
+		s := rig.NewServer(t, rig.AnyPort)
 		after := WithAfter(t.Context(), logOutBob(t, s))
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode})
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode})
 
 		for call, check := range everyCheck(t.Context(), after, c) {
 			if v := check(nil); v.Status != revocation.Revoked {
@@ -446,7 +448,7 @@ func TestEveryCheckTreatsNilClaimsAsRevoked(t *testing.T) {
 			}
 		}
 
-		good := aliceClaims(t, "good")
+		good := rig.AliceClaims(t, "good")
 		var got []revocation.Status
 		for _, v := range c.CheckBatch(nil, []*revocation.Claims{good, nil, good}) {
 			got = append(got, v.Status)
@@ -461,18 +463,18 @@ func TestEveryCheckTreatsNilClaimsAsRevoked(t *testing.T) {
 // If the only node has no quorum, Ready does not hold up the service's start. Checks still accept no token.
 func TestReadyReturnsWithoutBetterNode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		alone := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-		c := openReady(t, Config{Addrs: []string{alone.addr}})
-		wantStatus(t, c, "good", revocation.Unknown)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		alone := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
+		c := OpenReady(t, Config{Addrs: []string{alone.Addr}})
+		WantStatus(t, c, "good", revocation.Unknown)
 	})
 }
 
 // A node that lags, but by less than MaxStaleness, does not hold up Ready once the replica has caught up with it.
 func TestReadyAcceptsLaggingNode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, MaxStaleness: time.Hour})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, MaxStaleness: time.Hour})
 		synced := c.elapsed.Mono() - time.Minute
 		c.mu.Lock()
 		c.fresh.Store(view.NewFreshness(synced, synced))

@@ -11,46 +11,48 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
 // A client sees its own revocation of a token or of a user as soon as the call returns.
 func TestClientSeesOwnRevocationsAtOnce(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		a := openReady(t, Config{Addrs: []string{s.addr}})
-		wantStatus(t, a, "t1", revocation.Active)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		a := OpenReady(t, Config{Addrs: []string{s.Addr}})
+		WantStatus(t, a, "t1", revocation.Active)
 
 		receipt, err := a.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"},
 			Because(revocation.ReasonLogout), ExpiresAt(time.Now().Add(time.Hour)))
 		if err != nil || receipt.Outcome != "revoked" {
 			t.Fatalf("Revoke(t1) = %+v, %v, want the outcome revoked", receipt, err)
 		}
-		wantStatus(t, a, "t1", revocation.Revoked)
+		WantStatus(t, a, "t1", revocation.Revoked)
 
 		// Revoking the user covers her other tokens too.
 		if _, err := a.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}
-		wantStatus(t, a, "t2", revocation.Revoked)
+		WantStatus(t, a, "t2", revocation.Revoked)
 	})
 }
 
 // A client that is ready has the revocations that were made before it was opened.
 func TestNewClientSeesEarlierRevocations(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}, ExpiresAt(time.Now().Add(time.Hour)))
 		if err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}
 
-		later := openReady(t, Config{Addrs: []string{s.addr}})
-		wantStatus(t, later, "t1", revocation.Revoked)
+		later := OpenReady(t, Config{Addrs: []string{s.Addr}})
+		WantStatus(t, later, "t1", revocation.Revoked)
 	})
 }
 
@@ -60,24 +62,24 @@ func TestIncompleteReplicaNeverAnswersActive(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
 				expires := time.Now().Add(time.Hour).UnixMilli()
-				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
-				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-				waitCaughtUp(t, c, s)
-				wantStatus(t, c, "alive", revocation.Active)
+				s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
+				c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: 10 * time.Second})
+				WaitCaughtUp(t, c, s)
+				WantStatus(t, c, "alive", revocation.Active)
 
 				// Put the replica back into the state that it had before the last record arrived.
 				c.ready.Store(false)
 				for _, f := range []Freshness{Quorum, All, Any} {
-					v := c.CheckFresh(aliceClaims(t, "alive"), CheckOptions{Freshness: f})
+					v := c.CheckFresh(rig.AliceClaims(t, "alive"), CheckOptions{Freshness: f})
 					if v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
 						t.Errorf("CheckFresh(freshness %d) = %+v, want Unknown with CauseNotReady", f, v)
 					}
 				}
 				if mode == Full {
-					wantStatus(t, c, "dead", revocation.Revoked)
+					WantStatus(t, c, "dead", revocation.Revoked)
 				}
 			})
 		})
@@ -87,23 +89,23 @@ func TestIncompleteReplicaNeverAnswersActive(t *testing.T) {
 // When its node is down, a replica answers Unknown once it is staler than MaxStaleness. It answers Active again when
 // the node is back.
 func TestReplicaIsStaleUntilNodeReturns(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{
-			Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{
+			Addrs: []string{s.Addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
 		})
-		wantStatus(t, c, "t1", revocation.Active)
+		WantStatus(t, c, "t1", revocation.Active)
 
-		s.stop()
+		s.Stop()
 		deadline := time.Now().Add(10 * time.Second) // for both waits together
-		waitWithin(t, c, time.Until(deadline), "a verdict with CauseStale", func() bool {
-			return c.Check(aliceClaims(t, "t1")).Cause == revocation.CauseStale
+		WaitWithin(t, c, time.Until(deadline), "a verdict with CauseStale", func() bool {
+			return c.Check(rig.AliceClaims(t, "t1")).Cause == revocation.CauseStale
 		})
 
 		// A new node starts at the same address.
-		newServer(t, s.addr)
-		waitWithin(t, c, time.Until(deadline), "an Active verdict", func() bool {
-			return c.Check(aliceClaims(t, "t1")).Status == revocation.Active
+		rig.NewServer(t, s.Addr)
+		WaitWithin(t, c, time.Until(deadline), "an Active verdict", func() bool {
+			return c.Check(rig.AliceClaims(t, "t1")).Status == revocation.Active
 		})
 	})
 }
@@ -112,20 +114,20 @@ func TestReplicaIsStaleUntilNodeReturns(t *testing.T) {
 // toward staleness, but must not make records expire.
 func TestPausedMachineMakesReplicaStale(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		clk := &shiftedWallClock{Clock: testClock()}
-		c := openReady(t, Config{Addrs: []string{s.addr}, clock: clk})
-		wantStatus(t, c, "t1", revocation.Active)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
+		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, clientapi.Hooks{Clock: clk})
+		WantStatus(t, c, "t1", revocation.Active)
 
-		s.stop()
-		wantStatus(t, c, "t1", revocation.Active) // still within MaxStaleness
+		s.Stop()
+		WantStatus(t, c, "t1", revocation.Active) // still within MaxStaleness
 
 		// Jump past the default MaxStaleness of 30 s. The client reads the wall clock only once a millisecond, so poll.
 		timeBefore := c.now.Load()
-		clk.offset.Store(int64(31 * time.Second))
-		waitWithin(t, c, 10*time.Second, "CauseStale with an age above 30 s", func() bool {
-			v := c.Check(aliceClaims(t, "t1"))
+		clk.Offset.Store(int64(31 * time.Second))
+		WaitWithin(t, c, 10*time.Second, "CauseStale with an age above 30 s", func() bool {
+			v := c.Check(rig.AliceClaims(t, "t1"))
 			return v.Cause == revocation.CauseStale && v.Age > 30*time.Second
 		})
 
@@ -148,7 +150,7 @@ type countingDialer struct {
 }
 
 func (d *countingDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := dialServer(ctx, network, addr)
+	c, err := rig.Dial(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -179,14 +181,14 @@ func (c *countedConn) Close() error {
 //
 // The test runs in real time, because in virtual time no timeout could interrupt a start.
 func TestCloseLeavesNoConnection(t *testing.T) {
-	s := newServer(t, anyPort)
+	s := rig.NewServer(t, rig.AnyPort)
 	var d countingDialer
-	cfg := Config{Addrs: []string{s.addr}, ProbeEvery: 10 * time.Millisecond, Dial: d.dial}
+	cfg := Config{Addrs: []string{s.Addr}, ProbeEvery: 10 * time.Millisecond, Dial: d.dial}
 
 	// Each round gives the client a little more time before its context ends.
 	for i := 0; i < 300; i += sweep.Size(t, 3, 1) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*20*time.Microsecond)
-		c, err := openClient(ctx, cfg)
+		c, err := OpenClient(ctx, cfg)
 		if err == nil {
 			_ = c.Ready(ctx) // may fail: Close must work at any stage
 			if err := c.Close(); err != nil {
@@ -209,8 +211,8 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 //
 // The test is not parallel: in real time, other tests can delay the client, which then rightly dials again.
 func TestClientKeepsOneConnection(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
-		addrs := []string{newServer(t, anyPort).addr, newServer(t, anyPort).addr}
+	rig.InVirtualTime(t, func(t *testing.T) {
+		addrs := []string{rig.NewServer(t, rig.AnyPort).Addr, rig.NewServer(t, rig.AnyPort).Addr}
 
 		// A Full client dials once for its first contact and once for its stream. In Filter mode they share a
 		// connection.
@@ -227,7 +229,7 @@ func TestClientKeepsOneConnection(t *testing.T) {
 			// Open eight clients, and count how often each one dials.
 			var c *Client
 			for i := range int64(8) {
-				c = openReady(t, cfg)
+				c = OpenReady(t, cfg)
 				if n := d.opened.Load(); n != (i+1)*each.dialed {
 					t.Fatalf("mode %d: %d clients have dialed %d times, want %d", mode, i+1, n, (i+1)*each.dialed)
 				}
@@ -241,7 +243,7 @@ func TestClientKeepsOneConnection(t *testing.T) {
 				c.mu.Unlock()
 
 				var now Status
-				waitWithin(t, c, 20*time.Second, "a new session, and one connection for each client", func() bool {
+				WaitWithin(t, c, 20*time.Second, "a new session, and one connection for each client", func() bool {
 					now = c.Status()
 					return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept
 				})
@@ -258,13 +260,13 @@ func TestClientKeepsOneConnection(t *testing.T) {
 //
 // The test runs in real time, because its handlers never wait, so virtual time would stand still.
 func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
-	s := newServer(t, anyPort)
+	s := rig.NewServer(t, rig.AnyPort)
 	for _, mode := range []Mode{Full, Filter} {
 		expires := time.Now().Add(time.Hour).UnixMilli()
-		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=gone"), ExpiresAt: expires})
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, Freshness: Any})
-		wantStatus(t, c, "gone", revocation.Revoked)
-		gone, other := aliceClaims(t, "gone"), aliceClaims(t, "other")
+		s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti=gone"), ExpiresAt: expires})
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, Freshness: Any})
+		WantStatus(t, c, "gone", revocation.Revoked)
+		gone, other := rig.AliceClaims(t, "gone"), rig.AliceClaims(t, "other")
 
 		// Four request handlers check the revoked token in a loop.
 		var handlers sync.WaitGroup
@@ -316,7 +318,7 @@ func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
 
 // The DNS name of the nodes may resolve to no address for a while. The policy refresh must not panic then.
 func TestRenewPolicySurvivesWithoutAddresses(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := unopenedClient(t, Config{policyInterval: time.Millisecond})
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		defer cancel()
@@ -328,11 +330,11 @@ func TestRenewPolicySurvivesWithoutAddresses(t *testing.T) {
 // give 503 for ever, and the user would never be sent to the login.
 func TestOldTokenWithoutExpIsExpired(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
 
 		// This first client only waits until the node is ready for SetPolicy.
-		if err := openReady(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
+		if err := OpenReady(t, Config{Addrs: []string{s.Addr}}).Ready(t.Context()); err != nil {
 			t.Fatalf("Ready: %v", err)
 		}
 
@@ -340,10 +342,10 @@ func TestOldTokenWithoutExpIsExpired(t *testing.T) {
 		aging := revocation.Policy{
 			Together: true, Default: revocation.Settings{AgesOut: true, MaxTokenLifetime: time.Hour},
 		}
-		if err := s.node.SetPolicy(t.Context(), aging); err != nil {
+		if err := s.Node.SetPolicy(t.Context(), aging); err != nil {
 			t.Fatalf("SetPolicy: %v", err)
 		}
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		if err := c.Ready(t.Context()); err != nil {
 			t.Fatalf("Ready: %v", err)
 		}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -59,8 +60,8 @@ func (p *revokeRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 // batch. A batch is sent when it is full, or when release ends one of those calls.
 func busyClient(t *testing.T, p *revokeRecorder) (c *Client, release func()) {
 	t.Helper()
-	cfg := Config{Addrs: []string{newServer(t, anyPort).addr}}
-	c = openWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
+	cfg := Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}}
+	c = OpenWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
 		p.RoundTripper = next
 		return p
 	})
@@ -94,7 +95,7 @@ func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option)
 		r, err := c.Revoke(ctx, m, o...)
 		done <- revokeResult{r, err}
 	}()
-	waitFor(t, c, "the revocation in a batch", func() bool { return queued() != before })
+	WaitFor(t, c, "the revocation in a batch", func() bool { return queued() != before })
 	return done
 }
 
@@ -108,7 +109,7 @@ var inAnHour = ExpiresAt(time.Now().Add(time.Hour))
 // wants confirmed, are repeated as single calls.
 func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		var p revokeRecorder
 		c, release := busyClient(t, &p)
 
@@ -129,7 +130,7 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 		} else if r.After == "" || !r.UsableAfter.IsZero() {
 			t.Errorf("Revoke(token) = %+v, want a consistency token and no UsableAfter", r)
 		}
-		wantStatus(t, c, "a", revocation.Revoked)
+		WantStatus(t, c, "a", revocation.Revoked)
 		if r := <-user; r.err != nil || r.Outcome != "revoked" || r.UsableAfter.IsZero() {
 			t.Errorf("Revoke(user) = %+v, want the outcome revoked and a UsableAfter", r)
 		}
@@ -142,7 +143,7 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 		if r := <-broad; r.err != nil || r.Outcome != "revoked" || !asked {
 			t.Errorf("Revoke(issuer) = %+v, confirmation asked: %v, want revoked after a confirmation", r, asked)
 		}
-		wantStatus(t, c, "c", revocation.Active)
+		WantStatus(t, c, "c", revocation.Active)
 
 		if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 {
 			t.Errorf("the batches are %v, want one with 5 items", p.batches)
@@ -156,7 +157,7 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 // Protobuf cannot send invalid UTF-8. The caller gets InvalidArgument instead of an error that looks like an outage.
 func TestInvalidUTF8IsInvalidArgument(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c, release := busyClient(t, new(revokeRecorder))
 		release() // so that no call waits for its turn
 
@@ -180,7 +181,7 @@ func TestInvalidUTF8IsInvalidArgument(t *testing.T) {
 // send.
 func TestInvalidUTF8DoesNotSpoilBatch(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c, release := busyClient(t, new(revokeRecorder))
 
 		_, err := c.Revoke(t.Context(), jtiMatch("a\xff"), inAnHour)
@@ -201,7 +202,7 @@ func TestInvalidUTF8DoesNotSpoilBatch(t *testing.T) {
 //
 // The test is not parallel: in real time, other tests can delay a batch, which is then rightly hedged.
 func TestFullBatchIsSentWithoutOtherAckLevels(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		var p revokeRecorder
 		c, release := busyClient(t, &p)
 
@@ -244,7 +245,7 @@ func TestFullBatchIsSentWithoutOtherAckLevels(t *testing.T) {
 // wait for an hour.
 func TestCallsWithOwnKeyOrTimeoutSkipBatch(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c, _ := busyClient(t, new(revokeRecorder))
 		for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
 			if _, err := c.Revoke(t.Context(), jtiMatch(i), inAnHour, o); err != nil {
@@ -257,7 +258,7 @@ func TestCallsWithOwnKeyOrTimeoutSkipBatch(t *testing.T) {
 // A revocation whose deadline is near does not join a batch, which could take longer than the caller has.
 func TestCallWithShortDeadlineSkipsBatch(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c, _ := busyClient(t, new(revokeRecorder))
 
 		short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
@@ -278,7 +279,7 @@ func TestRevocationsSurviveFailedBatch(t *testing.T) {
 	}
 	for _, fault := range []string{"fails", "is silent", "loses its sender", "loses a caller"} {
 		t.Run(fault, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				var p revokeRecorder
 				c, release := busyClient(t, &p)
 
@@ -310,7 +311,7 @@ func TestRevocationsSurviveFailedBatch(t *testing.T) {
 				}
 				if fault == "loses a caller" {
 					cancel()
-					waitFor(t, c, "the return of the caller", func() bool { return len(results[1]) == 1 })
+					WaitFor(t, c, "the return of the caller", func() bool { return len(results[1]) == 1 })
 				}
 				release()
 
@@ -322,7 +323,7 @@ func TestRevocationsSurviveFailedBatch(t *testing.T) {
 					gaveUp := contexts[i] == ctx
 					switch {
 					case !gaveUp && r.err == nil:
-						wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
+						WantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
 					case !gaveUp:
 						t.Errorf("caller %d: Revoke = %+v, want success", i, r)
 					case !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
@@ -333,7 +334,7 @@ func TestRevocationsSurviveFailedBatch(t *testing.T) {
 				// The revocation of a caller that gave up completes in the background.
 				c.detached.drain()
 				for i := range results {
-					wantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
+					WantStatus(t, c, fmt.Sprint(i), revocation.Revoked)
 				}
 			})
 		})
@@ -362,7 +363,7 @@ func TestSecondCallOpensABatch(t *testing.T) {
 // A batch is sent after its delay, even if it is not full and none of the calls in flight ends.
 func TestBatchIsSentAfterItsDelay(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c, _ := busyClient(t, new(revokeRecorder))
 		c.revocations.delay = time.Millisecond
 
@@ -371,15 +372,15 @@ func TestBatchIsSentAfterItsDelay(t *testing.T) {
 		if _, err := c.Revoke(ctx, jtiMatch("a"), inAnHour); err != nil {
 			t.Fatalf("Revoke on a busy client = %v, want success", err)
 		}
-		wantStatus(t, c, "a", revocation.Revoked)
+		WantStatus(t, c, "a", revocation.Revoked)
 	})
 }
 
 // Each of many concurrent callers sees its own revocation as soon as Revoke returns, whether or not it was batched.
 func TestConcurrentCallersSeeOwnRevocations(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 
 		var callers sync.WaitGroup
 		for caller := range 100 {
@@ -387,7 +388,7 @@ func TestConcurrentCallersSeeOwnRevocations(t *testing.T) {
 				for i := range 10 {
 					id := fmt.Sprint(caller, "-", i)
 					_, err := c.Revoke(t.Context(), jtiMatch(id), inAnHour)
-					if v := c.Check(aliceClaims(t, id)); err != nil || v.Status != revocation.Revoked {
+					if v := c.Check(rig.AliceClaims(t, id)); err != nil || v.Status != revocation.Revoked {
 						t.Errorf("Revoke(%s) = %v, then Check = %s, want success and Revoked", id, err, v.Status)
 					}
 				}

@@ -19,6 +19,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -39,8 +40,8 @@ type busyRotator struct {
 func newBusyRotator(t *testing.T) *busyRotator {
 	t.Helper()
 	b := &busyRotator{allowSingles: make(chan struct{})}
-	cfg := Config{Addrs: []string{newServer(t, anyPort).addr}}
-	b.Client = openWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
+	cfg := Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}}
+	b.Client = OpenWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
 		b.next = next
 		return b
 	})
@@ -117,7 +118,7 @@ func (b *busyRotator) enqueue(ctx context.Context, t *testing.T, token string) <
 		r, err := b.Rotate(ctx, token)
 		done <- rotateResult{r, err}
 	}()
-	waitFor(t, b.Client, "the rotation in a batch", func() bool { return queued() != before })
+	WaitFor(t, b.Client, "the rotation in a batch", func() bool { return queued() != before })
 	return done
 }
 
@@ -134,7 +135,7 @@ func (b *busyRotator) rotateUnbatched(ctx context.Context, token string) (Rotati
 // refreshToken returns a generation of a session.
 func refreshToken(t *testing.T, sid string, gen int) string {
 	t.Helper()
-	return signToken(t, issuerSecret, jwt.MapClaims{"sid": sid, "gen": gen})
+	return rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"sid": sid, "gen": gen})
 }
 
 // wantOutcome fails the test unless each rotation succeeds with an outcome.
@@ -150,7 +151,7 @@ func wantOutcome(t *testing.T, want string, results ...<-chan rotateResult) {
 // One batch has a token of each kind, good and bad. Each gets what a single call gives for a token of that kind.
 func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		b, now := newBusyRotator(t), time.Now().Unix()
 
 		// after returns generation 0 of a new session in which these generations have been presented.
@@ -168,10 +169,10 @@ func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 			return map[string]string{
 				"new": after(), "repeated": after(0), "reused": after(0, 1), "revoked": after(0, 1, 0),
 				"empty": "", "malformed": "a.b.c",
-				"forged":         signToken(t, "another"+issuerSecret, nil),
-				"expired":        signToken(t, issuerSecret, jwt.MapClaims{"exp": now - 3600}),
-				"not valid yet":  signToken(t, issuerSecret, jwt.MapClaims{"nbf": now + 600}),
-				"too long-lived": signToken(t, issuerSecret, jwt.MapClaims{"exp": now + 1e6}),
+				"forged":         rig.SignToken(t, "another"+rig.IssuerSecret, nil),
+				"expired":        rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"exp": now - 3600}),
+				"not valid yet":  rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"nbf": now + 600}),
+				"too long-lived": rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"exp": now + 1e6}),
 			}
 		}
 		describe := func(r Rotation, err error) string {
@@ -201,8 +202,8 @@ func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 // Two browser tabs renew at once. One spends the token, and the other gets the same successor.
 func TestSameTokenTwiceInBatch(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		b, token := newBusyRotator(t), signToken(t, issuerSecret, nil)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		b, token := newBusyRotator(t), rig.SignToken(t, rig.IssuerSecret, nil)
 		first, second := b.enqueue(t.Context(), t, token), b.enqueue(t.Context(), t, token)
 		b.enqueue(t.Context(), t, "another token")
 		b.send()
@@ -218,7 +219,7 @@ func TestSameTokenTwiceInBatch(t *testing.T) {
 // A caller that leaves before its batch is sent keeps its token.
 func TestBatchLeavesOutCanceledRotation(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		b, token := newBusyRotator(t), refreshToken(t, rand.Text(), 0)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -244,7 +245,7 @@ func TestBatchLeavesOutCanceledRotation(t *testing.T) {
 // that caller's token after two more renewals, and so end the session. The other callers still get their successors.
 func TestRotationBatchEndsWithAnyCaller(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		for leaver := range 2 {
 			b := newBusyRotator(t)
 			ctx, cancel := context.WithCancel(t.Context())
@@ -276,7 +277,7 @@ func TestRotationsSurviveFailedBatch(t *testing.T) {
 	} {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				b := newBusyRotator(t)
 				b.onBatch = func(r *http.Request) (*http.Response, error) {
 					allow := sync.OnceFunc(func() { close(b.allowSingles) })
@@ -299,7 +300,7 @@ func TestRotationsSurviveFailedBatch(t *testing.T) {
 				b.send()
 
 				wantOutcome(t, outcome, first, second)
-				waitFor(t, b.Client, "the end of the batch", func() bool { return len(b.rotations.inFlight) == 1 })
+				WaitFor(t, b.Client, "the end of the batch", func() bool { return len(b.rotations.inFlight) == 1 })
 				if n := b.batches.Load(); n != 1 {
 					t.Errorf("the client sent %d batches, want 1", n)
 				}
@@ -319,7 +320,7 @@ func TestTemporarilyRefusedRotationGetsOwnCall(t *testing.T) {
 // A rotation makes its own call if a batch could harm it, or it the batch.
 func TestRotationsThatSkipBatch(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		b := newBusyRotator(t)
 		urgent, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
 		defer cancel()
@@ -336,8 +337,8 @@ func TestRotationsThatSkipBatch(t *testing.T) {
 // as soon as Rotate has reported the reuse.
 func TestConcurrentRotations(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 
 		var callers sync.WaitGroup
 		for caller := range 100 {
@@ -350,7 +351,7 @@ func TestConcurrentRotations(t *testing.T) {
 					}
 				}
 
-				access := aliceClaims(t, "access")
+				access := rig.AliceClaims(t, "access")
 				_ = access.Set("sid", revocation.String(sid)) // the check shows a failure
 				_, err := c.Rotate(t.Context(), refreshToken(t, sid, 0))
 				if v := c.Check(access); !errors.Is(err, ErrReused) || v.Status != revocation.Revoked {

@@ -22,12 +22,14 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // newAuthority creates a CA for a cluster, and returns a function that issues certificates with it.
@@ -58,21 +60,21 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 	if err != nil {
 		t.Fatalf("pki.Load: %v", err)
 	}
-	s := newServer(t, anyPort, func(c *edge.Config) { c.TLS = source.ServerConfig() })
+	s := rig.NewServer(t, rig.AnyPort, func(c *edge.Config) { c.TLS = source.ServerConfig() })
 	with := func(files pki.Issued) Config {
 		cfg, err := LoadTLS(files.Cert, files.Key, files.Root)
 		if err != nil {
 			t.Fatalf("LoadTLS: %v", err)
 		}
-		return Config{Addrs: []string{s.addr}, TLS: cfg}
+		return Config{Addrs: []string{s.Addr}, TLS: cfg}
 	}
 
 	subscriberCfg := with(issue(pki.Request{Role: pki.RoleSubscriber, Name: "shop"}))
 	adminCfg := with(issue(pki.Request{Role: pki.RoleAdmin, Name: "login"}))
 
 	t.Run("a subscriber may follow but not write", func(t *testing.T) {
-		c := openReady(t, subscriberCfg)
-		wantStatus(t, c, "t0", revocation.Active)
+		c := OpenReady(t, subscriberCfg)
+		WantStatus(t, c, "t0", revocation.Active)
 		_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "t0"})
 		if connect.CodeOf(err) != connect.CodePermissionDenied {
 			t.Fatalf("Revoke as a subscriber = %v, want PermissionDenied", err)
@@ -80,11 +82,11 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 	})
 
 	t.Run("an admin may write", func(t *testing.T) {
-		admin := openReady(t, adminCfg)
+		admin := OpenReady(t, adminCfg)
 		if _, err := admin.Revoke(t.Context(), Match{"iss": "i", "jti": "t1"}); err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}
-		wantStatus(t, admin, "t1", revocation.Revoked)
+		WantStatus(t, admin, "t1", revocation.Revoked)
 	})
 
 	// With a certificate of another CA, the client refuses the node first. Turn that off to see the node refuse.
@@ -100,14 +102,14 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 		"Open fails with another authority":   {with(foreign), "certificate is untrusted"},
 		"Open fails if the node distrusts it": {trusting, "remote error: tls: unknown certificate authority"},
 		"Open fails for a mere reader":        {with(reader), "role may not"},
-		"Open fails without TLS":              {Config{Addrs: []string{s.addr}}, ""},
+		"Open fails without TLS":              {Config{Addrs: []string{s.Addr}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each case waits for the timeout
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			var log logtest.Buffer
-			tc.cfg.Logger = loggerTo(&log)
+			tc.cfg.Logger = rig.LoggerTo(&log)
 			defer func() {
 				if tc.says != "" && (log.Count("is refused") != 1 || log.Count(tc.says) != 1) {
 					t.Errorf("want one refusal with %q in the log, got:\n%s", tc.says, &log)
@@ -128,13 +130,13 @@ func TestCertificateDecidesWhatClientMayDo(t *testing.T) {
 // role subscriber and writer.
 func TestOneCredentialChecksAndRevokes(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testOneCredentialChecksAndRevokes)
+	rig.InVirtualTime(t, testOneCredentialChecksAndRevokes)
 }
 
 func testOneCredentialChecksAndRevokes(t *testing.T) {
 	issue := newAuthority(t, "prod")
 	node := issue(pki.Request{Role: pki.RoleNode, Name: "n1"})
-	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: testClock()})
+	source, err := pki.Load(pki.Config{CA: node.Root, Cert: node.Cert, Key: node.Key, Clock: rig.Clock()})
 	if err != nil {
 		t.Fatalf("pki.Load: %v", err)
 	}
@@ -162,7 +164,7 @@ func testOneCredentialChecksAndRevokes(t *testing.T) {
 		}
 		return set
 	}
-	s := newServer(t, anyPort, func(c *edge.Config) {
+	s := rig.NewServer(t, rig.AnyPort, func(c *edge.Config) {
 		c.TLS = source.ServerConfig()
 		c.Credentials = known(t, tokens[:1]...)
 	})
@@ -180,47 +182,47 @@ func testOneCredentialChecksAndRevokes(t *testing.T) {
 		}
 	}
 	put(t, tokens[0])
-	mono := &shiftedMonoClock{Clock: testClock()}
+	mono := &rig.ShiftedMonoClock{Clock: rig.Clock()}
 	both := issue(pki.Request{Role: pki.RoleSubscriberWriter, Name: "shop"})
 	withCert, err := LoadTLS(both.Cert, both.Key, both.Root)
 	if err != nil {
 		t.Fatalf("LoadTLS: %v", err)
 	}
-	byToken := openReady(t, Config{
-		Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: path, clock: mono, MinBackoff: time.Millisecond,
-	})
-	byCert := openReady(t, Config{Addrs: []string{s.addr}, TLS: withCert})
+	byToken := OpenReadyWith(t, Config{
+		Addrs: []string{s.Addr}, TLS: onlyCA, TokenFile: path, MinBackoff: time.Millisecond,
+	}, clientapi.Hooks{Clock: mono})
+	byCert := OpenReady(t, Config{Addrs: []string{s.Addr}, TLS: withCert})
 
 	// The token file must exist.
 	missing := filepath.Join(t.TempDir(), "token")
-	_, err = openClient(t.Context(), Config{Addrs: []string{s.addr}, TLS: onlyCA, TokenFile: missing})
+	_, err = OpenClient(t.Context(), Config{Addrs: []string{s.Addr}, TLS: onlyCA, TokenFile: missing})
 	if !errors.Is(err, ErrConfig) {
 		t.Errorf("Open without the token file = %v, want ErrConfig", err)
 	}
 
 	// Both kinds of credential check and revoke.
 	for id, c := range map[string]*Client{"t2": byToken, "t3": byCert} {
-		wantStatus(t, c, id, revocation.Active)
+		WantStatus(t, c, id, revocation.Active)
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": id}); err != nil {
 			t.Fatalf("Revoke(%s): %v", id, err)
 		}
-		wantStatus(t, c, id, revocation.Revoked)
+		WantStatus(t, c, id, revocation.Revoked)
 	}
 
 	// A running client uses a replaced token file. At first the node accepts both the old and the new one.
-	s.api.Guard.SetCredentials(known(t, tokens...))
+	s.API.Guard.SetCredentials(known(t, tokens...))
 	put(t, tokens[1])
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
 		t.Fatalf("Revoke: %v", err)
 	}
 
 	// Once the client has had the time to read the file again, the node accepts only the new token.
-	mono.offset.Store(int64(6 * time.Second)) // the file is read every 5 s
-	s.api.Guard.SetCredentials(known(t, tokens[1]))
+	mono.Offset.Store(int64(6 * time.Second)) // the file is read every 5 s
+	s.API.Guard.SetCredentials(known(t, tokens[1]))
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
 		t.Fatalf("Revoke after the rotation = %v, want success", err)
 	}
-	wantStatus(t, byToken, "t5", revocation.Revoked)
+	WantStatus(t, byToken, "t5", revocation.Revoked)
 }
 
 // LoadTLS returns ErrConfig if a file is not named, does not exist or has the wrong content.
@@ -328,7 +330,7 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 	must(t, err)
 	credentials, err := access.Parse(append([]byte("tokens:\n"), text...), now)
 	must(t, err)
-	s := newServer(t, anyPort, func(c *edge.Config) {
+	s := rig.NewServer(t, rig.AnyPort, func(c *edge.Config) {
 		c.TLS = source.ServerConfig()
 		c.Credentials = credentials
 	})
@@ -338,18 +340,18 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 	broken.Config.ConnState = func(c net.Conn, _ http.ConnState) { _ = c.Close() }
 	broken.Start()
 	defer broken.Close()
-	u.Addrs = []string{broken.Listener.Addr().String(), s.addr}
+	u.Addrs = []string{broken.Listener.Addr().String(), s.Addr}
 
 	// elsewhere is u with only that first address. plain is a node without TLS.
 	elsewhere := u
 	elsewhere.Addrs = u.Addrs[:1]
-	plain := newServer(t, anyPort)
+	plain := rig.NewServer(t, rig.AnyPort)
 	t.Setenv(nodeurl.FileVariable, "")
 
 	t.Run("the environment alone is enough", func(t *testing.T) {
 		t.Setenv(nodeurl.Variable, u.Secret())
-		c := openReady(t, Config{})
-		wantStatus(t, c, "a", revocation.Active)
+		c := OpenReady(t, Config{})
+		WantStatus(t, c, "a", revocation.Active)
 		if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
 			t.Error("the printed status or configuration contains the token of REVOKD_URL, want it hidden")
 		}
@@ -358,8 +360,8 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 	t.Run("Config.URL wins over the environment", func(t *testing.T) {
 		for _, other := range []string{"", "junk", "http://127.0.0.1:1"} {
 			t.Setenv(nodeurl.Variable, other)
-			c := openReady(t, Config{URL: u.Secret() + "\r\n"}) // with a line end, as if read from a file
-			wantStatus(t, c, "a", revocation.Active)
+			c := OpenReady(t, Config{URL: u.Secret() + "\r\n"}) // with a line end, as if read from a file
+			WantStatus(t, c, "a", revocation.Active)
 			if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
 				t.Error("the printed status or configuration contains the token of Config.URL, want it hidden")
 			}
@@ -371,8 +373,8 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 		t.Setenv(nodeurl.Variable, elsewhere.Secret())
 		onlyCA, err := LoadTLS("", "", ca)
 		must(t, err)
-		wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}}), "a", revocation.Active)
-		wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
+		WantStatus(t, OpenReady(t, Config{Addrs: []string{s.Addr}}), "a", revocation.Active)
+		WantStatus(t, OpenReady(t, Config{Addrs: []string{s.Addr}, TLS: onlyCA}), "a", revocation.Active)
 	})
 
 	t.Run("a complete Config ignores the environment", func(t *testing.T) {
@@ -386,8 +388,8 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 		plaintext := "http://" + wrong.Token + "@127.0.0.1:1"
 		for _, other := range []string{wrong.Secret(), plaintext, "https://a", "junk"} {
 			t.Setenv(nodeurl.Variable, other)
-			wantStatus(t, openReady(t, Config{Addrs: []string{s.addr}, TLS: certified}), "a", revocation.Active)
-			wantStatus(t, openReady(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)
+			WantStatus(t, OpenReady(t, Config{Addrs: []string{s.Addr}, TLS: certified}), "a", revocation.Active)
+			WantStatus(t, OpenReady(t, Config{Addrs: []string{plain.Addr}}), "a", revocation.Active)
 		}
 	})
 
@@ -395,9 +397,9 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 		// If any address is not loopback, a node that answers in plaintext cannot turn TLS off, and a URL that would
 		// send its token without TLS is ignored.
 		toPlain := func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, plain.addr)
+			return new(net.Dialer).DialContext(ctx, network, plain.Addr)
 		}
-		remote := Config{Addrs: []string{plain.addr, "node.test:7950"}, Dial: toPlain, Logger: hclog.NewNullLogger()}
+		remote := Config{Addrs: []string{plain.Addr, "node.test:7950"}, Dial: toPlain, Logger: hclog.NewNullLogger()}
 		for text, withTLS := range map[string]bool{u.Secret(): true, "http://" + u.Token + "@127.0.0.1:1": false} {
 			t.Setenv(nodeurl.Variable, text)
 			cfg := remote
@@ -411,7 +413,7 @@ func TestOpenCombinesURLAndConfig(t *testing.T) {
 
 	t.Run("a bad URL is an error without Addrs", func(t *testing.T) {
 		// Without Addrs, a missing, incomplete or truncated URL is an error.
-		for _, bad := range []string{"", "https://" + s.addr, u.Secret()[:len(u.Secret())-9]} {
+		for _, bad := range []string{"", "https://" + s.Addr, u.Secret()[:len(u.Secret())-9]} {
 			t.Setenv(nodeurl.Variable, bad)
 			_, err := Open(t.Context(), Config{})
 			if !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), u.Token) {

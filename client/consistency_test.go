@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // WithAfter adds each consistency token to the context once, however often it is given.
@@ -55,23 +56,23 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 
 	// run gives a subtest a client that follows s. The other node has the same key, so its consistency tokens are
 	// readable, but its writes never reach the client.
-	run := func(name string, test func(t *testing.T, c *Client, s, other *server)) {
+	run := func(name string, test func(t *testing.T, c *Client, s, other *rig.Server)) {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
-				s, other := newServer(t, anyPort), newServer(t, anyPort)
-				test(t, openReady(t, Config{Addrs: []string{s.addr}, OnUnknown: Allow()}), s, other)
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s, other := rig.NewServer(t, rig.AnyPort), rig.NewServer(t, rig.AnyPort)
+				test(t, OpenReady(t, Config{Addrs: []string{s.Addr}, OnUnknown: Allow()}), s, other)
 			})
 		})
 	}
 
-	run("a check right after a write never misses it", func(t *testing.T, c *Client, s, _ *server) {
+	run("a check right after a write never misses it", func(t *testing.T, c *Client, s, _ *rig.Server) {
 		for i := range 100 {
 			jti := "t" + string(rune('a'+i%26)) + string(rune('a'+i/26))
-			after := s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires})
+			after := s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti="+jti), ExpiresAt: expires})
 			ctx := WithAfter(t.Context(), after)
-			v := c.CheckContext(ctx, aliceClaims(t, jti))
+			v := c.CheckContext(ctx, rig.AliceClaims(t, jti))
 			for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
-				v = c.CheckContext(ctx, aliceClaims(t, jti))
+				v = c.CheckContext(ctx, rig.AliceClaims(t, jti))
 			}
 			if v.Status != revocation.Revoked {
 				t.Fatalf("CheckContext after write %d = %s (%s), want Revoked", i, v.Status, v.Cause)
@@ -79,9 +80,9 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		}
 	})
 
-	run("the token of RevokeAll names its writes", func(t *testing.T, c *Client, s, other *server) {
-		s.revoke(t, denyOldTokens(t, 0, 100)...) // earlier writes
-		waitCaughtUp(t, c, s)
+	run("the token of RevokeAll names its writes", func(t *testing.T, c *Client, s, other *rig.Server) {
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 100)...) // earlier writes
+		WaitCaughtUp(t, c, s)
 
 		// The client builds this consistency token itself, from the receipts of two chunks.
 		bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
@@ -93,17 +94,17 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		if len(needs) == 0 || !(afterReplica{c}).Holds(needs) {
 			t.Errorf("the consistency token of RevokeAll names %v, want writes that the client holds", needs)
 		}
-		if !s.node.Holds(t.Context(), bulkAfter) {
+		if !s.Node.Holds(t.Context(), bulkAfter) {
 			t.Error("Holds(token of RevokeAll) on the node that took the writes = false, want true")
 		}
-		if other.node.Holds(t.Context(), bulkAfter) {
+		if other.Node.Holds(t.Context(), bulkAfter) {
 			t.Error("Holds(token of RevokeAll) on the other node = true, want false")
 		}
 	})
 
-	run("a missing write makes the verdict Unknown", func(t *testing.T, c *Client, s, other *server) {
-		s.revoke(t, denyOldTokens(t, 0, 100)...) // earlier writes
-		waitCaughtUp(t, c, s)
+	run("a missing write makes the verdict Unknown", func(t *testing.T, c *Client, s, other *rig.Server) {
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 100)...) // earlier writes
+		WaitCaughtUp(t, c, s)
 
 		receipt, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "own"}, ExpiresAt(time.Now().Add(time.Hour)))
 		if err != nil || receipt.After == "" {
@@ -113,8 +114,8 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		// known names a write that the client has, and lost also one that it never gets. foreign has a consistency
 		// token that this cluster has not made, and oversized exceeds the limit on the size of all of them.
 		known := WithAfter(t.Context(), receipt.After)
-		lostWrite := revocation.Request{Match: parseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}
-		lost := WithAfter(known, other.revoke(t, lostWrite))
+		lostWrite := revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti=lost"), ExpiresAt: expires}
+		lost := WithAfter(known, other.Revoke(t, lostWrite))
 		foreign := WithAfter(t.Context(), strings.Repeat("1", 60))
 		oversized := WithAfter(t.Context(), strings.Repeat(strings.Repeat("1", 2000)+",", 2)+strings.Repeat("2", 2000))
 		for _, tt := range []struct {
@@ -131,12 +132,12 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 			{"a consistency token of no known cluster", "x", foreign, revocation.Active, revocation.CauseNone},
 			{"too many consistency tokens", "x", oversized, revocation.Unknown, revocation.CauseAfter},
 		} {
-			v := c.CheckContext(tt.ctx, aliceClaims(t, tt.jti))
+			v := c.CheckContext(tt.ctx, rig.AliceClaims(t, tt.jti))
 			if v.Status != tt.status || v.Cause != tt.cause {
 				t.Errorf("%s: CheckContext = %s (%s), want %s (%s)", tt.name, v.Status, v.Cause, tt.status, tt.cause)
 			}
 		}
-		if err := c.AllowContext(lost, aliceClaims(t, "lost")); !errors.Is(err, ErrUnknown) {
+		if err := c.AllowContext(lost, rig.AliceClaims(t, "lost")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("AllowContext with a missing write = %v, want ErrUnknown despite the policy Allow", err)
 		}
 	})
@@ -146,32 +147,32 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 // replica lacks.
 func TestFailOpenRefusesWhenNamedWriteIsMissing(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, other := newServer(t, anyPort), newServer(t, anyPort)
-		c := openReady(t, Config{
-			Addrs: []string{s.addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, other := rig.NewServer(t, rig.AnyPort), rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{
+			Addrs: []string{s.Addr}, MaxStaleness: 300 * time.Millisecond, MaxBackoff: 100 * time.Millisecond,
 			OnUnknown: Allow(),
 		})
 		r := revocation.Request{
-			Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli(),
+			Match: rig.ParseMatch(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli(),
 		}
-		held, lost := WithAfter(t.Context(), s.revoke(t, r)), WithAfter(t.Context(), other.revoke(t, r))
-		waitCaughtUp(t, c, s)
+		held, lost := WithAfter(t.Context(), s.Revoke(t, r)), WithAfter(t.Context(), other.Revoke(t, r))
+		WaitCaughtUp(t, c, s)
 
-		s.stop()
-		waitWithin(t, c, 10*time.Second, "a verdict with CauseStale", func() bool {
-			return c.Check(aliceClaims(t, "x")).Cause == revocation.CauseStale
+		s.Stop()
+		WaitWithin(t, c, 10*time.Second, "a verdict with CauseStale", func() bool {
+			return c.Check(rig.AliceClaims(t, "x")).Cause == revocation.CauseStale
 		})
 
-		if err := c.AllowContext(held, aliceClaims(t, "x")); err != nil {
+		if err := c.AllowContext(held, rig.AliceClaims(t, "x")); err != nil {
 			t.Errorf("AllowContext with a write that the replica has = %v, want nil", err)
 		}
-		if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
+		if err := c.AllowContext(lost, rig.AliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("AllowContext with a missing write = %v, want ErrUnknown", err)
 		}
 
 		c.ready.Store(false) // as during the first sync
-		if err := c.AllowContext(lost, aliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
+		if err := c.AllowContext(lost, rig.AliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("AllowContext with a missing write during the first sync = %v, want ErrUnknown", err)
 		}
 	})
@@ -199,27 +200,28 @@ func (e lookupRedirector) CloseIdleConnections() {
 // In Filter mode a check with a consistency token does not trust the lookup of a node that lacks the named write.
 func TestFilterIgnoresNodeThatLacksNamedWrite(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, behind := newServer(t, anyPort), newServer(t, anyPort)
-		behind.revoke(t, denyOldTokens(t, 1000, 1)...) // an unrelated write, which also waits until that node is ready
-		after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 10)...))
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, behind := rig.NewServer(t, rig.AnyPort), rig.NewServer(t, rig.AnyPort)
+		// An unrelated write, which also waits until that node is ready.
+		behind.Revoke(t, rig.DenyOldTokens(t, 1000, 1)...)
+		after := WithAfter(t.Context(), s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...))
 		var redirect atomic.Bool
-		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
-			func(next http.RoundTripper) http.RoundTripper { return lookupRedirector{next, behind.addr, &redirect} })
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+			func(next http.RoundTripper) http.RoundTripper { return lookupRedirector{next, behind.Addr, &redirect} })
 
-		if v := c.CheckContext(after, aliceClaims(t, "old1")); v.Status != revocation.Revoked {
+		if v := c.CheckContext(after, rig.AliceClaims(t, "old1")); v.Status != revocation.Revoked {
 			t.Errorf("CheckContext(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
 		}
-		if v := c.CheckContext(after, aliceClaims(t, "valid")); v.Status != revocation.Active {
+		if v := c.CheckContext(after, rig.AliceClaims(t, "valid")); v.Status != revocation.Active {
 			t.Errorf("CheckContext(valid token) = %s (%s), want Active", v.Status, v.Cause)
 		}
 
 		// Lookups now go to the node that lacks the write. Only a check without the consistency token believes it.
 		redirect.Store(true)
-		if v := c.Check(aliceClaims(t, "old2")); v.Status != revocation.Active {
+		if v := c.Check(rig.AliceClaims(t, "old2")); v.Status != revocation.Active {
 			t.Fatalf("Check at the node that lacks the write = %s (%s), want Active", v.Status, v.Cause)
 		}
-		v := c.CheckContext(after, aliceClaims(t, "old2"))
+		v := c.CheckContext(after, rig.AliceClaims(t, "old2"))
 		if v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
 			t.Errorf("CheckContext at that node = %s (%s), want Unknown with CauseAfter", v.Status, v.Cause)
 		}
@@ -230,32 +232,32 @@ func TestFilterIgnoresNodeThatLacksNamedWrite(t *testing.T) {
 // write may be the unblock.
 func TestCheckContextWaitsForUnblock(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		for _, mode := range []Mode{Full, Filter} {
-			s, other := newServer(t, anyPort), newServer(t, anyPort)
-			r := revocation.Request{Action: revocation.Block, Match: parseMatch(t, "iss=i,jti=x")}
-			s.revoke(t, r)
-			other.revoke(t, r)
-			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-			if v := c.Check(aliceClaims(t, "x")); v.Status != revocation.Revoked {
+			s, other := rig.NewServer(t, rig.AnyPort), rig.NewServer(t, rig.AnyPort)
+			r := revocation.Request{Action: revocation.Block, Match: rig.ParseMatch(t, "iss=i,jti=x")}
+			s.Revoke(t, r)
+			other.Revoke(t, r)
+			c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: 10 * time.Second})
+			if v := c.Check(rig.AliceClaims(t, "x")); v.Status != revocation.Revoked {
 				t.Fatalf("mode %v: Check(blocked token) = %s (%s), want Revoked", mode, v.Status, v.Cause)
 			}
 
 			// The unblock is written on a node that the client does not follow.
 			r.Action = revocation.Unblock
 			if mode == Full { // in Filter mode the check would wait for its lookup
-				hurried, cancel := context.WithCancel(WithAfter(t.Context(), other.revoke(t, r)))
+				hurried, cancel := context.WithCancel(WithAfter(t.Context(), other.Revoke(t, r)))
 				cancel()
-				if v := c.CheckContext(hurried, aliceClaims(t, "x")); v.Cause != revocation.CauseAfter {
+				if v := c.CheckContext(hurried, rig.AliceClaims(t, "x")); v.Cause != revocation.CauseAfter {
 					t.Errorf("CheckContext without the named unblock = %s (%s), want CauseAfter", v.Status, v.Cause)
 				}
 			}
 
 			// The unblock is written on the client's node.
-			ctx := WithAfter(t.Context(), s.revoke(t, r))
-			v := c.CheckContext(ctx, aliceClaims(t, "x"))
+			ctx := WithAfter(t.Context(), s.Revoke(t, r))
+			v := c.CheckContext(ctx, rig.AliceClaims(t, "x"))
 			for v.Cause == revocation.CauseAfter { // the wait may time out on a slow machine
-				v = c.CheckContext(ctx, aliceClaims(t, "x"))
+				v = c.CheckContext(ctx, rig.AliceClaims(t, "x"))
 			}
 			if v.Status != revocation.Active {
 				t.Errorf("mode %v: CheckContext after the unblock = %s (%s), want Active", mode, v.Status, v.Cause)
@@ -271,36 +273,36 @@ func TestCheckNowSeesEveryAcknowledgedWrite(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
-				s.revoke(t, denyOldTokens(t, 0, 1)...)
-				c := openReady(t, Config{
-					Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second,
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
+				s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+				c := OpenReady(t, Config{
+					Addrs: []string{s.Addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second,
 				})
 
 				// Revoke tokens on the node itself, and check each one at once.
 				for i := range 50 {
-					token := aliceClaims(t, fmt.Sprint("old", i+1))
+					token := rig.AliceClaims(t, fmt.Sprint("old", i+1))
 					if err := c.AllowNow(t.Context(), token); err != nil {
 						t.Fatalf("AllowNow: %v", err)
 					}
-					s.revoke(t, denyOldTokens(t, i+1, 1)...)
+					s.Revoke(t, rig.DenyOldTokens(t, i+1, 1)...)
 					if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {
 						t.Fatalf("CheckNow after write %d = %+v, want Revoked", i, v)
 					}
 				}
-				if v := c.CheckNow(t.Context(), aliceClaims(t, "old0")); v.Status != revocation.Revoked {
+				if v := c.CheckNow(t.Context(), rig.AliceClaims(t, "old0")); v.Status != revocation.Revoked {
 					t.Errorf("CheckNow(token revoked before Open) = %+v, want Revoked", v)
 				}
 
 				// Without a node the client cannot learn of the latest writes, so the policy Allow must not apply.
-				s.stop()
+				s.Stop()
 				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 				defer cancel()
-				if err := c.AllowNow(ctx, aliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
+				if err := c.AllowNow(ctx, rig.AliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
 					t.Errorf("AllowNow(valid token) without a node = %v, want ErrUnknown", err)
 				}
-				if err := c.AllowNow(ctx, aliceClaims(t, "old1")); !errors.Is(err, ErrRevoked) {
+				if err := c.AllowNow(ctx, rig.AliceClaims(t, "old1")); !errors.Is(err, ErrRevoked) {
 					t.Errorf("AllowNow(revoked token) without a node = %v, want ErrRevoked", err)
 				}
 			})
@@ -311,9 +313,9 @@ func TestCheckNowSeesEveryAcknowledgedWrite(t *testing.T) {
 // In Filter mode CheckNow does not believe a node that had last caught up before the call, although Check would.
 func TestCheckNowAsksAgainAfterLaggingLookup(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := openWithForgedLookups(t, 10*time.Second)
-		if v := c.CheckNow(t.Context(), aliceClaims(t, "old0")); v.Status != revocation.Revoked {
+		if v := c.CheckNow(t.Context(), rig.AliceClaims(t, "old0")); v.Status != revocation.Revoked {
 			t.Errorf("CheckNow(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
 		}
 	})
@@ -323,15 +325,15 @@ func TestCheckNowAsksAgainAfterLaggingLookup(t *testing.T) {
 // reads fail.
 func TestReplicaWithWrongKeyIsNeverFresh(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, MaxStaleness: time.Second})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, MaxStaleness: time.Second})
 		c.mu.Lock()
 		c.offerRing(revocation.NewRing(revocation.Key{9}))
 		c.mu.Unlock()
 
-		if err := c.AllowNow(t.Context(), aliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
+		if err := c.AllowNow(t.Context(), rig.AliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("AllowNow = %v, want ErrUnknown", err)
 		}
-		wantStatus(t, c, "good", revocation.Unknown) // AllowNow has waited for longer than MaxStaleness
+		WantStatus(t, c, "good", revocation.Unknown) // AllowNow has waited for longer than MaxStaleness
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -36,10 +37,10 @@ func (g writeGate) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // gatedClient returns a client whose logouts, revocations and blocks do not reach the node until release is called.
-func gatedClient(t *testing.T, s *server, log *logtest.Buffer) (c *Client, release func()) {
+func gatedClient(t *testing.T, s *rig.Server, log *logtest.Buffer) (c *Client, release func()) {
 	t.Helper()
 	open := make(chan struct{})
-	c = openWrapped(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)},
+	c = OpenWrapped(t, Config{Addrs: []string{s.Addr}, Logger: rig.LoggerTo(log)},
 		func(next http.RoundTripper) http.RoundTripper { return writeGate{next, open} })
 	return c, func() { close(open) }
 }
@@ -64,8 +65,8 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 		for _, end := range []string{"cancelled before", "cancelled", "expired before", "expired"} {
 			t.Run(name+" "+end, func(t *testing.T) {
 				t.Parallel()
-				inVirtualTime(t, func(t *testing.T) {
-					s, log := newServer(t, anyPort), new(logtest.Buffer)
+				rig.InVirtualTime(t, func(t *testing.T) {
+					s, log := rig.NewServer(t, rig.AnyPort), new(logtest.Buffer)
 					c, release := gatedClient(t, s, log)
 
 					// In the two "before" cases the limit is 0.
@@ -80,7 +81,7 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 					}
 
 					// The gate is closed, so the call can only end with its context.
-					token, user := aliceClaims(t, "a"), []byte("alice")
+					token, user := rig.AliceClaims(t, "a"), []byte("alice")
 					_, err := write(c, ctx, Who{Issuer: "i", User: unsafe.String(&user[0], len(user))})
 					<-ctx.Done()
 					if !errors.Is(err, errWriteContinues) || !errors.Is(err, ErrUnavailable) ||
@@ -93,7 +94,7 @@ func TestRevocationOutlivesItsCaller(t *testing.T) {
 					copy(user, "carol")
 					release()
 					_ = c.Close() // waits for the write
-					if v := s.node.Check(token); v.Status != revocation.Revoked {
+					if v := s.Node.Check(token); v.Status != revocation.Revoked {
 						t.Errorf("Check on the node after Close = %s, want Revoked", v.Status)
 					}
 					if log.Count(callerLeftMessage) > 0 {
@@ -120,9 +121,9 @@ func TestIdempotencyKeyIsCopied(t *testing.T) {
 // A failed write is logged only if its caller has left and so cannot see the error. The log does not contain the token.
 func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		var log logtest.Buffer
-		c, release := gatedClient(t, newServer(t, anyPort), &log)
+		c, release := gatedClient(t, rig.NewServer(t, rig.AnyPort), &log)
 
 		// Both logouts fail, because the token is malformed. Only the second caller waits for the result.
 		_, _ = c.Logout(cancelledContext(), "canary")
@@ -142,8 +143,8 @@ func TestFailureIsLoggedOnlyIfCallerLeft(t *testing.T) {
 // Unlike a block, an unblock ends with its context instead of going on in the background.
 func TestUnblockEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, alice := newServer(t, anyPort), Who{Issuer: "i", User: "alice"}
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, alice := rig.NewServer(t, rig.AnyPort), Who{Issuer: "i", User: "alice"}
 		c, release := gatedClient(t, s, new(logtest.Buffer))
 		defer release() // Close waits for the block
 
@@ -159,8 +160,8 @@ func TestUnblockEndsWithItsContext(t *testing.T) {
 // blocked.
 func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, alice := newServer(t, anyPort), Who{Issuer: "i", User: "alice"}
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, alice := rig.NewServer(t, rig.AnyPort), Who{Issuer: "i", User: "alice"}
 		c, release := gatedClient(t, s, new(logtest.Buffer))
 		_, _ = c.BlockWho(cancelledContext(), alice) // goes on in the background, held up by the gate
 
@@ -173,7 +174,7 @@ func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 		time.AfterFunc(100*time.Millisecond, release)
 		r, err := c.UnblockWho(t.Context(), alice)
 		_ = c.Close()
-		if v := s.node.Check(aliceClaims(t, "a")); err != nil || v.Rule.Class == revocation.ClassBlock {
+		if v := s.Node.Check(rig.AliceClaims(t, "a")); err != nil || v.Rule.Class == revocation.ClassBlock {
 			t.Errorf("UnblockWho = %s, %v, then Check = %s, want success and no block", r.Outcome, err, v.Status)
 		}
 	})
@@ -184,7 +185,7 @@ func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 func TestDetachedWritesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log logtest.Buffer
-		c := unopenedClient(t, Config{Logger: loggerTo(&log)})
+		c := unopenedClient(t, Config{Logger: rig.LoggerTo(&log)})
 		silent := func(ctx context.Context, _ *revokdv1.LogoutRequest) (Receipt, error) {
 			<-ctx.Done()
 			return Receipt{}, ctx.Err()

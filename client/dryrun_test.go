@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // A dry run reports what the write would do, including how many of the node's recent checks it would refuse, but does
@@ -20,13 +21,13 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 	// run gives a subtest its own node and client, and checks that its dry run has stored nothing.
 	run := func(name string, dryRun func(*testing.T, *Client)) {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
-				c := openReady(t, Config{Addrs: []string{s.addr}})
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
+				c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 				// Give the node two recent checks of alice's tokens.
 				for _, jti := range []string{"a", "b"} {
-					if v := s.node.Check(aliceClaims(t, jti)); v.Status != revocation.Active {
+					if v := s.Node.Check(rig.AliceClaims(t, jti)); v.Status != revocation.Active {
 						t.Fatalf("Check(%s) on the node = %+v, want Active", jti, v)
 					}
 				}
@@ -34,10 +35,10 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 				dryRun(t, c)
 				dryRun(t, c) // the first run must not have changed the recent checks
 
-				if n := s.node.Status().Table.Items; n != 0 {
+				if n := s.Node.Status().Table.Items; n != 0 {
 					t.Errorf("the node has %d records after the dry run, want 0", n)
 				}
-				wantStatus(t, c, "a", revocation.Active)
+				WantStatus(t, c, "a", revocation.Active)
 			})
 		})
 	}
@@ -93,9 +94,9 @@ func TestDryRunReportsEffectWithoutWriting(t *testing.T) {
 // the same claims (see [revocation.Shape]).
 func TestDryRunFindsEarlierWrite(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		ends := time.Now().Add(2 * time.Hour).Truncate(time.Second)
 
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "a"}, ExpiresAt(ends)); err != nil {
@@ -111,9 +112,9 @@ func TestDryRunFindsEarlierWrite(t *testing.T) {
 // A dry run fails where the write would fail.
 func TestDryRunFailsForInvalidWrite(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		// The client rejects some writes itself, and those errors have no Connect code: CodeUnknown.
 		for what, call := range map[string]struct {

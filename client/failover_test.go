@@ -13,8 +13,10 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -22,12 +24,12 @@ import (
 // returns only once the replica has it.
 func TestWriteLeavesFrozenNode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		n := &network{to: newServer(t, anyPort).addr}
-		c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		n := &rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}
+		c := OpenReady(t, Config{Addrs: rig.ThreeNodes, Dial: n.Dial})
 		first := c.Status().Node
 
-		n.frozen.Store(first, true)
+		n.Frozen.Store(first, true)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		if _, err := c.Revoke(ctx, Match{"iss": "i", "sub": "alice"}); err != nil {
@@ -36,7 +38,7 @@ func TestWriteLeavesFrozenNode(t *testing.T) {
 		if c.Status().Node == first {
 			t.Fatalf("the client still follows the frozen node, want another one; status: %+v", c.Status())
 		}
-		wantStatus(t, c, "t", revocation.Revoked)
+		WantStatus(t, c, "t", revocation.Revoked)
 	})
 }
 
@@ -44,9 +46,9 @@ func TestWriteLeavesFrozenNode(t *testing.T) {
 // other nodes' answers are old when it ends. They must not lead the client back to a node that has frozen since.
 func TestSurveyDoesNotUndoFailover(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		n := &network{to: newServer(t, anyPort).addr}
-		c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		n := &rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}
+		c := OpenReady(t, Config{Addrs: rig.ThreeNodes, Dial: n.Dial})
 		order := c.rankedAddresses()
 		locked := func(f func() bool) func() bool {
 			return func() bool {
@@ -57,8 +59,8 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 		}
 
 		// Start a periodic survey, which the frozen last node holds up.
-		n.frozen.Store(order[2], true)
-		waitFor(t, c, "a survey", locked(func() bool {
+		n.Frozen.Store(order[2], true)
+		WaitFor(t, c, "a survey", locked(func() bool {
 			c.failover.balanceAt = 0 // makes the survey due
 			return c.failover.surveying
 		}))
@@ -67,14 +69,14 @@ func TestSurveyDoesNotUndoFailover(t *testing.T) {
 		// write makes the client fail over.
 		for i := range 10 {
 			if i == 9 {
-				n.frozen.Store(order[0], true)
+				n.Frozen.Store(order[0], true)
 			}
 			if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": fmt.Sprint("user", i)}); err != nil {
 				t.Fatalf("Revoke: %v", err)
 			}
 		}
 
-		waitFor(t, c, "the end of the survey", locked(func() bool { return !c.failover.surveying }))
+		WaitFor(t, c, "the end of the survey", locked(func() bool { return !c.failover.surveying }))
 		if locked(func() bool { return c.target == order[0] || c.attempt != nil && c.attempt.addr == order[0] })() {
 			t.Error("the client has returned to the frozen node, want it to stay away")
 		}
@@ -99,7 +101,7 @@ func TestStalenessAbandonsPeriodicSurvey(t *testing.T) {
 // node may have stopped, and the next address may be silent.
 func TestAwaitWriteSwitchesAgainWithoutSession(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c, _, writer, _ := clientOnLeastPreferredNode(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		var waiting sync.WaitGroup
@@ -111,7 +113,7 @@ func TestAwaitWriteSwitchesAgainWithoutSession(t *testing.T) {
 
 		// The client runs no session, so each switch only sets c.target. Clear it to see the next one.
 		for _, what := range []string{"the first switch", "the second switch"} {
-			waitFor(t, c, what, func() bool {
+			WaitFor(t, c, what, func() bool {
 				c.mu.Lock()
 				defer c.mu.Unlock()
 				switched := c.target == writer
@@ -126,69 +128,69 @@ func TestAwaitWriteSwitchesAgainWithoutSession(t *testing.T) {
 // moves to a healthy node as soon as it can reach one.
 func TestClientLeavesPartitionedNode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		// A cluster node that is given no peers reaches no other node.
-		partitioned := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-		healthy := newServer(t, anyPort)
-		healthy.revoke(t, denyOldTokens(t, 0, 1)...)
+		partitioned := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
+		healthy := rig.NewServer(t, rig.AnyPort)
+		healthy.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 
 		// At first only the partitioned node can be reached.
 		var reachable atomic.Bool
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if addr == healthy.addr && !reachable.Load() {
+			if addr == healthy.Addr && !reachable.Load() {
 				return nil, errors.New("connection refused")
 			}
-			return dialServer(ctx, network, addr)
+			return rig.Dial(ctx, network, addr)
 		}
-		addrs := []string{partitioned.addr, healthy.addr}
-		c, err := openClient(t.Context(), Config{Addrs: addrs, Dial: dial, MaxStaleness: time.Second})
+		addrs := []string{partitioned.Addr, healthy.Addr}
+		c, err := OpenClient(t.Context(), Config{Addrs: addrs, Dial: dial, MaxStaleness: time.Second})
 		if err != nil {
 			t.Fatalf("Open: %v", err)
 		}
 		defer c.Close()
-		waitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node == partitioned.addr })
-		wantStatus(t, c, "old0", revocation.Unknown)
+		WaitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node == partitioned.Addr })
+		WantStatus(t, c, "old0", revocation.Unknown)
 
 		reachable.Store(true)
-		waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == healthy.addr && c.canAnswer() })
-		wantStatus(t, c, "old0", revocation.Revoked)
+		WaitFor(t, c, "the healthy node", func() bool { return c.Status().Node == healthy.Addr && c.canAnswer() })
+		WantStatus(t, c, "old0", revocation.Revoked)
 	})
 }
 
 // A client finds the only healthy node of three, although it is its last choice.
 func TestClientFindsOnlyHealthyNode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		n := &network{to: newServer(t, anyPort).addr}
-		c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial, MaxStaleness: 300 * time.Millisecond})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		n := &rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}
+		c := OpenReady(t, Config{Addrs: rig.ThreeNodes, Dial: n.Dial, MaxStaleness: 300 * time.Millisecond})
 
 		// The client's first choice freezes, and its second choice is down.
 		order := c.rankedAddresses()
-		n.down.Store(order[1], true)
-		n.frozen.Store(order[0], true)
-		waitFor(t, c, "the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
+		n.Down.Store(order[1], true)
+		n.Frozen.Store(order[0], true)
+		WaitFor(t, c, "the healthy node", func() bool { return c.Status().Node == order[2] && c.canAnswer() })
 	})
 }
 
 // Clients that have all started on one node do not all stay there when the other nodes are back.
 func TestClientsSpreadOutWhenNodesReturn(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		n := &network{to: newServer(t, anyPort).addr}
+	rig.InVirtualTime(t, func(t *testing.T) {
+		n := &rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}
 
 		// Twenty clients start while only the last address is up. They look for a better node after about 20 ms.
-		n.down.Store(threeNodes[0], true)
-		n.down.Store(threeNodes[1], true)
+		n.Down.Store(rig.ThreeNodes[0], true)
+		n.Down.Store(rig.ThreeNodes[1], true)
 		var all []*Client
 		for range 20 {
-			cfg := Config{Addrs: threeNodes, Dial: n.dial, firstBalanceInterval: 20 * time.Millisecond}
-			all = append(all, openReady(t, cfg))
+			cfg := Config{Addrs: rig.ThreeNodes, Dial: n.Dial, firstBalanceInterval: 20 * time.Millisecond}
+			all = append(all, OpenReady(t, cfg))
 		}
 
-		n.down.Clear()
-		waitFor(t, all[0], "a client on another node", func() bool {
+		n.Down.Clear()
+		WaitFor(t, all[0], "a client on another node", func() bool {
 			for _, c := range all {
-				if node := c.Status().Node; node != "" && node != threeNodes[2] {
+				if node := c.Status().Node; node != "" && node != rig.ThreeNodes[2] {
 					return true
 				}
 			}
@@ -201,7 +203,7 @@ func TestClientsSpreadOutWhenNodesReturn(t *testing.T) {
 // connecting to current. It prefers best to second, and second to current.
 func clientOnLeastPreferredNode(t *testing.T) (c *Client, current, best, second string) {
 	c = unopenedClient(t, Config{})
-	c.cfg.Addrs = threeNodes
+	c.cfg.Addrs = rig.ThreeNodes
 	order := c.rankedAddresses()
 	c.attempt = &connAttempt{addr: order[2], cancel: func() {}}
 	if err := c.initPlaceholder(); err != nil {
@@ -276,7 +278,7 @@ func TestClientsPreferNodesEvenly(t *testing.T) {
 		_, _, preferred, _ := clientOnLeastPreferredNode(t)
 		count[preferred]++
 	}
-	for _, addr := range threeNodes {
+	for _, addr := range rig.ThreeNodes {
 		if count[addr] < 200 { // 300 are expected
 			t.Errorf("%d of 900 clients prefer %s, want at least 200; all counts: %v", count[addr], addr, count)
 		}
@@ -303,9 +305,9 @@ func TestClusterRecoveredNeedsMajority(t *testing.T) {
 			Voters: replication.Voters{Number: 9, Hash: 9, Names: test.voters},
 		})
 		for i, name := range test.outdated {
-			c.failover.outdated[threeNodes[i]] = outdatedNode{name: name}
+			c.failover.outdated[rig.ThreeNodes[i]] = outdatedNode{name: name}
 		}
-		if got := c.clusterRecovered(len(threeNodes)); got != test.want {
+		if got := c.clusterRecovered(len(rig.ThreeNodes)); got != test.want {
 			t.Errorf("%s: clusterRecovered = %t, want %t", test.name, got, test.want)
 		}
 	}
@@ -315,22 +317,22 @@ func TestClusterRecoveredNeedsMajority(t *testing.T) {
 // logs that once, and keeps the revocations that the cluster has lost.
 func TestClientFollowsRestoredCluster(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
 		var log logtest.Buffer
 
 		// All three addresses lead to s at first, and later to an empty node that stands for the restored cluster.
 		var isRestored atomic.Bool
-		original := &network{to: s.addr}
-		restored := &network{to: newServer(t, anyPort).addr}
+		original := &rig.Network{To: s.Addr}
+		restored := &rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if isRestored.Load() {
-				return restored.dial(ctx, network, addr)
+				return restored.Dial(ctx, network, addr)
 			}
-			return original.dial(ctx, network, addr)
+			return original.Dial(ctx, network, addr)
 		}
-		c := openReady(t, Config{
-			Addrs: threeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: loggerTo(&log),
+		c := OpenReady(t, Config{
+			Addrs: rig.ThreeNodes, Dial: dial, MaxStaleness: 300 * time.Millisecond, Logger: rig.LoggerTo(&log),
 		})
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "lost"}); err != nil {
 			t.Fatalf("Revoke: %v", err)
@@ -338,16 +340,16 @@ func TestClientFollowsRestoredCluster(t *testing.T) {
 
 		// Replace the cluster, and give the client a newer voter list than the restored node has.
 		isRestored.Store(true)
-		s.stop()
+		s.Stop()
 		c.mu.Lock()
 		later := replication.Voters{Number: 1 << 40, Hash: 99, Names: []string{"n1", "n2", "n3"}}
 		_ = c.step(replication.SetVoters{Voters: later})
 		c.mu.Unlock()
 
-		waitFor(t, c, "a log line and an Active verdict", func() bool {
-			return log.Count("begun again") == 1 && c.Check(aliceClaims(t, "good")).Status == revocation.Active
+		WaitFor(t, c, "a log line and an Active verdict", func() bool {
+			return log.Count("begun again") == 1 && c.Check(rig.AliceClaims(t, "good")).Status == revocation.Active
 		})
-		wantStatus(t, c, "lost", revocation.Revoked)
+		WantStatus(t, c, "lost", revocation.Revoked)
 	})
 }
 
@@ -355,29 +357,29 @@ func TestClientFollowsRestoredCluster(t *testing.T) {
 // logStatus must add no lines.
 func TestOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
 		var log logtest.Buffer
-		clk := &shiftedWallClock{Clock: testClock()}
-		c := openReady(t, Config{
-			Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond, Logger: loggerTo(&log),
-			clock: clk,
-		})
+		clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
+		c := OpenReadyWith(t, Config{
+			Addrs: []string{s.Addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond,
+			Logger: rig.LoggerTo(&log),
+		}, clientapi.Hooks{Clock: clk})
 
 		// Stop the node, and move the clock past MaxStaleness.
-		s.stop()
-		waitFor(t, c, "the end of the session", func() bool { return c.Status().Node == "" })
+		s.Stop()
+		WaitFor(t, c, "the end of the session", func() bool { return c.Status().Node == "" })
 		c.logStatus()
-		clk.offset.Store(int64(time.Minute))
+		clk.Offset.Store(int64(time.Minute))
 		const unknown, again = "checks are answered Unknown", "real answers again"
-		waitFor(t, c, "the outage in the log", func() bool { return log.Count(unknown) > 0 })
+		WaitFor(t, c, "the outage in the log", func() bool { return log.Count(unknown) > 0 })
 		c.logStatus()
 
-		newServer(t, s.addr)
-		waitFor(t, c, "the recovery in the log", func() bool { return log.Count(again) > 0 })
+		rig.NewServer(t, s.Addr)
+		WaitFor(t, c, "the recovery in the log", func() bool { return log.Count(again) > 0 })
 		c.logStatus()
 
-		for _, text := range []string{unknown, again, fmt.Sprint("no node can be reached: ", s.addr)} {
+		for _, text := range []string{unknown, again, fmt.Sprint("no node can be reached: ", s.Addr)} {
 			if n := log.Count(text); n != 1 {
 				t.Errorf("the log has %q %d times, want once:\n%s", text, n, &log)
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // A replica that does not read delays neither the writes nor another replica, and misses nothing. The test uses
@@ -15,14 +16,14 @@ import (
 // It is not parallel: under the race detector its two copies need both cores of a small machine, and beside the other
 // tests they take four times as long.
 func TestReplicaThatDoesNotReadDelaysNobody(t *testing.T) {
-	s := newServer(t, anyPort)
-	reading := openReady(t, Config{Addrs: []string{s.addr}})
+	s := rig.NewServer(t, rig.AnyPort)
+	reading := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 	gate := make(chan struct{}, 1) // full while the replica must not read
-	stuck := openReady(t, Config{
-		Addrs: []string{s.addr},
+	stuck := OpenReady(t, Config{
+		Addrs: []string{s.Addr},
 		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			c, err := dialServer(ctx, network, addr)
+			c, err := rig.Dial(ctx, network, addr)
 			return gatedConn{c, gate}, err
 		},
 	})
@@ -31,15 +32,15 @@ func TestReplicaThatDoesNotReadDelaysNobody(t *testing.T) {
 	func() {
 		gate <- struct{}{}
 		defer func() { <-gate }()
-		s.revoke(t, denyOldTokens(t, 0, records)...)
-		waitCaughtUp(t, reading, s)
-		if v := stuck.Check(aliceClaims(t, "old149999")); v.Status == revocation.Revoked {
+		s.Revoke(t, rig.DenyOldTokens(t, 0, records)...)
+		WaitCaughtUp(t, reading, s)
+		if v := stuck.Check(rig.AliceClaims(t, "old149999")); v.Status == revocation.Revoked {
 			t.Error("the replica has the last record, so it has not stopped reading")
 		}
 	}()
 
-	waitCaughtUp(t, stuck, s)
-	wantStatus(t, stuck, "old149999", revocation.Revoked)
+	WaitCaughtUp(t, stuck, s)
+	WantStatus(t, stuck, "old149999", revocation.Revoked)
 }
 
 // gatedConn holds back what it has read while its gate is full.
@@ -58,22 +59,22 @@ func (c gatedConn) Read(b []byte) (int, error) {
 // A replica tells of its tokens, and learns of a new policy, without a second connection.
 func TestReportAndPolicyTravelInSession(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		n := &limitedNetwork{network: network{to: s.addr}}
-		c := openReady(t, Config{Addrs: threeNodes[:1], Dial: n.dial, policyInterval: time.Second})
-		before := n.dialCount()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		n := &rig.Network{To: s.Addr}
+		c := OpenReady(t, Config{Addrs: rig.ThreeNodes[:1], Dial: n.Dial, policyInterval: time.Second})
+		before := n.Dials()
 
-		c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
-		if err := s.node.SetPolicy(t.Context(), oneIssuerConfig(48*time.Hour).Policy); err != nil {
+		c.Check(rig.ClaimsWith(t, `"sub":"7","iat":$NOW`))
+		if err := s.Node.SetPolicy(t.Context(), rig.OneIssuerConfig(48*time.Hour).Policy); err != nil {
 			t.Fatalf("SetPolicy: %v", err)
 		}
-		waitFor(t, c, "the report at the node", func() bool { return s.node.Report().Seen != nil })
-		waitFor(t, c, "the new policy", func() bool {
+		WaitFor(t, c, "the report at the node", func() bool { return s.Node.Report().Seen != nil })
+		WaitFor(t, c, "the new policy", func() bool {
 			return c.data.Load().table.Policy().Default.MaxTokenLifetime == 48*time.Hour
 		})
 
-		if got := n.dialCount() - before; got != 0 {
+		if got := n.Dials() - before; got != 0 {
 			t.Errorf("the replica has dialed %d more times, want 0", got)
 		}
 	})
@@ -82,15 +83,15 @@ func TestReportAndPolicyTravelInSession(t *testing.T) {
 // A report does not wait for the next probe, which a short job would not live to send.
 func TestFirstReportIsSentAtOnce(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		c := openReady(t, Config{Addrs: []string{s.addr}, ProbeEvery: maxProbeEvery})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, ProbeEvery: maxProbeEvery})
 		time.Sleep(maxProbeEvery / 4) // the messages of the start are over, and the next probe is far
 
 		began := time.Now()
-		c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
-		waitFor(t, c, "the report at the node", func() bool { return s.node.Report().Seen != nil })
-		if took := time.Since(began); inBubble() && took > 3*sampleInterval {
+		c.Check(rig.ClaimsWith(t, `"sub":"7","iat":$NOW`))
+		WaitFor(t, c, "the report at the node", func() bool { return s.Node.Report().Seen != nil })
+		if took := time.Since(began); rig.InBubble() && took > 3*sampleInterval {
 			t.Errorf("the report has taken %v of virtual time, want at most %v", took, 3*sampleInterval)
 		}
 	})

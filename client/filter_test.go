@@ -19,6 +19,7 @@ import (
 
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -27,10 +28,10 @@ import (
 // Status().Filter, Doubts counts the filter hits and Asks the lookups.
 func filterClient(t *testing.T) *Client {
 	t.Helper()
-	s := newServer(t, anyPort)
-	s.revoke(t, denyOldTokens(t, 0, 3000)...)
+	s := rig.NewServer(t, rig.AnyPort)
+	s.Revoke(t, rig.DenyOldTokens(t, 0, 3000)...)
 
-	c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+	c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 	st := c.Status().Filter
 	if st.Filtered != 3000 || st.Recent != 0 {
 		t.Fatalf("Status().Filter = %+v, want 3000 records in the filter and no recent ones", st)
@@ -41,15 +42,15 @@ func filterClient(t *testing.T) *Client {
 // In Filter mode a token that hits the Bloom filter takes one lookup at a node, however often it is checked.
 func TestFilterHitIsLookedUpOnce(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := filterClient(t)
 
-		wantStatus(t, c, "old1", revocation.Revoked)
+		WantStatus(t, c, "old1", revocation.Revoked)
 		st := c.Status().Filter
 		if st.Asks != 1 {
 			t.Errorf("%d lookups after the first check of a token in the filter, want 1", st.Asks)
 		}
-		wantStatus(t, c, "old1", revocation.Revoked)
+		WantStatus(t, c, "old1", revocation.Revoked)
 		st = c.Status().Filter
 		if st.Asks != 1 || st.Doubts != 2 {
 			t.Errorf("Status().Filter after the second check = %+v, want 2 filter hits and still 1 lookup", st)
@@ -60,11 +61,11 @@ func TestFilterHitIsLookedUpOnce(t *testing.T) {
 // Valid tokens hit the Bloom filter only by chance, so fewer than 1% of them take a lookup.
 func TestFilterDecidesMostValidTokensFromMemory(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := filterClient(t)
 
 		for i := range 2000 {
-			wantStatus(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
+			WantStatus(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
 		}
 		if st := c.Status().Filter; st.Asks >= 20 {
 			t.Errorf("%d of 2000 valid tokens took a lookup, want fewer than 20", st.Asks)
@@ -75,7 +76,7 @@ func TestFilterDecidesMostValidTokensFromMemory(t *testing.T) {
 // A revocation that is made after the filter was built arrives by replication, and is decided from memory.
 func TestRevocationNewerThanFilterNeedsNoLookup(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := filterClient(t)
 
 		_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour)))
@@ -83,7 +84,7 @@ func TestRevocationNewerThanFilterNeedsNoLookup(t *testing.T) {
 			t.Fatalf("Revoke: %v", err)
 		}
 		before := c.Status().Filter.Asks
-		wantStatus(t, c, "new", revocation.Revoked)
+		WantStatus(t, c, "new", revocation.Revoked)
 		st := c.Status().Filter
 		if st.Asks != before || st.Recent != 1 {
 			t.Errorf("Status().Filter = %+v, want 1 recent record and still %d lookups", st, before)
@@ -97,12 +98,12 @@ func TestFilterCheckDoesNotAllocate(t *testing.T) {
 	c := filterClient(t)
 
 	// A client in use also has cached answers and records that are newer than the filter. Add one of each.
-	wantStatus(t, c, "old1", revocation.Revoked) // looks the token up, and caches the answer
+	WantStatus(t, c, "old1", revocation.Revoked) // looks the token up, and caches the answer
 	_, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour)))
 	if err != nil {
 		t.Fatalf("Revoke(a new token) = %v, want nil", err)
 	}
-	wantStatus(t, c, "new", revocation.Revoked)
+	WantStatus(t, c, "new", revocation.Revoked)
 	if st := c.Status().Filter; st.Asks == 0 || st.Recent != 1 {
 		t.Fatalf("Status().Filter = %+v, want a lookup and 1 recent record", st)
 	}
@@ -126,24 +127,24 @@ var validClaims = func() *revocation.Claims {
 // A record that arrives by replication counts at once, although a node's earlier answer for its fingerprint is cached.
 func TestNewRecordOverridesCachedLookup(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		user := parseMatch(t, "iss=i,sub=alice")
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		user := rig.ParseMatch(t, "iss=i,sub=alice")
 		expires := time.Now().Add(time.Hour).UnixMilli()
-		s.revoke(t, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: expires})
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
-		wantStatus(t, c, "t", revocation.Revoked) // looks the block up, and caches the answer
+		s.Revoke(t, revocation.Request{Action: revocation.Block, Match: user, ExpiresAt: expires})
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+		WantStatus(t, c, "t", revocation.Revoked) // looks the block up, and caches the answer
 
 		for range 5 {
 			if _, err := c.Unblock(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
 				t.Fatalf("Unblock: %v", err)
 			}
-			wantStatus(t, c, "t", revocation.Active)
+			WantStatus(t, c, "t", revocation.Active)
 			until := ExpiresAt(time.Now().Add(time.Hour))
 			if _, err := c.Block(t.Context(), Match{"iss": "i", "sub": "alice"}, until); err != nil {
 				t.Fatalf("Block: %v", err)
 			}
-			wantStatus(t, c, "t", revocation.Revoked)
+			WantStatus(t, c, "t", revocation.Revoked)
 		}
 	})
 }
@@ -152,23 +153,23 @@ func TestNewRecordOverridesCachedLookup(t *testing.T) {
 // memory. Lookups resume when the node answers again.
 func TestUnansweredFilterHitIsUnknown(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		var dropLookups atomic.Bool
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 100)...)
-		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 100)...)
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
 			func(next http.RoundTripper) http.RoundTripper { return lookupBlackhole{next, &dropLookups} })
 
 		dropLookups.Store(true)
-		v := c.Check(aliceClaims(t, "old1"))
+		v := c.Check(rig.AliceClaims(t, "old1"))
 		if v.Cause != revocation.CauseUnanswered || v.Status != revocation.Unknown {
 			t.Errorf("Check(token in the filter) = %s (%s), want Unknown with CauseUnanswered", v.Status, v.Cause)
 		}
-		wantStatus(t, c, "valid", revocation.Active)
+		WantStatus(t, c, "valid", revocation.Active)
 
 		dropLookups.Store(false)
-		waitWithin(t, c, 10*time.Second, "a Revoked verdict", func() bool { // lookups pause for lookupBackoff
-			return c.Check(aliceClaims(t, "old1")).Status == revocation.Revoked
+		WaitWithin(t, c, 10*time.Second, "a Revoked verdict", func() bool { // lookups pause for lookupBackoff
+			return c.Check(rig.AliceClaims(t, "old1")).Status == revocation.Revoked
 		})
 	})
 }
@@ -195,8 +196,8 @@ func (d lookupBlackhole) CloseIdleConnections() {
 // tokens, while its filter is replaced again and again. So does a stand-in, which has no filter.
 func TestFilterModeAgreesWithFullMode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort, func(*edge.Config) {})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort, func(*edge.Config) {})
 
 		// draw returns a random write for one of 30 users or token ids.
 		random := rand.New(rand.NewPCG(1, 2))
@@ -205,29 +206,30 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 			name := func(claim string) string { return fmt.Sprintf("iss=i,%s=%d", claim, random.IntN(30)) }
 			switch random.IntN(6) {
 			case 0:
-				return revocation.Request{Match: parseMatch(t, name("jti")), ExpiresAt: expires}
+				return revocation.Request{Match: rig.ParseMatch(t, name("jti")), ExpiresAt: expires}
 			case 1:
 				return revocation.Request{
-					Match: parseMatch(t, name("sub")), IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000),
+					Match:        rig.ParseMatch(t, name("sub")),
+					IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000),
 				}
 			case 2:
 				return revocation.Request{
-					Action: revocation.Block, Match: parseMatch(t, name("sub")), ExpiresAt: expires,
+					Action: revocation.Block, Match: rig.ParseMatch(t, name("sub")), ExpiresAt: expires,
 				}
 			case 3:
-				return revocation.Request{Action: revocation.Unblock, Match: parseMatch(t, name("sub"))}
+				return revocation.Request{Action: revocation.Unblock, Match: rig.ParseMatch(t, name("sub"))}
 			case 4:
 				return revocation.Request{
-					Match: parseMatch(t, name("sub")), Keep: []revocation.Match{parseMatch(t, name("jti"))},
+					Match: rig.ParseMatch(t, name("sub")), Keep: []revocation.Match{rig.ParseMatch(t, name("jti"))},
 				}
 			}
 			return revocation.Request{
-				Match: parseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)},
+				Match: rig.ParseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)},
 			}
 		}
 		write := func() {
-			s.revoke(t, draw())
-			if inBubble() {
+			s.Revoke(t, draw())
+			if rig.InBubble() {
 				time.Sleep(time.Millisecond) // so that the next write or filter is newer in virtual time too
 			}
 		}
@@ -235,9 +237,9 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 		for range 60 {
 			write()
 		}
-		full := openReady(t, Config{Addrs: []string{s.addr}})
-		filtered := openReady(t, Config{
-			Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour,
+		full := OpenReady(t, Config{Addrs: []string{s.Addr}})
+		filtered := OpenReady(t, Config{
+			Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour,
 		})
 		standIn := full.newStandIn()
 		standIn.cfg.AskTimeout = 10 * time.Second
@@ -260,10 +262,10 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 			// building it took, so poll until there is a new one. Guarded is the jump-filtered time at which it was
 			// built.
 			if round%5 == 4 {
-				f, err := filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
+				f, err := filtered.fetchFilterFrom(t.Context(), s.Addr, time.Nanosecond)
 				for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; {
 					time.Sleep(time.Millisecond) // between polls
-					f, err = filtered.fetchFilterFrom(t.Context(), s.addr, time.Nanosecond)
+					f, err = filtered.fetchFilterFrom(t.Context(), s.Addr, time.Nanosecond)
 				}
 				if err != nil {
 					t.Fatalf("fetchFilterFrom: %v", err)
@@ -273,9 +275,9 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 				}
 			}
 
-			waitCaughtUp(t, full, s)
-			waitCaughtUp(t, filtered, s)
-			waitCaughtUp(t, standIn, s)
+			WaitCaughtUp(t, full, s)
+			WaitCaughtUp(t, filtered, s)
+			WaitCaughtUp(t, standIn, s)
 			for range 40 {
 				now := time.Now().Unix()
 				const format = `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`
@@ -309,11 +311,11 @@ func TestFilterModeAgreesWithFullMode(t *testing.T) {
 // The client fetches a new filter by itself when enough records have arrived, and loses no record in the switch.
 func TestFilterRefreshLosesNoRecord(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 500)...)
-		c := openReady(t, Config{
-			Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second,
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 500)...)
+		c := OpenReady(t, Config{
+			Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second,
 			refreshInterval: 20 * time.Millisecond, refreshThreshold: 100,
 		})
 
@@ -324,7 +326,7 @@ func TestFilterRefreshLosesNoRecord(t *testing.T) {
 			if st.Refreshed >= 2 {
 				return nil
 			}
-			s.revoke(t, denyOldTokens(t, n, 50)...)
+			s.Revoke(t, rig.DenyOldTokens(t, n, 50)...)
 			n += 50
 			return fmt.Errorf("Status().Filter = %+v", st)
 		})
@@ -332,9 +334,9 @@ func TestFilterRefreshLosesNoRecord(t *testing.T) {
 			t.Fatalf("%v after 30 s, want 2 refreshes", err)
 		}
 
-		waitCaughtUp(t, c, s)
+		WaitCaughtUp(t, c, s)
 		for i := range n {
-			wantStatus(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
+			WantStatus(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
 		}
 	})
 }
@@ -342,16 +344,16 @@ func TestFilterRefreshLosesNoRecord(t *testing.T) {
 // Concurrent checks that need the same fingerprint share one lookup.
 func TestConcurrentChecksShareOneLookup(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 10)...)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...)
 		var gate atomic.Bool
-		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second},
 			func(next http.RoundTripper) http.RoundTripper { return lookupGate{next, &gate} })
 
 		// Hold the lookup back until all 20 checks have hit the filter.
 		gate.Store(true)
-		token := aliceClaims(t, "old1")
+		token := rig.AliceClaims(t, "old1")
 		var wg sync.WaitGroup
 		for range 20 {
 			wg.Go(func() {
@@ -360,7 +362,7 @@ func TestConcurrentChecksShareOneLookup(t *testing.T) {
 				}
 			})
 		}
-		waitFor(t, c, "20 filter hits", func() bool { return c.filterHits.Load() >= 20 })
+		WaitFor(t, c, "20 filter hits", func() bool { return c.filterHits.Load() >= 20 })
 		gate.Store(false)
 		wg.Wait()
 
@@ -403,13 +405,13 @@ func (d lookupGate) CloseIdleConnections() {
 // too stale, or has never caught up with a quorum, the verdict is Unknown instead of Active.
 func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 10)...)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 
 		// Find the fingerprint that a check of this token has to look up. The high notBefore rules out cached answers.
-		token := aliceClaims(t, "old1")
+		token := rig.AliceClaims(t, "old1")
 		h := c.data.Load()
 		q := &filterQuery{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
 		h.table.CheckWith(token, c.now.Load(), q)
@@ -455,10 +457,10 @@ func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 // A policy that arrives while a new filter is being prepared stays in force after the switch.
 func TestFilterRefreshKeepsNewPolicy(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter})
-		waitCaughtUp(t, c, s)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter})
+		WaitCaughtUp(t, c, s)
 		f, err := c.fetchFilter(t.Context(), 0)
 		if err != nil {
 			t.Fatalf("fetchFilter: %v", err)
@@ -484,15 +486,15 @@ func TestFilterRefreshKeepsNewPolicy(t *testing.T) {
 // it is probably revoked. That also refuses the later logins of a user who was logged out.
 func TestFilterMatchNeverFailsOpen(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string]func(*Client, *server){
-		"the node is down":      func(_ *Client, s *server) { s.stop() },
-		"before the first sync": func(c *Client, s *server) { s.stop(); c.ready.Store(false) },
-		"a stale node lacks the records": func(c *Client, s *server) {
-			s.stop()
+	for name, fault := range map[string]func(*Client, *rig.Server){
+		"the node is down":      func(_ *Client, s *rig.Server) { s.Stop() },
+		"before the first sync": func(c *Client, s *rig.Server) { s.Stop(); c.ready.Store(false) },
+		"a stale node lacks the records": func(c *Client, s *rig.Server) {
+			s.Stop()
 			h := c.data.Load()
 			q := &filterQuery{filtered: h.filtered}
-			h.table.CheckWith(userClaims(t, "ann", "old1"), c.now.Load(), q)
-			h.table.CheckWith(userClaims(t, "bob", "new"), c.now.Load(), q)
+			h.table.CheckWith(rig.UserClaims(t, "ann", "old1"), c.now.Load(), q)
+			h.table.CheckWith(rig.UserClaims(t, "bob", "new"), c.now.Load(), q)
 
 			// Plant answers that say "no record", from a node that is a minute stale. They stay cached for an hour.
 			h.filtered.mu.Lock()
@@ -506,25 +508,25 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 		for policyName, policy := range map[string]Policy{"Allow": Allow(), "DenyAfter": DenyAfter(time.Hour)} {
 			t.Run(name+"/"+policyName, func(t *testing.T) {
 				t.Parallel()
-				inVirtualTime(t, func(t *testing.T) {
-					s := newServer(t, anyPort)
+				rig.InVirtualTime(t, func(t *testing.T) {
+					s := rig.NewServer(t, rig.AnyPort)
 
 					// The filter holds the token id old1 and the user bob. His later login is valid, but hits the
 					// filter.
 					cutoff := time.Now().Add(-time.Minute).UnixMilli()
-					s.revoke(t, append(denyOldTokens(t, 0, 100),
-						revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
-					later := userClaims(t, "bob", "new")
-					if v := s.node.Check(later); v.Status != revocation.Active {
+					s.Revoke(t, append(rig.DenyOldTokens(t, 0, 100),
+						revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
+					later := rig.UserClaims(t, "bob", "new")
+					if v := s.Node.Check(later); v.Status != revocation.Active {
 						t.Fatalf("Check(later login) on the node = %s, want Active", v.Status)
 					}
 
-					c := openReady(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
+					c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter, OnUnknown: policy})
 					fault(c, s)
 
 					time.Sleep(time.Millisecond) // so that the replica is too stale for strict
 					strict := CheckOptions{MaxStaleness: time.Nanosecond}
-					for _, matched := range []*revocation.Claims{userClaims(t, "ann", "old1"), later} {
+					for _, matched := range []*revocation.Claims{rig.UserClaims(t, "ann", "old1"), later} {
 						for api, err := range map[string]error{
 							"Allow":        c.Allow(matched),
 							"AllowContext": c.AllowContext(t.Context(), matched),
@@ -537,7 +539,7 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 						}
 					}
 
-					if err := c.Allow(userClaims(t, "ann", "valid")); err != nil && policy == Allow() {
+					if err := c.Allow(rig.UserClaims(t, "ann", "valid")); err != nil && policy == Allow() {
 						t.Errorf("Allow(token that misses the filter) = %v, want nil with the policy Allow", err)
 					}
 				})
@@ -561,9 +563,9 @@ func openWithForgedLookups(t *testing.T, ages ...time.Duration) *Client {
 		queue <- &revokdv1.LookupResponse{QuorumAge: durationpb.New(age)}
 	}
 
-	s := newServer(t, anyPort)
-	s.revoke(t, denyOldTokens(t, 0, 1)...)
-	return openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: time.Minute},
+	s := rig.NewServer(t, rig.AnyPort)
+	s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+	return OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: time.Minute},
 		func(next http.RoundTripper) http.RoundTripper { return lookupForger{next, queue} })
 }
 
@@ -587,7 +589,7 @@ func (f lookupForger) RoundTrip(r *http.Request) (*http.Response, error) {
 // voters has never caught up with them.
 func TestLookupHasStalenessThatNodeStates(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		for _, tt := range []struct {
 			options CheckOptions
 			want    revocation.Status
@@ -598,7 +600,7 @@ func TestLookupHasStalenessThatNodeStates(t *testing.T) {
 			{CheckOptions{MaxStaleness: time.Hour, Freshness: All}, revocation.Unknown},
 		} {
 			c := openWithForgedLookups(t, time.Minute)
-			if v := c.CheckFresh(aliceClaims(t, "old0"), tt.options); v.Status != tt.want || v.Age < time.Minute {
+			if v := c.CheckFresh(rig.AliceClaims(t, "old0"), tt.options); v.Status != tt.want || v.Age < time.Minute {
 				t.Errorf("CheckFresh(%+v) = %s at the age %s, want %s and at least a minute",
 					tt.options, v.Status, v.Age, tt.want)
 			}
@@ -610,13 +612,13 @@ func TestLookupHasStalenessThatNodeStates(t *testing.T) {
 // the cache by itself: after answerTTL, or half of the staleness limit.
 func TestCachedLookupExpires(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		for limit, ttl := range map[time.Duration]time.Duration{time.Hour: answerTTL, 2 * time.Second: time.Second} {
 			c := openWithForgedLookups(t, 0)
-			wantStatus(t, c, "old0", revocation.Active)
+			WantStatus(t, c, "old0", revocation.Active)
 
 			time.Sleep(ttl + time.Millisecond)
-			v := c.CheckFresh(aliceClaims(t, "old0"), CheckOptions{MaxStaleness: limit})
+			v := c.CheckFresh(rig.AliceClaims(t, "old0"), CheckOptions{MaxStaleness: limit})
 			if v.Status != revocation.Revoked {
 				t.Errorf("CheckFresh(limit %s) after %s = %s (%s), want Revoked", limit, ttl, v.Status, v.Cause)
 			}

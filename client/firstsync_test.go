@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"net/http"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,40 +10,15 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
-// openWithoutWaiting opens a client, but does not wait until it is ready. beforeSession, unless nil, runs before each
-// replication session, and may delay or fail it.
-func openWithoutWaiting(t *testing.T, cfg Config, beforeSession func(context.Context) error) *Client {
-	t.Helper()
-	var hooks clientapi.Hooks
-	if beforeSession != nil {
-		hooks.Transport = func(next http.RoundTripper) http.RoundTripper { return sessionGate{next, beforeSession} }
-	}
-	c, err := openClient(clientapi.WithHooks(t.Context(), hooks), cfg)
-	if err != nil {
-		t.Fatalf("Open: %v", err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return c
+// beforeSessions returns hooks that call f before each replication session, which f may delay or fail.
+func beforeSessions(f func(context.Context) error) clientapi.Hooks {
+	return clientapi.Hooks{Transport: (&rig.Sessions{Before: f}).Wrap}
 }
 
-// sessionGate is a transport that calls before ahead of each request that opens a replication session.
-type sessionGate struct {
-	http.RoundTripper
-	before func(context.Context) error
-}
-
-func (g sessionGate) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Header.Get(headerClient) != "" {
-		if err := g.before(r.Context()); err != nil {
-			return nil, err
-		}
-	}
-	return g.RoundTripper.RoundTrip(r)
-}
-
-// hangUntilCancelled is a beforeSession function for openWithoutWaiting that lets no session begin.
+// hangUntilCancelled is a function for beforeSessions that lets no session begin.
 func hangUntilCancelled(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
@@ -54,9 +28,9 @@ func hangUntilCancelled(ctx context.Context) error {
 // particular, a client that fails open accepts no revoked token at its start.
 func TestFirstChecksWaitForFirstSync(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		after := WithAfter(t.Context(), s.revoke(t, denyOldTokens(t, 0, 1)...))
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		after := WithAfter(t.Context(), s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...))
 
 		type claimSet = *revocation.Claims
 		calls := map[string]func(*Client, claimSet) error{
@@ -70,18 +44,18 @@ func TestFirstChecksWaitForFirstSync(t *testing.T) {
 		for name, cfg := range map[string]Config{
 			"full": {}, "filter": {Mode: Filter, AskTimeout: 10 * time.Second}, "fail open": {OnUnknown: Allow()},
 		} {
-			cfg.Addrs = []string{s.addr}
+			cfg.Addrs = []string{s.Addr}
 			cfg.Store.Heap = true // with one shard, this makes the many clients cheap to open
 			cfg.Store.Shards = 1
 			cfg.firstSyncWait = time.Minute // the speed of the machine must not matter
 
 			// The checks race with the sync, so try many clients.
 			for range 20 {
-				c := openWithoutWaiting(t, cfg, nil)
+				c := OpenWithoutWaiting(t, cfg, clientapi.Hooks{})
 				var checks sync.WaitGroup
 				for call, allow := range calls {
 					for id, want := range map[string]error{"good": nil, "old0": ErrRevoked} {
-						token := aliceClaims(t, id)
+						token := rig.AliceClaims(t, id)
 						checks.Go(func() {
 							if err := allow(c, token); !errors.Is(err, want) {
 								t.Errorf("%s: %s(%s) = %v, want %v", name, call, id, err, want)
@@ -100,12 +74,12 @@ func TestFirstChecksWaitForFirstSync(t *testing.T) {
 // for at most half of its time, and a sidecar's check does not wait at all.
 func TestFirstSyncWaitIsBounded(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Addrs: threeNodes}
+	cfg := Config{Addrs: rig.ThreeNodes}
 	if err := cfg.validate(); err != nil {
 		t.Fatalf("validate: %v", err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c, token := newClient(cfg), aliceClaims(t, "good")
+		c, token := newClient(cfg), rig.AliceClaims(t, "good")
 		if err := c.initPlaceholder(); err != nil {
 			t.Fatalf("initPlaceholder: %v", err)
 		}
@@ -120,7 +94,7 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 			want  time.Duration
 		}{
 			{"CheckContext", func() { c.CheckContext(ctx, token) }, 100 * time.Millisecond},
-			{"CheckAfter", func() { Inside(c).CheckAfter(ctx, token, clientapi.Freshness{}, nil) }, 0},
+			{"CheckAfter", func() { SidecarOf(c).CheckAfter(ctx, token, clientapi.Freshness{}, nil) }, 0},
 			{"Check", func() { c.Check(token) }, firstSyncWait - 100*time.Millisecond},
 			{"the next Check", func() { c.Check(token) }, 0},
 		} {
@@ -138,7 +112,7 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 func TestChecksDoNotWaitWithoutASession(t *testing.T) {
 	t.Parallel()
 	newConfig := func(t *testing.T) Config {
-		return Config{Addrs: []string{newServer(t, anyPort).addr}, OnUnknown: Allow(), firstSyncWait: time.Hour}
+		return Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, OnUnknown: Allow(), firstSyncWait: time.Hour}
 	}
 	expectNoWait := func(t *testing.T, c *Client, when string) {
 		t.Helper()
@@ -148,32 +122,32 @@ func TestChecksDoNotWaitWithoutASession(t *testing.T) {
 	}
 
 	t.Run("the session has failed", func(t *testing.T) {
-		inVirtualTime(t, func(t *testing.T) {
+		rig.InVirtualTime(t, func(t *testing.T) {
 			refuse := func(context.Context) error { return errors.New("connection refused") }
-			c := openWithoutWaiting(t, newConfig(t), refuse)
-			waitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
+			c := OpenWithoutWaiting(t, newConfig(t), beforeSessions(refuse))
+			WaitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
 			expectNoWait(t, c, "after a failed session")
 		})
 	})
 
 	t.Run("the client is closed", func(t *testing.T) {
-		inVirtualTime(t, func(t *testing.T) {
-			c := openWithoutWaiting(t, newConfig(t), hangUntilCancelled)
+		rig.InVirtualTime(t, func(t *testing.T) {
+			c := OpenWithoutWaiting(t, newConfig(t), beforeSessions(hangUntilCancelled))
 			_ = c.Close()
 			expectNoWait(t, c, "after Close")
 		})
 	})
 
 	t.Run("Open has reached no node", func(t *testing.T) {
-		inVirtualTime(t, func(t *testing.T) {
+		rig.InVirtualTime(t, func(t *testing.T) {
 			cfg := newConfig(t)
-			n := &network{to: cfg.Addrs[0]}
-			n.down.Store(cfg.Addrs[0], true)
-			cfg.Dial = n.dial
-			c := openWithoutWaiting(t, cfg, hangUntilCancelled)
+			n := &rig.Network{To: cfg.Addrs[0]}
+			n.Down.Store(cfg.Addrs[0], true)
+			cfg.Dial = n.Dial
+			c := OpenWithoutWaiting(t, cfg, beforeSessions(hangUntilCancelled))
 			expectNoWait(t, c, "without a node")
-			n.down.Clear()
-			waitFor(t, c, "a node", c.initialized.Load)
+			n.Down.Clear()
+			WaitFor(t, c, "a node", c.initialized.Load)
 			expectNoWait(t, c, "for a node that is found after Open")
 		})
 	})

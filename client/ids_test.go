@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"testing"
+
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 type (
@@ -18,9 +20,9 @@ func (accountID) String() string { return "not what a token has" }
 // An id of any integer or string type revokes the tokens that have it as a JSON number or as a string, and no others.
 func TestIDsOfAnyTypeMatchNumbersAndStrings(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(0)) // so that tokens and blocks need no iss
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(0)) // so that tokens and blocks need no iss
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		for _, test := range []struct {
 			value any
@@ -47,7 +49,7 @@ func TestIDsOfAnyTypeMatchNumbersAndStrings(t *testing.T) {
 				t.Fatalf("Block: %v", err)
 			}
 			for _, form := range []string{`"sub":%s`, `"sub":%q`, `"sub":"a","team":%s`, `"sub":"a","team":%q`} {
-				if err := c.Allow(claimsWith(t, fmt.Sprintf(form, test.want))); !errors.Is(err, ErrRevoked) {
+				if err := c.Allow(rig.ClaimsWith(t, fmt.Sprintf(form, test.want))); !errors.Is(err, ErrRevoked) {
 					t.Errorf("Allow(token with %s) after blocking a %T = %v, want ErrRevoked", form, test.value, err)
 				}
 			}
@@ -58,7 +60,7 @@ func TestIDsOfAnyTypeMatchNumbersAndStrings(t *testing.T) {
 			}
 		}
 
-		if err := c.Allow(claimsWith(t, `"sub":43,"team":43`)); err != nil {
+		if err := c.Allow(rig.ClaimsWith(t, `"sub":43,"team":43`)); err != nil {
 			t.Errorf("Allow(token with another id) = %v, want nil", err)
 		}
 	})
@@ -67,9 +69,9 @@ func TestIDsOfAnyTypeMatchNumbersAndStrings(t *testing.T) {
 // A claim value that is neither an integer nor a string gives ErrConfig.
 func TestIDsOfOtherTypesAreRefused(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(0))
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(0))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		for _, value := range []any{nil, 1.5, []byte("a"), new(1)} {
 			if _, err := c.Block(t.Context(), Match{"team": value}); !errors.Is(err, ErrConfig) {

@@ -15,6 +15,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -39,7 +40,7 @@ type delayedConn struct {
 }
 
 func (l *delayingNetwork) dial(ctx context.Context, network, _ string) (net.Conn, error) {
-	c, err := dialServer(ctx, network, l.to)
+	c, err := rig.Dial(ctx, network, l.to)
 	if err != nil {
 		return nil, err
 	}
@@ -112,19 +113,19 @@ func (l *delayingNetwork) deliver(t *testing.T) {
 // later cutoff would revoke the user's next login.
 func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		// A logout takes two requests: one asks for the node's time, and the next carries that time. Delay each in
 		// turn.
 		for skip := range 2 {
-			s, user := newServer(t, anyPort), fmt.Sprint("late-user-", skip)
-			l := &delayingNetwork{to: s.addr, marker: user, skip: skip}
-			c := openReady(t, Config{Addrs: threeNodes, Dial: l.dial})
+			s, user := rig.NewServer(t, rig.AnyPort), fmt.Sprint("late-user-", skip)
+			l := &delayingNetwork{to: s.Addr, marker: user, skip: skip}
+			c := OpenReady(t, Config{Addrs: rig.ThreeNodes, Dial: l.dial})
 			if _, err := c.LogoutUser(t.Context(), Who{Issuer: "i", User: user}); err != nil {
 				t.Fatalf("LogoutUser: %v", err)
 			}
 
 			// The user logs in again, and then the delayed attempt arrives.
-			login := signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+			login := rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 			time.Sleep(time.Millisecond) // so that a cutoff from now on would cover the login
 			l.deliver(t)
 
@@ -132,7 +133,7 @@ func TestLateLogoutAttemptDoesNotRevokeNextLogin(t *testing.T) {
 			if err != nil {
 				t.Fatalf("ParseUnverified: %v", err)
 			}
-			if v := s.node.Check(claims); v.Status != revocation.Active {
+			if v := s.Node.Check(claims); v.Status != revocation.Active {
 				t.Errorf("Check(next login) after the late request %d = %s, want Active", skip, v.Status)
 			}
 		}

@@ -10,15 +10,16 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // A token that was issued well after its session was revoked suggests that the issuer reuses session ids. The token is
 // refused, and one warning, without claim values, says how to withdraw the rule.
 func TestTokenIssuedLongAfterSessionLogoutIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, log := newServer(t, anyPort), new(logtest.Buffer)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, log := rig.NewServer(t, rig.AnyPort), new(logtest.Buffer)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Slog: slog.New(slog.NewTextHandler(log, nil))})
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sid": "canary"}); err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}

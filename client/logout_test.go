@@ -12,15 +12,16 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/token"
 )
 
 // Each kind of logout revokes exactly the tokens of its scope. No scope includes a token issued right after the call.
 func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 
 		// Each case has its own user with four tokens: the access token A and the refresh token R of this device, O on
 		// another device, and N from the next login.
@@ -50,13 +51,14 @@ func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 				defer func() { ended <- struct{}{} }()
 				tokens := map[rune]string{}
 				for _, name := range "ARO" {
-					tokens[name] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "jti": user + string(name)})
+					claims := jwt.MapClaims{"sub": user, "jti": user + string(name)}
+					tokens[name] = rig.SignToken(t, rig.IssuerSecret, claims)
 				}
 				if r, err := tt.call(tokens['A'], tokens['R'], user); err != nil || r.Outcome != "revoked" {
 					t.Errorf("%s: the logout = %+v, %v, want the outcome revoked", user, r, err)
 				}
 
-				tokens['N'] = signToken(t, issuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
+				tokens['N'] = rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"sub": user, "iat": time.Now().Unix()})
 				for name, raw := range tokens {
 					want := revocation.Active
 					if strings.ContainsRune(tt.revoked, name) {
@@ -79,11 +81,11 @@ func TestLogoutRevokesExactlyItsScope(t *testing.T) {
 // A refresh token that is not a JWT fails the call, but the access token is revoked nevertheless.
 func TestLogoutWithOpaqueRefreshTokenRevokesAccessToken(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 
-		raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": "partial"})
+		raw := rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"jti": "partial"})
 		_, err := c.Logout(ctx, raw, RefreshToken("opaque"))
 		if kindOf(err) != "malformed" {
 			t.Errorf("Logout with an opaque refresh token = %v, want the kind malformed", err)
@@ -103,9 +105,9 @@ func TestLogoutWithOpaqueRefreshTokenRevokesAccessToken(t *testing.T) {
 // A logout that names no user, or whose token is malformed, fails with an error whose kind says so.
 func TestLogoutRefusesInvalidTarget(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 
 		if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); kindOf(err) != "missing" {
 			t.Errorf("LogoutUser without a user = %v, want the kind missing", err)
@@ -119,9 +121,9 @@ func TestLogoutRefusesInvalidTarget(t *testing.T) {
 // An option that does not apply to the call gives ErrConfig, instead of a write that silently does something else.
 func TestOptionThatCallWouldIgnoreIsRefused(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 
 		if _, err := c.LogoutEverywhere(ctx, "a.b.c", Keep("a.b.c")); !errors.Is(err, ErrConfig) {
 			t.Errorf("LogoutEverywhere with Keep = %v, want ErrConfig", err)

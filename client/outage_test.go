@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // startPhases are the states of a start in which a node can fail. Each function opens the client of h so that it stays
@@ -29,7 +29,7 @@ var startPhases = map[string]func(t *testing.T, h *heldStart, cfg Config, fail f
 	},
 	"during lookups": func(t *testing.T, h *heldStart, cfg Config, fail func()) {
 		h.open(t, cfg)
-		wantStatus(t, h.Client, "good", revocation.Active)
+		WantStatus(t, h.Client, "good", revocation.Active)
 		time.Sleep(1900 * time.Millisecond) // past firstSyncWait, and to when the last probe is old
 		fail()
 	},
@@ -42,7 +42,7 @@ func forEachStart(t *testing.T, fail func(*heldStart), test func(*testing.T, *he
 		for phase, open := range startPhases {
 			t.Run(name+" "+phase, func(t *testing.T) {
 				t.Parallel()
-				inVirtualTime(t, func(t *testing.T) {
+				rig.InVirtualTime(t, func(t *testing.T) {
 					h := newHeldStart(t)
 					open(t, h, Config{Mode: mode, firstSyncWait: firstSyncWait}, func() { fail(h) })
 					test(t, h)
@@ -55,14 +55,14 @@ func forEachStart(t *testing.T, fail func(*heldStart), test func(*testing.T, *he
 // A node that pauses is no outage. A starting service that fails open waits for it, and gets the right verdicts.
 func TestStartWaitsForPausedNode(t *testing.T) {
 	pause := 3500 * time.Millisecond
-	if raceEnabled {
+	if rig.Race {
 		pause = 1500 * time.Millisecond // in real time, the work after the pause must fit into the checks' wait too
 	}
-	forEachStart(t, func(h *heldStart) { h.network.pause(pause) }, func(t *testing.T, h *heldStart) {
+	forEachStart(t, func(h *heldStart) { h.network.Pause(pause) }, func(t *testing.T, h *heldStart) {
 		var checks sync.WaitGroup
 		for i := range 20 {
 			for id, want := range map[string]error{fmt.Sprint("good", i): nil, fmt.Sprint("old", 7999-i): ErrRevoked} {
-				claims := aliceClaims(t, id)
+				claims := rig.AliceClaims(t, id)
 				checks.Go(func() {
 					if err := h.AllowContext(t.Context(), claims); !errors.Is(err, want) {
 						t.Errorf("AllowContext(%s) = %v, want %v", id, err, want)
@@ -80,13 +80,13 @@ func TestStartRefusesDuringLongPause(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
 		startPhases["during lookups"](t, h, Config{Mode: mode, firstSyncWait: firstSyncWait}, func() {
-			h.network.pause(7 * time.Second)
+			h.network.Pause(7 * time.Second)
 		})
 
-		if err := h.Allow(aliceClaims(t, "old7999")); !errors.Is(err, ErrUnknown) {
+		if err := h.Allow(rig.AliceClaims(t, "old7999")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("Allow(revoked token) in the pause = %v, want ErrUnknown", err)
 		}
-		if err := h.Allow(aliceClaims(t, "old7998")); !errors.Is(err, ErrRevoked) {
+		if err := h.Allow(rig.AliceClaims(t, "old7998")); !errors.Is(err, ErrRevoked) {
 			t.Errorf("Allow(revoked token) across the end of the pause = %v, want ErrRevoked", err)
 		}
 	})
@@ -98,19 +98,19 @@ func TestStartWaitsForSlowLookups(t *testing.T) {
 		h := newHeldStart(t)
 		h.lookupDelay = 1500 * time.Millisecond
 		h.open(t, Config{Mode: mode, firstSyncWait: firstSyncWait})
-		wantStatus(t, h.Client, "good", revocation.Active)
-		wantStatus(t, h.Client, "old7999", revocation.Revoked)
+		WantStatus(t, h.Client, "good", revocation.Active)
+		WantStatus(t, h.Client, "old7999", revocation.Revoked)
 	})
 }
 
 // If connections are refused, a starting service fails open without refusing a token first.
 func TestStartFailsOpenWhenConnectionsAreRefused(t *testing.T) {
 	stop := func(h *heldStart) {
-		h.network.down.Store(threeNodes[0], true)
+		h.network.Down.Store(rig.ThreeNodes[0], true)
 		h.closeConns()
 	}
 	forEachStart(t, stop, func(t *testing.T, h *heldStart) {
-		if err := h.Allow(aliceClaims(t, "another")); err != nil {
+		if err := h.Allow(rig.AliceClaims(t, "another")); err != nil {
 			t.Errorf("Allow = %v, want nil", err)
 		}
 	})
@@ -118,17 +118,17 @@ func TestStartFailsOpenWhenConnectionsAreRefused(t *testing.T) {
 
 // If the silence lasts, a starting service fails open, and its checks stop waiting.
 func TestStartFailsOpenWhenSilenceLasts(t *testing.T) {
-	freeze := func(h *heldStart) { h.network.frozen.Store(threeNodes[0], true) }
+	freeze := func(h *heldStart) { h.network.Frozen.Store(rig.ThreeNodes[0], true) }
 	forEachStart(t, freeze, func(t *testing.T, h *heldStart) {
 		// The third check outlasts outageSilence.
 		for range 3 {
-			h.Check(aliceClaims(t, "another"))
+			h.Check(rig.AliceClaims(t, "another"))
 		}
 
 		// This context leaves no time to wait, so a check that did would be refused.
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := h.AllowContext(ctx, aliceClaims(t, "another")); err != nil {
+		if err := h.AllowContext(ctx, rig.AliceClaims(t, "another")); err != nil {
 			t.Errorf("AllowContext = %v, want nil", err)
 		}
 	})
@@ -137,9 +137,10 @@ func TestStartFailsOpenWhenSilenceLasts(t *testing.T) {
 // A node that answers, but cannot check tokens for want of a quorum, is an outage as well.
 func TestStartFailsOpenWithoutQuorum(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		alone := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-		c := openWithoutWaiting(t, Config{Addrs: []string{alone.addr}, Mode: mode, OnUnknown: Allow()}, nil)
-		if err := c.Allow(aliceClaims(t, "good")); err != nil {
+		alone := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
+		c := OpenWithoutWaiting(t, Config{Addrs: []string{alone.Addr}, Mode: mode, OnUnknown: Allow()},
+			clientapi.Hooks{})
+		if err := c.Allow(rig.AliceClaims(t, "good")); err != nil {
 			t.Errorf("Allow = %v, want nil", err)
 		}
 	})
@@ -149,14 +150,14 @@ func TestStartFailsOpenWithoutQuorum(t *testing.T) {
 func TestStartSurvivesLossOfOneNode(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		h.beforeSession = sync.OnceFunc(func() { h.network.down.Store(*h.lastDialed.Load(), true); h.closeConns() })
-		h.open(t, Config{Addrs: threeNodes, Mode: mode, firstSyncWait: firstSyncWait})
-		wantStatus(t, h.Client, "old7999", revocation.Revoked)
+		h.beforeSession = sync.OnceFunc(func() { h.network.Down.Store(*h.lastDialed.Load(), true); h.closeConns() })
+		h.open(t, Config{Addrs: rig.ThreeNodes, Mode: mode, firstSyncWait: firstSyncWait})
+		WantStatus(t, h.Client, "old7999", revocation.Revoked)
 
-		h.network.down.Clear()
-		h.network.down.Store(h.Status().Node, true)
+		h.network.Down.Clear()
+		h.network.Down.Store(h.Status().Node, true)
 		h.closeConns()
-		wantStatus(t, h.Client, "old7998", revocation.Revoked)
+		WantStatus(t, h.Client, "old7998", revocation.Revoked)
 	})
 }
 
@@ -164,14 +165,14 @@ func TestStartSurvivesLossOfOneNode(t *testing.T) {
 func TestStartHedgesLookupsWithinAskTimeout(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		h.open(t, Config{Addrs: threeNodes, Mode: mode, firstSyncWait: firstSyncWait})
-		wantStatus(t, h.Client, "good", revocation.Active)
+		h.open(t, Config{Addrs: rig.ThreeNodes, Mode: mode, firstSyncWait: firstSyncWait})
+		WantStatus(t, h.Client, "good", revocation.Active)
 
 		asker := h.asker()
-		h.network.frozen.Store(asker.Status().Node, true)
+		h.network.Frozen.Store(asker.Status().Node, true)
 		began := time.Now()
-		wantStatus(t, h.Client, "old7999", revocation.Revoked)
-		if took, want := time.Since(began), asker.cfg.AskTimeout/4; inBubble() && took != want {
+		WantStatus(t, h.Client, "old7999", revocation.Revoked)
+		if took, want := time.Since(began), asker.cfg.AskTimeout/4; rig.InBubble() && took != want {
 			t.Errorf("Check beside a silent node took %v, want %v", took, want)
 		}
 	})
@@ -195,18 +196,18 @@ func (c slowConn) Read(b []byte) (int, error) {
 // A client on a slow link copies the records in one session, and does not dial the other nodes meanwhile.
 func TestSlowCopyKeepsItsSession(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 1600)...)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1600)...)
 		var dials atomic.Int64
 		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 			dials.Add(1)
-			conn, err := dialServer(ctx, network, s.addr)
+			conn, err := rig.Dial(ctx, network, s.Addr)
 			return slowConn{conn, t.Context().Done()}, err
 		}
 
-		c := openWithoutWaiting(t, Config{Addrs: threeNodes, Dial: dial}, nil)
-		waitFor(t, c, "the end of the copy", func() bool { return c.Status().Ready })
+		c := OpenWithoutWaiting(t, Config{Addrs: rig.ThreeNodes, Dial: dial}, clientapi.Hooks{})
+		WaitFor(t, c, "the end of the copy", func() bool { return c.Status().Ready })
 		// The replica needs at most four connections, and its stand-in two.
 		if sessions, n := c.Status().Sessions, dials.Load(); sessions != 1 || n > 6 {
 			t.Errorf("the copy took %d sessions and %d connections, want 1 and at most 6", sessions, n)
@@ -217,9 +218,9 @@ func TestSlowCopyKeepsItsSession(t *testing.T) {
 // While an embedded node reads its journal it serves no session. That is no outage, however long it takes.
 func TestStartWaitsForOwnNodesJournal(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 1)...)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 		var replayed atomic.Bool
 		refuse := func(context.Context) error {
 			if !replayed.Load() {
@@ -227,33 +228,31 @@ func TestStartWaitsForOwnNodesJournal(t *testing.T) {
 			}
 			return nil
 		}
-		hooks := clientapi.Hooks{
-			Replayed:  replayed.Load,
-			Transport: func(next http.RoundTripper) http.RoundTripper { return sessionGate{next, refuse} },
-		}
-		cfg := Config{Addrs: []string{s.addr}, OnUnknown: Allow()}
-		c, err := openClient(clientapi.WithHooks(t.Context(), hooks), cfg)
+		hooks := beforeSessions(refuse)
+		hooks.Replayed = replayed.Load
+		cfg := Config{Addrs: []string{s.Addr}, OnUnknown: Allow()}
+		c, err := OpenHooked(t.Context(), cfg, hooks)
 		if err != nil {
 			t.Fatalf("Open: %v", err)
 		}
 		defer c.Close()
 
-		if err := c.Allow(aliceClaims(t, "old0")); !errors.Is(err, ErrUnknown) {
+		if err := c.Allow(rig.AliceClaims(t, "old0")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("Allow(revoked token) during the replay = %v, want ErrUnknown", err)
 		}
 		replayed.Store(true)
-		wantStatus(t, c, "old0", revocation.Revoked)
+		WantStatus(t, c, "old0", revocation.Revoked)
 	})
 }
 
 // A replica that has copied a node without a quorum may lack revocations. It does not replace a fresh stand-in.
 func TestStaleReplicaDoesNotTakeOver(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		alone := newServerWith(t, anyPort, node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
-		c := openWithoutWaiting(t, Config{Addrs: []string{alone.addr}}, nil)
-		waitFor(t, c, "the end of the copy", c.ready.Load)
-		standIn := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		alone := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
+		c := OpenWithoutWaiting(t, Config{Addrs: []string{alone.Addr}}, clientapi.Hooks{})
+		WaitFor(t, c, "the end of the copy", c.ready.Load)
+		standIn := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*readTimeout)
 		defer cancel()
@@ -267,7 +266,7 @@ func TestStaleReplicaDoesNotTakeOver(t *testing.T) {
 // A check that has spent most of its time waiting for the stand-in still gives its lookup the whole AskTimeout.
 func TestLateLookupGetsAskTimeout(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		h := newHeldStart(t)
 		h.lookupDelay = 1500 * time.Millisecond
 		h.beforeSession = sync.OnceFunc(func() { time.Sleep(1500 * time.Millisecond) })
@@ -275,7 +274,7 @@ func TestLateLookupGetsAskTimeout(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
 		defer cancel()
-		if err := h.AllowContext(ctx, aliceClaims(t, "good")); err != nil {
+		if err := h.AllowContext(ctx, rig.AliceClaims(t, "good")); err != nil {
 			t.Errorf("AllowContext = %v, want nil", err)
 		}
 	})
@@ -293,9 +292,9 @@ func TestOutageNeedsEvidence(t *testing.T) {
 		see  func(*Client)
 		want bool
 	}{
-		{"two of three nodes refuse", func(c *Client) { refuse(c, threeNodes[:2]) }, false},
-		{"all refuse", func(c *Client) { refuse(c, threeNodes) }, true},
-		{"a message after refusals", func(c *Client) { refuse(c, threeNodes); c.noteHeard() }, false},
+		{"two of three nodes refuse", func(c *Client) { refuse(c, rig.ThreeNodes[:2]) }, false},
+		{"all refuse", func(c *Client) { refuse(c, rig.ThreeNodes) }, true},
+		{"a message after refusals", func(c *Client) { refuse(c, rig.ThreeNodes); c.noteHeard() }, false},
 		{"a short silence", func(c *Client) { c.outage.silence = 10*time.Second - 1 }, false},
 		{"a long silence", func(c *Client) { c.outage.silence = 10 * time.Second }, true},
 		{"a message after silence", func(c *Client) { c.outage.silence = time.Hour; c.noteHeard() }, false},
@@ -306,7 +305,7 @@ func TestOutageNeedsEvidence(t *testing.T) {
 		{"none has one", func(c *Client) { c.failover.noBetterNode, c.failover.nodeCannotAnswer = true, true }, true},
 	} {
 		c := unopenedClient(t, Config{})
-		c.nodes.count = len(threeNodes)
+		c.nodes.count = len(rig.ThreeNodes)
 		c.initialized.Store(true)
 
 		tt.see(c)
@@ -319,12 +318,12 @@ func TestOutageNeedsEvidence(t *testing.T) {
 // A message from the node ends an outage, so that earlier silence cannot make a client fail open later.
 func TestMessageFromNodeEndsOutage(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 		c.mu.Lock()
 		c.outage.silence = outageSilence
 		c.mu.Unlock()
 
-		waitFor(t, c, "the end of the outage", func() bool { return !c.isCutOff() })
+		WaitFor(t, c, "the end of the outage", func() bool { return !c.isCutOff() })
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -20,14 +21,14 @@ type passwordUser struct {
 
 // newPasswordUser returns at the start of a second, so that a logout has a whole second to wait.
 func newPasswordUser(t *testing.T) passwordUser {
-	c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Millisecond)))
 	return passwordUser{c, t}
 }
 
 func (u passwordUser) login(device string) string {
 	claims := jwt.MapClaims{"sub": "ann", "sid": "a-random-id-of-" + device, "iat": time.Now().Unix()}
-	return signToken(u.t, issuerSecret, claims)
+	return rig.SignToken(u.t, rig.IssuerSecret, claims)
 }
 
 func (u passwordUser) want(want revocation.Status, what, raw string) {
@@ -48,7 +49,7 @@ func TestPasswordChangeLogsOutBeforeAndAfterTheSave(t *testing.T) {
 	for name, own := range map[string]revocation.Status{"change": revocation.Active, "reset": revocation.Revoked} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				u := newPasswordUser(t)
 				laptop, phone, began := u.login("laptop"), u.login("phone"), time.Now().Unix()
 
@@ -98,7 +99,7 @@ func TestPasswordChangeLogsOutAfterAnyEndOfTheSave(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				u := newPasswordUser(t)
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
@@ -136,7 +137,7 @@ func isCancelled(err error) bool { return errors.Is(err, context.Canceled) }
 // If the deadline passes during the save, the error blames neither a node nor DNS.
 func TestPasswordChangeReportsItsDeadline(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		u := newPasswordUser(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
@@ -154,7 +155,7 @@ func TestPasswordChangeReportsItsDeadline(t *testing.T) {
 // The password stays as it was if the first logout fails, or if the second would have no effect.
 func TestPasswordIsNotSavedWithoutALogout(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		u := newPasswordUser(t)
 		laptop := u.login("laptop")
 		save := func() error {
@@ -183,8 +184,8 @@ func TestPasswordIsNotSavedWithoutALogout(t *testing.T) {
 // BenchmarkPassword times a password change beside two logouts, on a real node. Each call begins right after a whole
 // second, which is the worst case.
 func BenchmarkPassword(b *testing.B) {
-	c, ctx := openReady(b, Config{Addrs: []string{newServer(b, anyPort).addr}}), b.Context()
-	raw := signToken(b, issuerSecret, jwt.MapClaims{"sub": "ann", "sid": "a-random-id-of-a-laptop"})
+	c, ctx := OpenReady(b, Config{Addrs: []string{rig.NewServer(b, rig.AnyPort).Addr}}), b.Context()
+	raw := rig.SignToken(b, rig.IssuerSecret, jwt.MapClaims{"sub": "ann", "sid": "a-random-id-of-a-laptop"})
 	logout := func() error {
 		_, err := c.LogoutOtherDevices(ctx, raw)
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/ttlstore"
 )
 
@@ -20,14 +21,14 @@ import (
 func TestOnlyNewerPolicyOfOwnClusterApplies(t *testing.T) {
 	c := unopenedClient(t, Config{})
 	next, err := revocation.NewTable(revocation.TableConfig{
-		Ring: revocation.NewRing(testKey), Store: ttlstore.Config{Heap: true, Shards: 1},
+		Ring: revocation.NewRing(rig.Key), Store: ttlstore.Config{Heap: true, Shards: 1},
 	})
 	if err := errors.Join(err, c.initPlaceholder()); err != nil {
 		t.Fatalf("making the tables: %v", err)
 	}
 	c.store.next = &view.Store{Table: next}
 	policy := func(lifetime time.Duration) []byte {
-		text, err := json.Marshal(oneIssuerConfig(lifetime).Policy)
+		text, err := json.Marshal(rig.OneIssuerConfig(lifetime).Policy)
 		if err != nil {
 			t.Fatalf("json.Marshal: %v", err)
 		}
@@ -63,7 +64,7 @@ type emptyGreeting struct{ http.RoundTripper }
 
 func (g emptyGreeting) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := g.RoundTripper.RoundTrip(r)
-	if err != nil || r.Header.Get(headerClient) == "" {
+	if err != nil || !rig.IsSession(r) {
 		return res, err
 	}
 
@@ -83,19 +84,19 @@ func (g emptyGreeting) RoundTrip(r *http.Request) (*http.Response, error) {
 // If a session's first message has no policy, the client fetches it before the session can make the replica fresh.
 func TestReconnectFetchesPolicyThatGreetingLacks(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter},
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter},
 			func(next http.RoundTripper) http.RoundTripper { return emptyGreeting{next} })
-		if err := s.node.SetPolicy(t.Context(), oneIssuerConfig(48*time.Hour).Policy); err != nil {
+		if err := s.Node.SetPolicy(t.Context(), rig.OneIssuerConfig(48*time.Hour).Policy); err != nil {
 			t.Fatalf("SetPolicy: %v", err)
 		}
 
 		c.mu.Lock()
 		sessions := c.sessions
-		c.switchTo(s.addr)
+		c.switchTo(s.Addr)
 		c.mu.Unlock()
-		waitFor(t, c, "a new session", func() bool { return c.Status().Sessions > sessions })
+		WaitFor(t, c, "a new session", func() bool { return c.Status().Sessions > sessions })
 
 		if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != 48*time.Hour {
 			t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, 48*time.Hour)

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
@@ -52,13 +53,13 @@ func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-				replica := openReady(t, Config{Addrs: []string{s.addr}, Mode: c.mode})
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+				replica := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: c.mode})
 				if c.batch {
-					replica.CheckBatch(nil, []*revocation.Claims{claimsWith(t, c.claims)})
+					replica.CheckBatch(nil, []*revocation.Claims{rig.ClaimsWith(t, c.claims)})
 				} else {
-					replica.Check(claimsWith(t, c.claims))
+					replica.Check(rig.ClaimsWith(t, c.claims))
 				}
 
 				r, err := replica.RevokeWho(t.Context(), Who{User: "7"})
@@ -77,11 +78,11 @@ func TestWriteGetsNotesAboutTokensCheckedByClient(t *testing.T) {
 // because few handlers read the receipt.
 func TestPossibleMissIsLogged(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, log := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour)), new(logtest.Buffer)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
-		c.Check(claimsWith(t, `"sub":"7","account":7,"iat":$NOW`))
-		c.Check(claimsWith(t, `"account":7,"iat":$NOW`))
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, log := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour)), new(logtest.Buffer)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Logger: rig.LoggerTo(log)})
+		c.Check(rig.ClaimsWith(t, `"sub":"7","account":7,"iat":$NOW`))
+		c.Check(rig.ClaimsWith(t, `"account":7,"iat":$NOW`))
 
 		r, err := c.RevokeWho(t.Context(), User(7))
 		_ = c.Close() // nothing writes to the log afterwards
@@ -97,13 +98,13 @@ func TestPossibleMissIsLogged(t *testing.T) {
 // When a node restarts with another policy, the client has the new policy as soon as it has a session.
 func TestReconnectRenewsPolicy(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		// Restart the node with a shorter token lifetime.
-		s.stop()
-		newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
+		s.Stop()
+		rig.NewServerWith(t, s.Addr, rig.OneIssuerConfig(time.Hour))
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
 		if err := c.wait(ctx, func() bool { return c.sessions > 1 }); err != nil {
@@ -120,15 +121,15 @@ func TestReconnectRenewsPolicy(t *testing.T) {
 // again, without waiting for a write.
 func TestReconnectRepeatsReport(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		c := openReady(t, Config{Addrs: []string{s.addr}})
-		c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
-		c.sendReport(t.Context(), s.addr, false)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
+		c.Check(rig.ClaimsWith(t, `"ID":"7","iat":$NOW`))
+		c.sendReport(t.Context(), s.Addr, false)
 
-		s.stop()
-		s = newServerWith(t, s.addr, oneIssuerConfig(time.Hour))
-		wait.For(t, 20*time.Second, "the new node has a report", func() bool { return s.node.Report().Seen != nil })
+		s.Stop()
+		s = rig.NewServerWith(t, s.Addr, rig.OneIssuerConfig(time.Hour))
+		wait.For(t, 20*time.Second, "the new node has a report", func() bool { return s.Node.Report().Seen != nil })
 	})
 }
 
@@ -152,9 +153,9 @@ func (w withoutReport) RoundTrip(r *http.Request) (*http.Response, error) {
 //
 // The test is not parallel: in real time, other tests can delay a report, which is then rightly sent again.
 func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		cfg := withTestDefaults(Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		cfg := Config{Addrs: []string{s.Addr}, Dial: rig.Dial, clock: rig.Clock()}
 		if err := cfg.validate(); err != nil {
 			t.Fatalf("validate: %v", err)
 		}
@@ -175,7 +176,7 @@ func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
 			t.Fatalf("Ready: %v", err)
 		}
 
-		c.Check(claimsWith(t, `"ID":"7","iat":$NOW`))
+		c.Check(rig.ClaimsWith(t, `"ID":"7","iat":$NOW`))
 		for i := range 3 {
 			if _, err := c.RevokeWho(t.Context(), Who{User: fmt.Sprint(i)}); err != nil {
 				t.Fatalf("RevokeWho: %v", err)
@@ -191,14 +192,14 @@ func TestWritesWorkWithNodeThatLacksReport(t *testing.T) {
 // conclude that real tokens name no user.
 func TestSyntheticClaimsAreNotReported(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		for _, synthetic := range []bool{true, false} {
 			freshness := clientapi.Freshness{Synthetic: synthetic}
-			Inside(c).CheckAfter(t.Context(), claimsWith(t, `"jti":"7"`), freshness, nil)
-			c.sendReport(t.Context(), s.addr, false)
-			if report := s.node.Report().Seen; (report == nil) != synthetic {
+			SidecarOf(c).CheckAfter(t.Context(), rig.ClaimsWith(t, `"jti":"7"`), freshness, nil)
+			c.sendReport(t.Context(), s.Addr, false)
+			if report := s.Node.Report().Seen; (report == nil) != synthetic {
 				t.Errorf("synthetic %v: the node has the report %q, want one only for real claims", synthetic, report)
 			}
 		}

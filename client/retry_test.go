@@ -13,6 +13,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -82,7 +83,7 @@ func unavailableError(kind string) error {
 // While a node is silent, the client calls the next one too (hedging). However many are silent, the last address is
 // called within half of the caller's time. Its answer wins, and no call is left running.
 func TestHedgingReachesLastNodeInTime(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		for _, n := range []int{2, 3, 64} {
 			c := unopenedClient(t, Config{})
 			for i := range n {
@@ -120,7 +121,7 @@ func TestHedgingReachesLastNodeInTime(t *testing.T) {
 // The call to a slow node goes on when the next node is called, and may still win. Its outcome then has hedged set,
 // which says that a later call may have been applied too.
 func TestHedgingKeepsSlowCallRunning(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := unopenedClient(t, Config{})
 		c.cfg.Addrs = []string{"slow:1", "frozen:1"}
 		c.node = "slow:1"
@@ -145,7 +146,7 @@ func TestHedgingKeepsSlowCallRunning(t *testing.T) {
 // If a node has a write but too few confirmations, it may be partitioned, so the client tries each other node once. If
 // none does better, the caller gets the unconfirmed receipt. A node that has reached a majority ends the search.
 func TestUnconfirmedWriteTriesOtherNodes(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		// confirmedBy returns the error of a write that only n of three nodes have confirmed.
 		confirmedBy := func(n int) error {
 			names := []string{"n1", "n2", "n3"}
@@ -224,13 +225,13 @@ func TestWriteFindsWorkingNodeWithinAttemptLimit(t *testing.T) {
 		{"the start does not end", []*refusingNode{{kind: "not_ready", refusals: always}}, ErrUnavailable, 20},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				c := unopenedClient(t, Config{MinBackoff: time.Nanosecond, MaxBackoff: time.Nanosecond})
 				c.http = &http.Client{Transport: c.conn}
 				defer c.conn.Close()
 				for _, n := range test.nodes {
 					_, handler := revokdv1connect.NewRevocationServiceHandler(n)
-					c.cfg.Addrs = append(c.cfg.Addrs, serveHTTP2(t, handler))
+					c.cfg.Addrs = append(c.cfg.Addrs, rig.ServeHTTP2(t, handler))
 				}
 				c.node = c.cfg.Addrs[0]
 
@@ -258,7 +259,7 @@ func TestWriteFindsWorkingNodeWithinAttemptLimit(t *testing.T) {
 
 // While no DNS name resolves, the client records that as its last error, and backs off as after any other failure.
 func TestFollowReportsMissingAddress(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := unopenedClient(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
 		go c.follow(t.Context())
 

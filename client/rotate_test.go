@@ -16,13 +16,14 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // startSession rotates a first refresh token, r0, with a grace period of a minute. The token has neither sid nor jti,
 // so its rotation starts a session.
 func startSession(t *testing.T, c *Client) (r0 string, first Rotation) {
 	t.Helper()
-	r0 = signToken(t, issuerSecret, nil)
+	r0 = rig.SignToken(t, rig.IssuerSecret, nil)
 	first, err := c.Rotate(t.Context(), "Bearer "+r0, Grace(time.Minute))
 	if err != nil || first.Outcome != "rotated" {
 		t.Fatalf("Rotate(r0) = %+v, %v, want the outcome rotated", first, err)
@@ -33,15 +34,15 @@ func startSession(t *testing.T, c *Client) (r0 string, first Rotation) {
 // secondToken returns the refresh token of generation 1, which an issuer makes from the result of the first rotation.
 func secondToken(t *testing.T, next Next) string {
 	t.Helper()
-	return signToken(t, issuerSecret, jwt.MapClaims{"sid": next.SID, "gen": 1, "auth_time": next.AuthTime})
+	return rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"sid": next.SID, "gen": 1, "auth_time": next.AuthTime})
 }
 
 // Rotate gives each refresh token the claims of its successor: the next generation of the same session.
 func TestRotateAdvancesGeneration(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 
 		_, first := startSession(t, c)
 		if first.Next.Gen != 1 || first.Receipt.After == "" {
@@ -58,9 +59,9 @@ func TestRotateAdvancesGeneration(t *testing.T) {
 // reused.
 func TestRotateRepeatsResultWithinGracePeriod(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 		r0, first := startSession(t, c)
 
 		again, err := c.RotateVerified(ctx, r0, Grace(time.Minute))
@@ -74,9 +75,9 @@ func TestRotateRepeatsResultWithinGracePeriod(t *testing.T) {
 // Reusing a refresh token after its successor was rotated revokes the whole session.
 func TestReusedRefreshTokenRevokesSession(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 		r0, first := startSession(t, c)
 		r1 := secondToken(t, first.Next)
 		if _, err := c.Rotate(ctx, r1); err != nil {
@@ -88,7 +89,7 @@ func TestReusedRefreshTokenRevokesSession(t *testing.T) {
 		if !errors.Is(err, ErrReused) || !errors.Is(err, ErrRevoked) || r.Next != (Next{}) {
 			t.Fatalf("Rotate(r0) after r1 = %+v, %v, want ErrReused, ErrRevoked and no Next", r, err)
 		}
-		access := aliceClaims(t, "access")
+		access := rig.AliceClaims(t, "access")
 		err = access.Set("sid", revocation.String(first.Next.SID))
 		if err != nil || c.Check(access).Status != revocation.Revoked {
 			t.Errorf("Check(access token of the session) = %s (Set: %v), want Revoked", c.Check(access).Status, err)
@@ -104,9 +105,9 @@ func TestReusedRefreshTokenRevokesSession(t *testing.T) {
 // Each kind of bad refresh token has its own error, and none counts as reuse.
 func TestRotateTellsBadTokensFromReuse(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 
 		now := time.Now().Unix()
 		for _, test := range []struct {
@@ -116,10 +117,10 @@ func TestRotateTellsBadTokensFromReuse(t *testing.T) {
 			{"not a JWT", "a.b.c", ErrInvalid},
 			{"invalid UTF-8", "\xff", ErrInvalid},
 			{"empty", "", ErrInvalid},
-			{"wrong signature", signToken(t, "another"+issuerSecret, nil), ErrInvalid},
-			{"gen is not a number", signToken(t, issuerSecret, jwt.MapClaims{"gen": "1"}), ErrInvalid},
-			{"expired", signToken(t, issuerSecret, jwt.MapClaims{"exp": now - 3600}), ErrExpired},
-			{"too long-lived", signToken(t, issuerSecret, jwt.MapClaims{"exp": now + 1e6}), ErrUnknown},
+			{"wrong signature", rig.SignToken(t, "another"+rig.IssuerSecret, nil), ErrInvalid},
+			{"gen is not a number", rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"gen": "1"}), ErrInvalid},
+			{"expired", rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"exp": now - 3600}), ErrExpired},
+			{"too long-lived", rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"exp": now + 1e6}), ErrUnknown},
 		} {
 			if _, err := c.Rotate(ctx, test.token); !errors.Is(err, test.want) || errors.Is(err, ErrReused) {
 				t.Errorf("%s: Rotate = %v, want %v and not ErrReused", test.name, err, test.want)
@@ -131,10 +132,10 @@ func TestRotateTellsBadTokensFromReuse(t *testing.T) {
 // A wrong option is the caller's fault, and must not look like an invalid token.
 func TestRotateRejectsGraceOutOfRange(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c, ctx := openReady(t, Config{Addrs: []string{s.addr}}), t.Context()
-		valid := signToken(t, issuerSecret, nil)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
+		valid := rig.SignToken(t, rig.IssuerSecret, nil)
 
 		const longest = 400 * 24 * time.Hour
 		for _, d := range []time.Duration{0, longest + time.Second} {
@@ -158,9 +159,9 @@ type stalledRotation struct {
 }
 
 // openStalled returns a client of s whose first rotation stalls.
-func openStalled(t *testing.T, s *server, stalled *stalledRotation) *Client {
+func openStalled(t *testing.T, s *rig.Server, stalled *stalledRotation) *Client {
 	t.Helper()
-	c := openReady(t, Config{Addrs: []string{s.addr}})
+	c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 	stalled.RoundTripper, c.members.Base = c.members.Base, stalled
 	return c
 }
@@ -197,10 +198,10 @@ func (s *stalledRotation) RoundTrip(r *http.Request) (*http.Response, error) {
 // session's next renewal. The device has presented each token once, so its session goes on.
 func TestAbandonedAttemptEndsNoSession(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, stalled := newServer(t, anyPort), new(stalledRotation)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, stalled := rig.NewServer(t, rig.AnyPort), new(stalledRotation)
 		c := openStalled(t, s, stalled)
-		r0 := signToken(t, issuerSecret, nil)
+		r0 := rig.SignToken(t, rig.IssuerSecret, nil)
 		first, err := c.Rotate(t.Context(), r0)
 		if err != nil {
 			t.Fatalf("Rotate(r0) = %v, want the answer to its hedge", err)
@@ -214,8 +215,8 @@ func TestAbandonedAttemptEndsNoSession(t *testing.T) {
 			t.Fatalf("RoundTrip(the canceled attempt): %v", err)
 		}
 		_ = res.Body.Close()
-		access := claimsWith(t, fmt.Sprintf(`"iss":"i","sub":"alice","iat":$NOW,"sid":%q`, first.Next.SID))
-		if v := s.node.Check(access); v.Status != revocation.Active {
+		access := rig.ClaimsWith(t, fmt.Sprintf(`"iss":"i","sub":"alice","iat":$NOW,"sid":%q`, first.Next.SID))
+		if v := s.Node.Check(access); v.Status != revocation.Active {
 			t.Errorf("Check(access token) after the canceled attempt = %s, want Active", v.Status)
 		}
 
@@ -228,9 +229,9 @@ func TestAbandonedAttemptEndsNoSession(t *testing.T) {
 // An attempt spends the token and loses its response, and the next one arrives after the grace period.
 func TestRetriesDoNotUseUpGracePeriod(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openStalled(t, newServer(t, anyPort), &stalledRotation{deliver: true})
-		r, err := c.Rotate(t.Context(), signToken(t, issuerSecret, nil), Grace(time.Second))
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := openStalled(t, rig.NewServer(t, rig.AnyPort), &stalledRotation{deliver: true})
+		r, err := c.Rotate(t.Context(), rig.SignToken(t, rig.IssuerSecret, nil), Grace(time.Second))
 		if err != nil || r.Outcome != "repeated" {
 			t.Errorf("Rotate = %+v, %v, want the outcome repeated", r, err)
 		}

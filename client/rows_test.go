@@ -11,6 +11,8 @@ import (
 
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 var errNoRow = errors.New("no such key")
@@ -40,7 +42,7 @@ func (d *database) load(context.Context, string) (int64, Match, error) {
 // rowsRig is a Rows cache with its fake database, its client and a node.
 type rowsRig struct {
 	*testing.T
-	server *server
+	server *rig.Server
 	client *Client
 	db     *database
 	rows   *Rows[int64]
@@ -50,11 +52,13 @@ type rowsRig struct {
 var issuersTogether = revocation.Policy{Together: true, Default: revocation.Settings{AgesOut: true}}
 
 // newRowsRig returns a rig whose row has version 1, and belongs to the API key 7, the user ann and the tenant acme.
-func newRowsRig(t *testing.T, policy revocation.Policy, clientCfg Config, cfg RowsConfig[int64]) *rowsRig {
+func newRowsRig(
+	t *testing.T, policy revocation.Policy, clientCfg Config, hooks clientapi.Hooks, cfg RowsConfig[int64],
+) *rowsRig {
 	t.Helper()
-	r := &rowsRig{T: t, server: newServerWith(t, anyPort, node.Config{Key: testKey, Policy: policy})}
-	clientCfg.Addrs = []string{r.server.addr}
-	r.client = openReady(t, clientCfg)
+	r := &rowsRig{T: t, server: rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Policy: policy})}
+	clientCfg.Addrs = []string{r.server.Addr}
+	r.client = OpenReadyWith(t, clientCfg, hooks)
 
 	r.db = &database{claims: Match{"api_key_id": 7, "sub": "ann", "tenant_id": "acme"}}
 	r.db.version.Store(1)
@@ -101,7 +105,7 @@ func (r *rowsRig) commitAndRevoke(version int64, m Match, o ...Option) {
 // waitFor polls ok for up to 30 s, and ends the test on a timeout.
 func (r *rowsRig) waitFor(what string, ok func() bool) {
 	r.Helper()
-	waitFor(r.T, r.client, what, ok)
+	WaitFor(r.T, r.client, what, ok)
 }
 
 // A row is served from the cache until its key, user or tenant is revoked. It is then read again, and later cached
@@ -112,10 +116,11 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 		{"api_key_id": 7}, {"api_key_id": "7"}, {"api_key_id": 7, "sub": "ann"}, {"sub": "ann"}, {"tenant_id": "acme"},
 	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				// The row has api_key_id 7, sub ann and tenant_id acme, so m matches it. The small Skew lets it be
 				// cached again soon after a revocation.
-				r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
+				r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{},
+					RowsConfig[int64]{Skew: time.Millisecond})
 				r.wantCached("k")
 
 				// The revocation of another user leaves the row cached, at its first version, 1.
@@ -148,8 +153,8 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 // served from the cache afterwards.
 func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{Skew: time.Millisecond})
 
 		// The row is deleted (version 0) and its API key revoked after the database has read version 1.
 		r.db.afterRead = func() {
@@ -168,18 +173,18 @@ func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 	t.Parallel()
 	t.Run("the application is an hour ahead", func(t *testing.T) {
-		inVirtualTime(t, func(t *testing.T) {
-			clk := &shiftedWallClock{Clock: testClock()}
-			clk.offset.Store(int64(time.Hour))
-			r := newRowsRig(t, issuersTogether, Config{clock: clk}, RowsConfig[int64]{})
+		rig.InVirtualTime(t, func(t *testing.T) {
+			clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
+			clk.Offset.Store(int64(time.Hour))
+			r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{Clock: clk}, RowsConfig[int64]{})
 			r.wantCached("k")
 			r.commitAndRevoke(0, Match{"sub": "ann"})
 			r.wantVersion("k", 0)
 		})
 	})
 	t.Run("the writing node is behind", func(t *testing.T) {
-		inVirtualTime(t, func(t *testing.T) {
-			r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
+		rig.InVirtualTime(t, func(t *testing.T) {
+			r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
 			var behind Option
 			r.db.afterRead = func() { behind = IssuedBefore(time.Now().Add(-4 * time.Second)) } // Skew is 5 s
 			r.wantVersion("k", 1)
@@ -188,10 +193,10 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 		})
 	})
 	t.Run("the issuer backdates", func(t *testing.T) {
-		inVirtualTime(t, func(t *testing.T) {
+		rig.InVirtualTime(t, func(t *testing.T) {
 			policy := issuersTogether
 			policy.Default.Backdated = 5 * time.Minute
-			r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{})
+			r := newRowsRig(t, policy, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
 			r.wantVersion("k", 1)
 			r.commitAndRevoke(0, Match{"sub": "ann"})
 			r.wantVersion("k", 0)
@@ -203,10 +208,10 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 // after the token lifetime, even with a MaxAge far above that.
 func TestCachedRowExpiresBeforeItsCutoffIsEvicted(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		policy := issuersTogether
 		policy.Default.MaxTokenLifetime = time.Minute
-		r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
+		r := newRowsRig(t, policy, Config{}, clientapi.Hooks{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
 		r.wantCached("k")
 		claims := r.rows.order.Front().Value.(*cachedRow[int64]).claims
 		r.commitAndRevoke(0, Match{"sub": "ann"})
@@ -224,8 +229,9 @@ func TestCachedRowExpiresBeforeItsCutoffIsEvicted(t *testing.T) {
 // A database change that nobody revokes is noticed after MaxAge.
 func TestRowsAreReadAgainAfterMaxAge(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{},
+			RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
 		r.wantVersion("k", 1)
 		r.db.version.Store(0) // and nobody revokes
 		r.waitFor("the deletion of the row", func() bool {
@@ -238,12 +244,12 @@ func TestRowsAreReadAgainAfterMaxAge(t *testing.T) {
 // While the replica is stale, every Get reads the database, even if the client fails open.
 func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		cfg := Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}
-		r := newRowsRig(t, issuersTogether, cfg, RowsConfig[int64]{})
+		r := newRowsRig(t, issuersTogether, cfg, clientapi.Hooks{}, RowsConfig[int64]{})
 		r.wantVersion("k", 1)
 
-		r.server.stop()
+		r.server.Stop()
 		r.waitFor("a stale replica", func() bool {
 			readDB := r.wantVersion("k", 1) // the row is unchanged
 			return readDB && r.client.Status().QuorumAge > time.Second/10
@@ -256,8 +262,8 @@ func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 // The cache holds at most MaxRows rows, also with concurrent callers.
 func TestRowsHoldAtMostMaxRows(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{MaxRows: 10})
 
 		var callers sync.WaitGroup
 		for range 4 {
@@ -280,8 +286,8 @@ func TestRowsHoldAtMostMaxRows(t *testing.T) {
 // A full cache evicts the row that was read first.
 func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{MaxRows: 10})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{MaxRows: 10})
 
 		// The eleventh new row evicts the first one, and no other. No row changes, so each Get returns version 1.
 		for i := range 11 {
@@ -299,10 +305,10 @@ func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 // If Load returns claims that a revocation would silently miss, Get fails with ErrConfig.
 func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		// This node tells issuers apart, and finds the user in oid. So a row needs both iss and oid.
 		apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
-		r := newRowsRig(t, apart, Config{}, RowsConfig[int64]{})
+		r := newRowsRig(t, apart, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
 
 		for name, claims := range map[string]Match{
 			"no claims":                      nil,
@@ -331,8 +337,8 @@ func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 // NewRows returns ErrConfig without a Load function, and for a negative Skew or MaxRows.
 func TestNewRowsRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
 
 		for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {
 			if _, err := NewRows(r.client, cfg); !errors.Is(err, ErrConfig) {
@@ -345,13 +351,14 @@ func TestNewRowsRejectsInvalidConfig(t *testing.T) {
 // A cached row is not used while the replica lacks a write that the caller's consistency token names.
 func TestRowsReadDatabaseWhileNamedWriteIsMissing(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, RowsConfig[int64]{})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		var sessions rig.Sessions
+		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{Transport: sessions.Wrap}, RowsConfig[int64]{})
 		r.wantCached("key")
 
-		stopReplication(r.client)
+		sessions.Hold()
 		r.db.version.Store(2)
-		after := r.server.revoke(t, revocation.Request{Match: parseMatch(t, "sub=ann")})
+		after := r.server.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "sub=ann")})
 		if got, err := r.rows.Get(WithAfter(t.Context(), after), "key"); got != 2 || err != nil {
 			t.Errorf("Get = version %d, %v, want version 2", got, err)
 		}

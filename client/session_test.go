@@ -8,17 +8,11 @@ import (
 
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/shared/view"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
-
-// changeKeys makes one change to the node's fingerprint keys.
-func changeKeys(t *testing.T, s *server, c node.KeyChange) {
-	t.Helper()
-	if err := s.node.ChangeKeys(t.Context(), c, 10*time.Second); err != nil {
-		t.Fatalf("ChangeKeys: %v", err)
-	}
-}
 
 // laterRing returns the fingerprint keys of another cluster that has changed its primary key twice. No replica can
 // adopt that ring, but it compares as newer than those of the test nodes, so a client that was offered it ignores
@@ -42,24 +36,24 @@ func laterRing(t *testing.T) revocation.Ring {
 // holds for running and for new clients, for OnRevoked, and after a filter refresh.
 func TestReplicasFollowKeyRotation(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 10)...)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...)
 
 		modes := map[string]Mode{"full": Full, "filter": Filter}
 		replicas := map[string]*Client{}
 		called := make(chan string, 2)
 		for name, mode := range modes {
-			c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+			c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: 10 * time.Second})
 			replicas[name] = c
-			c.OnRevoked(aliceClaims(t, "old11"), func(revocation.Verdict) { called <- name })
+			c.OnRevoked(rig.AliceClaims(t, "old11"), func(revocation.Verdict) { called <- name })
 		}
 
 		// The tokens old0 to old9 are revoked under the old key, and old10 to old19 under the new one.
 		next := revocation.Key{7}
-		changeKeys(t, s, node.KeyChange{Add: next})
-		changeKeys(t, s, node.KeyChange{Use: next.ID()})
-		s.revoke(t, denyOldTokens(t, 10, 10)...)
+		rig.ChangeKeys(t, s, node.KeyChange{Add: next})
+		rig.ChangeKeys(t, s, node.KeyChange{Use: next.ID()})
+		s.Revoke(t, rig.DenyOldTokens(t, 10, 10)...)
 		for range modes {
 			select {
 			case <-called:
@@ -71,21 +65,21 @@ func TestReplicasFollowKeyRotation(t *testing.T) {
 		check := func() {
 			t.Helper()
 			for name, c := range replicas {
-				waitCaughtUp(t, c, s)
+				WaitCaughtUp(t, c, s)
 				for i := range 20 {
-					if v := c.Check(aliceClaims(t, fmt.Sprint("old", i))); v.Status != revocation.Revoked {
+					if v := c.Check(rig.AliceClaims(t, fmt.Sprint("old", i))); v.Status != revocation.Revoked {
 						t.Fatalf("%s: Check(old%d) = %s (%s), want Revoked", name, i, v.Status, v.Cause)
 					}
 				}
-				wantStatus(t, c, "valid", revocation.Active)
+				WantStatus(t, c, "valid", revocation.Active)
 			}
 		}
 		check()
 
 		// Add clients that start after the rotation.
 		for name, mode := range modes {
-			cfg := Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second}
-			replicas["later "+name] = openReady(t, cfg)
+			cfg := Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: 10 * time.Second}
+			replicas["later "+name] = OpenReady(t, cfg)
 		}
 		check()
 
@@ -113,11 +107,11 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
-				s.revoke(t, denyOldTokens(t, 0, 10)...)
-				c := openReady(t, Config{
-					Addrs: []string{s.addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second,
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
+				s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...)
+				c := OpenReady(t, Config{
+					Addrs: []string{s.Addr}, Mode: mode, MaxStaleness: time.Second, AskTimeout: 10 * time.Second,
 				})
 
 				// Make the client ignore the rings that the node sends, and then rotate the key.
@@ -125,21 +119,21 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 				c.offeredRing = laterRing(t)
 				c.mu.Unlock()
 				next := revocation.Key{7}
-				changeKeys(t, s, node.KeyChange{Add: next})
-				changeKeys(t, s, node.KeyChange{Use: next.ID()})
-				s.revoke(t, denyOldTokens(t, 10, 10)...)
+				rig.ChangeKeys(t, s, node.KeyChange{Add: next})
+				rig.ChangeKeys(t, s, node.KeyChange{Use: next.ID()})
+				s.Revoke(t, rig.DenyOldTokens(t, 10, 10)...)
 				acknowledged := time.Now()
 
 				// Poll until the replica is stale. It may answer Active only for the MaxStaleness of 1 s.
-				waitWithin(t, c, 20*time.Second, "a verdict with CauseStale", func() bool {
+				WaitWithin(t, c, 20*time.Second, "a verdict with CauseStale", func() bool {
 					elapsed := time.Since(acknowledged)
-					v := c.Check(aliceClaims(t, "old11"))
+					v := c.Check(rig.AliceClaims(t, "old11"))
 					if v.Status == revocation.Active && elapsed > time.Second {
 						t.Fatalf("Check = Active %s after the revocation, want no Active after 1 s", elapsed)
 					}
 					return v.Cause == revocation.CauseStale
 				})
-				wantStatus(t, c, "valid", revocation.Unknown)
+				WantStatus(t, c, "valid", revocation.Unknown)
 
 				// Accept rings again, and end the session. The next one announces the new key.
 				c.mu.Lock()
@@ -147,8 +141,8 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 				session := c.stream
 				c.mu.Unlock()
 				session.cancel()
-				waitWithin(t, c, 20*time.Second, "a Revoked verdict", func() bool {
-					return c.Check(aliceClaims(t, "old11")).Status == revocation.Revoked
+				WaitWithin(t, c, 20*time.Second, "a Revoked verdict", func() bool {
+					return c.Check(rig.AliceClaims(t, "old11")).Status == revocation.Revoked
 				})
 			})
 		})
@@ -158,8 +152,8 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 // A message that violates the protocol ends the session.
 func TestMalformedMessageEndsTheSession(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 		c.mu.Lock()
 		session := c.stream
 		c.mu.Unlock()
@@ -174,8 +168,8 @@ func TestMalformedMessageEndsTheSession(t *testing.T) {
 // than any revocation that the node has kept.
 func TestReplicaIsNotReadyWithoutNodesTime(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 		c.mu.Lock()
 		defer c.mu.Unlock()
 
@@ -195,13 +189,13 @@ func TestReplicaIsNotReadyWithoutNodesTime(t *testing.T) {
 // Operators find a stale replica by what it reports to its node.
 func TestReplicaReportsItsStaleness(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		if got := *unopenedClient(t, Config{}).stalenessMillis(); got != -1 {
 			t.Errorf("stalenessMillis() before the first sync = %d, want -1", got)
 		}
 
 		fake := clocktest.New(time.Now()) // so the growth is exact also under the race detector
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, clock: fake})
+		c := OpenReadyWith(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}}, clientapi.Hooks{Clock: fake})
 		c.Close()
 		before := *c.stalenessMillis()
 		fake.Advance(time.Minute)

@@ -8,15 +8,16 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // Libraries use cached verdicts for as long as FreshFor says. That ends when the replica becomes too stale, and at once
 // if it is incomplete or has another table.
 func TestFeedIsFreshNoLongerThanReplica(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, MaxStaleness: time.Hour})
-		feed := InsideFeed(c)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, MaxStaleness: time.Hour})
+		feed := FeedOf(c)
 
 		setStaleness(c, 2*time.Hour, 2*time.Hour)
 		if got := feed.FreshFor(); got != 0 {
@@ -43,26 +44,27 @@ func TestFeedIsFreshNoLongerThanReplica(t *testing.T) {
 // No call of a sidecar vouches for a write that its replica lacks.
 func TestSidecarNoticesMissingWrite(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		held := []string{s.revoke(t, denyOldTokens(t, 0, 1)...)}
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		held := []string{s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)}
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		stopReplication(c)
-		missing := []string{s.revoke(t, denyOldTokens(t, 1, 1)...)}
+		missing := []string{s.Revoke(t, rig.DenyOldTokens(t, 1, 1)...)}
 
 		ctx, cancel := context.WithCancel(t.Context()) // spares the waits
 		cancel()
-		in, feed := Inside(c), InsideFeed(c)
+		in, feed := SidecarOf(c), FeedOf(c)
 		if !in.Holds(ctx, held) || !feed.Holds(ctx, held) {
 			t.Error("Holds(a write that has arrived) = false, want true")
 		}
 		if in.Holds(ctx, missing) || feed.Holds(ctx, missing) {
 			t.Error("Holds(a missing write) = true, want false")
 		}
-		if v := in.CheckAfter(ctx, aliceClaims(t, "old1"), in.Freshness(), missing); v.Cause != revocation.CauseAfter {
+		v := in.CheckAfter(ctx, rig.AliceClaims(t, "old1"), in.Freshness(), missing)
+		if v.Cause != revocation.CauseAfter {
 			t.Errorf("CheckAfter(a missing write) = %s (%s), want CauseAfter", v.Status, v.Cause)
 		}
-		if err := in.Await(ctx, clientapi.Node{Addr: s.addr}, nil, missing); !errors.Is(err, ErrUnavailable) {
+		if err := in.Await(ctx, clientapi.Node{Addr: s.Addr}, nil, missing); !errors.Is(err, ErrUnavailable) {
 			t.Errorf("Await(a missing write) = %v, want ErrUnavailable", err)
 		}
 		if err := in.ReadNow(ctx); !errors.Is(err, ErrUnavailable) {

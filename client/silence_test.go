@@ -3,41 +3,14 @@ package client
 import (
 	"context"
 	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
-
-// limitedNetwork is a network whose node has a limited capacity: for each new connection it stands still for cost.
-type limitedNetwork struct {
-	network
-	cost time.Duration
-
-	mu    sync.Mutex
-	dials int
-}
-
-func (n *limitedNetwork) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	n.mu.Lock()
-	n.dials++
-	var backlog time.Duration
-	if until := n.pausedUntil.Load(); until != nil {
-		backlog = max(time.Until(*until), 0)
-	}
-	n.pause(backlog + n.cost)
-	n.mu.Unlock()
-	return n.network.dial(ctx, network, addr)
-}
-
-func (n *limitedNetwork) dialCount() int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.dials
-}
 
 // When all nodes pause for 10 s, a crowd of replicas keeps its sessions and dials seldom. So the nodes recover, and no
 // good token is refused.
@@ -55,7 +28,7 @@ func TestCrowdCalmsDownAfterPause(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				size := sweep.Size(t, 10, 2000)
 				dials := pauseBesideCrowd(t, size, test.acceptAll/time.Duration(size))
 				t.Logf("%d replicas have dialed %d times", size, dials)
@@ -70,20 +43,20 @@ func TestCrowdCalmsDownAfterPause(t *testing.T) {
 // pauseBesideCrowd pauses the nodes of size replicas, and checks a good token at all of them until they have a
 // revocation from that pause. It returns how often they have dialed meanwhile.
 func pauseBesideCrowd(t *testing.T, size int, dialCost time.Duration) (dials int) {
-	s := newServer(t, anyPort)
-	n := &limitedNetwork{network: network{to: s.addr}, cost: dialCost}
+	s := rig.NewServer(t, rig.AnyPort)
+	n := &rig.Network{To: s.Addr, DialCost: dialCost}
 	crowd := make([]*Client, size)
 	for i := range crowd { // the periodic survey is off, because its dials are not the result of the pause
-		crowd[i] = openReady(t, Config{Addrs: threeNodes, Dial: n.dial, firstBalanceInterval: time.Hour})
+		crowd[i] = OpenReady(t, Config{Addrs: rig.ThreeNodes, Dial: n.Dial, firstBalanceInterval: time.Hour})
 	}
 
-	before := n.dialCount()
-	n.pause(10 * time.Second)
-	s.revoke(t, denyOldTokens(t, 0, 1)...)
-	good, revoked := aliceClaims(t, "good"), aliceClaims(t, "old0")
+	before := n.Dials()
+	n.Pause(10 * time.Second)
+	s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+	good, revoked := rig.AliceClaims(t, "good"), rig.AliceClaims(t, "old0")
 	for waiting := true; waiting; { // a replica that never recovers refuses the good token after MaxStaleness
 		time.Sleep(time.Second) // the rate of the checks
-		waiting = time.Now().Before(*n.pausedUntil.Load())
+		waiting = n.PauseLeft() > 0
 		for _, c := range crowd {
 			if v := c.Check(good); v.Status != revocation.Active {
 				t.Fatalf("Check = %s (%s), want active; status: %+v", v.Status, v.Cause, c.Status())
@@ -91,34 +64,34 @@ func pauseBesideCrowd(t *testing.T, size int, dialCost time.Duration) (dials int
 			waiting = waiting || c.needsFailover() || c.Check(revoked).Status != revocation.Revoked
 		}
 	}
-	return n.dialCount() - before
+	return n.Dials() - before
 }
 
 // A replica that keeps a session while all nodes are silent leaves it for another node that comes back alone.
 func TestKeptSessionGivesWayToNodeThatAnswers(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		n := &network{to: s.addr}
-		c := openReady(t, Config{Addrs: threeNodes, Dial: n.dial})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		n := &rig.Network{To: s.Addr}
+		c := OpenReady(t, Config{Addrs: rig.ThreeNodes, Dial: n.Dial})
 		first := c.Status().Node
 
-		for _, addr := range threeNodes {
-			n.frozen.Store(addr, true)
+		for _, addr := range rig.ThreeNodes {
+			n.Frozen.Store(addr, true)
 		}
-		waitFor(t, c, "a kept session", func() bool {
+		WaitFor(t, c, "a kept session", func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return c.stream != nil && c.stream.keptUntil != 0
 		})
-		for _, addr := range threeNodes {
+		for _, addr := range rig.ThreeNodes {
 			if addr != first {
-				n.frozen.Delete(addr)
+				n.Frozen.Delete(addr)
 			}
 		}
 
-		s.revoke(t, denyOldTokens(t, 0, 1)...)
-		waitCaughtUp(t, c, s)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+		WaitCaughtUp(t, c, s)
 		if got := c.Status().Node; got == first {
 			t.Errorf("Status().Node = %s, which is still silent", got)
 		}
@@ -129,25 +102,25 @@ func TestKeptSessionGivesWayToNodeThatAnswers(t *testing.T) {
 // dials, it is back before it would refuse good tokens.
 func TestPatienceEndsBeforeChecksFail(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		var proxy atomic.Pointer[network]
-		proxy.Store(&network{to: s.addr})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		var proxy atomic.Pointer[rig.Network]
+		proxy.Store(&rig.Network{To: s.Addr})
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-			return proxy.Load().dial(ctx, network, addr)
+			return proxy.Load().Dial(ctx, network, addr)
 		}
-		c := openReady(t, Config{
-			Addrs: threeNodes, Dial: dial, MaxBackoff: time.Minute, MaxStaleness: 20 * time.Second,
+		c := OpenReady(t, Config{
+			Addrs: rig.ThreeNodes, Dial: dial, MaxBackoff: time.Minute, MaxStaleness: 20 * time.Second,
 		})
 
-		for _, addr := range threeNodes {
-			proxy.Load().frozen.Store(addr, true)
+		for _, addr := range rig.ThreeNodes {
+			proxy.Load().Frozen.Store(addr, true)
 		}
 		time.Sleep(10 * time.Second) // the outage
-		proxy.Store(&network{to: s.addr})
+		proxy.Store(&rig.Network{To: s.Addr})
 
-		waitFor(t, c, "a fresh replica", func() bool {
-			wantStatus(t, c, "good", revocation.Active)
+		WaitFor(t, c, "a fresh replica", func() bool {
+			WantStatus(t, c, "good", revocation.Active)
 			return !c.needsFailover()
 		})
 	})
@@ -158,33 +131,33 @@ func TestPatienceEndsBeforeChecksFail(t *testing.T) {
 func TestKeptSessionDoesNotHideNewAddresses(t *testing.T) {
 	t.Parallel()
 	const name = "dns+localhost:1"
-	s := newServer(t, anyPort)
-	before, after := &network{to: s.addr}, &network{to: s.addr}
+	s := rig.NewServer(t, rig.AnyPort)
+	before, after := &rig.Network{To: s.Addr}, &rig.Network{To: s.Addr}
 	var moved atomic.Bool
-	c := openReady(t, Config{
+	c := OpenReady(t, Config{
 		Addrs: []string{name}, MaxStaleness: 25 * time.Second,
 		Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if moved.Load() {
-				return after.dial(ctx, network, addr)
+				return after.Dial(ctx, network, addr)
 			}
-			return before.dial(ctx, network, addr)
+			return before.Dial(ctx, network, addr)
 		},
 	})
 
 	// The session dies, and the client knows only addresses that DNS has given up.
-	old := threeNodes[1:]
+	old := rig.ThreeNodes[1:]
 	for _, addr := range old {
-		after.frozen.Store(addr, true)
+		after.Frozen.Store(addr, true)
 	}
 	moved.Store(true)
-	before.frozen.Store(c.Status().Node, true)
+	before.Frozen.Store(c.Status().Node, true)
 	c.mu.Lock()
 	c.nodes.resolved[name] = old
 	c.mu.Unlock()
 
-	s.revoke(t, denyOldTokens(t, 0, 1)...)
-	waitFor(t, c, "the revocation", func() bool {
-		wantStatus(t, c, "good", revocation.Active)
-		return c.Check(aliceClaims(t, "old0")).Status == revocation.Revoked
+	s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+	WaitFor(t, c, "the revocation", func() bool {
+		WantStatus(t, c, "good", revocation.Active)
+		return c.Check(rig.AliceClaims(t, "old0")).Status == revocation.Revoked
 	})
 }

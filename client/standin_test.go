@@ -18,6 +18,7 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // largeTable is a number of records whose filter is too large for the first answer of a node.
@@ -27,8 +28,8 @@ const largeTable = 8000
 // called: in Full mode its copy of the records is held up, and in Filter mode the node refuses to send its filter.
 type heldStart struct {
 	*Client
-	server  *server
-	network *network
+	server  *rig.Server
+	network *rig.Network
 
 	released   chan struct{}
 	once       sync.Once
@@ -44,9 +45,9 @@ type heldStart struct {
 }
 
 func newHeldStart(t *testing.T) *heldStart {
-	h := &heldStart{server: newServer(t, anyPort), released: make(chan struct{})}
-	h.network = &network{to: h.server.addr}
-	h.server.revoke(t, denyOldTokens(t, 0, largeTable)...)
+	h := &heldStart{server: rig.NewServer(t, rig.AnyPort), released: make(chan struct{})}
+	h.network = &rig.Network{To: h.server.Addr}
+	h.server.Revoke(t, rig.DenyOldTokens(t, 0, largeTable)...)
 	return h
 }
 
@@ -55,21 +56,21 @@ func (h *heldStart) open(t *testing.T, cfg Config) {
 	t.Helper()
 	cfg.Dial, cfg.OnUnknown = h.dial, Allow()
 	if cfg.Addrs == nil {
-		cfg.Addrs = threeNodes[:1]
+		cfg.Addrs = rig.ThreeNodes[:1]
 	}
 	cfg.Store.Heap, cfg.Store.Shards = true, 1
 	if cfg.firstSyncWait == 0 { // the speed of the machine must not matter
 		cfg.firstSyncWait, cfg.AskTimeout = time.Minute, time.Minute
 	}
 
-	slots := h.server.api.Peer.Filters
+	slots := h.server.API.Peer.Filters
 	for cfg.Mode == Filter && slots.Take() {
 		h.slots.Add(1)
 	}
 
 	hooks := clientapi.Hooks{Transport: func(next http.RoundTripper) http.RoundTripper { return heldCalls{next, h} }}
 	var err error
-	if h.Client, err = openClient(clientapi.WithHooks(t.Context(), hooks), cfg); err != nil {
+	if h.Client, err = OpenHooked(t.Context(), cfg, hooks); err != nil {
 		t.Fatalf("Open: %v", err)
 	}
 	t.Cleanup(func() {
@@ -81,12 +82,12 @@ func (h *heldStart) open(t *testing.T, cfg Config) {
 func (h *heldStart) release() {
 	h.once.Do(func() { close(h.released) })
 	for range h.slots.Swap(0) {
-		h.server.api.Peer.Filters.Free()
+		h.server.API.Peer.Filters.Free()
 	}
 }
 
 func (h *heldStart) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	conn, err := h.network.dial(ctx, network, addr)
+	conn, err := h.network.Dial(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +156,7 @@ func (c heldCalls) RoundTrip(r *http.Request) (*http.Response, error) {
 			case <-r.Context().Done():
 			}
 		}
-	case c.h.beforeSession != nil && r.Header.Get(headerClient) != "":
+	case c.h.beforeSession != nil && rig.IsSession(r):
 		c.h.beforeSession()
 	}
 	return c.RoundTripper.RoundTrip(r)
@@ -182,7 +183,7 @@ func forEachMode(t *testing.T, test func(*testing.T, Mode)) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) { test(t, mode) })
+			rig.InVirtualTime(t, func(t *testing.T) { test(t, mode) })
 		})
 	}
 }
@@ -202,11 +203,11 @@ func everyCheck(ctx, after context.Context, c *Client) map[string]func(*revocati
 
 // wantRightVerdicts opens the client, and makes every kind of check for every kind of revocation.
 func (h *heldStart) wantRightVerdicts(t *testing.T, mode Mode) {
-	session := func(sid string) revocation.Match { return parseMatch(t, "iss=i,sid="+sid) }
-	after := WithAfter(t.Context(), h.server.revoke(t,
-		revocation.Request{Match: parseMatch(t, "iss=i,sub=ann"), IssuedBefore: time.Now().UnixMilli() - 5000},
-		revocation.Request{Match: parseMatch(t, "iss=i,sub=bob"), Keep: []revocation.Match{session("kept")}},
-		revocation.Request{Match: parseMatch(t, "iss=i,role=r299")},
+	session := func(sid string) revocation.Match { return rig.ParseMatch(t, "iss=i,sid="+sid) }
+	after := WithAfter(t.Context(), h.server.Revoke(t,
+		revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=ann"), IssuedBefore: time.Now().UnixMilli() - 5000},
+		revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=bob"), Keep: []revocation.Match{session("kept")}},
+		revocation.Request{Match: rig.ParseMatch(t, "iss=i,role=r299")},
 	))
 	var roles []string
 	for i := range 300 { // more than one lookup can hold
@@ -216,7 +217,7 @@ func (h *heldStart) wantRightVerdicts(t *testing.T, mode Mode) {
 
 	// The first check waits for the stand-in. It must not be CheckNow, which gives up after readTimeout.
 	h.open(t, Config{Mode: mode})
-	wantStatus(t, h.Client, "old0", revocation.Revoked)
+	WantStatus(t, h.Client, "old0", revocation.Revoked)
 
 	for _, tt := range []struct {
 		name, claims string
@@ -232,7 +233,7 @@ func (h *heldStart) wantRightVerdicts(t *testing.T, mode Mode) {
 		{"the last role", old + `"role":[` + strings.Join(roles, ",") + `]`, revocation.Revoked},
 	} {
 		for call, check := range everyCheck(t.Context(), after, h.Client) {
-			if v := check(claimsWith(t, tt.claims)); v.Status != tt.want {
+			if v := check(rig.ClaimsWith(t, tt.claims)); v.Status != tt.want {
 				t.Errorf("%s(%s) = %s (%s), want %s", call, tt.name, v.Status, v.Cause, tt.want)
 			}
 		}
@@ -255,23 +256,23 @@ func TestStartSeesNewWrites(t *testing.T) {
 		h := newHeldStart(t)
 		h.open(t, Config{Mode: mode})
 		token := func(name string) *revocation.Claims {
-			claims := claimsWith(t, fmt.Sprintf(`"iss":"i","iat":%d,%q:"x"`, time.Now().Unix()-10, name))
+			claims := rig.ClaimsWith(t, fmt.Sprintf(`"iss":"i","iat":%d,%q:"x"`, time.Now().Unix()-10, name))
 			if v := h.Check(claims); v.Status != revocation.Active {
 				t.Fatalf("Check(a token with %s) = %s (%s), want Active", name, v.Status, v.Cause)
 			}
 			return claims
 		}
 		revoke := func(name string) string {
-			return h.server.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,"+name+"=x")})
+			return h.server.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,"+name+"=x")})
 		}
 
 		const mine = "7f3c9a1e5b8d4c62a0e1" // looks random, or the logout would match only the times of this one token
-		wantStatus(t, h.Client, mine, revocation.Active)
-		raw := signToken(t, issuerSecret, jwt.MapClaims{"jti": mine})
+		WantStatus(t, h.Client, mine, revocation.Active)
+		raw := rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"jti": mine})
 		if _, err := h.Logout(t.Context(), raw); err != nil {
 			t.Fatalf("Logout: %v", err)
 		}
-		wantStatus(t, h.Client, mine, revocation.Revoked)
+		WantStatus(t, h.Client, mine, revocation.Revoked)
 
 		named := token("named")
 		if v := h.CheckContext(WithAfter(t.Context(), revoke("named")), named); v.Status != revocation.Revoked {
@@ -285,10 +286,10 @@ func TestStartSeesNewWrites(t *testing.T) {
 		}
 
 		var before, meanwhile atomic.Bool
-		h.OnRevoked(aliceClaims(t, "old7999"), func(revocation.Verdict) { before.Store(true) })
+		h.OnRevoked(rig.AliceClaims(t, "old7999"), func(revocation.Verdict) { before.Store(true) })
 		h.OnRevoked(token("watched"), func(revocation.Verdict) { meanwhile.Store(true) })
 		revoke("watched")
-		waitFor(t, h.Client, "the callbacks of OnRevoked", func() bool { return before.Load() && meanwhile.Load() })
+		WaitFor(t, h.Client, "the callbacks of OnRevoked", func() bool { return before.Load() && meanwhile.Load() })
 		h.wantStarting(t)
 	})
 }
@@ -307,42 +308,42 @@ func TestReplicaTakesOverWithoutAGap(t *testing.T) {
 			}
 			if h.Status().Ready {
 				left--
-			} else if i > 10 && inBubble() {
+			} else if i > 10 && rig.InBubble() {
 				time.Sleep(time.Millisecond) // lets virtual time pass, without which the start cannot end
 			}
 
 			id := fmt.Sprint("new", i)
-			wantStatus(t, h.Client, id, revocation.Active)
+			WantStatus(t, h.Client, id, revocation.Active)
 			expires := ExpiresAt(time.Now().Add(time.Hour))
 			if _, err := h.Revoke(t.Context(), Match{"iss": "i", "jti": id}, expires); err != nil {
 				t.Fatalf("Revoke: %v", err)
 			}
-			wantStatus(t, h.Client, id, revocation.Revoked)
-			wantStatus(t, h.Client, fmt.Sprint("new", i/2), revocation.Revoked)
+			WantStatus(t, h.Client, id, revocation.Revoked)
+			WantStatus(t, h.Client, fmt.Sprint("new", i/2), revocation.Revoked)
 		}
 
 		// Only the false positives of a filter are left. A survey of the nodes may add a lookup.
 		before := h.allLookups.Load()
 		for i := range 1000 {
-			wantStatus(t, h.Client, fmt.Sprint("valid", i), revocation.Active)
+			WantStatus(t, h.Client, fmt.Sprint("valid", i), revocation.Active)
 		}
 		if n := h.allLookups.Load() - before; n > 10 || h.starting() {
 			t.Errorf("1000 checks after the start made %d lookups, want hardly any", n)
 		}
-		waitFor(t, h.Client, "a single session", func() bool { return len(h.server.node.Followers()) == 1 })
+		WaitFor(t, h.Client, "a single session", func() bool { return len(h.server.Node.Followers()) == 1 })
 	})
 }
 
 // The requests that have waited for the start are all released at once.
 func TestBurstOfChecksDuringStart(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		h := newHeldStart(t)
 		h.open(t, Config{})
 
 		var checks sync.WaitGroup
 		for i := range 1500 {
-			claims := aliceClaims(t, fmt.Sprint("old", largeTable-1-i))
+			claims := rig.AliceClaims(t, fmt.Sprint("old", largeTable-1-i))
 			checks.Go(func() {
 				if err := h.Allow(claims); !errors.Is(err, ErrRevoked) {
 					t.Errorf("Allow(revoked token) = %v, want ErrRevoked", err)
@@ -362,13 +363,13 @@ func TestOutageDuringStart(t *testing.T) {
 		h.open(t, Config{Mode: mode, firstSyncWait: time.Millisecond, MaxBackoff: 100 * time.Millisecond})
 		var tokens atomic.Int64
 		check := func() revocation.Verdict { // a new token each time, so that no cached answer counts
-			return h.Check(aliceClaims(t, fmt.Sprint("valid", tokens.Add(1))))
+			return h.Check(rig.AliceClaims(t, fmt.Sprint("valid", tokens.Add(1))))
 		}
-		waitFor(t, h.Client, "a real verdict", func() bool { return check().Status == revocation.Active })
+		WaitFor(t, h.Client, "a real verdict", func() bool { return check().Status == revocation.Active })
 
-		h.network.frozen.Store(threeNodes[0], true)
-		waitFor(t, h.Client, "the outage", func() bool { return check().Cause == revocation.CauseNotReady })
-		h.network.down.Store(threeNodes[0], true)
+		h.network.Frozen.Store(rig.ThreeNodes[0], true)
+		WaitFor(t, h.Client, "the outage", func() bool { return check().Cause == revocation.CauseNotReady })
+		h.network.Down.Store(rig.ThreeNodes[0], true)
 		before := h.allLookups.Load()
 		for range 100 {
 			if v := check(); h.Decide(v) != nil {
@@ -379,9 +380,9 @@ func TestOutageDuringStart(t *testing.T) {
 			t.Errorf("100 checks in the outage made %d lookups, want none", n)
 		}
 
-		h.network.frozen.Clear()
-		h.network.down.Clear()
-		waitFor(t, h.Client, "a real verdict again", func() bool { return check().Status == revocation.Active })
+		h.network.Frozen.Clear()
+		h.network.Down.Clear()
+		WaitFor(t, h.Client, "a real verdict again", func() bool { return check().Status == revocation.Active })
 		h.wantStarting(t)
 	})
 }
@@ -395,14 +396,14 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			inVirtualTime(t, func(t *testing.T) {
+			rig.InVirtualTime(t, func(t *testing.T) {
 				h := newHeldStart(t)
 				block(h)
 				h.open(t, Config{firstSyncWait: 100 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
 
 				for range 5 { // well beyond firstSyncWait
 					ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
-					err := h.AllowContext(ctx, aliceClaims(t, "old7999"))
+					err := h.AllowContext(ctx, rig.AliceClaims(t, "old7999"))
 					cancel()
 					if !errors.Is(err, ErrUnknown) {
 						t.Fatalf("AllowContext(revoked token) = %v, want ErrUnknown", err)
@@ -414,7 +415,7 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 					h.noOutline.Store(false)
 					h.noLookups.Store(false)
 				})
-				wantStatus(t, h.Client, "old7999", revocation.Revoked)
+				WantStatus(t, h.Client, "old7999", revocation.Revoked)
 			})
 		})
 	}
@@ -424,15 +425,15 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 // even if its copy is complete.
 func TestChecksUseStandInUntilTakeover(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
 		after := logOutBob(t, s)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		stopReplication(c)
-		s.revoke(t, denyOldTokens(t, 0, 1)...)
-		c.standIn.Store(openReady(t, Config{Addrs: []string{s.addr}}))
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+		c.standIn.Store(OpenReady(t, Config{Addrs: []string{s.Addr}}))
 
-		revoked := aliceClaims(t, "old0")
+		revoked := rig.AliceClaims(t, "old0")
 		for call, check := range everyCheck(t.Context(), WithAfter(t.Context(), after), c) {
 			if v := check(revoked); v.Status != revocation.Revoked {
 				t.Errorf("%s(revoked token) = %s (%s), want Revoked", call, v.Status, v.Cause)
@@ -457,13 +458,13 @@ func TestStandInOfAnotherClusterIsNotUsed(t *testing.T) {
 // takeover.
 func TestTakeoverRechecksRegistrations(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, k := newServer(t, anyPort), newCallbackCounter()
-		s.revoke(t, denyOldTokens(t, 0, 1)...)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
-		standIn := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, k := rig.NewServer(t, rig.AnyPort), newCallbackCounter()
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
+		standIn := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
 		c.standIn.Store(standIn)
-		c.OnRevoked(aliceClaims(t, "old0"), k.callback("old0"))
+		c.OnRevoked(rig.AliceClaims(t, "old0"), k.callback("old0"))
 
 		c.takeOver(t.Context(), standIn)
 		k.waitFor(t, 1)
@@ -474,21 +475,21 @@ func TestTakeoverRechecksRegistrations(t *testing.T) {
 // stale.
 func TestTakeoverWaitsForLatestWrites(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		for _, staleness := range []time.Duration{0, 10 * time.Second} {
-			s, clk := newServer(t, anyPort), &shiftedWallClock{Clock: testClock()}
-			n := &network{to: s.addr}
-			c := openReady(t, Config{Addrs: oneAddress, Dial: n.dial, clock: clk})
-			standIn := openReady(t, Config{Addrs: []string{s.addr}})
+			s, clk := rig.NewServer(t, rig.AnyPort), &rig.ShiftedWallClock{Clock: rig.Clock()}
+			n := &rig.Network{To: s.Addr}
+			c := OpenReadyWith(t, Config{Addrs: rig.OneAddress, Dial: n.Dial}, clientapi.Hooks{Clock: clk})
+			standIn := OpenReady(t, Config{Addrs: []string{s.Addr}})
 			setStaleness(standIn, staleness, staleness)
 
-			n.pause(200 * time.Millisecond)
-			s.revoke(t, denyOldTokens(t, 0, 1)...)
-			clk.offset.Store(int64(staleness))
+			n.Pause(200 * time.Millisecond)
+			s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+			clk.Offset.Store(int64(staleness))
 			time.Sleep(2 * time.Millisecond) // the wall clock is read once a millisecond
 
 			c.takeOver(t.Context(), standIn)
-			if v := c.Check(aliceClaims(t, "old0")); v.Status != revocation.Revoked {
+			if v := c.Check(rig.AliceClaims(t, "old0")); v.Status != revocation.Revoked {
 				t.Errorf("staleness %s: Check after takeOver = %s (%s), want Revoked", staleness, v.Status, v.Cause)
 			}
 		}

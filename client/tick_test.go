@@ -6,15 +6,17 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // awaitIdle waits until the client has planned a long pause before its next tick, as it does while nobody checks
 // tokens.
 func awaitIdle(t *testing.T, c *Client) {
 	t.Helper()
-	waitFor(t, c, "an idle client", func() bool {
+	WaitFor(t, c, "an idle client", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.nextTick-c.elapsed.Mono() > idleTickInterval/2
@@ -30,7 +32,7 @@ func awaitTick(t *testing.T, c *Client) {
 		return c.nextTick
 	}
 	before := nextTick()
-	waitFor(t, c, "a tick", func() bool { return nextTick() != before })
+	WaitFor(t, c, "a tick", func() bool { return nextTick() != before })
 }
 
 // A check notices the time that has passed even if the client's periodic tick has not run since. A frozen process or a
@@ -40,19 +42,19 @@ func awaitTick(t *testing.T, c *Client) {
 func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 	t.Parallel()
 	const pause = 31 * time.Second // just above the default MaxStaleness
-	mono, wall := &shiftedMonoClock{Clock: clock.System()}, &shiftedWallClock{Clock: clock.System()}
+	mono, wall := &rig.ShiftedMonoClock{Clock: clock.System()}, &rig.ShiftedWallClock{Clock: clock.System()}
 	for name, test := range map[string]struct {
 		clock   clock.Clock
 		pause   func(int64)   // moves the clock
 		expires time.Duration // how far the time by which records expire must advance
 	}{
-		"frozen": {clock: mono, pause: mono.offset.Store, expires: pause},
-		"paused": {clock: wall, pause: wall.offset.Store, expires: 0},
+		"frozen": {clock: mono, pause: mono.Offset.Store, expires: pause},
+		"paused": {clock: wall, pause: wall.Offset.Store, expires: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newServer(t, anyPort)
-			c := openReady(t, Config{Addrs: []string{s.addr}, clock: test.clock})
+			s := rig.NewServer(t, rig.AnyPort)
+			c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, clientapi.Hooks{Clock: test.clock})
 			awaitIdle(t, c)
 			c.mu.Lock() // stops ticks and the session
 			defer c.mu.Unlock()
@@ -60,7 +62,7 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 			before := c.now.Load()
 			test.pause(int64(pause))
 			time.Sleep(2 * time.Millisecond) // the wall clock is read once a millisecond
-			if v := c.Check(aliceClaims(t, "good")); v.Cause != revocation.CauseStale || v.Age < pause {
+			if v := c.Check(rig.AliceClaims(t, "good")); v.Cause != revocation.CauseStale || v.Age < pause {
 				t.Errorf("Check = %+v, want CauseStale and an age of %s", v, pause)
 			}
 			if got := time.Duration(c.now.Load()-before) * time.Millisecond; got < test.expires {
@@ -74,14 +76,14 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 // waiting for a write.
 func TestCheckEndsIdleTime(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServerWith(t, anyPort, oneIssuerConfig(24*time.Hour))
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		awaitIdle(t, c)
 
-		c.Check(claimsWith(t, `"sub":"7","iat":$NOW`))
-		waitFor(t, c, "the end of the idle time", func() bool { return !c.idle.Load() })
-		waitFor(t, c, "a report", func() bool { return s.node.Report().Seen != nil })
+		c.Check(rig.ClaimsWith(t, `"sub":"7","iat":$NOW`))
+		WaitFor(t, c, "the end of the idle time", func() bool { return !c.idle.Load() })
+		WaitFor(t, c, "a report", func() bool { return s.Node.Report().Seen != nil })
 		awaitIdle(t, c)
 	})
 }
@@ -90,18 +92,18 @@ func TestCheckEndsIdleTime(t *testing.T) {
 // early.
 func TestExpiryTimeFollowsNode(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		clk := &shiftedMonoClock{Clock: testClock()}
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}, clock: clk})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		clk := &rig.ShiftedMonoClock{Clock: rig.Clock()}
+		c := OpenReadyWith(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}}, clientapi.Hooks{Clock: clk})
 		if ahead := c.now.Load() - time.Now().UnixMilli(); ahead > 0 {
 			t.Errorf("the replica's time is %d ms ahead of the node's, want at most 0", ahead)
 		}
 
 		// The node's next answers correct a monotonic clock that has run fast.
-		clk.offset.Store(int64(time.Hour))
+		clk.Offset.Store(int64(time.Hour))
 		c.leaveIdle()
 		since := time.Now().UnixMilli()
-		waitFor(t, c, "the node's time", func() bool {
+		WaitFor(t, c, "the node's time", func() bool {
 			now := c.now.Load()
 			return since <= now && now <= time.Now().UnixMilli()
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/wire"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -48,11 +49,11 @@ func errorOf[T any](_ T, err error) error { return err }
 func testCallsWithTokens(t *testing.T, secret string, wrap func(http.RoundTripper) http.RoundTripper) {
 	for name, tt := range callsWithTokens {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
-				c := openWrapped(t, Config{Addrs: []string{newServer(t, anyPort).addr}}, wrap)
+			rig.InVirtualTime(t, func(t *testing.T) {
+				c := OpenWrapped(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}}, wrap)
 				tokens := map[rune]string{}
 				for _, letter := range "aro" {
-					tokens[letter] = signToken(t, secret, jwt.MapClaims{"jti": "7c9e6679742540de" + string(letter)})
+					tokens[letter] = rig.SignToken(t, secret, jwt.MapClaims{"jti": "7c9e6679742540de" + string(letter)})
 				}
 
 				a, r := tokens['a'], tokens['r']
@@ -80,10 +81,10 @@ func TestVerifiedTokensNeedNoKeyAtTheNode(t *testing.T) {
 // Verified counts only for the tokens that it names.
 func TestVerifiedCoversNoOtherToken(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openReady(t, Config{Addrs: []string{newServer(t, anyPort).addr}})
-		good := signToken(t, "the application's secret", jwt.MapClaims{"jti": "7c9e6679742540de"})
-		forged := signToken(t, "a guess", jwt.MapClaims{"jti": "944be07fc1f90ae7"})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
+		good := rig.SignToken(t, "the application's secret", jwt.MapClaims{"jti": "7c9e6679742540de"})
+		forged := rig.SignToken(t, "a guess", jwt.MapClaims{"jti": "944be07fc1f90ae7"})
 
 		errs := []error{
 			errorOf(c.Logout(t.Context(), forged, Verified(good))),
@@ -96,8 +97,8 @@ func TestVerifiedCoversNoOtherToken(t *testing.T) {
 				t.Errorf("call %d with a forged token = %v, want invalid_argument", i, err)
 			}
 		}
-		wantStatus(t, c, "7c9e6679742540de", revocation.Revoked)
-		wantStatus(t, c, "944be07fc1f90ae7", revocation.Active)
+		WantStatus(t, c, "7c9e6679742540de", revocation.Revoked)
+		WantStatus(t, c, "944be07fc1f90ae7", revocation.Active)
 	})
 }
 

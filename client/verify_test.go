@@ -6,24 +6,25 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // clears checks a token by its summary, as a verifier does for a token in its cache.
 func clears(c *Client, claims *revocation.Claims, f clientapi.Freshness) revocation.Verdict {
 	c.reports.sampler.Offer(claims) // Clears declines a kind of token that has not been sampled
-	host := InsideHost(c)
+	host := HostOf(c)
 	return host.Clears(host.Summarize(claims, revocation.Summary{}), f)
 }
 
 // A summary does not clear a revoked token, even in Filter mode, where the table lacks the record.
 func TestSummaryDoesNotClearRevokedToken(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		s := newServer(t, anyPort)
-		s.revoke(t, denyOldTokens(t, 0, 1)...)
-		c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode})
+		s := rig.NewServer(t, rig.AnyPort)
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode})
 		stopReplication(c)
 
-		if v := clears(c, aliceClaims(t, "old0"), clientapi.Freshness{}); v.Status == revocation.Active {
+		if v := clears(c, rig.AliceClaims(t, "old0"), clientapi.Freshness{}); v.Status == revocation.Active {
 			t.Error("Clears(revoked token) = Active, want another verdict")
 		}
 	})
@@ -32,18 +33,19 @@ func TestSummaryDoesNotClearRevokedToken(t *testing.T) {
 // Limited is true only once a node has said that tokens have a maximum lifetime.
 func TestLimitedFollowsNodesPolicy(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c := unopenedClient(t, Config{})
 		if err := c.initPlaceholder(); err != nil {
 			t.Fatalf("initPlaceholder: %v", err)
 		}
-		if InsideHost(c).Limited("i") {
+		if HostOf(c).Limited("i") {
 			t.Error("Limited without a node = true, want false")
 		}
 
 		for lifetime, want := range map[time.Duration]bool{time.Hour: true, revocation.Unlimited: false} {
-			c := openReady(t, Config{Addrs: []string{newServerWith(t, anyPort, oneIssuerConfig(lifetime)).addr}})
-			if got := InsideHost(c).Limited("i"); got != want {
+			s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(lifetime))
+			c := OpenReady(t, Config{Addrs: []string{s.Addr}})
+			if got := HostOf(c).Limited("i"); got != want {
 				t.Errorf("Limited with the lifetime %s = %t, want %t", lifetime, got, want)
 			}
 		}
@@ -57,7 +59,7 @@ func TestUserClaimWithoutANodeComesFromConfig(t *testing.T) {
 		if err := c.initPlaceholder(); err != nil {
 			t.Fatalf("initPlaceholder: %v", err)
 		}
-		if got, known := InsideHost(c).UserClaim("i"); got != claim || known != want {
+		if got, known := HostOf(c).UserClaim("i"); got != claim || known != want {
 			t.Errorf("UserClaim = %q, %t, want %q, %t", got, known, claim, want)
 		}
 	}

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/logtest"
+	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
@@ -58,62 +60,63 @@ func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T) {
-				s := newServer(t, anyPort)
+			rig.InVirtualTime(t, func(t *testing.T) {
+				s := rig.NewServer(t, rig.AnyPort)
 				expires := time.Now().Add(time.Hour).UnixMilli()
-				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
-				c := openReady(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+				s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
+				c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: 10 * time.Second})
 
 				// A token that is already revoked gets its callback at once. waitFor takes the total of callbacks so
 				// far.
 				k := newCallbackCounter()
-				c.OnRevoked(userClaims(t, "zoe", "dead"), k.callback("dead"))
+				c.OnRevoked(rig.UserClaims(t, "zoe", "dead"), k.callback("dead"))
 				k.waitFor(t, 1)
 
 				// Register three tokens each of alice, bob and carol, and one that is stopped again.
 				for _, u := range []string{"alice", "bob", "carol"} {
 					for i := range 3 {
-						c.OnRevoked(userClaims(t, u, fmt.Sprint(u, i)), k.callback(fmt.Sprint(u, i)))
+						c.OnRevoked(rig.UserClaims(t, u, fmt.Sprint(u, i)), k.callback(fmt.Sprint(u, i)))
 					}
 				}
-				stop := c.OnRevoked(userClaims(t, "alice", "gone"), k.callback("gone"))
+				stop := c.OnRevoked(rig.UserClaims(t, "alice", "gone"), k.callback("gone"))
 				stop()
 				stop() // a second call does nothing
 
 				// A token id, by which the registrations are indexed already: bob1.
-				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,jti=bob1"), ExpiresAt: expires})
+				s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti=bob1"), ExpiresAt: expires})
 				k.waitFor(t, 2)
 
 				// A user, by which nothing is indexed yet: alice0 to alice2.
-				s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+				s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=alice")})
 				k.waitFor(t, 5)
 
 				// An element of an array: bob0.
-				s.revoke(t, revocation.Request{
-					Match: parseMatch(t, "iss=i,aud=for-bob0"), IssuedBefore: time.Now().UnixMilli(),
+				s.Revoke(t, revocation.Request{
+					Match: rig.ParseMatch(t, "iss=i,aud=for-bob0"), IssuedBefore: time.Now().UnixMilli(),
 				})
 				k.waitFor(t, 6)
 
 				// A user, with an exemption for carol2: carol0 and carol1.
-				s.revoke(t, revocation.Request{
-					Match: parseMatch(t, "iss=i,sub=carol"), Keep: []revocation.Match{parseMatch(t, "jti=carol2")},
+				s.Revoke(t, revocation.Request{
+					Match: rig.ParseMatch(t, "iss=i,sub=carol"),
+					Keep:  []revocation.Match{rig.ParseMatch(t, "jti=carol2")},
 				})
 				k.waitFor(t, 8)
 
 				// A cutoff from before the tokens, and an unblock, revoke nothing.
-				bob := parseMatch(t, "iss=i,sub=bob")
-				s.revoke(t, revocation.Request{Match: bob, IssuedBefore: time.Now().UnixMilli() - 3_600_000})
-				s.revoke(t, revocation.Request{Action: revocation.Unblock, Match: bob})
-				waitCaughtUp(t, c, s)
+				bob := rig.ParseMatch(t, "iss=i,sub=bob")
+				s.Revoke(t, revocation.Request{Match: bob, IssuedBefore: time.Now().UnixMilli() - 3_600_000})
+				s.Revoke(t, revocation.Request{Action: revocation.Unblock, Match: bob})
+				WaitCaughtUp(t, c, s)
 				if k.count("carol2") != 0 || k.count("bob2") != 0 {
 					t.Errorf("the callbacks so far are %v, want none for carol2 and bob2", k.byName)
 				}
 
 				// A block revokes bob2, and a cutoff for the whole issuer carol2.
-				s.revoke(t, revocation.Request{Action: revocation.Block, Match: bob, ExpiresAt: expires})
+				s.Revoke(t, revocation.Request{Action: revocation.Block, Match: bob, ExpiresAt: expires})
 				k.waitFor(t, 9)
-				s.revoke(t, revocation.Request{
-					Match: parseMatch(t, "iss=i"), IssuedBefore: time.Now().UnixMilli() + 1000,
+				s.Revoke(t, revocation.Request{
+					Match: rig.ParseMatch(t, "iss=i"), IssuedBefore: time.Now().UnixMilli() + 1000,
 				})
 				k.waitFor(t, 10)
 
@@ -137,9 +140,9 @@ func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {
 // callback, and none gets two.
 func TestOnRevokedCallsBackOnceUnderConcurrency(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		// Four goroutines register n tokens, and stop half of the registrations at once.
 		const n = 400
@@ -149,7 +152,7 @@ func TestOnRevokedCallsBackOnceUnderConcurrency(t *testing.T) {
 		for w := range 4 {
 			wg.Go(func() {
 				for i := w; i < n; i += 4 {
-					token := userClaims(t, "alice", fmt.Sprint("r", i))
+					token := rig.UserClaims(t, "alice", fmt.Sprint("r", i))
 					stop := c.OnRevoked(token, func(revocation.Verdict) { called[i].Add(1) })
 					if i%8 >= 4 {
 						stop()
@@ -162,10 +165,10 @@ func TestOnRevokedCallsBackOnceUnderConcurrency(t *testing.T) {
 		// Meanwhile revoke half of the tokens by id. Afterwards revoke all of them by their user.
 		for i := range n / 2 {
 			expires := time.Now().Add(time.Hour).UnixMilli()
-			s.revoke(t, revocation.Request{Match: parseMatch(t, fmt.Sprint("iss=i,jti=r", i)), ExpiresAt: expires})
+			s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, fmt.Sprint("iss=i,jti=r", i)), ExpiresAt: expires})
 		}
 		wg.Wait()
-		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+		s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=alice")})
 
 		deadline := time.Now().Add(20 * time.Second)
 		for i := range n {
@@ -183,14 +186,14 @@ func TestOnRevokedCallsBackOnceUnderConcurrency(t *testing.T) {
 // those return.
 func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		release := make(chan struct{})
 		var running, most atomic.Int32
 		for i := range 3 * maxCallbacks {
-			c.OnRevoked(userClaims(t, "alice", fmt.Sprint("s", i)), func(revocation.Verdict) {
+			c.OnRevoked(rig.UserClaims(t, "alice", fmt.Sprint("s", i)), func(revocation.Verdict) {
 				if n := running.Add(1); n > most.Load() {
 					most.Store(n)
 				}
@@ -200,9 +203,9 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 		}
 
 		// Trigger the callbacks. Further records must arrive while they block.
-		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
-		s.revoke(t, denyOldTokens(t, 0, 2000)...)
-		waitCaughtUp(t, c, s)
+		s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=alice")})
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 2000)...)
+		WaitCaughtUp(t, c, s)
 
 		close(release)
 		wait.For(t, 20*time.Second, "no registration is left", func() bool { return c.watch.count.Load() == 0 })
@@ -217,17 +220,17 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 // [revocation.Record.IsPart]), but the callback must still run.
 func TestOnRevokedFiresWhenLateLogoutEndsExemption(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		ann := parseMatch(t, "iss=i,sub=ann")
-		s.revoke(t, revocation.Request{Match: ann, Keep: []revocation.Match{parseMatch(t, "jti=kept")}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		ann := rig.ParseMatch(t, "iss=i,sub=ann")
+		s.Revoke(t, revocation.Request{Match: ann, Keep: []revocation.Match{rig.ParseMatch(t, "jti=kept")}})
 
-		c, k := openReady(t, Config{Addrs: []string{s.addr}}), newCallbackCounter()
-		c.OnRevoked(userClaims(t, "ann", "kept"), k.callback("kept"))
-		c.OnRevoked(userClaims(t, "ann", "other"), k.callback("other"))
+		c, k := OpenReady(t, Config{Addrs: []string{s.Addr}}), newCallbackCounter()
+		c.OnRevoked(rig.UserClaims(t, "ann", "kept"), k.callback("kept"))
+		c.OnRevoked(rig.UserClaims(t, "ann", "other"), k.callback("other"))
 		k.waitFor(t, 1) // only "other"
 
-		s.revoke(t, revocation.Request{Match: ann, IssuedBefore: time.Now().UnixMilli() - 5000})
+		s.Revoke(t, revocation.Request{Match: ann, IssuedBefore: time.Now().UnixMilli() - 5000})
 		k.waitFor(t, 2)
 	})
 }
@@ -236,9 +239,9 @@ func TestOnRevokedFiresWhenLateLogoutEndsExemption(t *testing.T) {
 // track of, so its connection must not stay open.
 func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, log, k := newServer(t, anyPort), new(logtest.Buffer), newCallbackCounter()
-		c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, log, k := rig.NewServer(t, rig.AnyPort), new(logtest.Buffer), newCallbackCounter()
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Logger: rig.LoggerTo(log)})
 
 		c.OnRevoked(nil, k.callback("first"))
 		c.OnRevoked(nil, k.callback("second"))
@@ -260,13 +263,13 @@ func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 // may run at once. Each panic is logged without its value, which may quote a token.
 func TestOnRevokedSurvivesPanicAndGoexit(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, log, k := newServer(t, anyPort), new(logtest.Buffer), newCallbackCounter()
-		c := openReady(t, Config{Addrs: []string{s.addr}, Logger: loggerTo(log)})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, log, k := rig.NewServer(t, rig.AnyPort), new(logtest.Buffer), newCallbackCounter()
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Logger: rig.LoggerTo(log)})
 		const n = 2 * maxCallbacks
 		for i := range n {
 			for how, end := range map[string]func(){"panic": func() { panic("canary") }, "exit": runtime.Goexit} {
-				c.OnRevoked(aliceClaims(t, "one"), func(v revocation.Verdict) {
+				c.OnRevoked(rig.AliceClaims(t, "one"), func(v revocation.Verdict) {
 					k.callback(fmt.Sprint(how, i))(v)
 					end()
 				})
@@ -292,9 +295,9 @@ func TestOnRevokedSurvivesPanicAndGoexit(t *testing.T) {
 // No record arrives for a token that the filter covers. So OnRevoked repeats its check until a fresh node has answered.
 func TestOnRevokedRepeatsUnansweredCheck(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
+	rig.InVirtualTime(t, func(t *testing.T) {
 		c, k := openWithForgedLookups(t, time.Minute, time.Minute), newCallbackCounter()
-		c.OnRevoked(aliceClaims(t, "old0"), k.callback("old0"))
+		c.OnRevoked(rig.AliceClaims(t, "old0"), k.callback("old0"))
 		k.waitFor(t, 1)
 	})
 }
@@ -302,14 +305,15 @@ func TestOnRevokedRepeatsUnansweredCheck(t *testing.T) {
 // A registration from before the first contact with a node gets its callback, even if the record comes in a filter.
 func TestOnRevokedWorksBeforeFirstContact(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		s, k := newServer(t, anyPort), newCallbackCounter()
-		s.revoke(t, denyOldTokens(t, 0, 1)...)
-		n := &network{to: s.addr}
-		n.down.Store(oneAddress[0], true)
-		c := openWithoutWaiting(t, Config{Addrs: oneAddress, Dial: n.dial, Mode: mode, OnUnknown: Allow()}, nil)
+		s, k := rig.NewServer(t, rig.AnyPort), newCallbackCounter()
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+		n := &rig.Network{To: s.Addr}
+		n.Down.Store(rig.OneAddress[0], true)
+		c := OpenWithoutWaiting(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, Mode: mode, OnUnknown: Allow()},
+			clientapi.Hooks{})
 
-		c.OnRevoked(aliceClaims(t, "old0"), k.callback("old0"))
-		n.down.Clear()
+		c.OnRevoked(rig.AliceClaims(t, "old0"), k.callback("old0"))
+		n.Down.Clear()
 		k.waitFor(t, 1)
 	})
 }
@@ -317,18 +321,18 @@ func TestOnRevokedWorksBeforeFirstContact(t *testing.T) {
 // A revocation reaches its registrations even if the index has no room for its claim names.
 func TestOnRevokedWorksWithFullIndex(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s, k := newServer(t, anyPort), newCallbackCounter()
-		s.revoke(t, denyOldTokens(t, 0, 1)...)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s, k := rig.NewServer(t, rig.AnyPort), newCallbackCounter()
+		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		for i := range watchBatch + 1 {
-			c.OnRevoked(aliceClaims(t, fmt.Sprint(i)), k.callback(fmt.Sprint(i)))
+			c.OnRevoked(rig.AliceClaims(t, fmt.Sprint(i)), k.callback(fmt.Sprint(i)))
 		}
 
 		c.watch.mu.Lock()
 		c.watch.lists = slices.Repeat(c.watch.lists, maxLists)
 		c.watch.mu.Unlock()
-		s.revoke(t, revocation.Request{Match: parseMatch(t, "iss=i,sub=alice")})
+		s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=alice")})
 		k.waitFor(t, watchBatch+1)
 	})
 }

@@ -15,15 +15,16 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // RevokeWho, BlockWho and UnblockWho find a user whose id is in user_id instead of sub. The client's checks see each
 // write as soon as it returns.
 func TestWhoFindsUserOutsideSub(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		// token returns a token that was issued age ago. A negative age stands for a later login.
 		token := func(user string, age time.Duration) *revocation.Claims {
@@ -68,9 +69,9 @@ func TestWhoFindsUserOutsideSub(t *testing.T) {
 // Replication does not carry changes of the policy, so a connected client polls for them.
 func TestClientPollsForPolicyChanges(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}, policyInterval: 10 * time.Millisecond})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}, policyInterval: 10 * time.Millisecond})
 
 		// A token that lives for 10 hours is Unknown if the policy's maximum lifetime is shorter.
 		now := time.Now()
@@ -85,11 +86,11 @@ func TestClientPollsForPolicyChanges(t *testing.T) {
 			want     revocation.Status
 		}{{time.Hour, revocation.Unknown}, {24 * time.Hour, revocation.Active}} {
 			policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: step.lifetime}}
-			if err := s.node.SetPolicy(t.Context(), policy); err != nil {
+			if err := s.Node.SetPolicy(t.Context(), policy); err != nil {
 				t.Fatalf("SetPolicy: %v", err)
 			}
 			what := fmt.Sprintf("the verdict %s with a maximum lifetime of %s", step.want, step.lifetime)
-			waitWithin(t, c, 20*time.Second, what, func() bool { return c.Check(long).Status == step.want })
+			WaitWithin(t, c, 20*time.Second, what, func() bool { return c.Check(long).Status == step.want })
 		}
 	})
 }
@@ -98,9 +99,9 @@ func TestClientPollsForPolicyChanges(t *testing.T) {
 // agrees to the effect that the node describes.
 func TestBroadWritesNeedConfirmation(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openReady(t, Config{Addrs: []string{s.addr}})
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		// Without a callback, or with one that declines, nothing is written.
 		if _, err := c.Revoke(t.Context(), Match{}); connect.CodeOf(err) != connect.CodeFailedPrecondition {
@@ -116,7 +117,7 @@ func TestBroadWritesNeedConfirmation(t *testing.T) {
 		if connect.CodeOf(err) != connect.CodeFailedPrecondition {
 			t.Errorf("Block(issuer) with a declining Confirm = %v, want FailedPrecondition", err)
 		}
-		if n := s.node.Status().Table.Items; n != 0 {
+		if n := s.Node.Status().Table.Items; n != 0 {
 			t.Errorf("the node has %d records after unconfirmed writes, want 0", n)
 		}
 
@@ -223,17 +224,17 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 			"exact": issuer, "no slash": "https://id.example", "pasted": ` "` + issuer + "\"\n",
 		} {
 			t.Run(test.name+"/"+form, func(t *testing.T) {
-				inVirtualTime(t, func(t *testing.T) {
-					s := newServer(t, anyPort)
-					openReady(t, Config{Addrs: []string{s.addr}}) // waits until the node is ready
+				rig.InVirtualTime(t, func(t *testing.T) {
+					s := rig.NewServer(t, rig.AnyPort)
+					OpenReady(t, Config{Addrs: []string{s.Addr}}) // waits until the node is ready
 					policy := revocation.Policy{
 						Issuers: map[string]revocation.Settings{issuer: {SessionClaim: "family", Skew: test.skew}},
 					}
-					if err := s.node.SetPolicy(t.Context(), policy); err != nil {
+					if err := s.Node.SetPolicy(t.Context(), policy); err != nil {
 						t.Fatalf("SetPolicy: %v", err)
 					}
 					transport := dropWrite("read")
-					c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, transport.wrap)
+					c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, MinBackoff: time.Millisecond}, transport.wrap)
 
 					iat := time.Now().Add(test.issued).Unix()
 					if err := test.revoke(t.Context(), c, written); err != nil {
@@ -261,9 +262,9 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 // were issued before that item was produced.
 func TestRetriedChunkCoversTokensIssuedBeforeLateItem(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		c := openWrapped(t, Config{Addrs: []string{newServer(t, anyPort).addr}}, dropWrite("read").wrap)
-		token := aliceClaims(t, "t")
+	rig.InVirtualTime(t, func(t *testing.T) {
+		c := OpenWrapped(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}}, dropWrite("read").wrap)
+		token := rig.AliceClaims(t, "t")
 
 		_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 			if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
@@ -282,13 +283,13 @@ func TestRetriedChunkCoversTokensIssuedBeforeLateItem(t *testing.T) {
 // client's.
 func TestRetryAfterFailedDialUsesNodesPolicy(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		s := newServer(t, anyPort)
-		c := openWrapped(t, Config{Addrs: []string{s.addr}}, dropWrite("dial").wrap)
+	rig.InVirtualTime(t, func(t *testing.T) {
+		s := rig.NewServer(t, rig.AnyPort)
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}}, dropWrite("dial").wrap)
 
 		// Only the node knows that family names a session, which is denied for good and so has no UsableAfter.
 		policy := revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}
-		if err := s.node.SetPolicy(t.Context(), policy); err != nil {
+		if err := s.Node.SetPolicy(t.Context(), policy); err != nil {
 			t.Fatalf("SetPolicy: %v", err)
 		}
 		if r, err := c.Revoke(t.Context(), Match{"iss": "i", "family": "7"}); err != nil || !r.UsableAfter.IsZero() {

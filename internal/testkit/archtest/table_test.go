@@ -7,7 +7,7 @@ var edge = []string{
 }
 
 // testSupport has the packages that count as tests, whatever their files are called.
-var testSupport = []string{"test/", "internal/testkit/apitest"}
+var testSupport = []string{"test/", "internal/testkit/apitest", "internal/testkit/rig"}
 
 // imports has a row for each other package: what it may import of this module. Tests may import anything.
 var imports = map[string]string{

@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // A follower implements [service.Replica] by delegating to its current replica. Until the first node has been reached
@@ -96,7 +97,7 @@ func (f *follower) nodes() clientapi.Nodes {
 
 func clientFreshness(f service.Freshness) clientapi.Freshness {
 	return clientapi.Freshness{
-		All: f.Freshness == node.FreshnessAll, Any: f.Freshness == node.FreshnessAny, MaxStaleness: f.MaxStaleness,
+		All: f.Freshness == view.All, Any: f.Freshness == view.Any, MaxStaleness: f.MaxStaleness,
 		Synthetic: f.Synthetic,
 	}
 }

@@ -2,43 +2,20 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// Freshness says with how many voters the node must have synced recently for a check to answer Active. A single node is
-// the only voter.
-type Freshness uint8
-
-// The freshness levels.
-const (
-	FreshnessDefault Freshness = iota // the same as FreshnessQuorum
-	FreshnessAny                      // none: the node may be stale
-	FreshnessQuorum                   // a majority of the voters
-	FreshnessAll                      // all voters
-	// FreshnessNow makes the check begin with a quorum read: see [Node.ReadNow]. If that fails, a token that would be
-	// Active is Unknown with the cause [revocation.CauseStale].
-	FreshnessNow
-)
-
-// CheckOptions set the consistency that a check requires.
-type CheckOptions struct {
-	Freshness    Freshness     // with how many voters the node must have synced
-	MaxStaleness time.Duration // how long ago that sync may be; 0: Config.MaxStaleness
-	// Synthetic says that the claims do not come from a real token, so the node must not sample them for its warnings
-	// and dry runs.
-	Synthetic bool
-}
-
 // Check reports whether a token is revoked, with the default freshness. c must hold verified claims. Check does not
 // block and allocates nothing.
-func (n *Node) Check(c *revocation.Claims) revocation.Verdict { return n.CheckFresh(c, CheckOptions{}) }
+func (n *Node) Check(c *revocation.Claims) revocation.Verdict {
+	return n.CheckFresh(c, view.CheckOptions{})
+}
 
-// CheckFresh is Check with options. It waits only with [FreshnessNow].
-func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Verdict) {
-	if o.Freshness == FreshnessNow {
+// CheckFresh is Check with options. It waits only with [view.Now].
+func (n *Node) CheckFresh(c *revocation.Claims, o view.CheckOptions) (v revocation.Verdict) {
+	if o.Freshness == view.Now {
 		return n.CheckAfter(context.Background(), c, o, nil)
 	}
 	f := n.freshness.Load() // loaded first, so that the table is at least as fresh as f says
@@ -63,7 +40,7 @@ func (n *Node) Begin(c *revocation.Claims, p *revocation.Pending) {
 func (n *Node) End(p *revocation.Pending) revocation.Verdict {
 	f, _ := p.Mark.(*view.Freshness)
 	v := p.End()
-	n.applyStaleness(&v, f, CheckOptions{})
+	n.applyStaleness(&v, f, view.CheckOptions{})
 	return v
 }
 
@@ -71,13 +48,13 @@ func (n *Node) End(p *revocation.Pending) revocation.Verdict {
 func (n *Node) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	f := n.freshness.Load()
 	v, steps := n.table.Explain(c, n.now.Load())
-	n.applyStaleness(&v, f, CheckOptions{})
+	n.applyStaleness(&v, f, view.CheckOptions{})
 	return v, steps
 }
 
 // applyStaleness turns Active into Unknown if the node has not caught up or is too stale. Revoked stays Revoked. f must
 // have been loaded before the table was read.
-func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o CheckOptions) {
+func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o view.CheckOptions) {
 	if !n.caughtUp.Load() {
 		view.NotReady(v)
 	} else if f != nil { // a single node is never stale
@@ -85,6 +62,6 @@ func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o CheckO
 		if limit == 0 {
 			limit = n.cfg.MaxStaleness
 		}
-		f.Judge(v, n.elapsedClock, o.Freshness == FreshnessAll, o.Freshness == FreshnessAny, limit)
+		f.Judge(v, n.elapsedClock, o.Freshness == view.All, o.Freshness == view.Any, limit)
 	}
 }

@@ -16,12 +16,12 @@ import (
 // After that the verdict is Unknown, with the cause [revocation.CauseAfter]. If c is denied by its id, it is Revoked
 // without waiting. Consistency tokens that this cluster did not issue are ignored.
 func (n *Node) CheckAfter(
-	ctx context.Context, c *revocation.Claims, o CheckOptions, after []string,
+	ctx context.Context, c *revocation.Claims, o view.CheckOptions, after []string,
 ) revocation.Verdict {
-	if o.Freshness == FreshnessNow {
+	if o.Freshness == view.Now {
 		// The quorum read takes the place of the limit on staleness. If it fails, AfterRead turns Active into Unknown.
 		err := n.ReadNow(ctx)
-		return view.AfterRead(n.CheckAfter(ctx, c, CheckOptions{Freshness: FreshnessAny}, after), err == nil)
+		return view.AfterRead(n.CheckAfter(ctx, c, view.CheckOptions{Freshness: view.Any}, after), err == nil)
 	}
 	if len(after) == 0 {
 		return n.CheckFresh(c, o)

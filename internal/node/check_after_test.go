@@ -11,6 +11,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // revokeLocally revokes a jti on n without waiting for other nodes, and returns the consistency token of the write.
@@ -30,7 +31,7 @@ func wantCheckAfter(
 	t *testing.T, n *Node, jti string, now time.Time, want revocation.Status, cause revocation.Cause, after ...string,
 ) {
 	t.Helper()
-	v := n.CheckAfter(t.Context(), claimsAt(t, now, jti), CheckOptions{}, after)
+	v := n.CheckAfter(t.Context(), claimsAt(t, now, jti), view.CheckOptions{}, after)
 	if v.Status != want || v.Cause != cause {
 		t.Errorf("CheckAfter(%s) on %s = %s (%s), want %s (%s)", jti, n.cfg.Name, v.Status, v.Cause, want, cause)
 	}
@@ -130,7 +131,7 @@ func TestMissingWriteIsReportedBeforeStaleness(t *testing.T) {
 		m.cutLink["ab"]()
 		m.cutLink["ac"]()
 		after := []string{revokeLocally(t, m.nodes["b"], "secret", now)}
-		strict := CheckOptions{MaxStaleness: 100 * time.Millisecond}
+		strict := view.CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "secret")
 		m.waitUntil("a is stale", func() bool { return a.CheckFresh(c, strict).Cause == revocation.CauseStale })
 
@@ -341,7 +342,7 @@ func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 		k := &kinds[i]
 		k.afters = [][]string{write(k.write...), write(k.write...)} // the table may cover the second one
 		for _, after := range k.afters {
-			if v := b.CheckAfter(canceled, k.claims, CheckOptions{}, after); v.Cause != revocation.CauseAfter {
+			if v := b.CheckAfter(canceled, k.claims, view.CheckOptions{}, after); v.Cause != revocation.CauseAfter {
 				t.Errorf("CheckAfter(%s) without the write = %s (%s), want CauseAfter", k.user, v.Status, v.Cause)
 			}
 		}
@@ -352,7 +353,7 @@ func TestCheckAfterCoversEveryKindOfWrite(t *testing.T) {
 	for _, k := range kinds {
 		m.waitUntil("b has the write", func() bool { return b.Holds(t.Context(), k.afters[1]) })
 		for _, after := range k.afters {
-			if v := b.CheckAfter(t.Context(), k.claims, CheckOptions{}, after); v.Status != k.want {
+			if v := b.CheckAfter(t.Context(), k.claims, view.CheckOptions{}, after); v.Status != k.want {
 				t.Errorf("CheckAfter(%s) with the write = %s (%s), want %s", k.user, v.Status, v.Cause, k.want)
 			}
 		}

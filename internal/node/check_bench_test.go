@@ -8,6 +8,7 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/ttlstore"
 )
 
@@ -65,7 +66,7 @@ func BenchmarkCheckAfter(b *testing.B) {
 		b.Run(tt.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if v := n.CheckAfter(b.Context(), c, CheckOptions{}, tt.after); v.Status != revocation.Active {
+				if v := n.CheckAfter(b.Context(), c, view.CheckOptions{}, tt.after); v.Status != revocation.Active {
 					b.Fatalf("CheckAfter = %+v, want Active", v)
 				}
 			}

@@ -55,7 +55,7 @@ type ClusterConfig struct {
 	// removes the file once it has joined one.
 	LostFile string
 	// StartAlone makes the node ready after a start without catching up with a peer. It may then lack acknowledged
-	// revocations, so a check with [FreshnessAny] can report a revoked token as active. Other checks are Unknown until
+	// revocations, so a check with [view.Any] can report a revoked token as active. Other checks are Unknown until
 	// a quorum is reachable.
 	StartAlone bool
 	// AutoVoters promotes nodes to voters automatically once they have caught up. It is for development.

@@ -14,6 +14,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // newVotingMesh starts linked nodes with disks, and waits until the first voterCount of them have made themselves the
@@ -238,7 +239,7 @@ func TestWipedVoterMustCatchUpBeforeVoting(t *testing.T) {
 		m.link("b", "c")
 		m.waitUntil("c has caught up with b", func() bool { return c.caughtUp.Load() })
 		lost := claimsAt(t, time.Now(), "lost")
-		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
+		fresh := view.CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		m.waitUntil("the revocation is older than the allowed staleness", func() bool {
 			return time.Since(acked) > fresh.MaxStaleness
 		})

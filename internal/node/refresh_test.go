@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/ttlstore"
 )
 
@@ -211,7 +212,7 @@ func (m *rotationCluster) write(name string, r revocation.Request) {
 func (m *rotationCluster) check(name, payload string, want revocation.Status) {
 	m.t.Helper()
 	defer m.runClock()()
-	if v := m.nodes[name].CheckFresh(claimsOf(m.t, payload), CheckOptions{Freshness: FreshnessNow}); v.Status != want {
+	if v := m.nodes[name].CheckFresh(claimsOf(m.t, payload), view.CheckOptions{Freshness: view.Now}); v.Status != want {
 		m.t.Fatalf("CheckFresh on %s = %s (%s), want %s", name, v.Status, v.Cause, want)
 	}
 }
@@ -434,7 +435,7 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 	},
 }
 
-// On a node that is partitioned from the majority, ReadNow fails, and a check with FreshnessNow answers Unknown.
+// On a node that is partitioned from the majority, ReadNow fails, and a check with view.Now answers Unknown.
 func TestQuorumReadFailsWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	m := newRotationCluster(t)
@@ -445,9 +446,9 @@ func TestQuorumReadFailsWithoutAMajority(t *testing.T) {
 	if err := m.node("c").ReadNow(ctx); !errors.Is(err, ErrNoMajority) {
 		t.Errorf("ReadNow = %v, want ErrNoMajority", err)
 	}
-	v := m.node("c").CheckAfter(ctx, claimsOf(t, m.login("s")), CheckOptions{Freshness: FreshnessNow}, nil)
+	v := m.node("c").CheckAfter(ctx, claimsOf(t, m.login("s")), view.CheckOptions{Freshness: view.Now}, nil)
 	if v.Status != revocation.Unknown || v.Cause != revocation.CauseStale {
-		t.Errorf("CheckAfter(FreshnessNow) = %+v, want Unknown with CauseStale", v)
+		t.Errorf("CheckAfter(view.Now) = %+v, want Unknown with CauseStale", v)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
@@ -46,7 +47,7 @@ func TestWriteAckedByAllIsInForceEverywhere(t *testing.T) {
 			}
 
 			for _, name := range m.names {
-				v := m.nodes[name].CheckFresh(claimsAt(t, now, "x"), CheckOptions{Freshness: FreshnessAll})
+				v := m.nodes[name].CheckFresh(claimsAt(t, now, "x"), view.CheckOptions{Freshness: view.All})
 				if v.Status != revocation.Active {
 					t.Fatalf("CheckFresh(another token) at %s = %+v, want active", name, v)
 				}
@@ -81,7 +82,7 @@ func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 		if receipt.Ack != AckLocal || len(receipt.Unconfirmed) != 2 {
 			t.Fatalf("receipt = %+v, want AckLocal with 2 unconfirmed nodes", receipt)
 		}
-		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
+		fresh := view.CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "other")
 		m.waitUntil("a is stale", func() bool {
 			return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale

@@ -8,6 +8,7 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // recentTokenOf returns the claims of a token of issuer i for this user. By n's clock it was issued a second ago, and
@@ -31,7 +32,7 @@ func nodeAfterTenChecks(t *testing.T) (n *Node, blockAlice revocation.Request) {
 	t.Helper()
 	n = testNode(t, Config{})
 	for i := range 10 {
-		n.CheckFresh(recentTokenOf(t, n, []string{"alice", "bob"}[i%2]), CheckOptions{})
+		n.CheckFresh(recentTokenOf(t, n, []string{"alice", "bob"}[i%2]), view.CheckOptions{})
 	}
 	return n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
 }
@@ -171,7 +172,7 @@ func TestBusyNodeSamplesFewChecks(t *testing.T) {
 	n := testNode(t, Config{})
 	c := new(revocation.Claims)
 	c.SetIssuedAt(n.Now())
-	if a := testing.AllocsPerRun(1000, func() { n.CheckFresh(c, CheckOptions{}) }); a != 0 {
+	if a := testing.AllocsPerRun(1000, func() { n.CheckFresh(c, view.CheckOptions{}) }); a != 0 {
 		t.Errorf("CheckFresh allocates %v times, want 0", a)
 	}
 
@@ -193,6 +194,6 @@ func BenchmarkCheckSampled(b *testing.B) {
 	c.SetExpiresAt(n.Now() + 60_000)
 	b.ReportAllocs()
 	for b.Loop() {
-		n.CheckFresh(c, CheckOptions{})
+		n.CheckFresh(c, view.CheckOptions{})
 	}
 }

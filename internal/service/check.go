@@ -138,7 +138,7 @@ func (c *Checker) parseOrVerify(ctx context.Context, req *CheckRequest, res *Che
 	// The shortcut answers Active from the verifier's cache. It neither parses the token nor waits for writes, so it
 	// serves only requests that need neither.
 	var shortcut *cacheShortcut
-	if !req.NeedsToken && len(req.After) == 0 && req.Freshness.Freshness != node.FreshnessNow {
+	if !req.NeedsToken && len(req.After) == 0 && req.Freshness.Freshness != view.Now {
 		shortcut = &cacheShortcut{req.Freshness, res}
 	}
 

@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 
-	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
 )
@@ -19,11 +18,11 @@ type FreshRead struct {
 // replica has caught up with a majority. The read takes the place of req's staleness limit, so freshRead removes that
 // limit.
 func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, caughtUp bool) {
-	if req.Freshness.Freshness != node.FreshnessNow {
+	if req.Freshness.Freshness != view.Now {
 		return false, false
 	}
 
-	req.Freshness = Freshness{Freshness: node.FreshnessAny}
+	req.Freshness = Freshness{Freshness: view.Any}
 	if req.SharedRead != nil && req.SharedRead.tried {
 		return true, req.SharedRead.caughtUp
 	}

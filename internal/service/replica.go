@@ -7,6 +7,7 @@ import (
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // Replica holds the revocations that a [Checker] looks tokens up in. It is a node, or a client that follows the nodes.
@@ -45,7 +46,7 @@ type Replica interface {
 }
 
 // Freshness limits the staleness that a check accepts.
-type Freshness = node.CheckOptions
+type Freshness = view.CheckOptions
 
 // NewNodeReplica returns the Replica for a node. c is the clock of the node.
 func NewNodeReplica(n *node.Node, c clock.Clock) Replica { return &nodeReplica{Node: n, clock: c} }

@@ -12,6 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -51,13 +52,13 @@ func Freshness(m *pb.CheckRequest) (f service.Freshness, err error) {
 	switch m.GetFreshness() {
 	case pb.Freshness_FRESHNESS_UNSPECIFIED:
 	case pb.Freshness_FRESHNESS_ANY:
-		f.Freshness = node.FreshnessAny
+		f.Freshness = view.Any
 	case pb.Freshness_FRESHNESS_QUORUM:
-		f.Freshness = node.FreshnessQuorum
+		f.Freshness = view.Quorum
 	case pb.Freshness_FRESHNESS_ALL:
-		f.Freshness = node.FreshnessAll
+		f.Freshness = view.All
 	case pb.Freshness_FRESHNESS_NOW:
-		f.Freshness = node.FreshnessNow
+		f.Freshness = view.Now
 	default:
 		return f, refusal.Bad("freshness", "out_of_range", "integer",
 			"FRESHNESS_ANY, FRESHNESS_QUORUM, FRESHNESS_ALL or FRESHNESS_NOW")

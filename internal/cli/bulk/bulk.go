@@ -277,7 +277,7 @@ func (r *chunkSender) recordResults(lines []parsedLine, totals *revokdv1.RevokeS
 				r.ignoredColumns = append(r.ignoredColumns, name)
 			}
 		}
-		r.progress.Line, r.progress.Offset = l.lineNumber, l.endOffset
+		r.progress.Line, r.progress.Offset = l.endLine, l.endOffset
 	}
 
 	r.addNotes(totals.GetNotes())

@@ -114,7 +114,9 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 		return nil, 0
 	}
 	for _, comma := range ",;\t|" {
-		names := strings.Split(line, string(comma))
+		r := newCSVReader(strings.NewReader(line), comma)
+		r.LazyQuotes = true
+		names, _ := r.Read() // with LazyQuotes, every line is valid
 		for _, name := range names {
 			if len(names) > 1 &&
 				(keyByColumnName[normalizeName(name)] != "" ||

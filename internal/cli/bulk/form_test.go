@@ -105,6 +105,23 @@ func TestEachListFormatIsDetectedAndParsed(t *testing.T) {
 			want: []string{`2 {who:{user:CN=a,OU=\b\}}`, "3 line: malformed", "4 line: malformed"},
 		},
 		{
+			name: "CSV with line breaks in quotes",
+			text: "jti,note\r\na1,\"Lost.\r\n\r\n# x\nCalled, \"\"no\"\"\nanswer\"\r\n# \"b\na2,\"x\ny\"",
+			want: []string{"2 {match:{claims:{jti:a1}}}", "8 {match:{claims:{jti:a2}}}"},
+		},
+		{
+			name: "CSV with a line break in an id", text: "user\n\"a\nb\"\nc\n",
+			want: []string{"2 user: malformed", "4 {who:{user:c}}"},
+		},
+		{
+			name: "CSV with line breaks in a legacy code page", text: "jti,note\na1,\"Zo\xeb\nCalled,\n\"\na2,\n",
+			want: []string{"2 line: malformed (text): valid UTF-8", "5 {match:{claims:{jti:a2}}}"},
+		},
+		{
+			name: "CSV with a separator in a column's name", text: "\"note, long\",jti,x\nn,a1,b\n",
+			want: []string{"2 {match:{claims:{jti:a1}}}"},
+		},
+		{
 			name: "exp that is not a time",
 			text: "jti;expires_at\na;46402.4375\nb;46402\nc;46402,4375\nd;3600\ne;1h\n" +
 				"f;01:00:00\ng;20270115\nh;1970-01-01 12:53:22\n",
@@ -154,6 +171,9 @@ func TestUnusableListIsRejected(t *testing.T) {
 		{"title", "Users that left;;\nuser;reason;\n", "Remove a title above the header"},
 		{"unknown column", "user,device\na,b\n", "column 2 is unknown"},
 		{"column that is there twice", "user,sub\na,b\n", "column 2 is unknown or occurs twice"},
+		{"quote that is not closed", "jti,note\na1,\"secret\na2,x\n", "line 2: malformed (text): a quote"},
+		{"quote that is closed too early", "jti,note\na1,\"secret\nan \"x\"\nb,c\n", "line 2: malformed (text): a quote"},
+		{"cell without end", "jti,note\na1,\"" + strings.Repeat("secret\n", MaxLine) + "\"\n", "line 2: malformed"},
 		{"array that does not end", `[{"user":"a"}`, "does not end"},
 		{"array with an error", `[{"user":"secret"},,]`, "no valid JSON"},
 		{"array and more", `[{"user":"a"}] x`, "there is more text"},

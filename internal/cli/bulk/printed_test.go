@@ -93,6 +93,20 @@ func TestTableResumesAfterAnyRow(t *testing.T) {
 	}
 }
 
+// The progress after a row of CSV with line breaks is at its last line, so that a resumed run numbers its lines right.
+func TestProgressCountsLinesWithinQuotes(t *testing.T) {
+	const text = "jti,note\na1,\"x\ny\nz\"\n"
+	in, form, err := Open(strings.NewReader(text), Plain{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	got, err := Run(t.Context(), Config{Service: new(fakeNode).client(t), Input: in, Form: form})
+	if want := (Progress{Offset: int64(len(text)), Line: 4, Revoked: 1}); err != nil || got != want {
+		t.Errorf("Run() = %+v, %v; want %+v", got, err, want)
+	}
+}
+
 // A line either yields exactly the intended id or is rejected with advice. A misread id would silently revoke nothing.
 func TestLineYieldsIntendedIDOrIsRejected(t *testing.T) {
 	const (

@@ -33,12 +33,13 @@ func (c *chunk) complete() bool { return c.full() || c.readErr != nil }
 
 // parsedLine is a line of the input, with either its request or its error.
 type parsedLine struct {
-	lineNumber, endOffset int64 // the line number, and the input offset after the line
-	size                  int   // length of the line in bytes, without its ending
-	req                   *revokdv1.RevokeRequest
-	usesExpKey            bool     // the line called its expiry "exp"; errors must use that name
-	err                   error    // why the line is not sent; req is then nil
-	ignoredColumns        []string // the quoted names of the columns that were left out
+	lineNumber         int64
+	endLine, endOffset int64 // the input's position after the line, or after a row of CSV with several lines
+	size               int   // length of the line in bytes, without its ending
+	req                *revokdv1.RevokeRequest
+	usesExpKey         bool     // the line called its expiry "exp"; errors must use that name
+	err                error    // why the line is not sent; req is then nil
+	ignoredColumns     []string // the quoted names of the columns that were left out
 }
 
 // readChunks parses the input and sends it to out in chunks, until the input ends or ctx is canceled.
@@ -131,18 +132,19 @@ func newLineReader(in io.Reader, form Form, at Progress) *lineReader {
 // next returns the next line that is not empty, or io.EOF.
 func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) {
 	for {
-		size, err := l.readLine()
+		err := l.readLine()
 		if err != nil {
 			return parsedLine{}, err
 		}
-
-		l.position.Offset += size
-		l.position.Line++
-		e := parsedLine{lineNumber: l.position.Line, endOffset: l.position.Offset, size: len(l.line)}
-		if isBlank(l.line) || e.lineNumber <= l.parser.headerLines {
+		number := l.position.Line
+		if isBlank(l.line) || number <= l.parser.headerLines {
 			continue
 		}
+		if err := l.completeRow(); err != nil {
+			return parsedLine{}, err
+		}
 
+		e := parsedLine{lineNumber: number, endLine: l.position.Line, endOffset: l.position.Offset, size: len(l.line)}
 		if l.decode != nil {
 			e.req, err = l.decode(l.line)
 		} else {
@@ -178,10 +180,11 @@ func isBlank(line []byte) bool {
 	return true
 }
 
-// readLine stores the next line in l.line, without its line ending, and returns the number of input bytes consumed. An
-// overlong line is truncated to just over MaxLine, so that parsing rejects it.
-func (l *lineReader) readLine() (size int64, err error) {
+// readLine stores the next line in l.line, without its line ending, and advances l.position. An overlong line is
+// truncated to just over MaxLine, so that parsing rejects it.
+func (l *lineReader) readLine() error {
 	l.line = l.line[:0]
+	var size int64
 	for {
 		part, err := l.in.ReadSlice('\n')
 		size += int64(len(part))
@@ -196,8 +199,10 @@ func (l *lineReader) readLine() (size int64, err error) {
 			for n := len(l.line); n > 0 && (l.line[n-1] == '\n' || l.line[n-1] == '\r'); n-- {
 				l.line = l.line[:n-1]
 			}
-			return size, nil
+			l.position.Offset += size
+			l.position.Line++
+			return nil
 		}
-		return 0, err
+		return err
 	}
 }

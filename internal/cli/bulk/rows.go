@@ -113,13 +113,10 @@ func (r *rowParser) splitRow(line string) ([]string, error) {
 	return cells, nil
 }
 
-// splitCSV parses one line of CSV. The next call reuses the returned slice.
+// splitCSV parses one row of CSV. The next call reuses the returned slice.
 func (r *rowParser) splitCSV(line string) ([]string, error) {
 	if r.csv == nil {
-		r.csv = csv.NewReader(&r.csvInput)
-		r.csv.Comma = r.separator
-		r.csv.FieldsPerRecord = -1
-		r.csv.ReuseRecord = true
+		r.csv = newCSVReader(&r.csvInput, r.separator)
 	}
 
 	r.csvInput.Reset()
@@ -127,7 +124,7 @@ func (r *rowParser) splitCSV(line string) ([]string, error) {
 	r.csvInput.WriteByte('\n')
 	cells, err := r.csv.Read()
 	if err != nil {
-		return nil, malformedError("line", "text", "values as in the header, each with its quotes, on one line")
+		return nil, malformedError("line", "text", "values as in the header, each with its quotes")
 	}
 	return cells, nil
 }

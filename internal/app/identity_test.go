@@ -211,7 +211,7 @@ func TestReadIssuersParsesFileOrExplainsError(t *testing.T) {
 		`{}`:                         "at least one issuer",
 		`{"issuers":[]}`:             "at least one issuer",
 		`{"issuers":[{"iss":"a"}]}`:  `unknown field "iss"`,
-		`{"issuers":[{}]} {}`:        "there is more data",
+		`{"issuers":[{}]} {}`:        "after top-level value",
 		`{"issuers":[{"skew":5}]}`:   "a duration must be a string",
 		`{"issuers":[{"skew":"5"}]}`: `a duration must be written as "30s"`,
 	} {

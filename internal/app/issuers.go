@@ -111,7 +111,7 @@ func (d *jsonDuration) UnmarshalJSON(b []byte) error {
 }
 
 func readIssuers(path string) ([]token.Issuer, error) {
-	b, err := textfile.Read(path, maxIssuersFileBytes)
+	b, err := readJSON(path, maxIssuersFileBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -169,9 +169,10 @@ func referencedFiles(list []token.Issuer) (files []string) {
 // parseIssuers parses b, the content of the --issuers file at path. File names in it are relative to that file.
 func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 	var file issuersFile
-	b = textfile.JSON(b)
 	if err := unmarshalStrict(b, &file); err != nil {
-		err = textfile.JSONError(b, err)
+		if typed, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			err = fmt.Errorf("line %d: %w", textfile.LineOf(b, int(typed.Offset)), err)
+		}
 		if strings.Contains(err.Error(), "unknown field") {
 			err = fmt.Errorf("%w; the file has a list of issuers, and each entry can have %s", err, strings.Join(issuerFields(), ", "))
 		}
@@ -219,7 +220,8 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 		}
 		out = append(out, token.Issuer{
 			Name: *e.Issuer, JWKSURL: e.JWKSURL, KeysFile: relative(e.KeysFile), SecretFiles: e.SecretFile, Discovery: e.Discovery,
-			Algorithms: e.Algorithms, Types: e.Types, Audiences: e.Audiences, AnyAudience: e.AnyAudience,
+			ReadKeysFile: readJSON,
+			Algorithms:   e.Algorithms, Types: e.Types, Audiences: e.Audiences, AnyAudience: e.AnyAudience,
 			Leeway: time.Duration(e.Leeway), Skew: time.Duration(e.Skew),
 			MaxTokenLifetime: time.Duration(e.MaxTokenLifetime), MaxSessionLifetime: time.Duration(e.MaxSessionLifetime),
 			LifetimeWithoutIAT: time.Duration(e.LifetimeWithoutIAT),

@@ -53,6 +53,9 @@ type Issuer struct {
 	// 1.0). Name must then be a URL that meets the rules for JWKSURL.
 	Discovery bool
 	KeysFile  string // a file with a JWK set; it is read again when it changes
+	// ReadKeysFile returns KeysFile, which has at most limit bytes, as standard JSON. By default the file must be that
+	// already, so that applications link no parser for comments.
+	ReadKeysFile func(path string, limit int64) ([]byte, error)
 	// SecretFiles contain the secrets that tokens are signed with, as text, bytes, base64 or hex. They can also contain
 	// public keys or certificates in PEM or DER, or JWKs, also quoted or in base64 or hex. A token may be signed with
 	// any of them. The files are read again when they change.

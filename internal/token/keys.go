@@ -280,9 +280,8 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 		files = []string{i.KeysFile}
 		parse = parseKeySet
 		what = "keys file"
-		read = func(path string, limit int64) ([]byte, error) {
-			b, err := textfile.Read(path, limit)
-			return textfile.JSON(b), err
+		if i.ReadKeysFile != nil {
+			read = i.ReadKeysFile
 		}
 	}
 

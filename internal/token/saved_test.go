@@ -3,6 +3,7 @@ package token
 import (
 	"bytes"
 	"encoding/binary"
+	"strings"
 	"testing"
 	"unicode/utf16"
 )
@@ -26,6 +27,15 @@ func TestParseSecretDecodesWindowsText(t *testing.T) {
 		s, err := parseSecret(c.saved)
 		if err != nil || !s.hasSecret(c.want) {
 			t.Errorf("parseSecret(%s) = %v, %v, want the key %q among them", name, s.keys, err, c.want)
+		}
+	}
+}
+
+// UTF-16 without a byte order mark is refused, and not taken for a binary secret that verifies no token.
+func TestParseSecretRefusesUTF16WithoutMark(t *testing.T) {
+	for _, saved := range []string{"a\x00b\x00\n\x00", "\x00a\x00b\x00\n"} {
+		if _, err := parseSecret([]byte(saved)); err == nil || !strings.Contains(err.Error(), "encoding UTF-8") {
+			t.Errorf("parseSecret(%q) = %v, want an error that asks for UTF-8", saved, err)
 		}
 	}
 }

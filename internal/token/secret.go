@@ -15,14 +15,20 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
+// unmarkedUTF16 matches ASCII in UTF-16 without a byte-order mark. As a binary secret it would verify no token.
+var unmarkedUTF16 = regexp.MustCompile(`^(?:(?:[\x01-\x7f]\x00)+|(?:\x00[\x01-\x7f])+)$`)
+
 // parseSecret parses a secret file. The file may contain text, bytes, base64 or hex, and does not say how the
 // application decodes it, so each possible decoding becomes a key. If the file contains a public key, a certificate or
 // JWKs, those are the keys. A public key must not count as a secret, because then anybody could sign tokens.
 func parseSecret(b []byte) (s keyring, err error) {
 	b = bytes.TrimPrefix(b, []byte("\ufeff"))
-	// Windows tools may write the file as UTF-16. Use the decoded text only if it is ASCII, so that a binary secret is
-	// not mistaken for UTF-16.
-	if ascii, err := textfile.ReadAll(bytes.NewReader(b), maxKeySetBytes); err == nil &&
+	if unmarkedUTF16.Match(b) {
+		return s, newFieldError("secret_file", "malformed", "the file is UTF-16 without a byte-order mark: "+
+			"save it again with the encoding UTF-8")
+	}
+	// A binary secret may begin like the byte-order mark of UTF-16, so the decoded text counts only if it is ASCII.
+	if ascii, err := textfile.Decode(b); err == nil &&
 		!bytes.ContainsFunc(ascii, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		b = ascii
 	}

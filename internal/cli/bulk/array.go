@@ -87,7 +87,8 @@ func redactJSONError(err error) error {
 	var syntax *json.SyntaxError
 	switch {
 	case errors.As(err, &syntax):
-		return fmt.Errorf("malformed: no valid JSON at byte %d", syntax.Offset)
+		return fmt.Errorf("malformed: no valid JSON at byte %d. JSON has no comments, and no comma before ] or }",
+			syntax.Offset)
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("malformed: the array does not end")
 	}

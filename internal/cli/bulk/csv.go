@@ -40,7 +40,7 @@ func (l *lineReader) completeRow() error {
 		return nil // the parser refuses this line alone
 	}
 	return malformedError(fmt.Sprint("line ", number), "text", fmt.Sprintf(
-		"a quote at the end of the cell that begins with one, within %d bytes. Double the quotes within a cell", MaxLine))
+		"a quote that ends the quoted cell, within %d bytes. Double the quotes within a cell", MaxLine))
 }
 
 // rowFeed is the input of a csv.Reader. It reads a line only when asked for more, so no line of the next row is lost.

@@ -49,10 +49,12 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 	}
 
 	switch first := strings.TrimSpace(line); {
+	case strings.Contains(first, "\x00"):
+		return nil, Form{}, malformedError("line 1", "text", "the file "+textfile.ZeroByte)
 	case first == "" || first[0] == '{':
 		return h.in, Form{}, nil
 	case first[0] == '[':
-		return &arrayReader{in: textfile.JSONReader(h.in)}, Form{plain: plain, isJSONArray: true}, nil
+		return &arrayReader{in: h.in}, Form{plain: plain, isJSONArray: true}, nil
 	case !json.Valid([]byte(first)) && plain.As == "" && strings.HasPrefix(first, "ey") && strings.Count(first, ".") == 2:
 		return h.in, Form{plain: Plain{As: "token"}}, nil // the line looks like a JWT
 	}

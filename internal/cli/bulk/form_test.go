@@ -70,11 +70,6 @@ func TestEachListFormatIsDetectedAndParsed(t *testing.T) {
 			want: []string{"1 {who:{user:a}}", "2 {who:{user:b}}"},
 		},
 		{
-			name: "array with a comma at its end and a comment",
-			text: "[{\"user\":\"a\",},\n// old\n{\"user\":\"b\"},\n]\n",
-			want: []string{"1 {who:{user:a}}", "2 {who:{user:b}}"},
-		},
-		{
 			name: "array of texts and numbers", text: `["0042",17]`, as: "user",
 			want: []string{"1 {who:{user:0042}}", "2 {who:{user:17}}"},
 		},
@@ -172,10 +167,14 @@ func TestUnusableListIsRejected(t *testing.T) {
 		{"unknown column", "user,device\na,b\n", "column 2 is unknown"},
 		{"column that is there twice", "user,sub\na,b\n", "column 2 is unknown or occurs twice"},
 		{"quote that is not closed", "jti,note\na1,\"secret\na2,x\n", "line 2: malformed (text): a quote"},
-		{"quote that is closed too early", "jti,note\na1,\"secret\nan \"x\"\nb,c\n", "line 2: malformed (text): a quote"},
+		{"quote within a cell", "jti,note\na1,\"secret\nan \"x\"\nb,c\n", "line 2: malformed (text): a quote"},
 		{"cell without end", "jti,note\na1,\"" + strings.Repeat("secret\n", MaxLine) + "\"\n", "line 2: malformed"},
 		{"array that does not end", `[{"user":"a"}`, "does not end"},
 		{"array with an error", `[{"user":"secret"},,]`, "no valid JSON"},
+		{"array with a comma at its end", `[{"user":"secret"},]`, "no comma before ]"},
+		{"array with a comment", "[\n// secret\n]", "no comments"},
+		{"UTF-16 without a byte order mark", "u\x00s\x00e\x00r\x00\n\x00", "without a byte-order mark"},
+		{"workbook", "PK\x03\x04\x14\x00\n5\n", "workbook"},
 		{"array and more", `[{"user":"a"}] x`, "there is more text"},
 		{"array with an element without end", `["` + strings.Repeat("a", maxElementBytes), "too large"},
 	} {

@@ -1,23 +1,23 @@
 // Package textfile reads text files and settings in the forms in which people write them.
 //
-// Editors, spreadsheets and shells save text as UTF-8 with or without a byte-order mark, or as UTF-16. All of these are
-// decoded to UTF-8. Other formats, such as a legacy code page, an Excel workbook or an archive, are refused with an
-// error that names the format and the remedy. No error quotes the content.
+// Editors, spreadsheets and shells save text as UTF-8 with or without a byte-order mark, or as UTF-16 with one. These
+// are decoded to UTF-8. Anything else is refused with an error that names the cause and the remedy. No error quotes the
+// content.
 //
 // Only [Join] keeps state between calls. Every function may be called by any number of goroutines.
 package textfile
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // The errors of this package.
@@ -33,7 +33,7 @@ func Read(path string, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b, err = toUTF8(b); err != nil {
+	if b, err = Decode(b); err != nil {
 		err = fmt.Errorf("%s: %w", path, err)
 	}
 	return b, err
@@ -61,7 +61,7 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return toUTF8(b)
+	return Decode(b)
 }
 
 func readLimited(r io.Reader, limit int64) ([]byte, error) {
@@ -72,155 +72,47 @@ func readLimited(r io.Reader, limit int64) ([]byte, error) {
 	return b, err
 }
 
-func toUTF8(b []byte) ([]byte, error) {
+// Decode returns b as UTF-8, without a byte-order mark. Errors match [ErrNotText].
+func Decode(b []byte) ([]byte, error) {
 	b, err := io.ReadAll(NewReader(bytes.NewReader(b)))
 	if err != nil {
 		return nil, err
 	}
-	return b, Check(b)
-}
-
-// Check returns an error if b is not valid UTF-8 or contains a zero byte.
-func Check(b []byte) error {
 	if i := bytes.IndexByte(b, 0); i >= 0 {
-		return fmt.Errorf("%w: line %d has a zero byte in it", ErrNotText, lineOf(b, i))
+		return nil, fmt.Errorf("%w: line %d %s", ErrNotText, LineOf(b, i), ZeroByte)
 	}
-	if utf8.Valid(b) {
-		return nil
+	if !utf8.Valid(b) {
+		return nil, fmt.Errorf("%w: line %d %s", ErrNotText, LineOf(b, bytes.IndexRune(b, utf8.RuneError)), CodePage)
 	}
-
-	// Find the first invalid byte, to report its line.
-	i := 0
-	for i < len(b) {
-		r, size := utf8.DecodeRune(b[i:])
-		if r == utf8.RuneError && size == 1 {
-			break
-		}
-		i += size
-	}
-	return fmt.Errorf("%w: line %d %s", ErrNotText, lineOf(b, i), CodePage)
+	return b, nil
 }
 
-// CodePage is the end of the error message for text that is not valid UTF-8.
-const CodePage = "seems to be in Windows-1252 or another legacy code page: save it again with the encoding UTF-8"
+// LineOf returns the number of the line that has the byte at an offset.
+func LineOf(b []byte, offset int) int { return 1 + bytes.Count(b[:min(offset, len(b))], []byte("\n")) }
 
-func lineOf(b []byte, at int) int { return 1 + bytes.Count(b[:at], []byte("\n")) }
+// The ends of the error messages for what is not text in UTF-8.
+const (
+	CodePage = "seems to be in Windows-1252 or another legacy code page: save it again with the encoding UTF-8"
+	ZeroByte = "has a zero byte, as in a workbook, an archive, DER, or UTF-16 without a byte-order mark: " +
+		"save the content as CSV, PEM or other plain text, with the encoding UTF-8"
+)
 
-// nonTextSignatures lists the magic bytes of file formats that people mistake for text.
-var nonTextSignatures = []struct{ begin, is string }{
-	{"PK\x03\x04", "it is an Excel workbook or another ZIP archive: save what is in it as CSV UTF-8 or text"},
-	{"\xd0\xcf\x11\xe0", "it is an Excel or Word document: save it as CSV UTF-8 or text"},
-	{`{\rtf`, "it is formatted text (RTF): save it as plain text"},
-	{"%PDF-", "it is a PDF"},
-	{"\x1f\x8b", "it is packed with gzip: unpack it first"},
-	{"\x30\x82", "it seems to be a certificate or key in DER: turn it into PEM (openssl x509 -inform der)"},
-	{"\xff\xfe\x00\x00", "it is UTF-32: save it again with the encoding UTF-8"},
-	{"\x00\x00\xfe\xff", "it is UTF-32: save it again with the encoding UTF-8"},
-}
-
-const byteOrderMark = "\uFEFF" // the byte-order mark, in UTF-8 EF BB BF
-
-// NewReader returns a reader that decodes r to UTF-8, without a byte-order mark. Input that starts like UTF-8 is passed
-// through without validation: see [Check]. Errors match [ErrNotText] or are those of r.
+// NewReader returns a reader that decodes r to UTF-8, without a byte-order mark. Unlike [Decode], it does not validate
+// input that lacks the mark of UTF-16. Errors match [ErrNotText] or are those of r.
 func NewReader(r io.Reader) io.Reader {
-	return &reader{in: bufio.NewReaderSize(r, 64<<10)}
+	return transform.NewReader(r, lossless{unicode.BOMOverride(transform.Nop)})
 }
 
-type reader struct {
-	in       *bufio.Reader
-	detected bool
-	// utf16Order is the byte order if the input is UTF-16, and nil if it is UTF-8.
-	utf16Order    binary.ByteOrder
-	highSurrogate rune // a pending high surrogate, or 0
-	buf           []byte
-	out           []byte // the part of buf that has not been read
-}
+// lossless fails where its decoder replaces damaged input with U+FFFD, which would change an id or a key in silence.
+type lossless struct{ transform.Transformer }
 
-func (r *reader) Read(p []byte) (int, error) {
-	if !r.detected {
-		if err := r.detectEncoding(); err != nil {
-			return 0, err
-		}
-		r.detected = true
+func (l lossless) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	nDst, nSrc, err = l.Transformer.Transform(dst, src, atEOF)
+	if i := bytes.Index(dst[:nDst], []byte("\uFFFD")); i >= 0 && !bytes.Contains(src, []byte("\uFFFD")) {
+		return i, nSrc, fmt.Errorf("%w: it is UTF-16 with a damaged character: save it again as UTF-8", ErrNotText)
 	}
-	if r.utf16Order == nil {
-		return r.in.Read(p)
-	}
-
-	for len(r.out) == 0 && len(p) > 0 {
-		if err := r.decodeUTF16(); err != nil {
-			return 0, err
-		}
-	}
-	n := copy(p, r.out)
-	r.out = r.out[n:]
-	return n, nil
-}
-
-// detectEncoding detects the encoding from the first bytes, and skips a byte-order mark.
-func (r *reader) detectEncoding() error {
-	head, err := r.in.Peek(8)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	for _, s := range nonTextSignatures {
-		if bytes.HasPrefix(head, []byte(s.begin)) {
-			return fmt.Errorf("%w: %s", ErrNotText, s.is)
-		}
-	}
-
-	skip := 0
-	switch {
-	case bytes.HasPrefix(head, []byte(byteOrderMark)):
-		skip = len(byteOrderMark)
-	case bytes.HasPrefix(head, []byte("\xff\xfe")):
-		skip, r.utf16Order = 2, binary.LittleEndian
-	case bytes.HasPrefix(head, []byte("\xfe\xff")):
-		skip, r.utf16Order = 2, binary.BigEndian
-	case len(head) < 2: // too short for the cases below, which detect UTF-16 by a zero byte
-	case head[0] != 0 && head[1] == 0:
-		r.utf16Order = binary.LittleEndian
-	case head[0] == 0 && head[1] != 0:
-		r.utf16Order = binary.BigEndian
-	}
-	_, err = r.in.Discard(skip)
-	return err
-}
-
-// decodeUTF16 converts the buffered UTF-16 input to UTF-8 in r.out.
-func (r *reader) decodeUTF16() error {
-	if b, err := r.in.Peek(2); err != nil {
-		if errors.Is(err, io.EOF) && (len(b) == 1 || r.highSurrogate != 0) {
-			err = fmt.Errorf("%w: it is UTF-16 and ends within a character", ErrNotText)
-		}
-		return err
-	}
-	b, err := r.in.Peek(r.in.Buffered() &^ 1)
-	if err != nil {
-		return err
-	}
-
-	r.buf = r.buf[:0]
-	for i := 0; i < len(b); i += 2 {
-		c := rune(r.utf16Order.Uint16(b[i:]))
-		switch {
-		case r.highSurrogate != 0:
-			c = utf16.DecodeRune(r.highSurrogate, c)
-			if c == utf8.RuneError {
-				return fmt.Errorf("%w: it is UTF-16 with half a character in it", ErrNotText)
-			}
-			r.highSurrogate = 0
-		case utf16.IsSurrogate(c):
-			r.highSurrogate = c
-			continue
-		}
-		r.buf = utf8.AppendRune(r.buf, c)
-	}
-
-	r.out = r.buf
-	_, err = r.in.Discard(len(b))
-	return err
+	return nDst, nSrc, err
 }
 
 // TrimMark removes a leading byte-order mark from a line. Concatenating files leaves such marks in the middle.
-func TrimMark(line string) string { return strings.TrimPrefix(line, byteOrderMark) }
+func TrimMark(line string) string { return strings.TrimPrefix(line, "\uFEFF") }

@@ -22,16 +22,14 @@ func encodeUTF16(order binary.AppendByteOrder, text string) string {
 	return string(b)
 }
 
-// Read and NewReader return the same UTF-8 for every supported encoding, with or without a byte-order mark.
+// Read and NewReader return the same UTF-8 for every supported encoding.
 func TestReadDecodesUTF8AndUTF16(t *testing.T) {
 	const text = "user: 0042\r\nname: Zoë 👩 王\n"
 	for name, saved := range map[string]string{
-		"UTF-8":                  text,
-		"UTF-8 with a BOM":       "\xef\xbb\xbf" + text,
-		"UTF-16LE with a BOM":    encodeUTF16(binary.LittleEndian, byteOrderMark+text),
-		"UTF-16BE with a BOM":    encodeUTF16(binary.BigEndian, byteOrderMark+text),
-		"UTF-16LE without a BOM": encodeUTF16(binary.LittleEndian, text),
-		"UTF-16BE without a BOM": encodeUTF16(binary.BigEndian, text),
+		"UTF-8":               text,
+		"UTF-8 with a BOM":    "\xef\xbb\xbf" + text,
+		"UTF-16LE with a BOM": encodeUTF16(binary.LittleEndian, "\uFEFF"+text),
+		"UTF-16BE with a BOM": encodeUTF16(binary.BigEndian, "\uFEFF"+text),
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "file")
@@ -49,30 +47,31 @@ func TestReadDecodesUTF8AndUTF16(t *testing.T) {
 	}
 }
 
-// UTF-16 is decoded correctly if it is longer than the buffer, whose end may split a surrogate pair.
-func TestReaderDecodesUTF16LongerThanItsBuffer(t *testing.T) {
-	text := strings.Repeat("a👩", 100_000)
-	got, err := io.ReadAll(NewReader(strings.NewReader(encodeUTF16(binary.BigEndian, text))))
-	if err != nil || string(got) != text {
-		t.Errorf("NewReader returned %d bytes, %v; want the original %d", len(got), err, len(text))
+// In UTF-8, U+FFFD is a character like any other, and no sign of damage.
+func TestDecodeKeepsReplacementCharacter(t *testing.T) {
+	const text = "# Zo\uFFFD\n"
+	if got, err := Decode([]byte("\uFEFF" + text)); err != nil || string(got) != text {
+		t.Errorf("Decode() = %q, %v; want %q", got, err, text)
 	}
 }
 
-// Other encodings and binary formats give ErrNotText, with a message that says what the file is.
+// Other encodings and binary formats give ErrNotText, with a message that says what the file may be.
 func TestReadAllNamesUnsupportedFormats(t *testing.T) {
 	for name, c := range map[string]struct{ saved, wantErr string }{
-		"Windows-1252":          {"a\nb\nZo\xeb,1\n", "line 3 seems to be in Windows-1252"},
-		"Windows-1251":          {"\xcf\xe5\xf2\xf0", "legacy code page"},
-		"zero byte":             {"abc\x00d", "zero byte"},
-		"workbook":              {"PK\x03\x04\x14\x00", "Excel workbook"},
-		"rich text":             {`{\rtf1\ansi abc}`, "plain text"},
-		"gzip":                  {"\x1f\x8b\x08\x00\x00", "gzip"},
-		"DER":                   {"\x30\x82\x01\x0a\x02", "PEM"},
-		"UTF-32":                {"\xff\xfe\x00\x00a\x00\x00\x00", "UTF-32"},
-		"lone surrogate at end": {"\xff\xfea\x00\x3d\xd8", "ends within a character"},
-		"lone high surrogate":   {"\xff\xfea\x00\x3d\xd8a\x00", "half a character"},
-		"UTF-16 of odd length":  {"\xff\xfea\x00b", "ends within a character"},
-		"lone low surrogate":    {"\xff\xfea\x00\x00\xdca\x00", "half a character"},
+		"Windows-1252":             {"a\nb\nZo\xeb,1\n", "line 3 seems to be in Windows-1252"},
+		"Windows-1251":             {"\xcf\xe5\xf2\xf0", "legacy code page"},
+		"zero byte":                {"abc\x00d", "zero byte"},
+		"workbook":                 {"PK\x03\x04\x14\x00", "workbook"},
+		"gzip":                     {"\x1f\x8b\x08\x00\x00", "archive"},
+		"DER":                      {"\x30\x82\x01\x0a\x02\x82\x01\x01\x00", "PEM"},
+		"UTF-32":                   {"\xff\xfe\x00\x00a\x00\x00\x00", "with the encoding UTF-8"},
+		"UTF-16LE without a BOM":   {"a\x00b\x00", "without a byte-order mark"},
+		"UTF-16BE without a BOM":   {"\x00a\x00b", "without a byte-order mark"},
+		"Windows-1252 after a BOM": {"\uFEFFZo\xeb", "Windows-1252"},
+		"lone surrogate at end":    {"\xff\xfea\x00\x3d\xd8", "damaged"},
+		"lone high surrogate":      {"\xff\xfea\x00\x3d\xd8a\x00", "damaged"},
+		"UTF-16 of odd length":     {"\xff\xfea\x00b", "damaged"},
+		"lone low surrogate":       {"\xff\xfea\x00\x00\xdca\x00", "damaged"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := ReadAll(strings.NewReader(c.saved), 100)

@@ -15,58 +15,28 @@ var (
 	ErrZone = errors.New("want RFC 3339 with the time zone: 2026-01-31T12:00:00Z for UTC, or +01:00 in the place of the Z")
 )
 
-const maxDuration = 10_000 * 24 * time.Hour
+// daysOrWeeks matches the terms of a duration whose units [time.ParseDuration] does not know.
+var daysOrWeeks = regexp.MustCompile(`[\d.]+[dw]`)
 
-var durationUnits = map[string]time.Duration{
-	"ms": time.Millisecond,
-	"s":  time.Second, "sec": time.Second, "secs": time.Second, "second": time.Second, "seconds": time.Second,
-	"m": time.Minute, "min": time.Minute, "mins": time.Minute, "minute": time.Minute, "minutes": time.Minute,
-	"h": time.Hour, "hr": time.Hour, "hrs": time.Hour, "hour": time.Hour, "hours": time.Hour,
-	"d": 24 * time.Hour, "day": 24 * time.Hour, "days": 24 * time.Hour,
-	"w": 7 * 24 * time.Hour, "week": 7 * 24 * time.Hour, "weeks": 7 * 24 * time.Hour,
-}
-
-var (
-	durationTerm = regexp.MustCompile(`^(\d{1,9}(?:\.\d{1,9})?)\s*([A-Za-z]+)\s*`)
-	// isoDuration matches ISO 8601 durations without months and years, whose lengths vary.
-	isoDuration = regexp.MustCompile(`^P((?:\d+W)?(?:\d+D)?)(?:T((?:\d+H)?(?:\d+M)?(?:\d+(?:\.\d+)?S)?))?$`)
-)
-
-// Duration parses a duration in Go's syntax extended by days and weeks, or in forms such as 7 days, 1h 30min and P7D.
+// Duration parses a duration in Go's syntax, extended by d for days and w for weeks.
 func Duration(s string) (time.Duration, error) {
-	s = normalize(s)
-	if d, err := time.ParseDuration(s); err == nil {
-		return d, nil
-	}
-
-	rest, negative := strings.CutPrefix(s, "-")
-	rest = strings.TrimSpace(strings.TrimPrefix(rest, "+"))
-	if m := isoDuration.FindStringSubmatch(rest); m != nil {
-		rest = strings.ToLower(m[1] + m[2])
-	}
-
-	// Add up the terms, each a number with a unit.
-	var sum time.Duration
-	if rest == "" {
+	d, err := time.ParseDuration(daysOrWeeks.ReplaceAllStringFunc(normalize(s), inHours))
+	if err != nil {
 		return 0, errDuration
 	}
-	for rest != "" {
-		m := durationTerm.FindStringSubmatch(rest)
-		if m == nil || m[2] == "M" { // "M" is ambiguous: minutes or months
-			return 0, errDuration
-		}
-		n, err := strconv.ParseFloat(m[1], 64)
-		unit := durationUnits[strings.ToLower(m[2])]
-		if err != nil || unit == 0 || n*float64(unit) >= float64(maxDuration-sum) {
-			return 0, errDuration
-		}
-		sum += time.Duration(n * float64(unit))
-		rest = rest[len(m[0]):]
+	return d, nil
+}
+
+// inHours converts a match of daysOrWeeks to hours. A malformed number stays as it is.
+func inHours(term string) string {
+	n, err := strconv.ParseFloat(term[:len(term)-1], 64)
+	if err != nil {
+		return term
 	}
-	if negative {
-		sum = -sum
+	if strings.HasSuffix(term, "w") {
+		n *= 7
 	}
-	return sum, nil
+	return strconv.FormatFloat(24*n, 'f', -1, 64) + "h"
 }
 
 // Time parses a time in RFC 3339, or as programs and databases write it: with a space in place of the T, without

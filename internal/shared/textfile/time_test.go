@@ -6,19 +6,15 @@ import (
 	"time"
 )
 
-// Duration accepts Go's syntax, days and weeks, words and ISO 8601. It refuses ambiguous or huge values with an
-// example.
+// Duration accepts Go's syntax with days and weeks. It refuses anything else with an example.
 func TestDurationAcceptsCommonUnambiguousForms(t *testing.T) {
 	const day = 24 * time.Hour
 	for s, want := range map[string]time.Duration{
 		"90s": 90 * time.Second, "1h30m": 90 * time.Minute, "1.5h": 90 * time.Minute, "500ms": 500 * time.Millisecond,
 		"0": 0, "10us": 10 * time.Microsecond,
 		"7d": 7 * day, "-7d": -7 * day, "+7d": 7 * day, "1d12h": 36 * time.Hour, "2w": 14 * day, "1.5d": 36 * time.Hour,
-		"7 days": 7 * day, "1 day": day, "1 Hour": time.Hour, "1 h 30 min": 90 * time.Minute, "60min": time.Hour,
-		"2 weeks": 14 * day, "1D": day, "12H": 12 * time.Hour,
-		"P7D": 7 * day, "PT1H30M": 90 * time.Minute, "P1DT12H": 36 * time.Hour, "P2W": 14 * day,
-		"PT0.5S": 500 * time.Millisecond,
-		` "7d" `: 7 * day, "'1h'\r": time.Hour, "\u22121h": -time.Hour, "\u20131 hour": -time.Hour,
+		"1w1d0.5s": 8*day + 500*time.Millisecond, "0.1d": 144 * time.Minute,
+		` "7d" `: 7 * day, "'1h'\r": time.Hour, "\u22121h": -time.Hour, "\u20131h": -time.Hour,
 	} {
 		if got, err := Duration(s); err != nil || got != want {
 			t.Errorf("Duration(%q) = %s, %v; want %s", s, got, err, want)
@@ -26,8 +22,8 @@ func TestDurationAcceptsCommonUnambiguousForms(t *testing.T) {
 	}
 
 	for _, s := range []string{
-		"", "90", "7", "1M", "P1M", "P1Y", "1mo", "1y", "1,5h", "01:30:00", "P", "PT", "d", "7dd", "10000d",
-		"999999999w", "1h -30m", "tomorrow",
+		"", "90", "7", "1M", "P1M", "P1Y", "1mo", "1y", "1,5h", "01:30:00", "P", "PT", "d", "7dd", "1.2.3d",
+		"999999999w", "1h -30m", "tomorrow", "7 days", "P7D", "12H",
 	} {
 		if got, err := Duration(s); err == nil || !strings.Contains(err.Error(), "such as 90s") {
 			t.Errorf("Duration(%q) = %s, %v; want an error with an example", s, got, err)

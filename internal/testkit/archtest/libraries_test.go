@@ -44,6 +44,7 @@ var libraries = []library{
 	{"github.com/rogpeppe/go-internal", "BSD-3-Clause", "command-line scripts in tests", ""},
 	{"github.com/spf13/cobra", "Apache-2.0", "commands, help and shell completion", "internal/cli internal/cli/"},
 	{"github.com/spf13/pflag", "BSD-3-Clause", "flags of cobra", "internal/cli internal/cli/ internal/app/edge internal/front/"},
+	{"github.com/tailscale/hujson", "BSD-3-Clause", "comments in the issuers file and its key sets", "internal/app"},
 	{
 		"go.opentelemetry.io/otel", "Apache-2.0",
 		"attributes of spans, and the trace that a caller's request belongs to; writes only, off by default",
@@ -72,7 +73,10 @@ var libraries = []library{
 		"internal/shared/clock internal/journal internal/revocation ttlstore internal/shared/platform " +
 			"internal/shared/transport/rawsock",
 	},
-	{"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two", "internal/revocation"},
+	{
+		"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two, and files in UTF-16",
+		"internal/revocation internal/shared/textfile",
+	},
 	{
 		"golang.org/x/time", "BSD-3-Clause",
 		"how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded",

@@ -4,6 +4,11 @@
 // A [Reader] supports objects, arrays, strings of printable ASCII and small natural numbers. It fails on anything else:
 // null, escapes other than \" and \\, a duplicate member. The caller then falls back to its general decoder, so only
 // that decoder ever refuses a message or interprets an ambiguous one.
+//
+// It decodes a check 3.3 times as fast as protojson and a library's sync 4.5 times as fast as encoding/json, and both
+// 1.5 times as fast as jsontext, which is still an experiment (Go 1.26.8, AMD EPYC, January 2027):
+//
+//	GOEXPERIMENT=jsonv2 go test -run - -bench 'JSON$' -cpu 1 ./internal/server/connectapi ./internal/front/library
 package quickjson
 
 import (

@@ -16,7 +16,8 @@ func cutoffs(planner *revocation.Table) recordMaker {
 		if err != nil {
 			return nil, err
 		}
-		plan, err := planner.Spell(request, started.UnixMilli(), started.UnixMilli())
+		clocks := revocation.PlanOptions{Wall: started.UnixMilli(), Filtered: started.UnixMilli()}
+		plan, err := planner.Plan(request, clocks)
 		for _, r := range plan.Revocations {
 			records = append(records, planner.Record(r))
 		}

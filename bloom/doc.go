@@ -8,9 +8,9 @@
 // one cache line. A [Filter] can be sent to other programs. It is built on github.com/bits-and-blooms/bloom/v3, whose
 // layout is easy to read in other languages, and adds an envelope and safe concurrent use.
 //
-//	f, err := bloom.New(1_000_000, 0.001) // for a million keys, one false "maybe" in a thousand
+//	f, err := bloom.FromSize(16_000_000, 11) // for a million keys, one false "maybe" in two thousand
 //	f.Add(hi, lo)
-//	f.Has(hi, lo)                         // true
+//	f.Has(hi, lo)                            // true
 //
 // # The envelope
 //

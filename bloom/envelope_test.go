@@ -134,8 +134,8 @@ func TestLibraryReadsThePayload(t *testing.T) {
 			t.Fatalf("library: Test(added key %d) = false, want true", i)
 		}
 	}
-	if lib.Cap() != uint(f.M()) || lib.K() != uint(f.K()) {
-		t.Errorf("library: Cap() = %d, K() = %d; want %d, %d", lib.Cap(), lib.K(), f.M(), f.K())
+	if lib.Cap() != uint(f.M()) || lib.K() != uint(f.k) {
+		t.Errorf("library: Cap() = %d, K() = %d; want %d, %d", lib.Cap(), lib.K(), f.M(), f.k)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 func ExampleFilter() {
-	f, err := bloom.New(1000, 0.001)
+	f, err := bloom.FromSize(16*1000, 11)
 	if err != nil {
 		panic(err)
 	}

@@ -16,20 +16,16 @@ const (
 	MaxBits = 1 << 36
 	// MaxBitsPerKey is the largest number of bits that a key sets.
 	MaxBitsPerKey = 64
-	// MaxKeys is the largest number of keys that [New] accepts.
-	MaxKeys = 1 << 32
-	// MinRate and MaxRate are the limits of the false positive rate that [New] accepts.
-	MinRate, MaxRate = 1e-9, 0.5
 )
 
 // maxPlatformBits is the largest size of a filter on this platform. It is below MaxBits on 32-bit platforms, because
 // the bits-and-blooms library, which stores the bits, counts them in a uint.
 const maxPlatformBits uint64 = min(MaxBits, math.MaxUint&^63)
 
-// ErrSize means that a size or rate is out of range.
+// ErrSize means that a size is out of range.
 var ErrSize = errors.New("bloom: size out of range")
 
-// Filter is a Bloom filter that can be sent to other programs. Create it with [New], [FromSize] or [ReadFrom]. The zero
+// Filter is a Bloom filter that can be sent to other programs. Create it with [FromSize] or [ReadFrom]. The zero
 // Filter excludes nothing: Has always returns true, Add does nothing, and WriteTo fails.
 type Filter struct {
 	bits  syncFilter
@@ -50,20 +46,6 @@ type Meta struct {
 	KeyID uint64 // id of the secret that the keys were hashed with
 	AsOf  int64  // the filter has every key that existed at this time, in Unix milliseconds
 	Count uint64 // keys added; a key that was added twice counts twice
-}
-
-// New returns an empty filter. After n keys have been added, its false positive rate is about rate. n must be 1 to
-// [MaxKeys] and rate [MinRate] to [MaxRate]; otherwise the error matches [ErrSize].
-func New(n uint64, rate float64) (*Filter, error) {
-	if n < 1 || n > MaxKeys {
-		return nil, fmt.Errorf("%w: %d keys, limit 1 to %d", ErrSize, n, uint64(MaxKeys))
-	}
-	if !(rate >= MinRate && rate <= MaxRate) { // NaN is out of range too
-		return nil, fmt.Errorf("%w: false positive rate %g, limit %g to %g", ErrSize, rate, MinRate, MaxRate)
-	}
-
-	m, k := library.EstimateParameters(uint(n), rate)
-	return FromSize((uint64(m)+63)&^63, uint64(k))
 }
 
 // FromSize returns an empty filter of m bits. Each key sets k of them. m must be a multiple of 64 up to [MaxBits] and k
@@ -107,9 +89,6 @@ func keyBytes(hi, lo uint64) []byte {
 // M returns the number of bits.
 func (f *Filter) M() uint64 { return f.m }
 
-// K returns the number of bits that a key sets.
-func (f *Filter) K() uint64 { return f.k }
-
 // SetLabel sets the id of the secret that the keys were hashed with, and the time in Unix milliseconds up to which the
 // filter is complete. If the filter is filled by scanning a live table, asOf must be a time from before the scan.
 func (f *Filter) SetLabel(keyID uint64, asOf int64) { f.label.Store(&label{keyID, asOf}) }
@@ -123,15 +102,3 @@ func (f *Filter) Meta() Meta {
 	}
 	return m
 }
-
-// FillRatio returns the share of set bits, from 0 to 1. It reads the whole filter.
-func (f *Filter) FillRatio() float64 {
-	if f.m == 0 {
-		return 0
-	}
-	return float64(f.bits.onesCount()) / float64(f.m)
-}
-
-// FalsePositiveRate estimates the probability that Has returns true for a key that was not added. It counts the set
-// bits, so it reads the whole filter.
-func (f *Filter) FalsePositiveRate() float64 { return math.Pow(f.FillRatio(), float64(f.k)) }

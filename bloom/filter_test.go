@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"testing"
 
@@ -28,13 +27,18 @@ func mustFromSize(tb testing.TB, m, k uint64) *Filter {
 	return f
 }
 
+// mustNew returns a filter whose false positive rate is about rate after n keys.
 func mustNew(tb testing.TB, n uint64, rate float64) *Filter {
 	tb.Helper()
-	f, err := New(n, rate)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return f
+	m, k := library.EstimateParameters(uint(n), rate)
+	return mustFromSize(tb, (uint64(m)+63)&^63, uint64(k))
+}
+
+// setBits returns the number of bits that are set in f.
+func setBits(f *Filter) uint {
+	f.bits.mu.Lock()
+	defer f.bits.mu.Unlock()
+	return f.bits.filter.BitSet().Count()
 }
 
 // A filter of any size has and counts every key that was added. For other keys it answers like a filter of the
@@ -46,7 +50,7 @@ func TestNoFalseNegatives(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		model := library.From(make([]uint64, f.M()/64), uint(f.K()))
+		model := library.From(make([]uint64, f.M()/64), uint(f.k))
 		keys := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) [2]uint64 {
 			return [2]uint64{rapid.Uint64().Draw(t, "hi"), rapid.Uint64().Draw(t, "lo")}
 		}), 1, 100).Draw(t, "keys")
@@ -73,7 +77,7 @@ func TestNoFalseNegatives(t *testing.T) {
 	})
 }
 
-// The measured false positive rate is close to the one given to New, and to the filter's own estimate.
+// The measured false positive rate is close to the one that the filter was sized for.
 func TestFalsePositiveRateIsAsRequested(t *testing.T) {
 	const probes = 1_000_000
 	for _, test := range []struct {
@@ -82,7 +86,7 @@ func TestFalsePositiveRateIsAsRequested(t *testing.T) {
 	}{{1000, 0.1}, {100_000, 0.01}, {100_000, 0.001}, {64, 0.05}} {
 		// The rate of a small filter varies much with its keys, so take the mean of several filters.
 		rounds := max(1, 10_000/int(test.n))
-		found, estimated := 0, 0.0
+		found := 0
 		rng := rand.New(rand.NewPCG(3, 4))
 		for range rounds {
 			f := mustNew(t, test.n, test.rate)
@@ -94,87 +98,11 @@ func TestFalsePositiveRateIsAsRequested(t *testing.T) {
 					found++
 				}
 			}
-			estimated += f.FalsePositiveRate() / float64(rounds)
 		}
 
 		measured := float64(found) / probes
 		if measured > 1.2*test.rate || measured < 0.5*test.rate {
 			t.Errorf("%d keys: false positive rate %g, want %g", test.n, measured, test.rate)
-		}
-		if math.Abs(estimated-measured) > 0.1*measured {
-			t.Errorf("%d keys: FalsePositiveRate() = %g, want within 10%% of %g", test.n, estimated, measured)
-		}
-	}
-}
-
-// FillRatio is the share of set bits. The estimated false positive rate is 0 for an empty filter and 1 for a full one.
-func TestFillRatioCountsTheSetBits(t *testing.T) {
-	f := mustFromSize(t, 640, 1)
-	if f.FillRatio() != 0 || f.FalsePositiveRate() != 0 {
-		t.Errorf("empty: FillRatio() = %g, FalsePositiveRate() = %g; want 0, 0", f.FillRatio(), f.FalsePositiveRate())
-	}
-
-	f.Add(1, 2)
-	if got := f.FillRatio(); got != 1.0/640 {
-		t.Errorf("one bit set: FillRatio() = %g, want 1/640", got)
-	}
-
-	f.bits.filter.BitSet().SetAll()
-	if f.FillRatio() != 1 || f.FalsePositiveRate() != 1 {
-		t.Errorf("full: FillRatio() = %g, FalsePositiveRate() = %g; want 1, 1", f.FillRatio(), f.FalsePositiveRate())
-	}
-}
-
-// New takes the bits-and-blooms library's estimate of m (the number of bits) and k (the bits set per key), and rounds m
-// up to a multiple of 64.
-func TestNewSizesLikeTheLibrary(t *testing.T) {
-	type size struct {
-		n    uint64
-		rate float64
-	}
-	sizes := []size{{1, MinRate}, {1, MaxRate}, {12345, 1e-6}}
-	for n := range uint64(1000) {
-		sizes = append(sizes, size{n + 1, 0.01})
-	}
-
-	for _, test := range sizes {
-		f := mustNew(t, test.n, test.rate)
-		m, k := library.EstimateParameters(uint(test.n), test.rate)
-		roundedM := (uint64(m) + 63) / 64 * 64
-		if f.M() != roundedM || f.K() != uint64(k) {
-			t.Errorf("New(%d, %g) has m %d, k %d; want %d rounded up to 64, %d", test.n, test.rate, f.M(), f.K(), m, k)
-		}
-	}
-}
-
-// New refuses a number of keys or a rate that is out of range, and a pair that would need too many bits.
-func TestNewRefusesInvalidSizes(t *testing.T) {
-	for _, test := range []struct {
-		n    uint64
-		rate float64
-	}{
-		{0, 0.01},
-		{MaxKeys + 1, 0.01},
-		{MaxKeys, MinRate},
-		{10, 0},
-		{10, -1},
-		{10, 0.51},
-		{10, MinRate / 2},
-		{10, math.NaN()},
-		{10, math.Inf(1)},
-	} {
-		if f, err := New(test.n, test.rate); f != nil || !errors.Is(err, ErrSize) {
-			t.Errorf("New(%d, %g) = %v, want ErrSize and no filter", test.n, test.rate, err)
-		}
-	}
-}
-
-// MaxKeys itself is within New's limit. A real filter for so many keys would take most of a gigabyte, so the test asks
-// for one that needs too many bits, and looks at which limit the error names.
-func TestNewAllowsMaxKeys(t *testing.T) {
-	for n, want := range map[uint64]string{MaxKeys: " bits, limit", MaxKeys + 1: " keys, limit"} {
-		if _, err := New(n, MinRate); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("New(%d, MinRate) = %v, want an error with %q", n, err, want)
 		}
 	}
 }
@@ -198,9 +126,6 @@ func TestZeroFilterExcludesNothing(t *testing.T) {
 		t.Error("Has() = false, want true")
 	}
 	f.Add(1, 2)
-	if f.FillRatio() != 0 || f.FalsePositiveRate() != 1 {
-		t.Errorf("FillRatio() = %g, FalsePositiveRate() = %g; want 0, 1", f.FillRatio(), f.FalsePositiveRate())
-	}
 	if n, err := f.WriteTo(&bytes.Buffer{}); n != 0 || !errors.Is(err, ErrSize) {
 		t.Errorf("WriteTo() = %d, %v; want 0, ErrSize", n, err)
 	}
@@ -243,8 +168,8 @@ func TestConcurrentUseLosesNoKey(t *testing.T) {
 				t.Errorf("ReadFrom() = %v, want nil", err)
 				return
 			}
-			if fill, now := g.FillRatio(), f.FillRatio(); fill > now {
-				t.Errorf("FillRatio() of a copy = %g, want at most the original's %g", fill, now)
+			if fill, now := setBits(g), setBits(f); fill > now {
+				t.Errorf("a copy has %d bits set, want at most the original's %d", fill, now)
 			}
 		}
 	})

@@ -55,10 +55,3 @@ func (g *syncFilter) freeze() *library.BloomFilter {
 	g.frozen.Store(g.filter)
 	return g.filter
 }
-
-// onesCount returns the number of set bits.
-func (g *syncFilter) onesCount() uint {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.filter.BitSet().Count()
-}

@@ -106,11 +106,11 @@ func heapBytes() int64 {
 func plannedRecord(b *testing.B, table *revocation.Table, text string, now int64) revocation.Record {
 	b.Helper()
 	req := revocation.Request{Match: rig.ParseMatch(b, text), ExpiresAt: statedExpiry(text, now)}
-	p, err := table.Plan(req, now, now)
+	p, err := table.Plan(req, revocation.PlanOptions{Wall: now, Filtered: now})
 	if err != nil {
 		b.Fatalf("Plan: %v", err)
 	}
-	r := p.Revocations[0]
+	r := p.Main()
 	if _, err := table.Define(r.Shape, r.ExpiresAt, now, revocation.Unbound); err != nil {
 		b.Fatalf("Define: %v", err)
 	}
@@ -351,7 +351,6 @@ func BenchmarkFilterHits(b *testing.B) {
 		}
 
 		b.ReportMetric(float64(filterHits)/float64(checks)*1000, "asks/1000-checks")
-		b.ReportMetric(h.filtered.filter.FalsePositiveRate()*1000, "false-positives/1000-probes")
 	})
 }
 

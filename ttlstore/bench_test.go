@@ -238,7 +238,7 @@ func rebuildAll(s *Store, now, rebuilt *atomic.Int64, done chan struct{}) {
 		case <-done:
 			return
 		default:
-			s.SweepShard(n, uint32(now.Load()))
+			s.sweepShard(n, uint32(now.Load()))
 			sh := &s.shards[n]
 			sh.mu.Lock()
 			_ = s.rebuild(n, sh, s.tables[n].Load().buckets())

@@ -1,10 +1,12 @@
 // Package ttlstore is an in-memory hash table of fixed-size items with 128-bit keys and a TTL each. It never evicts a
-// live item to make room. When the store is full, [Store.Put] returns [ErrFull] for new keys, and everything else
+// live item to make room. When the store is full, [Store.Update] returns [ErrFull] for new keys, and everything else
 // works as before.
 //
 //	s, err := ttlstore.New(ttlstore.Config{})
-//	err = s.Put(ttlstore.Item{Key: key, Deadline: now + 3600}, now)
-//	s.Has(key, now+3600) // true; false a second later
+//	err = s.Update(key, now, false, func(old ttlstore.Item, held bool) (ttlstore.Item, bool) {
+//		return ttlstore.Item{Key: key, Deadline: max(old.Deadline, now+3600)}, true
+//	})
+//	it, ok := s.Lookup(key, now+3600) // found; no longer a second later
 //
 // # Items
 //
@@ -14,7 +16,7 @@
 //
 // # Guarantees
 //
-//   - When Put or Update has returned, every lookup that begins later finds the item until its deadline. Writes,
+//   - When Update has returned, every lookup that begins later finds the item until its deadline. Writes,
 //     sweeps, growth and rebuilds never hide it.
 //   - A lookup succeeds only after it has compared all 128 bits of the key. The filter can only reject.
 //   - A miss is wait-free: it takes no lock and never retries. A hit is validated by a seqlock: it retries if the shard

@@ -1,23 +1,11 @@
 package ttlstore
 
-// Range calls fn for the items in key order, starting at from, until fn returns false. An item that exists during the
-// whole call is visited once, in the state that it had when Range reached its shard. fn may call the store.
-func (s *Store) Range(from Key, fn func(Item) bool) {
-	var list []Item
-	for n := s.shardOf(from); n < len(s.shards); n++ {
-		list, _ = s.collect(n, from, list[:0], nil)
-		for _, it := range list {
-			if !fn(it) {
-				return
-			}
-		}
-	}
-}
-
-// Select is like [Store.Range], but calls fn only for the items for which keep returns true. It stops when fn returns
-// false, or at the end of a shard once it has examined budget items. next is the key to continue with, and more is
-// false at the end. keep runs under a lock, so it must be fast and must not call the store. In the items passed to
-// keep, only the low 25 bits of Key.Lo are set.
+// Select calls fn in key order, starting at from, for the items for which keep returns true. An item that exists
+// during the whole call is visited once, in the state that it had when Select reached its shard. fn may call the store.
+//
+// Select stops when fn returns false, or at the end of a shard once it has examined budget items. next is the key to
+// continue with, and more is false at the end. keep runs under a lock, so it must be fast and must not call the store.
+// In the items passed to keep, only the low 25 bits of Key.Lo are set.
 func (s *Store) Select(from Key, budget int, keep func(*Item) bool, fn func(Item) bool) (next Key, more bool) {
 	var list []Item
 	for n := s.shardOf(from); n < len(s.shards); n++ {

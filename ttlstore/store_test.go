@@ -220,12 +220,12 @@ func TestStoreAgreesWithAMap(t *testing.T) {
 			}
 		}
 
-		// Range visits all items, in key order.
+		// Select visits all items, in key order.
 		var ranged []Item
-		s.Range(Key{}, func(it Item) bool { ranged = append(ranged, it); return true })
+		s.Select(Key{}, math.MaxInt, anyItem, func(it Item) bool { ranged = append(ranged, it); return true })
 		sorted := slices.IsSortedFunc(ranged, func(a, b Item) int { return a.Compare(b.Key) })
 		if !sorted || len(ranged) != int(s.items.Load()) {
-			t.Fatalf("Range gave %d items (sorted: %t), want %d in key order", len(ranged), sorted, s.items.Load())
+			t.Fatalf("Select gave %d items (sorted: %t), want %d in key order", len(ranged), sorted, s.items.Load())
 		}
 	})
 }
@@ -686,29 +686,29 @@ func thousandItems(t *testing.T) (s *Store, keys []Key) {
 	return s, keys
 }
 
-// Range visits the given key and all greater ones in order, across shards.
-func TestRangeStartsAtTheGivenKey(t *testing.T) {
+// Select visits the given key and all greater ones in order, across shards.
+func TestSelectStartsAtTheGivenKey(t *testing.T) {
 	s, keys := thousandItems(t)
 	for _, from := range []int{0, 1, 500, 999} {
 		var got []Key
-		s.Range(keys[from], func(it Item) bool { got = append(got, it.Key); return true })
+		s.Select(keys[from], math.MaxInt, anyItem, func(it Item) bool { got = append(got, it.Key); return true })
 		if !slices.Equal(got, keys[from:]) {
-			t.Fatalf("Range(from key %d) gave the keys %x, want %x", from, got, keys[from:])
+			t.Fatalf("Select(from key %d) gave the keys %x, want %x", from, got, keys[from:])
 		}
 	}
 }
 
-// Range stops when its function returns false. That function may call the store.
-func TestRangeStopsEarly(t *testing.T) {
+// Select stops when its function returns false. That function may call the store.
+func TestSelectStopsEarly(t *testing.T) {
 	s, _ := thousandItems(t)
 	n := 0
-	s.Range(Key{}, func(it Item) bool {
+	s.Select(Key{}, math.MaxInt, anyItem, func(it Item) bool {
 		n++
 		s.Has(it.Key, 1)
 		return n < 10
 	})
 	if n != 10 {
-		t.Fatalf("Range called its function %d times, want 10", n)
+		t.Fatalf("Select called its function %d times, want 10", n)
 	}
 }
 
@@ -839,4 +839,18 @@ func Example() {
 	}
 	fmt.Println(s.Has(k, now+60), s.Has(k, now+61))
 	// Output: true false
+}
+
+// anyItem makes [Store.Select] visit every item.
+func anyItem(*Item) bool { return true }
+
+// Has reports whether the store holds a live item for a key.
+func (s *Store) Has(k Key, now uint32) bool {
+	_, ok := s.Lookup(k, now)
+	return ok
+}
+
+// Put stores an item, and replaces any item with the same key.
+func (s *Store) Put(it Item, now uint32) error {
+	return s.Update(it.Key, now, false, func(Item, bool) (Item, bool) { return it, true })
 }

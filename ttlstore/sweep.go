@@ -11,7 +11,7 @@ type SweepStats struct {
 func (s *Store) Sweep(now uint32) SweepStats {
 	var total SweepStats
 	for n := range s.shards {
-		st := s.SweepShard(n, now)
+		st := s.sweepShard(n, now)
 		total.Scanned += st.Scanned
 		total.Expired += st.Expired
 		total.Rebuilt += st.Rebuilt
@@ -21,14 +21,13 @@ func (s *Store) Sweep(now uint32) SweepStats {
 		total.Rebuilt++
 	}
 
-	s.sweeps.Add(1)
 	s.memory.maybeStartGC(sweepGCThreshold)
 	s.memory.trim()
 	return total
 }
 
-// SweepShard sweeps shard n, from 0 to Stats().Shards-1.
-func (s *Store) SweepShard(n int, now uint32) SweepStats {
+// sweepShard sweeps shard n.
+func (s *Store) sweepShard(n int, now uint32) SweepStats {
 	sh := &s.shards[n]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()

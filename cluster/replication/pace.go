@@ -96,7 +96,7 @@ func (r *Replica) releaseDueVectors() {
 
 	for _, p := range r.nodePeers {
 		if p.gotHello &&
-			(r.owesBatchingMode(p) || r.owesVector(p) && r.now.Mono >= p.vectorSentAt+r.cfg.VectorEvery) {
+			(r.owesBatchingMode(p) || r.owesVector(p) && r.now.Mono >= p.vectorSentAt+vectorInterval) {
 			r.wake(p)
 		}
 	}
@@ -115,7 +115,7 @@ func (p *peer) stallsAt() (_ time.Duration, ok bool) {
 // it soon learns which records to pull.
 func (r *Replica) wantPromptVectors() { r.batching.unbatchedUntil = r.now.Mono + unbatchedDuration }
 
-// owesVector reports whether the peer is due a version vector, to be sent as soon as Config.VectorEvery allows. A
+// owesVector reports whether the peer is due a version vector, to be sent as soon as vectorInterval allows. A
 // client never is: pushed records and probe answers show it how far this replica is.
 func (r *Replica) owesVector(p *peer) bool {
 	switch {

@@ -105,7 +105,7 @@ func (m *mesh) exchange(d time.Duration) {
 
 // deliver passes one message from one node to another.
 func (m *mesh) deliver(from, to int) {
-	m.now.Mono += 3 * time.Millisecond // longer than Config.VectorEvery
+	m.now.Mono += 3 * time.Millisecond // longer than vectorInterval
 	if b := m.replicas[from].Fill(m.now, peerID(to), nil); len(b) > 0 {
 		m.step(to, Received{peerID(from), b})
 	}

@@ -129,7 +129,7 @@ func (r *Replica) fetchMissingRecords(o *origin) bool {
 
 	// Wait before pulling records that are probably on their way already. That is likely if their writer is connected
 	// or if many are missing. The wait is longest if both are true.
-	wait := r.cfg.PullAfter
+	wait := pullDelay
 	switch {
 	case gap > smallGapRecords && writerHasThem:
 		wait = pullTimeout

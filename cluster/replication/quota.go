@@ -310,7 +310,7 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 func (r *Replica) writerTimedOut(o *origin, owner *peer) bool {
 	d := &o.claim
 	return d.peer != 0 && owner.lastAnswerID < d.probeID &&
-		r.now.Mono > d.at+min(claimCheckTimeout, r.cfg.PullAfter/4+2*owner.rtt)
+		r.now.Mono > d.at+min(claimCheckTimeout, pullDelay/4+2*owner.rtt)
 }
 
 // pendingClaim is a peer's unverified claim to hold more records of an origin than the origin's writer says it has

@@ -21,9 +21,9 @@ func (r *Replica) queueReissue(rec *Record) {
 		r.reissueOverflow = true
 		return
 	}
-	jitter := time.Duration(r.cfg.Random() % uint64(3*r.cfg.ReissueAfter))
+	jitter := time.Duration(r.cfg.Random() % uint64(3*reissueDelay))
 	r.reissueQueue = append(r.reissueQueue,
-		pendingReissue{*rec, r.now.Mono + r.cfg.ReissueAfter + jitter, r.reissuingFenced})
+		pendingReissue{*rec, r.now.Mono + reissueDelay + jitter, r.reissuingFenced})
 }
 
 // runReissues asks the host to rewrite records that lack a valid dot (origin and sequence number), such as the

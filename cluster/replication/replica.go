@@ -346,7 +346,7 @@ func (r *Replica) Deadline() time.Duration {
 		next = min(next, r.now.Mono+pause)
 	}
 	if len(r.reissueQueue) > 0 {
-		next = min(next, r.now.Mono+r.cfg.ReissueAfter)
+		next = min(next, r.now.Mono+reissueDelay)
 	}
 	if r.recount != nil || r.comparison != nil || r.servedTree.isBuilding() ||
 		!r.cfg.Client && r.clientRounds.tree.isBuilding() {
@@ -368,7 +368,7 @@ func (r *Replica) Deadline() time.Duration {
 
 	for _, p := range r.nodePeers {
 		if p.gotHello && r.owesVector(p) && !p.fillPending {
-			next = min(next, p.vectorSentAt+r.cfg.VectorEvery)
+			next = min(next, p.vectorSentAt+vectorInterval)
 		}
 		if at, ok := p.stallsAt(); ok && at > r.now.Mono {
 			next = min(next, at)

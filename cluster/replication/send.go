@@ -40,7 +40,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	r.fillBatchingMode(w, p)
 
 	if !p.vectorSent || p.vectorDue || len(p.probesToAnswer) > 0 || r.owesReadReply(p) ||
-		r.owesVector(p) && now.Mono >= p.vectorSentAt+r.cfg.VectorEvery {
+		r.owesVector(p) && now.Mono >= p.vectorSentAt+vectorInterval {
 		p.vectorDue = !r.fillVector(w, p)
 		if !p.vectorDue {
 			r.fillProbeAnswers(w, p)

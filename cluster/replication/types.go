@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"encoding/binary"
 	"errors"
@@ -171,6 +172,12 @@ func (v Voters) Majority() int {
 // DefaultNodeRate is the default of Config.NodeRate.
 const DefaultNodeRate = 250_000
 
+const (
+	vectorInterval = 2 * time.Millisecond  // minimum interval of version vectors to a peer
+	pullDelay      = 20 * time.Millisecond // wait for a missing record from its writer, before asking any peer
+	reissueDelay   = 10 * time.Millisecond // minimum delay before a record without a dot is rewritten
+)
+
 // Config configures a [Replica]. Zero fields get their defaults.
 type Config struct {
 	Name        string // name of this node; a client may use any name
@@ -198,18 +205,13 @@ type Config struct {
 	NodeRecords int
 	NodeRate    int
 
-	LogBytes    int           // size of the log of records for peers; default 40 MiB
-	Window      int           // most bulk records in flight to a peer; default 16384
-	VectorEvery time.Duration // minimum interval of version vectors to a peer; default 2 ms
-	ProbeEvery  time.Duration // interval of freshness probes to a peer; default 1 s
-	AuditEvery  time.Duration // interval of anti-entropy; default 60 s; negative disables it
-	// PullAfter is how long to wait for a missing record to come from the node that wrote it, before requesting it from
-	// any peer that has it. The default is 20 ms.
-	PullAfter    time.Duration
-	ReissueAfter time.Duration          // minimum delay before a record without a dot is rewritten; default 10 ms
-	Scans        int                    // most scans served at the same time; default 4
-	ScanPiece    int                    // most records in one message of a scan; default 4096
-	Mutant       func(name string) bool // selects safety rules to disable in tests; needs the build tag faults
+	LogBytes   int                    // size of the log of records for peers; default 40 MiB
+	Window     int                    // most bulk records in flight to a peer; default 16384
+	ProbeEvery time.Duration          // interval of freshness probes to a peer; default 1 s
+	AuditEvery time.Duration          // interval of anti-entropy; default 60 s; negative disables it
+	Scans      int                    // most scans served at the same time; default 4
+	ScanPiece  int                    // most records in one message of a scan; default 4096
+	Mutant     func(name string) bool // selects safety rules to disable in tests; needs the build tag faults
 }
 
 // validate checks c, and replaces its zero fields by their defaults.
@@ -223,16 +225,8 @@ func (c *Config) validate() error {
 		return errors.New("replication: rules are left out only when built with the tag faults")
 	}
 
-	setDefault := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	setDefault(&c.VectorEvery, 2*time.Millisecond)
-	setDefault(&c.ProbeEvery, time.Second)
-	setDefault(&c.AuditEvery, time.Minute)
-	setDefault(&c.PullAfter, 20*time.Millisecond)
-	setDefault(&c.ReissueAfter, 10*time.Millisecond)
+	c.ProbeEvery = cmp.Or(c.ProbeEvery, time.Second)
+	c.AuditEvery = cmp.Or(c.AuditEvery, time.Minute)
 
 	for _, v := range []struct {
 		v   *int

@@ -12,14 +12,13 @@ type Meta struct {
 }
 
 // Batch is a set of changes that becomes durable atomically. Once it is queued, the caller must not touch it until the
-// journal passes it to Config.Committed or calls the callback given to AppendAsync.
+// journal passes it to Config.Committed or calls the callback given to AppendLater.
 type Batch struct {
 	Records []byte // a whole number of records
 	Meta    []Meta
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
 
 	size     int             // bytes counted against Config.QueueBytes; fixed when the batch is queued
-	queued   bool            // the queue has accepted the batch; stays set after the commit
 	deferred bool            // queued by AppendLater, so it starts no commit
 	done     func(error)     // called once with the result
 	control  *controlRequest // set only in batches that the journal submits itself
@@ -27,10 +26,6 @@ type Batch struct {
 
 // Put adds a change of the metadata. A nil value deletes the key.
 func (b *Batch) Put(key string, value []byte) { b.Meta = append(b.Meta, Meta{key, value}) }
-
-// Taken reports whether the batch was queued, and so whether Config.Committed is called for it. If Append returned
-// early because its context was canceled, that call may still be to come.
-func (b *Batch) Taken() bool { return b.queued }
 
 // controlRequest is the content of a batch that the journal submits itself, to change its files.
 type controlRequest struct {
@@ -81,7 +76,7 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	}
 
 	done := make(chan error, 1)
-	if err := j.AppendAsync(b, func(err error) { done <- err }); err != nil {
+	if err := j.submit(b, func(err error) { done <- err }, false); err != nil {
 		return err
 	}
 	select {
@@ -96,12 +91,9 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 // waiting for its batch.
 func (j *Journal) Overdue() <-chan struct{} { return j.stallDetector.Overdue() }
 
-// AppendAsync queues a batch and returns. If it returns nil, it later calls done once, with the result that Append
-// would have returned. That happens in commit order, after Committed. done must not block.
-func (j *Journal) AppendAsync(b *Batch, done func(error)) error { return j.submit(b, done, false) }
-
-// AppendLater is like AppendAsync, but starts no commit. The batch keeps its place in the queue, and is written with
-// the next batch from Append or AppendAsync, on [Journal.Flush], or when Run ends.
+// AppendLater queues a batch and returns, without starting a commit. The batch is written with the next one from
+// Append, on [Journal.Flush], or when Run ends. If AppendLater returns nil, it later calls done once, with the result
+// that Append would have returned. That happens in commit order, after Committed. done must not block.
 func (j *Journal) AppendLater(b *Batch, done func(error)) error { return j.submit(b, done, true) }
 
 // Flush starts the commit of all queued batches, and does not wait for it.
@@ -158,7 +150,6 @@ func (j *Journal) enqueue(b *Batch) error {
 		return fmt.Errorf("%w: %d batches with %d bytes are waiting", ErrBusy, batches, bytes)
 	}
 
-	b.queued = true
 	j.queue = append(j.queue, b)
 	j.pendingBytes += b.size
 	j.pendingBatches++

@@ -163,10 +163,10 @@ func TestUncommittedBatchIsNotAcknowledged(t *testing.T) {
 		defer cancel()
 
 		// Only the first of these batches is queued before the deadline.
-		for _, taken := range []bool{true, false} {
-			b := batch(record(1, anyDeadline))
-			if err := j.Append(ctx, b); !errors.Is(err, context.DeadlineExceeded) || b.Taken() != taken {
-				t.Errorf("Append without Run = %v and Taken() = %t, want a timeout and %t", err, b.Taken(), taken)
+		for range 2 {
+			err := j.Append(ctx, batch(record(1, anyDeadline)))
+			if queued := j.Stats().QueueBatches; !errors.Is(err, context.DeadlineExceeded) || queued != 1 {
+				t.Errorf("Append without Run = %v with %d batches queued, want a timeout and 1", err, queued)
 			}
 		}
 

@@ -89,10 +89,10 @@
 // Call [Open], then [Journal.Replay], and [Journal.Run] in a goroutine. To end, cancel the context of Run and call
 // [Journal.Close]. [Config] needs Dir and RecordSize. Its other fields have defaults. The zero [Journal] is not usable.
 //
-// Append, AppendAsync, AppendLater, Flush, Expire, Backup, Stats, Err, Get and Keys may be called concurrently, also
-// during Run. The goroutine of Run calls Assign, Committed and the callbacks of AppendAsync, one at a time and in
-// commit order. They must not wait for the journal. A batch belongs to the journal until it has a result. Slices that
-// Get returns belong to the caller. The queue has a limit: [ErrBusy].
+// Append, AppendLater, Flush, Expire, Backup, Stats, Err, Get and Keys may be called concurrently, also during Run. The
+// goroutine of Run calls Assign, Committed and the callbacks of AppendLater, one at a time and in commit order. They
+// must not wait for the journal. A batch belongs to the journal until it has a result. Slices that Get returns belong
+// to the caller. The queue has a limit: [ErrBusy].
 //
 // # Goroutines
 //

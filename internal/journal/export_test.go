@@ -52,3 +52,6 @@ func (j *Journal) CloseSegment() error {
 	}
 	return j.commitControl(&controlRequest{})
 }
+
+// AppendAsync is [Journal.Append] with a callback, so that one goroutine can queue several batches in a known order.
+func (j *Journal) AppendAsync(b *Batch, done func(error)) error { return j.submit(b, done, false) }

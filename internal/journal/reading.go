@@ -306,7 +306,6 @@ func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (R
 		}
 
 		damage, err := readFile(f.file, src, r.format.recordSize, &buf, func(_ int64, fr frame) error {
-			stats.Frames++
 			stats.Records += int64(len(fr.records) / r.format.recordSize)
 			if len(fr.records) == 0 {
 				return nil

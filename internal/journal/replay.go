@@ -40,7 +40,6 @@ func (m *diskState) sources() []sourceFile {
 
 func (r *replay) run() (ReplayStats, error) {
 	list := r.state.sources()
-	r.progress.FilesTotal = len(list)
 	for _, s := range list {
 		r.progress.BytesTotal += s.length
 	}
@@ -78,7 +77,6 @@ func (r *replay) handleFrame(off int64, f frame) error {
 	}
 
 	before := r.stats.Records
-	r.stats.Frames++
 	r.stats.Records += int64(len(f.records) / r.state.format.recordSize)
 	r.progress.Records = r.stats.Records
 

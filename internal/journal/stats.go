@@ -57,19 +57,6 @@ func (h *Histogram) add(d time.Duration) {
 	h.Buckets[i]++
 }
 
-// Quantile estimates the q-quantile, 0 < q <= 1, by the upper bound of the bucket that contains it. It returns 0 if
-// there are no durations.
-func (h Histogram) Quantile(q float64) time.Duration {
-	need := uint64(q*float64(h.Count) + 0.999999)
-	for i, n := range h.Buckets {
-		if n >= need && h.Count > 0 {
-			return h.Bound(i)
-		}
-		need -= n
-	}
-	return 0
-}
-
 // counters are the running counts of Stats. Journal.mu guards them.
 type counters struct {
 	commits, batches, records, bytesWritten, refusedBatches   uint64
@@ -123,7 +110,7 @@ func (j *Journal) Stats() Stats {
 
 // Progress reports the progress of a replay.
 type Progress struct {
-	Files, FilesTotal int
+	Files             int
 	Bytes, BytesTotal int64
 	Records           int64
 }
@@ -138,7 +125,6 @@ func (p Progress) String() string {
 // ReplayStats is the result of a replay.
 type ReplayStats struct {
 	Files   int
-	Frames  int64
 	Records int64 // records passed to the callback, including duplicates
 	Bytes   int64
 	// Cut is the number of bytes that were discarded at the end of the log, because the last commit was incomplete or

@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// CheckAfter is [Node.CheckFresh] with read-your-writes consistency. after holds consistency tokens, the values of the
-// header Revokd-After: see [Receipt.After].
+// CheckAfter is [Node.Check] with options and read-your-writes consistency. after holds consistency tokens, the values
+// of the header Revokd-After: see [Receipt.After].
 //
 // The verdict reflects the writes that the consistency tokens name, including unblocks and exemptions. If they have not
 // been replicated here yet, CheckAfter waits for half a second, or half of the time that ctx has left if that is less.
@@ -24,12 +24,12 @@ func (n *Node) CheckAfter(
 		return view.AfterRead(n.CheckAfter(ctx, c, view.CheckOptions{Freshness: view.Any}, after), err == nil)
 	}
 	if len(after) == 0 {
-		return n.CheckFresh(c, o)
+		return n.check(c, o)
 	}
 
 	needs, readable := n.afterCodec.Read(after, n.Now())
 	v, _ := n.afterCodec.Check(ctx, n.replicator, needs, readable, func() revocation.Verdict {
-		return n.CheckFresh(c, o)
+		return n.check(c, o)
 	})
 	return v
 }

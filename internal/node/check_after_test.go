@@ -133,7 +133,7 @@ func TestMissingWriteIsReportedBeforeStaleness(t *testing.T) {
 		after := []string{revokeLocally(t, m.nodes["b"], "secret", now)}
 		strict := view.CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "secret")
-		m.waitUntil("a is stale", func() bool { return a.CheckFresh(c, strict).Cause == revocation.CauseStale })
+		m.waitUntil("a is stale", func() bool { return a.check(c, strict).Cause == revocation.CauseStale })
 
 		v := a.CheckAfter(t.Context(), c, strict, after)
 		if v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {

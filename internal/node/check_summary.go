@@ -6,7 +6,7 @@ import (
 )
 
 // Clears is a fast check of a cached token by its [revocation.Summary], without parsing the token. It can only prove a
-// token Active. After any other verdict the caller must parse the token and call [Node.CheckFresh].
+// token Active. After any other verdict the caller must parse the token and call [Node.CheckAfter].
 func (n *Node) Clears(s revocation.Summary, o view.CheckOptions) (v revocation.Verdict) {
 	f := n.freshness.Load() // loaded first, so that the table is at least as fresh as f says
 	// Give no verdict while checks are being sampled for dry runs. Sampling needs the claims, so the caller must make a

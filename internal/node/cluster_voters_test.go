@@ -251,8 +251,8 @@ func TestWipedVoterMustCatchUpBeforeVoting(t *testing.T) {
 				t.Fatal("c votes after it has caught up with b alone, want it to wait for a")
 			}
 			for _, name := range []string{"b", "c"} {
-				if v := m.nodes[name].CheckFresh(lost, fresh); v.Status == revocation.Active {
-					t.Fatalf("CheckFresh(the revoked token) at %s = %+v, want anything but active", name, v)
+				if v := m.nodes[name].check(lost, fresh); v.Status == revocation.Active {
+					t.Fatalf("check(the revoked token) at %s = %+v, want anything but active", name, v)
 				}
 			}
 		}

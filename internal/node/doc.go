@@ -6,9 +6,6 @@
 //	results, receipt, err := n.Write(ctx, []revocation.Request{{Match: match}}, node.WriteOptions{})
 //	verdict := n.Check(claims)
 //
-// An application that embeds a node needs [New], [Node.Run], [Node.Ready], [Node.Check], [Node.Write] and
-// [Node.Close]. Many other names are exported only for the revokd server, and their comments say so.
-//
 // # Files
 //
 // The node's life cycle is in node.go, its settings in config.go, and the limit of its records in limit.go. The other

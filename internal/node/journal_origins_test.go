@@ -31,7 +31,7 @@ func TestCrashLoopPausesWrites(t *testing.T) {
 		// Write one real record, as a template for those of simulated runs.
 		mustWrite(t, m.nodes["a"], deny(t, "first"))
 		var record revocation.Record
-		m.nodes["a"].table.Range(revocation.Fingerprint{}, start.UnixMilli(), func(r revocation.Record, _ uint64) bool {
+		eachRecord(m.nodes["a"], start.UnixMilli(), func(r revocation.Record, _ uint64) bool {
 			record = r
 			return false
 		})

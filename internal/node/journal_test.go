@@ -100,7 +100,7 @@ func TestEveryRuleSurvivesRestart(t *testing.T) {
 func tableDots(t *testing.T, n *Node) map[uint64]bool {
 	t.Helper()
 	seen := make(map[uint64]bool)
-	n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
+	eachRecord(n, n.Now(), func(_ revocation.Record, dot uint64) bool {
 		if dot == 0 || seen[dot] {
 			t.Fatalf("a record has the dot %d, want one that is unique and not 0", dot)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -145,12 +146,7 @@ func TestWriteIsSeenByEveryKindOfCheck(t *testing.T) {
 	}
 	wantStatus(t, n, c, revocation.Revoked)
 
-	// The other ways to check agree.
-	var p revocation.Pending
-	n.Begin(c, &p)
-	if v := n.End(&p); v.Status != revocation.Revoked || v.Rule.Class != revocation.ClassDeny {
-		t.Fatalf("End = %s with class %s, want revoked with class deny", v.Status, v.Rule.Class)
-	}
+	// Explain agrees.
 	v, steps := n.Explain(c)
 	if v.Status != revocation.Revoked || len(steps) == 0 {
 		t.Fatalf("Explain = %s with %d steps, want revoked with at least one", v.Status, len(steps))
@@ -649,15 +645,14 @@ func TestAcknowledgedWriteIsSeenUnderConcurrency(t *testing.T) {
 	}
 }
 
-// Check, Begin and End allocate nothing, because they run for every request of an application.
+// Check allocates nothing, because it runs for every request of an application.
 func TestCheckAllocatesNothing(t *testing.T) {
 	n := testNode(t, Config{})
 	mustWrite(t, n, deny(t, "j1"))
 	mustWrite(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob")})
 	c := aliceToken(t, start, "")
-	var p revocation.Pending
-	if allocs := testing.AllocsPerRun(100, func() { n.Check(c); n.Begin(c, &p); n.End(&p) }); allocs != 0 {
-		t.Fatalf("Check, Begin and End allocate %v times, want 0", allocs)
+	if allocs := testing.AllocsPerRun(100, func() { n.Check(c) }); allocs != 0 {
+		t.Fatalf("Check allocates %v times, want 0", allocs)
 	}
 }
 
@@ -799,4 +794,9 @@ func TestTimingHasThePhasesThatRan(t *testing.T) {
 	if again.Validated != 0 || again.Durable != 0 || again.Confirmed <= 0 {
 		t.Errorf("Timing of the retry = %+v, want only Confirmed to be set", again)
 	}
+}
+
+// eachRecord calls fn with each record of n that is live at now and its dot, until fn returns false.
+func eachRecord(n *Node, now int64, fn func(revocation.Record, uint64) bool) {
+	n.table.Select(revocation.Fingerprint{}, math.MaxInt, now, func(uint64) bool { return true }, fn)
 }

@@ -212,8 +212,9 @@ func (m *rotationCluster) write(name string, r revocation.Request) {
 func (m *rotationCluster) check(name, payload string, want revocation.Status) {
 	m.t.Helper()
 	defer m.runClock()()
-	if v := m.nodes[name].CheckFresh(claimsOf(m.t, payload), view.CheckOptions{Freshness: view.Now}); v.Status != want {
-		m.t.Fatalf("CheckFresh on %s = %s (%s), want %s", name, v.Status, v.Cause, want)
+	now := view.CheckOptions{Freshness: view.Now}
+	if v := m.nodes[name].CheckAfter(m.t.Context(), claimsOf(m.t, payload), now, nil); v.Status != want {
+		m.t.Fatalf("CheckAfter on %s = %s (%s), want %s", name, v.Status, v.Cause, want)
 	}
 }
 

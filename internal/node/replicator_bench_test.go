@@ -41,7 +41,7 @@ func preload(b *testing.B, n *Node, records, held int) {
 	b.Helper()
 	one := deny(b, "x")
 	one.ExpiresAt = time.Now().Add(time.Hour).UnixMilli()
-	plan, err := n.table.Plan(one, time.Now().UnixMilli(), n.Now())
+	plan, err := n.table.Plan(one, revocation.PlanOptions{Wall: time.Now().UnixMilli(), Filtered: n.Now()})
 	if err != nil {
 		b.Fatalf("Plan: %v", err)
 	}

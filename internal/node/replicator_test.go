@@ -47,9 +47,9 @@ func TestWriteAckedByAllIsInForceEverywhere(t *testing.T) {
 			}
 
 			for _, name := range m.names {
-				v := m.nodes[name].CheckFresh(claimsAt(t, now, "x"), view.CheckOptions{Freshness: view.All})
+				v := m.nodes[name].check(claimsAt(t, now, "x"), view.CheckOptions{Freshness: view.All})
 				if v.Status != revocation.Active {
-					t.Fatalf("CheckFresh(another token) at %s = %+v, want active", name, v)
+					t.Fatalf("check(another token) at %s = %+v, want active", name, v)
 				}
 			}
 		})
@@ -85,9 +85,9 @@ func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 		fresh := view.CheckOptions{MaxStaleness: 100 * time.Millisecond}
 		c := claimsAt(t, now, "other")
 		m.waitUntil("a is stale", func() bool {
-			return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale
+			return m.nodes["a"].check(c, fresh).Cause == revocation.CauseStale
 		})
-		m.waitUntil("b is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
+		m.waitUntil("b is fresh", func() bool { return m.nodes["b"].check(c, fresh).Status == revocation.Active })
 
 		// One link is enough for the write to spread, and for a to be fresh again.
 		m.link("a", "b")
@@ -96,7 +96,7 @@ func TestPartitionedNodeLosesQuorumAndRecovers(t *testing.T) {
 			return m.nodes["c"].Check(c).Status == revocation.Revoked
 		})
 		m.waitUntil("a is fresh", func() bool {
-			return m.nodes["a"].CheckFresh(claimsAt(t, now, "j1"), fresh).Status == revocation.Active
+			return m.nodes["a"].check(claimsAt(t, now, "j1"), fresh).Status == revocation.Active
 		})
 	})
 }
@@ -133,7 +133,7 @@ func TestConcurrentCutoffsConverge(t *testing.T) {
 			set := map[revocation.Record]bool{}
 			n := m.nodes[name]
 			lacksDot := false
-			n.table.Range(revocation.Fingerprint{}, n.Now(), func(r revocation.Record, dot uint64) bool {
+			eachRecord(n, n.Now(), func(r revocation.Record, dot uint64) bool {
 				set[r] = true
 				lacksDot = lacksDot || dot == 0
 				return true
@@ -173,7 +173,7 @@ func TestAntiEntropyRepairsCutoffUnderSameDot(t *testing.T) {
 	// Raise the cutoff in the table of a, bypassing replication.
 	var rec revocation.Record
 	var dot uint64
-	a.table.Range(revocation.Fingerprint{}, a.Now(), func(r revocation.Record, d uint64) bool {
+	eachRecord(a, a.Now(), func(r revocation.Record, d uint64) bool {
 		rec, dot = r, d
 		return false
 	})
@@ -462,7 +462,7 @@ func TestRepairedNodeReissuesItsUnreplicatedRecords(t *testing.T) {
 			}
 			reissued := n.replicator.core.Stats().Reissued
 			n.replicator.mu.Unlock()
-			n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
+			eachRecord(n, n.Now(), func(_ revocation.Record, dot uint64) bool {
 				if replication.Dot(dot).Index() == d.Index() && replication.Dot(dot) >= d {
 					t.Errorf("run %d: a record still has the number %d, want a new dot",
 						run, replication.Dot(dot).Number())
@@ -483,7 +483,8 @@ func TestFencedOriginStaysInvalidAcrossRestarts(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	// rec is the record that the write stores. The test needs it to look up its dot later.
-	rec := n.table.Record(ignoreErr(n.table.Plan(deny(t, "j1"), n.Now(), n.Now())).Main())
+	clocks := revocation.PlanOptions{Wall: n.Now(), Filtered: n.Now()}
+	rec := n.table.Record(ignoreErr(n.table.Plan(deny(t, "j1"), clocks)).Main())
 	mustWrite(t, n, deny(t, "j1"))
 
 	// Store the origin of that record as fenced.

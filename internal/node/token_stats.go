@@ -72,13 +72,10 @@ func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.TokenSta
 
 // Saw adds the claims of a token with a valid signature to the node's token statistics, so that it can warn of
 // revocations that would match no real token. Sampled checks do the same.
-func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, 0) }
-
-// SawAs is [Node.Saw] for a token that was presented in another way than in a check.
-func (n *Node) SawAs(c *revocation.Claims, use revocation.Use) {
+func (n *Node) Saw(c *revocation.Claims, use revocation.Use) {
 	policy, now := n.Policy(), n.statsClock()
-	n.tokenStats.trusted.AddAs(policy, c, use, now)
-	n.tokenStats.all.AddAs(policy, c, use, now)
+	n.tokenStats.trusted.Add(policy, c, use, now)
+	n.tokenStats.all.Add(policy, c, use, now)
 }
 
 // statsClock returns the time of the token statistics in Unix milliseconds: the corrected wall clock, which also dates

@@ -235,11 +235,10 @@ func TestRelaxingWritesWaitForTheDisk(t *testing.T) {
 				allRecords := func() string {
 					var all []revocation.Record
 					for _, name := range s.names {
-						s.nodes[name].table.Range(revocation.Fingerprint{}, start.UnixMilli(),
-							func(r revocation.Record, _ uint64) bool {
-								all = append(all, r)
-								return true
-							})
+						eachRecord(s.nodes[name], start.UnixMilli(), func(r revocation.Record, _ uint64) bool {
+							all = append(all, r)
+							return true
+						})
 					}
 					return fmt.Sprint(all)
 				}

@@ -17,7 +17,7 @@ type Rehearsal struct {
 	// estimated from a sample.
 	ShapeRecords          int64
 	ShapeRecordsEstimated bool
-	// Checks says how the request would have affected a sample of the checks that [Node.CheckFresh] answered in the
+	// Checks says how the request would have affected a sample of the checks that [Node.CheckAfter] answered in the
 	// last five minutes. The sample takes at most about 20 checks per second.
 	Checks revocation.Caught
 }
@@ -121,12 +121,12 @@ func (r *checkSampler) refill() {
 func (n *Node) sampleCheck(c *revocation.Claims, v *revocation.Verdict) {
 	r := &n.checkSampler
 	if r.budget.Load() > 0 && r.budget.Add(-1) >= 0 {
-		r.recent.AddFor(n.Policy(), c, v.Status, n.now.Load())
-		n.Saw(c)
+		r.recent.Add(n.Policy(), c, v.Status, n.now.Load())
+		n.Saw(c, 0)
 		n.warnIfLockedOut(c, v)
 	} else if n.tokenStats.checkedKinds.First(c) {
 		// The first token of each kind goes into the statistics even without budget. Sampling alone would miss a rare
 		// kind, and the node would then wrongly warn that revocations of such tokens match nothing.
-		n.Saw(c)
+		n.Saw(c, 0)
 	}
 }

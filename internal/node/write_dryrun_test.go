@@ -32,7 +32,7 @@ func nodeAfterTenChecks(t *testing.T) (n *Node, blockAlice revocation.Request) {
 	t.Helper()
 	n = testNode(t, Config{})
 	for i := range 10 {
-		n.CheckFresh(recentTokenOf(t, n, []string{"alice", "bob"}[i%2]), view.CheckOptions{})
+		n.check(recentTokenOf(t, n, []string{"alice", "bob"}[i%2]), view.CheckOptions{})
 	}
 	return n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")}
 }
@@ -172,8 +172,8 @@ func TestBusyNodeSamplesFewChecks(t *testing.T) {
 	n := testNode(t, Config{})
 	c := new(revocation.Claims)
 	c.SetIssuedAt(n.Now())
-	if a := testing.AllocsPerRun(1000, func() { n.CheckFresh(c, view.CheckOptions{}) }); a != 0 {
-		t.Errorf("CheckFresh allocates %v times, want 0", a)
+	if a := testing.AllocsPerRun(1000, func() { n.check(c, view.CheckOptions{}) }); a != 0 {
+		t.Errorf("check allocates %v times, want 0", a)
 	}
 
 	// A dry run that blocks everybody counts the sample. It has the initial burst, and what the ticks have added since.
@@ -194,6 +194,6 @@ func BenchmarkCheckSampled(b *testing.B) {
 	c.SetExpiresAt(n.Now() + 60_000)
 	b.ReportAllocs()
 	for b.Loop() {
-		n.CheckFresh(c, view.CheckOptions{})
+		n.check(c, view.CheckOptions{})
 	}
 }

@@ -104,7 +104,3 @@ func (e *QuotaError) Unwrap() error { return ErrQuota }
 // ErrQuota: the number of live records has reached a quota. The [*QuotaError] says which. Nothing was written. Retry
 // when some records have expired.
 var ErrQuota = admission.ErrQuota
-
-// MaxAccounts is how many record quotas, of issuers and of grants, a node counts separately. Further quotas share one
-// counter until one of those becomes free.
-const MaxAccounts = admission.MaxAccounts

@@ -23,7 +23,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	}
 
 	cutsOffNow := r.IssuedBefore == 0
-	plan, err := n.spell(&r, by, wall.UnixMilli(), reading.Guarded.UnixMilli())
+	plan, err := n.fittedPlan(&r, by, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
@@ -74,11 +74,12 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	return plan, nil
 }
 
-// spell makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits a cutoff to the
-// tokens seen so far, and changes r accordingly. The times are in Unix milliseconds.
-func (n *Node) spell(r *revocation.Request, by *Writer, wall, filtered int64) (revocation.Plan, error) {
+// fittedPlan makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits a cutoff to
+// the tokens seen so far, and changes r accordingly. The times are in Unix milliseconds.
+func (n *Node) fittedPlan(r *revocation.Request, by *Writer, wall, filtered int64) (revocation.Plan, error) {
 	seen, policy := n.tokenStats.trusted, n.Policy()
-	plan, err := n.table.SpellFor(seen, *r, wall, filtered)
+	opts := revocation.PlanOptions{Wall: wall, Filtered: filtered, Stats: seen}
+	plan, err := n.table.Plan(*r, opts)
 	if err != nil || plan.AlreadyExpired || r.Action == revocation.Withdraw {
 		return plan, err
 	}
@@ -98,7 +99,7 @@ func (n *Node) spell(r *revocation.Request, by *Writer, wall, filtered int64) (r
 
 		// If the fitted request is refused, as for a stated expiry that is now too early, the notes say what r misses.
 		if fitted.IssuedBefore != r.IssuedBefore || len(fitted.Also) > len(r.Also) {
-			if better, err := n.table.SpellFor(seen, fitted, wall, filtered); err == nil {
+			if better, err := n.table.Plan(fitted, opts); err == nil {
 				plan, *r = better, fitted
 			}
 		}

@@ -212,7 +212,7 @@ func TestRefusedBlockIsNotReportedSuperseded(t *testing.T) {
 	at := clk.Now().Add(time.Second)
 	for _, user := range []string{"alice", "bob"} {
 		unblock := revocation.Request{Match: match(t, "iss=i,sub="+user), Action: revocation.Unblock}
-		plan, err := n.table.Plan(unblock, at.UnixMilli(), at.UnixMilli())
+		plan, err := n.table.Plan(unblock, revocation.PlanOptions{Wall: at.UnixMilli(), Filtered: at.UnixMilli()})
 		if err != nil {
 			t.Fatalf("Plan: %v", err)
 		}

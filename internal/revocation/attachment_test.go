@@ -15,9 +15,9 @@ const attachmentNow = 1_793_620_800_000
 func planAttachment(t *testing.T, table *Table, id, value string, now int64) (Plan, []Record) {
 	t.Helper()
 	r := Request{Match: match(t, "jti="+id), Attachment: &Attachment{Name: id, Value: value, Group: "g"}}
-	plan, err := table.Spell(r, now, now)
+	plan, err := table.Plan(r, bothClocks(now))
 	if err != nil {
-		t.Fatalf("Spell: %v", err)
+		t.Fatalf("Plan: %v", err)
 	}
 	var records []Record
 	for _, rev := range plan.Revocations {

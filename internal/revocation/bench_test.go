@@ -34,7 +34,7 @@ func benchTable(b *testing.B, n, shapes int) *Table {
 	b.Cleanup(func() { _ = t.Close() })
 
 	merge := func(m Match) {
-		p, err := t.Plan(Request{Match: m}, benchNow, benchNow)
+		p, err := t.planBare(Request{Match: m}, benchNow, benchNow)
 		if err != nil {
 			b.Fatalf("Plan: %v", err)
 		}
@@ -125,7 +125,8 @@ func BenchmarkNegative(b *testing.B) {
 		now := unixSeconds(benchNow)
 		has := func(c *Claims) bool {
 			f := start.hash([]*Value{&c.known[0], &c.known[2]}).xor(tweak) // iss and jti
-			return t.store.Has(ttlstore.Key{Hi: f.Hi, Lo: f.Lo}, now)
+			_, ok := t.store.Lookup(ttlstore.Key{Hi: f.Hi, Lo: f.Lo}, now)
+			return ok
 		}
 
 		b.Run("back-to-back", func(b *testing.B) {

@@ -5,10 +5,6 @@ import "github.com/revokd/revokd/ttlstore"
 // Pending is a check in progress: it has hashed the claims and prefetched the Bloom filter's cache lines. It belongs to
 // one goroutine. The zero value is ready for [Table.Begin], and a Pending may be reused.
 type Pending struct {
-	// Mark is a value of the caller's own, carried from Begin to End; a node stores its staleness there. This package
-	// neither reads nor changes it, and it is unrelated to the type [Mark].
-	Mark any
-
 	// table is the table that is checked. It is nil until the first Begin.
 	table *Table
 	// snapshot has the shapes, keys and policy that were current when the check began. It stays the same to the end.

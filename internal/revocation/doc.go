@@ -36,7 +36,7 @@
 //   - A token that cannot be decided is Unknown, never Active. The zero [Verdict] is Unknown.
 //   - [Join] is commutative, associative and idempotent. Nodes with the same records therefore agree, whatever the
 //     order of arrival. A join never weakens a deny or a cutoff, and never shortens its life. The history that a join
-//     discards is kept in parts, auxiliary records that [Table.Spell] adds to a plan.
+//     discards is kept in parts, auxiliary records that [Table.Plan] adds to a plan.
 //   - A request that exceeds a limit is refused with a [*FieldError]. Limits never change a value silently: a shortened
 //     deadline would let a revoked token be accepted.
 //   - A check finds a record until its ExpiresAt plus [TableConfig.Slack], by the time that the caller passes.

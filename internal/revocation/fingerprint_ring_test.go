@@ -476,7 +476,7 @@ func TestSetRingRefusesAllButLaterRings(t *testing.T) {
 // plannedRevocation returns the main revocation that a table with the default policy plans for r.
 func plannedRevocation(t testingT, r Request, now int64) Revocation {
 	t.Helper()
-	plan, err := newTable(t, Policy{}).Plan(r, now, now)
+	plan, err := newTable(t, Policy{}).planBare(r, now, now)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
@@ -496,7 +496,7 @@ func TestVerdictsUnderTwoKeysEqualThoseUnderOne(t *testing.T) {
 		// Store each revocation in oneKey, in bothKeys, and in either remote or partial.
 		for range rapid.IntRange(1, 12).Draw(t, "requests") {
 			at := t0 - rapid.Int64Range(0, 2*hour).Draw(t, "made before")
-			plan, err := oneKey.Plan(drawRequest(t, at), at, at)
+			plan, err := oneKey.planBare(drawRequest(t, at), at, at)
 			if err != nil {
 				continue
 			}
@@ -556,7 +556,7 @@ func TestRulesCombineAcrossAKeyRotation(t *testing.T) {
 	user := match(t, "iss=a,sub=u")
 	tok := token(t, t0-minute, map[string]any{"iss": "a", "sub": "u", "jti": "1", "sid": "s"})
 	planned := func(r Request, at int64) []Revocation {
-		plan, err := newTable(t, Policy{}).Plan(r, at, at)
+		plan, err := newTable(t, Policy{}).planBare(r, at, at)
 		if err != nil {
 			t.Fatalf("Plan: %v", err)
 		}
@@ -658,7 +658,7 @@ func TestUnblockIsStampedAboveTheRecordsOfBothKeys(t *testing.T) {
 		if !ok || twin.KeyNumber() != 0 {
 			t.Fatalf("%s: Twin = %+v, %v, want a record under key 0", what, twin, ok)
 		}
-		r, err := table.Stamp(table.Record(unblock), twin, t0, t0)
+		r, err := stamp(table, unblock, table.Record(unblock), t0)
 		if err != nil || r.Value != t0+1 || r.KeyNumber() != 1 {
 			t.Fatalf("%s: Stamp = %+v, %v, want the timestamp %d under key 1", what, r, err, t0+1)
 		}

@@ -86,7 +86,7 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 
 	// The user has been blocked for an hour when A's unblock reaches B.
 	write(t, b, Request{Action: Block, Match: user}, t0-hour)
-	fromA, err := b.Plan(Request{Action: Unblock, Match: user}, t0+30*second, t0)
+	fromA, err := b.planBare(Request{Action: Unblock, Match: user}, t0+30*second, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
@@ -111,7 +111,7 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 		farAhead := fromA.Main()
 		farAhead.Value = now + 61*second
 		putRevocation(t, b, farAhead, now)
-		_, err = b.Stamp(testKey.Record(plan.Main()), Record{}, now, now)
+		_, err = stamp(b, plan.Main(), testKey.Record(plan.Main()), now)
 		wantFieldError(t, err, "stamp", "out_of_range")
 	})
 }
@@ -121,7 +121,7 @@ func TestBlockWinsOverUnblockFromAFastClock(t *testing.T) {
 func TestDelayedBlockDoesNotOverrideLaterUnblock(t *testing.T) {
 	table := newTable(t, Policy{})
 	user := match(t, "iss=i,sub=u")
-	old, err := table.Plan(Request{Action: Block, Match: user}, t0, t0)
+	old, err := table.planBare(Request{Action: Block, Match: user}, t0, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
@@ -918,7 +918,7 @@ func TestSweepForgetsExpiredShapesAfterTheirRetention(t *testing.T) {
 func TestMergeAcceptsRecordsWhenClockSays1970(t *testing.T) {
 	table := newTable(t, Policy{})
 	// Encode and parse a record, as the journal does.
-	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=u")}, t0, t0)
+	plan, err := table.planBare(Request{Match: match(t, "iss=i,sub=u")}, t0, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
@@ -957,7 +957,7 @@ func TestWallClockJumpDoesNotExpireRevocations(t *testing.T) {
 		"block":  {Action: Block, Match: match(t, "iss=i,sub=u"), ExpiresAt: exp},
 		"cutoff": {Match: match(t, "iss=i,sub=u"), IssuedBefore: exp - hour},
 	} {
-		plan, err := table.Plan(r, wall, filtered)
+		plan, err := table.planBare(r, wall, filtered)
 		if err != nil || plan.AlreadyExpired {
 			t.Fatalf("Plan(%s) = %+v, %v, want a plan that has not expired", name, plan, err)
 		}
@@ -980,12 +980,12 @@ func TestRequestIsAlreadyExpiredOnlyByBothClocks(t *testing.T) {
 	end := exp + DefaultSlack.Milliseconds()
 	request := Request{Match: match(t, "iss=i,jti=new"), ExpiresAt: exp}
 	for _, clocks := range []struct{ wall, filtered int64 }{{end, end}, {muchLater, end}, {end, muchLater}} {
-		plan, err := table.Plan(request, clocks.wall, clocks.filtered)
+		plan, err := table.planBare(request, clocks.wall, clocks.filtered)
 		if err != nil || !plan.AlreadyExpired || len(plan.Revocations) != 0 {
 			t.Errorf("Plan(at %+v) = %+v, %v, want AlreadyExpired and no revocations", clocks, plan, err)
 		}
 	}
-	if plan, err := table.Plan(request, end-1, muchLater); err != nil || plan.AlreadyExpired {
+	if plan, err := table.planBare(request, end-1, muchLater); err != nil || plan.AlreadyExpired {
 		t.Errorf("Plan(wall clock 1 ms before the end) = %+v, %v, want a plan that has not expired", plan, err)
 	}
 }

@@ -3,6 +3,7 @@ package revocation
 import (
 	"encoding/json"
 	"errors"
+	"math"
 	"testing"
 	"time"
 
@@ -69,7 +70,7 @@ func putRevocation(t testingT, table *Table, r Revocation, now int64) Delta {
 // clock both say now. It returns the plan. Unlike testNode.mustWrite, it writes no parts ([Record.IsPart]).
 func write(t testingT, table *Table, r Request, now int64) Plan {
 	t.Helper()
-	plan, err := table.Plan(r, now, now)
+	plan, err := table.planBare(r, now, now)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}
@@ -77,7 +78,7 @@ func write(t testingT, table *Table, r Request, now int64) Plan {
 	for _, rev := range plan.Revocations {
 		// A block or unblock needs a timestamp above that of the stored one, or it would not replace it.
 		if rev.Class == ClassBlock || rev.Class == ClassUnblock {
-			stamped, err := table.Stamp(testKey.Record(rev), Record{}, now, now)
+			stamped, err := stamp(table, rev, testKey.Record(rev), now)
 			if err != nil {
 				t.Fatalf("Stamp: %v", err)
 			}
@@ -174,9 +175,29 @@ func isErr(err, target error) bool { return errors.Is(err, target) }
 
 // liveRecords returns the records of the table that are live at now, in the order of their fingerprints.
 func liveRecords(table *Table, now int64) (list []Record) {
-	table.Range(Fingerprint{}, now, func(r Record, _ uint64) bool {
+	table.Select(Fingerprint{}, math.MaxInt, now, anyDot, func(r Record, _ uint64) bool {
 		list = append(list, r)
 		return true
 	})
 	return list
 }
+
+// bothClocks returns the options of a plan for which the wall clock and the jump-filtered clock agree.
+func bothClocks(now int64) PlanOptions { return PlanOptions{Wall: now, Filtered: now} }
+
+// planBare plans exactly the match of r, without the equivalent forms and the parts that [Table.Plan] adds.
+func (t *Table) planBare(r Request, wall, filtered int64) (Plan, error) {
+	plan, err := t.Policy().planMatch(r, clocks{wall, filtered, int64(t.slack) * 1000})
+	plan.markLong(wall)
+	return plan, err
+}
+
+// stamp returns r, the record of rev, with the timestamp that [Table.StampPlan] gives it.
+func stamp(table *Table, rev Revocation, r Record, now int64) (Record, error) {
+	records := []Record{r}
+	_, err := table.StampPlan(Plan{Revocations: []Revocation{rev}}, records, 0, now, now)
+	return records[0], err
+}
+
+// anyDot makes [Table.Select] visit every record.
+func anyDot(uint64) bool { return true }

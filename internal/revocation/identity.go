@@ -87,7 +87,7 @@ func (p *Policy) Find(w Who) (Place, error) {
 	// Collect the settings of the issuers that w selects.
 	settings := []*Settings{&p.Default}
 	if iss, ok := w.Issuer.AsString(); ok {
-		issuer, _ := p.KnownIssuer(iss) // tolerate a missing or extra trailing slash, as Table.Spell does
+		issuer, _ := p.KnownIssuer(iss) // tolerate a missing or extra trailing slash, as Table.Plan does
 		settings[0] = p.settings(issuer)
 	} else if names := p.IssuerNames(); len(names) > 0 { // issuers may name users in different claims
 		settings = settings[:0]

@@ -396,7 +396,7 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 		// Let the statistics see the token, and confirm whether the write really misses it.
 		table, seen := newTable(t, c.policy), NewTokenStats()
 		token := claims(t, datedPayload(c.token))
-		seen.Add(table.Policy(), token, t0)
+		seen.Add(table.Policy(), token, 0, t0)
 		applyRequest(t, table, Request{Match: match(t, c.match)}, t0)
 		if v := checkAllWays(t, table, token, t0); (v.Status == Revoked) != c.wantRevoked {
 			t.Errorf("after revoking %s, Check(%s) = %s, want revoked = %v", c.match, c.token, v.Status, c.wantRevoked)
@@ -503,7 +503,7 @@ func TestSeenIncludesClaimsOfActors(t *testing.T) {
 	// The user is the number 42, so only the actor shows that ids can be words, or be in uid and client_id.
 	table, token, matches := tokenWithActor(t)
 	seen := NewTokenStats()
-	seen.Add(table.Policy(), token, t0)
+	seen.Add(table.Policy(), token, 0, t0)
 
 	for text := range matches {
 		if note, warned := seen.Unmatched(table.Policy(), match(t, text)); warned {
@@ -516,12 +516,12 @@ func TestSeenIncludesClaimsOfActors(t *testing.T) {
 func TestDryRunCountsTokensOfRevokedActor(t *testing.T) {
 	table, token, matches := tokenWithActor(t)
 	sample := NewSample(4)
-	sample.AddFor(table.Policy(), token, Active, t0)
+	sample.Add(table.Policy(), token, Active, t0)
 
 	for text, wantMatches := range matches {
-		plan, err := table.Spell(Request{Match: match(t, text)}, t0, t0)
+		plan, err := table.Plan(Request{Match: match(t, text)}, bothClocks(t0))
 		if err != nil {
-			t.Fatalf("Spell(%s): %v", text, err)
+			t.Fatalf("Plan(%s): %v", text, err)
 		}
 		if caught := sample.Catch(plan, 0); caught.Refused != wantMatches || caught.Unclear != 0 {
 			t.Errorf("Catch(%s) = %+v, want %d refused and none unclear", text, caught, wantMatches)
@@ -534,9 +534,9 @@ func TestDryRunCountsTokensOfRevokedActor(t *testing.T) {
 func TestBaseFingerprintsIncludeActors(t *testing.T) {
 	table, token, matches := tokenWithActor(t)
 	for text, wantMatches := range matches {
-		plan, err := table.Spell(Request{Match: match(t, text)}, t0, t0)
+		plan, err := table.Plan(Request{Match: match(t, text)}, bothClocks(t0))
 		if err != nil {
-			t.Fatalf("Spell(%s): %v", text, err)
+			t.Fatalf("Plan(%s): %v", text, err)
 		}
 
 		// Count the bases that belong to the planned record. A base is the hash of the claim values alone. An XOR with
@@ -562,9 +562,9 @@ func TestBaseFingerprintsIncludeActors(t *testing.T) {
 // that sub and client_id. AppendBases and a check both find it.
 func TestActorMatchesUserAndClientClaimsTogether(t *testing.T) {
 	table := newTable(t, Policy{Together: true, Default: Settings{UserClaim: "uid", ClientClaim: "app"}})
-	plan, err := table.Spell(Request{Match: match(t, "uid=planner,app=x")}, t0, t0)
+	plan, err := table.Plan(Request{Match: match(t, "uid=planner,app=x")}, bothClocks(t0))
 	if err != nil {
-		t.Fatalf("Spell: %v", err)
+		t.Fatalf("Plan: %v", err)
 	}
 	r := plan.Main()
 	names, ok := table.Ring().Names(r.Shape, 0)

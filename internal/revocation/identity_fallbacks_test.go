@@ -140,13 +140,13 @@ func TestLateFallbacksNeedNoFurtherRecords(t *testing.T) {
 		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
 		all := []string{phone, laptop, other, bare}
 		for _, claims := range all {
-			seen.Add(policy, datedClaims(t, claims), t0)
+			seen.Add(policy, datedClaims(t, claims), 0, t0)
 		}
-		plan, err := table.SpellFor(seen, c.request, t0, t0)
+		plan, err := table.Plan(c.request, PlanOptions{Wall: t0, Filtered: t0, Stats: seen})
 		if err != nil {
-			t.Fatalf("SpellFor: %v", err)
+			t.Fatalf("Plan: %v", err)
 		}
-		if plain, _ := table.Spell(c.request, t0, t0); len(plan.Revocations) != len(plain.Revocations) {
+		if plain, _ := table.Plan(c.request, bothClocks(t0)); len(plan.Revocations) != len(plain.Revocations) {
 			t.Errorf("%s: the plan has %d records, want %d as for other tokens",
 				name, len(plan.Revocations), len(plain.Revocations))
 		}
@@ -205,7 +205,7 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 
 		// Ask statistics that were saved and loaded again, so that the note is known to work after a restart too.
 		before, seen := NewTokenStats(), NewTokenStats()
-		before.Add(policy, datedClaims(t, c.claims), t0)
+		before.Add(policy, datedClaims(t, c.claims), 0, t0)
 		stored, _ := before.Marshal()
 		seen.Unmarshal(stored)
 
@@ -298,7 +298,7 @@ func TestSeenFindsNoUserInIdentityWithoutOrigIAT(t *testing.T) {
 		`"account":"bob","identity":"admin"`: true, `"identity":"bob","orig_iat":1`: false,
 	} {
 		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
-		seen.Add(table.Policy(), datedClaims(t, claims), t0)
+		seen.Add(table.Policy(), datedClaims(t, claims), 0, t0)
 		if role, _ := seen.lackingRole(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
 			t.Errorf("after seeing %s, TokenStats finds that tokens lack a user = %v, want %v", claims, !want, want)
 		}

@@ -13,9 +13,9 @@ import (
 // applyRequest plans a request and stores all its revocations in the table, as a node does.
 func applyRequest(t testing.TB, table *Table, r Request, now int64) Plan {
 	t.Helper()
-	plan, err := table.Spell(r, now, now)
+	plan, err := table.Plan(r, bothClocks(now))
 	if err != nil {
-		t.Fatalf("Spell: %v", err)
+		t.Fatalf("Plan: %v", err)
 	}
 	for _, rev := range plan.Revocations {
 		putRevocation(t, table, rev, now)
@@ -406,10 +406,10 @@ func TestKeyRevocationWarnsOfChecksWithoutKeyID(t *testing.T) {
 		"iss=https://id.example,header.kid=k1": "older tokens of all keys are unknown",
 		"header.kid=k1":                        "all tokens of this key are accepted",
 	} {
-		plan, err := newTable(t, listedPolicy).Spell(Request{Match: match(t, key)}, t0, t0)
+		plan, err := newTable(t, listedPolicy).Plan(Request{Match: match(t, key)}, bothClocks(t0))
 		isWanted := func(n Note) bool { return n.Kind == NoteKeyIDNeeded && strings.Contains(n.Message, want) }
 		if err != nil || !slices.ContainsFunc(plan.Notes, isWanted) {
-			t.Errorf("Spell(%s) has the notes %v, %v, want a note with %q", key, plan.Notes, err, want)
+			t.Errorf("Plan(%s) has the notes %v, %v, want a note with %q", key, plan.Notes, err, want)
 		}
 	}
 }

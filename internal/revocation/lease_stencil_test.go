@@ -369,7 +369,7 @@ func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
 		seen := NewTokenStats()
 		logout := &Request{Match: must(ParseMatch("sub=u"))}
 		for notes, date := range []int64{c.want / 1000, c.want/1000 + 1} {
-			seen.Add(table.Policy(), claims(t, fmt.Sprintf(c.layout, date)), wall)
+			seen.Add(table.Policy(), claims(t, fmt.Sprintf(c.layout, date)), 0, wall)
 			if got := seen.Survivors(table.Policy(), logout, ClassIssuedBefore, wall); len(got) != notes {
 				t.Errorf("Survivors() after %s = %v, want %d notes", fmt.Sprintf(c.layout, date), got, notes)
 			}

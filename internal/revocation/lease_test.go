@@ -145,7 +145,7 @@ func (w *leaseSimulation) request() (r Request) {
 
 // write plans a random request and queues its records, which deliverRecord merges one by one and in any order.
 func (w *leaseSimulation) write() {
-	plan, err := w.table.Spell(w.request(), w.now, w.now)
+	plan, err := w.table.Plan(w.request(), bothClocks(w.now))
 	if err != nil || plan.AlreadyExpired { // such as a withdrawal of nothing
 		return
 	}
@@ -285,7 +285,7 @@ func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 
 	// The user "kept" has a cutoff that is evicted after two minutes, with an exemption that is evicted after one. So
 	// the token is Active, then Revoked, and then Active again.
-	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=kept"), Keep: []Match{match(t, "sid=s")}}, t0, t0)
+	plan, err := table.planBare(Request{Match: match(t, "iss=i,sub=kept"), Keep: []Match{match(t, "sid=s")}}, t0, t0)
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
 	}

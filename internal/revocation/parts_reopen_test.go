@@ -27,10 +27,10 @@ func TestDeniesAndWithdrawalsOfAnIDCanAlternate(t *testing.T) {
 			} else {
 				_, err := nodes[writer].tryWrite(t, Request{Action: Withdraw, Match: m}, now)
 				if denied && err != nil {
-					t.Fatalf("Spell(withdraw a deny) = %v, want no error", err)
+					t.Fatalf("Plan(withdraw a deny) = %v, want no error", err)
 				}
 				if !denied && !errors.Is(err, ErrNoRule) {
-					t.Fatalf("Spell(withdraw without a deny) = %v, want ErrNoRule", err)
+					t.Fatalf("Plan(withdraw without a deny) = %v, want ErrNoRule", err)
 				}
 				if denied {
 					denied = false
@@ -153,11 +153,11 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			old, next := token(t, t0-1, c.payload), token(t, t0+1000, c.payload)
 			n := &testNode{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}
 			seen := NewTokenStats()
-			seen.Add(n.Policy(), old, t0)
+			seen.Add(n.Policy(), old, 0, t0)
 			for _, r := range c.writes(n.Policy(), old) {
-				plan, err := n.SpellFor(seen, r, t0, t0)
+				plan, err := n.Plan(r, PlanOptions{Wall: t0, Filtered: t0, Stats: seen})
 				if err != nil {
-					t.Fatalf("%s: SpellFor: %v", name, err)
+					t.Fatalf("%s: Plan: %v", name, err)
 				}
 				for _, rev := range plan.Revocations {
 					n.merge(t, shapedRecord{n.Record(rev), rev.Shape})
@@ -292,10 +292,10 @@ func TestWithdrawnCutoffAdmitsUndatedTokensUntilNextCutoff(t *testing.T) {
 				token := rapid.SampledFrom([]*Claims{nil, withoutIAT}).Draw(t, "token")
 				_, err := nodes[writer].tryWrite(t, Request{Action: Withdraw, Match: m, Token: token}, now)
 				if denied && err != nil {
-					t.Fatalf("Spell(withdraw a cutoff) = %v, want no error", err)
+					t.Fatalf("Plan(withdraw a cutoff) = %v, want no error", err)
 				}
 				if !denied && !errors.Is(err, ErrNoRule) {
-					t.Fatalf("Spell(withdraw without a new cutoff) = %v, want ErrNoRule", err)
+					t.Fatalf("Plan(withdraw without a new cutoff) = %v, want ErrNoRule", err)
 				}
 				denied = false
 			}

@@ -39,7 +39,7 @@ func (r *testNode) merge(t testingT, s shapedRecord) {
 // tryWrite plans a request and stores its records, as a node does. It returns the error of the planner.
 func (r *testNode) tryWrite(t testingT, req Request, now int64) (Plan, error) {
 	t.Helper()
-	plan, err := r.Spell(req, now, now)
+	plan, err := r.Plan(req, bothClocks(now))
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
@@ -66,7 +66,7 @@ func (r *testNode) mustWrite(t testingT, req Request, now int64) Plan {
 	t.Helper()
 	plan, err := r.tryWrite(t, req, now)
 	if err != nil {
-		t.Fatalf("Spell(%+v) = %v, want no error", req, err)
+		t.Fatalf("Plan(%+v) = %v, want no error", req, err)
 	}
 	return plan
 }
@@ -281,10 +281,10 @@ func TestWithdrawalTakesBackOnlySeenThresholds(t *testing.T) {
 			_, err := nodes[n].tryWrite(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", value}}, now)
 			wantOK := len(inForce) > 0 && slices.Max(inForce) > value
 			if wantOK && err != nil {
-				t.Fatalf("Spell(withdraw to %d) with %v in force = %v, want no error", value, inForce, err)
+				t.Fatalf("Plan(withdraw to %d) with %v in force = %v, want no error", value, inForce, err)
 			}
 			if !wantOK && err != ErrNoRule {
-				t.Fatalf("Spell(withdraw to %d) with %v in force = %v, want ErrNoRule", value, inForce, err)
+				t.Fatalf("Plan(withdraw to %d) with %v in force = %v, want ErrNoRule", value, inForce, err)
 			}
 			if err == nil {
 				inForce = slices.DeleteFunc([]int64{value}, func(n int64) bool { return n == NoThreshold })
@@ -414,7 +414,7 @@ func TestWithdrawnSigningKeyIsAcceptedAgain(t *testing.T) {
 		n := newNode(t)
 		n.mustWrite(t, withdraw("k1"), t0-6*second)
 		if _, err := n.tryWrite(t, withdraw("k1"), t0); !errors.Is(err, ErrNoRule) {
-			t.Errorf("Spell(withdraw k1 again) = %v, want ErrNoRule", err)
+			t.Errorf("Plan(withdraw k1 again) = %v, want ErrNoRule", err)
 		}
 	})
 

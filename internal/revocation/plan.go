@@ -7,7 +7,7 @@ import (
 
 // This file is the start of the write path, which turns a Request into the records to store:
 //
-//  1. Table.Spell makes a Plan. It finds all matches that the request stands for (plan_equivalents.go), and chooses a
+//  1. Table.Plan makes a Plan. It finds all matches that the request stands for (plan_equivalents.go), and chooses a
 //     rule and an expiry for each (Policy.planMatch, below). It then extends the expiry if tokens would outlive it
 //     (plan_retention.go), and adds parts (parts.go) and the attachment.
 //  2. Table.Record encodes each Revocation of the plan as a Record.
@@ -15,22 +15,35 @@ import (
 //     table has already (plan_stamp.go).
 //  4. Table.Merge stores the records. The earlier steps store nothing, so a dry run can take them (plan_dryrun.go).
 
-// Spell is the planner: it turns a [Request] into everything that a write stores. It stores nothing itself.
-//
-// [Table.Plan] is only the core of that job: it plans one match, exactly as the request states it. Spell takes that
-// step for Request.Match and Request.Also, and repeats it for every equivalent form of their values: the number 1 and
-// the string "1" are the same user, a UUID can be in upper case, and an issuer can have several names. It then adds the
-// parts (see [Record.IsPart]), the attachment and the notes. Only Spell plans a [Withdraw].
-//
-// The last revocation in the plan is the requested one. wall is the wall clock and filtered is the jump-filtered clock,
-// both in Unix milliseconds. [Table.Plan] explains which is used for what.
-func (t *Table) Spell(r Request, wall, filtered int64) (Plan, error) {
-	return t.SpellFor(nil, r, wall, filtered)
+// PlanOptions are the options of [Table.Plan].
+type PlanOptions struct {
+	// Wall is the wall clock and Filtered the jump-filtered clock (see Time in the package comment), in Unix
+	// milliseconds. They differ after a jump of the wall clock, and neither is right for every purpose:
+	//
+	//   - Cutoffs and the timestamps of blocks and denies come from Wall, because issuers take iat from a wall clock. A
+	//     time that the caller states may be ahead of Wall by a limit. The jump-filtered clock can lag behind a
+	//     corrected wall clock for the life of the process. A cutoff at that time would then miss the latest tokens,
+	//     and a stated cutoff would seem too far ahead.
+	//   - A request counts as already expired only if both clocks agree and [TableConfig.Slack] has passed too.
+	//     Verifiers accept tokens for minutes after their exp, and a clock can run ahead unnoticed. Otherwise a wall
+	//     clock that has jumped ahead would make the node forget tokens that are alive.
+	//   - A record that is kept for a duration counts from the later of both clocks, so that neither ends it early.
+	//
+	// The caller decides whether Wall can be trusted, before it plans a request without times of its own.
+	Wall, Filtered int64
+
+	// Stats, if not nil, describes the tokens checked so far. The plan warns if such tokens outlive the revocation.
+	Stats *TokenStats
 }
 
-// SpellFor is like [Table.Spell], but also uses seen, the statistics of the tokens checked so far. It warns if such
-// tokens outlive the revocation. seen may be nil.
-func (t *Table) SpellFor(seen *TokenStats, r Request, wall, filtered int64) (Plan, error) {
+// Plan turns a [Request] into everything that a write stores. It stores nothing itself.
+//
+// It plans Request.Match and Request.Also, and every equivalent form of their values: the number 1 and the string "1"
+// are the same user, a UUID can be in upper case, and an issuer can have several names. It then adds the parts (see
+// [Record.IsPart]), the attachment and the notes. The last revocation in the plan is the requested one.
+func (t *Table) Plan(r Request, o PlanOptions) (Plan, error) {
+	wall, filtered := o.Wall, o.Filtered
+
 	// A request that selects stored records by fingerprint has no match to plan.
 	if len(r.Records) > 0 {
 		return t.planRecords(&r, wall, filtered)
@@ -50,7 +63,7 @@ func (t *Table) SpellFor(seen *TokenStats, r Request, wall, filtered int64) (Pla
 		notes = nil // they advise against naming iss, which this credential must do
 	}
 	if len(r.Keep) > 2*MaxKeeps { // exempting one token can take two matches
-		return Plan{}, errTooManyExemptions()
+		return Plan{}, &FieldError{Field: "keep", Kind: "too_large", ValueKind: "array", Limit: "at most 8"}
 	}
 
 	// A withdrawal is first planned as the revocation that it takes back. Step 4 converts that plan.
@@ -168,7 +181,7 @@ func (t *Table) SpellFor(seen *TokenStats, r Request, wall, filtered int64) (Pla
 		plan.keepsStamps = true // the stored blocks have their parts
 	default:
 		if r.Action == Revoke {
-			p.extendRetention(&plan, &r, seen, now)
+			p.extendRetention(&plan, &r, o.Stats, now)
 		}
 		err = t.addParts(&plan, &r, wall, filtered)
 		if err == nil && r.Attachment != nil {
@@ -183,30 +196,7 @@ func (t *Table) SpellFor(seen *TokenStats, r Request, wall, filtered int64) (Pla
 	return plan, nil
 }
 
-// Plan turns a request into the revocations for exactly its match, under the policy in force. A write needs more than
-// that, such as equivalent forms and parts, so writers call [Table.Spell]. Errors are *FieldError. Plan changes
-// nothing.
-//
-// It takes the wall clock and the jump-filtered clock (see Time in the package comment), in Unix milliseconds. They
-// differ after a jump of the wall clock, and neither is right for every purpose:
-//
-//   - Cutoffs and the timestamps of blocks and denies come from wall, because issuers take iat from a wall clock. A
-//     time that the caller states may be ahead of wall by a limit. The jump-filtered clock can lag behind a corrected
-//     wall clock for the life of the process. A cutoff at that time would then miss the latest tokens, and a stated
-//     cutoff would seem too far ahead.
-//   - A request counts as already expired only if both clocks agree and [TableConfig.Slack] has passed too. Verifiers
-//     accept tokens for minutes after their exp, and a clock can run ahead unnoticed. Otherwise a wall clock that has
-//     jumped ahead would make the node forget tokens that are alive.
-//   - A record that is kept for a duration counts from the later of both clocks, so that neither ends it early.
-//
-// The caller decides whether wall can be trusted, before it plans a request without times of its own.
-func (t *Table) Plan(r Request, wall, filtered int64) (Plan, error) {
-	plan, err := t.Policy().plan(r, clocks{wall, filtered, int64(t.slack) * 1000})
-	plan.markLong(wall)
-	return plan, err
-}
-
-// clocks is the time at which a request is planned. [Table.Plan] explains why there are two clocks.
+// clocks is the time at which a request is planned. [PlanOptions] explains why there are two clocks.
 type clocks struct {
 	wall     int64 // the wall clock, in Unix milliseconds
 	filtered int64 // the jump-filtered clock, in Unix milliseconds
@@ -221,24 +211,10 @@ func (c clocks) deadlineAfter(d time.Duration) int64 {
 	return max(c.wall, c.filtered) + d.Milliseconds()
 }
 
-// plan implements [Table.Plan]. p must have been validated.
-func (p *Policy) plan(r Request, now clocks) (Plan, error) {
-	if len(r.Keep) > MaxKeeps {
-		return Plan{}, errTooManyExemptions()
-	}
-	return p.planMatch(r, now)
-}
-
-// errTooManyExemptions returns the error for a request that exceeds [MaxKeeps].
-func errTooManyExemptions() error {
-	return &FieldError{Field: "keep", Kind: "too_large", ValueKind: "array", Limit: "at most 8"}
-}
-
 // earliestPlausibleTime is 2000-01-01 in Unix milliseconds. A smaller time was most likely given in seconds by mistake.
 const earliestPlausibleTime = 946_684_800_000
 
-// planMatch validates r, chooses the rule for r.Match and plans it. It does not limit the number of exemptions, because
-// their equivalent forms can exceed [MaxKeeps].
+// planMatch validates r, chooses the rule for r.Match and plans it.
 func (p *Policy) planMatch(r Request, now clocks) (Plan, error) {
 	if r.ExpiresAt == 0 && p.lastsUntilLifted(&r) {
 		r.Endless, r.ExpiresAt = true, now.wall+Unlimited.Milliseconds()

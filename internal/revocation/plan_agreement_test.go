@@ -72,7 +72,7 @@ func verdictAfterWrite(t testing.TB, p Policy, r Request, c *Claims, now int64) 
 	table := newTable(t, p)
 	before := checkAllWays(t, table, c, now)
 	s := NewSample(1)
-	s.AddFor(table.Policy(), c, before.Status, now)
+	s.Add(table.Policy(), c, before.Status, now)
 	caught := s.Catch(applyRequest(t, table, r, now), 0)
 	after := checkAllWays(t, table, c, now)
 	if (after.Status == Revoked) != (caught.Refused == 1) {
@@ -346,9 +346,9 @@ func TestBlocksConvergeForNumericAndStringIDs(t *testing.T) {
 
 	// planRecords returns the timestamped records of a write on table, and defines their shapes on both nodes.
 	planRecords := func(table *Table, r Request, now int64) []Record {
-		plan, err := table.Spell(r, now, now)
+		plan, err := table.Plan(r, bothClocks(now))
 		if err != nil {
-			t.Fatalf("Spell: %v", err)
+			t.Fatalf("Plan: %v", err)
 		}
 
 		records := make([]Record, len(plan.Revocations))
@@ -520,8 +520,8 @@ func TestRecordWithIssuerAppliesWhenIssuersBelongTogether(t *testing.T) {
 
 // An exemption is refused if it has more than six claims together with its cutoff, because no shape has room for
 // them. Here the cutoff has four claims and the exemption three.
-func TestSpellRefusesExemptionWithTooManyClaims(t *testing.T) {
+func TestPlanRefusesExemptionWithTooManyClaims(t *testing.T) {
 	r := Request{Match: match(t, "a=1,b=1,c=1,d=1"), Keep: []Match{match(t, "iss=i,sub=1,token.times:=1")}}
-	_, err := newTable(t, mixedIssuers).Spell(r, t0, t0)
+	_, err := newTable(t, mixedIssuers).Plan(r, bothClocks(t0))
 	wantFieldError(t, err, "keep", "not_allowed")
 }

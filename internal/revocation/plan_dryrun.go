@@ -41,12 +41,9 @@ func NewSample(checks int) *Sample {
 	return &Sample{keyedState: newSip(k), checks: make([]sampledCheck, 0, checks)}
 }
 
-// Add is [Sample.AddFor] for tokens whose time of issue is their iat.
-func (s *Sample) Add(c *Claims, verdict Status, now int64) { s.AddFor(new(Policy), c, verdict, now) }
-
-// AddFor remembers a check and its verdict. now is in Unix milliseconds. AddFor allocates nothing. If another goroutine
+// Add remembers a check and its verdict. now is in Unix milliseconds. Add allocates nothing. If another goroutine
 // is adding a check, it does nothing, because a sample needs only some of them.
-func (s *Sample) AddFor(p *Policy, c *Claims, verdict Status, now int64) {
+func (s *Sample) Add(p *Policy, c *Claims, verdict Status, now int64) {
 	if !s.mu.TryLock() {
 		return
 	}

@@ -18,7 +18,7 @@ func TestSampledCheckHasBoundedSize(t *testing.T) {
 	}
 }
 
-// knownClaims lists each claim at its knownIndex. Sample.AddFor relies on that to find a claim's name.
+// knownClaims lists each claim at its knownIndex. Sample.Add relies on that to find a claim's name.
 func TestKnownClaimsAreListedAtTheirIndex(t *testing.T) {
 	for i, name := range knownClaims {
 		if knownIndex(name) != i {
@@ -33,7 +33,7 @@ func TestSampleKeepsOnlyLatestChecks(t *testing.T) {
 	s := NewSample(10)
 	for i := range 25 {
 		c := sampleToken(t, `{"iss":"i","sub":"alice","iat":1}`)
-		s.Add(c, Active, int64(1000+i))
+		s.Add(new(Policy), c, Active, int64(1000+i))
 	}
 	plan := planOf(t, Request{Action: Block, Match: matchOfText(t, "iss=i,sub=alice")})
 	if got, want := s.Catch(plan, 0), (Caught{Checks: 10, Since: 1015, Refused: 10}); got != want {
@@ -50,7 +50,7 @@ func TestSampleKeepsOnlyLatestChecks(t *testing.T) {
 func TestSampleAddAllocatesNothing(t *testing.T) {
 	s := NewSample(10)
 	c := sampleToken(t, `{"iss":"i","sub":"alice","aud":["a","b","c"],"x":{"y":1},"iat":1}`)
-	if n := testing.AllocsPerRun(100, func() { s.Add(c, Active, 5000) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { s.Add(new(Policy), c, Active, 5000) }); n != 0 {
 		t.Errorf("Add makes %v allocations, want 0", n)
 	}
 }
@@ -58,7 +58,8 @@ func TestSampleAddAllocatesNothing(t *testing.T) {
 // A Sample stores only hashes of claim values, so it does not reveal who was checked.
 func TestSampleStoresNoClaimValueInTheClear(t *testing.T) {
 	s := NewSample(10)
-	s.Add(sampleToken(t, `{"iss":"i","sub":"alice","aud":["a","b","c"],"x":{"y":1},"iat":1}`), Active, 5000)
+	nested := sampleToken(t, `{"iss":"i","sub":"alice","aud":["a","b","c"],"x":{"y":1},"iat":1}`)
+	s.Add(new(Policy), nested, Active, 5000)
 	if text := fmt.Sprintf("%+v", s.checks); strings.Contains(text, "alice") {
 		t.Error(`the sample contains "alice", want only hashes of claim values`)
 	}
@@ -94,7 +95,7 @@ func planOf(t testing.TB, r Request) Plan {
 	if err := p.Validate(); err != nil {
 		t.Fatalf("Validate: %v", err)
 	}
-	plan, err := p.plan(r, clocks{wall: sampleNow, filtered: sampleNow})
+	plan, err := p.planMatch(r, clocks{wall: sampleNow, filtered: sampleNow})
 	if err != nil {
 		t.Fatalf("plan: %v", err)
 	}
@@ -269,7 +270,7 @@ func TestDryRunClassifiesSampledChecks(t *testing.T) {
 		},
 	} {
 		s := NewSample(4)
-		s.Add(sampleToken(t, tc.payload), tc.status, sampleNow)
+		s.Add(new(Policy), sampleToken(t, tc.payload), tc.status, sampleNow)
 		got := s.Catch(planOf(t, tc.r), 0)
 
 		want := Caught{Checks: 1, Since: sampleNow}
@@ -331,7 +332,7 @@ func TestDryRunPredictsTheTablesVerdict(t *testing.T) {
 			t.Fatalf("Validate: %v", err)
 		}
 		action := rapid.SampledFrom([]Action{Revoke, Block}).Draw(t, "action")
-		plan, err := policy.plan(Request{Action: action, Match: m}, clocks{wall: sampleNow, filtered: sampleNow})
+		plan, err := policy.planMatch(Request{Action: action, Match: m}, clocks{wall: sampleNow, filtered: sampleNow})
 		if err != nil {
 			t.Fatalf("plan: %v", err)
 		}
@@ -345,7 +346,7 @@ func TestDryRunPredictsTheTablesVerdict(t *testing.T) {
 		defer table.Close()
 		before := table.Check(claims, sampleNow)
 		s := NewSample(1)
-		s.Add(claims, before.Status, sampleNow)
+		s.Add(new(Policy), claims, before.Status, sampleNow)
 		caught := s.Catch(plan, 0)
 
 		// Store the revocation, and compare.
@@ -375,6 +376,6 @@ func BenchmarkSampleAdd(b *testing.B) {
 		`"client_id":"web","aud":["a","b"],"iat":1800000000,"exp":1800003600}`)
 	b.ReportAllocs()
 	for b.Loop() {
-		s.Add(c, Active, sampleNow)
+		s.Add(new(Policy), c, Active, sampleNow)
 	}
 }

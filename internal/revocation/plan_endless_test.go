@@ -87,7 +87,7 @@ func TestOnlyEndlessRulesAreKeptLong(t *testing.T) {
 	} {
 		for _, rev := range writeValidated(t, table, r, t0).Revocations {
 			if rec := table.Record(rev); rec.Flags&flagLong != 0 || int64(rec.RetainUntil())*1000 > t0+401*day {
-				t.Errorf("Spell(%+v) has %+v, want no record that is long or kept beyond 400 days", r, rec)
+				t.Errorf("Plan(%+v) has %+v, want no record that is long or kept beyond 400 days", r, rec)
 			}
 		}
 	}

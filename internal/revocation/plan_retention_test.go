@@ -111,11 +111,11 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 	} {
 		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
 		seen.Add(table.Policy(),
-			token(t, t0, map[string]any{"sub": "u", "iat": c.iat, "exp": (t0 + c.days*day) / 1000}), t0)
+			token(t, t0, map[string]any{"sub": "u", "iat": c.iat, "exp": (t0 + c.days*day) / 1000}), 0, t0)
 
-		plan, err := table.SpellFor(seen, c.r, t0, t0)
+		plan, err := table.Plan(c.r, PlanOptions{Wall: t0, Filtered: t0, Stats: seen})
 		if err != nil {
-			t.Errorf("%+v: SpellFor() = %v, want no error", c, err)
+			t.Errorf("%+v: Plan() = %v, want no error", c, err)
 		}
 		if hasOutlivedNote(plan) != c.want {
 			t.Errorf("%+v: Notes = %v, want a NoteOutlived: %t", c, plan.Notes, c.want)

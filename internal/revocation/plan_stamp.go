@@ -1,28 +1,5 @@
 package revocation
 
-// Stamp raises the timestamp of a block or unblock above that of the stored record, so that the later call wins despite
-// clock skew. twin is the same record under the other fingerprint key, or zero. A timestamp more than
-// [MaxAheadAbsolute] ahead of wall (Unix milliseconds) is refused with a *FieldError.
-func (t *Table) Stamp(r, twin Record, now, wall int64) (Record, error) {
-	existing, _, _ := t.Held(r, now)
-	if twin.Class != 0 {
-		other, _, _ := t.Held(twin, now)
-		existing.Value = max(existing.Value, other.Value)
-	}
-	if existing.Value < r.Value {
-		return r, nil
-	}
-
-	r.Value = existing.Value + 1
-	if r.Value > wall+MaxAheadAbsolute.Milliseconds() {
-		return r, errStampTooFarAhead()
-	}
-	if r.Class == ClassUnblock {
-		r.ExpiresAt = max(r.ExpiresAt, unblockExpiry(r.Value))
-	}
-	return r, nil
-}
-
 // errStampTooFarAhead returns the error for a write that would need a timestamp more than [MaxAheadAbsolute] ahead of
 // the wall clock to win over a stored one.
 func errStampTooFarAhead() error {
@@ -33,8 +10,9 @@ func errStampTooFarAhead() error {
 }
 
 // StampPlan gives all records of a block or unblock one timestamp and returns it. The timestamp is larger than the
-// argument above, and than the stored timestamps under both fingerprint keys. records[i] must be the encoding of
-// p.Revocations[i]. For other plans StampPlan changes nothing and returns 0. Errors are those of [Table.Stamp].
+// argument above, and than the stored timestamps under both fingerprint keys, so that the later call wins despite clock
+// skew. One that is more than [MaxAheadAbsolute] ahead of wall (Unix milliseconds) is refused with a *FieldError.
+// records[i] must be the encoding of p.Revocations[i]. For other plans StampPlan changes nothing and returns 0.
 func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int64, error) {
 	main := &records[len(records)-1]
 	if !main.Stamped() {

@@ -11,7 +11,7 @@ func exchangeRecords(t testingT, a, b *Table, now int64) {
 	t.Helper()
 	for _, way := range [][2]*Table{{a, b}, {b, a}} {
 		var all []Record
-		way[0].Range(Fingerprint{}, now, func(r Record, _ uint64) bool { all = append(all, r); return true })
+		all = append(all, liveRecords(way[0], now)...)
 		for _, r := range all {
 			s, _ := way[0].Shape(r.Shape)
 			if _, err := way[1].Define(s, r.RetainUntil(), now, Unbound); err != nil {

@@ -140,7 +140,7 @@ func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			plan, err := p.plan(c.Request, clocks{wall: now, filtered: now})
+			plan, err := p.planMatch(c.Request, clocks{wall: now, filtered: now})
 			if err != nil {
 				t.Fatalf("plan: %v", err)
 			}
@@ -188,7 +188,7 @@ func TestPlanChoosesRuleAndExpiry(t *testing.T) {
 func planWithThreeExemptions(t *testing.T) Plan {
 	t.Helper()
 	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
-	plan, err := p.plan(Request{
+	plan, err := p.planMatch(Request{
 		Match:        match(t, "iss=i,sub=u"),
 		Keep:         []Match{match(t, "iss=i,sid=s"), match(t, "jti=1"), match(t, "family=f")},
 		IssuedBefore: t0 - second,
@@ -270,7 +270,7 @@ func TestExemptionMustNameOneTokenOrSession(t *testing.T) {
 		"a family elsewhere":    "grant=f", // only family is the session claim of this issuer
 		"a token and a session": "jti=1,sid=s",
 	} {
-		_, err := p.plan(Request{Match: user, Keep: []Match{match(t, exempted)}}, now)
+		_, err := p.planMatch(Request{Match: user, Keep: []Match{match(t, exempted)}}, now)
 		t.Run(name, func(t *testing.T) { wantFieldError(t, err, "keep", "not_allowed") })
 	}
 }
@@ -281,24 +281,24 @@ func TestSessionCutoffCanExemptOnlyAToken(t *testing.T) {
 	session := match(t, "iss=i,sid=s")
 	now := clocks{wall: t0, filtered: t0}
 
-	if _, err := p.plan(Request{Match: session, Keep: []Match{match(t, "jti=1")}}, now); err != nil {
+	if _, err := p.planMatch(Request{Match: session, Keep: []Match{match(t, "jti=1")}}, now); err != nil {
 		t.Errorf("plan(a session except one token) = %v, want no error", err)
 	}
-	_, err := p.plan(Request{Match: session, Keep: []Match{session}}, now)
+	_, err := p.planMatch(Request{Match: session, Keep: []Match{session}}, now)
 	wantFieldError(t, err, "keep", "not_allowed")
 }
 
-// A request may have MaxKeeps exemptions, and no more.
+// A request may have two matches for each of MaxKeeps exempt tokens, and no more.
 func TestPlanRefusesMoreThanMaxKeepsExemptions(t *testing.T) {
-	p := validPolicy(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
-	user := match(t, "iss=i,sub=u")
-	now := clocks{wall: t0, filtered: t0}
+	table := newTable(t, Policy{Issuers: map[string]Settings{"i": {SessionClaim: "family"}}})
+	keeping := func(n int) Request {
+		return Request{Match: match(t, "iss=i,sub=u"), Keep: slices.Repeat([]Match{match(t, "jti=1")}, n)}
+	}
 
-	_, err := p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps+1)}, now)
+	_, err := table.Plan(keeping(2*MaxKeeps+1), bothClocks(t0))
 	wantFieldError(t, err, "keep", "too_large")
-	_, err = p.plan(Request{Match: user, Keep: slices.Repeat([]Match{match(t, "jti=1")}, MaxKeeps)}, now)
-	if err != nil {
-		t.Errorf("plan(MaxKeeps exemptions) = %v, want no error", err)
+	if _, err := table.Plan(keeping(2*MaxKeeps), bothClocks(t0)); err != nil {
+		t.Errorf("Plan(the matches of MaxKeeps exemptions) = %v, want no error", err)
 	}
 }
 
@@ -451,10 +451,10 @@ func TestPlanRefusesRequestsBeyondLimits(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if plan, err := p.plan(c.ok, clocks{wall: now, filtered: now}); err != nil || plan.AlreadyExpired {
+			if plan, err := p.planMatch(c.ok, clocks{wall: now, filtered: now}); err != nil || plan.AlreadyExpired {
 				t.Errorf("plan(within the limit) = %+v, %v, want revocations and no error", plan, err)
 			}
-			plan, err := p.plan(c.bad, clocks{wall: now, filtered: now})
+			plan, err := p.planMatch(c.bad, clocks{wall: now, filtered: now})
 			wantFieldError(t, err, c.field, c.kind)
 			if len(plan.Revocations) > 0 {
 				t.Errorf("plan(beyond the limit) = %+v, want no revocations", plan)
@@ -468,7 +468,7 @@ func TestErrorForExpiryInWrongUnitMentionsMilliseconds(t *testing.T) {
 	p := validPolicy(t, Policy{Ceiling: 100 * 24 * time.Hour})
 	tok, now := match(t, "iss=i,jti=1"), t0+1
 
-	_, err := p.plan(Request{Match: tok, ExpiresAt: (now + hour) * 1000}, clocks{wall: now, filtered: now})
+	_, err := p.planMatch(Request{Match: tok, ExpiresAt: (now + hour) * 1000}, clocks{wall: now, filtered: now})
 	if err == nil || !strings.Contains(err.Error(), "milliseconds") {
 		t.Errorf("plan(ExpiresAt times 1000) = %v, want an error that mentions milliseconds", err)
 	}
@@ -480,7 +480,7 @@ func TestPlanRefusesClockOutOfRange(t *testing.T) {
 	user := match(t, "iss=i,sub=u")
 
 	for name, wall := range map[string]int64{"before 1970": -1, "where 32 bits end": (1 << 32) * 1000} {
-		_, err := p.plan(Request{Match: user}, clocks{wall: wall, filtered: wall})
+		_, err := p.planMatch(Request{Match: user}, clocks{wall: wall, filtered: wall})
 		t.Run(name, func(t *testing.T) { wantFieldError(t, err, "now", "out_of_range") })
 	}
 }
@@ -514,7 +514,7 @@ func TestPlanStoresNothingForExpiredTokens(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			plan, err := p.plan(c.gone, now)
+			plan, err := p.planMatch(c.gone, now)
 			if err != nil {
 				t.Errorf("plan(expired) = %v, want no error", err)
 			}
@@ -522,7 +522,7 @@ func TestPlanStoresNothingForExpiredTokens(t *testing.T) {
 				t.Errorf("plan(expired) = %+v, want AlreadyExpired and no revocations", plan)
 			}
 
-			plan, err = p.plan(c.alive, now)
+			plan, err = p.planMatch(c.alive, now)
 			if err != nil {
 				t.Errorf("plan(1 ms left) = %v, want no error", err)
 			}
@@ -544,7 +544,7 @@ var disagreeingClocks = map[string]clocks{
 func mainRevocation(t *testing.T, r Request, now clocks) Revocation {
 	t.Helper()
 	p := validPolicy(t, Policy{Default: Settings{MaxTokenLifetime: time.Hour, MaxSessionLifetime: 2 * time.Hour}})
-	plan, err := p.plan(r, now)
+	plan, err := p.planMatch(r, now)
 	if err != nil || plan.AlreadyExpired {
 		t.Fatalf("plan(%+v) = %+v, %v, want revocations and no error", r, plan, err)
 	}
@@ -596,10 +596,10 @@ func TestStatedCutoffIsLimitedByWallClock(t *testing.T) {
 	user := match(t, "sub=u")
 	for name, now := range disagreeingClocks {
 		t.Run(name, func(t *testing.T) {
-			if _, err := p.plan(Request{Match: user, IssuedBefore: now.wall + 5*second}, now); err != nil {
+			if _, err := p.planMatch(Request{Match: user, IssuedBefore: now.wall + 5*second}, now); err != nil {
 				t.Errorf("plan(cutoff 5 s ahead of the wall clock) = %v, want no error", err)
 			}
-			_, err := p.plan(Request{Match: user, IssuedBefore: now.wall + 5*second + 1}, now)
+			_, err := p.planMatch(Request{Match: user, IssuedBefore: now.wall + 5*second + 1}, now)
 			wantFieldError(t, err, "issued_before", "out_of_range")
 		})
 	}

@@ -188,20 +188,20 @@ func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
 		"threshold with an expiry": {Match: match(t, "sub=u"), Below: &Below{"ver", 3}, ExpiresAt: t0 + hour},
 	} {
 		// Compare the plan after the lowering with the plan from before it, made with the default expiry.
-		got, err := lowered.Spell(r, t0, t0)
+		got, err := lowered.Plan(r, bothClocks(t0))
 		r.ExpiresAt = 0
 		if _, key := r.Match.Get(HeaderKID); key { // it has no default expiry
 			r.ExpiresAt = t0 + ms(10*Year)
 		}
-		want, wantErr := original.Spell(r, t0, t0)
+		want, wantErr := original.Plan(r, bothClocks(t0))
 		if err != nil || wantErr != nil {
-			t.Fatalf("%s: Spell = %v after the lowering and %v before it, want no errors", name, err, wantErr)
+			t.Fatalf("%s: Plan = %v after the lowering and %v before it, want no errors", name, err, wantErr)
 		}
 		if got.AlreadyExpired {
-			t.Fatalf("%s: Spell after the lowering says AlreadyExpired, want a plan", name)
+			t.Fatalf("%s: Plan after the lowering says AlreadyExpired, want a plan", name)
 		}
 		if got, want := got.Main().ExpiresAt, want.Main().ExpiresAt; got != want {
-			t.Errorf("%s: Spell keeps it until %d, want %d", name, got, want)
+			t.Errorf("%s: Plan keeps it until %d, want %d", name, got, want)
 		}
 	}
 }
@@ -209,8 +209,8 @@ func TestLoweredLifetimeKeepsRevocationsAsLongAsBefore(t *testing.T) {
 // After a lifetime was lowered, a cutoff that would expire even before the lower lifetime ends is still refused.
 func TestLoweredLifetimeStillRefusesTooEarlyAnExpiry(t *testing.T) {
 	_, lowered := tablesAroundALowering(t) // one hour, so a minute is too short
-	if _, err := lowered.Spell(Request{Match: match(t, "sub=u"), ExpiresAt: t0 + minute}, t0, t0); err == nil {
-		t.Error("Spell(a cutoff that expires before the lifetime in force) succeeded, want an error")
+	if _, err := lowered.Plan(Request{Match: match(t, "sub=u"), ExpiresAt: t0 + minute}, bothClocks(t0)); err == nil {
+		t.Error("Plan(a cutoff that expires before the lifetime in force) succeeded, want an error")
 	}
 }
 

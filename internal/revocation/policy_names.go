@@ -65,7 +65,7 @@ func tenantIn(group []string, issuer string) (tenant string, ok bool) {
 }
 
 // OtherNames returns the other values of iss that mean the same issuer, because they share its [Settings.UserPool] or
-// are well-known aliases. It leaves out those that the policy does not list by name or pattern. [Table.Spell] plans a
+// are well-known aliases. It leaves out those that the policy does not list by name or pattern. [Table.Plan] plans a
 // write for all of them.
 func (p *Policy) OtherNames(issuer string) (others []string) {
 	if len(p.settingsByName) == 0 {

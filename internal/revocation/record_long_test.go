@@ -23,9 +23,9 @@ func policyWithLifetime(ms int64) Policy {
 // writeValidated writes all records of a request, and passes each through the validation that a peer would apply.
 func writeValidated(t testingT, table *Table, r Request, now int64) Plan {
 	t.Helper()
-	plan, err := table.Spell(r, now, now)
+	plan, err := table.Plan(r, bothClocks(now))
 	if err != nil {
-		t.Fatalf("Spell(%+v): %v", r, err)
+		t.Fatalf("Plan(%+v): %v", r, err)
 	}
 
 	for _, rev := range plan.Revocations {
@@ -78,7 +78,7 @@ func TestRevocationsLastAsLongAsLongLivedTokens(t *testing.T) {
 
 			// The write does not warn that the token outlives it, and survives a sweep just before the end.
 			if plan := writeValidated(t, table, r, t0); hasOutlivedNote(plan) {
-				t.Errorf("%s: Spell has the notes %v, want none of the kind %s", what, plan.Notes, NoteOutlived)
+				t.Errorf("%s: Plan has the notes %v, want none of the kind %s", what, plan.Notes, NoteOutlived)
 			}
 			table.Sweep(late)
 			wantStatus(t, what, table.Check(r.Token, late), Revoked)
@@ -149,7 +149,7 @@ func TestTokenOfUnknownAgeIsRevokedForGood(t *testing.T) {
 	table := newTable(t, policyWithLifetime(day))
 	c := claims(t, `{"jti":"j"}`)
 	if plan := writeValidated(t, table, Request{Match: match(t, "jti=j"), Token: c}, t0); hasOutlivedNote(plan) {
-		t.Errorf("Spell(a token without iat and exp) has the notes %v, want no %s", plan.Notes, NoteOutlived)
+		t.Errorf("Plan(a token without iat and exp) has the notes %v, want no %s", plan.Notes, NoteOutlived)
 	}
 
 	late := t0 + 20*leapYear
@@ -288,7 +288,7 @@ func TestNodeWarnsOnceOfTokensThatEndEarly(t *testing.T) {
 		replica, node := NewTokenStats(), NewTokenStats()
 		node.OnCutShort = func(text string) { logged = append(logged, "some "+text) }
 		for i := range int64(3) {
-			replica.Add(c.policy, c.token, t0+i)
+			replica.Add(c.policy, c.token, 0, t0+i)
 			node.Merge(c.policy, replica.Report(), t0+i)
 		}
 

@@ -5,7 +5,7 @@ package revocation
 type Request struct {
 	Action       Action  // the zero value is Revoke
 	Match        Match   // the claims, with their values, that select the tokens
-	Also         []Match // other matches for the same tokens, from [Policy.Find]; only [Table.Spell] uses them
+	Also         []Match // other matches for the same tokens, from [Policy.Find]
 	Below        *Below  // revoke tokens whose claim is below the threshold, missing or malformed
 	IssuedBefore int64   // the cutoff; if 0, the claims in Match decide between a deny and a cutoff at now
 	Cutoff       bool    // use a cutoff even if the match allows a plain deny
@@ -21,7 +21,7 @@ type Request struct {
 
 	Reason Reason // why the tokens are revoked; stored in the record
 	Within Match  // the claims, such as a tenant, to which the caller's credential is limited; Match has them too
-	Notes  []Note // warnings so far, which [Table.Spell] copies to the plan
+	Notes  []Note // warnings so far, which [Table.Plan] copies to the plan
 
 	// Reported is set if the tokens' issuer itself sent the request. IssuedBefore then comes from the issuer's clock,
 	// and the request needs no confirmation.
@@ -30,14 +30,14 @@ type Request struct {
 	// table has a longer one.
 	Stale bool `json:"-"`
 	// Records selects the rules to unblock or withdraw by the fingerprints that a listing of [Standing] rules shows,
-	// instead of by Match. Only [Table.Spell] plans it.
+	// instead of by Match.
 	Records []Fingerprint `json:",omitempty"`
 
-	// Token is the verified token that the request was made from, if any. [Table.Spell] keeps the revocation for as
+	// Token is the verified token that the request was made from, if any. [Table.Plan] keeps the revocation for as
 	// long as that token could be accepted, or adds a note of the kind [NoteOutlived].
 	Token *Claims `json:"-"`
 
-	Attachment *Attachment `json:",omitempty"` // stored with the revocation; only [Table.Spell] plans it
+	Attachment *Attachment `json:",omitempty"` // stored with the revocation
 }
 
 // Action is the operation of a [Request].
@@ -48,7 +48,7 @@ const (
 	Revoke  Action = iota // write a deny, a cutoff or a threshold
 	Block                 // reject all matching tokens, including later ones, until an Unblock
 	Unblock               // lift a Block
-	// Withdraw undoes a rule that also rejects later tokens. Only [Table.Spell] plans it. The effect depends on the
+	// Withdraw undoes a rule that also rejects later tokens. The effect depends on the
 	// request:
 	//   - The deny of a signing key is taken back.
 	//   - A threshold is taken back. Request.Below has the threshold that remains, or [NoThreshold].
@@ -64,7 +64,7 @@ type Below struct {
 	Value int64  // the lowest value that is still accepted
 }
 
-// MaxKeeps is the largest length of Request.Keep.
+// MaxKeeps is how many tokens or sessions a request may exempt. Each takes one or two matches in Request.Keep.
 const MaxKeeps = 8
 
 // Attachment is a value that is stored with a revocation, such as the value of a Redis key. [Table.Attached] reads it

@@ -119,9 +119,9 @@ func TestRequestCannotWriteAMark(t *testing.T) {
 	storeMark(t, table, r, 1)
 
 	for _, action := range []Action{Revoke, Block, Withdraw} {
-		_, err := table.Spell(Request{Action: action, Match: r.markMatch, Below: &Below{"gen", 1 << 40}}, t0, t0)
+		_, err := table.Plan(Request{Action: action, Match: r.markMatch, Below: &Below{"gen", 1 << 40}}, bothClocks(t0))
 		if field, ok := errors.AsType[*FieldError](err); !ok || field.Field != "match.token.family" {
-			t.Errorf("Spell(action %d on a mark) = %v, want an error for match.token.family", action, err)
+			t.Errorf("Plan(action %d on a mark) = %v, want an error for match.token.family", action, err)
 		}
 	}
 }

@@ -75,9 +75,6 @@ type seenTokens struct {
 // NewTokenStats returns an empty TokenStats.
 func NewTokenStats() *TokenStats { return &TokenStats{issuers: map[string]*seenTokens{}} }
 
-// Add records a token with a valid signature, and its actors. now is the wall clock in Unix milliseconds.
-func (s *TokenStats) Add(p *Policy, c *Claims, now int64) { s.AddAs(p, c, 0, now) }
-
 // Use is a set of facts on how a token was presented. It is empty for a check.
 type Use uint8
 
@@ -87,8 +84,8 @@ const (
 	InLogout                  // to be logged out
 )
 
-// AddAs is like [TokenStats.Add], for any use of the token.
-func (s *TokenStats) AddAs(p *Policy, c *Claims, use Use, now int64) {
+// Add records a token with a valid signature, and its actors. now is the wall clock in Unix milliseconds.
+func (s *TokenStats) Add(p *Policy, c *Claims, use Use, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -20,8 +20,8 @@ type twoKindsCase struct {
 func (c twoKindsCase) seeBoth(t *testing.T, p *Policy) *TokenStats {
 	t.Helper()
 	seen := NewTokenStats()
-	seen.Add(p, claims(t, datedPayload(`"sub":"7"`+c.first)), t0)
-	seen.Add(p, claims(t, datedPayload(c.second)), t0)
+	seen.Add(p, claims(t, datedPayload(`"sub":"7"`+c.first)), 0, t0)
+	seen.Add(p, claims(t, datedPayload(c.second)), 0, t0)
 	return seen
 }
 
@@ -136,7 +136,7 @@ func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 	seen := NewTokenStats()
 	// The users of the issuer a are numbers, and those of b are names.
 	for _, token := range []string{`"a","sub":"7"`, `"a","sub":"8"`, `"b","sub":"ann"`, `"b","sub":"bob"`} {
-		seen.Add(p, claims(t, datedPayload(`"iss":`+token)), t0)
+		seen.Add(p, claims(t, datedPayload(`"iss":`+token)), 0, t0)
 	}
 
 	for m, warns := range map[string]bool{
@@ -157,9 +157,9 @@ func TestSurvivorsWarnsOfIDFormatsWithinAUserPool(t *testing.T) {
 	pool := Settings{UserPool: "shop"}
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": pool, "b": pool}}).Policy()
 	seen := NewTokenStats()
-	seen.Add(p, claims(t, datedPayload(`"iss":"a","sub":"7"`)), t0)
-	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"ann"`)), t0)
-	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"bob"`)), t0)
+	seen.Add(p, claims(t, datedPayload(`"iss":"a","sub":"7"`)), 0, t0)
+	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"ann"`)), 0, t0)
+	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"bob"`)), 0, t0)
 	if seen.Survivors(p, &Request{Match: match(t, "iss=a,sub=7")}, ClassIssuedBefore, t0) == nil {
 		t.Error("Survivors(iss=a,sub=7) = nil, want a note")
 	}
@@ -173,7 +173,8 @@ func TestSeenLimitsTheTokenKindsOfAnIssuer(t *testing.T) {
 	// tokens expire later, so that they replace earlier kinds.
 	for i, name := range fallbacks[placeUser].early {
 		for _, id := range []string{`7`, `"ann"`, `"a@b"`, `7,"sid":"s"`} {
-			seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, defaultExp+int64(i)*1000))), t0)
+			payload := datedPayload(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, defaultExp+int64(i)*1000))
+			seen.Add(p, claims(t, payload), 0, t0)
 		}
 	}
 	// With Together, all tokens count for the issuer "".

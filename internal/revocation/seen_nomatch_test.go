@@ -60,7 +60,7 @@ func TestLogoutByIDNotesWhenItMatchesNoToken(t *testing.T) {
 		p := reportPolicy(t, Policy{Together: true, Default: Settings{UserClaim: c.userClaim}})
 		seen := NewTokenStats()
 		for token := range strings.FieldsSeq(c.tokens) {
-			seen.Add(p, claimsf(t, "{%s}", token), reportNow)
+			seen.Add(p, claimsf(t, "{%s}", token), 0, reportNow)
 		}
 
 		for id, want := range c.ids {

@@ -70,7 +70,7 @@ func forEachReplica(t *testing.T, f func(t *testing.T, replica *TokenStats, p *P
 			replica := NewTokenStats()
 			for i := range 20 { // each token is seen repeatedly, with a later exp each time
 				for _, token := range c.tokens {
-					replica.Add(p, claimsf(t, `{"iss":"canary",%s,"exp":%d}`, token, reportNow/1000+60+i), reportNow)
+					replica.Add(p, claimsf(t, `{"iss":"canary",%s,"exp":%d}`, token, reportNow/1000+60+i), 0, reportNow)
 				}
 			}
 			f(t, replica, p)
@@ -306,7 +306,7 @@ func TestLackingReportsOnlyASubWithoutAReadableID(t *testing.T) {
 	p := reportPolicy(t, Policy{Together: true})
 	for sub, id := range userIDsInSub {
 		seen := NewTokenStats()
-		seen.Add(p, claimsf(t, `{"sub":%s}`, sub), reportNow)
+		seen.Add(p, claimsf(t, `{"sub":%s}`, sub), 0, reportNow)
 		place, _ := p.Find(Who{User: String("5")}) // need not be this token's user, because TokenStats keeps no values
 		if _, lacking := seen.Lacking(p, place); lacking == id.isID() {
 			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !id.isID())

@@ -107,7 +107,7 @@ func (s *Sampler) Drain(seen *TokenStats, p *Policy, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.numTokens {
-		seen.Add(p, s.tokens[i].Copy(), now) // Copy detaches the actors from the caller's claims
+		seen.Add(p, s.tokens[i].Copy(), 0, now) // Copy detaches the actors from the caller's claims
 	}
 
 	clear(s.tokens[:s.numTokens])

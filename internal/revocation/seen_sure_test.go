@@ -12,7 +12,7 @@ func (s *TokenStats) Report() []byte { return s.ReportAt(t0) }
 func seeAhead(t *testing.T, p *Policy, now, seconds int64, users ...string) *TokenStats {
 	seen := NewTokenStats()
 	for _, user := range users {
-		seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`"sub":%q,"iat":%d`, user, now/1000+seconds))), now)
+		seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`"sub":%q,"iat":%d`, user, now/1000+seconds))), 0, now)
 	}
 	return seen
 }

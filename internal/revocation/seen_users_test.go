@@ -43,7 +43,7 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 		p := newTable(t, Policy{Together: true}).Policy()
 		seen, peer, restarted := NewTokenStats(), NewTokenStats(), NewTokenStats()
 		for token := range strings.FieldsSeq(c.tokens) {
-			seen.Add(p, claims(t, datedPayload(token)), t0)
+			seen.Add(p, claims(t, datedPayload(token)), 0, t0)
 		}
 		peer.Merge(p, seen.Report(), t0)
 		stored, _ := seen.Marshal()
@@ -67,7 +67,7 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T) {
 	p := newTable(t, Policy{Together: true}).Policy()
 	seen, node := NewTokenStats(), NewTokenStats()
-	seen.Add(p, claims(t, datedPayload(`"sub":5`)), t0)
+	seen.Add(p, claims(t, datedPayload(`"sub":5`)), 0, t0)
 	seen.issuers[""].Users = userFormats{} // release 0.5 does not have this field
 	node.Merge(p, seen.Report(), t0)
 

@@ -715,7 +715,7 @@ func TestTableAgreesWithModel(t *testing.T) {
 			case 1:
 				table.Sweep(now)
 			default:
-				plan, err := table.Plan(drawRequest(t, now), now, now)
+				plan, err := table.planBare(drawRequest(t, now), now, now)
 				if err != nil {
 					continue
 				}
@@ -749,7 +749,7 @@ func TestOrderOfMergesDoesNotMatter(t *testing.T) {
 		var all []Revocation
 		for range rapid.IntRange(1, 12).Draw(t, "requests") {
 			at := t0 - rapid.Int64Range(0, 2*hour).Draw(t, "made before")
-			plan, err := table.Plan(drawRequest(t, at), at, at)
+			plan, err := table.planBare(drawRequest(t, at), at, at)
 			if err == nil {
 				all = append(all, plan.Revocations...)
 			}
@@ -806,7 +806,7 @@ func TestRevokedStaysRevoked(t *testing.T) {
 			if r.Action == Block {
 				r.ExpiresAt = 0
 			}
-			if plan, err := table.Plan(r, now, now); err == nil {
+			if plan, err := table.planBare(r, now, now); err == nil {
 				pending = append(pending, plan.Revocations...)
 			}
 

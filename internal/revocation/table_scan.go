@@ -7,32 +7,9 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// Range calls fn with each record that is live at now and its dot (replication id), in the order of their fingerprints,
-// beginning with from. It stops when fn returns false. Records written meanwhile may be missed. fn must not call the
-// table.
-func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool) {
-	v := t.snapshot.Load()
-	sec := unixSeconds(now)
-	t.store.Range(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, func(it ttlstore.Item) bool {
-		if it.Deadline < sec {
-			return true
-		}
-
-		index := uint32(it.Data[2] >> 32)
-		s, ok := v.byIndex[index]
-		if !ok { // the shape was defined after Range began
-			v = t.snapshot.Load()
-			s, ok = v.byIndex[index]
-			if !ok {
-				return true
-			}
-		}
-		return fn(t.unpack(&it, s), it.Data[1])
-	})
-}
-
-// Select is like [Table.Range], but visits only the records for whose dot keep returns true. It returns after about
-// budget records, or when fn returns false. next is where to continue, and more is false at the end. keep must be fast
+// Select calls fn with each record that is live at now and for whose dot (replication id) keep returns true, in the
+// order of their fingerprints, beginning with from. It returns after about budget records, or when fn returns false.
+// next is where to continue, and more is false at the end. Records written meanwhile may be missed. keep must be fast
 // and must not call the table.
 func (t *Table) Select(
 	from Fingerprint, budget int, now int64, keep func(dot uint64) bool, fn func(Record, uint64) bool,

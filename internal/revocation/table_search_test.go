@@ -70,9 +70,9 @@ func TestFingerprintsFindWritesAboutTheSameTokens(t *testing.T) {
 	} {
 		// Write the request, so that the table knows its shape, and plan it again to get its main revocation.
 		write(t, table, c.Request, t0)
-		plan, err := table.Spell(c.Request, t0, t0)
+		plan, err := table.Plan(c.Request, bothClocks(t0))
 		if err != nil {
-			t.Fatalf("%s: Spell: %v", name, err)
+			t.Fatalf("%s: Plan: %v", name, err)
 		}
 
 		// testKey and otherKey are the two keys of the ring.

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -325,8 +326,8 @@ func TestCheckAllocatesNothing(t *testing.T) {
 	}
 }
 
-// Range visits only the live records, in the order of their fingerprints. The helper liveRecords calls it.
-func TestRangeVisitsLiveRecordsInFingerprintOrder(t *testing.T) {
+// Select visits only the live records, in the order of their fingerprints. The helper liveRecords calls it.
+func TestSelectVisitsLiveRecordsInFingerprintOrder(t *testing.T) {
 	table := newTable(t, Policy{})
 	// Half of the records expire after a second, and half after a day.
 	for i := range 100 {
@@ -336,18 +337,18 @@ func TestRangeVisitsLiveRecordsInFingerprintOrder(t *testing.T) {
 
 	all := liveRecords(table, t0)
 	if len(all) != 100 {
-		t.Fatalf("Range visits %d records, want 100", len(all))
+		t.Fatalf("Select visits %d records, want 100", len(all))
 	}
 	if !slices.IsSortedFunc(all, compareRecords) {
-		t.Fatalf("Range visits %+v, want them sorted by fingerprint", all)
+		t.Fatalf("Select visits %+v, want them sorted by fingerprint", all)
 	}
 	if n := len(liveRecords(table, t0+hour)); n != 50 {
-		t.Errorf("Range an hour later visits %d records, want 50", n)
+		t.Errorf("Select an hour later visits %d records, want 50", n)
 	}
 }
 
-// Range can read a part of the table: it starts at the given fingerprint, and stops when the callback returns false.
-func TestRangeReadsFromAFingerprintUntilStopped(t *testing.T) {
+// Select can read a part of the table: it starts at the given fingerprint, and stops when the callback returns false.
+func TestSelectReadsFromAFingerprintUntilStopped(t *testing.T) {
 	table := newTable(t, Policy{})
 	for i := range 100 {
 		write(t, table, Request{Match: match(t, fmt.Sprint("jti=", i)), ExpiresAt: t0 + day}, t0)
@@ -357,12 +358,12 @@ func TestRangeReadsFromAFingerprintUntilStopped(t *testing.T) {
 	// Read ten records from the middle. The helper write stores every record with the dot 1, so a wrong dot ends
 	// the scan too early.
 	var from []Record
-	table.Range(all[40].Fingerprint, t0, func(r Record, dot uint64) bool {
+	table.Select(all[40].Fingerprint, math.MaxInt, t0, anyDot, func(r Record, dot uint64) bool {
 		from = append(from, r)
 		return len(from) < 10 && dot == 1
 	})
 	if !slices.Equal(from, all[40:50]) {
-		t.Errorf("Range(from the 41st record) visits %+v, want %+v", from, all[40:50])
+		t.Errorf("Select(from the 41st record) visits %+v, want %+v", from, all[40:50])
 	}
 }
 
@@ -513,7 +514,7 @@ func TestCheckFindsMergedRecordWhileSnapshotsChange(t *testing.T) {
 				return
 			default:
 				table.Explain(c, now.Load())
-				table.Range(Fingerprint{}, now.Load(), func(Record, uint64) bool { return false })
+				table.Select(Fingerprint{}, math.MaxInt, now.Load(), anyDot, func(Record, uint64) bool { return false })
 				table.Shapes()
 			}
 		}

@@ -130,7 +130,7 @@ func vectorWrite(t *testing.T, out *bytes.Buffer, where string, table *Table, te
 		r.Reason = reason
 	}
 
-	plan, err := table.Plan(r, now, now)
+	plan, err := table.planBare(r, now, now)
 	if field, ok := errors.AsType[*FieldError](err); ok {
 		fmt.Fprintln(out, "refused", field.Field, field.Kind)
 		return
@@ -143,7 +143,7 @@ func vectorWrite(t *testing.T, out *bytes.Buffer, where string, table *Table, te
 	}
 
 	for _, rev := range plan.Revocations {
-		record, err := table.Stamp(testKey.Record(rev), Record{}, now, now)
+		record, err := stamp(table, rev, testKey.Record(rev), now)
 		if err != nil {
 			t.Fatalf("%s: Stamp: %v", where, err)
 		}

@@ -61,7 +61,7 @@ func (w *Writer) tryLogout(
 	// From here on w writes to the sandbox, which first learns what the tokens look like.
 	w = &Writer{cfg: w.cfg, checker: w.checker, node: sandbox.Node}
 	for _, t := range tokens {
-		w.node.SawAs(t.claims, useOf(t.Refresh))
+		w.node.Saw(t.claims, useOf(t.Refresh))
 	}
 
 	// Plan and write the logout as [Writer.Logout] does.

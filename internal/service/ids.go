@@ -32,7 +32,6 @@ type Scratch struct {
 	caller   *access.Caller
 	tokens   []revocation.Claims // the synthetic tokens, one for each issuer
 	issuedAt int64               // the iat of tokens, Unix milliseconds
-	pending  revocation.Pending  // the working memory of one check
 }
 
 // checkIDs checks the synthetic tokens for req.IDs, and sets res.Verdict or res.Err.
@@ -50,7 +49,7 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 	if res.Err != nil {
 		return
 	}
-	res.Verdict = c.checkSyntheticTokens(tokens, &ids.Scratch.pending)
+	res.Verdict = c.checkSyntheticTokens(tokens)
 
 	// The fast path dates its tokens by the jump-filtered clock, which lags after a start, so a cutoff may revoke them
 	// wrongly. If a cutoff has matched, or the jti alone has not sufficed for a verdict (CauseText), check again with
@@ -61,22 +60,22 @@ func (c *Checker) checkIDs(ctx context.Context, req *CheckRequest, res *CheckRes
 		if res.Err != nil {
 			return
 		}
-		res.Verdict = c.checkSyntheticTokens(tokens, &ids.Scratch.pending)
+		res.Verdict = c.checkSyntheticTokens(tokens)
 	}
 
 	// A record stays in the table for a while after it has expired.
 	if ids.IgnoreExpired && res.Verdict.Status == revocation.Revoked {
 		if now := min(c.Clocks()); int64(res.Verdict.Rule.ExpiresAt)*1000 <= now {
-			res.Verdict = c.checkIgnoringExpired(tokens, now, &ids.Scratch.pending)
+			res.Verdict = c.checkIgnoringExpired(tokens, now)
 		}
 	}
 	writes.apply(&res.Verdict)
 }
 
 // checkSyntheticTokens checks the synthetic tokens of a lookup by ids, and combines their verdicts into one.
-func (c *Checker) checkSyntheticTokens(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
+func (c *Checker) checkSyntheticTokens(tokens []revocation.Claims) (v revocation.Verdict) {
 	for i := range tokens {
-		next := c.checkSynthetic(&tokens[i], p)
+		next := c.replica.CheckAfter(canceledCtx, &tokens[i], Freshness{Synthetic: true}, nil)
 		c.unknownIfNarrowed(&next, &tokens[i])
 
 		switch {
@@ -103,9 +102,7 @@ func (c *Checker) unknownIfNarrowed(v *revocation.Verdict, synthetic *revocation
 }
 
 // checkIgnoringExpired is like checkSyntheticTokens, but ignores revocations of the jti whose TTL has ended by now.
-func (c *Checker) checkIgnoringExpired(
-	tokens []revocation.Claims, now int64, p *revocation.Pending,
-) revocation.Verdict {
+func (c *Checker) checkIgnoringExpired(tokens []revocation.Claims, now int64) revocation.Verdict {
 	for i := range tokens {
 		_, steps := c.replica.Explain(&tokens[i])
 		for _, s := range steps {
@@ -116,7 +113,7 @@ func (c *Checker) checkIgnoringExpired(
 		}
 		_ = tokens[i].Set("jti", revocation.Value{}) // remove the jti; this cannot fail for a claim that was set before
 	}
-	return c.checkSyntheticTokens(tokens, p) // revocations of whole issuers and staleness still apply
+	return c.checkSyntheticTokens(tokens) // revocations of whole issuers and staleness still apply
 }
 
 // isCleanID is a fast test for ids that [revocation.Clean] would not change: ASCII letters, digits, '-' and '_'. It
@@ -313,16 +310,6 @@ func (c *Checker) Issuers() (names []string) {
 		names = append(names, k.Issuer)
 	}
 	return names
-}
-
-// checkSynthetic checks a synthetic token. It bypasses the node's Check, which samples its input to learn what real
-// tokens look like.
-func (c *Checker) checkSynthetic(t *revocation.Claims, p *revocation.Pending) revocation.Verdict {
-	if c.node == nil {
-		return c.replica.CheckAfter(canceledCtx, t, Freshness{Synthetic: true}, nil)
-	}
-	c.node.Begin(t, p)
-	return c.node.End(p)
 }
 
 // WriteRequest returns the write request that revokes the tokens with these ids.

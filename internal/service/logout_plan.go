@@ -108,7 +108,7 @@ func (p *logoutPlan) verify(ctx context.Context, in writeToken, refresh bool) (*
 
 	p.keyErr = cmp.Or(p.keyErr, t.KeyErr)
 	refresh = refresh || revocation.IsRefresh(t.Claims)
-	p.writer.node.SawAs(t.Claims, useOf(refresh)|revocation.InLogout)
+	p.writer.node.Saw(t.Claims, useOf(refresh)|revocation.InLogout)
 	return &requestToken{t.Claims, in.raw, refresh}, nil
 }
 

@@ -122,7 +122,7 @@ func (w *Writer) endOvertaken(ctx context.Context, list []*recentRotation) bool 
 // overtaken reports whether a cutoff from before the signing revokes the successor of r, and no deny does yet.
 func (w *Writer) overtaken(r *recentRotation) bool {
 	c := r.successor
-	v := w.node.CheckFresh(c, Freshness{Synthetic: true})
+	v := w.node.CheckAfter(canceledCtx, c, Freshness{Synthetic: true}, nil)
 	if v.Status != revocation.Revoked || v.Rule.Class == revocation.ClassDeny || w.node.Policy().SessionRepeats(c) {
 		return false
 	}

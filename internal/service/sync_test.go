@@ -32,7 +32,7 @@ func (r *racingReplica) revoke(jti string) {
 	if err != nil {
 		r.Fatalf("revocation.ParseMatch: %v", err)
 	}
-	plan, err := r.table.Plan(revocation.Request{Match: m}, syncNow, syncNow)
+	plan, err := r.table.Plan(revocation.Request{Match: m}, revocation.PlanOptions{Wall: syncNow, Filtered: syncNow})
 	if err != nil {
 		r.Fatalf("Plan: %v", err)
 	}

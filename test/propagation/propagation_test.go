@@ -141,7 +141,8 @@ func TestPropagation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		plan, err := table.Plan(revocation.Request{Match: m, ExpiresAt: now + 3_600_000}, now, now)
+		clocks := revocation.PlanOptions{Wall: now, Filtered: now}
+		plan, err := table.Plan(revocation.Request{Match: m, ExpiresAt: now + 3_600_000}, clocks)
 		if err != nil {
 			t.Fatal(err)
 		}

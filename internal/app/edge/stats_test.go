@@ -170,8 +170,8 @@ var metricOf = map[string]string{
 var noMetric = map[string]string{
 	"TableStats.Stats":  "its fields are listed separately",
 	"TableStats.Shapes": "shapes without records are no load, and the live ones are shown",
-	"Stats.LookupBytes": "a part of Bytes that only benchmarks ask for", "Stats.Shards": "a constant",
-	"Stats.Sweeps": "how the store works, nothing to act on", "Stats.Rebuilds": "the same", "Stats.Grows": "the same",
+	"Stats.LookupBytes": "a part of Bytes that only benchmarks ask for",
+	"Stats.Rebuilds":    "how the store works, nothing to act on", "Stats.Grows": "the same",
 	"journal.Files":     "a sum of two that are shown",
 	"journal.LastError": "it is in the log and, while it lasts, in the status",
 	"Stats.MinDeadline": "for people, in the status: nothing to alert on",

@@ -59,12 +59,12 @@ func setPolicy(t testing.TB, g *Gate, p revocation.Policy) {
 	g.cfg.Table.SetPolicy(&p)
 }
 
-// spell returns the plan for a request at noon, and its records.
-func spell(t testing.TB, g *Gate, r revocation.Request) (*revocation.Plan, []revocation.Record) {
+// planAtNoon returns the plan for a request at noon, and its records.
+func planAtNoon(t testing.TB, g *Gate, r revocation.Request) (*revocation.Plan, []revocation.Record) {
 	t.Helper()
-	plan, err := g.cfg.Table.Spell(r, noon.UnixMilli(), noon.UnixMilli())
+	plan, err := g.cfg.Table.Plan(r, revocation.PlanOptions{Wall: noon.UnixMilli(), Filtered: noon.UnixMilli()})
 	if err != nil {
-		t.Fatalf("Spell: %v", err)
+		t.Fatalf("Plan: %v", err)
 	}
 
 	var records []revocation.Record
@@ -77,7 +77,7 @@ func spell(t testing.TB, g *Gate, r revocation.Request) (*revocation.Plan, []rev
 // write admits a request and stores its records, as a node does. It returns the error of Ticket.Admit.
 func write(t testing.TB, g *Gate, by *Caller, r revocation.Request) error {
 	t.Helper()
-	plan, records := spell(t, g, r)
+	plan, records := planAtNoon(t, g, r)
 	ticket := g.Ticket(by, realWrite)
 	defer ticket.Close(writeSucceeded)
 	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil {
@@ -289,10 +289,12 @@ func TestTicketReservesMemoryAndQuota(t *testing.T) {
 	g := testGate(t, Config{Records: 2, OwnRecords: 2, IssuerRecords: 2})
 	now := noon.UnixMilli()
 	admit := func(ticket *Ticket, jti string) error {
-		plan, err := g.cfg.Table.Plan(revocation.Request{Match: match(t, "iss=i,jti="+jti)}, now, now)
+		clocks := revocation.PlanOptions{Wall: now, Filtered: now}
+		plan, err := g.cfg.Table.Plan(revocation.Request{Match: match(t, "iss=i,jti="+jti)}, clocks)
 		if err != nil {
 			t.Fatal(err)
 		}
+		plan.Revocations = []revocation.Revocation{plan.Main()} // one record, without its parts
 		return ticket.Admit(&plan, []revocation.Record{g.cfg.Table.Record(plan.Main())}, now)
 	}
 	w := &Caller{Name: "w"}
@@ -336,10 +338,12 @@ func TestRefusedDryRunRefundsNoQuota(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: revocation.WriterShapes})
 	now, w := noon.UnixMilli(), &Caller{Name: "w"}
 	admit := func(claim string, rehearsal bool) error {
-		plan, err := g.cfg.Table.Plan(revocation.Request{Match: match(t, "iss=i,"+claim+"=a")}, now, now)
+		clocks := revocation.PlanOptions{Wall: now, Filtered: now}
+		plan, err := g.cfg.Table.Plan(revocation.Request{Match: match(t, "iss=i,"+claim+"=a")}, clocks)
 		if err != nil {
 			t.Fatal(err)
 		}
+		plan.Revocations = []revocation.Revocation{plan.Main()} // one record, without its parts
 		ticket := g.Ticket(w, rehearsal)
 		return ticket.Admit(&plan, []revocation.Record{g.cfg.Table.Record(plan.Main())}, now)
 	}
@@ -457,7 +461,7 @@ func TestRefusedShapeReleasesTheRest(t *testing.T) {
 // A dry run makes no shape live, so it uses up nothing of its writer's allowance.
 func TestDryRunDefinesNoShape(t *testing.T) {
 	g := testGate(t, Config{})
-	plan, records := spell(t, g, revoke(t, "iss=i,jti=a"))
+	plan, records := planAtNoon(t, g, revoke(t, "iss=i,jti=a"))
 	ticket := g.Ticket(&Caller{Name: "w"}, dryRun)
 	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil || len(g.cfg.Table.Shapes()) != 0 {
 		t.Errorf("Admit(dry run) = %v and leaves the shapes %v, want nil and none", err, g.cfg.Table.Shapes())
@@ -467,7 +471,7 @@ func TestDryRunDefinesNoShape(t *testing.T) {
 // To close a ticket again releases nothing more.
 func TestTicketIsClosedOnce(t *testing.T) {
 	g := testGate(t, Config{IssuerRecords: 1})
-	plan, records := spell(t, g, revoke(t, "iss=i,jti=a"))
+	plan, records := planAtNoon(t, g, revoke(t, "iss=i,jti=a"))
 	ticket := g.Ticket(&Caller{Name: "w"}, realWrite)
 	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil {
 		t.Fatalf("Admit() = %v, want nil", err)

@@ -294,7 +294,7 @@ func TestRepeatedRecordIsFreeUnlessItLastsLonger(t *testing.T) {
 			if stored {
 				return write(t, g, w, r)
 			}
-			plan, records := spell(t, g, r)
+			plan, records := planAtNoon(t, g, r)
 			return ticket.Admit(plan, records, noon.UnixMilli())
 		}
 
@@ -316,7 +316,7 @@ func TestQuotaIsFreedWhenRecordsExpire(t *testing.T) {
 	g.cfg.Deadline = func(until uint32) uint32 { return until + 3600 }
 	admitAt := func(now time.Time, jti string) error {
 		r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-		plan, records := spell(t, g, r)
+		plan, records := planAtNoon(t, g, r)
 		ticket := g.Ticket(&Caller{}, realWrite)
 		return ticket.Admit(plan, records, now.UnixMilli())
 	}
@@ -370,7 +370,7 @@ func TestSweepKeepsTheCurrentBucket(t *testing.T) {
 func TestQuotaSurvivesRestart(t *testing.T) {
 	cfg, w := Config{IssuerRecords: 2}, &Caller{Name: "w"}
 	g := testGate(t, cfg)
-	plan, records := spell(t, g, revoke(t, "iss=i,jti=a"))
+	plan, records := planAtNoon(t, g, revoke(t, "iss=i,jti=a"))
 	ticket := g.Ticket(w, realWrite)
 	if err := ticket.Admit(plan, records, noon.UnixMilli()); err != nil {
 		t.Fatalf("Admit() = %v, want nil", err)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"reflect"
 	"testing"
 
@@ -33,11 +34,11 @@ func filledTable(t *testing.T) *revocation.Table {
 		if err != nil {
 			t.Fatal(err)
 		}
-		plan, err := table.Plan(revocation.Request{Match: m}, now, now)
+		plan, err := table.Plan(revocation.Request{Match: m}, revocation.PlanOptions{Wall: now, Filtered: now})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := plan.Revocations[0]
+		r := plan.Main()
 		if _, err := table.Define(r.Shape, r.ExpiresAt, now, revocation.Unbound); err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +64,8 @@ func TestFilteredRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table.Range(revocation.Fingerprint{}, now, func(r revocation.Record, _ uint64) bool {
+	anyDot := func(uint64) bool { return true }
+	table.Select(revocation.Fingerprint{}, math.MaxInt, now, anyDot, func(r revocation.Record, _ uint64) bool {
 		if !f.Filter.Has(r.Fingerprint.Hi, r.Fingerprint.Lo) {
 			t.Errorf("Filter.Has(record of class %s) = false, want true", r.Class)
 		}

@@ -1,4 +1,4 @@
-package client
+package client_test
 
 import (
 	"bytes"
@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/node"
@@ -114,20 +116,20 @@ func TestWriteReplacesDeadConnection(t *testing.T) {
 func TestWriteRetriesPastSilentNodesBehindBalancer(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, assumeBalancer: true})
+		// The first four calls get no answer.
+		var writes atomic.Int32
+		silence := func(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+			if calls(r, "Revoke") && writes.Add(1) <= 4 {
+				return hang(r)
+			}
+			return next.RoundTrip(r)
+		}
+		c := openIntercepted(t, Config{Addrs: rig.NewCluster(t, node.Config{}).Addrs[:1]}, silence)
+
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 		defer cancel()
-
-		// The first four calls get no answer.
-		var calls atomic.Int32
-		o := callNodes(ctx, c, writeRetries, func(ctx context.Context, _ string, _ func()) (any, error) {
-			if calls.Add(1) <= 4 {
-				<-ctx.Done()
-			}
-			return nil, ctx.Err()
-		})
-		if o.err != nil {
-			t.Errorf("callNodes = %v after %d calls, want success", o.err, calls.Load())
+		if _, err := c.Revoke(ctx, Match{"iss": "i", "sub": "alice"}); err != nil || writes.Load() < 5 {
+			t.Errorf("Revoke = %v after %d calls, want success of the fifth", err, writes.Load())
 		}
 	})
 }
@@ -140,8 +142,9 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 		disk := &apitest.FaultyFS{FS: journal.OS()}
 		full := rig.NewServerWith(t, rig.AnyPort,
 			node.Config{Key: rig.Key, Durability: node.DurabilityDisk, Dir: t.TempDir(), FS: disk})
-		healthy := &balancer{Network: rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}}
+		healthy := &balancer{Network: rig.Network{To: rig.NewCluster(t, node.Config{}).Addrs[0]}}
 
+		const maxAttempts = 5 // of a write that has no reason to try harder
 		var redialed atomic.Int32
 		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if disk.On.Load() && redialed.Add(1) <= maxAttempts {
@@ -149,13 +152,12 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 			}
 			return healthy.dial(ctx, network, addr)
 		}
-		c := OpenReady(t, Config{Addrs: rig.OneAddress, Dial: dial, MinBackoff: time.Millisecond, assumeBalancer: true})
+		c := OpenReady(t, Config{Addrs: rig.OneAddress, Dial: dial, MinBackoff: time.Millisecond})
 		apitest.Eventually(t, "the node with the disk is ready", func() bool { return len(full.Node.Ready()) == 0 })
 
 		disk.On.Store(true)
 		defer disk.On.Store(false)
-		c.conn.Reconnect()
-		// Reconnect spares a connection that a background call is using, and the write could reuse it.
+		// The write must not get through on a connection from the pool.
 		healthy.freeze(healthy.stream.Load())
 		_, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"})
 		if err != nil || redialed.Load() <= maxAttempts {
@@ -169,26 +171,22 @@ func TestWriteRetriesPastFullDiskBehindBalancer(t *testing.T) {
 func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		lacks, has := rig.NewServer(t, rig.AnyPort), rig.NewServer(t, rig.AnyPort)
-		r, err := OpenReady(t, Config{Addrs: []string{has.Addr}}).Revoke(t.Context(), Match{"iss": "i", "sub": "alice"})
-		if err != nil {
-			t.Fatalf("Revoke: %v", err)
-		}
+		has := rig.NewServerWith(t, rig.AnyPort, node.Config{Name: "other", Key: rig.Key})
 
-		// The first eight connections lead to the node without the write.
-		var dialed atomic.Int32
-		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-			if dialed.Add(1) <= 8 {
-				return rig.Dial(ctx, network, lacks.Addr)
+		// The write and the ninth session lead to a node whose records never reach the cluster.
+		var sessions atomic.Int32
+		balance := func(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+			if calls(r, "Revoke") || rig.IsSession(r) && sessions.Add(1) > 8 {
+				r = sentTo(has.Addr, r)
 			}
-			return rig.Dial(ctx, network, has.Addr)
+			return next.RoundTrip(r)
 		}
-		c := OpenReady(t, Config{Addrs: rig.OneAddress, Dial: dial, assumeBalancer: true})
+		c := openIntercepted(t, Config{Addrs: rig.NewCluster(t, node.Config{}).Addrs[:1]}, balance)
 
-		r.Confirmed = nil // both nodes have the same name, so the list cannot tell them apart
-		if err := c.awaitWrite(t.Context(), r, rig.OneAddress[0]); err != nil {
-			t.Errorf("awaitWrite = %v after %d connections, want success", err, dialed.Load())
+		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "alice"}); err != nil {
+			t.Errorf("Revoke = %v after %d sessions, want success", err, sessions.Load())
 		}
+		WantStatus(t, c, "t", revocation.Revoked)
 	})
 }
 
@@ -197,8 +195,7 @@ func TestAwaitWriteReconnectsUntilNodeHasWrite(t *testing.T) {
 func TestClientLeavesPartitionedNodeBehindBalancer(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		// A cluster node that is given no peers reaches no other node.
-		partitioned := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
+		partitioned := newLoneNode(t)
 		healthy := rig.NewServer(t, rig.AnyPort)
 		healthy.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 
@@ -216,7 +213,7 @@ func TestClientLeavesPartitionedNodeBehindBalancer(t *testing.T) {
 		WaitFor(t, c, "a session with the partitioned node", func() bool { return c.Status().Node != "" })
 
 		to.Store(&healthy.Addr)
-		WaitFor(t, c, "a session with the healthy node", c.canAnswer)
+		WaitFor(t, c, "a session with the healthy node", func() bool { return accepts(t, c) })
 		WantStatus(t, c, "old0", revocation.Revoked)
 	})
 }
@@ -265,8 +262,14 @@ func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 			}
 			return rig.Dial(ctx, network, addr)
 		}
-		// The periodic rebalancing is an hour away, so it cannot be what moves the client.
-		c := OpenReady(t, Config{Addrs: []string{first.Addr, member.Addr}, Dial: dial, firstBalanceInterval: time.Hour})
+		// Health checks fail, so the search for a nearer node cannot be what moves the client.
+		noHealthChecks := func(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+			if isHealthCheck(r) {
+				return nil, errBlocked
+			}
+			return next.RoundTrip(r)
+		}
+		c := openIntercepted(t, Config{Addrs: []string{first.Addr, member.Addr}, Dial: dial}, noHealthChecks)
 		if _, err := c.Revoke(t.Context(), Match{"iss": "i", "sub": "bob"}); err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}

@@ -1,15 +1,15 @@
-package client
+package client_test
 
 import (
 	"context"
 	"errors"
 	"log/slog"
 	"net"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
@@ -74,7 +74,7 @@ func TestFailOpenClientStartsWithoutANode(t *testing.T) {
 
 				// The node becomes reachable.
 				n.Down.Clear()
-				if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil); err != nil {
+				if _, err := c.RevokeAll(t.Context(), TokenItems(0, 1), nil); err != nil {
 					t.Errorf("RevokeAll: %v", err)
 				}
 				if err := c.Ready(t.Context()); err != nil {
@@ -155,7 +155,9 @@ func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 
 		// The second node can be reached only once the first is gone.
 		var gone atomic.Bool
-		cfg := Config{Addrs: []string{before.Addr, after.Addr}, MaxStaleness: 300 * time.Millisecond}
+		var log logtest.Buffer
+		cfg := Config{Addrs: []string{before.Addr, after.Addr}, MaxStaleness: time.Second}
+		cfg.Logger = rig.LoggerTo(&log)
 		cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if addr == after.Addr && !gone.Load() {
 				return nil, errors.New("connection refused")
@@ -164,19 +166,21 @@ func TestReusedKeyNumberMakesReplicaUnknown(t *testing.T) {
 		}
 		c := OpenReady(t, cfg)
 
-		before.Stop()
 		gone.Store(true)
+		before.Stop()
 		WaitFor(t, c, "ErrKeyChanged and an Unknown verdict", func() bool {
 			return errors.Is(c.Status().LastError, ErrKeyChanged) &&
 				c.Check(rig.AliceClaims(t, "old8")).Status == revocation.Unknown
 		})
 		WantStatus(t, c, "old7", revocation.Revoked)
 
-		WaitFor(t, c, "the key as the cause for the log", func() bool {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return strings.Contains(c.unknownReason(), "another fingerprint key")
-		})
+		WaitFor(t, c, "the cause in the log", func() bool { return log.Count("another fingerprint key") > 0 })
+
+		// However well its node answers, the replica stays stale, and its fresh reads fail.
+		if err := c.AllowNow(t.Context(), rig.AliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
+			t.Errorf("AllowNow = %v, want ErrUnknown", err)
+		}
+		WantStatus(t, c, "good", revocation.Unknown)
 	})
 }
 
@@ -192,12 +196,10 @@ func TestStatusReportsChangedFirstKey(t *testing.T) {
 		rig.NewServerWith(t, before.Addr, node.Config{Key: revocation.Key{9}})
 		WaitFor(t, c, "ErrKeyChanged", func() bool { return errors.Is(c.Status().LastError, ErrKeyChanged) })
 
-		// Once the replica is stale, it surveys the nodes, and comes to the same result.
-		WaitFor(t, c, "a survey that finds the other key", func() bool {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return c.failover.keyMismatch
-		})
+		time.Sleep(time.Second) // the replica becomes stale, and makes a health check
+		if err := c.Status().LastError; !errors.Is(err, ErrKeyChanged) {
+			t.Errorf("Status().LastError after a health check = %v, want ErrKeyChanged", err)
+		}
 	})
 }
 
@@ -214,7 +216,6 @@ func TestOpenLogsWhyItWaits(t *testing.T) {
 			var log logtest.Buffer
 			ctx, cancel := context.WithCancel(t.Context())
 			cfg := Config{Addrs: rig.ThreeNodes[:1], MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
-			cfg.openLogDelay = time.Millisecond
 
 			// Every dial fails. Once the warning is there, the next dial ends Open.
 			cfg.Dial = func(context.Context, string, string) (net.Conn, error) {

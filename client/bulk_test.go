@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,21 +16,6 @@ import (
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
-// itemsExpireAt is the expiry of all items of tokenItems. It is fixed, so that an item that is sent again adds nothing
-// to the first revocation, and counts in Bulk.Covered.
-var itemsExpireAt = time.Now().Add(2 * time.Hour)
-
-// tokenItems yields items that revoke the token ids "t<from>" up to, but not including, "t<to>".
-func tokenItems(from, to int) iter.Seq[Item] {
-	return func(yield func(Item) bool) {
-		for i := from; i < to; i++ {
-			if !yield(Item{Match: Match{"iss": "i", "jti": fmt.Sprint("t", i)}, ExpiresAt: itemsExpireAt}) {
-				return
-			}
-		}
-	}
-}
-
 // RevokeAll revokes a list that takes three chunks. Its progress reports count up to the length of the list.
 func TestRevokeAllRevokesListOfSeveralChunks(t *testing.T) {
 	t.Parallel()
@@ -42,7 +26,7 @@ func TestRevokeAllRevokesListOfSeveralChunks(t *testing.T) {
 		const n = 2*maxChunkItems + 100
 		var steps []int64
 		recordProgress := func(b Bulk) { steps = append(steps, b.Acknowledged) }
-		got, err := c.RevokeAll(t.Context(), tokenItems(0, n), recordProgress, Because(revocation.ReasonLogout))
+		got, err := c.RevokeAll(t.Context(), TokenItems(0, n), recordProgress, Because(revocation.ReasonLogout))
 		if err != nil {
 			t.Fatalf("RevokeAll: %v", err)
 		}
@@ -72,12 +56,12 @@ func TestRevokeAllCountsRepeatedItemsAsCovered(t *testing.T) {
 		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		const n = 100
-		if _, err := c.RevokeAll(t.Context(), tokenItems(0, n), nil); err != nil {
+		if _, err := c.RevokeAll(t.Context(), TokenItems(0, n), nil); err != nil {
 			t.Fatalf("RevokeAll: %v", err)
 		}
 
 		// Resume ten items too early.
-		got, err := c.RevokeAll(t.Context(), tokenItems(n-10, n+10), nil)
+		got, err := c.RevokeAll(t.Context(), TokenItems(n-10, n+10), nil)
 		if err != nil || got.Revoked != 10 || got.Covered != 10 {
 			t.Errorf("RevokeAll(10 old and 10 new items) = %+v, %v, want 10 covered and 10 revoked", got, err)
 		}
@@ -91,7 +75,7 @@ func TestRevokeAllAcceptsEmptyList(t *testing.T) {
 		s := rig.NewServer(t, rig.AnyPort)
 		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
-		if got, err := c.RevokeAll(t.Context(), tokenItems(0, 0), nil); err != nil || got.Acknowledged != 0 {
+		if got, err := c.RevokeAll(t.Context(), TokenItems(0, 0), nil); err != nil || got.Acknowledged != 0 {
 			t.Errorf("RevokeAll(no items) = %+v, %v, want success with none acknowledged", got, err)
 		}
 	})
@@ -154,7 +138,7 @@ func TestRevokeAllRejectsUnsuitableOptions(t *testing.T) {
 			"IdempotencyKey":    IdempotencyKey("k"),
 			"an unknown reason": Because(99),
 		} {
-			if _, err := c.RevokeAll(t.Context(), tokenItems(0, 1), nil, o); !errors.Is(err, ErrConfig) {
+			if _, err := c.RevokeAll(t.Context(), TokenItems(0, 1), nil, o); !errors.Is(err, ErrConfig) {
 				t.Errorf("RevokeAll with %s = %v, want ErrConfig", name, err)
 			}
 		}
@@ -194,7 +178,7 @@ func TestRevokeAllCountsNotesAcrossChunks(t *testing.T) {
 		}
 
 		// One item in the first chunk and two in the second name an issuer that the node does not know.
-		items := slices.Collect(tokenItems(0, maxChunkItems+3))
+		items := slices.Collect(TokenItems(0, maxChunkItems+3))
 		for _, i := range []int{1, maxChunkItems + 1, maxChunkItems + 2} {
 			items[i].Match["iss"] = "e"
 		}
@@ -314,7 +298,7 @@ func TestRevokeAllResendsChunkAfterLostResponse(t *testing.T) {
 
 		for _, lost := range []int32{1, maxAttempts - 1} {
 			l.toLose.Store(lost)
-			got, err := c.RevokeAll(t.Context(), tokenItems(0, 3000), nil)
+			got, err := c.RevokeAll(t.Context(), TokenItems(0, 3000), nil)
 			if err != nil || got.Acknowledged != 3000 || got.Revoked+got.Covered != 3000 {
 				t.Errorf("RevokeAll with %d lost responses = %+v, %v, want 3000 items revoked or covered",
 					lost, got, err)
@@ -333,7 +317,7 @@ func TestRevokeAllFailsWhenEveryResponseIsLost(t *testing.T) {
 		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}}, l.wrap)
 
 		l.toLose.Store(1000) // more than the client ever tries
-		got, err := c.RevokeAll(t.Context(), tokenItems(0, 10), nil)
+		got, err := c.RevokeAll(t.Context(), TokenItems(0, 10), nil)
 		if !errors.Is(err, ErrUnavailable) || got.Acknowledged != 0 {
 			t.Errorf("RevokeAll with all responses lost = %+v, %v, want none acknowledged and ErrUnavailable", got, err)
 		}
@@ -349,7 +333,7 @@ func TestRevokeAllFailsWithCancelledContext(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := c.RevokeAll(ctx, tokenItems(0, 10), nil); !errors.Is(err, context.Canceled) {
+		if _, err := c.RevokeAll(ctx, TokenItems(0, 10), nil); !errors.Is(err, context.Canceled) {
 			t.Errorf("RevokeAll with a cancelled context = %v, want context.Canceled", err)
 		}
 	})

@@ -1,8 +1,9 @@
-package client
+package client_test
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"runtime"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
@@ -63,23 +65,20 @@ func TestIncompleteReplicaNeverAnswersActive(t *testing.T) {
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			rig.InVirtualTime(t, func(t *testing.T) {
-				s := rig.NewServer(t, rig.AnyPort)
-				expires := time.Now().Add(time.Hour).UnixMilli()
-				s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti=dead"), ExpiresAt: expires})
-				c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode, AskTimeout: 10 * time.Second})
-				WaitCaughtUp(t, c, s)
-				WantStatus(t, c, "alive", revocation.Active)
-
-				// Put the replica back into the state that it had before the last record arrived.
-				c.ready.Store(false)
+				c, _, _ := openIncomplete(t, Config{Mode: mode, AskTimeout: 10 * time.Second})
 				for _, f := range []Freshness{Quorum, All, Any} {
 					v := c.CheckFresh(rig.AliceClaims(t, "alive"), CheckOptions{Freshness: f})
 					if v.Status != revocation.Unknown || v.Cause != revocation.CauseNotReady {
 						t.Errorf("CheckFresh(freshness %d) = %+v, want Unknown with CauseNotReady", f, v)
 					}
 				}
-				if mode == Full {
-					WantStatus(t, c, "dead", revocation.Revoked)
+
+				counts := map[revocation.Status]int{}
+				for i := 0; i < largeTable && mode == Full; i++ {
+					counts[c.Check(rig.AliceClaims(t, fmt.Sprint("old", i))).Status]++
+				}
+				if mode == Full && (counts[revocation.Revoked] == 0 || counts[revocation.Active] > 0) {
+					t.Errorf("the verdicts for the revoked tokens are %v, want some Revoked and none Active", counts)
 				}
 			})
 		})
@@ -116,6 +115,7 @@ func TestPausedMachineMakesReplicaStale(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
 		s := rig.NewServer(t, rig.AnyPort)
+		blockFor(t, s, "blocked", 20*time.Second)
 		clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
 		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, clientapi.Hooks{Clock: clk})
 		WantStatus(t, c, "t1", revocation.Active)
@@ -124,19 +124,14 @@ func TestPausedMachineMakesReplicaStale(t *testing.T) {
 		WantStatus(t, c, "t1", revocation.Active) // still within MaxStaleness
 
 		// Jump past the default MaxStaleness of 30 s. The client reads the wall clock only once a millisecond, so poll.
-		timeBefore := c.now.Load()
 		clk.Offset.Store(int64(31 * time.Second))
 		WaitWithin(t, c, 10*time.Second, "CauseStale with an age above 30 s", func() bool {
 			v := c.Check(rig.AliceClaims(t, "t1"))
 			return v.Cause == revocation.CauseStale && v.Age > 30*time.Second
 		})
 
-		// Each tick updates the time by which records expire.
-		awaitTick(t, c)
-		awaitTick(t, c)
-		if n := c.now.Load() - timeBefore; n > 10_000 {
-			t.Errorf("the time by which records expire has advanced by %d ms, want at most 10000", n)
-		}
+		time.Sleep(300 * time.Millisecond) // the client updates the time by which records expire
+		WantStatus(t, c, "blocked", revocation.Revoked)
 		if st := c.Status(); st.QuorumAge < 30*time.Second {
 			t.Errorf("Status().QuorumAge = %s, want at least 30 s", st.QuorumAge)
 		}
@@ -228,8 +223,10 @@ func TestClientKeepsOneConnection(t *testing.T) {
 
 			// Open eight clients, and count how often each one dials.
 			var c *Client
+			var sessions *rig.Sessions
 			for i := range int64(8) {
-				c = OpenReady(t, cfg)
+				sessions = new(rig.Sessions)
+				c = OpenWrapped(t, cfg, sessions.Wrap)
 				if n := d.opened.Load(); n != (i+1)*each.dialed {
 					t.Fatalf("mode %d: %d clients have dialed %d times, want %d", mode, i+1, n, (i+1)*each.dialed)
 				}
@@ -238,9 +235,7 @@ func TestClientKeepsOneConnection(t *testing.T) {
 			// End the session of the last client again and again, until it has changed its node three times.
 			for moves := 0; moves < 3; {
 				before := c.Status()
-				c.mu.Lock()
-				c.stream.cancel()
-				c.mu.Unlock()
+				sessions.Cut()
 
 				var now Status
 				WaitWithin(t, c, 20*time.Second, "a new session, and one connection for each client", func() bool {
@@ -314,16 +309,6 @@ func TestChecksDuringCloseNeverAcceptRevokedToken(t *testing.T) {
 		})
 		unregister()
 	}
-}
-
-// The DNS name of the nodes may resolve to no address for a while. The policy refresh must not panic then.
-func TestRenewPolicySurvivesWithoutAddresses(t *testing.T) {
-	rig.InVirtualTime(t, func(t *testing.T) {
-		c := unopenedClient(t, Config{policyInterval: time.Millisecond})
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-		defer cancel()
-		c.renewPolicy(ctx)
-	})
 }
 
 // A token without exp that is older than the maximum lifetime gives ErrExpired, and so status 401. ErrUnknown would

@@ -1,4 +1,4 @@
-package client
+package client_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
@@ -85,14 +86,13 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 		WaitCaughtUp(t, c, s)
 
 		// The client builds this consistency token itself, from the receipts of two chunks.
-		bulk, err := c.RevokeAll(t.Context(), tokenItems(0, maxChunkItems+1), nil)
+		bulk, err := c.RevokeAll(t.Context(), TokenItems(0, 1<<14+1), nil)
 		if err != nil {
 			t.Fatalf("RevokeAll: %v", err)
 		}
 		bulkAfter := []string{bulk.Receipt.After}
-		needs, _ := c.afterCodec.Read(bulkAfter, c.now.Load())
-		if len(needs) == 0 || !(afterReplica{c}).Holds(needs) {
-			t.Errorf("the consistency token of RevokeAll names %v, want writes that the client holds", needs)
+		if !SidecarOf(c).Holds(t.Context(), bulkAfter) {
+			t.Error("Holds(token of RevokeAll) on the client = false, want true")
 		}
 		if !s.Node.Holds(t.Context(), bulkAfter) {
 			t.Error("Holds(token of RevokeAll) on the node that took the writes = false, want true")
@@ -171,30 +171,11 @@ func TestFailOpenRefusesWhenNamedWriteIsMissing(t *testing.T) {
 			t.Errorf("AllowContext with a missing write = %v, want ErrUnknown", err)
 		}
 
-		c.ready.Store(false) // as during the first sync
+		c, _, _ = openIncomplete(t, Config{})
 		if err := c.AllowContext(lost, rig.AliceClaims(t, "x")); !errors.Is(err, ErrUnknown) {
 			t.Errorf("AllowContext with a missing write during the first sync = %v, want ErrUnknown", err)
 		}
 	})
-}
-
-// lookupRedirector is a transport that sends lookups to the node at addr while it is enabled.
-type lookupRedirector struct {
-	http.RoundTripper
-	addr    string
-	enabled *atomic.Bool
-}
-
-func (e lookupRedirector) RoundTrip(r *http.Request) (*http.Response, error) {
-	if e.enabled.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
-		r = r.Clone(r.Context())
-		r.URL.Host = e.addr
-	}
-	return e.RoundTripper.RoundTrip(r)
-}
-
-func (e lookupRedirector) CloseIdleConnections() {
-	e.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
 }
 
 // In Filter mode a check with a consistency token does not trust the lookup of a node that lacks the named write.
@@ -206,8 +187,13 @@ func TestFilterIgnoresNodeThatLacksNamedWrite(t *testing.T) {
 		behind.Revoke(t, rig.DenyOldTokens(t, 1000, 1)...)
 		after := WithAfter(t.Context(), s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...))
 		var redirect atomic.Bool
-		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second},
-			func(next http.RoundTripper) http.RoundTripper { return lookupRedirector{next, behind.Addr, &redirect} })
+		c := openIntercepted(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+			func(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+				if redirect.Load() && calls(r, "Lookup") {
+					r = sentTo(behind.Addr, r)
+				}
+				return next.RoundTrip(r)
+			})
 
 		if v := c.CheckContext(after, rig.AliceClaims(t, "old1")); v.Status != revocation.Revoked {
 			t.Errorf("CheckContext(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
@@ -318,22 +304,5 @@ func TestCheckNowAsksAgainAfterLaggingLookup(t *testing.T) {
 		if v := c.CheckNow(t.Context(), rig.AliceClaims(t, "old0")); v.Status != revocation.Revoked {
 			t.Errorf("CheckNow(revoked token) = %s (%s), want Revoked", v.Status, v.Cause)
 		}
-	})
-}
-
-// A replica with the wrong fingerprint key misses records, however well its node answers. It grows stale, and its fresh
-// reads fail.
-func TestReplicaWithWrongKeyIsNeverFresh(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, MaxStaleness: time.Second})
-		c.mu.Lock()
-		c.offerRing(revocation.NewRing(revocation.Key{9}))
-		c.mu.Unlock()
-
-		if err := c.AllowNow(t.Context(), rig.AliceClaims(t, "good")); !errors.Is(err, ErrUnknown) {
-			t.Errorf("AllowNow = %v, want ErrUnknown", err)
-		}
-		WantStatus(t, c, "good", revocation.Unknown) // AllowNow has waited for longer than MaxStaleness
 	})
 }

@@ -1,11 +1,11 @@
-package client
+package client_test
 
 import (
 	"context"
 	"net"
 	"testing"
-	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
@@ -54,45 +54,4 @@ func (c gatedConn) Read(b []byte) (int, error) {
 	c.gate <- struct{}{}
 	<-c.gate
 	return n, err
-}
-
-// A replica tells of its tokens, and learns of a new policy, without a second connection.
-func TestReportAndPolicyTravelInSession(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
-		n := &rig.Network{To: s.Addr}
-		c := OpenReady(t, Config{Addrs: rig.ThreeNodes[:1], Dial: n.Dial, policyInterval: time.Second})
-		before := n.Dials()
-
-		c.Check(rig.ClaimsWith(t, `"sub":"7","iat":$NOW`))
-		if err := s.Node.SetPolicy(t.Context(), rig.OneIssuerConfig(48*time.Hour).Policy); err != nil {
-			t.Fatalf("SetPolicy: %v", err)
-		}
-		WaitFor(t, c, "the report at the node", func() bool { return s.Node.Report().Seen != nil })
-		WaitFor(t, c, "the new policy", func() bool {
-			return c.data.Load().table.Policy().Default.MaxTokenLifetime == 48*time.Hour
-		})
-
-		if got := n.Dials() - before; got != 0 {
-			t.Errorf("the replica has dialed %d more times, want 0", got)
-		}
-	})
-}
-
-// A report does not wait for the next probe, which a short job would not live to send.
-func TestFirstReportIsSentAtOnce(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}, ProbeEvery: maxProbeEvery})
-		time.Sleep(maxProbeEvery / 4) // the messages of the start are over, and the next probe is far
-
-		began := time.Now()
-		c.Check(rig.ClaimsWith(t, `"sub":"7","iat":$NOW`))
-		WaitFor(t, c, "the report at the node", func() bool { return s.Node.Report().Seen != nil })
-		if took := time.Since(began); rig.InBubble() && took > 3*sampleInterval {
-			t.Errorf("the report has taken %v of virtual time, want at most %v", took, 3*sampleInterval)
-		}
-	})
 }

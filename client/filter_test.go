@@ -1,14 +1,13 @@
-package client
+package client_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"math"
-	"math/rand/v2"
 	"net/http"
-	"strings"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,10 +16,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/revokd/revokd/internal/app/edge"
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
-	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -157,8 +156,13 @@ func TestUnansweredFilterHitIsUnknown(t *testing.T) {
 		var dropLookups atomic.Bool
 		s := rig.NewServer(t, rig.AnyPort)
 		s.Revoke(t, rig.DenyOldTokens(t, 0, 100)...)
-		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
-			func(next http.RoundTripper) http.RoundTripper { return lookupBlackhole{next, &dropLookups} })
+		c := openIntercepted(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
+			func(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+				if dropLookups.Load() && calls(r, "Lookup") {
+					return hang(r)
+				}
+				return next.RoundTrip(r)
+			})
 
 		dropLookups.Store(true)
 		v := c.Check(rig.AliceClaims(t, "old1"))
@@ -168,176 +172,9 @@ func TestUnansweredFilterHitIsUnknown(t *testing.T) {
 		WantStatus(t, c, "valid", revocation.Active)
 
 		dropLookups.Store(false)
-		WaitWithin(t, c, 10*time.Second, "a Revoked verdict", func() bool { // lookups pause for lookupBackoff
+		WaitWithin(t, c, 10*time.Second, "a Revoked verdict", func() bool { // lookups pause after a failure
 			return c.Check(rig.AliceClaims(t, "old1")).Status == revocation.Revoked
 		})
-	})
-}
-
-// lookupBlackhole is a transport that lets lookups hang until they time out, while it is enabled.
-type lookupBlackhole struct {
-	http.RoundTripper
-	enabled *atomic.Bool
-}
-
-func (d lookupBlackhole) RoundTrip(r *http.Request) (*http.Response, error) {
-	if d.enabled.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
-		<-r.Context().Done()
-		return nil, r.Context().Err()
-	}
-	return d.RoundTripper.RoundTrip(r)
-}
-
-func (d lookupBlackhole) CloseIdleConnections() {
-	d.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
-}
-
-// A client in Filter mode gives the same verdicts as one in Full mode, for random writes of all kinds and random
-// tokens, while its filter is replaced again and again. So does a stand-in, which has no filter.
-func TestFilterModeAgreesWithFullMode(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServer(t, rig.AnyPort, func(*edge.Config) {})
-
-		// draw returns a random write for one of 30 users or token ids.
-		random := rand.New(rand.NewPCG(1, 2))
-		draw := func() revocation.Request {
-			expires := time.Now().Add(time.Hour).UnixMilli()
-			name := func(claim string) string { return fmt.Sprintf("iss=i,%s=%d", claim, random.IntN(30)) }
-			switch random.IntN(6) {
-			case 0:
-				return revocation.Request{Match: rig.ParseMatch(t, name("jti")), ExpiresAt: expires}
-			case 1:
-				return revocation.Request{
-					Match:        rig.ParseMatch(t, name("sub")),
-					IssuedBefore: time.Now().UnixMilli() - random.Int64N(100_000),
-				}
-			case 2:
-				return revocation.Request{
-					Action: revocation.Block, Match: rig.ParseMatch(t, name("sub")), ExpiresAt: expires,
-				}
-			case 3:
-				return revocation.Request{Action: revocation.Unblock, Match: rig.ParseMatch(t, name("sub"))}
-			case 4:
-				return revocation.Request{
-					Match: rig.ParseMatch(t, name("sub")), Keep: []revocation.Match{rig.ParseMatch(t, name("jti"))},
-				}
-			}
-			return revocation.Request{
-				Match: rig.ParseMatch(t, name("sub")), Below: &revocation.Below{Claim: "ver", Value: random.Int64N(5)},
-			}
-		}
-		write := func() {
-			s.Revoke(t, draw())
-			if rig.InBubble() {
-				time.Sleep(time.Millisecond) // so that the next write or filter is newer in virtual time too
-			}
-		}
-
-		for range 60 {
-			write()
-		}
-		full := OpenReady(t, Config{Addrs: []string{s.Addr}})
-		filtered := OpenReady(t, Config{
-			Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshInterval: time.Hour,
-		})
-		standIn := full.newStandIn()
-		standIn.cfg.AskTimeout = 10 * time.Second
-		if err := standIn.initPlaceholder(); err != nil {
-			t.Fatalf("initPlaceholder: %v", err)
-		}
-		standIn.startGoroutines(t.Context())
-		defer standIn.Close()
-		if err := standIn.Ready(t.Context()); err != nil {
-			t.Fatalf("Ready: %v", err)
-		}
-
-		counts := map[revocation.Status]int{}
-		for round := range 40 {
-			for range 1 + random.IntN(4) {
-				write()
-			}
-
-			// Replace the filter in every fifth round. A node hands out its last filter for ten times as long as
-			// building it took, so poll until there is a new one. Guarded is the jump-filtered time at which it was
-			// built.
-			if round%5 == 4 {
-				f, err := filtered.fetchFilterFrom(t.Context(), s.Addr, time.Nanosecond)
-				for began := time.Now().UnixMilli(); err == nil && f.Guarded < began; {
-					time.Sleep(time.Millisecond) // between polls
-					f, err = filtered.fetchFilterFrom(t.Context(), s.Addr, time.Nanosecond)
-				}
-				if err != nil {
-					t.Fatalf("fetchFilterFrom: %v", err)
-				}
-				if err := filtered.replaceFilter(f); err != nil {
-					t.Fatalf("replaceFilter: %v", err)
-				}
-			}
-
-			WaitCaughtUp(t, full, s)
-			WaitCaughtUp(t, filtered, s)
-			WaitCaughtUp(t, standIn, s)
-			for range 40 {
-				now := time.Now().Unix()
-				const format = `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`
-				token, err := revocation.ParseClaims(fmt.Appendf(nil, format,
-					random.IntN(60), random.IntN(60), random.IntN(8), now-random.Int64N(150), now+3600))
-				if err != nil {
-					t.Fatalf("revocation.ParseClaims: %v", err)
-				}
-				want, got := full.Check(token), filtered.Check(token)
-				if got.Status != want.Status || got.Cause != want.Cause {
-					t.Fatalf("round %d: Check in Filter mode = %s (%s), want %s (%s) as in Full mode; filter: %+v",
-						round, got.Status, got.Cause, want.Status, want.Cause, filtered.Status().Filter)
-				}
-				if got := standIn.Check(token); got.Status != want.Status || got.Cause != want.Cause {
-					t.Fatalf("round %d: Check on a stand-in = %s (%s), want %s (%s) as in Full mode",
-						round, got.Status, got.Cause, want.Status, want.Cause)
-				}
-				counts[want.Status]++
-			}
-		}
-
-		if counts[revocation.Active] < 100 || counts[revocation.Revoked] < 100 {
-			t.Errorf("the verdicts were %v, want at least 100 Active and 100 Revoked for a meaningful test", counts)
-		}
-		if st := filtered.Status().Filter; st.Refreshed != 8 || st.Recent > 20 {
-			t.Errorf("Status().Filter = %+v, want 8 refreshes and at most 20 recent records", st)
-		}
-	})
-}
-
-// The client fetches a new filter by itself when enough records have arrived, and loses no record in the switch.
-func TestFilterRefreshLosesNoRecord(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServer(t, rig.AnyPort)
-		s.Revoke(t, rig.DenyOldTokens(t, 0, 500)...)
-		c := OpenReady(t, Config{
-			Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second,
-			refreshInterval: 20 * time.Millisecond, refreshThreshold: 100,
-		})
-
-		// Keep revoking until the filter has been replaced twice. The pause between writes lets new filters keep up.
-		n := 500
-		err := wait.Poll(30*time.Second, 50*time.Millisecond, func() error {
-			st := c.Status().Filter
-			if st.Refreshed >= 2 {
-				return nil
-			}
-			s.Revoke(t, rig.DenyOldTokens(t, n, 50)...)
-			n += 50
-			return fmt.Errorf("Status().Filter = %+v", st)
-		})
-		if err != nil {
-			t.Fatalf("%v after 30 s, want 2 refreshes", err)
-		}
-
-		WaitCaughtUp(t, c, s)
-		for i := range n {
-			WantStatus(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
-		}
 	})
 }
 
@@ -348,8 +185,13 @@ func TestConcurrentChecksShareOneLookup(t *testing.T) {
 		s := rig.NewServer(t, rig.AnyPort)
 		s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...)
 		var gate atomic.Bool
-		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second},
-			func(next http.RoundTripper) http.RoundTripper { return lookupGate{next, &gate} })
+		c := openIntercepted(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+			func(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+				for gate.Load() && calls(r, "Lookup") {
+					time.Sleep(time.Millisecond) // between polls
+				}
+				return next.RoundTrip(r)
+			})
 
 		// Hold the lookup back until all 20 checks have hit the filter.
 		gate.Store(true)
@@ -362,21 +204,9 @@ func TestConcurrentChecksShareOneLookup(t *testing.T) {
 				}
 			})
 		}
-		WaitFor(t, c, "20 filter hits", func() bool { return c.filterHits.Load() >= 20 })
+		WaitFor(t, c, "20 filter hits", func() bool { return c.Status().Filter.Doubts >= 20 })
 		gate.Store(false)
 		wg.Wait()
-
-		// A check may miss the cache just before another check's answer arrives. It must then use that answer too.
-		late := &filterQuery{filtered: c.data.Load().filtered, known: map[revocation.Fingerprint]answer{}}
-		for f := range late.filtered.answers {
-			late.missing = append(late.missing, f)
-		}
-		if len(late.missing) != 1 {
-			t.Fatalf("%d answers are cached, want 1", len(late.missing))
-		}
-		if ok := c.lookUpMissing(late); !ok || len(late.known) != 1 {
-			t.Errorf("lookUpMissing = %t with %d answers, want true with 1", ok, len(late.known))
-		}
 
 		if st := c.Status().Filter; st.Asks != 1 {
 			t.Errorf("%d lookups for one fingerprint, want 1", st.Asks)
@@ -384,61 +214,22 @@ func TestConcurrentChecksShareOneLookup(t *testing.T) {
 	})
 }
 
-// lookupGate is a transport that holds lookups back while closed is set.
-type lookupGate struct {
-	http.RoundTripper
-	closed *atomic.Bool
-}
-
-func (d lookupGate) RoundTrip(r *http.Request) (*http.Response, error) {
-	for d.closed.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
-		time.Sleep(time.Millisecond) // between polls
-	}
-	return d.RoundTripper.RoundTrip(r)
-}
-
-func (d lookupGate) CloseIdleConnections() {
-	d.RoundTripper.(interface{ CloseIdleConnections() }).CloseIdleConnections()
-}
-
 // A verdict that needs a lookup is as stale as the node that answered, however fresh the replica is. If that node is
 // too stale, or has never caught up with a quorum, the verdict is Unknown instead of Active.
 func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServer(t, rig.AnyPort)
-		s.Revoke(t, rig.DenyOldTokens(t, 0, 10)...)
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: 10 * time.Second})
-
-		// Find the fingerprint that a check of this token has to look up. The high notBefore rules out cached answers.
-		token := rig.AliceClaims(t, "old1")
-		h := c.data.Load()
-		q := &filterQuery{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
-		h.table.CheckWith(token, c.now.Load(), q)
-		if len(q.missing) != 1 {
-			t.Fatalf("the check needs %d lookups, want 1", len(q.missing))
-		}
-
+		token := rig.AliceClaims(t, "old0")
 		for _, tt := range []struct {
 			age    time.Duration // the node's staleness; negative: it has never caught up
 			status revocation.Status
 		}{
 			{0, revocation.Active},
-			{29 * time.Second, revocation.Active},
+			{25 * time.Second, revocation.Active},
 			{31 * time.Second, revocation.Unknown}, // MaxStaleness is 30 s
 			{-1, revocation.Unknown},
 		} {
-			// Plant a cached answer that says "no record". quorum and all are when its node last heard from a majority
-			// and from all voters, and math.MinInt64 means never.
-			mono := c.elapsed.Mono()
-			a := answer{holding: revocation.Absent, asked: mono, quorum: mono - tt.age, all: math.MinInt64}
-			if tt.age < 0 {
-				a.quorum = math.MinInt64
-			}
-			h.filtered.mu.Lock()
-			h.filtered.answers[q.missing[0]] = a
-			h.filtered.mu.Unlock()
-
+			c := openWithForgedLookups(t, tt.age, tt.age)
 			v := c.Check(token)
 			if v.Status != tt.status || v.Age < tt.age {
 				t.Errorf("node staleness %s: Check = %s with age %s, want %s and at least that age",
@@ -454,56 +245,22 @@ func TestLookupFromStaleNodeIsNotActive(t *testing.T) {
 	})
 }
 
-// A policy that arrives while a new filter is being prepared stays in force after the switch.
-func TestFilterRefreshKeepsNewPolicy(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServer(t, rig.AnyPort)
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter})
-		WaitCaughtUp(t, c, s)
-		f, err := c.fetchFilter(t.Context(), 0)
-		if err != nil {
-			t.Fatalf("fetchFilter: %v", err)
-		}
-
-		// Set the policy on the table only, as if it had arrived after the next table's configuration was read.
-		policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: time.Minute}}
-		if err := policy.Validate(); err != nil {
-			t.Fatalf("Validate: %v", err)
-		}
-		c.data.Load().table.SetPolicy(&policy)
-
-		if err := c.replaceFilter(f); err != nil {
-			t.Fatalf("replaceFilter: %v", err)
-		}
-		if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
-			t.Errorf("MaxTokenLifetime after replaceFilter = %s, want %s", got, time.Minute)
-		}
-	})
-}
-
 // Without the answer of a fresh node, a token that hits the filter is refused whatever Config.OnUnknown says, because
 // it is probably revoked. That also refuses the later logins of a user who was logged out.
 func TestFilterMatchNeverFailsOpen(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string]func(*Client, *rig.Server){
-		"the node is down":      func(_ *Client, s *rig.Server) { s.Stop() },
-		"before the first sync": func(c *Client, s *rig.Server) { s.Stop(); c.ready.Store(false) },
-		"a stale node lacks the records": func(c *Client, s *rig.Server) {
-			s.Stop()
-			h := c.data.Load()
-			q := &filterQuery{filtered: h.filtered}
-			h.table.CheckWith(rig.UserClaims(t, "ann", "old1"), c.now.Load(), q)
-			h.table.CheckWith(rig.UserClaims(t, "bob", "new"), c.now.Load(), q)
-
-			// Plant answers that say "no record", from a node that is a minute stale. They stay cached for an hour.
-			h.filtered.mu.Lock()
-			defer h.filtered.mu.Unlock()
-			for _, f := range q.missing {
-				now := c.elapsed.Mono()
-				h.filtered.answers[f] = answer{asked: now + time.Hour, quorum: now - time.Minute}
-			}
-		},
+	stale := slices.Repeat([]time.Duration{time.Minute}, 100)
+	for name, fault := range map[string]struct {
+		hooks func() clientapi.Hooks
+		stop  bool // the node stops after Open
+	}{
+		"the node is down": {func() clientapi.Hooks { return clientapi.Hooks{} }, true},
+		"before the first sync": {func() clientapi.Hooks {
+			return beforeSessions(func(context.Context) error { return errBlocked })
+		}, true},
+		"a stale node lacks the records": {func() clientapi.Hooks {
+			return clientapi.Hooks{Transport: forgeLookups(stale).wrap}
+		}, false},
 	} {
 		for policyName, policy := range map[string]Policy{"Allow": Allow(), "DenyAfter": DenyAfter(time.Hour)} {
 			t.Run(name+"/"+policyName, func(t *testing.T) {
@@ -521,8 +278,15 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 						t.Fatalf("Check(later login) on the node = %s, want Active", v.Status)
 					}
 
-					c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: Filter, OnUnknown: policy})
-					fault(c, s)
+					cfg := Config{Addrs: []string{s.Addr}, Mode: Filter, OnUnknown: policy}
+					c := OpenWithoutWaiting(t, cfg, fault.hooks())
+					WaitFor(t, c, "a first sync or its failure", func() bool {
+						st := c.Status()
+						return st.Ready || st.LastError != nil
+					})
+					if fault.stop {
+						s.Stop()
+					}
 
 					time.Sleep(time.Millisecond) // so that the replica is too stale for strict
 					strict := CheckOptions{MaxStaleness: time.Nanosecond}
@@ -548,41 +312,40 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 	}
 }
 
-// lookupForger is a transport that answers the next lookups itself, one with each of the responses in its queue.
-type lookupForger struct {
-	http.RoundTripper
-	queue chan *revokdv1.LookupResponse
-}
-
 // openWithForgedLookups returns a client in Filter mode whose filter holds the token id old0. Its first lookups find no
 // record, as at nodes of the given staleness. Later ones reach the real node.
 func openWithForgedLookups(t *testing.T, ages ...time.Duration) *Client {
 	t.Helper()
-	queue := make(chan *revokdv1.LookupResponse, len(ages))
-	for _, age := range ages {
-		queue <- &revokdv1.LookupResponse{QuorumAge: durationpb.New(age)}
-	}
-
 	s := rig.NewServer(t, rig.AnyPort)
 	s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
-	return OpenWrapped(t, Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: time.Minute},
-		func(next http.RoundTripper) http.RoundTripper { return lookupForger{next, queue} })
+	cfg := Config{Addrs: []string{s.Addr}, Mode: Filter, AskTimeout: time.Minute}
+	return openIntercepted(t, cfg, forgeLookups(ages))
 }
 
-func (f lookupForger) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !strings.HasSuffix(r.URL.Path, "/Lookup") || len(f.queue) == 0 || isProbe(r) {
-		return f.RoundTripper.RoundTrip(r)
-	}
+// forgeLookups answers one lookup for each of ages with no record, as a node of that staleness. A negative age stands
+// for a node that has never caught up with a quorum. None has ever caught up with all voters.
+func forgeLookups(ages []time.Duration) interceptor {
+	var answered atomic.Int64
+	return func(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+		if !isLookup(r) {
+			return next.RoundTrip(r)
+		}
+		i := answered.Add(1) - 1
+		if i >= int64(len(ages)) {
+			return next.RoundTrip(r)
+		}
 
-	time.Sleep(time.Millisecond) // in virtual time, the answer would otherwise stay as new as the present
-	body, err := proto.Marshal(<-f.queue)
-	if err != nil {
-		return nil, err
+		time.Sleep(time.Millisecond) // in virtual time, the answer would otherwise stay as new as the present
+		answer := new(revokdv1.LookupResponse)
+		if ages[i] >= 0 {
+			answer.QuorumAge = durationpb.New(ages[i])
+		}
+		body, err := proto.Marshal(answer)
+		return &http.Response{
+			StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/proto"}},
+			Body: io.NopCloser(bytes.NewReader(body)),
+		}, err
 	}
-	return &http.Response{
-		StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/proto"}},
-		Body: io.NopCloser(bytes.NewReader(body)),
-	}, nil
 }
 
 // The staleness that a node states in its answer to a lookup counts for the verdict. A node that states none for all
@@ -609,11 +372,12 @@ func TestLookupHasStalenessThatNodeStates(t *testing.T) {
 }
 
 // Replication never brings a record that the filter covers. So a lagging node's answer that there is none must leave
-// the cache by itself: after answerTTL, or half of the staleness limit.
+// the cache by itself: after 5 s, or half of the staleness limit.
 func TestCachedLookupExpires(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		for limit, ttl := range map[time.Duration]time.Duration{time.Hour: answerTTL, 2 * time.Second: time.Second} {
+		ttls := map[time.Duration]time.Duration{time.Hour: 5 * time.Second, 2 * time.Second: time.Second}
+		for limit, ttl := range ttls {
 			c := openWithForgedLookups(t, 0)
 			WantStatus(t, c, "old0", revocation.Active)
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
+	"iter"
 	"net/http"
 	"os"
 	"testing"
@@ -131,5 +133,20 @@ func WantStatus(t testing.TB, c *Client, jti string, status revocation.Status) {
 	t.Helper()
 	if v := c.Check(rig.AliceClaims(t, jti)); v.Status != status {
 		t.Fatalf("Check(%s) = %s (%s), want %s; status: %+v", jti, v.Status, v.Cause, status, c.Status())
+	}
+}
+
+// itemsExpireAt is the expiry of all items of TokenItems. It is fixed, so that an item that is sent again adds nothing
+// to the first revocation, and counts in Bulk.Covered.
+var itemsExpireAt = time.Now().Add(2 * time.Hour)
+
+// TokenItems yields items that revoke the token ids "t<from>" up to, but not including, "t<to>".
+func TokenItems(from, to int) iter.Seq[Item] {
+	return func(yield func(Item) bool) {
+		for i := from; i < to; i++ {
+			if !yield(Item{Match: Match{"iss": "i", "jti": fmt.Sprint("t", i)}, ExpiresAt: itemsExpireAt}) {
+				return
+			}
+		}
 	}
 }

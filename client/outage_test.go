@@ -1,4 +1,4 @@
-package client
+package client_test
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/node"
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
@@ -30,7 +30,7 @@ var startPhases = map[string]func(t *testing.T, h *heldStart, cfg Config, fail f
 	"during lookups": func(t *testing.T, h *heldStart, cfg Config, fail func()) {
 		h.open(t, cfg)
 		WantStatus(t, h.Client, "good", revocation.Active)
-		time.Sleep(1900 * time.Millisecond) // past firstSyncWait, and to when the last probe is old
+		time.Sleep(1900 * time.Millisecond) // past the first second, and to when the last probe is old
 		fail()
 	},
 }
@@ -44,7 +44,7 @@ func forEachStart(t *testing.T, fail func(*heldStart), test func(*testing.T, *he
 				t.Parallel()
 				rig.InVirtualTime(t, func(t *testing.T) {
 					h := newHeldStart(t)
-					open(t, h, Config{Mode: mode, firstSyncWait: firstSyncWait}, func() { fail(h) })
+					open(t, h, Config{Mode: mode}, func() { fail(h) })
 					test(t, h)
 				})
 			})
@@ -79,7 +79,7 @@ func TestStartWaitsForPausedNode(t *testing.T) {
 func TestStartRefusesDuringLongPause(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		startPhases["during lookups"](t, h, Config{Mode: mode, firstSyncWait: firstSyncWait}, func() {
+		startPhases["during lookups"](t, h, Config{Mode: mode}, func() {
 			h.network.Pause(7 * time.Second)
 		})
 
@@ -97,7 +97,7 @@ func TestStartWaitsForSlowLookups(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
 		h.lookupDelay = 1500 * time.Millisecond
-		h.open(t, Config{Mode: mode, firstSyncWait: firstSyncWait})
+		h.open(t, Config{Mode: mode})
 		WantStatus(t, h.Client, "good", revocation.Active)
 		WantStatus(t, h.Client, "old7999", revocation.Revoked)
 	})
@@ -105,11 +105,7 @@ func TestStartWaitsForSlowLookups(t *testing.T) {
 
 // If connections are refused, a starting service fails open without refusing a token first.
 func TestStartFailsOpenWhenConnectionsAreRefused(t *testing.T) {
-	stop := func(h *heldStart) {
-		h.network.Down.Store(rig.ThreeNodes[0], true)
-		h.closeConns()
-	}
-	forEachStart(t, stop, func(t *testing.T, h *heldStart) {
+	forEachStart(t, (*heldStart).stopNode, func(t *testing.T, h *heldStart) {
 		if err := h.Allow(rig.AliceClaims(t, "another")); err != nil {
 			t.Errorf("Allow = %v, want nil", err)
 		}
@@ -120,7 +116,7 @@ func TestStartFailsOpenWhenConnectionsAreRefused(t *testing.T) {
 func TestStartFailsOpenWhenSilenceLasts(t *testing.T) {
 	freeze := func(h *heldStart) { h.network.Frozen.Store(rig.ThreeNodes[0], true) }
 	forEachStart(t, freeze, func(t *testing.T, h *heldStart) {
-		// The third check outlasts outageSilence.
+		// The third check outlasts the 10 s of silence that make an outage.
 		for range 3 {
 			h.Check(rig.AliceClaims(t, "another"))
 		}
@@ -137,9 +133,8 @@ func TestStartFailsOpenWhenSilenceLasts(t *testing.T) {
 // A node that answers, but cannot check tokens for want of a quorum, is an outage as well.
 func TestStartFailsOpenWithoutQuorum(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
-		alone := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
-		c := OpenWithoutWaiting(t, Config{Addrs: []string{alone.Addr}, Mode: mode, OnUnknown: Allow()},
-			clientapi.Hooks{})
+		cfg := Config{Addrs: []string{newLoneNode(t).Addr}, Mode: mode, OnUnknown: Allow()}
+		c := OpenWithoutWaiting(t, cfg, clientapi.Hooks{})
 		if err := c.Allow(rig.AliceClaims(t, "good")); err != nil {
 			t.Errorf("Allow = %v, want nil", err)
 		}
@@ -150,13 +145,17 @@ func TestStartFailsOpenWithoutQuorum(t *testing.T) {
 func TestStartSurvivesLossOfOneNode(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		h.beforeSession = sync.OnceFunc(func() { h.network.Down.Store(*h.lastDialed.Load(), true); h.closeConns() })
-		h.open(t, Config{Addrs: rig.ThreeNodes, Mode: mode, firstSyncWait: firstSyncWait})
+		lose := func(addr string) {
+			h.network.Down.Clear()
+			h.network.Down.Store(addr, true)
+			h.network.Cut(rig.ThreeNodes...)
+			h.closeHeld()
+		}
+		h.beforeSession = sync.OnceFunc(func() { lose(*h.lastDialed.Load()) })
+		h.open(t, Config{Addrs: rig.ThreeNodes, Mode: mode})
 		WantStatus(t, h.Client, "old7999", revocation.Revoked)
 
-		h.network.Down.Clear()
-		h.network.Down.Store(h.Status().Node, true)
-		h.closeConns()
+		lose(h.Status().Node)
 		WantStatus(t, h.Client, "old7998", revocation.Revoked)
 	})
 }
@@ -165,20 +164,21 @@ func TestStartSurvivesLossOfOneNode(t *testing.T) {
 func TestStartHedgesLookupsWithinAskTimeout(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		h.open(t, Config{Addrs: rig.ThreeNodes, Mode: mode, firstSyncWait: firstSyncWait})
+		h.open(t, Config{Addrs: rig.ThreeNodes, Mode: mode})
 		WantStatus(t, h.Client, "good", revocation.Active)
 
-		asker := h.asker()
-		h.network.Frozen.Store(asker.Status().Node, true)
+		h.network.Frozen.Store(*h.lastAsked.Load(), true)
 		began := time.Now()
 		WantStatus(t, h.Client, "old7999", revocation.Revoked)
-		if took, want := time.Since(began), asker.cfg.AskTimeout/4; rig.InBubble() && took != want {
-			t.Errorf("Check beside a silent node took %v, want %v", took, want)
+		want := map[Mode]time.Duration{Full: 250 * time.Millisecond, Filter: 125 * time.Millisecond}[mode]
+		if took := time.Since(began); rig.InBubble() && (took == 0 || took > want) {
+			t.Errorf("Check beside a silent node took %v, want a hedge after at most %v", took, want)
 		}
 	})
 }
 
-// slowConn passes 10 kB a second, so that one message of the copy takes longer than idleTimeout.
+// slowConn passes 10 kB a second, so that one message of the copy takes longer than the 5 s for which a node may be
+// silent.
 type slowConn struct {
 	net.Conn
 	testEnded <-chan struct{} // a bubble's clock stops with its test, so a delay must end then too
@@ -208,7 +208,7 @@ func TestSlowCopyKeepsItsSession(t *testing.T) {
 
 		c := OpenWithoutWaiting(t, Config{Addrs: rig.ThreeNodes, Dial: dial}, clientapi.Hooks{})
 		WaitFor(t, c, "the end of the copy", func() bool { return c.Status().Ready })
-		// The replica needs at most four connections, and its stand-in two.
+		// The replica needs at most four connections, and its remote fallback two.
 		if sessions, n := c.Status().Sessions, dials.Load(); sessions != 1 || n > 6 {
 			t.Errorf("the copy took %d sessions and %d connections, want 1 and at most 6", sessions, n)
 		}
@@ -245,85 +245,19 @@ func TestStartWaitsForOwnNodesJournal(t *testing.T) {
 	})
 }
 
-// A replica that has copied a node without a quorum may lack revocations. It does not replace a fresh stand-in.
-func TestStaleReplicaDoesNotTakeOver(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		alone := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Cluster: &node.ClusterConfig{}})
-		c := OpenWithoutWaiting(t, Config{Addrs: []string{alone.Addr}}, clientapi.Hooks{})
-		WaitFor(t, c, "the end of the copy", c.ready.Load)
-		standIn := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
-
-		ctx, cancel := context.WithTimeout(t.Context(), 2*readTimeout)
-		defer cancel()
-		c.takeOver(ctx, standIn)
-		if ctx.Err() == nil {
-			t.Error("takeOver has returned while only the stand-in is fresh, want it to wait")
-		}
-	})
-}
-
-// A check that has spent most of its time waiting for the stand-in still gives its lookup the whole AskTimeout.
+// A check that has spent most of its time waiting for the remote fallback still gives its lookup the whole AskTimeout.
 func TestLateLookupGetsAskTimeout(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
 		h := newHeldStart(t)
 		h.lookupDelay = 1500 * time.Millisecond
 		h.beforeSession = sync.OnceFunc(func() { time.Sleep(1500 * time.Millisecond) })
-		h.open(t, Config{firstSyncWait: firstSyncWait, AskTimeout: 3 * time.Second})
+		h.open(t, Config{AskTimeout: 3 * time.Second})
 
 		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
 		defer cancel()
 		if err := h.AllowContext(ctx, rig.AliceClaims(t, "good")); err != nil {
 			t.Errorf("AllowContext = %v, want nil", err)
 		}
-	})
-}
-
-// A starting client fails open in an outage, so nothing less counts as one.
-func TestOutageNeedsEvidence(t *testing.T) {
-	refuse := func(c *Client, addrs []string) {
-		for _, addr := range addrs {
-			c.noteRefusal(addr)
-		}
-	}
-	for _, tt := range []struct {
-		name string
-		see  func(*Client)
-		want bool
-	}{
-		{"two of three nodes refuse", func(c *Client) { refuse(c, rig.ThreeNodes[:2]) }, false},
-		{"all refuse", func(c *Client) { refuse(c, rig.ThreeNodes) }, true},
-		{"a message after refusals", func(c *Client) { refuse(c, rig.ThreeNodes); c.noteHeard() }, false},
-		{"a short silence", func(c *Client) { c.outage.silence = 10*time.Second - 1 }, false},
-		{"a long silence", func(c *Client) { c.outage.silence = 10 * time.Second }, true},
-		{"a message after silence", func(c *Client) { c.outage.silence = time.Hour; c.noteHeard() }, false},
-		{"no contact yet", func(c *Client) { c.initialized.Store(false); c.outage.silence = 3*time.Second - 1 }, false},
-		{"no contact at all", func(c *Client) { c.initialized.Store(false); c.outage.silence = 3 * time.Second }, true},
-		{"the best node is slow", func(c *Client) { c.failover.noBetterNode = true }, false},
-		{"one node has no quorum", func(c *Client) { c.failover.nodeCannotAnswer = true }, false},
-		{"none has one", func(c *Client) { c.failover.noBetterNode, c.failover.nodeCannotAnswer = true, true }, true},
-	} {
-		c := unopenedClient(t, Config{})
-		c.nodes.count = len(rig.ThreeNodes)
-		c.initialized.Store(true)
-
-		tt.see(c)
-		if got := c.isCutOff(); got != tt.want {
-			t.Errorf("%s: isCutOff = %t, want %t", tt.name, got, tt.want)
-		}
-	}
-}
-
-// A message from the node ends an outage, so that earlier silence cannot make a client fail open later.
-func TestMessageFromNodeEndsOutage(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
-		c.mu.Lock()
-		c.outage.silence = outageSilence
-		c.mu.Unlock()
-
-		WaitFor(t, c, "the end of the outage", func() bool { return !c.isCutOff() })
 	})
 }

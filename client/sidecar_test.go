@@ -1,4 +1,4 @@
-package client
+package client_test
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
@@ -16,27 +17,35 @@ import (
 func TestFeedIsFreshNoLongerThanReplica(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}, MaxStaleness: time.Hour})
-		feed := FeedOf(c)
+		var sessions rig.Sessions
+		s, clk := rig.NewServer(t, rig.AnyPort), &rig.ShiftedMonoClock{Clock: rig.Clock()}
+		hooks := clientapi.Hooks{Clock: clk, Transport: sessions.Wrap}
+		feed := FeedOf(OpenReadyWith(t, Config{Addrs: []string{s.Addr}, MaxStaleness: time.Hour}, hooks))
 
-		setStaleness(c, 2*time.Hour, 2*time.Hour)
-		if got := feed.FreshFor(); got != 0 {
-			t.Errorf("FreshFor of a stale replica = %s, want 0", got)
-		}
-		setStaleness(c, 40*time.Minute, 2*time.Hour)
+		sessions.Hold()
+		clk.Offset.Store(int64(40 * time.Minute))
 		if got := feed.FreshFor(); got <= 0 || got > 20*time.Minute {
 			t.Errorf("FreshFor after 40 of 60 minutes = %s, want the rest", got)
 		}
-
-		c.ready.Store(false)
+		clk.Offset.Store(int64(2 * time.Hour))
 		if got := feed.FreshFor(); got != 0 {
+			t.Errorf("FreshFor of a stale replica = %s, want 0", got)
+		}
+
+		c, _, _ := openIncomplete(t, Config{})
+		if got := FeedOf(c).FreshFor(); got != 0 {
 			t.Errorf("FreshFor of an incomplete replica = %s, want 0", got)
 		}
 
-		c.ready.Store(true)
-		c.data.Store(&replicaData{table: c.data.Load().table})
+		// The first contact with a node replaces the table.
+		n := &rig.Network{To: s.Addr}
+		n.Down.Store(rig.OneAddress[0], true)
+		c = OpenWithoutWaiting(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, OnUnknown: Allow()}, clientapi.Hooks{})
+		feed = FeedOf(c)
+		n.Down.Clear()
+		WaitFor(t, c, "an Active verdict", func() bool { return accepts(t, c) })
 		if got, holds := feed.FreshFor(), feed.Holds(t.Context(), nil); got != 0 || holds {
-			t.Errorf("FreshFor and Holds of replaced data = %s and %t, want 0 and false", got, holds)
+			t.Errorf("FreshFor and Holds of a replaced table = %s and %t, want 0 and false", got, holds)
 		}
 	})
 }
@@ -47,8 +56,9 @@ func TestSidecarNoticesMissingWrite(t *testing.T) {
 	rig.InVirtualTime(t, func(t *testing.T) {
 		s := rig.NewServer(t, rig.AnyPort)
 		held := []string{s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)}
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
-		stopReplication(c)
+		var sessions rig.Sessions
+		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}}, sessions.Wrap)
+		sessions.Hold()
 		missing := []string{s.Revoke(t, rig.DenyOldTokens(t, 1, 1)...)}
 
 		ctx, cancel := context.WithCancel(t.Context()) // spares the waits

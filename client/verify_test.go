@@ -1,19 +1,29 @@
-package client
+package client_test
 
 import (
+	"context"
+	"net"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
 // clears checks a token by its summary, as a verifier does for a token in its cache.
-func clears(c *Client, claims *revocation.Claims, f clientapi.Freshness) revocation.Verdict {
-	c.reports.sampler.Offer(claims) // Clears declines a kind of token that has not been sampled
+func clears(c *Client, claims *revocation.Claims, f clientapi.Freshness) (v revocation.Verdict) {
+	// Clears declines a kind of token that no check has sampled since the client last collected its samples. It does
+	// that ten times a second at most, and so not between each of these checks and its Clears.
 	host := HostOf(c)
-	return host.Clears(host.Summarize(claims, revocation.Summary{}), f)
+	for i := 0; i < 3 && v.Status == revocation.Unknown && v.Cause == revocation.CauseNone; i++ {
+		c.Check(claims)
+		v = host.Clears(host.Summarize(claims, revocation.Summary{}), f)
+	}
+	return v
 }
 
 // A summary does not clear a revoked token, even in Filter mode, where the table lacks the record.
@@ -22,7 +32,6 @@ func TestSummaryDoesNotClearRevokedToken(t *testing.T) {
 		s := rig.NewServer(t, rig.AnyPort)
 		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 		c := OpenReady(t, Config{Addrs: []string{s.Addr}, Mode: mode})
-		stopReplication(c)
 
 		if v := clears(c, rig.AliceClaims(t, "old0"), clientapi.Freshness{}); v.Status == revocation.Active {
 			t.Error("Clears(revoked token) = Active, want another verdict")
@@ -34,11 +43,7 @@ func TestSummaryDoesNotClearRevokedToken(t *testing.T) {
 func TestLimitedFollowsNodesPolicy(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		c := unopenedClient(t, Config{})
-		if err := c.initPlaceholder(); err != nil {
-			t.Fatalf("initPlaceholder: %v", err)
-		}
-		if HostOf(c).Limited("i") {
+		if HostOf(openWithoutNode(t, Config{})).Limited("i") {
 			t.Error("Limited without a node = true, want false")
 		}
 
@@ -55,12 +60,17 @@ func TestLimitedFollowsNodesPolicy(t *testing.T) {
 // Until a node has answered, the claim that names users is known only if Config has it.
 func TestUserClaimWithoutANodeComesFromConfig(t *testing.T) {
 	for claim, want := range map[string]bool{"": false, "uid": true} {
-		c := unopenedClient(t, Config{UserClaim: claim})
-		if err := c.initPlaceholder(); err != nil {
-			t.Fatalf("initPlaceholder: %v", err)
-		}
+		c := openWithoutNode(t, Config{UserClaim: claim})
 		if got, known := HostOf(c).UserClaim("i"); got != claim || known != want {
 			t.Errorf("UserClaim = %q, %t, want %q, %t", got, known, claim, want)
 		}
 	}
+}
+
+// openWithoutNode returns a client that has reached no node.
+func openWithoutNode(t *testing.T, cfg Config) *Client {
+	t.Helper()
+	cfg.Addrs, cfg.OnUnknown, cfg.Logger = rig.OneAddress, Allow(), hclog.NewNullLogger()
+	cfg.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errBlocked }
+	return OpenWithoutWaiting(t, cfg, clientapi.Hooks{})
 }

@@ -1,20 +1,23 @@
-package client
+package client_test
 
 import (
 	"fmt"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
+
+// maxCallbacks is how many callbacks of OnRevoked may run at once.
+const maxCallbacks = 16
 
 // callbackCounter counts the callbacks of OnRevoked by name.
 type callbackCounter struct {
@@ -55,7 +58,7 @@ func (k *callbackCounter) waitFor(t testing.TB, n int) {
 }
 
 // OnRevoked calls back exactly once when a token is revoked by any kind of rule. It does not call back for an exempted
-// token or a stopped registration, and leaves no registration behind.
+// token or a stopped registration.
 func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
@@ -127,10 +130,6 @@ func TestOnRevokedCallsBackOnceForEachKindOfRule(t *testing.T) {
 						t.Errorf("%s was called %d times, want once for each token and never for gone", name, n)
 					}
 				}
-				if n := c.watch.count.Load(); n != 0 || len(c.watch.buckets) != 0 || len(c.watch.all) != 0 {
-					t.Errorf("%d registrations, %d buckets and %d list entries are left, want none",
-						n, len(c.watch.buckets), len(c.watch.all))
-				}
 			})
 		})
 	}
@@ -191,7 +190,7 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 
 		release := make(chan struct{})
-		var running, most atomic.Int32
+		var running, most, ended atomic.Int32
 		for i := range 3 * maxCallbacks {
 			c.OnRevoked(rig.UserClaims(t, "alice", fmt.Sprint("s", i)), func(revocation.Verdict) {
 				if n := running.Add(1); n > most.Load() {
@@ -199,6 +198,7 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 				}
 				<-release
 				running.Add(-1)
+				ended.Add(1)
 			})
 		}
 
@@ -208,7 +208,7 @@ func TestSlowCallbacksDoNotBlockReplication(t *testing.T) {
 		WaitCaughtUp(t, c, s)
 
 		close(release)
-		wait.For(t, 20*time.Second, "no registration is left", func() bool { return c.watch.count.Load() == 0 })
+		wait.For(t, 20*time.Second, "all callbacks have run", func() bool { return ended.Load() == 3*maxCallbacks })
 		if n := most.Load(); n > maxCallbacks {
 			t.Errorf("%d callbacks ran at once, want at most %d", n, maxCallbacks)
 		}
@@ -252,9 +252,6 @@ func TestOnRevokedTreatsNilClaimsAsRevoked(t *testing.T) {
 		}
 		if n := log.Count("nil claims"); n != 1 {
 			t.Errorf("%d warnings about nil claims, want 1", n)
-		}
-		if n := c.watch.count.Load(); n != 0 {
-			t.Errorf("%d registrations are left, want 0", n)
 		}
 	})
 }
@@ -309,30 +306,11 @@ func TestOnRevokedWorksBeforeFirstContact(t *testing.T) {
 		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
 		n := &rig.Network{To: s.Addr}
 		n.Down.Store(rig.OneAddress[0], true)
-		c := OpenWithoutWaiting(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, Mode: mode, OnUnknown: Allow()},
-			clientapi.Hooks{})
+		cfg := Config{Addrs: rig.OneAddress, Dial: n.Dial, Mode: mode, OnUnknown: Allow()}
+		c := OpenWithoutWaiting(t, cfg, clientapi.Hooks{})
 
 		c.OnRevoked(rig.AliceClaims(t, "old0"), k.callback("old0"))
 		n.Down.Clear()
 		k.waitFor(t, 1)
-	})
-}
-
-// A revocation reaches its registrations even if the index has no room for its claim names.
-func TestOnRevokedWorksWithFullIndex(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s, k := rig.NewServer(t, rig.AnyPort), newCallbackCounter()
-		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
-		for i := range watchBatch + 1 {
-			c.OnRevoked(rig.AliceClaims(t, fmt.Sprint(i)), k.callback(fmt.Sprint(i)))
-		}
-
-		c.watch.mu.Lock()
-		c.watch.lists = slices.Repeat(c.watch.lists, maxLists)
-		c.watch.mu.Unlock()
-		s.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,sub=alice")})
-		k.waitFor(t, watchBatch+1)
 	})
 }

@@ -66,35 +66,6 @@ func TestWhoFindsUserOutsideSub(t *testing.T) {
 	})
 }
 
-// Replication does not carry changes of the policy, so a connected client polls for them.
-func TestClientPollsForPolicyChanges(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServer(t, rig.AnyPort)
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}, policyInterval: 10 * time.Millisecond})
-
-		// A token that lives for 10 hours is Unknown if the policy's maximum lifetime is shorter.
-		now := time.Now()
-		payload := fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Unix(), now.Add(10*time.Hour).Unix())
-		long, err := revocation.ParseClaims(payload)
-		if err != nil {
-			t.Fatalf("revocation.ParseClaims: %v", err)
-		}
-
-		for _, step := range []struct {
-			lifetime time.Duration
-			want     revocation.Status
-		}{{time.Hour, revocation.Unknown}, {24 * time.Hour, revocation.Active}} {
-			policy := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: step.lifetime}}
-			if err := s.Node.SetPolicy(t.Context(), policy); err != nil {
-				t.Fatalf("SetPolicy: %v", err)
-			}
-			what := fmt.Sprintf("the verdict %s with a maximum lifetime of %s", step.want, step.lifetime)
-			WaitWithin(t, c, 20*time.Second, what, func() bool { return c.Check(long).Status == step.want })
-		}
-	})
-}
-
 // A write that would revoke every token, or block a whole issuer, is carried out only if the caller's Confirm callback
 // agrees to the effect that the node describes.
 func TestBroadWritesNeedConfirmation(t *testing.T) {

@@ -3,16 +3,22 @@ package rig
 import (
 	"context"
 	"fmt"
+	"net"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/memberlist"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/testkit/wait"
 )
 
-// Cluster is three voters that are connected in memory.
+// Cluster is three voters that are connected in memory. Unlike other nodes, they do not send their clients away
+// when they lag, so each move of a client is its own.
 type Cluster struct {
 	Addrs   []string
 	Servers map[string]*Server // by address
@@ -20,29 +26,40 @@ type Cluster struct {
 	isolated sync.Map // a set of addresses
 }
 
-// NewCluster starts a cluster, waits until its nodes are ready, and stops it when the test ends.
-func NewCluster(t testing.TB) *Cluster {
+// NewCluster starts a cluster, waits until its nodes are ready, and stops it when the test ends. Each node has cfg.
+func NewCluster(t testing.TB, cfg node.Config) *Cluster {
 	t.Helper()
 	c := &Cluster{Servers: make(map[string]*Server)}
 	var links sync.WaitGroup
-	for i := range 3 {
+	t.Cleanup(links.Wait)
+
+	// Only a node that gossips forms a cluster. The first one does, with nobody, and then adds the others.
+	gossip := cluster.Config{Bind: "127.0.0.1:1", Transport: new(memberlist.MockNetwork).NewTransport("n1")}
+	for i, member := range []node.ClusterConfig{{BootstrapExpect: 1, Gossip: gossip}, {}, {}} {
 		name := fmt.Sprint("n", i+1)
-		cfg := node.Config{Name: name, Key: Key, Cluster: &node.ClusterConfig{BootstrapExpect: 3}}
-		s := NewServerWith(t, AnyPort, cfg)
+		cfg.Name, cfg.Key, cfg.Cluster = name, Key, &member
+		s := start(t, AnyPort, cfg, serveOnly, nil)
 		for j, addr := range c.Addrs {
 			other := c.Servers[addr]
 			links.Go(func() { c.link(t.Context(), s, other, name, fmt.Sprint("n", j+1)) })
 		}
 		c.Addrs, c.Servers[s.Addr] = append(c.Addrs, s.Addr), s
-	}
-	t.Cleanup(links.Wait)
 
-	for _, s := range c.Servers {
-		wait.For(t, 30*time.Second, "the cluster is ready", func() bool {
+		if i > 0 {
+			wait.ForSuccess(t, 30*time.Second, name+" is added", func() error {
+				return c.Servers[c.Addrs[0]].Node.ChangeVoters(t.Context(), node.VoterChange{Add: name}, 0)
+			})
+		}
+		wait.For(t, 30*time.Second, name+" votes", func() bool {
 			return len(s.Node.Ready()) == 0 && s.Node.Voters().Votes
 		})
 	}
 	return c
+}
+
+// serveOnly serves the API without its background work, which includes sending clients away.
+func serveOnly(e *edge.Edge, ctx context.Context, ln net.Listener) error {
+	return e.Server.Serve(ctx, ln)
 }
 
 // Isolate cuts the nodes at these addresses off from all other nodes for good. Clients still reach them.

@@ -1,13 +1,17 @@
 package rig
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"net"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/revokd/revokd/internal/shared/clock"
 )
 
 // ThreeNodes are placeholder addresses at which nothing listens. A test's Config.Dial decides where they lead.
@@ -23,20 +27,49 @@ type Network struct {
 	Routes       sync.Map // the address of the real node for each address that does not lead to To
 	Frozen, Down sync.Map // sets of addresses
 	Delays       sync.Map // the time.Duration by which each read from an address is late
-	// DialCost limits the capacity of the nodes: for each new connection they stand still for that long.
-	DialCost time.Duration
 
 	mu          sync.Mutex // guards the fields below
 	pausedUntil time.Time
+	paused      time.Duration // the sum of all pauses
+	dialCost    time.Duration
 	dials       int
 	conns       map[*faultyConn]bool // those that are open
 }
 
-// Pause holds back what the nodes send for a while, as if their processes were stopped.
+// Pause holds back what the nodes send for a while, as if their processes were stopped. Unless they have
+// NodeClock, they may end sessions meanwhile, which stopped nodes would not.
 func (n *Network) Pause(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.pausedUntil = time.Now().Add(d)
+	n.prolongPause(d)
+}
+
+// prolongPause adds d to the present pause, or begins one; mu is held.
+func (n *Network) prolongPause(d time.Duration) {
+	n.pausedUntil = time.Now().Add(max(time.Until(n.pausedUntil), 0) + d)
+	n.paused += d
+}
+
+// NodeClock returns a clock for nodes whose monotonic time stands still during pauses.
+func (n *Network) NodeClock() clock.Clock { return pausedClock{Clock(), n} }
+
+type pausedClock struct {
+	clock.Clock
+	network *Network
+}
+
+func (c pausedClock) Mono() time.Duration {
+	n := c.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return c.Clock.Mono() - n.paused + max(time.Until(n.pausedUntil), 0)
+}
+
+// LimitCapacity makes the nodes stand still for this long with each new connection.
+func (n *Network) LimitCapacity(dialCost time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.dialCost = dialCost
 }
 
 // PauseLeft returns how long the nodes will still stand still.
@@ -51,6 +84,13 @@ func (n *Network) Dials() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.dials
+}
+
+// Open returns the number of connections that are open.
+func (n *Network) Open() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.conns)
 }
 
 // Cut closes the connections to these addresses, as the death of their nodes does.
@@ -69,7 +109,7 @@ func (n *Network) Cut(addrs ...string) {
 func (n *Network) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	n.dials++
-	n.pausedUntil = time.Now().Add(max(time.Until(n.pausedUntil), 0) + n.DialCost)
+	n.prolongPause(n.dialCost)
 	n.mu.Unlock()
 
 	if _, down := n.Down.Load(addr); down {
@@ -100,30 +140,74 @@ type faultyConn struct {
 	network *Network
 	addr    string
 	closed  chan struct{}
+	unread  [][]byte // what has arrived during holdBack
 }
 
 func (c *faultyConn) Read(b []byte) (int, error) {
 	for {
-		n, err := c.Conn.Read(b)
+		n, err := c.read(b)
 		late := c.network.PauseLeft()
 		if delay, ok := c.network.Delays.Load(c.addr); ok {
 			late += delay.(time.Duration)
 		}
-		if late > 0 && err == nil {
-			select {
-			case <-time.After(late):
-			case <-c.closed:
+		if late > 0 && err == nil && !c.holdBack(late) {
+			return 0, net.ErrClosed
+		}
+
+		// The end of a frozen connection does not get through either.
+		for errors.Is(err, io.EOF) && c.isFrozen() {
+			if !c.sleep(100 * time.Millisecond) {
 				return 0, net.ErrClosed
 			}
 		}
-		if _, frozen := c.network.Frozen.Load(c.addr); !frozen || err != nil {
+		if err != nil || !c.isFrozen() {
 			return n, err
 		}
 	}
 }
 
+func (c *faultyConn) read(b []byte) (int, error) {
+	if len(c.unread) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.unread[0])
+	if c.unread[0] = c.unread[0][n:]; len(c.unread[0]) == 0 {
+		c.unread = c.unread[1:]
+	}
+	return n, nil
+}
+
+// holdBack is sleep, but takes what the node sends meanwhile. A pipe has no buffer, and the node's writes would time
+// out.
+func (c *faultyConn) holdBack(d time.Duration) bool {
+	end, b := time.Now().Add(d), make([]byte, 4<<10)
+	for err := c.Conn.SetReadDeadline(end); err == nil; {
+		var n int
+		if n, err = c.Conn.Read(b); n > 0 {
+			c.unread = append(c.unread, bytes.Clone(b[:n]))
+		}
+	}
+	_ = c.Conn.SetReadDeadline(time.Time{}) // a failure shows in the next read
+	return c.sleep(time.Until(end))
+}
+
+func (c *faultyConn) isFrozen() bool {
+	_, frozen := c.network.Frozen.Load(c.addr)
+	return frozen
+}
+
+// sleep waits for d. It returns false if the connection is closed first.
+func (c *faultyConn) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-c.closed:
+		return false
+	}
+}
+
 func (c *faultyConn) Write(b []byte) (int, error) {
-	if _, frozen := c.network.Frozen.Load(c.addr); frozen {
+	if c.isFrozen() {
 		return len(b), nil
 	}
 	return c.Conn.Write(b)

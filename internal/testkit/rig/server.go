@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -46,6 +47,15 @@ func NewServer(t testing.TB, addr string, change ...func(*edge.Config)) *Server 
 // each function in change may edit the configuration of its API.
 func NewServerWith(t testing.TB, addr string, nodeCfg node.Config, change ...func(*edge.Config)) *Server {
 	t.Helper()
+	return start(t, addr, nodeCfg, (*edge.Edge).Serve, change)
+}
+
+// start is NewServerWith with the function that serves the API.
+func start(
+	t testing.TB, addr string, nodeCfg node.Config, serve func(*edge.Edge, context.Context, net.Listener) error,
+	change []func(*edge.Config),
+) *Server {
+	t.Helper()
 	key := nodeCfg.Key
 	nodeCfg.Name = cmp.Or(nodeCfg.Name, "n1")
 	if nodeCfg.Dir == "" {
@@ -81,7 +91,7 @@ func NewServerWith(t testing.TB, addr string, nodeCfg node.Config, change ...fun
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 2)
 	go func() { ended <- n.Run(ctx) }()
-	go func() { ended <- s.Serve(ctx, ln) }()
+	go func() { ended <- serve(s, ctx, ln) }()
 
 	sv := &Server{Node: n, Addr: addr, API: s, written: make(map[replication.OriginID]string)}
 	stopped := false

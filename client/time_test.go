@@ -1,10 +1,11 @@
-package client
+package client_test
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"

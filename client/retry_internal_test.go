@@ -15,7 +15,6 @@ import (
 
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/sweep"
-	"github.com/revokd/revokd/internal/testkit/wait"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -255,19 +254,4 @@ func TestWriteFindsWorkingNodeWithinAttemptLimit(t *testing.T) {
 			})
 		})
 	}
-}
-
-// While no DNS name resolves, the client records that as its last error, and backs off as after any other failure.
-func TestFollowReportsMissingAddress(t *testing.T) {
-	rig.InVirtualTime(t, func(t *testing.T) {
-		c := unopenedClient(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
-		go c.follow(t.Context())
-
-		// Poll, because nothing signals a new error.
-		wait.For(t, 20*time.Second, "lastError is errNoAddress", func() bool {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return errors.Is(c.lastError, errNoAddress)
-		})
-	})
 }

@@ -1,11 +1,11 @@
-package client
+package client_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
@@ -31,24 +32,36 @@ type heldStart struct {
 	server  *rig.Server
 	network *rig.Network
 
-	released   chan struct{}
-	once       sync.Once
-	slots      atomic.Int64 // how many of the node's slots for sending filters are taken
-	noOutline  atomic.Bool  // requests for an outline fail
-	noLookups  atomic.Bool  // lookups fail, except the probes by which the client sees that the node is healthy
-	allLookups atomic.Int64
+	released  chan struct{}
+	once      sync.Once
+	slots     atomic.Int64 // how many of the node's slots for sending filters are taken
+	noHeader  atomic.Bool  // requests for a filter header fail
+	noLookups atomic.Bool  // lookups fail, except health checks
+	lookups   atomic.Int64 // except health checks
+	held      sync.Map     // the set of the *heldConn that have a copy
 
-	beforeSession func()        // if set, runs before each attempt to begin a session
-	lookupDelay   time.Duration // added to each lookup, except the probes
-	conns         sync.Map      // the set of all *heldConn
+	hooks         clientapi.Hooks            // open sets Transport
+	beforeSession func()                     // if set, runs before each attempt to begin a session
+	redirect      func(*http.Request) string // if set, returns another address for a request, or ""
+	lookupDelay   time.Duration              // added to each lookup, except health checks
+	copyDelay     time.Duration              // added to each read of the copy after release
+	copied        int                        // how many bytes of the copy pass in each session before release
 	lastDialed    atomic.Pointer[string]
+	lastAsked     atomic.Pointer[string] // the address of the last lookup, except health checks
 }
 
 func newHeldStart(t *testing.T) *heldStart {
-	h := &heldStart{server: rig.NewServer(t, rig.AnyPort), released: make(chan struct{})}
+	h := &heldStart{server: rig.NewServer(t, rig.AnyPort), released: make(chan struct{}), copied: 4 << 10}
 	h.network = &rig.Network{To: h.server.Addr}
 	h.server.Revoke(t, rig.DenyOldTokens(t, 0, largeTable)...)
 	return h
+}
+
+// openPatient is open with such long waits that the speed of the machine does not matter.
+func (h *heldStart) openPatient(t *testing.T, cfg Config) {
+	t.Helper()
+	h.hooks.FirstSyncWait, cfg.AskTimeout = time.Minute, time.Minute
+	h.open(t, cfg)
 }
 
 // open opens the client, which fails open, so that a wrong verdict accepts a revoked token.
@@ -59,24 +72,15 @@ func (h *heldStart) open(t *testing.T, cfg Config) {
 		cfg.Addrs = rig.ThreeNodes[:1]
 	}
 	cfg.Store.Heap, cfg.Store.Shards = true, 1
-	if cfg.firstSyncWait == 0 { // the speed of the machine must not matter
-		cfg.firstSyncWait, cfg.AskTimeout = time.Minute, time.Minute
-	}
 
 	slots := h.server.API.Peer.Filters
 	for cfg.Mode == Filter && slots.Take() {
 		h.slots.Add(1)
 	}
 
-	hooks := clientapi.Hooks{Transport: func(next http.RoundTripper) http.RoundTripper { return heldCalls{next, h} }}
-	var err error
-	if h.Client, err = OpenHooked(t.Context(), cfg, hooks); err != nil {
-		t.Fatalf("Open: %v", err)
-	}
-	t.Cleanup(func() {
-		h.release()
-		_ = h.Close()
-	})
+	h.hooks.Transport = interceptor(h.roundTrip).wrap
+	h.Client = OpenWithoutWaiting(t, cfg, h.hooks)
+	t.Cleanup(h.release)
 }
 
 func (h *heldStart) release() {
@@ -92,39 +96,70 @@ func (h *heldStart) dial(ctx context.Context, network, addr string) (net.Conn, e
 		return nil, err
 	}
 
-	held := &heldConn{Conn: conn, released: h.released, closed: make(chan struct{})}
-	h.conns.Store(held, true)
 	h.lastDialed.Store(&addr)
-	return held, nil
+	return &heldConn{Conn: conn, h: h, closed: make(chan struct{})}, nil
 }
 
-// closeConns ends all connections, as the death of the node does.
-func (h *heldStart) closeConns() {
-	for conn := range h.conns.Range {
+// stopNode makes all addresses refuse connections and ends the existing ones, as the death of the node does.
+func (h *heldStart) stopNode() {
+	for _, addr := range rig.ThreeNodes {
+		h.network.Down.Store(addr, true)
+	}
+	h.network.Cut(rig.ThreeNodes...)
+	h.closeHeld()
+}
+
+// closeHeld ends the reads that are held up, as if they had seen the end of their connections.
+func (h *heldStart) closeHeld() {
+	for conn := range h.held.Range {
 		_ = conn.(*heldConn).Close()
 	}
+}
+
+func (h *heldStart) roundTrip(r *http.Request, next http.RoundTripper) (*http.Response, error) {
+	switch lookup := isLookup(r); {
+	case r.URL.RawQuery == "brief" && h.noHeader.Load(), lookup && h.noLookups.Load():
+		return nil, errBlocked
+	case lookup:
+		h.lookups.Add(1)
+		h.lastAsked.Store(&r.URL.Host)
+		select {
+		case <-time.After(h.lookupDelay):
+		case <-r.Context().Done():
+		}
+	case h.beforeSession != nil && rig.IsSession(r):
+		h.beforeSession()
+	}
+
+	if h.redirect != nil {
+		r = sentTo(cmp.Or(h.redirect(r), r.URL.Host), r)
+	}
+	return next.RoundTrip(r)
 }
 
 // heldConn passes only the first kilobytes of the stream of a Full replica, until it is released.
 type heldConn struct {
 	net.Conn
-	released, closed chan struct{}
-	once             sync.Once
-	upgraded         atomic.Bool
-	read             int
+	h        *heldStart
+	closed   chan struct{}
+	once     sync.Once
+	upgraded atomic.Bool
+	read     int
 }
 
 func (c *heldConn) Write(b []byte) (int, error) {
 	if bytes.Contains(b, []byte("Upgrade: revokd-exchange")) {
 		c.upgraded.Store(true)
+		c.h.held.Store(c, true)
 	}
 	return c.Conn.Write(b)
 }
 
 func (c *heldConn) Read(b []byte) (int, error) {
-	if c.upgraded.Load() && c.read > 4<<10 {
+	if c.upgraded.Load() && c.read > c.h.copied {
 		select {
-		case <-c.released:
+		case <-c.h.released:
+			time.Sleep(c.h.copyDelay)
 		case <-c.closed:
 		}
 	}
@@ -138,66 +173,11 @@ func (c *heldConn) Close() error {
 	return c.Conn.Close()
 }
 
-// heldCalls is the transport of a heldStart.
-type heldCalls struct {
-	http.RoundTripper
-	h *heldStart
-}
-
-func (c heldCalls) RoundTrip(r *http.Request) (*http.Response, error) {
-	switch brief, lookup := r.URL.RawQuery == "brief", strings.HasSuffix(r.URL.Path, "/Lookup"); {
-	case brief && c.h.noOutline.Load(), lookup && c.h.noLookups.Load() && !isProbe(r):
-		return nil, errors.New("the call is blocked")
-	case lookup:
-		c.h.allLookups.Add(1)
-		if c.h.lookupDelay > 0 && !isProbe(r) {
-			select {
-			case <-time.After(c.h.lookupDelay):
-			case <-r.Context().Done():
-			}
-		}
-	case c.h.beforeSession != nil && rig.IsSession(r):
-		c.h.beforeSession()
-	}
-	return c.RoundTripper.RoundTrip(r)
-}
-
-// isProbe reports whether a lookup is that of [Client.probe], whose fingerprint is zero.
-func isProbe(r *http.Request) bool {
-	body, _ := io.ReadAll(r.Body)
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	return bytes.Contains(body, make([]byte, 16))
-}
-
 // wantStarting fails the test if the start has ended, because the test would then show nothing.
 func (h *heldStart) wantStarting(t *testing.T) {
 	t.Helper()
 	if st := h.Status(); st.Ready {
 		t.Errorf("Status() = %+v, want a start that is still held up", st)
-	}
-}
-
-// forEachMode runs a parallel subtest in virtual time for each mode.
-func forEachMode(t *testing.T, test func(*testing.T, Mode)) {
-	t.Parallel()
-	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			rig.InVirtualTime(t, func(t *testing.T) { test(t, mode) })
-		})
-	}
-}
-
-// everyCheck returns all ways to check a token, by name. after has a consistency token.
-func everyCheck(ctx, after context.Context, c *Client) map[string]func(*revocation.Claims) revocation.Verdict {
-	type claimSet = *revocation.Claims
-	return map[string]func(claimSet) revocation.Verdict{
-		"Check":        c.Check,
-		"CheckContext": func(k claimSet) revocation.Verdict { return c.CheckContext(ctx, k) },
-		"WithAfter":    func(k claimSet) revocation.Verdict { return c.CheckContext(after, k) },
-		"CheckNow":     func(k claimSet) revocation.Verdict { return c.CheckNow(ctx, k) },
-		"CheckFresh":   func(k claimSet) revocation.Verdict { return c.CheckFresh(k, CheckOptions{Freshness: All}) },
-		"CheckBatch":   func(k claimSet) revocation.Verdict { return c.CheckBatch(nil, []claimSet{k})[0] },
 	}
 }
 
@@ -215,8 +195,8 @@ func (h *heldStart) wantRightVerdicts(t *testing.T, mode Mode) {
 	}
 	old := fmt.Sprintf(`"iss":"i","iat":%d,`, time.Now().Unix()-60)
 
-	// The first check waits for the stand-in. It must not be CheckNow, which gives up after readTimeout.
-	h.open(t, Config{Mode: mode})
+	// The first check waits for the remote fallback. It must not be CheckNow, which gives up after 2.5 s.
+	h.openPatient(t, Config{Mode: mode})
 	WantStatus(t, h.Client, "old0", revocation.Revoked)
 
 	for _, tt := range []struct {
@@ -254,7 +234,7 @@ func TestChecksAreRightDuringLongStart(t *testing.T) {
 func TestStartSeesNewWrites(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		h.open(t, Config{Mode: mode})
+		h.openPatient(t, Config{Mode: mode})
 		token := func(name string) *revocation.Claims {
 			claims := rig.ClaimsWith(t, fmt.Sprintf(`"iss":"i","iat":%d,%q:"x"`, time.Now().Unix()-10, name))
 			if v := h.Check(claims); v.Status != revocation.Active {
@@ -298,7 +278,7 @@ func TestStartSeesNewWrites(t *testing.T) {
 func TestReplicaTakesOverWithoutAGap(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		h.open(t, Config{Mode: mode})
+		h.openPatient(t, Config{Mode: mode})
 
 		// Revoke and check before, during and after the switch.
 		for i, left := 0, 10; left > 0; i++ {
@@ -322,12 +302,12 @@ func TestReplicaTakesOverWithoutAGap(t *testing.T) {
 			WantStatus(t, h.Client, fmt.Sprint("new", i/2), revocation.Revoked)
 		}
 
-		// Only the false positives of a filter are left. A survey of the nodes may add a lookup.
-		before := h.allLookups.Load()
+		// Only the false positives of a filter are left.
+		before := h.lookups.Load()
 		for i := range 1000 {
 			WantStatus(t, h.Client, fmt.Sprint("valid", i), revocation.Active)
 		}
-		if n := h.allLookups.Load() - before; n > 10 || h.starting() {
+		if n := h.lookups.Load() - before; n > 10 {
 			t.Errorf("1000 checks after the start made %d lookups, want hardly any", n)
 		}
 		WaitFor(t, h.Client, "a single session", func() bool { return len(h.server.Node.Followers()) == 1 })
@@ -339,7 +319,7 @@ func TestBurstOfChecksDuringStart(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
 		h := newHeldStart(t)
-		h.open(t, Config{})
+		h.openPatient(t, Config{})
 
 		var checks sync.WaitGroup
 		for i := range 1500 {
@@ -360,7 +340,7 @@ func TestBurstOfChecksDuringStart(t *testing.T) {
 func TestOutageDuringStart(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		h := newHeldStart(t)
-		h.open(t, Config{Mode: mode, firstSyncWait: time.Millisecond, MaxBackoff: 100 * time.Millisecond})
+		h.open(t, Config{Mode: mode, MaxBackoff: 100 * time.Millisecond})
 		var tokens atomic.Int64
 		check := func() revocation.Verdict { // a new token each time, so that no cached answer counts
 			return h.Check(rig.AliceClaims(t, fmt.Sprint("valid", tokens.Add(1))))
@@ -370,13 +350,13 @@ func TestOutageDuringStart(t *testing.T) {
 		h.network.Frozen.Store(rig.ThreeNodes[0], true)
 		WaitFor(t, h.Client, "the outage", func() bool { return check().Cause == revocation.CauseNotReady })
 		h.network.Down.Store(rig.ThreeNodes[0], true)
-		before := h.allLookups.Load()
+		before := h.lookups.Load()
 		for range 100 {
 			if v := check(); h.Decide(v) != nil {
 				t.Fatalf("Check in the outage = %s (%s), want a verdict that Allow accepts", v.Status, v.Cause)
 			}
 		}
-		if n := h.allLookups.Load() - before; n > 10 { // surveys of the nodes make a few
+		if n := h.lookups.Load() - before; n > 0 {
 			t.Errorf("100 checks in the outage made %d lookups, want none", n)
 		}
 
@@ -391,17 +371,17 @@ func TestOutageDuringStart(t *testing.T) {
 func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 	t.Parallel()
 	for name, block := range map[string]func(*heldStart){
-		"the stand-in cannot start": func(h *heldStart) { h.noOutline.Store(true) },
-		"its lookups fail":          func(h *heldStart) { h.noLookups.Store(true) },
+		"the remote fallback cannot start": func(h *heldStart) { h.noHeader.Store(true) },
+		"its lookups fail":                 func(h *heldStart) { h.noLookups.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			rig.InVirtualTime(t, func(t *testing.T) {
 				h := newHeldStart(t)
 				block(h)
-				h.open(t, Config{firstSyncWait: 100 * time.Millisecond, MaxBackoff: 100 * time.Millisecond})
+				h.open(t, Config{MaxBackoff: 100 * time.Millisecond})
 
-				for range 5 { // well beyond firstSyncWait
+				for range 10 { // well beyond the second for which all first checks wait
 					ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
 					err := h.AllowContext(ctx, rig.AliceClaims(t, "old7999"))
 					cancel()
@@ -412,7 +392,7 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 
 				// A check that has the time waits until the node answers.
 				time.AfterFunc(300*time.Millisecond, func() {
-					h.noOutline.Store(false)
+					h.noHeader.Store(false)
 					h.noLookups.Store(false)
 				})
 				WantStatus(t, h.Client, "old7999", revocation.Revoked)
@@ -421,77 +401,27 @@ func TestStartBesideHealthyNodeNeverFailsOpen(t *testing.T) {
 	}
 }
 
-// Until the replica takes over, it may lack a revocation that the stand-in has. No kind of check asks it meanwhile,
-// even if its copy is complete.
-func TestChecksUseStandInUntilTakeover(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s := rig.NewServer(t, rig.AnyPort)
-		after := logOutBob(t, s)
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
-		stopReplication(c)
+// openIncomplete returns a client that has not caught up, and whose checks do not wait, because no session can begin.
+// In Full mode it has a part of the token ids old0 to old7999, and in Filter mode a filter that holds old0. after names
+// a write that is older than these.
+func openIncomplete(t *testing.T, cfg Config) (c *Client, s *rig.Server, after string) {
+	t.Helper()
+	s = rig.NewServer(t, rig.AnyPort)
+	after = logOutBob(t, s)
+	if cfg.Mode == Filter {
 		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
-		c.standIn.Store(OpenReady(t, Config{Addrs: []string{s.Addr}}))
-
-		revoked := rig.AliceClaims(t, "old0")
-		for call, check := range everyCheck(t.Context(), WithAfter(t.Context(), after), c) {
-			if v := check(revoked); v.Status != revocation.Revoked {
-				t.Errorf("%s(revoked token) = %s (%s), want Revoked", call, v.Status, v.Cause)
-			}
-		}
-		if v := clears(c, revoked, clientapi.Freshness{}); v.Status == revocation.Active {
-			t.Error("Clears(revoked token) = Active, want another verdict")
-		}
-	})
-}
-
-// A stand-in that has reached another cluster knows none of the revocations, and gets no checks.
-func TestStandInOfAnotherClusterIsNotUsed(t *testing.T) {
-	c, standIn := unopenedClient(t, Config{}), unopenedClient(t, Config{})
-	c.ringID, standIn.ringID = 1, 2
-	if c.handOver(standIn) || c.standIn.Load() != nil {
-		t.Error("handOver has sent the checks to the stand-in, want it to refuse")
+		cfg.Addrs = []string{s.Addr}
+		c = OpenWithoutWaiting(t, cfg, beforeSessions(func(context.Context) error { return errBlocked }))
+		WaitFor(t, c, "a failed session", func() bool { return c.Status().LastError != nil })
+		return c, s, after
 	}
-}
 
-// A record may reach the replica while its stand-in, which lacks it, still answers. OnRevoked calls back at the
-// takeover.
-func TestTakeoverRechecksRegistrations(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		s, k := rig.NewServer(t, rig.AnyPort), newCallbackCounter()
-		s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
-		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
-		standIn := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
-		c.standIn.Store(standIn)
-		c.OnRevoked(rig.AliceClaims(t, "old0"), k.callback("old0"))
-
-		c.takeOver(t.Context(), standIn)
-		k.waitFor(t, 1)
-	})
-}
-
-// The replica takes over only with the writes that were made during its copy, whether the stand-in is fresh or both are
-// stale.
-func TestTakeoverWaitsForLatestWrites(t *testing.T) {
-	t.Parallel()
-	rig.InVirtualTime(t, func(t *testing.T) {
-		for _, staleness := range []time.Duration{0, 10 * time.Second} {
-			s, clk := rig.NewServer(t, rig.AnyPort), &rig.ShiftedWallClock{Clock: rig.Clock()}
-			n := &rig.Network{To: s.Addr}
-			c := OpenReadyWith(t, Config{Addrs: rig.OneAddress, Dial: n.Dial}, clientapi.Hooks{Clock: clk})
-			standIn := OpenReady(t, Config{Addrs: []string{s.Addr}})
-			setStaleness(standIn, staleness, staleness)
-
-			n.Pause(200 * time.Millisecond)
-			s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
-			clk.Offset.Store(int64(staleness))
-			time.Sleep(2 * time.Millisecond) // the wall clock is read once a millisecond
-
-			c.takeOver(t.Context(), standIn)
-			if v := c.Check(rig.AliceClaims(t, "old0")); v.Status != revocation.Revoked {
-				t.Errorf("staleness %s: Check after takeOver = %s (%s), want Revoked", staleness, v.Status, v.Cause)
-			}
-		}
-	})
+	s.Revoke(t, rig.DenyOldTokens(t, 0, largeTable)...)
+	h := &heldStart{server: s, network: &rig.Network{To: s.Addr}, released: make(chan struct{}), copied: 128 << 10}
+	h.hooks.NoStandIn = true
+	h.open(t, cfg)
+	WaitFor(t, h.Client, "a part of the copy", func() bool { return h.Status().Records > 0 })
+	h.stopNode()
+	WaitFor(t, h.Client, "the outage", func() bool { return h.Check(validClaims).Cause == revocation.CauseNotReady })
+	return h.Client, s, after
 }

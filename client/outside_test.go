@@ -113,7 +113,8 @@ func afterGreeting(rewrite func(greeting []byte, rest io.Reader) io.Reader) inte
 		}
 
 		greeting := make([]byte, 5) // a byte of flags, and the length of the message
-		if _, err = io.ReadFull(res.Body, greeting); err == nil {
+		_, err = io.ReadFull(res.Body, greeting)
+		if err == nil {
 			greeting = append(greeting, make([]byte, binary.BigEndian.Uint32(greeting[1:]))...)
 			_, err = io.ReadFull(res.Body, greeting[5:])
 		}

@@ -171,7 +171,8 @@ func (c *faultyConn) read(b []byte) (int, error) {
 		return c.Conn.Read(b)
 	}
 	n := copy(b, c.unread[0])
-	if c.unread[0] = c.unread[0][n:]; len(c.unread[0]) == 0 {
+	c.unread[0] = c.unread[0][n:]
+	if len(c.unread[0]) == 0 {
 		c.unread = c.unread[1:]
 	}
 	return n, nil
@@ -183,7 +184,8 @@ func (c *faultyConn) holdBack(d time.Duration) bool {
 	end, b := time.Now().Add(d), make([]byte, 4<<10)
 	for err := c.Conn.SetReadDeadline(end); err == nil; {
 		var n int
-		if n, err = c.Conn.Read(b); n > 0 {
+		n, err = c.Conn.Read(b)
+		if n > 0 {
 			c.unread = append(c.unread, bytes.Clone(b[:n]))
 		}
 	}

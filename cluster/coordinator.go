@@ -180,17 +180,23 @@ type KeyChange struct {
 	Use, Remove string // id of the key to make primary, or to remove
 }
 
-// ChangeKeys changes the keys of this node only.
-func (m *Members) ChangeKeys(c KeyChange) (err error) {
+// ChangeKeys changes the keys of this node only. Every other node must have a key before this one uses it, and must
+// have stopped using it before this one removes it.
+func (m *Members) ChangeKeys(c KeyChange) error {
+	if c.Install == nil && c.Use == "" && c.Remove == "" {
+		return nil
+	}
+	if err := m.checkKeysMutable(); err != nil {
+		return err
+	}
+
 	switch {
 	case c.Install != nil:
-		_, err = m.InstallKey(c.Install)
+		return m.ring.install(c.Install)
 	case c.Use != "":
-		err = m.UseKey(c.Use)
-	case c.Remove != "":
-		err = m.RemoveKey(c.Remove)
+		return m.ring.use(c.Use)
 	}
-	return err
+	return m.ring.remove(c.Remove)
 }
 
 // NodeKeys lists the ids of a node's gossip keys, primary key first. Err is set if the node could not be asked.
@@ -203,7 +209,7 @@ type NodeKeys struct {
 // Keys returns the keys of this node.
 func (c *Council) Keys() NodeKeys {
 	k := NodeKeys{Node: c.Members.cfg.Name}
-	for _, key := range c.Members.ListKeys() {
+	for _, key := range c.Members.ring.list() {
 		k.IDs = append(k.IDs, key.ID)
 	}
 	return k

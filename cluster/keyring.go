@@ -205,11 +205,11 @@ func (r *keyring) replace(keys [][]byte) error {
 	return r.set(secrets)
 }
 
-// install adds a key for decryption and returns its id. Installing a key twice is not an error.
-func (r *keyring) install(key []byte) (string, error) {
+// install adds a key for decryption. Installing a key twice is not an error.
+func (r *keyring) install(key []byte) error {
 	s, err := newGossipKey(key)
 	if err != nil {
-		return "", err
+		return err
 	}
 
 	r.mu.Lock()
@@ -217,13 +217,13 @@ func (r *keyring) install(key []byte) (string, error) {
 	keys := r.all()
 	switch {
 	case len(keys) == 0:
-		return "", fmt.Errorf("%w: this node does not encrypt its gossip: restart all nodes with a key", ErrNoKey)
+		return fmt.Errorf("%w: this node does not encrypt its gossip: restart all nodes with a key", ErrNoKey)
 	case r.index(s.id) >= 0:
-		return s.id, nil
+		return nil
 	case len(keys) == MaxKeys:
-		return "", ErrKeyLimit
+		return ErrKeyLimit
 	}
-	return s.id, r.set(append(slices.Clone(keys), s))
+	return r.set(append(slices.Clone(keys), s))
 }
 
 // use makes the key with this id the primary key.

@@ -38,7 +38,7 @@ func keyringWithThreeKeys(t *testing.T) *keyring {
 		t.Fatal(err)
 	}
 	for _, key := range [][]byte{key24, key32, key24} {
-		if _, err := r.install(key); err != nil {
+		if err := r.install(key); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -157,7 +157,7 @@ func overfillKeyring(t *testing.T) (r *keyring, err error) {
 		t.Fatal(err)
 	}
 	for i := range MaxKeys {
-		_, err = r.install(bytes.Repeat([]byte{byte(10 + i)}, 16))
+		err = r.install(bytes.Repeat([]byte{byte(10 + i)}, 16))
 	}
 	return r, err
 }

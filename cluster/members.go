@@ -460,30 +460,6 @@ func (m *Members) Leave(ctx context.Context) error {
 // error is [ErrPresent].
 func (m *Members) Forget(name string) error { return m.table.forget(name) }
 
-// InstallKey adds a key to the ring of this node, which can then decrypt with it. It returns the id of the key.
-func (m *Members) InstallKey(key []byte) (string, error) {
-	if err := m.checkKeysMutable(); err != nil {
-		return "", err
-	}
-	return m.ring.install(key)
-}
-
-// UseKey makes this node encrypt with a key of its ring. Every other node must already have the key.
-func (m *Members) UseKey(id string) error {
-	if err := m.checkKeysMutable(); err != nil {
-		return err
-	}
-	return m.ring.use(id)
-}
-
-// RemoveKey removes a key from the ring of this node. No other node may still use it.
-func (m *Members) RemoveKey(id string) error {
-	if err := m.checkKeysMutable(); err != nil {
-		return err
-	}
-	return m.ring.remove(id)
-}
-
 // SetKeys replaces the ring of this node, which then encrypts with the first key. The list must not be empty.
 func (m *Members) SetKeys(keys [][]byte) error { return m.ring.replace(keys) }
 
@@ -495,9 +471,6 @@ func (m *Members) checkKeysMutable() error {
 	why := m.cfg.Name + " derives them from the cluster secret: see revokd secret next"
 	return withReasons(ErrKeysUnchanged, []string{why})
 }
-
-// ListKeys returns the ids of this node's keys, beginning with the one in use.
-func (m *Members) ListKeys() []Key { return m.ring.list() }
 
 // KeyToShare returns the secret key with this id, or nil if this node does not have it. It exists to pass the key to a
 // member that was down when the key was installed.

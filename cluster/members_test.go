@@ -108,7 +108,7 @@ func TestInstallKeyFailsWithoutEncryption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.InstallKey(key32); !errors.Is(err, ErrNoKey) {
-		t.Errorf("InstallKey() = %v, want %v", err, ErrNoKey)
+	if err := m.ChangeKeys(KeyChange{Install: key32}); !errors.Is(err, ErrNoKey) {
+		t.Errorf("ChangeKeys(Install) = %v, want %v", err, ErrNoKey)
 	}
 }

@@ -360,22 +360,22 @@ func TestKeyRotationDoesNotInterruptGossip(t *testing.T) {
 
 	// Rotate the key, one step on one node at a time.
 	for _, n := range nodes {
-		if id, err := n.InstallKey(next); err != nil || id != KeyID(next) {
-			t.Fatalf("InstallKey() = %q, %v; want %q, nil", id, err, KeyID(next))
+		if err := n.ChangeKeys(KeyChange{Install: next}); err != nil {
+			t.Fatalf("ChangeKeys(Install) = %v, want nil", err)
 		}
-		checkGossip("InstallKey")
+		checkGossip("Install")
 	}
 	for _, n := range nodes {
-		if err := n.UseKey(KeyID(next)); err != nil {
-			t.Fatalf("UseKey() = %v, want nil", err)
+		if err := n.ChangeKeys(KeyChange{Use: KeyID(next)}); err != nil {
+			t.Fatalf("ChangeKeys(Use) = %v, want nil", err)
 		}
-		checkGossip("UseKey")
+		checkGossip("Use")
 	}
 	for _, n := range nodes {
-		if err := n.RemoveKey(KeyID(old)); err != nil {
-			t.Fatalf("RemoveKey() = %v, want nil", err)
+		if err := n.ChangeKeys(KeyChange{Remove: KeyID(old)}); err != nil {
+			t.Fatalf("ChangeKeys(Remove) = %v, want nil", err)
 		}
-		checkGossip("RemoveKey")
+		checkGossip("Remove")
 	}
 	for _, n := range nodes {
 		if st := n.Stats(); st.RefusedKey != 0 || st.Dead+st.Left != 0 {

@@ -138,7 +138,7 @@ func (r *Replica) receiveProbeAnswer(p *peer, f *reader) {
 	if r.without("view-at-answer") {
 		q.sentAt = r.now.Mono
 	}
-	if !p.hasBacklog {
+	if !p.hasMore {
 		p.drainedAt = q.sentAt
 	}
 

@@ -59,7 +59,7 @@ type peer struct {
 
 	sentKeysVersion uint64 // Replica.keysVersion as last sent
 
-	hasBacklog bool // the last message from the peer was full, so more is likely to follow
+	hasMore bool // the last message from the peer was full, so more is likely to follow
 	// drainedAt is a time at which the peer had nothing more to send us. It is when we sent the latest probe that the
 	// peer answered in a message with room to spare.
 	drainedAt time.Duration

@@ -15,7 +15,7 @@ func (r *Replica) receive(p *peer, message []byte) error {
 	if p.gossipPeer != nil {
 		p.gossipPeer.lastMessageAt = r.now.Mono
 	}
-	p.hasBacklog = len(message) >= targetMessageSize
+	p.hasMore = len(message) >= targetMessageSize
 
 	in := reader{b: message}
 	for {

@@ -84,12 +84,6 @@ func (c Config) Quorum(confirmed func(Voter) bool) bool {
 	return !c.IsZero() && c.countConfirmed(confirmed) >= c.Majority()
 }
 
-// All reports whether confirmed returns true for every voter. It returns false while any voter has Silent set, because
-// that voter may lack records.
-func (c Config) All(confirmed func(Voter) bool) bool {
-	return !c.IsZero() && c.countConfirmed(confirmed) == len(c.Voters)
-}
-
 // countConfirmed returns the number of non-silent voters for which confirmed returns true.
 func (c Config) countConfirmed(confirmed func(Voter) bool) int {
 	n := 0

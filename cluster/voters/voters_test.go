@@ -45,25 +45,22 @@ func TestQuorumIsMoreThanHalfOfTheVoters(t *testing.T) {
 			if got, want := c.Quorum(confirmed), bits.OnesCount64(mask) >= majority; got != want {
 				t.Errorf("%d voters: Quorum(%b) = %t, want %t", size, mask, got, want)
 			}
-			if got, want := c.All(confirmed), bits.OnesCount64(mask) == size; got != want {
-				t.Errorf("%d voters: All(%b) = %t, want %t", size, mask, got, want)
-			}
 		}
 	}
 }
 
 func allConfirm(Voter) bool { return true }
 
-// A voter with Silent set has lost its data and is still catching up. It is in the list, but its confirmation counts
-// for neither Quorum nor All.
+// A voter with Silent set has lost its data and is still catching up. It is in the list, but its confirmation does not
+// count.
 func TestSilentVoterDoesNotCount(t *testing.T) {
 	c := configOf("ABC")
 	c.Voters[1].Silent = true
 	if contains, votes := c.Contains("B", inc('B')), c.Votes("B", inc('B')); !contains || votes {
 		t.Errorf("%v: Contains(B) = %t, Votes(B) = %t; want true, false", c, contains, votes)
 	}
-	if quorum, all := c.Quorum(allConfirm), c.All(allConfirm); !quorum || all {
-		t.Errorf("%v: Quorum() = %t, All() = %t; want true, false", c, quorum, all)
+	if !c.Quorum(allConfirm) {
+		t.Errorf("%v: Quorum() = false, want true", c)
 	}
 
 	// With two of three voters silent, no majority is left.
@@ -76,8 +73,8 @@ func TestSilentVoterDoesNotCount(t *testing.T) {
 // Before there is a configuration, nothing can be confirmed.
 func TestZeroConfigHasNoQuorum(t *testing.T) {
 	var c Config
-	if quorum, all := c.Quorum(allConfirm), c.All(allConfirm); quorum || all {
-		t.Errorf("Quorum() = %t, All() = %t; want false, false", quorum, all)
+	if c.Quorum(allConfirm) {
+		t.Error("Quorum() = true, want false")
 	}
 }
 

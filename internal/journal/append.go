@@ -11,6 +11,9 @@ type Meta struct {
 	Value []byte // at most [MaxMetaValue] bytes
 }
 
+// maxQueueBytes limits the size of the batches that wait for a commit.
+const maxQueueBytes = 64 << 20
+
 // Batch is a set of changes that becomes durable atomically. Once it is queued, the caller must not touch it until the
 // journal passes it to Config.Committed or calls the callback given to AppendLater.
 type Batch struct {
@@ -18,7 +21,7 @@ type Batch struct {
 	Meta    []Meta
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
 
-	size     int             // bytes counted against Config.QueueBytes; fixed when the batch is queued
+	size     int             // bytes counted against maxQueueBytes; fixed when the batch is queued
 	deferred bool            // queued by AppendLater, so it starts no commit
 	done     func(error)     // called once with the result
 	control  *controlRequest // set only in batches that the journal submits itself
@@ -142,7 +145,7 @@ func (j *Journal) enqueue(b *Batch) error {
 	case j.closed:
 		j.mu.Unlock()
 		return ErrClosed
-	case b.control == nil && (j.pendingBatches >= j.cfg.QueueBatches || j.pendingBytes+b.size > j.cfg.QueueBytes):
+	case b.control == nil && (j.pendingBatches >= j.cfg.QueueBatches || j.pendingBytes+b.size > maxQueueBytes):
 		j.stats.refusedBatches++
 		batches, bytes := j.pendingBatches, j.pendingBytes
 		j.mu.Unlock()

@@ -47,7 +47,6 @@ var errInvalidFrame = errors.New("not a valid frame")
 // frame is a decoded frame. Its slices point into the encoded bytes.
 type frame struct {
 	typ        frameType
-	segment    uint64
 	records    []byte
 	entries    []byte
 	numEntries uint32 // number of metadata entries
@@ -94,7 +93,7 @@ func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, 
 	// The payload must consist of the records, the announced number of entries, and zeros up to the alignment.
 	split := headerSize + int(h.records)*recordSize
 	f := frame{
-		typ: h.typ, segment: segment, records: b[headerSize:split], entries: b[split:], numEntries: h.entries,
+		typ: h.typ, records: b[headerSize:split], entries: b[split:], numEntries: h.entries,
 		size: len(b),
 	}
 	rest := f.entries

@@ -50,7 +50,7 @@ func (d directory) inspect(f format) (*diskState, error) {
 
 	var damage []Damage
 	damage = append(damage, m.addOlderSegments(d, files.firstSegment)...)
-	damage = append(damage, m.addExpiryFiles(d, files.files)...)
+	damage = append(damage, m.addExpiryFiles(files.files)...)
 	if len(damage) > 0 {
 		return nil, &DamageError{damage}
 	}
@@ -201,7 +201,7 @@ func (m *diskState) readLink(d directory, s segment) (segmentLink, error) {
 }
 
 // addExpiryFiles adds the manifest's expiry files to m.expiryFiles, and reports missing ones as damage.
-func (m *diskState) addExpiryFiles(d directory, files []manifestEntry) (damage []Damage) {
+func (m *diskState) addExpiryFiles(files []manifestEntry) (damage []Damage) {
 	for _, f := range files {
 		name := path.Join(expDir, f.name())
 		if m.listing.tombstones[name] {

@@ -55,7 +55,6 @@ type Config struct {
 	SegmentBytes int64         // size at which a segment is closed; default 64 MiB
 	SealAge      time.Duration // age at which Expire moves a closed segment to expiry files; default 15 minutes
 	QueueBatches int           // largest number of waiting batches; default 16384
-	QueueBytes   int           // largest size of waiting batches; default 64 MiB
 
 	preallocBytes int64 // overrides how many bytes are preallocated at once, for tests with small segments
 }
@@ -67,10 +66,8 @@ func (c *Config) validate() error {
 		return errors.New("journal: Dir is empty")
 	case c.RecordSize <= 0 || c.RecordSize > maxRecordSize:
 		return fmt.Errorf("journal: RecordSize is %d, must be 1 to %d", c.RecordSize, maxRecordSize)
-	case c.SegmentBytes < 0 || c.SealAge < 0 || c.QueueBatches < 0 || c.QueueBytes < 0:
+	case c.SegmentBytes < 0 || c.SealAge < 0 || c.QueueBatches < 0:
 		return errors.New("journal: a limit is negative")
-	case c.QueueBytes != 0 && c.QueueBytes < MaxBatch:
-		return fmt.Errorf("journal: QueueBytes is %d, must be at least the size of a batch, %d", c.QueueBytes, MaxBatch)
 	}
 
 	if c.Logger == nil {
@@ -97,9 +94,6 @@ func (c *Config) validate() error {
 	}
 	if c.QueueBatches == 0 {
 		c.QueueBatches = 16384
-	}
-	if c.QueueBytes == 0 {
-		c.QueueBytes = 64 << 20
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ const (
 	metaDigests      = "digests"          // hashes of the settings (Node.Digests), JSON; absent in old journals
 	metaNewcomer     = "newcomer"         // present while a new node's claim names differ from the voters'
 	metaNeverUsed    = "blank"            // present as long as the node has never held a record
-	metaSeenClaims   = "seen"             // the claim names seen in tokens (revocation.TokenStats), in pieces
+	metaTokenStats   = "seen"             // the claim names seen in tokens (revocation.TokenStats), in pieces
 	metaID           = lineage.IDKey      // 8 random bytes that relate the backups of this journal
 	metaOwnerName    = "node"             // the name of the node that owns the journal; absent in a new one
 )

@@ -229,7 +229,7 @@ func (n *Node) readMeta(disk *replayState) error {
 	}
 
 	// Restore what earlier runs have learned about the claim names in tokens.
-	if b, ok := n.getLargeValue(metaSeenClaims); ok {
+	if b, ok := n.getLargeValue(metaTokenStats); ok {
 		n.tokenStats.trusted.Unmarshal(b)
 		n.tokenStats.all.Unmarshal(b)
 	}

@@ -67,7 +67,7 @@ func refuseOmittedClaimName(list []settings.Difference) error {
 // the journal's policy. It keeps the differences, and returns an error if a claim name was left out. It runs once, at
 // the start.
 func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *revocation.Policy) error {
-	if err := n.checkSeenLifetimes(configured, stored); err != nil {
+	if err := n.checkLifetimesInStats(configured, stored); err != nil {
 		return err
 	}
 	if _, newcomer := n.journal.Get(metaNewcomer); newcomer || n.cfg.Digests == nil {
@@ -93,13 +93,13 @@ func (n *Node) compareWithStoredSettings(configured revocation.Policy, stored *r
 	return nil
 }
 
-// checkSeenLifetimes returns an error if the configured policy would refuse tokens that the node has accepted under the
-// stored one. The operator should learn that at the start, and not from the users.
-func (n *Node) checkSeenLifetimes(configured revocation.Policy, stored *revocation.Policy) error {
-	seen := revocation.NewTokenStats()
-	b, _ := n.getLargeValue(metaSeenClaims)
-	seen.Unmarshal(b)
-	return cmp.Or(configured.Validate(), seen.NewlyRefused(stored, &configured))
+// checkLifetimesInStats returns an error if the configured policy would refuse tokens that the node has accepted under
+// the stored one. The operator should learn that at the start, and not from the users.
+func (n *Node) checkLifetimesInStats(configured revocation.Policy, stored *revocation.Policy) error {
+	stats := revocation.NewTokenStats()
+	b, _ := n.getLargeValue(metaTokenStats)
+	stats.Unmarshal(b)
+	return cmp.Or(configured.Validate(), stats.NewlyRefused(stored, &configured))
 }
 
 // checkReloadedClaimNames returns an error if a reloaded policy leaves out a claim name that is in use, as

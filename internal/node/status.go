@@ -18,7 +18,6 @@ const MaxNodeStats = 64
 type Status struct {
 	Name, Version string                  // from Config
 	Epoch         uint64                  // identifies this run of the node; each start has another
-	Ready         bool                    // the node is ready, so WaitingFor is empty
 	WaitingFor    []string                // the reasons why it is not ready, from [Node.Ready]
 	Durability    Durability              // from Config
 	Wall, Guarded time.Time               // the wall clock, and the jump-filtered clock of [Node.Now]
@@ -42,7 +41,6 @@ type Status struct {
 
 // Status returns the state of the node and its counters.
 func (n *Node) Status() Status {
-	waiting := n.Ready()
 	n.mu.Lock()
 	reading := n.clockReading
 	n.mu.Unlock()
@@ -50,8 +48,7 @@ func (n *Node) Status() Status {
 		Name:       n.cfg.Name,
 		Version:    n.cfg.Version,
 		Epoch:      n.replicator.runID,
-		Ready:      len(waiting) == 0,
-		WaitingFor: waiting,
+		WaitingFor: n.Ready(),
 		Durability: n.cfg.Durability,
 		Wall:       n.cfg.Clock.Now(),
 		Guarded:    reading.Guarded,

@@ -46,13 +46,12 @@ func (n *Node) Recount() {
 	n.censusLocked(minRecountInterval)
 }
 
-// censusLocked returns a census that is younger than maxAge, and scans the table if necessary. n.census.mu must be
-// held.
-func (n *Node) censusLocked(maxAge time.Duration) *revocation.Census {
+// censusLocked scans the table, unless the last census is younger than maxAge.
+func (n *Node) censusLocked(maxAge time.Duration) {
 	cache := &n.census
 	mono := n.cfg.Clock.Mono()
 	if last := cache.last.Load(); last != nil && mono-cache.countedAt < maxAge {
-		return last
+		return
 	}
 
 	now := n.Now()
@@ -60,5 +59,4 @@ func (n *Node) censusLocked(maxAge time.Duration) *revocation.Census {
 	cache.countedAt = mono
 	cache.recordsAtLastCount, _ = n.table.Size()
 	cache.last.Store(&c)
-	return &c
 }

@@ -38,8 +38,8 @@ type tokenStats struct {
 
 // reporter is a limited credential with what it has reported.
 type reporter struct {
-	name string // its Writer.ID
-	seen *revocation.TokenStats
+	name  string // its Writer.ID
+	stats *revocation.TokenStats
 }
 
 // reportedBy returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if
@@ -55,7 +55,7 @@ func (s *tokenStats) reportedBy(name string) *revocation.TokenStats {
 		s.reporters = slices.Delete(s.reporters, 0, 1)
 	}
 	s.reporters = append(s.reporters, r)
-	return r.seen
+	return r.stats
 }
 
 // reliablyShows reports whether finding is true of statistics that no other limited credential can have forged:
@@ -66,7 +66,7 @@ func (s *tokenStats) reliablyShows(by *Writer, finding func(*revocation.TokenSta
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own := func(r reporter) bool { return r.name == by.ID && finding(r.seen) }
+	own := func(r reporter) bool { return r.name == by.ID && finding(r.stats) }
 	return by != nil && slices.ContainsFunc(s.reporters, own)
 }
 
@@ -200,7 +200,7 @@ func (r *replicator) peerSessions() map[string]replication.PeerID {
 
 // putTokenStats adds the trusted token statistics to a batch of the journal, if they have changed.
 func (n *Node) putTokenStats(b *journal.Batch) {
-	if seen, changed := n.tokenStats.trusted.Marshal(); changed {
-		n.putLargeValue(b, metaSeenClaims, seen)
+	if stats, changed := n.tokenStats.trusted.Marshal(); changed {
+		n.putLargeValue(b, metaTokenStats, stats)
 	}
 }

@@ -77,8 +77,8 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 // fittedPlan makes the plan of r, including the equivalent forms of the match (1 and "1"). It first fits a cutoff to
 // the tokens seen so far, and changes r accordingly. The times are in Unix milliseconds.
 func (n *Node) fittedPlan(r *revocation.Request, by *Writer, wall, filtered int64) (revocation.Plan, error) {
-	seen, policy := n.tokenStats.trusted, n.Policy()
-	opts := revocation.PlanOptions{Wall: wall, Filtered: filtered, Stats: seen}
+	stats, policy := n.tokenStats.trusted, n.Policy()
+	opts := revocation.PlanOptions{Wall: wall, Filtered: filtered, Stats: stats}
 	plan, err := n.table.Plan(*r, opts)
 	if err != nil || plan.AlreadyExpired || r.Action == revocation.Withdraw {
 		return plan, err
@@ -86,7 +86,7 @@ func (n *Node) fittedPlan(r *revocation.Request, by *Writer, wall, filtered int6
 
 	if main := plan.Main(); main.Class == revocation.ClassIssuedBefore {
 		fitted := *r
-		fitted.Also = slices.Concat(r.Also, seen.SameUser(policy, r))
+		fitted.Also = slices.Concat(r.Also, stats.SameUser(policy, r))
 		if r.IssuedBefore == 0 { // a cutoff with a time of its own is taken as it is
 			locksOut := func(s *revocation.TokenStats) bool { return s.Outlook(policy, main, filtered).Sure }
 			if r.Token == nil && !r.Reported && n.tokenStats.reliablyShows(by, locksOut) && locksOut(n.tokenStats.all) {
@@ -105,7 +105,7 @@ func (n *Node) fittedPlan(r *revocation.Request, by *Writer, wall, filtered int6
 		}
 	}
 
-	n.table.ConfineToSub(seen, &plan, filtered)
+	n.table.ConfineToSub(stats, &plan, filtered)
 	return plan, nil
 }
 

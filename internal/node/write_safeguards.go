@@ -53,7 +53,7 @@ func (n *Node) addAdvice(r *revocation.Request, plan *revocation.Plan, by *Write
 	now := n.Now()
 
 	// Warn if tokens have several claims for the user, session, client or tenant, and the request matches only one.
-	if note, ok := n.tokenStats.all.SeveralFor(policy, r); ok {
+	if note, ok := n.tokenStats.all.Several(policy, r); ok {
 		plan.Notes = append(plan.Notes, note)
 	}
 

@@ -124,7 +124,7 @@ func BenchmarkNegative(b *testing.B) {
 		tweak := tweak(Shape{Names: []string{"iss", "jti"}}, ClassDeny)
 		now := unixSeconds(benchNow)
 		has := func(c *Claims) bool {
-			f := start.hash([]*Value{&c.known[0], &c.known[2]}).xor(tweak) // iss and jti
+			f := start.hash([]*Value{&c.known[0], &c.known[2]}).Xor(tweak) // iss and jti
 			_, ok := t.store.Lookup(ttlstore.Key{Hi: f.Hi, Lo: f.Lo}, now)
 			return ok
 		}

@@ -75,7 +75,7 @@
 //
 // 3. Statistics of tokens:
 //
-//	seen*         what valid tokens have looked like, and the warnings that follow for a write
+//	tokenstats*   what valid tokens have looked like, and the warnings that follow for a write
 //
 // 4. Reads and writes:
 //

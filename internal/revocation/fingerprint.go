@@ -39,14 +39,15 @@ func (id KeyID) String() string {
 // so one hash serves every rule over the same claims.
 type Fingerprint struct{ Hi, Lo uint64 }
 
-func (f Fingerprint) xor(t Fingerprint) Fingerprint { return Fingerprint{f.Hi ^ t.Hi, f.Lo ^ t.Lo} }
+// Xor returns the XOR of two fingerprints.
+func (f Fingerprint) Xor(t Fingerprint) Fingerprint { return Fingerprint{f.Hi ^ t.Hi, f.Lo ^ t.Lo} }
 
 // storeKey returns f as a key of the store.
 func (f Fingerprint) storeKey() ttlstore.Key { return ttlstore.Key{Hi: f.Hi, Lo: f.Lo} }
 
 // fingerprint returns the fingerprint, under the key k, of the rule with the match m and this shape and class.
 func (k Key) fingerprint(m Match, s Shape, class Class) Fingerprint {
-	return k.stateAfterNames(s.Names).hash(m.values()).xor(tweak(s, class.group()))
+	return k.stateAfterNames(s.Names).hash(m.values()).Xor(tweak(s, class.group()))
 }
 
 // values returns the values of m in the order of their claim names.

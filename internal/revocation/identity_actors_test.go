@@ -394,20 +394,20 @@ func TestNoteWhenActorsLackTheMatchedClaim(t *testing.T) {
 		{policy: byNumber, token: `"sub":"x","uid":1,"act":{"sub":"` + bob + `"}`, match: "uid=2", wantNote: true},
 	} {
 		// Let the statistics see the token, and confirm whether the write really misses it.
-		table, seen := newTable(t, c.policy), NewTokenStats()
+		table, stats := newTable(t, c.policy), NewTokenStats()
 		token := claims(t, datedPayload(c.token))
-		seen.Add(table.Policy(), token, 0, t0)
+		stats.Add(table.Policy(), token, 0, t0)
 		applyRequest(t, table, Request{Match: match(t, c.match)}, t0)
 		if v := checkAllWays(t, table, token, t0); (v.Status == Revoked) != c.wantRevoked {
 			t.Errorf("after revoking %s, Check(%s) = %s, want revoked = %v", c.match, c.token, v.Status, c.wantRevoked)
 		}
 
 		// The note is the same before and after a restart.
-		state, _ := seen.Marshal()
+		state, _ := stats.Marshal()
 		restored := NewTokenStats()
 		restored.Unmarshal(state)
-		for _, seen := range []*TokenStats{seen, restored} {
-			note, hasNote := seen.Unmatched(table.Policy(), match(t, c.match))
+		for _, stats := range []*TokenStats{stats, restored} {
+			note, hasNote := stats.Unmatched(table.Policy(), match(t, c.match))
 			if hasNote != c.wantNote {
 				t.Errorf("Unmatched(%s) after seeing %s = %+v, want a note: %v", c.match, c.token, note, c.wantNote)
 			}
@@ -499,14 +499,14 @@ func tokenWithActor(t *testing.T) (table *Table, token *Claims, wantMatches map[
 
 // The statistics of seen tokens include their actors. A write that names an actor therefore gets no warning that tokens
 // lack its claim or the format of its id.
-func TestSeenIncludesClaimsOfActors(t *testing.T) {
+func TestTokenStatsIncludeClaimsOfActors(t *testing.T) {
 	// The user is the number 42, so only the actor shows that ids can be words, or be in uid and client_id.
 	table, token, matches := tokenWithActor(t)
-	seen := NewTokenStats()
-	seen.Add(table.Policy(), token, 0, t0)
+	stats := NewTokenStats()
+	stats.Add(table.Policy(), token, 0, t0)
 
 	for text := range matches {
-		if note, warned := seen.Unmatched(table.Policy(), match(t, text)); warned {
+		if note, warned := stats.Unmatched(table.Policy(), match(t, text)); warned {
 			t.Errorf("Unmatched(%s) = %q, want no note", text, note.Message)
 		}
 	}

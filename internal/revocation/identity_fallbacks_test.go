@@ -137,12 +137,12 @@ func TestLateFallbacksNeedNoFurtherRecords(t *testing.T) {
 		},
 	} {
 		// Plan and store the request on a node that has seen all four tokens.
-		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
+		table, stats := newTable(t, oneDomainPolicy), NewTokenStats()
 		all := []string{phone, laptop, other, bare}
 		for _, claims := range all {
-			seen.Add(policy, datedClaims(t, claims), 0, t0)
+			stats.Add(policy, datedClaims(t, claims), 0, t0)
 		}
-		plan, err := table.Plan(c.request, PlanOptions{Wall: t0, Filtered: t0, Stats: seen})
+		plan, err := table.Plan(c.request, PlanOptions{Wall: t0, Filtered: t0, Stats: stats})
 		if err != nil {
 			t.Fatalf("Plan: %v", err)
 		}
@@ -204,12 +204,12 @@ func TestNoteWhenTokensNameRoleInSeveralClaims(t *testing.T) {
 		policy := newTable(t, c.policy).Policy()
 
 		// Ask statistics that were saved and loaded again, so that the note is known to work after a restart too.
-		before, seen := NewTokenStats(), NewTokenStats()
+		before, stats := NewTokenStats(), NewTokenStats()
 		before.Add(policy, datedClaims(t, c.claims), 0, t0)
 		stored, _ := before.Marshal()
-		seen.Unmarshal(stored)
+		stats.Unmarshal(stored)
 
-		note, ok := seen.Several(policy, match(t, c.match))
+		note, ok := stats.Several(policy, &Request{Match: match(t, c.match)})
 		if ok != (c.want != nil) {
 			t.Errorf("Several(%s) after seeing %s = %q, %v, want %v", c.match, c.claims, note.Message, ok, !ok)
 		}
@@ -292,14 +292,14 @@ func TestGinJWTUserDoesNotDependOnOrderOfSetters(t *testing.T) {
 
 // "identity" names the user only beside orig_iat, as in tokens of gin-jwt. Without it TokenStats must notice that the
 // tokens name no user at all, so that the revocation of a user gets a warning.
-func TestSeenFindsNoUserInIdentityWithoutOrigIAT(t *testing.T) {
+func TestTokenStatsFindNoUserInIdentityWithoutOrigIAT(t *testing.T) {
 	// Each token maps to whether it lacks a user. lackingRole returns a negative role if none is lacking.
 	for claims, want := range map[string]bool{
 		`"account":"bob","identity":"admin"`: true, `"identity":"bob","orig_iat":1`: false,
 	} {
-		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
-		seen.Add(table.Policy(), datedClaims(t, claims), 0, t0)
-		if role, _ := seen.lackingRole(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
+		table, stats := newTable(t, oneDomainPolicy), NewTokenStats()
+		stats.Add(table.Policy(), datedClaims(t, claims), 0, t0)
+		if role, _ := stats.lackingRole(table.Policy(), match(t, "sub=bob")); (role >= 0) != want {
 			t.Errorf("after seeing %s, TokenStats finds that tokens lack a user = %v, want %v", claims, !want, want)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 var layers = [][]string{
 	{"claims", "identity", "policy", "match", "note", "errors", "doc"},
 	{"record", "fingerprint"},
-	{"seen"},
+	{"tokenstats"},
 	{"table", "plan", "check", "parts", "attachment", "lease", "rotation"},
 }
 

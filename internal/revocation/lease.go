@@ -44,7 +44,7 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 		left /= 2
 	}
 
-	slots, ok := t.slots(c, unixSeconds(now))
+	slots, ok := t.slots(c)
 	if !ok || left <= 0 {
 		return Lease{}
 	}
@@ -77,8 +77,8 @@ func (e *expiryObserver) Held(f Fingerprint) (Record, Holding) {
 
 // slots returns the [Slot] of each record that a check of the token could ever read. ok is false if there are too many,
 // or if a record under another slot could change the verdict.
-func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
-	l := slotCollector{snapshot: t.snapshot.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
+func (t *Table) slots(c *Claims) (slots []Slot, ok bool) {
+	l := slotCollector{snapshot: t.snapshot.Load(), changes: t.Changes(), slots: make([]Slot, 0, 8)}
 	ok = l.addToken(c)
 
 	for _, actor := range c.actors() {
@@ -97,7 +97,6 @@ func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 type slotCollector struct {
 	snapshot  *snapshot
 	changes   *Changes
-	now       uint32 // Unix seconds
 	hashCount int    // how many hashes were computed so far; limited by MaxSlots
 	slots     []Slot // unsorted, and may have duplicates
 }

@@ -366,11 +366,11 @@ func TestStencilSaysWhichTokensAreDatedInTheFuture(t *testing.T) {
 			continue
 		}
 
-		seen := NewTokenStats()
+		stats := NewTokenStats()
 		logout := &Request{Match: must(ParseMatch("sub=u"))}
 		for notes, date := range []int64{c.want / 1000, c.want/1000 + 1} {
-			seen.Add(table.Policy(), claims(t, fmt.Sprintf(c.layout, date)), 0, wall)
-			if got := seen.Survivors(table.Policy(), logout, ClassIssuedBefore, wall); len(got) != notes {
+			stats.Add(table.Policy(), claims(t, fmt.Sprintf(c.layout, date)), 0, wall)
+			if got := stats.Survivors(table.Policy(), logout, ClassIssuedBefore, wall); len(got) != notes {
 				t.Errorf("Survivors() after %s = %v, want %d notes", fmt.Sprintf(c.layout, date), got, notes)
 			}
 		}

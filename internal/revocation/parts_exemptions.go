@@ -130,7 +130,7 @@ func (p *Pending) isInExemptionList(r *partReader, q *probe, id uint64, cutoff i
 	for _, exemptionShape := range q.step.shape.exemptionShapes {
 		if e := exemptionShape.findClass(ClassKeep, q.step.keySlot); e != nil && id != 0 {
 			f, ok := exemptionShape.fingerprint(e, p.claims, q.combination)
-			found = ok && r.timeAt(parent{f.xor(e.tweak), e.tweak.Hi}, pathListMember.to(id)) >= cutoff || found
+			found = ok && r.timeAt(parent{f.Xor(e.tweak), e.tweak.Hi}, pathListMember.to(id)) >= cutoff || found
 		}
 	}
 	return found

@@ -120,7 +120,7 @@ func (r *partReader) rulesToReopen(matches []Match, shape Shape, class Class, un
 	for _, m := range matches {
 		for _, m := range r.check.snapshot.policy.equivalentMatches(nil, m) {
 			for _, of := range r.check.snapshot.parents(&Revocation{Match: m, Shape: shape, Class: class}) {
-				rec, found := r.check.table.Get(of.matchHash.xor(Tweak(shape, class)), int64(r.check.now)*1000)
+				rec, found := r.check.table.Get(of.matchHash.Xor(Tweak(shape, class)), int64(r.check.now)*1000)
 				_, isWithdrawn := r.reopenedCutoff(of, rec.ExpiresAt)
 				isWithdrawn = isWithdrawn && (!undated || r.admitsUndated(of, &rec))
 

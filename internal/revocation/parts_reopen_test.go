@@ -152,10 +152,10 @@ func TestWithdrawalFindsEveryDenyOfALogin(t *testing.T) {
 			c.payload["iss"], c.payload["sub"] = "a", "ann"
 			old, next := token(t, t0-1, c.payload), token(t, t0+1000, c.payload)
 			n := &testNode{Table: newTable(t, Policy{Default: Settings{SessionClaim: c.sessionClaim}})}
-			seen := NewTokenStats()
-			seen.Add(n.Policy(), old, 0, t0)
+			stats := NewTokenStats()
+			stats.Add(n.Policy(), old, 0, t0)
 			for _, r := range c.writes(n.Policy(), old) {
-				plan, err := n.Plan(r, PlanOptions{Wall: t0, Filtered: t0, Stats: seen})
+				plan, err := n.Plan(r, PlanOptions{Wall: t0, Filtered: t0, Stats: stats})
 				if err != nil {
 					t.Fatalf("%s: Plan: %v", name, err)
 				}

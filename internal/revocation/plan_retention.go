@@ -15,8 +15,8 @@ import (
 const NoteOutlived = "outlived"
 
 // extendRetention extends the records of plan until r.Token can no longer be Active, and adds a [NoteOutlived] if it
-// cannot. It also adds that note if seen, which may be nil, knows of other matching tokens that outlive the records.
-func (p *Policy) extendRetention(plan *Plan, r *Request, seen *TokenStats, now clocks) {
+// cannot. It also adds that note if stats, which may be nil, knows of other matching tokens that outlive the records.
+func (p *Policy) extendRetention(plan *Plan, r *Request, stats *TokenStats, now clocks) {
 	main := plan.Main()
 	if r.Token != nil && !p.extendRetentionForToken(plan, r, now) {
 		return
@@ -24,10 +24,10 @@ func (p *Policy) extendRetention(plan *Plan, r *Request, seen *TokenStats, now c
 
 	// Other tokens do not matter if the request is for one token whose expiry the caller has supplied.
 	singleToken := slices.ContainsFunc(main.Shape.Names, isTokenIDClaim)
-	if seen == nil || singleToken && (r.Token != nil || r.ExpiresAt != 0) {
+	if stats == nil || singleToken && (r.Token != nil || r.ExpiresAt != 0) {
 		return
 	}
-	if seen.hasUndatedTokensOutliving(p, main.Match, int64(main.ExpiresAt)*1000, now.wall) {
+	if stats.hasUndatedTokensOutliving(p, main.Match, int64(main.ExpiresAt)*1000, now.wall) {
 		plan.Notes = append(plan.Notes, Note{NoteOutlived, "this node has seen tokens without iat that live longer " +
 			"than this revocation is kept, and they may be accepted again near their exp. " + outlivedAdvice})
 	}
@@ -90,10 +90,10 @@ func (s *TokenStats) hasUndatedTokensOutliving(p *Policy, m Match, until, now in
 	for issuer, stats := range s.entriesFor(p, m) {
 		limit := p.settings(issuer).MaxTokenLifetime
 		exceedsLimit := limit != Unlimited && stats.Undated.Milliseconds() > limit.Milliseconds()+issuedAtLeeway
-		// The statistics record no lifetime above seenLifetimeCap, so a token at that cap may really outlive any
+		// The statistics record no lifetime above statsLifetimeCap, so a token at that cap may really outlive any
 		// record.
 		if exceedsLimit &&
-			(stats.UndatedUntil > until || stats.Undated >= p.seenLifetimeCap() && stats.UndatedUntil > now) {
+			(stats.UndatedUntil > until || stats.Undated >= p.statsLifetimeCap() && stats.UndatedUntil > now) {
 			return true
 		}
 	}

@@ -109,11 +109,11 @@ func TestWriteByIDWarnsIfSeenTokensOutliveIt(t *testing.T) {
 		// The seen token has iat, so a check rejects it once it is too old.
 		{iat: t0 / 1000, days: 500, r: Request{Match: match(t, "sub=u")}, want: false},
 	} {
-		table, seen := newTable(t, oneDomainPolicy), NewTokenStats()
-		seen.Add(table.Policy(),
+		table, stats := newTable(t, oneDomainPolicy), NewTokenStats()
+		stats.Add(table.Policy(),
 			token(t, t0, map[string]any{"sub": "u", "iat": c.iat, "exp": (t0 + c.days*day) / 1000}), 0, t0)
 
-		plan, err := table.Plan(c.r, PlanOptions{Wall: t0, Filtered: t0, Stats: seen})
+		plan, err := table.Plan(c.r, PlanOptions{Wall: t0, Filtered: t0, Stats: stats})
 		if err != nil {
 			t.Errorf("%+v: Plan() = %v, want no error", c, err)
 		}

@@ -40,7 +40,7 @@ func (t *Table) primaryRecord(r Revocation) Record {
 // record returns the record of r under the key with this number. e is the state of its class under that key.
 func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 	return Record{
-		Fingerprint: s.statesAfterNames[e.keySlot].hash(r.Match.values()).xor(e.tweak),
+		Fingerprint: s.statesAfterNames[e.keySlot].hash(r.Match.values()).Xor(e.tweak),
 		Value:       r.Value,
 		Shape:       s.id,
 		ExpiresAt:   r.ExpiresAt,

@@ -86,9 +86,6 @@ func (c *Claims) actorVariants(names []claimName) []*Claims {
 // the same claim values. A record's fingerprint is the hash of its values (see [Names]) XORed with the tweak.
 func Tweak(s Shape, c Class) Fingerprint { return tweak(s, c.group()) }
 
-// Xor returns the XOR of two fingerprints.
-func (f Fingerprint) Xor(t Fingerprint) Fingerprint { return f.xor(t) }
-
 // Revokes reports whether records of a class can revoke a token. Unblocks and exemptions cannot.
 func (c Class) Revokes() bool { return c != ClassUnblock && c != ClassKeep }
 

@@ -197,7 +197,7 @@ func (s *shape) fingerprint(e *shapeClass, c *Claims, elem int32) (Fingerprint, 
 			return Fingerprint{}, false // a claim is missing or cannot be compared
 		}
 	}
-	return s.statesAfterNames[e.keySlot].hash(values).xor(e.tweak), true
+	return s.statesAfterNames[e.keySlot].hash(values).Xor(e.tweak), true
 }
 
 // values returns the token's values for the claim names of s, in a slice of buf. elem selects one element of each

@@ -98,7 +98,7 @@ func (t *Table) standing(r Record, now int64) (_ Standing, ok bool) {
 // [Tweak] for its shape and class.
 func (s *shape) splitFingerprint(r *Record) (base, classTweak Fingerprint) {
 	classTweak = s.findClass(r.Class.group(), r.KeyNumber()&1).tweak
-	return r.Fingerprint.xor(classTweak), classTweak
+	return r.Fingerprint.Xor(classTweak), classTweak
 }
 
 // Overruled reports whether a write under the other fingerprint key has lifted or replaced the rule s. It needs the
@@ -143,7 +143,7 @@ func (t *Table) planRecords(r *Request, wall, now int64) (plan Plan, err error) 
 
 		rev := Revocation{
 			Shape: *s.Shape, Class: s.Class, Reason: r.Reason,
-			stored: &storedRecordRef{f.xor(Tweak(*s.Shape, s.Class)), uint16(current.KeyNumber())},
+			stored: &storedRecordRef{f.Xor(Tweak(*s.Shape, s.Class)), uint16(current.KeyNumber())},
 		}
 		switch {
 		case r.Action == Unblock && s.Class == ClassBlock:
@@ -184,7 +184,7 @@ func (s *storedRecordRef) record(r *Revocation) Record {
 		return partRecord(r, s.parents(r.part.parentShape, r.part.parentClass)[s.flags&1], uint8(s.flags))
 	}
 	return Record{
-		Fingerprint: s.base.xor(Tweak(r.Shape, r.Class)), Value: r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt,
+		Fingerprint: s.base.Xor(Tweak(r.Shape, r.Class)), Value: r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt,
 		Class: r.Class, Reason: r.Reason, Flags: r.flags() | s.flags,
 	}
 }

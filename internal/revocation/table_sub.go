@@ -46,14 +46,14 @@ func (s *TokenStats) showsLinks(p *Policy, m Match, now int64) (found bool) {
 	return found
 }
 
-// ConfineToSub gives flagSubOnly to the plan's rules for a user, if seen shows links. It leaves out a rule that will
+// ConfineToSub gives flagSubOnly to the plan's rules for a user, if stats shows links. It leaves out a rule that will
 // merge with a stored one without the flag, whose tokens must stay revoked. now is in Unix milliseconds.
-func (t *Table) ConfineToSub(seen *TokenStats, plan *Plan, now int64) {
+func (t *Table) ConfineToSub(stats *TokenStats, plan *Plan, now int64) {
 	p := t.Policy()
 	for i := range plan.Revocations {
 		r := &plan.Revocations[i]
 		if r.IsPart() || r.Class != ClassIssuedBefore && r.Class != ClassBelow && r.Class != ClassBlock ||
-			!p.isForAllOfSub(r.Match) || !seen.showsLinks(p, r.Match, now) {
+			!p.isForAllOfSub(r.Match) || !stats.showsLinks(p, r.Match, now) {
 			continue
 		}
 		if held, _, _ := t.Held(t.Record(*r), now); held.Class != r.Class || held.Flags&flagSubOnly != 0 {

@@ -179,8 +179,8 @@ func (c *fastConn) serveLoop(early []byte, first *http.Request) (handBack bool) 
 	}
 }
 
-// timeoutSlack returns how late a timeout may fire on the fast path, which does not renew deadlines for every request.
-func (l Limits) timeoutSlack() time.Duration { return min(l.Headers, l.Read, l.Idle) / 16 }
+// timeoutMargin returns how late a timeout may fire on the fast path, which does not renew deadlines for every request.
+func (l Limits) timeoutMargin() time.Duration { return min(l.Headers, l.Read, l.Idle) / 16 }
 
 // prepareNextRequest renews the connection's deadlines if they are due, and sets how many line breaks may precede the
 // next request. method is the HTTP method of the request that was just served.
@@ -190,14 +190,14 @@ func (c *fastConn) prepareNextRequest(method string, now time.Time) {
 		c.skippableCRLF = 4 // as in net/http: old clients end a body with a line break
 	}
 
-	// Setting deadlines for each request would cost too much, so renew them only when they are older than slack. Add
-	// slack to them, so that they never fire early.
+	// Setting deadlines for each request would cost too much, so renew them only when they are older than the margin.
+	// Add it to them, so that they never fire early.
 	l := &c.server.Limits
-	if slack := l.timeoutSlack(); now.Sub(c.deadlinesSetAt) > slack {
+	if margin := l.timeoutMargin(); now.Sub(c.deadlinesSetAt) > margin {
 		c.deadlinesSetAt = now
 		// Errors can be ignored: on a broken connection, the next read or write fails too.
-		_ = c.stream.SetReadDeadline(now.Add(l.Idle + slack))
-		_ = c.stream.SetWriteDeadline(now.Add(l.Read + l.Deadline + slack))
+		_ = c.stream.SetReadDeadline(now.Add(l.Idle + margin))
+		_ = c.stream.SetWriteDeadline(now.Add(l.Read + l.Deadline + margin))
 	}
 }
 
@@ -237,7 +237,7 @@ func (c *fastConn) readRequest() bool {
 		case !waits: // headers and body often arrive separately, so wait briefly; net/http handles slow clients
 			c.deadlinesSetAt = time.Time{}
 			// If this fails, so does the read below.
-			_ = c.stream.SetReadDeadline(time.Now().Add(c.server.Limits.timeoutSlack()))
+			_ = c.stream.SetReadDeadline(time.Now().Add(c.server.Limits.timeoutMargin()))
 		}
 
 		// The request is incomplete. Move it to the start of the buffer, and read more.

@@ -27,9 +27,6 @@ type Config struct {
 	// http.DefaultTransport
 	HTTPClient *http.Client
 	Logger     hclog.Logger // if nil, nothing is logged
-	// Refresh is the interval at which key sets and key files are read again, with jitter. The default is 10 minutes,
-	// and the minimum is 1 s.
-	Refresh time.Duration
 	// Remember limits the cache of verified tokens, in bytes. Allow 85 bytes for each token in use; the cache grows on
 	// demand. The signature of a cached token is not verified again while the issuers and keys are the same. 0: no
 	// cache.
@@ -115,7 +112,9 @@ const (
 	// maxPolicyBytes limits the size of [Verifier.Policy] as JSON, because nodes store the policy and send it to each
 	// other. It is enough for MaxIssuers issuers whose names and claim names have the maximum length.
 	maxPolicyBytes = 2 << 20
-	maxLeeway      = 5 * time.Minute
+	// refreshInterval is the interval at which key sets and key files are read again, with jitter.
+	refreshInterval = 10 * time.Minute
+	maxLeeway       = 5 * time.Minute
 	// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead.
 	MaxEarly = time.Minute
 )
@@ -133,7 +132,6 @@ type Verifier struct {
 	issuersReplaced chan struct{} // signals Run to restart with the new issuers; capacity 1
 	client          *http.Client
 	log             hclog.Logger
-	refreshInterval time.Duration         // the interval between regular reads of a key set
 	cacheBytes      int64                 // the size limit of cache; 0 turns caching off
 	cache           atomic.Pointer[cache] // verified tokens; nil if caching is off
 	headers         headerCache
@@ -147,13 +145,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	if cfg.Refresh == 0 {
-		cfg.Refresh = 10 * time.Minute
-	}
 
-	if cfg.Refresh < time.Second {
-		return nil, newFieldError("refresh", "out_of_range", "at least 1 s")
-	}
 	if cfg.Remember < 0 {
 		return nil, newFieldError("remember", "out_of_range", "must not be negative")
 	}
@@ -167,7 +159,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	v := &Verifier{
 		issuersReplaced: make(chan struct{}, 1),
 		client:          newNoRedirectClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
-		refreshInterval: cfg.Refresh, cacheBytes: cfg.Remember, headers: headerCache{seed: maphash.MakeSeed()},
+		cacheBytes: cfg.Remember, headers: headerCache{seed: maphash.MakeSeed()},
 		proofs: &proofSet{dir: cfg.KeyDir, unsavedIDs: make(chan string, 2*MaxIssuers)},
 	}
 	v.proofs.load()

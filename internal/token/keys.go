@@ -494,7 +494,7 @@ func (v *Verifier) Run(ctx context.Context) error {
 
 // refreshLoop reads the key set of i regularly, on request, and after failures, until ctx ends.
 func (v *Verifier) refreshLoop(ctx context.Context, i *issuer) {
-	every := v.refreshInterval
+	every := refreshInterval
 	if i.keySourceURL() == "" {
 		every = min(every, filePollInterval)
 	}

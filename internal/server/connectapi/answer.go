@@ -27,7 +27,7 @@ func Verdict(c *service.Checker, a *service.CheckResult) *pb.CheckResponse {
 		m.Verdict = pb.Verdict_VERDICT_ACTIVE
 	case service.Revoked:
 		m.Verdict = pb.Verdict_VERDICT_REVOKED
-		m.Rule = ruleToProto(a.Verdict.Rule)
+		m.Rule = Rule(a.Verdict.Rule)
 	default:
 		m.Verdict = pb.Verdict_VERDICT_UNKNOWN
 		m.UnknownCause = a.Verdict.Cause.String()
@@ -42,7 +42,8 @@ var ruleKinds = map[revocation.Class]pb.RuleKind{
 	revocation.ClassUnblock: pb.RuleKind_RULE_KIND_UNBLOCK, revocation.ClassKeep: pb.RuleKind_RULE_KIND_KEEP,
 }
 
-func ruleToProto(r revocation.Rule) *pb.Rule {
+// Rule converts a rule to its protobuf message.
+func Rule(r revocation.Rule) *pb.Rule {
 	m := &pb.Rule{
 		Kind: ruleKinds[r.Class], Reason: pb.Reason(r.Reason),
 		ExpiresAt: timestamp(int64(r.ExpiresAt) * 1000),
@@ -80,7 +81,7 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 			step.Compared = s.Shape.Compared
 		}
 		if s.Found != nil {
-			step.Found = ruleToProto(*s.Found)
+			step.Found = Rule(*s.Found)
 		}
 		if s.HeldBy != nil {
 			step.Held = Receipt(s.HeldBy)
@@ -103,7 +104,7 @@ func Outcome(r *service.Result) pb.Outcome { return outcomeToProto[r.Outcome] }
 func Result(r *service.Result) *pb.RevokeResponse {
 	m := &pb.RevokeResponse{Outcome: Outcome(r)}
 	if r.Rule.Class != 0 {
-		m.Rule = ruleToProto(r.Rule)
+		m.Rule = Rule(r.Rule)
 	}
 	if r.UsableAfter != 0 {
 		m.UsableAfter = timestamp(r.UsableAfter)

@@ -34,6 +34,3 @@ func Undone(m Undoing) (o service.WriteRequest) {
 	}
 	return o
 }
-
-// Rule converts a rule to its protobuf message.
-func Rule(r revocation.Rule) *pb.Rule { return ruleToProto(r) }

@@ -19,7 +19,7 @@ func Rotation(r *service.Rotation) *pb.RotateResponse {
 	case service.TurnRotated, service.TurnRepeated:
 		m.Next = &pb.Next{Sid: r.Next.Session, Gen: r.Next.Generation, AuthTime: r.Next.AuthTime}
 	case service.TurnReused, service.TurnRevoked:
-		m.Rule = ruleToProto(r.Verdict.Rule)
+		m.Rule = Rule(r.Verdict.Rule)
 	default:
 		m.UnknownCause = r.Verdict.Cause.String()
 		m.Hint = r.Hint

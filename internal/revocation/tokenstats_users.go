@@ -70,7 +70,7 @@ func (u *userFormats) speakFor(user string) bool {
 
 // mayBeSameUser reports whether tokens with ids of the format f may belong to the user of r, whose id has another
 // format.
-func (t *seenTokens) mayBeSameUser(f idFormat, r *Request) bool {
+func (t *issuerStats) mayBeSameUser(f idFormat, r *Request) bool {
 	if t.Users.Switched&f != 0 || len(t.Roles[0].Used) > 1 {
 		return true
 	}

@@ -8,13 +8,13 @@ import (
 // Report returns the report of s at t0.
 func (s *TokenStats) Report() []byte { return s.ReportAt(t0) }
 
-// seeAhead returns a TokenStats that has seen a token of each user at now, dated this many seconds later.
-func seeAhead(t *testing.T, p *Policy, now, seconds int64, users ...string) *TokenStats {
-	seen := NewTokenStats()
+// statsAhead returns a TokenStats that has seen a token of each user at now, dated this many seconds later.
+func statsAhead(t *testing.T, p *Policy, now, seconds int64, users ...string) *TokenStats {
+	stats := NewTokenStats()
 	for _, user := range users {
-		seen.Add(p, claims(t, datedPayload(fmt.Sprintf(`"sub":%q,"iat":%d`, user, now/1000+seconds))), 0, now)
+		stats.Add(p, claims(t, datedPayload(fmt.Sprintf(`"sub":%q,"iat":%d`, user, now/1000+seconds))), 0, now)
 	}
-	return seen
+	return stats
 }
 
 // The tokens of one user move the cutoffs for about a minute, and never fail a logout. Those of several users do either
@@ -39,12 +39,12 @@ func TestEvidenceOfAFastClockEnds(t *testing.T) {
 		{ahead: 6, users: []string{"a", "b"}, after: 10 * minute, fails: true},
 		{ahead: 6, users: []string{"a", "b"}, after: 12 * minute},
 	} {
-		seen, peer, restarted := seeAhead(t, p, t0, c.ahead, c.users...), NewTokenStats(), NewTokenStats()
-		peer.Merge(p, seen.Report(), t0)
-		stored, _ := seen.Marshal()
+		stats, peer, restarted := statsAhead(t, p, t0, c.ahead, c.users...), NewTokenStats(), NewTokenStats()
+		peer.Merge(p, stats.Report(), t0)
+		stored, _ := stats.Marshal()
 		restarted.Unmarshal(stored)
 
-		for node, s := range map[string]*TokenStats{"original": seen, "peer": peer, "restarted": restarted} {
+		for node, s := range map[string]*TokenStats{"original": stats, "peer": peer, "restarted": restarted} {
 			lead, why := s.Lead(p, r.Match, t0+c.after), s.SureMiss(p, r, t0+c.after)
 			if lead != c.lead || (why != "") != c.fails {
 				t.Errorf("%+v, %s node: Lead = %d, SureMiss = %q", c, node, lead, why)
@@ -55,9 +55,9 @@ func TestEvidenceOfAFastClockEnds(t *testing.T) {
 
 // Setting the issuer's skew cures the failure at once.
 func TestSkewOutweighsEvidenceOfAFastClock(t *testing.T) {
-	seen := seeAhead(t, validPolicy(t, Policy{Together: true}), t0, 20, "a", "b")
+	stats := statsAhead(t, validPolicy(t, Policy{Together: true}), t0, 20, "a", "b")
 	p := validPolicy(t, Policy{Together: true, Default: Settings{Skew: 20e9}})
-	if why := seen.SureMiss(p, &Request{Match: match(t, "sub=7")}, t0); why != "" {
+	if why := stats.SureMiss(p, &Request{Match: match(t, "sub=7")}, t0); why != "" {
 		t.Errorf("SureMiss with a skew of 20 s = %q, want none", why)
 	}
 }
@@ -68,7 +68,7 @@ func TestReportOfASlowReplicaShowsNoFastClock(t *testing.T) {
 	r := &Request{Match: match(t, "sub=7")}
 	for _, slow := range []int64{3, 20} {
 		node, now := NewTokenStats(), t0-slow*1000
-		node.Merge(p, seeAhead(t, p, now, slow, "a", "b").ReportAt(now), t0)
+		node.Merge(p, statsAhead(t, p, now, slow, "a", "b").ReportAt(now), t0)
 		if lead, why := node.Lead(p, r.Match, t0), node.SureMiss(p, r, t0); lead != 0 || why != "" {
 			t.Errorf("replica %d s slow: Lead = %d, SureMiss = %q, want neither", slow, lead, why)
 		}

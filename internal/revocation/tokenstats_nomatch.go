@@ -14,25 +14,25 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 		return Note{}, false
 	}
 
-	var seen []*seenTokens
+	var entries []*issuerStats
 	for _, t := range s.entriesFor(p, place.Match) {
-		seen = append(seen, t)
+		entries = append(entries, t)
 	}
 	for _, m := range place.Also { // no note if one of the alternative matches can match a token
-		if !slices.ContainsFunc(m.claims, func(c claim) bool { return !anyTokenMayMatch(seen, c) }) {
+		if !slices.ContainsFunc(m.claims, func(c claim) bool { return !anyTokenMayMatch(entries, c) }) {
 			return Note{}, false
 		}
 	}
 
 	// Say what is wrong.
 	var formats idFormat
-	for _, t := range seen {
+	for _, t := range entries {
 		formats |= t.userFormatsIn(name) | t.Forms[name]
 	}
 	word := roleWords[role]
 	text := "no token that this node has seen names a " + word + ", in " + name
 	switch {
-	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).usersOnlyInEmailClaim):
+	case name == "sub" && slices.ContainsFunc(entries, (*issuerStats).usersOnlyInEmailClaim):
 		text = "the tokens that this node has seen name a user only by email, and this id is no e-mail address"
 	case role == userRole && formats != 0 && formats&formatText == 0:
 		text = "in all tokens that this node has seen the user is " + formats.String() + ", and this id is not"
@@ -40,7 +40,7 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 		text += " or in a claim that stands in for it"
 	}
 	text += ", so this matches none of them. "
-	if names := claimNameList(seen); names != "" {
+	if names := claimNameList(entries); names != "" {
 		text += "The tokens have " + names + ". "
 	}
 
@@ -60,32 +60,32 @@ func (s *TokenStats) Lacking(p *Policy, place Place) (Note, bool) {
 // tokens seen. It returns which of the four that is, as an index in rolePlaces, and the claim. role is -1 if there is
 // no such claim. The caller holds s.mu.
 func (s *TokenStats) lackingRole(p *Policy, m Match) (role int, name string) {
-	var room [maxSeenIssuers]*seenTokens // on the stack, because every write comes here
-	seen := room[:0]
+	var room [maxStatsIssuers]*issuerStats // on the stack, because every write comes here
+	entries := room[:0]
 	for _, t := range s.entriesFor(p, m) {
-		seen = append(seen, t)
+		entries = append(entries, t)
 	}
 
 	for _, c := range m.claims {
-		otherFormat := func(t *seenTokens) bool { return t.usersHaveOtherFormat(c) }
+		otherFormat := func(t *issuerStats) bool { return t.usersHaveOtherFormat(c) }
 		switch role := p.roleOfClaim(m, c.name); {
-		case len(seen) == 0:
-		case role >= 0 && !anyTokenMayMatch(seen, c):
+		case len(entries) == 0:
+		case role >= 0 && !anyTokenMayMatch(entries, c):
 			return role, c.name
-		case p.namesUser(m, c.name) && every(seen, otherFormat):
+		case p.namesUser(m, c.name) && every(entries, otherFormat):
 			return userRole, c.name
 		}
 	}
 	return -1, ""
 }
 
-// every reports whether f holds for all elements of seen.
-func every(seen []*seenTokens, f func(*seenTokens) bool) bool {
-	return !slices.ContainsFunc(seen, func(t *seenTokens) bool { return !f(t) })
+// every reports whether f holds for all entries.
+func every(entries []*issuerStats, f func(*issuerStats) bool) bool {
+	return !slices.ContainsFunc(entries, func(t *issuerStats) bool { return !f(t) })
 }
 
 // userFormatsIn returns the formats that the ids of users have had in the named claim.
-func (t *seenTokens) userFormatsIn(name string) (formats idFormat) {
+func (t *issuerStats) userFormatsIn(name string) (formats idFormat) {
 	for _, k := range t.Kinds {
 		formats |= k.IDs[name]
 	}
@@ -95,7 +95,7 @@ func (t *seenTokens) userFormatsIn(name string) (formats idFormat) {
 // usersHaveOtherFormat reports whether c has a number, a UUID or an e-mail address, and several users and no other
 // token have had only others of these three. Any other string may be an account such as admin, which the sample lacks.
 // Where users have such strings, they are names, which can look like anything.
-func (t *seenTokens) usersHaveOtherFormat(c claim) bool {
+func (t *issuerStats) usersHaveOtherFormat(c claim) bool {
 	f, users := idFormatOf(c.value), t.userFormatsIn(c.name)
 	return t.Users.Many != 0 && !t.Rounded && (f|users)&formatText == 0 && users != 0 &&
 		!f.canOccurIn(users|t.Forms[c.name])
@@ -103,16 +103,16 @@ func (t *seenTokens) usersHaveOtherFormat(c claim) bool {
 
 // anyTokenMayMatch reports whether any of the tokens seen may satisfy c, one condition of a match. It always returns
 // true for iss and for the reserved claims, such as header.kid.
-func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
+func anyTokenMayMatch(entries []*issuerStats, c claim) bool {
 	place := knownIndex(c.name)
 	if place == placeIssuer || place >= placeKID {
 		return true
 	}
 
 	role := slices.Index(rolePlaces[:], place)
-	return slices.ContainsFunc(seen, func(t *seenTokens) bool {
+	return slices.ContainsFunc(entries, func(t *issuerStats) bool {
 		switch {
-		case role < 0 || !t.otherNamesValid: // state loaded from an earlier release lacks seenRole.Named
+		case role < 0 || !t.otherNamesValid: // state loaded from an earlier release lacks roleStats.Named
 			return t.mayHaveClaim(c.name)
 		case place == placeUser && t.usersOnlyInEmailClaim():
 			return idFormatOf(c.value) == formatEmail
@@ -125,12 +125,12 @@ func anyTokenMayMatch(seen []*seenTokens, c claim) bool {
 }
 
 // allUsersAreEmails reports whether all user ids have been e-mail addresses. No service has one, so a single token
-// is evidence enough, unlike in [seenTokens.usersHaveOtherFormat].
-func (t *seenTokens) allUsersAreEmails() bool { return t.Forms["sub"] == formatEmail && !t.Rounded }
+// is evidence enough, unlike in [issuerStats.usersHaveOtherFormat].
+func (t *issuerStats) allUsersAreEmails() bool { return t.Forms["sub"] == formatEmail && !t.Rounded }
 
 // usersOnlyInEmailClaim reports whether nothing but the claim email has named a user. An id of another format then
 // matches nobody.
-func (t *seenTokens) usersOnlyInEmailClaim() bool {
+func (t *issuerStats) usersOnlyInEmailClaim() bool {
 	return t.allUsersAreEmails() && slices.Equal(t.Roles[0].Used, []string{"email"}) && !slices.Contains(t.Names, "sub")
 }
 

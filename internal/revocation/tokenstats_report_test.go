@@ -35,7 +35,7 @@ func allWarnings(s *TokenStats, p *Policy) string {
 	m := place.Match
 	lacking, _ := s.Lacking(p, place)
 	unmatched, _ := s.Unmatched(p, m)
-	several, _ := s.Several(p, m)
+	several, _ := s.Several(p, &Request{Match: m})
 	misprinted, _ := s.Misprinted(p, m)
 	return fmt.Sprint(lacking, misprinted, unmatched, several, s.cutoffOutlook(p, m, reportNow),
 		s.belowOutlook(p, m, "ver"))
@@ -143,14 +143,14 @@ func TestMergeDistrustsReports(t *testing.T) {
 	}
 
 	t.Run("lists of claim names stop at their limit", func(t *testing.T) {
-		if len(a.otherNames) != maxSeenNames {
-			t.Errorf("TokenStats has %d other claims, want %d", len(a.otherNames), maxSeenNames)
+		if len(a.otherNames) != maxStatsNames {
+			t.Errorf("TokenStats has %d other claims, want %d", len(a.otherNames), maxStatsNames)
 		}
-		if len(a.integerClaims) > 2*maxSeenNames {
-			t.Errorf("TokenStats has %d integer claims, want at most %d", len(a.integerClaims), 2*maxSeenNames)
+		if len(a.integerClaims) > 2*maxStatsNames {
+			t.Errorf("TokenStats has %d integer claims, want at most %d", len(a.integerClaims), 2*maxStatsNames)
 		}
-		if len(a.Actors.otherNames) != maxSeenNames {
-			t.Errorf("the actors have %d other claims, want %d", len(a.Actors.otherNames), maxSeenNames)
+		if len(a.Actors.otherNames) != maxStatsNames {
+			t.Errorf("the actors have %d other claims, want %d", len(a.Actors.otherNames), maxStatsNames)
 		}
 	})
 	t.Run("names with a newline are ignored", func(t *testing.T) {
@@ -205,16 +205,16 @@ func TestSamplerOfferAllocatesNothing(t *testing.T) {
 
 // A Sampler keeps one token of each kind, so a rare kind is not crowded out by a common one.
 func TestSamplerCatchesARareKindOfToken(t *testing.T) {
-	s, seen := new(Sampler), NewTokenStats()
+	s, stats := new(Sampler), NewTokenStats()
 	common := claimsf(t, `{"scope":"x","act":{"client_id":"y"}}`)
 	rare := claimsf(t, `{"tid":1,"a":2}`) // tid stands in for tenant_id, so TokenStats finds it under that name too
 	offerCommonThenRare(s, common, rare)
-	s.Drain(seen, reportPolicy(t, Policy{Together: true}), reportNow)
+	s.Drain(stats, reportPolicy(t, Policy{Together: true}), reportNow)
 
-	got := seen.issuers[""] // with Together, all tokens count for the issuer ""
+	got := stats.issuers[""] // with Together, all tokens count for the issuer ""
 	for _, name := range []string{"scope", "tenant_id", "a"} {
 		if !got.mayHaveClaim(name) {
-			t.Errorf("the claim %q is unknown after Drain, want it seen: %s", name, seen.Report())
+			t.Errorf("the claim %q is unknown after Drain, want it seen: %s", name, stats.Report())
 		}
 	}
 	if got.Actors == nil {
@@ -224,18 +224,18 @@ func TestSamplerCatchesARareKindOfToken(t *testing.T) {
 
 // A Sampler keeps a copy of a token, so the caller may reuse its Claims before the next Drain.
 func TestSamplerKeepsACopyOfTheClaims(t *testing.T) {
-	s, seen := new(Sampler), NewTokenStats()
+	s, stats := new(Sampler), NewTokenStats()
 	c := claimsf(t, `{"tid":1,"a":2}`)
 	s.Offer(c)
 	// A sorts before a, so it could displace a if the sampler shared the caller's list of claims.
 	if err := c.Set("A", Int(1)); err != nil {
 		t.Fatalf("Set: %v", err)
 	}
-	s.Drain(seen, reportPolicy(t, Policy{Together: true}), reportNow)
+	s.Drain(stats, reportPolicy(t, Policy{Together: true}), reportNow)
 
-	got := seen.issuers[""] // with Together, all tokens count for the issuer ""
+	got := stats.issuers[""] // with Together, all tokens count for the issuer ""
 	if !got.mayHaveClaim("a") {
-		t.Errorf("the claim a is unknown after Drain, want it seen: %s", seen.Report())
+		t.Errorf("the claim a is unknown after Drain, want it seen: %s", stats.Report())
 	}
 	if got.mayHaveClaim("A") {
 		t.Error("the claim A is seen after Drain, want it unknown because it was set after Offer")
@@ -305,10 +305,10 @@ func TestLackingReportsOnlyASubWithoutAReadableID(t *testing.T) {
 	t.Parallel()
 	p := reportPolicy(t, Policy{Together: true})
 	for sub, id := range userIDsInSub {
-		seen := NewTokenStats()
-		seen.Add(p, claimsf(t, `{"sub":%s}`, sub), 0, reportNow)
+		stats := NewTokenStats()
+		stats.Add(p, claimsf(t, `{"sub":%s}`, sub), 0, reportNow)
 		place, _ := p.Find(Who{User: String("5")}) // need not be this token's user, because TokenStats keeps no values
-		if _, lacking := seen.Lacking(p, place); lacking == id.isID() {
+		if _, lacking := stats.Lacking(p, place); lacking == id.isID() {
 			t.Errorf("sub %s: Lacking = %v, want %v", sub, lacking, !id.isID())
 		}
 	}

@@ -11,10 +11,10 @@ import (
 // application. So a logout fails only for a refresh token that this process has seen of the very user who logs out.
 
 const (
-	// maxSeenTokens limits each list of [recentTokens]. A further token replaces the oldest.
-	maxSeenTokens = 512
-	// issueSlack is how many milliseconds may lie between a login or renewal and the iat of a token that it yields.
-	issueSlack = int64(5 * time.Second / time.Millisecond)
+	// maxRecentTokens limits each list of [recentTokens]. A further token replaces the oldest.
+	maxRecentTokens = 512
+	// issueTolerance is how many milliseconds may lie between a login or renewal and the iat of a token that it yields.
+	issueTolerance = int64(5 * time.Second / time.Millisecond)
 )
 
 // recentTokens has the latest tokens of an issuer, oldest first. It is neither stored nor sent.
@@ -103,7 +103,7 @@ func (l *recentTokens) add(s *Settings, c *Claims, use Use, kind map[string]idFo
 
 // appendRecent appends v to a list of [recentTokens].
 func appendRecent[T any](list []T, v T) []T {
-	if len(list) == maxSeenTokens {
+	if len(list) == maxRecentTokens {
 		list = slices.Delete(list, 0, 1)
 	}
 	return append(list, v)
@@ -121,6 +121,6 @@ func (l *recentTokens) hasRefresh(s *Settings, k *tokenKind, user uint64, c *Cla
 		}
 		client := s.tokenIDs(c).client
 		return (client == r.client || r.client == 0) && s.lifetimeLeft(c, s.issuedAt(c)) < r.lifetime &&
-			(!c.hasIAT || r.issued-issueSlack <= c.iat && c.iat <= r.used+issueSlack)
+			(!c.hasIAT || r.issued-issueTolerance <= c.iat && c.iat <= r.used+issueTolerance)
 	})
 }

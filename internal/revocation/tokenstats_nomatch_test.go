@@ -58,16 +58,16 @@ func TestLogoutByIDNotesWhenItMatchesNoToken(t *testing.T) {
 		{"no", `"sub":"access","no":1e30`, map[string]string{"1e+30": "", "5": number}, ""},
 	} {
 		p := reportPolicy(t, Policy{Together: true, Default: Settings{UserClaim: c.userClaim}})
-		seen := NewTokenStats()
+		stats := NewTokenStats()
 		for token := range strings.FieldsSeq(c.tokens) {
-			seen.Add(p, claimsf(t, "{%s}", token), 0, reportNow)
+			stats.Add(p, claimsf(t, "{%s}", token), 0, reportNow)
 		}
 
 		for id, want := range c.ids {
 			place, _ := p.Find(Who{User: String(id)})
-			note, ok := seen.Lacking(p, place)
+			note, ok := stats.Lacking(p, place)
 			if !ok {
-				note, _ = seen.Misprinted(p, place.Match)
+				note, _ = stats.Misprinted(p, place.Match)
 			}
 			if note.Kind != want || want != "" && !strings.Contains(note.Message, c.says) {
 				t.Errorf("tokens %s, id %s: Lacking or Misprinted = %v, want the kind %q with %q",

@@ -13,12 +13,12 @@ func (s *TokenStats) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	var room [maxSeenIssuers]*seenTokens // on the stack, because every write calls Unmatched
-	seen := room[:0]
+	var room [maxStatsIssuers]*issuerStats // on the stack, because every write calls Unmatched
+	entries := room[:0]
 	for _, t := range s.entriesFor(p, m) {
-		seen = append(seen, t)
+		entries = append(entries, t)
 	}
-	if len(seen) == 0 {
+	if len(entries) == 0 {
 		return Note{NoteNoTokenSeen, "this node has seen no token yet to compare the ids with" +
 			checkOneIDAdvice}, false
 	}
@@ -27,20 +27,20 @@ func (s *TokenStats) Unmatched(p *Policy, m Match) (_ Note, likely bool) {
 		if knownIndex(c.name) >= placeKID || c.name == "iss" {
 			continue
 		}
-		if slices.ContainsFunc(seen, func(t *seenTokens) bool { return t.mayHaveClaim(c.name) }) {
-			if note, ok := formatMismatch(seen, c); ok {
+		if slices.ContainsFunc(entries, func(t *issuerStats) bool { return t.mayHaveClaim(c.name) }) {
+			if note, ok := formatMismatch(entries, c); ok {
 				return note, true
 			}
 			continue
 		}
 		return Note{NoteClaimNotSeen, "no token that this node has seen has the claim " + c.name +
-			", so this may match nothing. The tokens have " + claimNameList(seen)}, true
+			", so this may match nothing. The tokens have " + claimNameList(entries)}, true
 	}
 
 	if note, ok := s.actorMismatch(p, m); ok {
 		return note, true
 	}
-	return lengthMismatch(seen, m), false
+	return lengthMismatch(entries, m), false
 }
 
 // checkOneIDAdvice ends the notes for somebody who imports a list of revocations. It says how to verify that the ids in
@@ -55,9 +55,9 @@ var idClaimWords = map[string]string{
 
 // formatMismatch returns a warning if the value of c has another format than in all tokens seen, for example an e-mail
 // address in place of a number.
-func formatMismatch(seen []*seenTokens, c claim) (Note, bool) {
+func formatMismatch(entries []*issuerStats, c claim) (Note, bool) {
 	var formats idFormat
-	for _, t := range seen {
+	for _, t := range entries {
 		formats |= t.Forms[c.name]
 	}
 	f := idFormatOf(c.value)
@@ -76,14 +76,14 @@ func formatMismatch(seen []*seenTokens, c claim) (Note, bool) {
 // lengthMismatch returns a note if an id in m has a length that no such id in a token had, as when an export has
 // wrapped or shortened it. It skips a claim that has had short ids: these are names that people chose, and may have any
 // length.
-func lengthMismatch(seen []*seenTokens, m Match) Note {
+func lengthMismatch(entries []*issuerStats, m Match) Note {
 	const shortLengths = 1<<minRandomIDBytes - 1
 	for _, c := range m.claims {
 		if idClaimWords[c.name] == "" {
 			continue
 		}
 		var lengths uint64
-		for _, t := range seen {
+		for _, t := range entries {
 			lengths |= t.Lengths[knownIndex(c.name)]
 		}
 		if lengths != 0 && lengths&shortLengths == 0 && lengthBit(c.value)&^lengths != 0 {
@@ -107,7 +107,7 @@ func lengthBit(v Value) uint64 {
 // then miss the tokens in which that user or client acts for others. The caller holds s.mu.
 func (s *TokenStats) actorMismatch(p *Policy, m Match) (Note, bool) {
 	for _, c := range m.claims {
-		var actors []*seenTokens
+		var actors []*issuerStats
 		found := false
 		for issuer, t := range s.entriesFor(p, m) {
 			if settings := p.settings(issuer); t.Actors != nil && settings.isUserOrClientAlias(c.name) {
@@ -137,10 +137,10 @@ func (s *Settings) isUserOrClientAlias(name string) bool {
 		(name == s.UserClaim || name == s.ClientClaim || name == "name" || slices.Contains(otherUserClaims, name))
 }
 
-// claimNameList lists up to 12 claim names in seen for a message, without iss, exp, iat and nbf.
-func claimNameList(seen []*seenTokens) string {
+// claimNameList lists up to 12 claim names in entries for a message, without iss, exp, iat and nbf.
+func claimNameList(entries []*issuerStats) string {
 	var have []string
-	for _, t := range seen {
+	for _, t := range entries {
 		for _, name := range slices.Concat(t.Names, t.otherNames) {
 			if name != "iss" && !slices.Contains(timeClaims, name) && !slices.Contains(have, name) {
 				have = append(have, name)

@@ -87,10 +87,10 @@ func (s *TokenStats) SureMiss(p *Policy, r *Request, now int64) (why string) {
 }
 
 // sureMiss is [TokenStats.SureMiss] for the issuer with these settings.
-func (t *seenTokens) sureMiss(p *Policy, settings *Settings, r *Request, now int64) string {
+func (t *issuerStats) sureMiss(p *Policy, settings *Settings, r *Request, now int64) string {
 	reaches := func(k tokenKind) bool {
 		return slices.ContainsFunc(append([]Match{r.Match}, r.Also...), func(m Match) bool {
-			return k.lackedClaim(p, settings, m, r) == ""
+			return k.lackedClaim(p, m, r) == ""
 		})
 	}
 	user := hashID(userIn(r.Match, settings))
@@ -108,7 +108,7 @@ func (t *seenTokens) sureMiss(p *Policy, settings *Settings, r *Request, now int
 				"newest tokens may stay valid: " + fastClockAdvice
 		case narrowed || reaches(k):
 		case k.Refresh && t.recent.hasRefresh(settings, &k, user, nil, now):
-			return "the refresh tokens lack " + k.lackedClaim(p, settings, r.Match, r) + ", so they stay valid: " +
+			return "the refresh tokens lack " + k.lackedClaim(p, r.Match, r) + ", so they stay valid: " +
 				"add that claim to them. If you end them yourself, revoke the user instead of logging them out"
 		}
 	}
@@ -133,7 +133,7 @@ func isRowIDClaim(name string) bool { return name == "id" || name == "_id" }
 func (k *tokenKind) mayBeLinks() bool { return isRowIDClaim(k.User) || k.User == "email" }
 
 // hasKindWithSub reports whether some people's tokens have sub itself.
-func (t *seenTokens) hasKindWithSub() bool {
+func (t *issuerStats) hasKindWithSub() bool {
 	return slices.ContainsFunc(t.Kinds, func(k tokenKind) bool { return k.User == "sub" && k.hasIDClaim("sub") })
 }
 
@@ -143,7 +143,7 @@ func (t *seenTokens) hasKindWithSub() bool {
 func (s *TokenStats) RefreshSurvives(p *Policy, c *Claims, sure bool, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	name, _ := p.seenKey(c.Issuer())
+	name, _ := p.statsKey(c.Issuer())
 	t := s.issuers[name]
 	settings := p.settings(c.Issuer())
 	if t == nil || settings.isServiceToken(c) {

@@ -121,7 +121,7 @@ func (s *TokenStats) belowOutlook(p *Policy, m Match, claim string) Outlook {
 		if slices.Contains(t.integerClaims, claim) {
 			why = ""
 		} else if t.integerClaims != nil {
-			why = "some or all tokens that this node has seen do not. They have " + claimNameList([]*seenTokens{t})
+			why = "some or all tokens that this node has seen do not. They have " + claimNameList([]*issuerStats{t})
 			break
 		}
 	}
@@ -134,7 +134,7 @@ func (s *TokenStats) belowOutlook(p *Policy, m Match, claim string) Outlook {
 }
 
 // recordTimes records whether a token has iat and, if not, its remaining lifetime. The caller holds s.mu.
-func (s *TokenStats) recordTimes(t *seenTokens, p *Policy, c *Claims, now int64) {
+func (s *TokenStats) recordTimes(t *issuerStats, p *Policy, c *Claims, now int64) {
 	settings := p.settings(c.Issuer())
 	if settings.endsBeforeExp(c) {
 		s.recordCutShort(t, settings, settings.retention(c, settings.issuedAt(c)), now)
@@ -145,7 +145,7 @@ func (s *TokenStats) recordTimes(t *seenTokens, p *Policy, c *Claims, now int64)
 		return // a service's long-lived API key says nothing about a person's next login
 	}
 
-	left := time.Duration(min(settings.lastActive(c)-now, p.seenLifetimeCap().Milliseconds())) * time.Millisecond
+	left := time.Duration(min(settings.lastActive(c)-now, p.statsLifetimeCap().Milliseconds())) * time.Millisecond
 	s.setFlag(&t.Dated, c.hasIAT)
 	if c.hasIAT || left <= 0 {
 		return
@@ -162,12 +162,12 @@ func (s *TokenStats) recordTimes(t *seenTokens, p *Policy, c *Claims, now int64)
 	}
 }
 
-// seenLifetimeCap returns the longest lifetime that a [TokenStats] records. Longer ones are capped to it.
-func (p *Policy) seenLifetimeCap() time.Duration { return max(p.Ceiling, MaxCeiling) }
+// statsLifetimeCap returns the longest lifetime that a [TokenStats] records. Longer ones are capped to it.
+func (p *Policy) statsLifetimeCap() time.Duration { return max(p.Ceiling, MaxCeiling) }
 
 // narrowIntegerClaims removes from t.integerClaims the claims for which isInteger is false. isInteger describes a
 // further token, or all tokens of a report.
-func (t *seenTokens) narrowIntegerClaims(isInteger func(claim string) bool) {
+func (t *issuerStats) narrowIntegerClaims(isInteger func(claim string) bool) {
 	if t.integerClaims == nil {
 		t.integerClaims = append([]string{}, slices.Concat(t.Names, t.otherNames)...)
 	}

@@ -102,12 +102,12 @@ func (s *Sampler) store(c *Claims) {
 	s.numOthers += len(c.others)
 }
 
-// Drain adds the tokens that s holds to seen, and forgets them. now is in Unix milliseconds.
-func (s *Sampler) Drain(seen *TokenStats, p *Policy, now int64) {
+// Drain adds the tokens that s holds to stats, and forgets them. now is in Unix milliseconds.
+func (s *Sampler) Drain(stats *TokenStats, p *Policy, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.numTokens {
-		seen.Add(p, s.tokens[i].Copy(), 0, now) // Copy detaches the actors from the caller's claims
+		stats.Add(p, s.tokens[i].Copy(), 0, now) // Copy detaches the actors from the caller's claims
 	}
 
 	clear(s.tokens[:s.numTokens])

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// A [TokenStats] tracks at most maxSeenIssuers issuers, and maxSeenNames claim names in each list of an issuer. It
+// A [TokenStats] tracks at most maxStatsIssuers issuers, and maxStatsNames claim names in each list of an issuer. It
 // ignores further ones.
 const (
-	maxSeenIssuers = 32
-	maxSeenNames   = 64
+	maxStatsIssuers = 32
+	maxStatsNames   = 64
 )
 
 // TokenStats collects statistics of verified tokens: for each issuer of the policy the names of their claims, the
@@ -21,7 +21,7 @@ const (
 // by a claim that no token has would succeed without any effect.
 //
 // A write that may miss its tokens, or may reject the next login, gets a [Note]. TokenStats is only a sample, so it
-// takes more to fail a logout: see seen_sure.go, [TokenStats.Lacking], [TokenStats.Misprinted] and [Outlook].
+// takes more to fail a logout: see tokenstats_sure.go, [TokenStats.Lacking], [TokenStats.Misprinted] and [Outlook].
 //
 // Methods may be called concurrently.
 type TokenStats struct {
@@ -30,14 +30,14 @@ type TokenStats struct {
 	OnCutShort func(warning string)
 
 	mu         sync.Mutex
-	issuers    map[string]*seenTokens // by [Policy.seenKey]
-	needsSave  bool                   // there is something new to save since the last Marshal
-	hasNewKind bool                   // an issuer has gained a further [tokenKind] since the last Marshal
+	issuers    map[string]*issuerStats // by [Policy.statsKey]
+	needsSave  bool                    // there is something new to save since the last Marshal
+	hasNewKind bool                    // an issuer has gained a further [tokenKind] since the last Marshal
 }
 
-// seenTokens describes the tokens of one issuer. Its exported fields are stored and sent as JSON, so their names must
+// issuerStats describes the tokens of one issuer. Its exported fields are stored and sent as JSON, so their names must
 // not change.
-type seenTokens struct {
+type issuerStats struct {
 	Names           []string            // the claims seen that this package knows, such as sub or user_id; sorted
 	Forms           map[string]idFormat // by claim: the id formats of users, sessions, clients, tenants and tokens
 	otherNames      []string            // all other claims, sorted; not saved, because anybody can invent such names
@@ -45,7 +45,7 @@ type seenTokens struct {
 	Dated           bool                // some tokens have iat
 	Floats          bool                // some claim was a string holding a float that may have lost digits
 	Undated         time.Duration       // the longest remaining lifetime of a token without iat; 0 if there was none
-	Actors          *seenTokens         // Names and Forms of the parties in the act claim; nil if there were none
+	Actors          *issuerStats        // Names and Forms of the parties in the act claim; nil if there were none
 
 	Rounded   bool // some user ids are floats of at least 2^53, which may have lost digits
 	Unrounded bool // some user ids are not such floats
@@ -60,8 +60,8 @@ type seenTokens struct {
 
 	recent recentTokens
 
-	Roles        [len(rolePlaces)]seenRole // the claims that name the user, session, client and tenant
-	UndatedUntil int64                     // by this time the tokens without iat have expired, in Unix milliseconds
+	Roles        [len(rolePlaces)]roleStats // the claims that name the user, session, client and tenant
+	UndatedUntil int64                      // by this time the tokens without iat have expired, in Unix milliseconds
 
 	// CutAge is the age at which a lifetime setting ends some tokens before their exp, and CutSeen is the Unix time at
 	// which such a token was seen. Both are in milliseconds.
@@ -73,7 +73,7 @@ type seenTokens struct {
 }
 
 // NewTokenStats returns an empty TokenStats.
-func NewTokenStats() *TokenStats { return &TokenStats{issuers: map[string]*seenTokens{}} }
+func NewTokenStats() *TokenStats { return &TokenStats{issuers: map[string]*issuerStats{}} }
 
 // Use is a set of facts on how a token was presented. It is empty for a check.
 type Use uint8
@@ -103,7 +103,7 @@ func (s *TokenStats) Add(p *Policy, c *Claims, use Use, now int64) {
 	for _, a := range c.actors() {
 		if t := s.addClaims(p, a.withRoleClaims(p.settings(a.Issuer()))); t != nil {
 			if t.Actors == nil {
-				t.Actors = &seenTokens{}
+				t.Actors = &issuerStats{}
 			}
 			s.recordNamesAndFormats(t.Actors, a)
 		}
@@ -111,9 +111,9 @@ func (s *TokenStats) Add(p *Policy, c *Claims, use Use, now int64) {
 }
 
 // addClaims records the claims of c under its issuer and returns that entry. It returns nil if the issuer is not
-// configured, or would exceed maxSeenIssuers. The caller holds s.mu.
-func (s *TokenStats) addClaims(p *Policy, c *Claims) *seenTokens {
-	name, ok := p.seenKey(c.Issuer())
+// configured, or would exceed maxStatsIssuers. The caller holds s.mu.
+func (s *TokenStats) addClaims(p *Policy, c *Claims) *issuerStats {
+	name, ok := p.statsKey(c.Issuer())
 	if !ok {
 		return nil
 	}
@@ -127,10 +127,10 @@ func (s *TokenStats) addClaims(p *Policy, c *Claims) *seenTokens {
 }
 
 // ensureEntry returns the entry with this key, and creates it if necessary. It returns nil if a new one would exceed
-// maxSeenIssuers. The caller holds s.mu.
-func (s *TokenStats) ensureEntry(name string) *seenTokens {
-	if s.issuers[name] == nil && len(s.issuers) < maxSeenIssuers {
-		s.issuers[strings.Clone(name)] = &seenTokens{}
+// maxStatsIssuers. The caller holds s.mu.
+func (s *TokenStats) ensureEntry(name string) *issuerStats {
+	if s.issuers[name] == nil && len(s.issuers) < maxStatsIssuers {
+		s.issuers[strings.Clone(name)] = &issuerStats{}
 		s.needsSave = true
 	}
 	return s.issuers[name]
@@ -151,7 +151,7 @@ func addBits[T idFormat | uint64](s *TokenStats, set *T, bits T) {
 }
 
 // recordNamesAndFormats adds the names of c's claims, and the formats of its ids, to t. The caller holds s.mu.
-func (s *TokenStats) recordNamesAndFormats(t *seenTokens, c *Claims) {
+func (s *TokenStats) recordNamesAndFormats(t *issuerStats, c *Claims) {
 	t.otherNamesValid = true
 
 	for i := range c.known[:placeKID] {
@@ -174,7 +174,7 @@ func (s *TokenStats) recordNamesAndFormats(t *seenTokens, c *Claims) {
 }
 
 // addFormat records that the claim name has had an id of the format f. The caller holds s.mu.
-func (s *TokenStats) addFormat(t *seenTokens, name string, f idFormat) {
+func (s *TokenStats) addFormat(t *issuerStats, name string, f idFormat) {
 	if t.Forms[name]|f == t.Forms[name] {
 		return
 	}
@@ -187,22 +187,22 @@ func (s *TokenStats) addFormat(t *seenTokens, name string, f idFormat) {
 
 // addName records the name of a claim in t.Names if this package knows it, and otherwise in t.otherNames. t.otherNames
 // is not saved, so only a new name in t.Names marks s as changed. The caller holds s.mu.
-func (s *TokenStats) addName(t *seenTokens, name string) {
+func (s *TokenStats) addName(t *issuerStats, name string) {
 	_, rank := fallbackFor(name)
 	known := rank != 0 || knownIndex(name) >= 0
 	list := &t.otherNames
 	if known {
 		list = &t.Names
 	}
-	if i, found := slices.BinarySearch(*list, name); !found && len(*list) < maxSeenNames {
+	if i, found := slices.BinarySearch(*list, name); !found && len(*list) < maxStatsNames {
 		*list = slices.Insert(*list, i, strings.Clone(name))
 		s.needsSave = s.needsSave || known
 	}
 }
 
-// seenKey returns the key of an issuer in TokenStats.issuers: its name or pattern in the policy, or "" if p.Together is
-// set. ok is false if the issuer is not configured.
-func (p *Policy) seenKey(issuer string) (name string, ok bool) {
+// statsKey returns the key of an issuer in TokenStats.issuers: its name or pattern in the policy, or "" if p.Together
+// is set. ok is false if the issuer is not configured.
+func (p *Policy) statsKey(issuer string) (name string, ok bool) {
 	if p.Together {
 		return "", true
 	}
@@ -211,12 +211,12 @@ func (p *Policy) seenKey(issuer string) (name string, ok bool) {
 
 // entriesFor iterates over the entry of the issuer that m names, or over those of all configured issuers if m has no
 // iss. It skips entries that are left over from another policy. The caller holds s.mu.
-func (s *TokenStats) entriesFor(p *Policy, m Match) iter.Seq2[string, *seenTokens] {
-	return func(yield func(string, *seenTokens) bool) {
+func (s *TokenStats) entriesFor(p *Policy, m Match) iter.Seq2[string, *issuerStats] {
+	return func(yield func(string, *issuerStats) bool) {
 		iss, named := m.Get("iss")
-		wanted, known := p.seenKey(iss.s)
+		wanted, known := p.statsKey(iss.s)
 		for name, t := range s.issuers {
-			entry, ok := p.seenKey(name)
+			entry, ok := p.statsKey(name)
 			if ok && entry == name && (!named || known && name == wanted) && !yield(name, t) {
 				return
 			}
@@ -226,14 +226,14 @@ func (s *TokenStats) entriesFor(p *Policy, m Match) iter.Seq2[string, *seenToken
 
 // mayHaveClaim reports whether any token had the claim, or one that stands in for it, as user_id does for sub. If that
 // is unknown, because t.otherNames was lost in a restart or is full, it returns true.
-func (t *seenTokens) mayHaveClaim(name string) bool {
+func (t *issuerStats) mayHaveClaim(name string) bool {
 	place := knownIndex(name)
 	if _, rank := fallbackFor(name); place < 0 && rank == 0 {
-		return !t.otherNamesValid || len(t.otherNames) == maxSeenNames || slices.Contains(t.otherNames, name)
+		return !t.otherNamesValid || len(t.otherNames) == maxStatsNames || slices.Contains(t.otherNames, name)
 	}
-	return slices.ContainsFunc(t.Names, func(seen string) bool {
-		to, rank := fallbackFor(seen)
-		return seen == name || rank != 0 && to == place
+	return slices.ContainsFunc(t.Names, func(stats string) bool {
+		to, rank := fallbackFor(stats)
+		return stats == name || rank != 0 && to == place
 	})
 }
 
@@ -255,7 +255,7 @@ func (s *TokenStats) Marshal() (b []byte, changed bool) {
 // [TokenStats] contributes: its warnings, and its refusals of logouts that seem to miss their tokens or to reject the
 // next login.
 func (s *TokenStats) Unmarshal(b []byte) {
-	var issuers map[string]*seenTokens
+	var issuers map[string]*issuerStats
 	if json.Unmarshal(b, &issuers) != nil {
 		return
 	}

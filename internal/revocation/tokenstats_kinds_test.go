@@ -15,14 +15,14 @@ type twoKindsCase struct {
 	want   string // a part of the expected warning; empty: no warning
 }
 
-// seeBoth returns a TokenStats that has seen the two tokens of c at t0. Unless c says otherwise, they expire an hour
-// later.
-func (c twoKindsCase) seeBoth(t *testing.T, p *Policy) *TokenStats {
+// statsOfBoth returns a TokenStats that has seen the two tokens of c at t0. Unless c says otherwise, they expire an
+// hour later.
+func (c twoKindsCase) statsOfBoth(t *testing.T, p *Policy) *TokenStats {
 	t.Helper()
-	seen := NewTokenStats()
-	seen.Add(p, claims(t, datedPayload(`"sub":"7"`+c.first)), 0, t0)
-	seen.Add(p, claims(t, datedPayload(c.second)), 0, t0)
-	return seen
+	stats := NewTokenStats()
+	stats.Add(p, claims(t, datedPayload(`"sub":"7"`+c.first)), 0, t0)
+	stats.Add(p, claims(t, datedPayload(c.second)), 0, t0)
+	return stats
 }
 
 // twoKindsCases returns the cases by name. In them, the claim tid stands in for tenant_id, and uid for sub.
@@ -74,16 +74,16 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	for name, c := range twoKindsCases() {
 		t.Run(name, func(t *testing.T) {
-			seen, peer, restarted := c.seeBoth(t, p), NewTokenStats(), NewTokenStats()
-			peer.Merge(p, seen.Report(), t0)
-			stored, _ := seen.Marshal()
+			stats, peer, restarted := c.statsOfBoth(t, p), NewTokenStats(), NewTokenStats()
+			peer.Merge(p, stats.Report(), t0)
+			stored, _ := stats.Marshal()
 			restarted.Unmarshal(stored)
 
 			if c.match == "" {
 				c.match = "sub=7"
 			}
 			r := &Request{Match: match(t, c.match), Within: match(t, c.within)}
-			for node, s := range map[string]*TokenStats{"original": seen, "peer": peer, "restarted": restarted} {
+			for node, s := range map[string]*TokenStats{"original": stats, "peer": peer, "restarted": restarted} {
 				notes := s.Survivors(p, r, ClassIssuedBefore, t0)
 				if (len(notes) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(notes), c.want) {
 					t.Errorf("%s node: Survivors = %v, want %q", node, notes, c.want)
@@ -102,12 +102,12 @@ func TestSurvivorsWarnsOfTokenKindsThatALogoutMisses(t *testing.T) {
 func TestNewTokenKindIsUrgentUntilSaved(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	for name, c := range twoKindsCases() {
-		seen := c.seeBoth(t, p)
-		if logoutWarns := c.want != ""; logoutWarns && !seen.Urgent() {
+		stats := c.statsOfBoth(t, p)
+		if logoutWarns := c.want != ""; logoutWarns && !stats.Urgent() {
 			t.Errorf("%s: Urgent() = false after a second kind, want true", name)
 		}
-		seen.Marshal()
-		if seen.Urgent() {
+		stats.Marshal()
+		if stats.Urgent() {
 			t.Errorf("%s: Urgent() = true after Marshal, want false", name)
 		}
 	}
@@ -118,13 +118,13 @@ func TestNewTokenKindIsUrgentUntilSaved(t *testing.T) {
 func TestOwnReportComingBackChangesNothing(t *testing.T) {
 	p := validPolicy(t, Policy{Together: true})
 	for name, c := range twoKindsCases() {
-		seen, peer := c.seeBoth(t, p), NewTokenStats()
-		peer.Merge(p, seen.Report(), t0)
+		stats, peer := c.statsOfBoth(t, p), NewTokenStats()
+		peer.Merge(p, stats.Report(), t0)
 
-		before := seen.Version()
-		seen.Merge(p, peer.Report(), t0)
-		if seen.Version() != before {
-			t.Errorf("%s: Version() after its own report came back = %d, want %d", name, seen.Version(), before)
+		before := stats.Version()
+		stats.Merge(p, peer.Report(), t0)
+		if stats.Version() != before {
+			t.Errorf("%s: Version() after its own report came back = %d, want %d", name, stats.Version(), before)
 		}
 	}
 }
@@ -133,10 +133,10 @@ func TestOwnReportComingBackChangesNothing(t *testing.T) {
 // that it covers.
 func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": {}, "b": {}}}).Policy()
-	seen := NewTokenStats()
+	stats := NewTokenStats()
 	// The users of the issuer a are numbers, and those of b are names.
 	for _, token := range []string{`"a","sub":"7"`, `"a","sub":"8"`, `"b","sub":"ann"`, `"b","sub":"bob"`} {
-		seen.Add(p, claims(t, datedPayload(`"iss":`+token)), 0, t0)
+		stats.Add(p, claims(t, datedPayload(`"iss":`+token)), 0, t0)
 	}
 
 	for m, warns := range map[string]bool{
@@ -145,7 +145,7 @@ func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 		"iss=b,sub=7": true,  // a number, but for b only
 		"sub=a@b":     true,  // an e-mail address fits neither
 	} {
-		if notes := seen.Survivors(p, &Request{Match: match(t, m)}, ClassIssuedBefore, t0); (notes != nil) != warns {
+		if notes := stats.Survivors(p, &Request{Match: match(t, m)}, ClassIssuedBefore, t0); (notes != nil) != warns {
 			t.Errorf("Survivors(%s) = %v, want a note: %v", m, notes, warns)
 		}
 	}
@@ -156,29 +156,29 @@ func TestSurvivorsIgnoresIDFormatsOfOtherIssuers(t *testing.T) {
 func TestSurvivorsWarnsOfIDFormatsWithinAUserPool(t *testing.T) {
 	pool := Settings{UserPool: "shop"}
 	p := newTable(t, Policy{Issuers: map[string]Settings{"a": pool, "b": pool}}).Policy()
-	seen := NewTokenStats()
-	seen.Add(p, claims(t, datedPayload(`"iss":"a","sub":"7"`)), 0, t0)
-	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"ann"`)), 0, t0)
-	seen.Add(p, claims(t, datedPayload(`"iss":"b","sub":"bob"`)), 0, t0)
-	if seen.Survivors(p, &Request{Match: match(t, "iss=a,sub=7")}, ClassIssuedBefore, t0) == nil {
+	stats := NewTokenStats()
+	stats.Add(p, claims(t, datedPayload(`"iss":"a","sub":"7"`)), 0, t0)
+	stats.Add(p, claims(t, datedPayload(`"iss":"b","sub":"ann"`)), 0, t0)
+	stats.Add(p, claims(t, datedPayload(`"iss":"b","sub":"bob"`)), 0, t0)
+	if stats.Survivors(p, &Request{Match: match(t, "iss=a,sub=7")}, ClassIssuedBefore, t0) == nil {
 		t.Error("Survivors(iss=a,sub=7) = nil, want a note")
 	}
 }
 
-// TokenStats keeps at most maxSeenKinds kinds of tokens for an issuer, however many it is shown.
-func TestSeenLimitsTheTokenKindsOfAnIssuer(t *testing.T) {
+// TokenStats keeps at most maxTokenKinds kinds of tokens for an issuer, however many it is shown.
+func TestTokenStatsLimitTheKindsOfAnIssuer(t *testing.T) {
 	p := newTable(t, Policy{Together: true}).Policy()
-	seen := NewTokenStats()
+	stats := NewTokenStats()
 	// Each claim that can stand in for sub yields four kinds: three formats of the id, and one with a session. Later
 	// tokens expire later, so that they replace earlier kinds.
 	for i, name := range fallbacks[placeUser].early {
 		for _, id := range []string{`7`, `"ann"`, `"a@b"`, `7,"sid":"s"`} {
 			payload := datedPayload(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, defaultExp+int64(i)*1000))
-			seen.Add(p, claims(t, payload), 0, t0)
+			stats.Add(p, claims(t, payload), 0, t0)
 		}
 	}
 	// With Together, all tokens count for the issuer "".
-	if n := len(seen.issuers[""].Kinds); n != maxSeenKinds {
-		t.Errorf("TokenStats has %d kinds, want %d", n, maxSeenKinds)
+	if n := len(stats.issuers[""].Kinds); n != maxTokenKinds {
+		t.Errorf("TokenStats has %d kinds, want %d", n, maxTokenKinds)
 	}
 }

@@ -15,8 +15,8 @@ import (
 // format, or refresh tokens with fewer claims. So TokenStats also lists the kinds of people's tokens that are in use.
 
 const (
-	// maxSeenKinds limits the kinds of one issuer. A further kind replaces the one that expires first.
-	maxSeenKinds = 32
+	// maxTokenKinds limits the kinds of one issuer. A further kind replaces the one that expires first.
+	maxTokenKinds = 32
 	// fastClockEvidenceTTL is for how many milliseconds a token that was issued in the future counts as evidence that
 	// its issuer's clock is fast.
 	fastClockEvidenceTTL = int64(10 * time.Minute / time.Millisecond)
@@ -77,7 +77,7 @@ func (s *Settings) isServiceToken(c *Claims) bool {
 
 // recordKind records the [tokenKind] of c. It skips expired tokens. Unless c is a refresh token, it also skips tokens
 // of services, and checks that gave only ids instead of a token. The caller holds s.mu.
-func (s *TokenStats) recordKind(t *seenTokens, p *Policy, c *Claims, use Use, now int64) {
+func (s *TokenStats) recordKind(t *issuerStats, p *Policy, c *Claims, use Use, now int64) {
 	refresh := use&AsRefresh != 0 || IsRefresh(c)
 	settings := p.settings(c.Issuer())
 	remaining := settings.lifetimeLeft(c, now)
@@ -137,7 +137,7 @@ func (c *Claims) isGuest() bool {
 // margin to that time, so that s changes less often, and allocates only if s changes. It returns its own copy of
 // ids, or nil if there is no room. The caller holds s.mu.
 func (s *TokenStats) addKind(
-	t *seenTokens, k tokenKind, ids map[string]idFormat, until, margin, now int64,
+	t *issuerStats, k tokenKind, ids map[string]idFormat, until, margin, now int64,
 ) (stored map[string]idFormat) {
 	i := slices.IndexFunc(t.Kinds, func(o tokenKind) bool {
 		return o.User == k.User && o.Refresh == k.Refresh && o.Ahead == k.Ahead &&
@@ -145,7 +145,7 @@ func (s *TokenStats) addKind(
 	})
 
 	// A new kind goes to index 0: into a new element, or if the list is full, in place of the one that expires first.
-	if i < 0 && len(t.Kinds) < maxSeenKinds {
+	if i < 0 && len(t.Kinds) < maxTokenKinds {
 		t.Kinds = slices.Insert(t.Kinds, 0, tokenKind{})
 		s.hasNewKind = s.hasNewKind || len(t.Kinds) > 1
 	}
@@ -180,8 +180,8 @@ func (s *TokenStats) Urgent() bool {
 
 // mergeKinds adds the token kinds of another process's report to t. It skips those that are malformed, expired, or
 // valid for implausibly long. The caller holds s.mu.
-func (s *TokenStats) mergeKinds(t *seenTokens, r *issuerReport, settings *Settings, now int64) {
-	for _, k := range r.Kinds[:min(len(r.Kinds), maxSeenKinds)] {
+func (s *TokenStats) mergeKinds(t *issuerStats, r *issuerReport, settings *Settings, now int64) {
+	for _, k := range r.Kinds[:min(len(r.Kinds), maxTokenKinds)] {
 		if k.Lead != 0 { // the sender's clock may be the wrong one
 			k.Lead += r.Now - now
 			if k.Lead <= settings.newestIssue(0) {
@@ -189,7 +189,8 @@ func (s *TokenStats) mergeKinds(t *seenTokens, r *issuerReport, settings *Settin
 			}
 		}
 		maps.DeleteFunc(k.IDs, func(name string, f idFormat) bool { return !isPrintableName(name) || f > formatText })
-		if isPrintableName(k.User) && len(k.IDs) <= maxSeenNames && k.Until > now && k.Until < now+2*maxFiniteLifetime {
+		if isPrintableName(k.User) && len(k.IDs) <= maxStatsNames &&
+			k.Until > now && k.Until < now+2*maxFiniteLifetime {
 			s.addKind(t, k, k.IDs, k.Until, 0, now)
 		}
 	}
@@ -285,7 +286,7 @@ func (p *Policy) namesUser(m Match, name string) bool {
 // lackedClaim returns a claim that m, one of the matches of r, needs and tokens of kind k lack, or "". Only the user's
 // claim counts, and those to which the credential is limited. The writer chose any other, and does not mean tokens
 // without it.
-func (k *tokenKind) lackedClaim(p *Policy, s *Settings, m Match, r *Request) string {
+func (k *tokenKind) lackedClaim(p *Policy, m Match, r *Request) string {
 	for _, c := range m.claims {
 		_, inScope := r.Within.Get(c.name)
 		if !k.hasIDClaim(c.name) && (p.namesUser(m, c.name) || inScope && p.roleOfClaim(m, c.name) > 0) {
@@ -297,9 +298,9 @@ func (k *tokenKind) lackedClaim(p *Policy, s *Settings, m Match, r *Request) str
 
 // whyMissed says why m, one of the matches of r, may miss its user's tokens of kind k, in words that follow "some
 // tokens" in a message. It returns "" if m matches them. s has the settings of their issuer.
-func (t *seenTokens) whyMissed(k *tokenKind, p *Policy, s *Settings, m Match, r *Request) string {
+func (t *issuerStats) whyMissed(k *tokenKind, p *Policy, s *Settings, m Match, r *Request) string {
 	const advice = " (set --user-claim to a claim that all tokens have, or revoke those by the id that they have)"
-	if name := k.lackedClaim(p, s, m, r); p.namesUser(m, name) {
+	if name := k.lackedClaim(p, m, r); p.namesUser(m, name) {
 		return "name no user in " + name + advice
 	} else if name != "" {
 		return "lack " + name + ", to which the credential is limited"

@@ -17,7 +17,7 @@ const cutShortWarningPeriod = int64(24 * time.Hour / time.Millisecond)
 // recordCutShort records that a lifetime setting ends the tokens of t at this age, before their exp, and calls
 // s.OnCutShort. at is when such a token was seen, and both are in milliseconds. To keep warnings rare, it does nothing
 // for half of cutShortWarningPeriod after that. The caller holds s.mu.
-func (s *TokenStats) recordCutShort(t *seenTokens, settings *Settings, age, at int64) {
+func (s *TokenStats) recordCutShort(t *issuerStats, settings *Settings, age, at int64) {
 	if at < t.CutSeen+cutShortWarningPeriod/2 {
 		return
 	}

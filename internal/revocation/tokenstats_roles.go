@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// seenRole records which claims an issuer's tokens use for one role (user, session, client or tenant). The lists are
+// roleStats records which claims an issuer's tokens use for one role (user, session, client or tenant). The lists are
 // sorted, and have only names that this package knows. The fields are stored and sent as JSON.
-type seenRole struct {
+type roleStats struct {
 	Used   []string // the claims from which the role's id was taken
 	Beside []string // other claims for the role that had another value in the same token
 	Named  bool     // some token or actor had a usable id (not "" or an object without an id)
 }
 
-// insertSorted adds a name to a sorted list of a seenRole, unless it is there already. The caller holds s.mu.
+// insertSorted adds a name to a sorted list of a roleStats, unless it is there already. The caller holds s.mu.
 func (s *TokenStats) insertSorted(list *[]string, name string) {
 	if i, found := slices.BinarySearch(*list, name); !found {
 		*list = slices.Insert(*list, i, strings.Clone(name))
@@ -23,7 +23,7 @@ func (s *TokenStats) insertSorted(list *[]string, name string) {
 }
 
 // recordUsableIDs records which of user, session, client and tenant c has a usable id for. The caller holds s.mu.
-func (s *TokenStats) recordUsableIDs(t *seenTokens, c *Claims, settings *Settings) {
+func (s *TokenStats) recordUsableIDs(t *issuerStats, c *Claims, settings *Settings) {
 	for role, place := range rolePlaces {
 		if v := &c.known[place]; !t.Roles[role].Named && !v.isMissingOrEmpty() {
 			s.setFlag(&t.Roles[role].Named, c.idValue(knownClaims[place], settings).kind != KindUnusable)
@@ -32,7 +32,7 @@ func (s *TokenStats) recordUsableIDs(t *seenTokens, c *Claims, settings *Setting
 }
 
 // recordRoles records which claims a token uses for its user, session, client and tenant. The caller holds s.mu.
-func (s *TokenStats) recordRoles(t *seenTokens, c *Claims) {
+func (s *TokenStats) recordRoles(t *issuerStats, c *Claims) {
 	// addIfDifferent records a claim that could name a role, but has another id than the one in use for that role.
 	addIfDifferent := func(name string, v Value) {
 		place, ok := placeOfAliasClaim(name)
@@ -55,9 +55,13 @@ func (s *TokenStats) recordRoles(t *seenTokens, c *Claims) {
 // roleWords are the names of the roles, in the order of rolePlaces.
 var roleWords = [4]string{"user", "session", "client", "tenant"}
 
-// Several returns a warning if m names a user, session, client or tenant, and the tokens have several claims that could
+// Several returns a warning if r names a user, session, client or tenant, and the tokens have several claims that could
 // hold that id, such as sub and uid. It says which claim is matched, and how to match the others.
-func (s *TokenStats) Several(p *Policy, m Match) (Note, bool) {
+//
+// If r was made from a token, its id cannot have been meant for another claim. Such a request gets the warning only if
+// its sub looks like a constant that all users share, such as "login".
+func (s *TokenStats) Several(p *Policy, r *Request) (Note, bool) {
+	m := r.Match
 	if slices.ContainsFunc(m.claims, func(c claim) bool { return isTokenIDClaim(c.name) }) {
 		return Note{}, false
 	}
@@ -83,7 +87,14 @@ func (s *TokenStats) Several(p *Policy, m Match) (Note, bool) {
 		}
 		messages = append(messages, text)
 	}
-	return Note{NoteSeveralClaims, strings.Join(messages, "; ")}, len(messages) > 0
+
+	note, ok := Note{NoteSeveralClaims, strings.Join(messages, "; ")}, len(messages) > 0
+	if r.Token == nil {
+		return note, ok
+	}
+	user, _ := m.Get("sub")
+	note.Message = "sub looks like a constant, so this may hit all users: " + note.Message
+	return note, ok && constantSubjectPattern.MatchString(user.s)
 }
 
 // claimsForRole returns the claims with which m's user, session, client or tenant is compared, and the other claims in
@@ -92,13 +103,13 @@ func (s *TokenStats) claimsForRole(p *Policy, m Match, role int) (matched, other
 	canonical := knownClaims[rolePlaces[role]]
 	for issuer, t := range s.entriesFor(p, m) {
 		configured := p.settings(issuer).roleClaims()[role]
-		seen := &t.Roles[role]
+		stats := &t.Roles[role]
 		if _, named := m.Get(configured); named && configured != canonical && t.mayHaveClaim(configured) {
 			matched = append(matched, configured)
-			others = append(append(others, seen.Used...), seen.Beside...)
-		} else if id, named := m.Get(canonical); named && t.idMayBelongTo(seen.Beside, id) {
-			matched = append(matched, seen.Used...)
-			others = append(others, seen.Beside...)
+			others = append(append(others, stats.Used...), stats.Beside...)
+		} else if id, named := m.Get(canonical); named && t.idMayBelongTo(stats.Beside, id) {
+			matched = append(matched, stats.Used...)
+			others = append(others, stats.Beside...)
 		}
 	}
 
@@ -123,25 +134,12 @@ var (
 
 // idMayBelongTo reports whether a caller who passed id may have meant it as the value of one of the claims in names. A
 // profile claim such as email is ruled out if its values have another format than id.
-func (t *seenTokens) idMayBelongTo(names []string, id Value) bool {
+func (t *issuerStats) idMayBelongTo(names []string, id Value) bool {
 	return slices.ContainsFunc(names, func(name string) bool {
 		fits := func(k tokenKind) bool { return k.hasIDClaim(name) && idFormatOf(id).canOccurIn(k.IDs[name]) }
 		return !profileClaimPattern.MatchString(name) || len(t.Kinds) == 0 || slices.ContainsFunc(t.Kinds, fits) ||
 			constantSubjectPattern.MatchString(id.s)
 	})
-}
-
-// SeveralFor is [TokenStats.Several] for a request. If the request was made from a token, its id cannot have been meant
-// for another claim. Such a request gets the warning only if its sub looks like a constant that all users share, such
-// as "login".
-func (s *TokenStats) SeveralFor(p *Policy, r *Request) (Note, bool) {
-	note, ok := s.Several(p, r.Match)
-	if r.Token == nil {
-		return note, ok
-	}
-	user, _ := r.Match.Get("sub")
-	note.Message = "sub looks like a constant, so this may hit all users: " + note.Message
-	return note, ok && constantSubjectPattern.MatchString(user.s)
 }
 
 // compareByIDLikelihood orders claim names so that those which are most likely to hold an id come first: the fallback
@@ -161,7 +159,7 @@ func compareByIDLikelihood(a, b string) int {
 
 // recordUserRounding records whether the user id of a token or an actor is a rounded float. If sub is an object, an
 // array or a float, it also records the formats of the ids that a check would read from it. The caller holds s.mu.
-func (s *TokenStats) recordUserRounding(t *seenTokens, c *Claims, settings *Settings) {
+func (s *TokenStats) recordUserRounding(t *issuerStats, c *Claims, settings *Settings) {
 	for _, name := range [...]string{"sub", settings.UserClaim} {
 		if name == "" {
 			continue

@@ -41,15 +41,15 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 		},
 	} {
 		p := newTable(t, Policy{Together: true}).Policy()
-		seen, peer, restarted := NewTokenStats(), NewTokenStats(), NewTokenStats()
+		stats, peer, restarted := NewTokenStats(), NewTokenStats(), NewTokenStats()
 		for token := range strings.FieldsSeq(c.tokens) {
-			seen.Add(p, claims(t, datedPayload(token)), 0, t0)
+			stats.Add(p, claims(t, datedPayload(token)), 0, t0)
 		}
-		peer.Merge(p, seen.Report(), t0)
-		stored, _ := seen.Marshal()
+		peer.Merge(p, stats.Report(), t0)
+		stored, _ := stats.Marshal()
 		restarted.Unmarshal(stored)
 
-		for node, s := range map[string]*TokenStats{"original": seen, "peer": peer, "restarted": restarted} {
+		for node, s := range map[string]*TokenStats{"original": stats, "peer": peer, "restarted": restarted} {
 			// A logout by token has the token in its request, and a logout by id has nil.
 			for token, want := range map[*Claims]bool{claims(t, datedPayload(bob)): c.byToken, nil: c.byID} {
 				notes := s.Survivors(p, &Request{Match: match(t, "sub=bob"), Token: token}, ClassIssuedBefore, t0)
@@ -66,10 +66,10 @@ func TestSurvivorsWarnsOfAnotherIDFormatOnlyIfItMayBeTheSameUser(t *testing.T) {
 // format for that of a single user.
 func TestSurvivorsWarnsOfAnotherIDFormatReportedByAnEarlierRelease(t *testing.T) {
 	p := newTable(t, Policy{Together: true}).Policy()
-	seen, node := NewTokenStats(), NewTokenStats()
-	seen.Add(p, claims(t, datedPayload(`"sub":5`)), 0, t0)
-	seen.issuers[""].Users = userFormats{} // release 0.5 does not have this field
-	node.Merge(p, seen.Report(), t0)
+	stats, node := NewTokenStats(), NewTokenStats()
+	stats.Add(p, claims(t, datedPayload(`"sub":5`)), 0, t0)
+	stats.issuers[""].Users = userFormats{} // release 0.5 does not have this field
+	node.Merge(p, stats.Report(), t0)
 
 	// The tokens have had a number, and this id is a name.
 	if node.Survivors(p, &Request{Match: match(t, "sub=bob")}, ClassIssuedBefore, t0) == nil {

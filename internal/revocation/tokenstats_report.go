@@ -12,10 +12,10 @@ import (
 // for each issuer.
 const maxReportBytes = 256 << 10
 
-// issuerReport is what a [TokenStats.ReportAt] says about one issuer. It is a seenTokens, with exported copies of the
+// issuerReport is what a [TokenStats.ReportAt] says about one issuer. It is a issuerStats, with exported copies of the
 // fields that [TokenStats.Marshal] does not save.
 type issuerReport struct {
-	seenTokens
+	issuerStats
 	Actors   *issuerReport `json:",omitempty"`
 	Others   []string      `json:",omitempty"` // the claims that this package does not know
 	Complete bool          `json:",omitempty"` // Others is meaningful: a token has arrived since the start
@@ -45,16 +45,16 @@ func (s *TokenStats) ReportAt(now int64) []byte {
 }
 
 // report returns the wire form of t, which may be nil.
-func (t *seenTokens) report() *issuerReport {
+func (t *issuerStats) report() *issuerReport {
 	if t == nil {
 		return nil
 	}
 	return &issuerReport{
-		seenTokens: *t,
-		Actors:     t.Actors.report(),
-		Others:     t.otherNames,
-		Complete:   t.otherNamesValid,
-		Whole:      t.integerClaims,
+		issuerStats: *t,
+		Actors:      t.Actors.report(),
+		Others:      t.otherNames,
+		Complete:    t.otherNamesValid,
+		Whole:       t.integerClaims,
 	}
 }
 
@@ -69,14 +69,14 @@ func (s *TokenStats) Version() (v uint64) {
 }
 
 // version returns t's share of [TokenStats.Version]. It sums quantities that only grow, so any change alters the sum.
-func (t *seenTokens) version() uint64 {
+func (t *issuerStats) version() uint64 {
 	if t == nil {
 		return 0
 	}
 
 	n := 1 + len(t.Names) + len(t.otherNames) + int(t.Users.Any+t.Users.Many+t.Users.Switched)
 	if t.integerClaims != nil {
-		n += 1 + 2*maxSeenNames - len(t.integerClaims) // this list only shrinks
+		n += 1 + 2*maxStatsNames - len(t.integerClaims) // this list only shrinks
 	}
 	for _, set := range [...]bool{t.otherNamesValid, t.Dated, t.Floats, t.Rounded, t.Unrounded} {
 		if set {
@@ -115,7 +115,7 @@ func (s *TokenStats) Merge(p *Policy, report []byte, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, r := range all {
-		if entry, ok := p.seenKey(name); !ok || entry != name || r == nil {
+		if entry, ok := p.statsKey(name); !ok || entry != name || r == nil {
 			continue
 		}
 		t := s.ensureEntry(name)
@@ -132,7 +132,7 @@ func (s *TokenStats) Merge(p *Policy, report []byte, now int64) {
 		}
 		if r.Actors != nil {
 			if t.Actors == nil {
-				t.Actors = &seenTokens{}
+				t.Actors = &issuerStats{}
 			}
 			s.mergeNames(t.Actors, r.Actors)
 		}
@@ -145,7 +145,7 @@ func isPrintableName(name string) bool {
 }
 
 // mergeNames adds the claim names of a report to t, with the formats and lengths of its ids. The caller holds s.mu.
-func (s *TokenStats) mergeNames(t *seenTokens, r *issuerReport) {
+func (s *TokenStats) mergeNames(t *issuerStats, r *issuerReport) {
 	t.otherNamesValid = t.otherNamesValid || r.Complete
 	s.setFlag(&t.Floats, r.Floats)
 	s.setFlag(&t.Rounded, r.Rounded)
@@ -168,7 +168,7 @@ func (s *TokenStats) mergeNames(t *seenTokens, r *issuerReport) {
 
 // mergeRoles adds to t the claims that, according to a report, name the user, session, client and tenant. It takes only
 // names that this package knows for that purpose. The caller holds s.mu.
-func (s *TokenStats) mergeRoles(t *seenTokens, r *issuerReport) {
+func (s *TokenStats) mergeRoles(t *issuerStats, r *issuerReport) {
 	for role, place := range rolePlaces {
 		merge := func(list *[]string, names []string) {
 			for _, name := range names {
@@ -184,8 +184,8 @@ func (s *TokenStats) mergeRoles(t *seenTokens, r *issuerReport) {
 }
 
 // mergeTimes adds what a report says about iat and lifetimes to t, as far as it is plausible. The caller holds s.mu.
-func (s *TokenStats) mergeTimes(t *seenTokens, r *issuerReport, p *Policy, issuer string, now int64) {
-	longest := p.seenLifetimeCap()
+func (s *TokenStats) mergeTimes(t *issuerStats, r *issuerReport, p *Policy, issuer string, now int64) {
+	longest := p.statsLifetimeCap()
 	if r.CutAge > 0 && r.CutSeen > now-cutShortWarningPeriod && r.CutSeen < now+cutShortWarningPeriod {
 		s.recordCutShort(t, p.settings(issuer), r.CutAge, r.CutSeen)
 	}

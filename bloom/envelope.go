@@ -36,8 +36,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// EncodedSize returns the number of bytes that WriteTo writes.
-func (f *Filter) EncodedSize() int64 { return envelopeOverhead + int64(f.m/8) }
+// encodedSize returns the number of bytes that WriteTo writes.
+func (f *Filter) encodedSize() int64 { return envelopeOverhead + int64(f.m/8) }
 
 // WriteTo writes the filter in its envelope, which the package comment describes. Keys added meanwhile may be missing.
 func (f *Filter) WriteTo(w io.Writer) (int64, error) {
@@ -167,7 +167,7 @@ func (in *checksumReader) readHeader() (f *Filter, size int64, err error) {
 	f = &Filter{m: m, k: k}
 	f.SetLabel(field(2), int64(field(4)))
 	f.count.Store(field(3))
-	return f, f.EncodedSize(), nil
+	return f, f.encodedSize(), nil
 }
 
 // readBits reads the bits of f, and allocates memory only as data arrives. It avoids the library's ReadFrom, which

@@ -37,8 +37,8 @@ func encode(tb testing.TB, f *Filter) []byte {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if n != int64(b.Len()) || n != f.EncodedSize() {
-		tb.Fatalf("WriteTo() = %d, EncodedSize() = %d; want the %d bytes written", n, f.EncodedSize(), b.Len())
+	if n != int64(b.Len()) || n != f.encodedSize() {
+		tb.Fatalf("WriteTo() = %d, encodedSize() = %d; want the %d bytes written", n, f.encodedSize(), b.Len())
 	}
 	return b.Bytes()
 }

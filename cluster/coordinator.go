@@ -384,7 +384,7 @@ func (c *Council) installMissingKeys(ctx context.Context, to Member, ids []strin
 				have++
 			}
 		}
-		key := c.Members.KeyToShare(id)
+		key := c.Members.keyToShare(id)
 		if have <= len(voters)/2 || key == nil {
 			continue
 		}

@@ -42,10 +42,10 @@ const (
 	maxAliveIncarnation   = maxAccusedIncarnation + 1<<30
 )
 
-// Limits of a push/pull state exchange, in bytes and in entries. [MaxMembers] members take less than 1 MiB.
+// Limits of a push/pull state exchange, in bytes and in entries. [maxMembers] members take less than 1 MiB.
 const (
 	maxStateBytes   = 4 << 20
-	maxStateEntries = 4 * MaxMembers
+	maxStateEntries = 4 * maxMembers
 )
 
 // Reasons to refuse a stream.

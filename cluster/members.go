@@ -472,9 +472,9 @@ func (m *Members) checkKeysMutable() error {
 	return withReasons(ErrKeysUnchanged, []string{why})
 }
 
-// KeyToShare returns the secret key with this id, or nil if this node does not have it. It exists to pass the key to a
+// keyToShare returns the secret key with this id, or nil if this node does not have it. It exists to pass the key to a
 // member that was down when the key was installed.
-func (m *Members) KeyToShare(id string) []byte {
+func (m *Members) keyToShare(id string) []byte {
 	for _, s := range m.ring.all() {
 		if s.id == id {
 			return bytes.Clone(s.key)

@@ -62,7 +62,7 @@ func TestNewRefusesInvalidConfig(t *testing.T) {
 			change: func(c *Config) { c.Seeds = []string{"dnssrv+host:1"} }, want: ErrSeed, says: "without a port",
 		},
 		"too many seeds": {change: func(c *Config) {
-			for i := range MaxSeeds + 1 {
+			for i := range maxSeeds + 1 {
 				c.Seeds = append(c.Seeds, fmt.Sprintf("host:%d", i+1))
 			}
 		}, want: ErrSeed, says: "64"},

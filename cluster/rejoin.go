@@ -25,8 +25,8 @@ import (
 
 // Limits and intervals of the rejoin loop.
 const (
-	MaxSeeds            = 64         // configured and added seeds together
-	maxRememberedPeers  = MaxMembers // entries of the peers file
+	maxSeeds            = 64         // configured and added seeds together
+	maxRememberedPeers  = maxMembers // entries of the peers file
 	maxAddressesPerSeed = 256        // addresses of one seed
 	maxJoinsPerRound    = 16         // applies separately to seeds, remembered peers and suspected members
 
@@ -94,8 +94,8 @@ func (m *Members) addSeeds(seeds []string) error {
 			all = append(all, seed)
 		}
 	}
-	if len(all) > MaxSeeds {
-		return fmt.Errorf("%w: there are %d, at most %d are allowed", ErrSeed, len(all), MaxSeeds)
+	if len(all) > maxSeeds {
+		return fmt.Errorf("%w: there are %d, at most %d are allowed", ErrSeed, len(all), maxSeeds)
 	}
 	m.seeds = all
 	return nil

@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/clock"
 )
 
-// MaxMembers is the largest number of nodes in a cluster. Further nodes are not admitted.
-const MaxMembers = 1024
+// maxMembers is the largest number of nodes in a cluster. Further nodes are not admitted.
+const maxMembers = 1024
 
 const (
 	// maxFormerMembers is the number of dead and departed members that stay in the list.
@@ -163,7 +163,7 @@ var (
 	errInvalidAddress = errors.New("the address cannot be reached")
 	errUnencrypted    = errors.New("the address is not on loopback, and gossip is not encrypted")
 	errOtherCluster   = errors.New("it belongs to another cluster, with another fingerprint key")
-	errTooManyMembers = fmt.Errorf("there are %d members already", MaxMembers)
+	errTooManyMembers = fmt.Errorf("there are %d members already", maxMembers)
 )
 
 // NotifyAlive is called by memberlist for each announcement of a live node. An error keeps that node out. The check is
@@ -213,7 +213,7 @@ func (t *memberTable) checkAdmission(n *memberlist.Node) error {
 	if self := t.members[t.self]; meta.Kin == "" && self != nil && n.Name != t.self && addr == self.Addr {
 		return errOwnAddress
 	}
-	if t.members[n.Name] == nil && len(t.members) >= MaxMembers+maxFormerMembers {
+	if t.members[n.Name] == nil && len(t.members) >= maxMembers+maxFormerMembers {
 		return errTooManyMembers
 	}
 	return nil

@@ -47,27 +47,27 @@ func TestTableEvictsTheOldestDeadMembers(t *testing.T) {
 	}
 }
 
-// A table that lists as many dead members as it can admits MaxMembers live ones, and no more.
+// A table that lists as many dead members as it can admits maxMembers live ones, and no more.
 func TestTableAdmitsExactlyMaxMembers(t *testing.T) {
 	table := tableAfterManyDeaths(t)
 	admitted := 0
-	for i := range 2 * (MaxMembers + maxFormerMembers) {
+	for i := range 2 * (maxMembers + maxFormerMembers) {
 		n := memberlistNode(t, fmt.Sprintf("m%d", i))
 		if table.NotifyAlive(n) == nil {
 			table.NotifyJoin(n)
 			admitted++
 		}
 	}
-	if admitted != MaxMembers || len(table.list()) != MaxMembers+maxFormerMembers {
+	if admitted != maxMembers || len(table.list()) != maxMembers+maxFormerMembers {
 		t.Errorf("NotifyAlive admitted %d and list() has %d, want %d and %d",
-			admitted, len(table.list()), MaxMembers, MaxMembers+maxFormerMembers)
+			admitted, len(table.list()), maxMembers, maxMembers+maxFormerMembers)
 	}
 }
 
 // A full table still admits the members that it lists, or they could neither return nor refute a suspicion.
 func TestFullTableAdmitsKnownMembers(t *testing.T) {
 	table, _ := emptyTable(t)
-	for i := range MaxMembers + maxFormerMembers {
+	for i := range maxMembers + maxFormerMembers {
 		table.NotifyJoin(memberlistNode(t, fmt.Sprintf("m%d", i)))
 	}
 	if err := table.NotifyAlive(memberlistNode(t, "m0")); err != nil {

@@ -56,7 +56,7 @@ func TestConcurrentReadsShareProbe(t *testing.T) {
 // A quorum read counts only the answers of voters with the reader's configuration, however many other nodes answer.
 func TestQuorumReadCountsOnlyVoters(t *testing.T) {
 	// Of many nodes, only a, b and c are voters.
-	const n = MeshSize + 3
+	const n = meshSize + 3
 	m, voters := newMesh(t, n, noMutant), Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a", "b", "c"}}
 	for i := range n {
 		m.step(i, SetVoters{Voters: voters, Self: i <= nodeC})

@@ -196,7 +196,7 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		}
 		// A node that starts empty in a cluster is joining: peers must not adopt its token lifetimes (policy_join.go).
-		if n.Unused() && n.members != nil && n.members.cfg.Policy != nil {
+		if n.isUnused() && n.members != nil && n.members.cfg.Policy != nil {
 			p := *n.Policy()
 			p.Unused = true
 			n.table.SetPolicy(&p)

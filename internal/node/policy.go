@@ -67,7 +67,7 @@ func (n *Node) storeAndApplyPolicy(ctx context.Context, change *housekeeping) er
 	// held a record.
 	if change.policyIfNeverUsed == nil { // a peer has held a record
 		n.neverUsed.Store(false)
-	} else if n.Unused() {
+	} else if n.isUnused() {
 		change.nextPolicy = change.policyIfNeverUsed
 	}
 	n.applyPolicy(change)
@@ -84,8 +84,8 @@ func (n *Node) applyPolicy(change *housekeeping) {
 	n.replicator.markDurable(n.replicator.withheldSerial)
 }
 
-// Unused reports whether this node has never held a record.
-func (n *Node) Unused() bool {
+// isUnused reports whether this node has never held a record.
+func (n *Node) isUnused() bool {
 	records, _ := n.table.Size()
 	return records == 0 && n.neverUsed.Load()
 }
@@ -121,7 +121,7 @@ func (n *Node) clearNeverUsed(b *journal.Batch) {
 
 // PolicyJSON returns the policy in force as replicas and other nodes get it.
 func (n *Node) PolicyJSON() ([]byte, error) {
-	unused := n.Unused() // read before the policy, which may still change until the first record is written
+	unused := n.isUnused() // read before the policy, which may still change until the first record is written
 	inForce := *n.Policy()
 	inForce.Unused = inForce.Unused || unused
 	return json.Marshal(inForce)

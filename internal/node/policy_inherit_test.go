@@ -216,7 +216,7 @@ func TestJoiningNodeInheritsPeerLifetime(t *testing.T) {
 				if _, _, err := a.Write(t.Context(), []revocation.Request{deny(t, "j1")}, local); err != nil {
 					t.Fatalf("Write: %v", err)
 				}
-				m.waitUntil("b has the record", func() bool { return !b.Unused() })
+				m.waitUntil("b has the record", func() bool { return !b.isUnused() })
 
 				// Node a polls b before and after b has inherited the lifetime.
 				pollFromA(b)

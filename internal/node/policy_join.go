@@ -25,7 +25,7 @@ func (n *Node) joining() bool { return n.Policy().Unused }
 // needsWriterPolicy reports whether the node has copied records, and does not know under which policy they were
 // written.
 func (n *Node) needsWriterPolicy() bool {
-	return n.joining() && !n.Unused() && n.members != nil && n.members.cfg.Policy != nil
+	return n.joining() && !n.isUnused() && n.members != nil && n.members.cfg.Policy != nil
 }
 
 // fetchWriterPolicyLoop asks the peers for their policies whenever the confirmation of a record waits for that, until

@@ -112,7 +112,7 @@ func TestDefaultLifetimeLimitsClusterOnlyAfterWrite(t *testing.T) {
 			m.muteA.Store(true)
 			m.run("a", tenYears)
 			m.run("b", 0, "a")
-			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].Unused() })
+			m.waitUntil("b has the record", func() bool { return !m.nodes["b"].isUnused() })
 			time.Sleep(2 * peerPolicyTimeout) // in virtual time: longer than b waits for a's policy
 			m.run("b", lifetime, "a")
 			m.run("c", 0, "a", "b")

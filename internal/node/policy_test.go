@@ -109,7 +109,7 @@ func TestNodeAdoptsLowerLifetimeOfPeer(t *testing.T) {
 							return revocation.Policy{}, errors.New("not yet")
 						}
 						p := *m.nodes[name].Policy()
-						p.Unused = m.nodes[name].Unused()
+						p.Unused = m.nodes[name].isUnused()
 						return p, nil
 					},
 				}

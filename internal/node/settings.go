@@ -106,7 +106,7 @@ func (n *Node) checkLifetimesInStats(configured revocation.Policy, stored *revoc
 // compareWithStoredSettings does at the start. next must not be validated yet, because validation fills in the default
 // names.
 func (n *Node) checkReloadedClaimNames(next revocation.Policy) error {
-	if n.cfg.Digests == nil || n.Unused() {
+	if n.cfg.Digests == nil || n.isUnused() {
 		return nil
 	}
 	return refuseOmittedClaimName(settings.Compare(settings.Set{Policy: next}, settings.Set{Policy: *n.Policy()}))

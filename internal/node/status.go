@@ -11,8 +11,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// MaxNodeStats caps the length of Status.Nodes, because a faulty peer can report any number of nodes.
-const MaxNodeStats = 64
+// maxNodeStats caps the length of Status.Nodes, because a faulty peer can report any number of nodes.
+const maxNodeStats = 64
 
 // Status describes a node.
 type Status struct {
@@ -31,7 +31,7 @@ type Status struct {
 	Journal       *journal.Stats          // nil with DurabilityMemory
 	JournalDir    string                  // Config.Dir; empty with DurabilityMemory
 	Replication   replication.Stats       // the counters of replication
-	Nodes         []replication.NodeStats // the nodes that have written most records, at most MaxNodeStats
+	Nodes         []replication.NodeStats // the nodes that have written most records, at most maxNodeStats
 	Voters        []string                // names of the voters in force
 	VotersNumber  uint64                  // version of the list of voters
 	Votes         bool                    // this node is a voter
@@ -87,7 +87,7 @@ func (r *replicator) fillStatus(s *Status) {
 		return cmp.Or(
 			cmp.Compare(b.Records, a.Records), cmp.Compare(b.Refused, a.Refused), cmp.Compare(a.Name, b.Name))
 	})
-	s.Nodes = s.Nodes[:min(len(s.Nodes), MaxNodeStats)]
+	s.Nodes = s.Nodes[:min(len(s.Nodes), maxNodeStats)]
 
 	s.Voters = slices.Clone(r.voters.Names)
 	s.VotersNumber = r.voters.Number & (1<<40 - 1) // the higher bits count the uses of revokd voters accept-loss

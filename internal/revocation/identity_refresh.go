@@ -12,8 +12,8 @@ import (
 // This file reads what the rotation of a refresh token needs from its claims: the session, the generation and the time
 // of the login. The rotation itself is in rotation.go.
 
-// MaxGeneration is the largest value of the gen claim with which a refresh token can still be rotated.
-const MaxGeneration = math.MaxInt32 - 1
+// maxGeneration is the largest value of the gen claim with which a refresh token can still be rotated.
+const maxGeneration = math.MaxInt32 - 1
 
 // Refresh describes a refresh token that is about to be exchanged for a new one. [Policy.Refresh] makes it.
 type Refresh struct {
@@ -31,7 +31,7 @@ type Refresh struct {
 func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error) {
 	r = Refresh{Claims: c, loginTime: -1}
 	if v := c.Lookup("gen"); v.kind != KindMissing {
-		if v.kind != KindInt || v.n < 0 || v.n > MaxGeneration {
+		if v.kind != KindInt || v.n < 0 || v.n > maxGeneration {
 			return r, integerError("gen", v, "an integer from 0 to 2147483646")
 		}
 		r.Generation = int32(v.n)

@@ -7,8 +7,8 @@ import (
 
 // Limits of a [Lease].
 const (
-	LongestLease = 5 * time.Minute // longest time for which a verdict may be cached
-	MaxSlots     = 64              // most slots ([Slot]) computed for one token; with more, it gets no lease
+	longestLease = 5 * time.Minute // longest time for which a verdict may be cached
+	maxSlots     = 64              // most slots ([Slot]) computed for one token; with more, it gets no lease
 )
 
 // Lease says how long a client library may cache a verdict. The library must drop it earlier if [Changes] reports
@@ -22,7 +22,7 @@ type Lease struct {
 // check, so that no later write goes unnoticed. wall is the wall clock and now the jump-filtered clock, in Unix
 // milliseconds.
 func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
-	left := LongestLease.Milliseconds()
+	left := longestLease.Milliseconds()
 	if c.hasExp {
 		left = min(left, c.exp-max(wall, now))
 	}
@@ -97,7 +97,7 @@ func (t *Table) slots(c *Claims) (slots []Slot, ok bool) {
 type slotCollector struct {
 	snapshot  *snapshot
 	changes   *Changes
-	hashCount int    // how many hashes were computed so far; limited by MaxSlots
+	hashCount int    // how many hashes were computed so far; limited by maxSlots
 	slots     []Slot // unsorted, and may have duplicates
 }
 
@@ -149,7 +149,7 @@ func (l *slotCollector) addShape(s *shape, c *Claims) bool {
 			}
 
 			l.hashCount++
-			if l.hashCount > MaxSlots {
+			if l.hashCount > maxSlots {
 				return false
 			}
 			n = elems

@@ -18,10 +18,10 @@ type Slot uint32
 const (
 	// Everything is the slot that every token is in. A change to it invalidates all cached verdicts.
 	Everything Slot = 0
-	// SlotBits is the number of bits in a [Slot], so tokens are spread over 1<<SlotBits buckets.
-	SlotBits = 18
-	// MaxChanges is how many entries [Changes] keeps. A reader that falls further behind drops all its verdicts.
-	MaxChanges = 4096
+	// slotBits is the number of bits in a [Slot], so tokens are spread over 1<<slotBits buckets.
+	slotBits = 18
+	// maxChanges is how many entries [Changes] keeps. A reader that falls further behind drops all its verdicts.
+	maxChanges = 4096
 )
 
 // Changes is the invalidation log of a table: a ring buffer with the [Slot] of each recent change. Its position counts
@@ -39,7 +39,7 @@ type Changes struct {
 	position uint64           // how many changes have been logged
 	lastRead uint64           // the latest position that Since has returned
 	wake     chan struct{}    // closed at the next change; nil while nobody waits
-	ring     [MaxChanges]Slot // change number n, counted from 0, is at n%MaxChanges
+	ring     [maxChanges]Slot // change number n, counted from 0, is at n%maxChanges
 
 	// listings is a longer ring with the listing of each change from the position listedFrom on. It is nil until a
 	// library asks for a filter.
@@ -69,7 +69,7 @@ func (c *Changes) Run() string { return c.runID }
 
 // slot returns the [Slot] for the low half of the hash of a match. A record and its parts derive from the same hash,
 // and so share a slot.
-func (c *Changes) slot(low uint64) Slot { return max(1, Slot(mix(low^c.slotSecret)>>(64-SlotBits))) }
+func (c *Changes) slot(low uint64) Slot { return max(1, Slot(mix(low^c.slotSecret)>>(64-slotBits))) }
 
 // add logs a change to s by a record with the listing l, and wakes the readers that wait for one.
 func (c *Changes) add(s Slot, l tagfilter.Listing) {
@@ -79,11 +79,11 @@ func (c *Changes) add(s Slot, l tagfilter.Listing) {
 	// One write often logs the same slot several times in a row. Skip the repeat, unless a reader has already consumed
 	// the last entry and would miss this change.
 	unread := c.lastRead < c.position
-	if unread && c.ring[(c.position-1)%MaxChanges] == s && c.addToLastListing(l) {
+	if unread && c.ring[(c.position-1)%maxChanges] == s && c.addToLastListing(l) {
 		return
 	}
 
-	c.ring[c.position%MaxChanges] = s
+	c.ring[c.position%maxChanges] = s
 	if c.listings != nil {
 		c.listings[c.position%tagfilter.MaxAdded] = l
 	}
@@ -114,11 +114,11 @@ func (c *Changes) addToLastListing(l tagfilter.Listing) bool {
 func (c *Changes) Since(run string, position uint64) (current uint64, changed []Slot) {
 	c.mu.Lock()
 	current, c.lastRead = c.position, c.position
-	lost := run != c.runID || position > current || current-position > MaxChanges
+	lost := run != c.runID || position > current || current-position > maxChanges
 	if !lost && position < current {
 		changed = make([]Slot, current-position)
 		for i := range changed {
-			changed[i] = c.ring[(position+uint64(i))%MaxChanges]
+			changed[i] = c.ring[(position+uint64(i))%maxChanges]
 		}
 	}
 	c.mu.Unlock()

@@ -14,11 +14,11 @@ var onlyEverything = []Slot{Everything}
 func TestChangesInvalidateEverythingForUnknownPosition(t *testing.T) {
 	// A full ring buffer still has all changes.
 	c := NewChanges()
-	for s := range Slot(MaxChanges) {
+	for s := range Slot(maxChanges) {
 		c.add(s+1, 0)
 	}
-	if at, changed := c.Since(c.Run(), 0); at != MaxChanges || len(changed) != MaxChanges {
-		t.Fatalf("Since(0) of a full ring = position %d, %d slots, want %d of each", at, len(changed), MaxChanges)
+	if at, changed := c.Since(c.Run(), 0); at != maxChanges || len(changed) != maxChanges {
+		t.Fatalf("Since(0) of a full ring = position %d, %d slots, want %d of each", at, len(changed), maxChanges)
 	}
 
 	c.add(7, 0) // overwrites the first change
@@ -32,20 +32,20 @@ func TestChangesInvalidateEverythingForUnknownPosition(t *testing.T) {
 		},
 		"the position is ahead of the log": {
 			run:      c.Run(),
-			position: MaxChanges + 2,
+			position: maxChanges + 2,
 		},
 		"the reader knows no log yet": {
 			run:      "",
-			position: MaxChanges + 1,
+			position: maxChanges + 1,
 		},
 		"the position is from another log": {
 			run:      NewChanges().Run(),
-			position: MaxChanges + 1,
+			position: maxChanges + 1,
 		},
 	} {
 		at, changed := c.Since(from.run, from.position)
-		if at != MaxChanges+1 {
-			t.Errorf("%s: Since() = position %d, want %d", name, at, MaxChanges+1)
+		if at != maxChanges+1 {
+			t.Errorf("%s: Since() = position %d, want %d", name, at, maxChanges+1)
 		}
 		if !slices.Equal(changed, onlyEverything) {
 			t.Errorf("%s: Since() = %d slots, want only Everything", name, len(changed))

@@ -248,7 +248,7 @@ func TestStencilHashesOnlyWhatVaries(t *testing.T) {
 	if want := tagOf(t, testKey, "iss=i,sub=u"); len(s.Hashes) != 1 || s.Hashes[0].Tag != want {
 		t.Fatalf("Stencil() has the hashes %+v, want one with the tag %d", s.Hashes, want)
 	}
-	if want := LongestLease.Milliseconds(); s.KeepMS != want {
+	if want := longestLease.Milliseconds(); s.KeepMS != want {
 		t.Errorf("Stencil() has KeepMS %d, want %d", s.KeepMS, want)
 	}
 }

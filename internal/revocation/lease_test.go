@@ -99,7 +99,7 @@ func (w *leaseSimulation) newToken() *Claims {
 		payload["org"] = 1e30
 	case 5:
 		var groups []string
-		for i := range MaxSlots {
+		for i := range maxSlots {
 			groups = append(groups, fmt.Sprint("other", i))
 		}
 		payload["groups"] = append(groups, w.id("g"))

@@ -6,11 +6,8 @@ import (
 	"sync"
 )
 
-// Limits of a [Sample].
-const (
-	maxSampledClaims     = 24  // claim hashes kept per check; an array claim takes one per element
-	maxSampledCheckBytes = 512 // most bytes that one check takes; a test enforces it
-)
+// maxSampledClaims is how many claim hashes a [Sample] keeps per check. An array claim takes one per element.
+const maxSampledClaims = 24
 
 // Sample remembers recent checks, so that a dry run can tell which of them a revocation would have affected. It keeps
 // iat and a keyed hash of each claim's name and value; the key never leaves the Sample. The number of checks bounds its

@@ -11,10 +11,10 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// One remembered check takes at most maxSampledCheckBytes, so the number of checks bounds a Sample's memory.
+// One remembered check takes at most 512 bytes, so the number of checks bounds a Sample's memory.
 func TestSampledCheckHasBoundedSize(t *testing.T) {
-	if n := unsafe.Sizeof(sampledCheck{}); n > maxSampledCheckBytes {
-		t.Errorf("Sizeof(sampledCheck) = %d, want at most %d", n, maxSampledCheckBytes)
+	if n := unsafe.Sizeof(sampledCheck{}); n > 512 {
+		t.Errorf("Sizeof(sampledCheck) = %d, want at most 512", n)
 	}
 }
 

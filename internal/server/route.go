@@ -117,7 +117,7 @@ var notFoundRoute = Route{Roles: access.Readers, Handler: http.NotFound}
 
 func (s *Server) route(path string) *Route {
 	for _, r := range s.subtreeRoutes {
-		if Under(path, r.Path) {
+		if isUnder(path, r.Path) {
 			return r
 		}
 	}
@@ -127,8 +127,8 @@ func (s *Server) route(path string) *Route {
 	return &notFoundRoute
 }
 
-// Under reports whether a path is root or lies below it.
-func Under(path, root string) bool {
+// isUnder reports whether a path is root or lies below it.
+func isUnder(path, root string) bool {
 	rest, ok := strings.CutPrefix(path, root)
 	return ok && (rest == "" || rest[0] == '/')
 }

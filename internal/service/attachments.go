@@ -83,14 +83,14 @@ func confineAttachment(req *WriteRequest, resolved *revocation.Request) error {
 	return nil
 }
 
-// MaxAttachedBytes limits the total size of the attachments (Redis values) in one write. It keeps the records that
+// maxAttachedBytes limits the total size of the attachments (Redis values) in one write. It keeps the records that
 // store them within the size of a write.
-const MaxAttachedBytes = 128 << 10
+const maxAttachedBytes = 128 << 10
 
 // CountFitting returns how many of the first items fit into one write, which is at least one unless there are none.
 // size returns the bytes of an item's attachment.
 func CountFitting[T any](items []T, size func(*T) int) int {
-	n, room := min(len(items), MaxWrites), MaxAttachedBytes
+	n, room := min(len(items), MaxWrites), maxAttachedBytes
 	for i := range n {
 		room -= size(&items[i])
 		if room < 0 {

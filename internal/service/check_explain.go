@@ -87,7 +87,7 @@ func (e *Explanation) Claims() *revocation.Claims { return e.claims }
 // LockoutAdvice says how to let new logins in, if a rule that rejects the explained token may reject them too.
 // Otherwise it is empty.
 func (c *Checker) LockoutAdvice(e *Explanation) string {
-	if advice := e.WithdrawalAdvice(); advice != "" {
+	if advice := e.withdrawalAdvice(); advice != "" {
 		return advice
 	}
 
@@ -110,9 +110,9 @@ func (c *Checker) LockoutAdvice(e *Explanation) string {
 	return ""
 }
 
-// WithdrawalAdvice says how to withdraw a rule that rejects both this token and the tokens of future logins, such as
+// withdrawalAdvice says how to withdraw a rule that rejects both this token and the tokens of future logins, such as
 // the revocation of a signing key. It is empty if there is no such rule.
-func (e *Explanation) WithdrawalAdvice() string {
+func (e *Explanation) withdrawalAdvice() string {
 	for _, s := range e.Steps {
 		// A record for token.nokid, a claim that no real token has, is found by checks that lack the key id.
 		if s.Result == revocation.StepMayRevoke && slices.Contains(s.Shape.Names, "token.nokid") {

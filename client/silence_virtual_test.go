@@ -23,18 +23,22 @@ func TestCrowdCalmsDownAfterPause(t *testing.T) {
 		name      string
 		acceptAll time.Duration // the time that the nodes need to accept one connection from each replica
 		maxDials  int           // of each replica, on average
+		minKept   int           // the percentage of the replicas that keep their sessions
 	}{
-		{"fast nodes", 0, 5},
+		{"fast nodes", 0, 5, 100},
 		// The dials prolong the pause, to about 20 s. Each of the three addresses is dialed after 4 s, and then every
-		// 5 to 10 s.
-		{"slow nodes", time.Second, 12},
+		// 5 to 10 s. A replica rightly moves if one of these dials is answered well before its session.
+		{"slow nodes", time.Second, 12, 50},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			rig.InVirtualTime(t, func(t *testing.T) {
 				size := sweep.Size(t, 10, 2000)
-				dials := pauseBesideCrowd(t, size, test.acceptAll/time.Duration(size))
-				t.Logf("%d replicas have dialed %d times", size, dials)
+				dials, kept := pauseBesideCrowd(t, size, test.acceptAll/time.Duration(size))
+				t.Logf("%d replicas have dialed %d times, and %d have kept their sessions", size, dials, kept)
+				if 100*kept < test.minKept*size {
+					t.Errorf("want at least %d %% of the replicas to keep their sessions", test.minKept)
+				}
 				if dials > test.maxDials*size {
 					t.Errorf("want at most %d dials of each replica", test.maxDials)
 				}
@@ -44,8 +48,8 @@ func TestCrowdCalmsDownAfterPause(t *testing.T) {
 }
 
 // pauseBesideCrowd pauses the nodes of size replicas, and checks a good token at all of them until they have a
-// revocation from that pause. It returns how often they have dialed meanwhile.
-func pauseBesideCrowd(t *testing.T, size int, dialCost time.Duration) (dials int) {
+// revocation from that pause. It returns how often they have dialed meanwhile, and how many have kept their sessions.
+func pauseBesideCrowd(t *testing.T, size int, dialCost time.Duration) (dials, kept int) {
 	n := new(rig.Network)
 	s := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Clock: n.NodeClock()})
 	n.To = s.Addr
@@ -72,11 +76,11 @@ func pauseBesideCrowd(t *testing.T, size int, dialCost time.Duration) (dials int
 	}
 
 	for _, c := range crowd {
-		if st := c.Status(); st.Sessions != 1 || st.Node == "" {
-			t.Fatalf("Status() after the pause = %+v, want the first session", st)
+		if st := c.Status(); st.Sessions == 1 && st.Node != "" {
+			kept++
 		}
 	}
-	return n.Dials() - before
+	return n.Dials() - before, kept
 }
 
 // A silent session is kept for 30 s at most, or for MaxStaleness, because its connection may be dead.

@@ -44,7 +44,7 @@ type LiveClass struct {
 }
 
 // LiveClasses returns the shapes and classes that may have live records. If it is called after a scan of the table,
-// such as [Table.Range], it covers every record that the scan has seen.
+// such as [Table.Select], it covers every record that the scan has seen.
 func (t *Table) LiveClasses(now int64) []LiveClass {
 	sec := unixSeconds(now)
 	var list []LiveClass

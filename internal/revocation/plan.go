@@ -459,8 +459,8 @@ func (p *Policy) planBelow(r Request, now clocks) (Plan, error) {
 	}}}, nil
 }
 
-// planBlock plans a block or unblock with a timestamp from the wall clock. [Table.Stamp] later raises it above that of
-// the stored record.
+// planBlock plans a block or unblock with a timestamp from the wall clock. [Table.StampPlan] later raises it above that
+// of the stored record.
 func (p *Policy) planBlock(r Request, now clocks) (Plan, error) {
 	if r.Below != nil || r.IssuedBefore != 0 || r.Cutoff || len(r.Keep) > 0 {
 		return Plan{}, &FieldError{Field: "match", Kind: "conflict", Limit: "a block takes a match and expires_at only"}

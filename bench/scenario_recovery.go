@@ -46,7 +46,7 @@ func (r *rig) measureRecoveryOf(ctx context.Context, count int) error {
 	if err != nil {
 		return err
 	}
-	rest(ctx, r.shortened(firstSurveys)) // their dials would count as those of the first checks
+	rest(ctx, r.shortened(firstRebalance)) // their dials would count as those of the first checks
 
 	first := cluster.nodes[0]
 	for _, u := range []upset{

@@ -12,8 +12,8 @@ const (
 	fewReplicas, manyReplicas, mostReplicas = 100, 1000, 3000
 	// Revocations a second.
 	calmRate, busyRate = 10, 200
-	// firstSurveys is how long after their start Go clients have all looked for a nearer node, on new connections.
-	firstSurveys = 20 * time.Second
+	// firstRebalance is how long after their start Go clients have all looked for a nearer node, on new connections.
+	firstRebalance = 20 * time.Second
 )
 
 func replicasTable(count, perSecond int) string {
@@ -133,10 +133,10 @@ func (r *rig) measureCrowd(ctx context.Context, name string, count int) error {
 		}
 	}
 
-	// The work of the start is not that of idling. For Go clients, about 10 s without a survey follow.
+	// The work of the start is not that of idling. For Go clients, about 10 s without a health check follow.
 	rest(ctx, time.Second)
 	if name == revokdName {
-		rest(ctx, r.shortened(firstSurveys)-time.Since(opened))
+		rest(ctx, r.shortened(firstRebalance)-time.Since(opened))
 	}
 	if err := r.measureIdle(ctx, a, empty); err != nil || servers.revoke == nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/shared/bulkstream"
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/view"
@@ -121,6 +122,7 @@ func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress f
 
 // bulkWriter is the state of one call of [Client.RevokeAll].
 type bulkWriter struct {
+	codec    *view.After // makes the consistency token of the receipt
 	client   *Client
 	options  *revokdv1.WriteOptions
 	reason   revokdv1.Reason
@@ -183,7 +185,7 @@ func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal
 	if i.Reason != "" {
 		var err error
 		if req.Reason, err = reasonOf(i.Reason); err != nil {
-			return bad("reason", "must be one of revocation.Reasons")
+			return bad("reason", "must be the name of a revocation.Reason, such as password-changed")
 		}
 	}
 
@@ -272,7 +274,7 @@ func (b *bulkWriter) recordReceipt(r Receipt) {
 	for id, number := range b.versionVector {
 		list = append(list, view.Position{Origin: id, Number: number})
 	}
-	r.After = b.client.afterCodec.Text(list, max(b.client.cfg.clock.Now().UnixMilli(), b.client.now.Load()))
+	r.After = b.codec.Text(list, max(b.client.cfg.clock.Now().UnixMilli(), b.client.r.Now()))
 	b.total.Receipt = r
 }
 
@@ -283,26 +285,24 @@ func (b *bulkWriter) send(ctx context.Context) (Bulk, error) {
 	}
 	c := b.client
 
-	if !c.initialized.Load() { // the receipt's consistency token is encrypted with the cluster's key
-		signal(c.targetSet)
-		brief, cancel := context.WithTimeout(ctx, awaitTimeout)
-		defer cancel()
-		if err := c.wait(brief, c.initialized.Load); err != nil {
-			return Bulk{}, err
-		}
+	var err error
+	if b.codec, err = c.r.Codec(ctx); err != nil {
+		return Bulk{}, err
 	}
 
-	o := callNodes(ctx, c, streamRetries, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
-		return b.stream(ctx, c.service(addr), alive)
+	o := nodepool.Call(ctx, c.r.Pool(), nodepool.Stream, func(
+		ctx context.Context, n nodepool.Node, alive func(),
+	) (Bulk, error) {
+		return b.stream(ctx, c.service(n), alive)
 	})
-	if o.err != nil {
-		if r, ok := receiptIn(o.err); ok {
+	if o.Err != nil {
+		if r, ok := receiptIn(o.Err); ok {
 			b.recordReceipt(r)
 			return Bulk{}, notConfirmed(r)
 		}
-		return Bulk{}, o.err
+		return Bulk{}, o.Err
 	}
-	return o.value, c.awaitWrite(ctx, o.value.Receipt, o.addr)
+	return o.Value, c.awaitWrite(ctx, o.Value.Receipt, o.Node)
 }
 
 // stream sends the chunk over one stream and returns the summary that the node sends at the end.

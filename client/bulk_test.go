@@ -296,7 +296,7 @@ func TestRevokeAllResendsChunkAfterLostResponse(t *testing.T) {
 		l := &responseDropper{path: "/RevokeStream"}
 		c := OpenWrapped(t, Config{Addrs: []string{s.Addr}}, l.wrap)
 
-		for _, lost := range []int32{1, maxAttempts - 1} {
+		for _, lost := range []int32{1, 4} { // a write has five attempts
 			l.toLose.Store(lost)
 			got, err := c.RevokeAll(t.Context(), TokenItems(0, 3000), nil)
 			if err != nil || got.Acknowledged != 3000 || got.Revoked+got.Covered != 3000 {

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/rig"
@@ -163,7 +163,7 @@ func TestReadyWaitsForFreshnessAfterLongSync(t *testing.T) {
 					}
 					return hang(r)
 				})
-				hooks := clientapi.Hooks{Clock: clk, Transport: healthChecks.wrap}
+				hooks := replica.Hooks{Clock: clk, Transport: healthChecks.wrap}
 				dialers := make(map[*Client]*pausableDialer)
 				for range test.clients {
 					dialer := new(pausableDialer)
@@ -246,10 +246,10 @@ func TestStaleVerdictDoesNotMatchErrRefused(t *testing.T) {
 // consistency token of a write that c has.
 func replicaChecks(t *testing.T, c *Client, after string) map[string]func(*revocation.Claims) revocation.Verdict {
 	type claimSet = *revocation.Claims
-	ctx, in, o := t.Context(), SidecarOf(c), CheckOptions{}
-	if f := in.Freshness(); f.All {
+	ctx, in, o := t.Context(), replica.Of(c), CheckOptions{}
+	if f := in.Options(); f.Freshness == view.All {
 		o.Freshness = All
-	} else if f.Any {
+	} else if f.Freshness == view.Any {
 		o.Freshness = Any
 	}
 
@@ -260,16 +260,16 @@ func replicaChecks(t *testing.T, c *Client, after string) map[string]func(*revoc
 		return c.CheckBatch(nil, slices.Repeat([]claimSet{k}, 18))[17] // beyond the first prefetch batch
 	}
 	checks["Clears, or else Check"] = func(k claimSet) revocation.Verdict { // as a verifier with a cache does
-		if v := clears(c, k, in.Freshness()); v.Status == revocation.Active {
+		if v := clears(c, k, in.Options()); v.Status == revocation.Active {
 			return v
 		}
 		return c.Check(k)
 	}
 
 	if c.Status().Filter == nil { // as in every sidecar
-		checks["CheckAfter"] = func(k claimSet) revocation.Verdict { return in.CheckAfter(ctx, k, in.Freshness(), nil) }
+		checks["CheckAfter"] = func(k claimSet) revocation.Verdict { return in.CheckAfter(ctx, k, in.Options(), nil) }
 		checks["CheckAfter with a consistency token"] = func(k claimSet) revocation.Verdict {
-			return in.CheckAfter(ctx, k, in.Freshness(), []string{after})
+			return in.CheckAfter(ctx, k, in.Options(), []string{after})
 		}
 		checks["Explain"] = func(k claimSet) revocation.Verdict {
 			v, _ := in.Explain(k)
@@ -285,7 +285,7 @@ func TestEveryCheckRefusesOnPartitionedReplica(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		s, clk := rig.NewServer(t, rig.AnyPort), &rig.ShiftedWallClock{Clock: rig.Clock()}
 		n := &rig.Network{To: s.Addr}
-		c := OpenReadyWith(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, Mode: mode}, clientapi.Hooks{Clock: clk})
+		c := OpenReadyWith(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, Mode: mode}, replica.Hooks{Clock: clk})
 		checks := replicaChecks(t, c, s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...))
 		WaitCaughtUp(t, c, s)
 		known, missed := rig.AliceClaims(t, "old0"), rig.AliceClaims(t, "old1")

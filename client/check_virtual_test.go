@@ -8,8 +8,9 @@ import (
 
 	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -80,8 +81,8 @@ func TestCheckObeysItsOwnStaleness(t *testing.T) {
 			"CheckFresh(ann)": c.CheckFresh(ann, o), "CheckFresh(bob)": c.CheckFresh(bob, o),
 		}
 		if c.Status().Filter == nil {
-			f := clientapi.Freshness{All: tt.level == All, Any: tt.level == Any, MaxStaleness: tt.limit}
-			got["CheckAfter"], got["Clears"] = SidecarOf(c).CheckAfter(t.Context(), ann, f, nil), clears(c, ann, f)
+			f := view.CheckOptions{Freshness: view.Level(tt.level), MaxStaleness: tt.limit}
+			got["CheckAfter"], got["Clears"] = replica.Of(c).CheckAfter(t.Context(), ann, f, nil), clears(c, ann, f)
 		}
 
 		for call, v := range got {

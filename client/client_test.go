@@ -12,8 +12,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )
@@ -117,7 +117,7 @@ func TestPausedMachineMakesReplicaStale(t *testing.T) {
 		s := rig.NewServer(t, rig.AnyPort)
 		blockFor(t, s, "blocked", 20*time.Second)
 		clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
-		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, clientapi.Hooks{Clock: clk})
+		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, replica.Hooks{Clock: clk})
 		WantStatus(t, c, "t1", revocation.Active)
 
 		s.Stop()

@@ -96,5 +96,5 @@ func (q *coalescer[Key, Item, Result]) awaitTurn(ctx context.Context, b *batch[I
 
 // hasTimeForBatch reports whether the deadline of ctx leaves the time to wait for a batch.
 func (c *Client) hasTimeForBatch(ctx context.Context) bool {
-	return ctx.Err() == nil && c.timeShare(ctx, time.Second, 1) == time.Second
+	return ctx.Err() == nil && c.r.Pool().TimeShare(ctx, time.Second, 1) == time.Second
 }

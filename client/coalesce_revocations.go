@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -19,7 +20,7 @@ import (
 const batchTimeout = 2 * time.Second
 
 // batchRetries tries each node only once, because the single calls that replace a failed batch have their own retries.
-var batchRetries = retryPolicy{hedgeDelay: writeRetries.hedgeDelay, isWrite: true, oneRound: true}
+var batchRetries = nodepool.Retries{HedgeDelay: nodepool.Write.HedgeDelay, IsWrite: true, OneRound: true}
 
 // coalesce carries out req, which has no options, as part of a batch. It calls alone, which sends req by itself, if
 // there is no batch to join or the batch gives req no receipt.
@@ -47,7 +48,7 @@ func (c *Client) coalesce(
 		select {
 		case <-b.done:
 		case <-ctx.Done(): // do not call alone, which changes req: the batch may still be reading it
-			return Receipt{}, fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), errSilent))
+			return Receipt{}, fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), nodepool.ErrSilent))
 		}
 	}
 
@@ -67,29 +68,31 @@ func (c *Client) sendBatch(ctx context.Context, b *batch[*revokdv1.RevokeRequest
 	}
 	// Cancel by a timer, because a deadline would shorten the hedge delay. Half of the time is left for the callers'
 	// own calls.
-	defer time.AfterFunc(c.timeShare(ctx, c.revocations.timeout, 2), cancel).Stop()
+	defer time.AfterFunc(c.r.Pool().TimeShare(ctx, c.revocations.timeout, 2), cancel).Stop()
 
 	req := &revokdv1.RevokeBatchRequest{Items: b.items, Options: &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(ack)}}
 	type response = connect.Response[revokdv1.RevokeBatchResponse]
-	o := callNodes(ctx, c, batchRetries, func(ctx context.Context, addr string, _ func()) (*response, error) {
-		return c.service(addr).RevokeBatch(ctx, connect.NewRequest(req))
+	o := nodepool.Call(ctx, c.r.Pool(), batchRetries, func(
+		ctx context.Context, n nodepool.Node, _ func(),
+	) (*response, error) {
+		return c.service(n).RevokeBatch(ctx, connect.NewRequest(req))
 	})
-	if o.err != nil || len(o.value.Msg.GetResults()) != len(b.items) {
+	if o.Err != nil || len(o.Value.Msg.GetResults()) != len(b.items) {
 		return
 	}
 
-	shared := o.value.Msg.GetReceipt()
+	shared := o.Value.Msg.GetReceipt()
 	if shared.GetAfter() == "" { // nothing was written, or there are too many origins for one consistency token
 		return
 	}
-	if c.awaitWrite(ctx, receiptOf(shared), o.addr) != nil {
+	if c.awaitWrite(ctx, receiptOf(shared), o.Node) != nil {
 		return
 	}
 
-	for i, result := range o.value.Msg.GetResults() {
+	for i, result := range o.Value.Msg.GetResults() {
 		if m := result.GetResponse(); m != nil {
 			m.Receipt = shared
-			r := c.receiptFor(m, o.hedged, o.took)
+			r := c.receiptFor(m, o.Later)
 			if m.GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED {
 				r.After = ""
 			}

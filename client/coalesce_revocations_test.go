@@ -15,6 +15,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -137,7 +138,7 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 		if r := <-expired; r.err != nil || r.Outcome != "already_expired" || r.After != "" {
 			t.Errorf("Revoke(expired token) = %+v, want the outcome already_expired and no consistency token", r)
 		}
-		if r := <-invalid; connect.CodeOf(r.err) != connect.CodeInvalidArgument || kindOf(r.err) == "" {
+		if r := <-invalid; connect.CodeOf(r.err) != connect.CodeInvalidArgument || nodepool.KindOf(r.err) == "" {
 			t.Errorf("Revoke(with a long comment) = %+v, want InvalidArgument with a kind", r)
 		}
 		if r := <-broad; r.err != nil || r.Outcome != "revoked" || !asked {

@@ -6,6 +6,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -36,16 +37,16 @@ func (c *Client) mayCoalesceRotation(ctx context.Context, req *revokdv1.RotateRe
 
 // coalesceRotation is [Client.rotateAlone] as part of a batch, if other rotations are in flight.
 func (c *Client) coalesceRotation(
-	ctx context.Context, addr string, req *revokdv1.RotateRequest,
+	ctx context.Context, n nodepool.Node, req *revokdv1.RotateRequest,
 ) (*revokdv1.RotateResponse, error) {
-	b, index := c.rotations.join(ctx, pendingRotation{ctx, req}, addr)
+	b, index := c.rotations.join(ctx, pendingRotation{ctx, req}, n.Addr)
 	if b == nil {
 		defer func() { <-c.rotations.inFlight }()
-		return c.rotateAlone(ctx, addr, req)
+		return c.rotateAlone(ctx, n, req)
 	}
 
 	if index == 0 { // in a goroutine, so that this caller can leave while the batch waits
-		go c.sendRotations(context.WithoutCancel(ctx), addr, b)
+		go c.sendRotations(context.WithoutCancel(ctx), n, b)
 	}
 	select {
 	case <-b.done:
@@ -56,13 +57,13 @@ func (c *Client) coalesceRotation(
 	if r := b.results[index]; r.response != nil || r.err != nil {
 		return r.response, r.err
 	}
-	return c.rotateAlone(ctx, addr, req)
+	return c.rotateAlone(ctx, n, req)
 }
 
 // sendRotations sends b when it is due, and sets its results.
-func (c *Client) sendRotations(ctx context.Context, addr string, b *batch[pendingRotation, rotationResult]) {
+func (c *Client) sendRotations(ctx context.Context, n nodepool.Node, b *batch[pendingRotation, rotationResult]) {
 	defer close(b.done)
-	if c.rotations.awaitTurn(ctx, b, addr) {
+	if c.rotations.awaitTurn(ctx, b, n.Addr) {
 		defer func() { <-c.rotations.inFlight }()
 	}
 
@@ -87,15 +88,15 @@ func (c *Client) sendRotations(ctx context.Context, addr string, b *batch[pendin
 
 	switch {
 	case len(results) == 1:
-		results[0].response, results[0].err = c.rotateAlone(ctx, addr, req.Items[0])
+		results[0].response, results[0].err = c.rotateAlone(ctx, n, req.Items[0])
 	case len(results) > 1:
-		res, err := c.service(addr).RotateBatch(ctx, connect.NewRequest(req))
+		res, err := c.service(n).RotateBatch(ctx, connect.NewRequest(req))
 		for i, r := range results {
 			switch {
 			case err == nil && len(res.Msg.GetResults()) == len(results):
 				*r = itemResult(res.Msg.GetResults()[i], res.Msg.GetReceipt())
 			// Any other error may concern only the batch, as that of a proxy's allowlist does.
-			case err != nil && retriable(err) && ctx.Err() == nil:
+			case err != nil && nodepool.Retriable(err) && ctx.Err() == nil:
 				r.err = err
 			}
 		}

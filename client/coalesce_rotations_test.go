@@ -18,6 +18,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -177,7 +178,8 @@ func TestBatchedRotationsEqualSingleOnes(t *testing.T) {
 		}
 		describe := func(r Rotation, err error) string {
 			return fmt.Sprintf("%q, generation %d, ack %v, consistency token %v, code %v, kind %q, error %v",
-				r.Outcome, r.Next.Gen, r.Receipt.Ack, r.Receipt.After != "", connect.CodeOf(err), kindOf(err), err)
+				r.Outcome, r.Next.Gen, r.Receipt.Ack, r.Receipt.After != "", connect.CodeOf(err),
+				nodepool.KindOf(err), err)
 		}
 		want := map[string]string{}
 		for kind, token := range tokens() {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -9,21 +10,23 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/follow"
+	"github.com/revokd/revokd/internal/nodepool"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/backoff"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/shared/slogbridge"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/ttlstore"
 )
 
@@ -104,21 +107,12 @@ type Config struct {
 
 	url       *nodeurl.URL // set by useURL
 	adviceLog hclog.Logger // for the lines that go to slog.Default if no logger is set
-
-	// For tests. The durations and the threshold default to the constants of the same names.
-	clock                clock.Clock
-	refreshInterval      time.Duration
-	refreshThreshold     int
-	policyInterval       time.Duration
-	firstBalanceInterval time.Duration
-	openLogDelay         time.Duration
-	firstSyncWait        time.Duration
-	backlog              time.Duration // is added to the process's own: see Client.backlogPause
-	assumeBalancer       bool          // treats a single node as a cluster behind one address
+	clock     clock.Clock
+	hooked
 }
 
-// maxProbeEvery is short enough that neither side times out a healthy session; see idleTimeout.
-const maxProbeEvery = 2 * time.Second
+// hooked has the options that only revokd may set, without a name in the API.
+type hooked = replica.Hooked
 
 // validate checks the configuration and fills in its defaults, including those from a URL.
 func (c *Config) validate() error {
@@ -140,35 +134,20 @@ func (c *Config) validate() error {
 			return fmt.Errorf("%w: Addrs: must be host:port or dns+name:port", ErrConfig)
 		}
 	}
-	if c.ProbeEvery > maxProbeEvery {
+	if c.ProbeEvery > follow.MaxProbeEvery {
 		return fmt.Errorf("%w: ProbeEvery: must be at most %s, because nodes close idle sessions",
-			ErrConfig, maxProbeEvery)
+			ErrConfig, follow.MaxProbeEvery)
 	}
 	if c.MaxStaleness < 0 || c.ProbeEvery < 0 || c.MinBackoff < 0 || c.MaxBackoff < 0 || c.AskTimeout < 0 ||
 		c.Freshness > Any || c.Mode > Filter {
 		return fmt.Errorf("%w: a limit is out of range", ErrConfig)
 	}
 
-	def := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	def(&c.MaxStaleness, 30*time.Second)
-	def(&c.AskTimeout, 500*time.Millisecond)
-	def(&c.refreshInterval, refreshInterval)
-	def(&c.policyInterval, policyInterval)
-	def(&c.firstBalanceInterval, firstBalanceInterval)
-	def(&c.openLogDelay, openLogDelay)
-	def(&c.firstSyncWait, firstSyncWait)
-	if c.refreshThreshold == 0 {
-		c.refreshThreshold = refreshThreshold
-	}
-	def(&c.ProbeEvery, time.Second)
-	c.ProbeEvery = min(c.ProbeEvery, max(c.MaxStaleness/3, time.Millisecond))
-	def(&c.MinBackoff, 100*time.Millisecond)
-	def(&c.MaxBackoff, 5*time.Second)
-	c.MaxBackoff = max(c.MaxBackoff, c.MinBackoff)
+	c.MaxStaleness = cmp.Or(c.MaxStaleness, 30*time.Second)
+	c.AskTimeout = cmp.Or(c.AskTimeout, 500*time.Millisecond)
+	c.ProbeEvery = min(cmp.Or(c.ProbeEvery, time.Second), max(c.MaxStaleness/3, time.Millisecond))
+	c.MinBackoff = cmp.Or(c.MinBackoff, 100*time.Millisecond)
+	c.MaxBackoff = max(cmp.Or(c.MaxBackoff, 5*time.Second), c.MinBackoff)
 
 	if c.Name == "" {
 		var b [4]byte
@@ -186,15 +165,32 @@ func (c *Config) validate() error {
 			return fmt.Errorf("%w: UserClaim: %w", ErrConfig, err)
 		}
 	}
-	if c.clock == nil {
-		c.clock = clock.System()
+	hooks := replica.HooksOf(c)
+	if forAddr, ok := replica.HooksByAddr.Load(c.Addrs[0]); ok && hooks.Clock == nil {
+		*hooks = forAddr.(replica.Hooks)
 	}
+	c.clock = cmp.Or(hooks.Clock, clock.System())
 	if c.TokenFile != "" {
 		if _, err := bearer.ReadFile(c.TokenFile); err != nil {
 			return fmt.Errorf("%w: TokenFile: %w", ErrConfig, err)
 		}
 	}
 	return nil
+}
+
+// replica returns the configuration of the replica. c must be validated.
+func (c *Config) replica() replica.Config {
+	hooks := *replica.HooksOf(c)
+	return replica.Config{
+		Nodes: nodepool.Config{
+			Addrs: c.Addrs, TLS: c.TLS, Dial: c.Dial, LookupHost: hooks.LookupHost,
+			Authorize: c.withToken, Wrap: hooks.Transport, Reword: c.reword,
+			Backoff: backoff.Exponential{Min: c.MinBackoff, Max: c.MaxBackoff}, Clock: c.clock, Logger: c.Logger,
+		},
+		Advice: c.adviceLog, Name: c.Name, Mode: replica.Mode(c.Mode), Store: c.Store, UserClaim: c.UserClaim,
+		Freshness: view.Level(c.Freshness), MaxStaleness: c.MaxStaleness, ProbeEvery: c.ProbeEvery,
+		AskTimeout: c.AskTimeout, StartAlone: c.OnUnknown != Deny(), FailOpen: c.OnUnknown.allow, Hooks: hooks,
+	}
 }
 
 // chooseLogger sets Logger and adviceLog, so that neither is nil.
@@ -209,19 +205,13 @@ func (c *Config) chooseLogger() error {
 	if c.Slog != nil {
 		c.Logger, c.Slog = slogbridge.New(c.Slog), nil
 	}
-	c.adviceLog = c.Logger
 	if c.Logger == nil { // a program that hangs at its start must say why, even without a log
-		c.Logger, c.adviceLog = hclog.NewNullLogger(), slogbridge.New(slog.Default())
+		c.Logger, c.adviceLog = hclog.NewNullLogger(), slogbridge.New(slog.Default()).Named("revokd")
+	} else {
+		c.Logger = c.Logger.Named("revokd")
+		c.adviceLog = c.Logger
 	}
 	return nil
-}
-
-// logPanic logs that a function of the application has panicked, unless p, the result of recover, is nil. It omits the
-// value, which may quote a token.
-func (c *Config) logPanic(function string, p any) {
-	if p != nil {
-		c.adviceLog.Named("revokd").Error("recovered from a panic", "in", function, "stack", string(debug.Stack()))
-	}
 }
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -230,124 +220,13 @@ type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 func (c *Config) withRecover(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
 		defer func() {
-			c.logPanic("Config.Dial", recover())
+			replica.LogPanic(c.adviceLog, "Config.Dial", recover())
 			if conn == nil && err == nil {
 				err = errors.New("Config.Dial has returned no connection")
 			}
 		}()
 		return dial(ctx, network, addr)
 	}
-}
-
-// useURL fills in what the configuration lacks from URL, REVOKD_URL or REVOKD_URL_FILE. If the program names its nodes
-// in Addrs, a variable may be meant for another program, so a problem with it is only logged.
-func (c *Config) useURL() error {
-	if c.URL != "" || len(c.Addrs) == 0 {
-		return c.fillFromURL()
-	}
-	// A node would prefer the URL's token to the certificate.
-	certified := c.TLS != nil && (len(c.TLS.Certificates) > 0 || c.TLS.GetClientCertificate != nil)
-	if certified || c.TLS != nil && c.TokenFile != "" || !nodeurl.IsSet() {
-		return nil
-	}
-	if err := c.fillFromURL(); err != nil {
-		c.adviceLog.Warn("revokd: the client ignores REVOKD_URL, and connects to the given addresses", "because", err)
-	}
-	return nil
-}
-
-// fillFromURL takes the addresses, the CA certificate and the token from the URL, as far as c lacks them. After an
-// error c is unchanged.
-func (c *Config) fillFromURL() error {
-	u, source, err := c.readURL()
-	switch {
-	case err != nil:
-		return fmt.Errorf("%w: %w", ErrConfig, err)
-	case u == nil:
-		return fmt.Errorf("%w: URL or Addrs: missing, and %s is not set", ErrConfig, nodeurl.Variable)
-	case !u.TLS && c.TLS != nil:
-		return fmt.Errorf("%w: %s: conflict: it begins with http, and TLS is configured", ErrConfig, source)
-	case !u.TLS && u.Token != "" && slices.ContainsFunc(c.Addrs, isRemote):
-		return fmt.Errorf("%w: %s: not allowed: %w", ErrConfig, source, bearer.ErrPlaintext)
-	case u.TLS && c.TLS == nil && u.Authorities == nil:
-		return fmt.Errorf("%w: %s: missing: https needs the cluster's CA certificate in ca", ErrConfig, source)
-	case u.TLS && c.TLS == nil && c.localWithoutTLS():
-		return fmt.Errorf("%w: %s: conflict: it begins with https, and the local node has no TLS", ErrConfig, source)
-	case u.TLS && c.TLS == nil:
-		authorities, err := pki.Load(pki.Config{CA: source, CAText: u.Authorities, Clock: clock.System()})
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrConfig, err)
-		}
-		c.TLS = authorities.ClientConfig("")
-	}
-
-	if len(c.Addrs) == 0 {
-		c.Addrs = u.Addrs
-	}
-	c.url, c.URL = u, "" // u hides its token when it is printed
-	return nil
-}
-
-// readURL parses Config.URL, or else the URL in the environment. u is nil if there is neither. source names the setting
-// for error messages.
-func (c *Config) readURL() (u *nodeurl.URL, source string, err error) {
-	if c.URL == "" {
-		u, err = nodeurl.FromEnv(os.Getenv)
-		return u, nodeurl.Variable, err
-	}
-	if u, err = nodeurl.Parse(c.URL); err != nil {
-		err = fmt.Errorf("URL: %w", err)
-	}
-	return u, "URL", err
-}
-
-// isRemote reports whether addr is not a loopback address.
-func isRemote(addr string) bool {
-	host, _, _ := net.SplitHostPort(strings.TrimPrefix(addr, "dns+"))
-	return !bearer.Loopback(host)
-}
-
-// localWithoutTLS reports whether all of Addrs are on this machine, and one answers a TLS handshake in plaintext. That
-// tells a development node from a forwarded port of the URL's cluster. No other address is asked, because anybody on
-// the network could then turn TLS off.
-func (c *Config) localWithoutTLS() bool {
-	dial := c.Dial
-	if dial == nil {
-		dial = new(net.Dialer).DialContext
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-
-	return !slices.ContainsFunc(c.Addrs, isRemote) && slices.ContainsFunc(c.Addrs, func(addr string) bool {
-		conn, err := dial(ctx, "tcp", strings.TrimPrefix(addr, "dns+"))
-		if err != nil {
-			return false
-		}
-		defer conn.Close()
-		err = tls.Client(conn, &tls.Config{ServerName: "localhost"}).HandshakeContext(ctx)
-		return errors.As(err, new(tls.RecordHeaderError))
-	})
-}
-
-// withToken returns a transport that sends the bearer token of TokenFile, or else that of the URL.
-func (c *Config) withToken(base http.RoundTripper) http.RoundTripper {
-	u := c.url
-	switch {
-	case c.TokenFile != "":
-		return &bearer.Transport{Base: base, File: c.TokenFile, Mono: c.clock.Mono}
-	case u == nil || u.Token == "":
-		return base
-	case u.File == "":
-		return &bearer.Transport{Base: base, Token: u.Token}
-	}
-
-	return &bearer.Transport{Base: base, File: u.File, Mono: c.clock.Mono, Read: func(path string) (string, error) {
-		again, err := nodeurl.ReadFile(path)
-		if err != nil {
-			return "", err
-		}
-		return again.Token, nil
-	}}
 }
 
 // LoadTLS makes a [Config.TLS] from files that "revokd ca issue client" has written. The client presents this

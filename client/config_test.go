@@ -21,8 +21,8 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/shared/pki"
@@ -190,7 +190,7 @@ func testOneCredentialChecksAndRevokes(t *testing.T) {
 	}
 	byToken := OpenReadyWith(t, Config{
 		Addrs: []string{s.Addr}, TLS: onlyCA, TokenFile: path, MinBackoff: time.Millisecond,
-	}, clientapi.Hooks{Clock: mono})
+	}, replica.Hooks{Clock: mono})
 	byCert := OpenReady(t, Config{Addrs: []string{s.Addr}, TLS: withCert})
 
 	// The token file must exist.
@@ -472,7 +472,8 @@ func TestTokenFollowsReplacedURLFile(t *testing.T) {
 			t.Fatalf("os.WriteFile: %v", err)
 		}
 		if sender == nil {
-			cfg := Config{clock: fake}
+			var cfg Config
+			replica.HooksOf(&cfg).Clock = fake
 			if err := cfg.validate(); err != nil {
 				t.Fatalf("validate: %v", err)
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
@@ -91,7 +92,7 @@ func TestCheckContextWaitsForNamedWrites(t *testing.T) {
 			t.Fatalf("RevokeAll: %v", err)
 		}
 		bulkAfter := []string{bulk.Receipt.After}
-		if !SidecarOf(c).Holds(t.Context(), bulkAfter) {
+		if !replica.Of(c).Holds(t.Context(), bulkAfter) {
 			t.Error("Holds(token of RevokeAll) on the client = false, want true")
 		}
 		if !s.Node.Holds(t.Context(), bulkAfter) {

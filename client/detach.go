@@ -182,6 +182,6 @@ func detach[M proto.Message](
 func (c *Client) logDetachedFailure(err error) {
 	if err != nil {
 		const message = "a logout or other write has failed after its caller left, so its tokens may still be accepted"
-		c.cfg.adviceLog.Named("revokd").Error(message, "error", err)
+		c.cfg.adviceLog.Error(message, "error", err)
 	}
 }

@@ -185,7 +185,8 @@ func TestUnblockWaitsForEarlierBlock(t *testing.T) {
 func TestDetachedWritesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log logtest.Buffer
-		c := unopenedClient(t, Config{Logger: rig.LoggerTo(&log)})
+		c := &Client{cfg: Config{adviceLog: rig.LoggerTo(&log)}}
+		c.detached.running = make(map[*detachedWrite]struct{})
 		silent := func(ctx context.Context, _ *revokdv1.LogoutRequest) (Receipt, error) {
 			<-ctx.Done()
 			return Receipt{}, ctx.Err()

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -62,7 +62,7 @@ func (ns *names) serve(c net.Conn) {
 
 // withNames runs test in virtual time, with a name server for the clients that it opens with hooks. It replaces the
 // resolver of the process, so the test must not be parallel.
-func withNames(t *testing.T, test func(t *testing.T, ns *names, hooks clientapi.Hooks)) {
+func withNames(t *testing.T, test func(t *testing.T, ns *names, hooks replica.Hooks)) {
 	ns := new(names)
 	ns.set()
 	defer func(r *net.Resolver) { net.DefaultResolver = r }(net.DefaultResolver)
@@ -74,12 +74,12 @@ func withNames(t *testing.T, test func(t *testing.T, ns *names, hooks clientapi.
 
 	// The first lookup makes channels for the whole process, which must not belong to a bubble.
 	_, _ = net.DefaultResolver.LookupHost(t.Context(), "revokd.example.")
-	rig.InVirtualTime(t, func(t *testing.T) { test(t, ns, clientapi.Hooks{}) })
+	rig.InVirtualTime(t, func(t *testing.T) { test(t, ns, replica.Hooks{}) })
 }
 
 // A replica whose addresses have all fallen silent resolves their name again, although it keeps its session.
 func TestKeptSessionDoesNotHideNewAddresses(t *testing.T) {
-	withNames(t, func(t *testing.T, ns *names, hooks clientapi.Hooks) {
+	withNames(t, func(t *testing.T, ns *names, hooks replica.Hooks) {
 		s := rig.NewServer(t, rig.AnyPort)
 		n, old := &rig.Network{To: s.Addr}, ns.set(1, 2)
 		c := OpenReadyWith(t, Config{Addrs: []string{nodesName}, Dial: n.Dial, MaxStaleness: 25 * time.Second}, hooks)
@@ -100,7 +100,7 @@ func TestKeptSessionDoesNotHideNewAddresses(t *testing.T) {
 
 // While the name of the nodes does not resolve, Status says so. Once it has, the client keeps its last addresses.
 func TestClientOutlastsNameWithoutAddresses(t *testing.T) {
-	withNames(t, func(t *testing.T, ns *names, hooks clientapi.Hooks) {
+	withNames(t, func(t *testing.T, ns *names, hooks replica.Hooks) {
 		n := &rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}
 		c := OpenWithoutWaiting(t, Config{Addrs: []string{nodesName}, Dial: n.Dial, OnUnknown: Allow()}, hooks)
 		if err := c.Status().LastError; !errors.Is(err, ErrUnavailable) {

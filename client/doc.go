@@ -95,8 +95,9 @@
 // their changes. When that node goes down or is partitioned from the majority, the client fails over to another one. It
 // keeps its records and receives only the difference. Among healthy nodes it prefers a near one.
 //
-// It fails over when its staleness reaches 4 s or half of MaxStaleness, and retries failed writes on the next node. A
-// retried logout gets a later cutoff, unless the caller sets the time.
+// It fails over when its staleness reaches 4 s or half of MaxStaleness. If its node is healthy and only slow, or after
+// recent timeouts, it waits up to half of MaxStaleness longer, because new connections would add to an overload. It
+// retries failed writes on the next node. A retried logout gets a later cutoff, unless the caller sets the time.
 //
 // During a long first sync, each token costs a call to a node every 5 s, and the nodes list the service twice. If that
 // node is too busy to answer within 5 s, the token is rejected even if the client fails open: see [Open].
@@ -152,53 +153,21 @@
 // connections, transports and the callbacks of a tls.Config also run in the background, and must not panic.
 package client
 
-// The rest is for contributors, so go doc does not show it.
+// The rest is for contributors, so go doc does not show it. The replica is package internal/replica, and calls to nodes
+// go through internal/nodepool. This package has the configuration, the errors, and the writes.
 //
 // # Files
 //
-//   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
-//     contact with a node). firstsync.go has checks wait after Open, standin.go answers them during a long first
-//     sync, and outage.go decides when they may fail open meanwhile.
-//   - Checks: check.go and consistency.go (consistency tokens and fresh reads). In Filter mode, filter.go asks nodes
-//     about hits, and filter_refresh.go replaces the filter.
+//   - Setup: client.go (Client, Open, Close, errors), config.go, config_url.go (REVOKD_URL) and status.go.
+//   - Checks: check.go, after.go (consistency tokens and fresh reads) and rows.go (the cache for API keys).
 //   - Writes: logout.go and write.go have the calls, as do password.go, bulk.go (RevokeAll), dryrun.go and rotate.go
-//     (refresh tokens). Their arguments are in write_target.go, ids.go and write_options.go, and their results in
-//     write_receipt.go.
+//     (refresh tokens). Their arguments are in write_target.go, ids.go, verified.go and write_options.go, and their
+//     results in write_receipt.go.
 //   - Steps of a write: detach.go lets it outlive its caller, and coalesce*.go batch concurrent revocations and
-//     rotations. report.go tells the nodes which claims the tokens have, so that they can warn about a write that would
-//     miss them. write_await.go waits until the replica has the write.
-//   - Replication: session.go (the stream from one node, with its keys), tick.go (time and periodic work), policy.go.
-//   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys), silence.go (when to give up a
-//     session), backlog.go (many clients in a busy process) and retry.go (hedged calls).
-//   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
-//   - Diagnostics: status.go (Status and the log).
-//   - For revokd's own packages only: sidecar.go and verify.go.
+//     rotations.
 //
 // # Goroutines
 //
-// [Open] starts the goroutines that maintain the replica. [Client.Close] stops them and waits for them. None of them
-// may block while it holds Client.mu.
-//
-//   - follow keeps a session with a node and reads from it. Its goroutine first builds the replica, if Open reached no
-//     node. Each session has a writeLoop, which ends with the session.
-//   - tick advances the time and the state machine, ends an idle session, and evicts expired records. It runs ten
-//     times a second, or once while nobody checks tokens, and wakes runReports.
-//   - runSurveys asks all nodes for their staleness, each in a goroutine, and moves the session to a better node.
-//   - renewPolicy asks for the policy about once a minute, so that checks do not use outdated token lifetimes. Each
-//     session also begins with that.
-//   - runReports describes a sample of the checked tokens to the node: the names of their claims, never the values.
-//     Like the policy, that travels in the session, or in a call of its own if the policy is too large.
-//   - With TLS, the transport's Watch closes the connections to nodes whose CA has been removed.
-//   - In [Filter] mode, refreshFilter fetches the next filter.
-//   - In [Full] mode, runStandIn owns the stand-in during a long first sync, and a second goroutine tells it of the
-//     end. The stand-in has the goroutines of a client, except runReports, refreshFilter and runWatcher.
-//   - runWatcher checks the tokens that were registered with [Client.OnRevoked]. It must not take Client.mu while it
-//     holds watch.mu. It starts up to 16 goroutines for the callbacks, and Close waits for running callbacks.
-//
 // A logout, a revocation or a block runs in a goroutine that may outlive the call. Close waits for it.
-// A call to the nodes starts a goroutine for each attempt, and waits for their end before it returns.
 // A batch of rotations has a goroutine that sends it, which ends at most 10 ms after its callers.
 // [Client.RevokeAll] starts a sender for each stream, and waits for its end before it goes on.
-//
-// The table of the replica can start a garbage collection of the whole process in a goroutine, when much of its memory
-// has been replaced. Close runs one itself if the table is large.

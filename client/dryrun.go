@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -69,8 +70,10 @@ func (c *Client) RehearseBlock(ctx context.Context, m Match, o ...Option) (Rehea
 
 // dryRun sends a dry run to the nodes, with the retries of a write, and converts the response.
 func (c *Client) dryRun(ctx context.Context, req *revokdv1.RehearseRequest) (Rehearsal, error) {
-	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (r Rehearsal, err error) {
-		res, err := c.service(addr).Rehearse(ctx, connect.NewRequest(req))
+	o := nodepool.Call(ctx, c.r.Pool(), nodepool.Write, func(
+		ctx context.Context, n nodepool.Node, _ func(),
+	) (r Rehearsal, err error) {
+		res, err := c.service(n).Rehearse(ctx, connect.NewRequest(req))
 		if err != nil {
 			return r, err
 		}
@@ -97,5 +100,5 @@ func (c *Client) dryRun(ctx context.Context, req *revokdv1.RehearseRequest) (Reh
 		}
 		return r, nil
 	})
-	return o.value, o.err
+	return o.Value, o.Err
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
@@ -150,7 +150,7 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 		clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
 		cfg := Config{Addrs: []string{s.Addr}, MaxBackoff: 10 * time.Millisecond, Logger: rig.LoggerTo(&log)}
 		cfg.MinBackoff = cfg.MaxBackoff
-		c := OpenReadyWith(t, cfg, clientapi.Hooks{Clock: clk})
+		c := OpenReadyWith(t, cfg, replica.Hooks{Clock: clk})
 
 		// Stop the node, and move the clock past MaxStaleness.
 		s.Stop()

@@ -17,8 +17,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -40,7 +40,7 @@ type heldStart struct {
 	lookups   atomic.Int64 // except health checks
 	held      sync.Map     // the set of the *heldConn that have a copy
 
-	hooks         clientapi.Hooks            // open sets Transport
+	hooks         replica.Hooks              // open sets Transport
 	beforeSession func()                     // if set, runs before each attempt to begin a session
 	redirect      func(*http.Request) string // if set, returns another address for a request, or ""
 	lookupDelay   time.Duration              // added to each lookup, except health checks
@@ -418,7 +418,7 @@ func openIncomplete(t *testing.T, cfg Config) (c *Client, s *rig.Server, after s
 
 	s.Revoke(t, rig.DenyOldTokens(t, 0, largeTable)...)
 	h := &heldStart{server: s, network: &rig.Network{To: s.Addr}, released: make(chan struct{}), copied: 128 << 10}
-	h.hooks.NoStandIn = true
+	h.hooks.NoFallback = true
 	h.open(t, cfg)
 	WaitFor(t, h.Client, "a part of the copy", func() bool { return h.Status().Records > 0 })
 	h.stopNode()

@@ -13,7 +13,7 @@ import (
 	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -54,7 +54,7 @@ func TestStaleReplicaDoesNotTakeOver(t *testing.T) {
 					t.Errorf("%s(revoked token) = %s (%s), want Revoked", call, v.Status, v.Cause)
 				}
 			}
-			if v := clears(h.Client, revoked, clientapi.Freshness{}); v.Status == revocation.Active {
+			if v := clears(h.Client, revoked, view.CheckOptions{}); v.Status == revocation.Active {
 				t.Error("Clears(revoked token) = Active, want another verdict")
 			}
 		}

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -251,15 +251,15 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 	t.Parallel()
 	stale := slices.Repeat([]time.Duration{time.Minute}, 100)
 	for name, fault := range map[string]struct {
-		hooks func() clientapi.Hooks
+		hooks func() replica.Hooks
 		stop  bool // the node stops after Open
 	}{
-		"the node is down": {func() clientapi.Hooks { return clientapi.Hooks{} }, true},
-		"before the first sync": {func() clientapi.Hooks {
+		"the node is down": {func() replica.Hooks { return replica.Hooks{} }, true},
+		"before the first sync": {func() replica.Hooks {
 			return beforeSessions(func(context.Context) error { return errBlocked })
 		}, true},
-		"a stale node lacks the records": {func() clientapi.Hooks {
-			return clientapi.Hooks{Transport: forgeLookups(stale).wrap}
+		"a stale node lacks the records": {func() replica.Hooks {
+			return replica.Hooks{Transport: forgeLookups(stale).wrap}
 		}, false},
 	} {
 		for policyName, policy := range map[string]Policy{"Allow": Allow(), "DenyAfter": DenyAfter(time.Hour)} {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -37,7 +37,7 @@ func TestFirstChecksWaitForFirstSync(t *testing.T) {
 			cfg.Addrs = []string{s.Addr}
 			cfg.Store.Heap = true // with one shard, this makes the many clients cheap to open
 			cfg.Store.Shards = 1
-			hooks := clientapi.Hooks{FirstSyncWait: time.Minute} // the speed of the machine must not matter
+			hooks := replica.Hooks{FirstSyncWait: time.Minute} // the speed of the machine must not matter
 
 			// The checks race with the sync, so try many clients.
 			for range 20 {

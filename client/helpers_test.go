@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
@@ -37,23 +37,24 @@ func TestMain(m *testing.M) {
 // The exported helpers are for the tests of both packages, client and client_test. They use nothing private.
 
 // OpenHooked is Open with hooks, for a test that may run in virtual time.
-func OpenHooked(ctx context.Context, cfg Config, hooks clientapi.Hooks) (*Client, error) {
+func OpenHooked(ctx context.Context, cfg Config, hooks replica.Hooks) (*Client, error) {
 	if cfg.Dial == nil && rig.InBubble() {
 		cfg.Dial = rig.Dial
 	}
 	if hooks.Clock == nil && rig.InBubble() {
 		hooks.Clock = rig.Clock()
 	}
-	return Open(clientapi.WithHooks(ctx, hooks), cfg)
+	*replica.HooksOf(&cfg) = hooks
+	return Open(ctx, cfg)
 }
 
 // OpenClient is OpenHooked without hooks.
 func OpenClient(ctx context.Context, cfg Config) (*Client, error) {
-	return OpenHooked(ctx, cfg, clientapi.Hooks{})
+	return OpenHooked(ctx, cfg, replica.Hooks{})
 }
 
 // OpenWithoutWaiting opens a client, and closes it when the test ends.
-func OpenWithoutWaiting(t testing.TB, cfg Config, hooks clientapi.Hooks) *Client {
+func OpenWithoutWaiting(t testing.TB, cfg Config, hooks replica.Hooks) *Client {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -81,11 +82,11 @@ func OpenWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.Rou
 	t.Helper()
 	// After a slow start, the remote fallback might call wrap too, and leave its closed transport in the test's
 	// wrapper.
-	return OpenReadyWith(t, cfg, clientapi.Hooks{Transport: wrap, NoStandIn: wrap != nil})
+	return OpenReadyWith(t, cfg, replica.Hooks{Transport: wrap, NoFallback: wrap != nil})
 }
 
 // OpenReadyWith is OpenReady with hooks.
-func OpenReadyWith(t testing.TB, cfg Config, hooks clientapi.Hooks) *Client {
+func OpenReadyWith(t testing.TB, cfg Config, hooks replica.Hooks) *Client {
 	t.Helper()
 	c := OpenWithoutWaiting(t, cfg, hooks)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -95,15 +96,6 @@ func OpenReadyWith(t testing.TB, cfg Config, hooks clientapi.Hooks) *Client {
 	}
 	return c
 }
-
-// SidecarOf returns what a sidecar sees of c.
-func SidecarOf(c *Client) clientapi.Client { return Inside(c) }
-
-// HostOf returns what a verifier with a cache sees of c.
-func HostOf(c *Client) clientapi.Host { return InsideHost(c) }
-
-// FeedOf returns the change feed of c.
-func FeedOf(c *Client) clientapi.Feed { return InsideFeed(c) }
 
 // WaitFor is WaitWithin with a timeout of 30 s.
 func WaitFor(t testing.TB, c *Client, what string, ok func() bool) {
@@ -125,7 +117,7 @@ func WaitWithin(t testing.TB, c *Client, timeout time.Duration, what string, ok 
 // WaitCaughtUp waits until c holds everything that s.Revoke has written.
 func WaitCaughtUp(t testing.TB, c *Client, s *rig.Server) {
 	t.Helper()
-	WaitFor(t, c, "the node's writes", func() bool { return SidecarOf(c).Holds(t.Context(), s.Written()) })
+	WaitFor(t, c, "the node's writes", func() bool { return replica.Of(c).Holds(t.Context(), s.Written()) })
 }
 
 // WantStatus ends the test unless the verdict for alice's token with this id has the given status.

@@ -2,15 +2,10 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"sync/atomic"
-	"time"
 
-	"connectrpc.com/connect"
-
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/internal/shared/transport"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -64,8 +59,8 @@ func tokenLogoutRequest(token string, scope revokdv1.LogoutScope) *revokdv1.Logo
 func validUTF8(token string) string { return string([]rune(token)) }
 
 // logout completes req from the options and carries it out. From the outside in: callWithConfirmation repeats the call
-// if the node wants it confirmed, detach lets it outlive ctx, callLogout finds a node, and finishWrite waits until this
-// replica has the write.
+// if the node wants it confirmed, detach lets it outlive ctx, the replica finds a node, and finishWrite waits until
+// this replica has the write.
 func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Option) (Receipt, error) {
 	w, opts := applyOptions(o)
 	if len(w.keeps) > 0 || !w.issuedBefore.IsZero() || !w.expiresAt.IsZero() {
@@ -81,78 +76,10 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
-			o := callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
-				return c.service(addr).Logout(ctx, logoutRequest(req, ifKeyless))
+			o := c.r.Logout(ctx, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
+				return c.service(n).Logout(ctx, logoutRequest(req, ifKeyless))
 			})
 			return c.finishWrite(ctx, o)
 		})
 	})
-}
-
-// callLogout is [callNodes] for a logout. A node answers only once a new login works, so a hedged attempt on another
-// node, which would move the cutoff, is delayed by that long.
-func callLogout[T any](ctx context.Context, c *Client, call func(context.Context, string) (T, error)) outcome[T] {
-	wait := c.loginDelay()
-	turn := make(chan struct{}, 1) // held by the attempt that is calling its node
-	var overlapped atomic.Bool     // whether an attempt was sent without its turn
-	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (value T, err error) {
-		// Wait until the previous attempt has failed, or has had the time to answer.
-		select {
-		case turn <- struct{}{}:
-			defer func() {
-				if err != nil { // after a success keep the turn, or a waiting attempt could still reach its node
-					<-turn
-				}
-			}()
-		case <-time.After(wait):
-			overlapped.Store(true)
-		case <-ctx.Done():
-			return value, ctx.Err()
-		}
-
-		return call(ctx, addr)
-	})
-
-	if refused, ok := errors.AsType[*connect.Error](o.err); ok && o.addr != "" && isPartial(refused) {
-		// Wait until this replica has the stored part of the logout. The caller gets the node's error in any case.
-		_ = internals{c}.Await(ctx, clientapi.Node{Addr: o.addr}, nil, refused.Meta().Values(HeaderAfter))
-	}
-
-	o.hedged = o.hedged && overlapped.Load()
-	if o.err == nil && o.hedged { // the other node may have set a later cutoff, or may still do so
-		select {
-		case <-time.After(transport.WriteWindow + wait):
-		case <-ctx.Done():
-			o.err = errors.Join(errors.New("the logout is done, but a new login may not work yet"), ctx.Err())
-		}
-	}
-	return o
-}
-
-// isPartial reports whether a logout failed although part of it was stored and confirmed by enough nodes.
-func isPartial(err *connect.Error) bool {
-	_, unconfirmed := receiptIn(err)
-	return !unconfirmed && err.Meta().Get(HeaderAfter) != ""
-}
-
-// loginDelay returns the longest time from a logout until a new login works.
-func (c *Client) loginDelay() time.Duration {
-	policy := c.data.Load().table.Policy()
-	skew := policy.Default.Skew
-	for _, issuer := range policy.IssuerNames() {
-		skew = max(skew, policy.Settings(issuer).Skew)
-	}
-	return skew + time.Second
-}
-
-// Logout is callLogout for a sidecar or gateway.
-func (in internals) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	o := callLogout(ctx, in.c, func(ctx context.Context, addr string) (any, error) {
-		return call(ctx, in.node(addr), func() {})
-	})
-	end := clientapi.Outcome{Value: o.value, Err: o.err} // Later stays 0: callLogout has waited out any later cutoff
-	if o.addr != "" {
-		end.Node = in.node(o.addr)
-	}
-	return end
 }

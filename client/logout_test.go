@@ -1,16 +1,14 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/token"
@@ -87,7 +85,7 @@ func TestLogoutWithOpaqueRefreshTokenRevokesAccessToken(t *testing.T) {
 
 		raw := rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"jti": "partial"})
 		_, err := c.Logout(ctx, raw, RefreshToken("opaque"))
-		if kindOf(err) != "malformed" {
+		if nodepool.KindOf(err) != "malformed" {
 			t.Errorf("Logout with an opaque refresh token = %v, want the kind malformed", err)
 		}
 
@@ -109,10 +107,10 @@ func TestLogoutRefusesInvalidTarget(t *testing.T) {
 		s := rig.NewServer(t, rig.AnyPort)
 		c, ctx := OpenReady(t, Config{Addrs: []string{s.Addr}}), t.Context()
 
-		if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); kindOf(err) != "missing" {
+		if _, err := c.LogoutUser(ctx, Who{Tenant: "t"}); nodepool.KindOf(err) != "missing" {
 			t.Errorf("LogoutUser without a user = %v, want the kind missing", err)
 		}
-		if _, err := c.Logout(ctx, "\xff"); kindOf(err) != "malformed" {
+		if _, err := c.Logout(ctx, "\xff"); nodepool.KindOf(err) != "malformed" {
 			t.Errorf("Logout(invalid UTF-8) = %v, want the kind malformed", err)
 		}
 	})
@@ -132,30 +130,4 @@ func TestOptionThatCallWouldIgnoreIsRefused(t *testing.T) {
 			t.Errorf("RevokeToken with RefreshToken = %v, want ErrConfig", err)
 		}
 	})
-}
-
-// If a logout is slow, a second attempt (a hedge) begins and waits for its turn. It is not sent once the first has
-// succeeded, because it would move the cutoff past the login that follows.
-func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
-	for _, addrs := range [][]string{{"127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:2"}} {
-		synctest.Test(t, func(t *testing.T) {
-			c := unopenedClient(t, Config{})
-			c.cfg.Addrs = addrs
-			if err := c.initPlaceholder(); err != nil {
-				t.Fatalf("initPlaceholder: %v", err)
-			}
-			defer c.data.Load().table.Close()
-
-			var sent atomic.Int32
-			o := callLogout(t.Context(), c, func(context.Context, string) (any, error) {
-				sent.Add(1)
-				// Take just long enough, in virtual time, for a hedged attempt to begin waiting.
-				time.Sleep(writeRetries.hedgeDelay + time.Millisecond)
-				return nil, nil
-			})
-			if o.err != nil || sent.Load() != 1 {
-				t.Errorf("%d addresses: %d logouts were sent, want 1; error: %v", len(addrs), sent.Load(), o.err)
-			}
-		})
-	}
 }

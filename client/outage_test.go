@@ -11,8 +11,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -134,7 +134,7 @@ func TestStartFailsOpenWhenSilenceLasts(t *testing.T) {
 func TestStartFailsOpenWithoutQuorum(t *testing.T) {
 	forEachMode(t, func(t *testing.T, mode Mode) {
 		cfg := Config{Addrs: []string{newLoneNode(t).Addr}, Mode: mode, OnUnknown: Allow()}
-		c := OpenWithoutWaiting(t, cfg, clientapi.Hooks{})
+		c := OpenWithoutWaiting(t, cfg, replica.Hooks{})
 		if err := c.Allow(rig.AliceClaims(t, "good")); err != nil {
 			t.Errorf("Allow = %v, want nil", err)
 		}
@@ -206,7 +206,7 @@ func TestSlowCopyKeepsItsSession(t *testing.T) {
 			return slowConn{conn, t.Context().Done()}, err
 		}
 
-		c := OpenWithoutWaiting(t, Config{Addrs: rig.ThreeNodes, Dial: dial}, clientapi.Hooks{})
+		c := OpenWithoutWaiting(t, Config{Addrs: rig.ThreeNodes, Dial: dial}, replica.Hooks{})
 		WaitFor(t, c, "the end of the copy", func() bool { return c.Status().Ready })
 		// The replica needs at most four connections, and its remote fallback two.
 		if sessions, n := c.Status().Sessions, dials.Load(); sessions != 1 || n > 6 {

@@ -12,8 +12,9 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -81,7 +82,7 @@ func TestFrozenProcessIsNoOutage(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
 		h, clk := newHeldStart(t), &rig.ShiftedMonoClock{Clock: rig.Clock()}
-		h.hooks.Clock, h.hooks.NoStandIn = clk, true
+		h.hooks.Clock, h.hooks.NoFallback = clk, true
 		h.open(t, Config{})
 		WaitFor(t, h.Client, "the session", func() bool { return h.Status().Node != "" })
 		time.Sleep(time.Second) // the first part of the copy arrives
@@ -145,7 +146,7 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 	rig.InVirtualTime(t, func(t *testing.T) {
 		endAtOnce := afterGreeting(func(greeting []byte, _ io.Reader) io.Reader { return bytes.NewReader(greeting) })
 		cfg := Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}}
-		c := OpenWithoutWaiting(t, cfg, clientapi.Hooks{Transport: endAtOnce.wrap, NoStandIn: true})
+		c := OpenWithoutWaiting(t, cfg, replica.Hooks{Transport: endAtOnce.wrap, NoFallback: true})
 		token := rig.AliceClaims(t, "good")
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
@@ -157,7 +158,7 @@ func TestFirstSyncWaitIsBounded(t *testing.T) {
 			want  time.Duration
 		}{
 			{"CheckContext", func() { c.CheckContext(ctx, token) }, 100 * time.Millisecond},
-			{"CheckAfter", func() { SidecarOf(c).CheckAfter(ctx, token, clientapi.Freshness{}, nil) }, 0},
+			{"CheckAfter", func() { replica.Of(c).CheckAfter(ctx, token, view.CheckOptions{}, nil) }, 0},
 			{"Check", func() { c.Check(token) }, 900 * time.Millisecond},
 			{"the next Check", func() { c.Check(token) }, 0},
 		} {

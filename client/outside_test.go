@@ -14,8 +14,8 @@ import (
 
 	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -130,8 +130,8 @@ func afterGreeting(rewrite func(greeting []byte, rest io.Reader) io.Reader) inte
 }
 
 // beforeSessions returns hooks that call f before each replication session, which f may delay or fail.
-func beforeSessions(f func(context.Context) error) clientapi.Hooks {
-	return clientapi.Hooks{Transport: (&rig.Sessions{Before: f}).Wrap}
+func beforeSessions(f func(context.Context) error) replica.Hooks {
+	return replica.Hooks{Transport: (&rig.Sessions{Before: f}).Wrap}
 }
 
 // hangUntilCancelled is a function for beforeSessions that lets no session begin.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/revocation"
 )
 
 // ChangePassword calls save, which stores the new password of the token's user, and logs that user's other devices out

@@ -3,11 +3,13 @@ package client
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/token"
@@ -22,7 +24,7 @@ type passwordUser struct {
 // newPasswordUser returns at the start of a second, so that a logout has a whole second to wait.
 func newPasswordUser(t *testing.T) passwordUser {
 	c := OpenReady(t, Config{Addrs: []string{rig.NewServer(t, rig.AnyPort).Addr}})
-	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Millisecond)))
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Millisecond))) // a new iat
 	return passwordUser{c, t}
 }
 
@@ -59,7 +61,7 @@ func TestPasswordChangeLogsOutBeforeAndAfterTheSave(t *testing.T) {
 						t.Error("save was called in a later second, want no wait before it")
 					}
 					u.want(revocation.Revoked, "another device, before the save", phone)
-					time.Sleep(2 * time.Second)
+					time.Sleep(2 * time.Second) // a slow save
 					thief = u.login("thief")
 					u.want(revocation.Active, "a login during the save", thief)
 					return nil
@@ -113,7 +115,7 @@ func TestPasswordChangeLogsOutAfterAnyEndOfTheSave(t *testing.T) {
 						}
 					}()
 					_, err = u.ChangePassword(ctx, u.login("laptop"), func() error {
-						time.Sleep(2 * time.Second)
+						time.Sleep(2 * time.Second) // a slow save
 						thief = u.login("thief")
 						return c.end(cancel)
 					})
@@ -143,10 +145,10 @@ func TestPasswordChangeReportsItsDeadline(t *testing.T) {
 		defer cancel()
 
 		_, err := u.ResetPassword(ctx, User("ann"), func() error {
-			time.Sleep(4 * time.Second)
+			time.Sleep(4 * time.Second) // a save that outlasts the deadline
 			return nil
 		})
-		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errNoAddress) {
+		if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "no address") {
 			t.Errorf("ResetPassword = %v, want only the deadline as its cause", err)
 		}
 	})
@@ -174,7 +176,8 @@ func TestPasswordIsNotSavedWithoutALogout(t *testing.T) {
 		if _, err := u.ResetPassword(t.Context(), User(""), save); !errors.Is(err, ErrRefused) {
 			t.Errorf("ResetPassword of an empty id = %v, want ErrRefused", err)
 		}
-		if _, err := u.ChangePassword(t.Context(), laptop, save, RefreshToken("opaque")); kindOf(err) != "malformed" {
+		_, err := u.ChangePassword(t.Context(), laptop, save, RefreshToken("opaque"))
+		if nodepool.KindOf(err) != "malformed" {
 			t.Errorf("ChangePassword with an opaque refresh token = %v, want the kind malformed", err)
 		}
 		u.want(revocation.Active, "a login after the failed call", u.login("tablet"))
@@ -197,7 +200,7 @@ func BenchmarkPassword(b *testing.B) {
 
 	for name, calls := range map[string][]func() error{"ChangePassword": {change}, "two-logouts": {logout, logout}} {
 		b.Run(name, func(b *testing.B) {
-			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Millisecond)))
+			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Millisecond))) // a new iat
 			for b.Loop() {
 				for _, call := range calls {
 					if err := call(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -28,7 +29,7 @@ func TestReconnectFetchesPolicyThatGreetingLacks(t *testing.T) {
 		n.Cut(rig.OneAddress...)
 		WaitFor(t, c, "a new session", func() bool { return c.Status().Sessions > sessions })
 
-		if got := HostOf(c).Policy().Default.MaxTokenLifetime; got != 48*time.Hour {
+		if got := replica.Of(c).Policy().Default.MaxTokenLifetime; got != 48*time.Hour {
 			t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, 48*time.Hour)
 		}
 	})
@@ -46,7 +47,7 @@ func TestReconnectRenewsPolicy(t *testing.T) {
 		rig.NewServerWith(t, s.Addr, rig.OneIssuerConfig(time.Hour))
 		WaitFor(t, c, "a second session", func() bool { return c.Status().Sessions > 1 })
 
-		if got := HostOf(c).Policy().Default.MaxTokenLifetime; got != time.Hour {
+		if got := replica.Of(c).Policy().Default.MaxTokenLifetime; got != time.Hour {
 			t.Errorf("MaxTokenLifetime in the new session = %s, want %s", got, time.Hour)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
@@ -56,7 +57,7 @@ func TestReportAndPolicyTravelInSession(t *testing.T) {
 		}
 		WaitFor(t, c, "the report at the node", func() bool { return s.Node.Report().Seen != nil })
 		WaitWithin(t, c, 61*time.Second, "the new policy", func() bool {
-			return HostOf(c).Policy().Default.MaxTokenLifetime == 48*time.Hour
+			return replica.Of(c).Policy().Default.MaxTokenLifetime == 48*time.Hour
 		})
 
 		if got := n.Dials() - before; got != 0 {

@@ -10,8 +10,9 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
@@ -149,8 +150,8 @@ func TestSyntheticClaimsAreNotReported(t *testing.T) {
 		s := rig.NewServerWith(t, rig.AnyPort, rig.OneIssuerConfig(24*time.Hour))
 		c := OpenReady(t, Config{Addrs: []string{s.Addr}})
 		for _, synthetic := range []bool{true, false} {
-			freshness := clientapi.Freshness{Synthetic: synthetic}
-			SidecarOf(c).CheckAfter(t.Context(), rig.ClaimsWith(t, `"jti":"7"`), freshness, nil)
+			freshness := view.CheckOptions{Synthetic: synthetic}
+			replica.Of(c).CheckAfter(t.Context(), rig.ClaimsWith(t, `"jti":"7"`), freshness, nil)
 			time.Sleep(1500 * time.Millisecond) // the client sends its report, at the latest with the next probe
 			if report := s.Node.Report().Seen; (report == nil) != synthetic {
 				t.Errorf("synthetic %v: the node has the report %q, want one only for real claims", synthetic, report)

@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
@@ -90,17 +91,19 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 
 	var retry atomic.Bool // attempts can overlap
 	type response = revokdv1.RotateResponse
-	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (*response, error) {
+	o := nodepool.Call(ctx, c.r.Pool(), nodepool.Write, func(
+		ctx context.Context, n nodepool.Node, _ func(),
+	) (*response, error) {
 		if !retry.Swap(true) && c.mayCoalesceRotation(ctx, req) {
-			return c.coalesceRotation(ctx, addr, req)
+			return c.coalesceRotation(ctx, n, req)
 		}
-		return c.rotateAlone(ctx, addr, req)
+		return c.rotateAlone(ctx, n, req)
 	})
-	if o.err != nil {
-		return Rotation{}, rotationError(o.err)
+	if o.Err != nil {
+		return Rotation{}, rotationError(o.Err)
 	}
 
-	m := o.value
+	m := o.Value
 	r := Rotation{Receipt: receiptOf(m.GetReceipt())}
 	r.Outcome = strings.ToLower(strings.TrimPrefix(m.GetOutcome().String(), "ROTATION_"))
 	switch m.GetOutcome() {
@@ -109,18 +112,18 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 		return r, nil
 	case revokdv1.Rotation_ROTATION_REUSED:
 		// Wait, so that the next check refuses the session's access tokens.
-		return r, errors.Join(ErrReused, c.awaitWrite(ctx, r.Receipt, o.addr))
+		return r, errors.Join(ErrReused, c.awaitWrite(ctx, r.Receipt, o.Node))
 	case revokdv1.Rotation_ROTATION_REVOKED:
 		return r, ErrRevoked
 	}
-	return r, c.reword(unknownError(m.GetUnknownCause(), m.GetHint()))
+	return r, c.cfg.reword(unknownError(m.GetUnknownCause(), m.GetHint()))
 }
 
 // rotateAlone is one attempt of a rotation, in a call of its own.
 func (c *Client) rotateAlone(
-	ctx context.Context, addr string, req *revokdv1.RotateRequest,
+	ctx context.Context, n nodepool.Node, req *revokdv1.RotateRequest,
 ) (*revokdv1.RotateResponse, error) {
-	res, err := c.service(addr).Rotate(ctx, connect.NewRequest(req))
+	res, err := c.service(n).Rotate(ctx, connect.NewRequest(req))
 	if err != nil {
 		return nil, err
 	}

@@ -161,9 +161,12 @@ type stalledRotation struct {
 // openStalled returns a client of s whose first rotation stalls.
 func openStalled(t *testing.T, s *rig.Server, stalled *stalledRotation) *Client {
 	t.Helper()
-	c := OpenReady(t, Config{Addrs: []string{s.Addr}})
-	stalled.RoundTripper, c.members.Base = c.members.Base, stalled
-	return c
+	conns := transport.New(nil, rig.Dial)
+	t.Cleanup(func() { _ = conns.Close() })
+	stalled.RoundTripper = conns
+	return OpenWrapped(t, Config{Addrs: []string{s.Addr}}, func(http.RoundTripper) http.RoundTripper {
+		return &transport.Deadlines{Base: stalled} // the stall comes after the request has got its deadline
+	})
 }
 
 func (s *stalledRotation) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -70,7 +70,7 @@ func NewRows[Row any](c *Client, cfg RowsConfig[Row]) (*Rows[Row], error) {
 func (r *Rows[Row]) Get(ctx context.Context, key string) (Row, error) {
 	hash := sha256.Sum256([]byte(key))
 	cached := r.find(hash)
-	if cached != nil && r.client.elapsed.Mono() < cached.expiresAt &&
+	if cached != nil && r.client.r.Elapsed() < cached.expiresAt &&
 		r.client.CheckContext(ctx, cached.claims).Status == revocation.Active {
 		return cached.row, nil
 	}
@@ -89,8 +89,8 @@ func (r *Rows[Row]) Get(ctx context.Context, key string) (Row, error) {
 func (r *Rows[Row]) read(ctx context.Context, key string) (*cachedRow[Row], error) {
 	// Take the time before the read, so that a change that the read misses has a later cutoff. Use the node's time,
 	// because the clock of this machine may be wrong.
-	issued := r.client.now.Load() - r.cfg.Skew.Milliseconds()
-	expiresAt := r.client.elapsed.Mono() + r.cfg.MaxAge
+	issued := r.client.r.Now() - r.cfg.Skew.Milliseconds()
+	expiresAt := r.client.r.Elapsed() + r.cfg.MaxAge
 	row, names, err := r.cfg.Load(ctx, key)
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (r *Rows[Row]) read(ctx context.Context, key string) (*cachedRow[Row], erro
 	if err != nil {
 		return nil, err
 	}
-	policy := r.client.data.Load().table.Policy()
+	policy := r.client.r.Policy()
 	settings := policy.Settings(claims.Issuer())
 	if err := checkRevocable(names, policy, &settings); err != nil {
 		return nil, err

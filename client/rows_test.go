@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -53,7 +53,7 @@ var issuersTogether = revocation.Policy{Together: true, Default: revocation.Sett
 
 // newRowsRig returns a rig whose row has version 1, and belongs to the API key 7, the user ann and the tenant acme.
 func newRowsRig(
-	t *testing.T, policy revocation.Policy, clientCfg Config, hooks clientapi.Hooks, cfg RowsConfig[int64],
+	t *testing.T, policy revocation.Policy, clientCfg Config, hooks replica.Hooks, cfg RowsConfig[int64],
 ) *rowsRig {
 	t.Helper()
 	r := &rowsRig{T: t, server: rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Policy: policy})}
@@ -119,7 +119,7 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 			rig.InVirtualTime(t, func(t *testing.T) {
 				// The row has api_key_id 7, sub ann and tenant_id acme, so m matches it. The small Skew lets it be
 				// cached again soon after a revocation.
-				r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{},
+				r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{},
 					RowsConfig[int64]{Skew: time.Millisecond})
 				r.wantCached("k")
 
@@ -154,13 +154,13 @@ func TestRowsAreReadAgainAfterRevocation(t *testing.T) {
 func TestRowsDoNotCacheReadOvertakenByRevocation(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{Skew: time.Millisecond})
+		r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{}, RowsConfig[int64]{Skew: time.Millisecond})
 
 		// The row is deleted (version 0) and its API key revoked after the database has read version 1.
 		r.db.afterRead = func() {
 			r.commitAndRevoke(0, Match{"api_key_id": 7})
 			cutoff := time.Now().UnixMilli()
-			r.waitFor("a time after the cutoff", func() bool { return r.client.now.Load() > cutoff+1 })
+			r.waitFor("a time after the cutoff", func() bool { return r.client.r.Now() > cutoff+1 })
 		}
 
 		r.wantVersion("k", 1) // the overtaken read
@@ -176,7 +176,7 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 		rig.InVirtualTime(t, func(t *testing.T) {
 			clk := &rig.ShiftedWallClock{Clock: rig.Clock()}
 			clk.Offset.Store(int64(time.Hour))
-			r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{Clock: clk}, RowsConfig[int64]{})
+			r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{Clock: clk}, RowsConfig[int64]{})
 			r.wantCached("k")
 			r.commitAndRevoke(0, Match{"sub": "ann"})
 			r.wantVersion("k", 0)
@@ -184,7 +184,7 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 	})
 	t.Run("the writing node is behind", func(t *testing.T) {
 		rig.InVirtualTime(t, func(t *testing.T) {
-			r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
+			r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{}, RowsConfig[int64]{})
 			var behind Option
 			r.db.afterRead = func() { behind = IssuedBefore(time.Now().Add(-4 * time.Second)) } // Skew is 5 s
 			r.wantVersion("k", 1)
@@ -196,7 +196,7 @@ func TestRowsSeeRevocationsDespiteClockSkew(t *testing.T) {
 		rig.InVirtualTime(t, func(t *testing.T) {
 			policy := issuersTogether
 			policy.Default.Backdated = 5 * time.Minute
-			r := newRowsRig(t, policy, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
+			r := newRowsRig(t, policy, Config{}, replica.Hooks{}, RowsConfig[int64]{})
 			r.wantVersion("k", 1)
 			r.commitAndRevoke(0, Match{"sub": "ann"})
 			r.wantVersion("k", 0)
@@ -211,17 +211,16 @@ func TestCachedRowExpiresBeforeItsCutoffIsEvicted(t *testing.T) {
 	rig.InVirtualTime(t, func(t *testing.T) {
 		policy := issuersTogether
 		policy.Default.MaxTokenLifetime = time.Minute
-		r := newRowsRig(t, policy, Config{}, clientapi.Hooks{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
+		r := newRowsRig(t, policy, Config{}, replica.Hooks{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
 		r.wantCached("k")
 		claims := r.rows.order.Front().Value.(*cachedRow[int64]).claims
 		r.commitAndRevoke(0, Match{"sub": "ann"})
 
-		// Check the cached row's claims at each second of the next hour.
-		table := r.client.data.Load().table
-		for later := time.Duration(0); later < time.Hour; later += time.Second {
-			if v := table.Check(claims, time.Now().Add(later).UnixMilli()); v.Status == revocation.Active {
-				t.Fatalf("Check(revoked row) after %s = Active, want Revoked or Unknown", later)
-			}
+		// The row's claims end before their revocation may be evicted.
+		v := r.client.Check(claims)
+		exp, _ := claims.ExpiresAt()
+		if v.Status != revocation.Revoked || exp > int64(v.Rule.ExpiresAt)*1000 {
+			t.Fatalf("Check(revoked row that expires at %d ms) = %+v, want a rule that is kept that long", exp, v)
 		}
 	})
 }
@@ -230,7 +229,7 @@ func TestCachedRowExpiresBeforeItsCutoffIsEvicted(t *testing.T) {
 func TestRowsAreReadAgainAfterMaxAge(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{},
+		r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{},
 			RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
 		r.wantVersion("k", 1)
 		r.db.version.Store(0) // and nobody revokes
@@ -246,7 +245,7 @@ func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
 		cfg := Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}
-		r := newRowsRig(t, issuersTogether, cfg, clientapi.Hooks{}, RowsConfig[int64]{})
+		r := newRowsRig(t, issuersTogether, cfg, replica.Hooks{}, RowsConfig[int64]{})
 		r.wantVersion("k", 1)
 
 		r.server.Stop()
@@ -263,7 +262,7 @@ func TestRowsReadDatabaseWhileReplicaIsStale(t *testing.T) {
 func TestRowsHoldAtMostMaxRows(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{MaxRows: 10})
+		r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{}, RowsConfig[int64]{MaxRows: 10})
 
 		var callers sync.WaitGroup
 		for range 4 {
@@ -287,7 +286,7 @@ func TestRowsHoldAtMostMaxRows(t *testing.T) {
 func TestRowsEvictOldestBeyondMaxRows(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{MaxRows: 10})
+		r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{}, RowsConfig[int64]{MaxRows: 10})
 
 		// The eleventh new row evicts the first one, and no other. No row changes, so each Get returns version 1.
 		for i := range 11 {
@@ -308,7 +307,7 @@ func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 	rig.InVirtualTime(t, func(t *testing.T) {
 		// This node tells issuers apart, and finds the user in oid. So a row needs both iss and oid.
 		apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
-		r := newRowsRig(t, apart, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
+		r := newRowsRig(t, apart, Config{}, replica.Hooks{}, RowsConfig[int64]{})
 
 		for name, claims := range map[string]Match{
 			"no claims":                      nil,
@@ -338,7 +337,7 @@ func TestRowsRejectClaimsThatRevocationsWouldMiss(t *testing.T) {
 func TestNewRowsRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
-		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{}, RowsConfig[int64]{})
+		r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{}, RowsConfig[int64]{})
 
 		for _, cfg := range []RowsConfig[int64]{{}, {Load: r.db.load, Skew: -1}, {Load: r.db.load, MaxRows: -1}} {
 			if _, err := NewRows(r.client, cfg); !errors.Is(err, ErrConfig) {
@@ -353,7 +352,7 @@ func TestRowsReadDatabaseWhileNamedWriteIsMissing(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
 		var sessions rig.Sessions
-		r := newRowsRig(t, issuersTogether, Config{}, clientapi.Hooks{Transport: sessions.Wrap}, RowsConfig[int64]{})
+		r := newRowsRig(t, issuersTogether, Config{}, replica.Hooks{Transport: sessions.Wrap}, RowsConfig[int64]{})
 		r.wantCached("key")
 
 		sessions.Hold()

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/nodepool"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -19,8 +20,8 @@ func TestFeedIsFreshNoLongerThanReplica(t *testing.T) {
 	rig.InVirtualTime(t, func(t *testing.T) {
 		var sessions rig.Sessions
 		s, clk := rig.NewServer(t, rig.AnyPort), &rig.ShiftedMonoClock{Clock: rig.Clock()}
-		hooks := clientapi.Hooks{Clock: clk, Transport: sessions.Wrap}
-		feed := FeedOf(OpenReadyWith(t, Config{Addrs: []string{s.Addr}, MaxStaleness: time.Hour}, hooks))
+		hooks := replica.Hooks{Clock: clk, Transport: sessions.Wrap}
+		feed := replica.Of(OpenReadyWith(t, Config{Addrs: []string{s.Addr}, MaxStaleness: time.Hour}, hooks)).Feed()
 
 		sessions.Hold()
 		clk.Offset.Store(int64(40 * time.Minute))
@@ -33,15 +34,15 @@ func TestFeedIsFreshNoLongerThanReplica(t *testing.T) {
 		}
 
 		c, _, _ := openIncomplete(t, Config{})
-		if got := FeedOf(c).FreshFor(); got != 0 {
+		if got := replica.Of(c).Feed().FreshFor(); got != 0 {
 			t.Errorf("FreshFor of an incomplete replica = %s, want 0", got)
 		}
 
 		// The first contact with a node replaces the table.
 		n := &rig.Network{To: s.Addr}
 		n.Down.Store(rig.OneAddress[0], true)
-		c = OpenWithoutWaiting(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, OnUnknown: Allow()}, clientapi.Hooks{})
-		feed = FeedOf(c)
+		c = OpenWithoutWaiting(t, Config{Addrs: rig.OneAddress, Dial: n.Dial, OnUnknown: Allow()}, replica.Hooks{})
+		feed = replica.Of(c).Feed()
 		n.Down.Clear()
 		WaitFor(t, c, "an Active verdict", func() bool { return accepts(t, c) })
 		if got, holds := feed.FreshFor(), feed.Holds(t.Context(), nil); got != 0 || holds {
@@ -63,18 +64,18 @@ func TestSidecarNoticesMissingWrite(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context()) // spares the waits
 		cancel()
-		in, feed := SidecarOf(c), FeedOf(c)
+		in, feed := replica.Of(c), replica.Of(c).Feed()
 		if !in.Holds(ctx, held) || !feed.Holds(ctx, held) {
 			t.Error("Holds(a write that has arrived) = false, want true")
 		}
 		if in.Holds(ctx, missing) || feed.Holds(ctx, missing) {
 			t.Error("Holds(a missing write) = true, want false")
 		}
-		v := in.CheckAfter(ctx, rig.AliceClaims(t, "old1"), in.Freshness(), missing)
+		v := in.CheckAfter(ctx, rig.AliceClaims(t, "old1"), in.Options(), missing)
 		if v.Cause != revocation.CauseAfter {
 			t.Errorf("CheckAfter(a missing write) = %s (%s), want CauseAfter", v.Status, v.Cause)
 		}
-		if err := in.Await(ctx, clientapi.Node{Addr: s.Addr}, nil, missing); !errors.Is(err, ErrUnavailable) {
+		if err := in.Await(ctx, nodepool.Node{Addr: s.Addr}, nil, missing); !errors.Is(err, ErrUnavailable) {
 			t.Errorf("Await(a missing write) = %v, want ErrUnavailable", err)
 		}
 		if err := in.ReadNow(ctx); !errors.Is(err, ErrUnavailable) {

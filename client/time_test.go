@@ -7,8 +7,8 @@ import (
 
 	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -23,7 +23,7 @@ func TestLoginAfterMachinePauseIsActive(t *testing.T) {
 		// OneDate accepts tokens that have exp but no iat. Freshness Any keeps the pause from making checks stale.
 		policy := revocation.Policy{Default: revocation.Settings{LifetimeWithoutIAT: time.Hour, OneDate: true}}
 		s := rig.NewServerWith(t, rig.AnyPort, node.Config{Key: rig.Key, Clock: clk, Policy: policy})
-		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}, Freshness: Any}, clientapi.Hooks{Clock: clk})
+		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}, Freshness: Any}, replica.Hooks{Clock: clk})
 		if err := c.Ready(t.Context()); err != nil {
 			t.Fatalf("Ready: %v", err)
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -28,7 +28,7 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 				wall := &rig.ShiftedWallClock{Clock: mono}
 				s := rig.NewServer(t, rig.AnyPort)
 				blockFor(t, s, "blocked", 20*time.Second)
-				c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, clientapi.Hooks{Clock: wall})
+				c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, replica.Hooks{Clock: wall})
 				time.Sleep(2345 * time.Millisecond) // the client becomes idle, and is between two of its timers
 
 				map[string]*atomic.Int64{"frozen": &mono.Offset, "paused": &wall.Offset}[name].Store(int64(pause))
@@ -48,7 +48,7 @@ func TestExpiryTimeFollowsNode(t *testing.T) {
 	t.Parallel()
 	rig.InVirtualTime(t, func(t *testing.T) {
 		s, clk := rig.NewServer(t, rig.AnyPort), &rig.ShiftedMonoClock{Clock: rig.Clock()}
-		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, clientapi.Hooks{Clock: clk})
+		c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, replica.Hooks{Clock: clk})
 
 		// The node's next answers correct a monotonic clock that has run fast.
 		for i, fast := range []time.Duration{0, time.Hour} {

@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
@@ -57,4 +58,15 @@ func (e unmarkedError) Unwrap() error { return e.error }
 
 func (e unmarkedError) Error() string {
 	return strings.Replace(e.error.Error(), keyless.Mark, "add the option client.Verified(token)", 1)
+}
+
+// reword rewrites a node's error to name the settings as the application knows them, as for an embedded node.
+func (c *Config) reword(err error) error {
+	if wire.Detail[revokdv1.ErrorDetail](err).GetValueKind() == keyless.ValueKind {
+		err = unmarkedError{err}
+	}
+	if reword := replica.HooksOf(c).Reword; reword != nil {
+		return reword(err)
+	}
+	return err
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/testkit/wait"
@@ -307,7 +307,7 @@ func TestOnRevokedWorksBeforeFirstContact(t *testing.T) {
 		n := &rig.Network{To: s.Addr}
 		n.Down.Store(rig.OneAddress[0], true)
 		cfg := Config{Addrs: rig.OneAddress, Dial: n.Dial, Mode: mode, OnUnknown: Allow()}
-		c := OpenWithoutWaiting(t, cfg, clientapi.Hooks{})
+		c := OpenWithoutWaiting(t, cfg, replica.Hooks{})
 
 		c.OnRevoked(rig.AliceClaims(t, "old0"), k.callback("old0"))
 		n.Down.Clear()

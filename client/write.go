@@ -6,7 +6,9 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // RevokeToken is for revoking one signed token, such as a leaked one, without ending its session as [Client.Logout]
@@ -86,8 +88,8 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
 			alone := func() (Receipt, error) {
 				req.Options = opts // an item of a batch has none
-				return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
-					return c.service(addr).Revoke(ctx, connect.NewRequest(req))
+				return c.sendWrite(ctx, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
+					return c.service(n).Revoke(ctx, connect.NewRequest(req))
 				})
 			}
 			if opts.Confirmation != "" || !c.mayCoalesce(ctx, &w) {
@@ -98,29 +100,27 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	})
 }
 
-type writeResponse = connect.Response[revokdv1.RevokeResponse]
-
 // sendWrite carries out a write on the current node, or on another one if that fails. It waits until this replica holds
-// the result.
-func (c *Client) sendWrite(
-	ctx context.Context, call func(context.Context, string) (*writeResponse, error),
-) (Receipt, error) {
-	o := callNodes(ctx, c, writeRetries, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
-		return call(ctx, addr)
-	})
-	return c.finishWrite(ctx, o)
+// the result. call returns the response of a write.
+func (c *Client) sendWrite(ctx context.Context, call nodepool.Attempt[any]) (Receipt, error) {
+	return c.finishWrite(ctx, c.r.Call(ctx, nodepool.Write, call))
 }
 
 // finishWrite returns the receipt for the outcome of a write, once this replica holds the write.
-func (c *Client) finishWrite(ctx context.Context, o outcome[*writeResponse]) (Receipt, error) {
-	if o.err != nil {
-		if r, ok := receiptIn(o.err); ok {
-			return r, errors.Join(notConfirmed(r), c.awaitWrite(ctx, r, o.addr))
+func (c *Client) finishWrite(ctx context.Context, o nodepool.Outcome[any]) (Receipt, error) {
+	if o.Err != nil {
+		if r, ok := receiptIn(o.Err); ok {
+			return r, errors.Join(notConfirmed(r), c.awaitWrite(ctx, r, o.Node))
 		}
-		return Receipt{}, o.err
+		return Receipt{}, o.Err
 	}
-	r := c.receiptFor(o.value.Msg, o.hedged, o.took)
-	return r, c.awaitWrite(ctx, r, o.addr)
+	r := c.receiptFor(o.Value.(*connect.Response[revokdv1.RevokeResponse]).Msg, o.Later)
+	return r, c.awaitWrite(ctx, r, o.Node)
+}
+
+// awaitWrite waits until the next check sees a write, which the node n has taken.
+func (c *Client) awaitWrite(ctx context.Context, r Receipt, n nodepool.Node) error {
+	return c.r.Await(ctx, n, &revokdv1.Receipt{Positions: r.positions, Confirmed: r.Confirmed}, nil)
 }
 
 // RevokeWho is for revoking a client, a tenant or a session by its id, or a user up to a time of your choice. It
@@ -155,8 +155,8 @@ func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Opti
 
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.BlockRequest) (Receipt, error) {
-			return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
-				return c.service(addr).Block(ctx, connect.NewRequest(req))
+			return c.sendWrite(ctx, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
+				return c.service(n).Block(ctx, connect.NewRequest(req))
 			})
 		})
 	})
@@ -174,11 +174,12 @@ func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []
 	req.Options = opts
 
 	c.detached.awaitBlocks(ctx) // a block whose caller has left must not overtake its unblock
-	return c.sendWrite(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+	return c.sendWrite(ctx, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
 		// Ping the node first. A frozen node would carry out the unblock when it resumes, and might lift a later block.
-		if _, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{})); err != nil {
+		cluster := revokdv1connect.NewClusterServiceClient(n.HTTP, n.URL)
+		if _, err := cluster.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{})); err != nil {
 			return nil, err
 		}
-		return c.service(addr).Unblock(ctx, connect.NewRequest(req))
+		return c.service(n).Unblock(ctx, connect.NewRequest(req))
 	})
 }

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
 )
 
 // Option changes a write.
@@ -135,14 +135,13 @@ func parseOptions(list []Option) (w writeOptions, o *revokdv1.WriteOptions, reas
 	return w, o, reason, nil
 }
 
-// reasonOf converts one of the names in [revocation.Reasons].
+// reasonOf converts a name such as "password-changed".
 func reasonOf(name string) (revokdv1.Reason, error) {
-	for number, n := range revocation.Reasons() {
-		if n == name {
-			return revokdv1.Reason(number), nil
-		}
+	reason, err := revocation.ParseReason(name)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	return 0, fmt.Errorf("%w: reason: must be one of revocation.Reasons", ErrConfig)
+	return revokdv1.Reason(reason), nil
 }
 
 func timestampOrNil(t time.Time) *timestamppb.Timestamp {

@@ -33,20 +33,17 @@ type Receipt struct {
 // Note is advice or a warning; docs/api/refusals.md lists the kinds.
 type Note struct{ Kind, Message string }
 
-// receiptFor converts a node's answer to a successful write. hedged and took are those of its [outcome].
-func (c *Client) receiptFor(m *revokdv1.RevokeResponse, hedged bool, took time.Duration) Receipt {
+// receiptFor converts a node's answer to a successful write. later is that of its [nodepool.Outcome].
+func (c *Client) receiptFor(m *revokdv1.RevokeResponse, later time.Duration) Receipt {
 	r := receiptOf(m.GetReceipt())
 	r.Outcome = outcomeOf(m.GetOutcome())
 	if u := m.GetUsableAfter(); u != nil {
-		r.UsableAfter = u.AsTime()
-		if hedged {
-			r.UsableAfter = r.UsableAfter.Add(laterCutoff(took))
-		}
+		r.UsableAfter = u.AsTime().Add(later)
 	}
 	for _, n := range m.GetNotes() {
 		r.Notes = append(r.Notes, Note{n.GetKind(), n.GetMessage()})
 		if (revocation.Note{Kind: n.GetKind()}).Void() {
-			c.log.Warn("the write is stored, but matches no token", "note", n.GetKind(), "cause", n.GetMessage())
+			c.cfg.Logger.Warn("the write is stored, but matches no token", "note", n.GetKind(), "cause", n.GetMessage())
 		} else if (revocation.Note{Kind: n.GetKind()}).MayMiss() {
 			c.logMiss(n)
 		}
@@ -60,7 +57,7 @@ func (c *Client) logMiss(n *revokdv1.Note) {
 	minute := c.cfg.clock.Mono() / time.Minute
 	last, _ := c.missLogged.Swap(n.GetKind(), minute)
 	if last != minute {
-		c.cfg.adviceLog.Named("revokd").Warn("a write may miss tokens", "note", n.GetKind(), "cause", n.GetMessage())
+		c.cfg.adviceLog.Warn("a write may miss tokens", "note", n.GetKind(), "cause", n.GetMessage())
 	}
 }
 

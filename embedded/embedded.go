@@ -43,6 +43,7 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 )
 
@@ -99,8 +100,10 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	select {
 	case addr := <-listening:
 		clientCfg.Addrs = cfg.clientAddrs(addr)
-		hooks := clientapi.Hooks{Reword: withFieldNames, FirstSyncWait: clusterFormationWait, Replayed: n.api.Replayed}
-		n.Client, err = client.Open(clientapi.WithHooks(startCtx, hooks), clientCfg)
+		*replica.HooksOf(&clientCfg) = replica.Hooks{
+			Reword: withFieldNames, FirstSyncWait: clusterFormationWait, Replayed: n.api.Replayed,
+		}
+		n.Client, err = client.Open(startCtx, clientCfg)
 	case <-startCtx.Done():
 		err = startCtx.Err()
 	}

@@ -57,8 +57,8 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/memnet"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/ttlstore"
@@ -231,7 +231,7 @@ func (n *Node) openClient() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	wrap := func(next http.RoundTripper) http.RoundTripper { return writeBarrier{withDelay(next), n} }
-	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: n.clock, Transport: wrap})
+	*replica.HooksOf(&cfg) = replica.Hooks{Clock: n.clock, Transport: wrap}
 	if n.Client, err = client.Open(ctx, cfg); err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
@@ -37,9 +37,9 @@ func (n *Node) listen() (url string, err error) {
 	forwarding.Go(func() { n.network.Forward(port) })
 
 	// A client that this process opens for the port gets the clock that Outage moves, and is added to n.urlClients.
-	unhook := clientapi.SetHooks(port.Addr().String(), clientapi.Hooks{Clock: n.clock, Opened: n.addURLClient})
+	replica.HooksByAddr.Store(port.Addr().String(), replica.Hooks{Clock: n.clock, Opened: n.addURLClient})
 	n.onClose(func() error {
-		unhook()
+		replica.HooksByAddr.Delete(port.Addr().String())
 		defer forwarding.Wait()
 		return port.Close()
 	})
@@ -70,7 +70,7 @@ func (b writeBarrier) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := b.RoundTripper.RoundTrip(r)
 	if err == nil && strings.Contains(r.URL.Path, revokdv1connect.RevocationServiceName) {
 		for _, c := range b.node.copyURLClients() {
-			_ = client.Inside(c).ReadNow(r.Context()) // fails at once for a closed client
+			_ = replica.Of(c).ReadNow(r.Context()) // fails at once for a closed client
 		}
 	}
 	return res, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -38,11 +39,11 @@ func checkWithCache(
 
 	// Fast path: a cached token that no revocation can match is accepted without being parsed.
 	raw = strings.Clone(raw) // some servers reuse the memory of a header
-	host := client.InsideHost(c)
+	host := replica.Of(c)
 	now := time.Now().UnixMilli()
 	summary, cached := cache.Find(raw, now)
 	r := &requestContext{Context: client.WithAfter(ctx, after...), client: c, cachedToken: cached}
-	if !r.hasConsistencyTokens() && host.Clears(summary, host.Freshness()).Status == revocation.Active {
+	if !r.hasConsistencyTokens() && host.Clears(summary, host.Options()).Status == revocation.Active {
 		return r, nil
 	}
 

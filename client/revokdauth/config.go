@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -107,7 +108,7 @@ func (c *Config) validate() error {
 func (c *Config) unknownKeyID() bool { return c.JWKSURL == "" && c.KeyID == "" && !c.NoKeyID }
 
 // verifierConfig returns the configuration for package token.
-func (c *Config) verifierConfig(host clientapi.Host) token.Config {
+func (c *Config) verifierConfig(host *replica.Replica) token.Config {
 	var files []string
 	if c.SecretFile != "" {
 		files = []string{c.SecretFile}

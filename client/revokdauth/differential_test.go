@@ -19,6 +19,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
@@ -402,7 +403,7 @@ func (w *world) write(req revocation.Request) {
 	if err == nil {
 		w.receipt.Store(&receipt.After)
 	}
-	for client.Inside(w.client).ReadNow(w.t.Context()) != nil { // it times out on an overloaded machine
+	for replica.Of(w.client).ReadNow(w.t.Context()) != nil { // it times out on an overloaded machine
 	}
 }
 

@@ -29,6 +29,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/token"
@@ -177,7 +178,7 @@ func TestCacheDoesNotAnswerInFilterMode(t *testing.T) {
 		raw := n.Token("alice")
 		c.expect(t, "a good token", raw, 200)
 		claims := must(token.ParseUnverified(raw))
-		if s := client.InsideHost(n.Client).Summarize(claims, revocation.Summary{}); s != (revocation.Summary{}) {
+		if s := replica.Of(n.Client).Summarize(claims, revocation.Summary{}); s != (revocation.Summary{}) {
 			t.Errorf("Summarize = %+v, want the zero Summary", s)
 		}
 		must(n.Logout(t.Context(), raw))

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 )
 
 // claimRules holds the requirements of a [Config] that package token does not check, such as required claims. They
@@ -17,8 +17,8 @@ type claimRules struct {
 	refuseKID      bool              // the configured key's id is unknown, so a token's kid cannot be verified
 	allowNoExpiry  bool
 
-	host                   clientapi.Host // provides the log and the issuers' token lifetimes
-	kidWarning, expWarning sync.Once      // errUnexpectedKID and errNoExpiry are each logged only once
+	host                   *replica.Replica // provides the log and the issuers' token lifetimes
+	kidWarning, expWarning sync.Once        // errUnexpectedKID and errNoExpiry are each logged only once
 }
 
 var (
@@ -28,7 +28,7 @@ var (
 	errRefreshToken = errors.New("the token is a refresh token")
 )
 
-func newClaimRules(cfg *Config, host clientapi.Host) (*claimRules, error) {
+func newClaimRules(cfg *Config, host *replica.Replica) (*claimRules, error) {
 	r := &claimRules{
 		requiredValues: map[string]string{}, refuseKID: cfg.unknownKeyID(), allowNoExpiry: cfg.AllowNoExpiry,
 		host: host,
@@ -76,7 +76,7 @@ func (r *claimRules) check(c *revocation.Claims) error {
 // warnOnce returns err, and logs it the first time. It is for errors that usually mean a missing setting, which the
 // developer could not tell from the 401 alone.
 func (r *claimRules) warnOnce(once *sync.Once, err error) error {
-	once.Do(func() { r.host.AdviceLogger().Warn("tokens with a valid signature are refused", "error", err) })
+	once.Do(func() { r.host.Advice().Warn("tokens with a valid signature are refused", "error", err) })
 	return err
 }
 

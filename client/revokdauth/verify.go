@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -26,9 +27,9 @@ var (
 // Verifier verifies tokens and checks that they are not revoked. The zero Verifier is not usable.
 type Verifier struct {
 	client        *client.Client
-	host          clientapi.Host      // the internal API of client
-	freshness     clientapi.Freshness // how up to date the replica must be to accept a token
-	tokenVerifier *token.Verifier     // verifies signatures, and holds the cache of verified tokens
+	host          *replica.Replica  // that of client
+	freshness     view.CheckOptions // how up to date the replica must be to accept a token
+	tokenVerifier *token.Verifier   // verifies signatures, and holds the cache of verified tokens
 	rules         *claimRules
 	now           func() time.Time // replaced in tests
 }
@@ -46,7 +47,7 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 
-	host := client.InsideHost(c)
+	host := replica.Of(c)
 	rules, err := newClaimRules(&cfg, host)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -55,7 +56,7 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 	settings := cfg.verifierConfig(host)
 	// Package token logs at error level only when the keys seem to be wrong. The developer must see that, so send such
 	// lines to AdviceLogger, which writes even if the application has configured no logger.
-	settings.Logger = clientapi.ErrorsAsAdvice{Logger: settings.Logger, Advice: host.AdviceLogger()}
+	settings.Logger = errorsAsAdvice{settings.Logger, host.Advice()}
 	tokens, err := token.NewVerifier(settings)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -76,7 +77,7 @@ func New(c *client.Client, cfg Config) (*Verifier, error) {
 
 	now := func() time.Time { return time.Now() }
 	return &Verifier{
-		client: c, host: host, freshness: host.Freshness(), tokenVerifier: tokens, rules: rules, now: now,
+		client: c, host: host, freshness: host.Options(), tokenVerifier: tokens, rules: rules, now: now,
 	}, nil
 }
 
@@ -142,7 +143,7 @@ var errUnreadableUser = errors.New("the user claim has no value that can be read
 
 // setUser sets t.User. It returns an error if the user claim is unreadable, because a handler might then mistake the
 // token for another user's.
-func setUser(host clientapi.Host, t *token.Token) error {
+func setUser(host *replica.Replica, t *token.Token) error {
 	claim, known := host.UserClaim(t.Issuer)
 	user, ok := revocation.UserID(t.Claims, claim)
 	switch {

@@ -50,7 +50,6 @@ var functions = map[string]any{
 	"client.Because": client.Because, "client.Comment": client.Comment, "client.Confirm": client.Confirm,
 	"client.Deny": client.Deny, "client.DenyAfter": client.DenyAfter, "client.ExpiresAt": client.ExpiresAt,
 	"client.Grace": client.Grace, "client.ID": client.ID[string], "client.IdempotencyKey": client.IdempotencyKey,
-	"client.Inside": client.Inside, "client.InsideFeed": client.InsideFeed, "client.InsideHost": client.InsideHost,
 	"client.IssuedBefore": client.IssuedBefore, "client.Keep": client.Keep, "client.LoadTLS": client.LoadTLS,
 	"client.NewRows": client.NewRows[string], "client.Open": client.Open,
 	"client.RefreshToken": client.RefreshToken, "client.User": client.User[string],

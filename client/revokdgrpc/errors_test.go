@@ -32,7 +32,7 @@ import (
 	"github.com/revokd/revokd/client/revokdjwt"
 	"github.com/revokd/revokd/embedded"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/replica"
 	revokdtoken "github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -166,13 +166,14 @@ func (n refusingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // openRefused opens a client whose calls fail with err() if their path begins with prefix. It retries without delay.
 func openRefused(ctx context.Context, addr, prefix string, err func() error) (*client.Client, error) {
-	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Transport: func(base http.RoundTripper) http.RoundTripper {
-		return refusingTransport{base, prefix, err}
-	}})
-	return client.Open(ctx, client.Config{
+	cfg := client.Config{
 		Addrs: []string{addr}, MinBackoff: time.Microsecond, MaxBackoff: time.Microsecond,
 		Slog: slog.New(slog.DiscardHandler),
-	})
+	}
+	replica.HooksOf(&cfg).Transport = func(base http.RoundTripper) http.RoundTripper {
+		return refusingTransport{base, prefix, err}
+	}
+	return client.Open(ctx, cfg)
 }
 
 // For each refusal that a node can send, a write returns ErrRefused if a retry is useless, and ErrUnavailable if not;

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/setcookie"
 	"github.com/revokd/revokd/token"
@@ -44,7 +45,7 @@ func mayBeReplaced(c *client.Client, raw string) bool {
 	}
 
 	// A blocked user gets no new token, and a logout of the other devices was made in another browser.
-	verdict, steps := client.InsideHost(c).Inspect(claims)
+	verdict, steps := replica.Of(c).Inspect(claims)
 	if verdict.Rule.Class == revocation.ClassBlock || slices.ContainsFunc(steps, func(s revocation.Step) bool {
 		return s.Result == revocation.StepRevokes && (s.Class == revocation.ClassBlock || s.HasExemptions)
 	}) {

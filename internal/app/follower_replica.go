@@ -3,13 +3,11 @@ package app
 import (
 	"context"
 
-	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/front/relay"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
-	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // A follower implements [service.Replica] by delegating to its current replica. Until the first node has been reached
@@ -25,79 +23,72 @@ func (f *follower) CheckAfter(
 	ctx context.Context, c *revocation.Claims, want service.Freshness, after []string,
 ) revocation.Verdict {
 	if r := f.replica.Load(); r != nil {
-		return client.Inside(r).CheckAfter(ctx, c, clientFreshness(want), after)
+		return r.CheckAfter(ctx, c, want, after)
 	}
 	return notReadyVerdict
 }
 
 func (f *follower) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
 	if r := f.replica.Load(); r != nil {
-		return client.Inside(r).Summarize(c, s)
+		return r.Summarize(c, s)
 	}
 	return s
 }
 
 func (f *follower) Clears(s revocation.Summary, want service.Freshness) revocation.Verdict {
 	if r := f.replica.Load(); r != nil {
-		return client.Inside(r).Clears(s, clientFreshness(want))
+		return r.Clears(s, want)
 	}
 	return notReadyVerdict
 }
 
 func (f *follower) ReadNow(ctx context.Context) error {
 	if r := f.replica.Load(); r != nil {
-		return client.Inside(r).ReadNow(ctx)
+		return r.ReadNow(ctx)
 	}
 	return node.ErrNotReady
 }
 
 func (f *follower) Holds(ctx context.Context, after []string) bool {
 	r := f.replica.Load()
-	return r != nil && client.Inside(r).Holds(ctx, after)
+	return r != nil && r.Holds(ctx, after)
 }
 
 func (f *follower) Narrowed(c *revocation.Claims) bool {
 	r := f.replica.Load()
-	return r == nil || client.Inside(r).Narrowed(c)
+	return r == nil || r.Narrowed(c)
 }
 
 func (f *follower) Spent(c *revocation.Claims, payload []byte) bool {
 	r := f.replica.Load()
-	return r == nil || client.Inside(r).Spent(c, payload)
+	return r == nil || r.Spent(c, payload)
 }
 
 func (f *follower) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	if r := f.replica.Load(); r != nil {
-		return client.Inside(r).Explain(c)
+		return r.Explain(c)
 	}
 	return notReadyVerdict, nil
 }
 
 func (f *follower) Attached(l *revocation.Lookup) revocation.Attached {
 	if r := f.replica.Load(); r != nil {
-		return client.Inside(r).Attached(l)
+		return r.Attached(l)
 	}
 	return revocation.Attached{}
 }
 
 func (f *follower) Feed() service.Feed {
 	if r := f.replica.Load(); r != nil {
-		return client.InsideFeed(r)
+		return r.Feed()
 	}
 	return service.NoFeed{}
 }
 
 // nodes returns the client with which a sidecar forwards writes to the nodes, or nil until a node has answered.
-func (f *follower) nodes() clientapi.Nodes {
+func (f *follower) nodes() relay.Nodes {
 	if r := f.replica.Load(); r != nil {
-		return client.Inside(r)
+		return r
 	}
 	return nil
-}
-
-func clientFreshness(f service.Freshness) clientapi.Freshness {
-	return clientapi.Freshness{
-		All: f.Freshness == view.All, Any: f.Freshness == view.Any, MaxStaleness: f.MaxStaleness,
-		Synthetic: f.Synthetic,
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/settings"
@@ -13,8 +12,8 @@ import (
 // Policy returns the issuer settings received from the nodes, because revocations must be checked with the settings
 // that they were written with. Until a node has been reached, it returns the follower's own settings.
 func (f *follower) Policy() *revocation.Policy {
-	if replica := f.replica.Load(); replica != nil {
-		return client.Inside(replica).Policy()
+	if r := f.replica.Load(); r != nil {
+		return r.Policy()
 	}
 	return f.localPolicy.Load()
 }

@@ -22,10 +22,10 @@ import (
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/pki"
@@ -87,7 +87,7 @@ func (c *GatewayConfig) validate() error {
 // follower holds the replica and the token verifier of a gateway or sidecar.
 type follower struct {
 	cfg      GatewayConfig
-	replica  atomic.Pointer[client.Client] // nil until a node has answered
+	replica  atomic.Pointer[replica.Replica] // nil until a node has answered
 	reloader *reloader
 	tls      *pki.Source // nil without TLS files
 	verifier *token.Verifier
@@ -250,11 +250,11 @@ func (f *follower) setPolicy(v *token.Verifier) {
 }
 
 func (f *follower) status() metrics.Replica {
-	replica := f.replica.Load()
-	if replica == nil {
+	r := f.replica.Load()
+	if r == nil {
 		return metrics.Replica{QuorumAge: math.MaxInt64, AllAge: math.MaxInt64}
 	}
-	st := replica.Status()
+	st := r.Status()
 	return metrics.Replica{Records: st.Records, Bytes: st.Bytes, QuorumAge: st.QuorumAge, AllAge: st.AllAge}
 }
 
@@ -279,15 +279,14 @@ const (
 // follow opens the replica and owns it until ctx ends. If the nodes keep rejecting it because the cluster has a new
 // fingerprint key, follow replaces it with a fresh one.
 func (f *follower) follow(ctx context.Context) error {
-	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{NoStandIn: true})
-	replica, err := client.Open(ctx, f.cfg.Client)
+	current, err := f.openReplica(ctx)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
 		return fmt.Errorf("--follow or REVOKD_URL: %w", err)
 	}
-	f.replica.Store(replica)
+	f.replica.Store(current)
 	defer func() { _ = f.replica.Load().Close() }() // Close only frees memory, and the process is exiting
 
 	ticker := time.NewTicker(keyPollInterval)
@@ -303,7 +302,7 @@ func (f *follower) follow(ctx context.Context) error {
 		// Replace the replica only if the fingerprint key has changed. After other errors the old replica is safer,
 		// because it may hold revocations that the nodes have lost.
 		keyChangedPolls++
-		if !errors.Is(replica.Status().LastError, client.ErrKeyChanged) {
+		if !errors.Is(current.Status().LastError, client.ErrKeyChanged) {
 			keyChangedPolls = 0
 		}
 		if keyChangedPolls < pollsBeforeReopen {
@@ -313,18 +312,29 @@ func (f *follower) follow(ctx context.Context) error {
 		keyChangedPolls = 0
 		if next := f.reopenReplica(ctx); next != nil {
 			f.replica.Store(next)
-			_ = replica.Close() // Close only frees memory
-			replica = next
+			_ = current.Close() // Close only frees memory
+			current = next
 		}
 	}
 }
 
+// openReplica opens a replica that is configured like that of a Go client.
+func (f *follower) openReplica(ctx context.Context) (*replica.Replica, error) {
+	cfg := f.cfg.Client
+	replica.HooksOf(&cfg).NoFallback = true
+	c, err := client.Open(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return replica.Of(c), nil
+}
+
 // reopenReplica opens a new replica and waits until it has caught up. It returns nil if that fails or exceeds
 // reopenTimeout.
-func (f *follower) reopenReplica(ctx context.Context) *client.Client {
+func (f *follower) reopenReplica(ctx context.Context) *replica.Replica {
 	ctx, cancel := context.WithTimeout(ctx, reopenTimeout)
 	defer cancel()
-	next, err := client.Open(ctx, f.cfg.Client)
+	next, err := f.openReplica(ctx)
 	if err != nil {
 		return nil
 	}

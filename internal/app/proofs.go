@@ -70,7 +70,7 @@ func (a *agent) livePeerClients(context.Context) (list []revokdv1connect.Cluster
 
 // allNodeClients returns a client for each node. It must not be called before the follower has opened its replica.
 func (f *follower) allNodeClients(ctx context.Context) (list []revokdv1connect.ClusterServiceClient) {
-	for _, n := range f.nodes().All(ctx) {
+	for _, n := range f.nodes().Nodes(ctx) {
 		list = append(list, revokdv1connect.NewClusterServiceClient(n.HTTP, n.URL))
 	}
 	return list

@@ -23,7 +23,6 @@ import (
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -31,8 +30,8 @@ import (
 // SidecarConfig configures a [Sidecar]. The first group of fields is required.
 type SidecarConfig struct {
 	Replica  service.Replica
-	Nodes    func() clientapi.Nodes // returns the client for calls to the nodes, or nil before the first contact
-	Health   *health.Tracker        // NewSidecar registers the health checks of the protocols here
+	Nodes    func() relay.Nodes // returns the client for calls to the nodes, or nil before the first contact
+	Health   *health.Tracker    // NewSidecar registers the health checks of the protocols here
 	Status   func() metrics.Replica
 	Verifier *token.Verifier
 

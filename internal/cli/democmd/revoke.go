@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/token"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -47,9 +47,10 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: &d.clock})
 	// The client follows node 2, so a revocation on node 1 has to travel two hops.
-	d.client, err = client.Open(ctx, client.Config{Addrs: []string{d.nodes[1].addr}, Name: "demo"})
+	cfg := client.Config{Addrs: []string{d.nodes[1].addr}, Name: "demo"}
+	replica.HooksOf(&cfg).Clock = &d.clock
+	d.client, err = client.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 // Without an index by user, Keycloak's database can take minutes for one search of the saved events. So searches run in
 // the background. An event that needs one is put aside, and is resolved again from the start when the result is there.
+// Those of the newest events go first. Timeouts do not count while polls fail too.
 
 // Limits of searches.
 const (

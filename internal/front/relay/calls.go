@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -18,26 +18,25 @@ import (
 
 // Routes implements [server.Front]. It returns the API methods that are forwarded.
 func (f *Front) Routes() []server.Route {
-	read, write := clientapi.Nodes.Read, clientapi.Nodes.Write
 	batch := unaryRoute[pb.RevokeBatchRequest, pb.RevokeBatchResponse](
-		f, rpc.RevocationServiceRevokeBatchProcedure, write)
+		f, rpc.RevocationServiceRevokeBatchProcedure, asWrite)
 	rotations := unaryRoute[pb.RotateBatchRequest, pb.RotateBatchResponse](
-		f, rpc.RevocationServiceRotateBatchProcedure, write)
+		f, rpc.RevocationServiceRotateBatchProcedure, asWrite)
 	batch.MaxBody = f.server.Limits.Batch
 	rotations.MaxBody = f.server.Limits.Batch
 
 	return []server.Route{
 		batch, rotations,
 		unaryRoute[pb.LogoutRequest, pb.RevokeResponse](
-			f, rpc.RevocationServiceLogoutProcedure, clientapi.Nodes.Logout),
-		unaryRoute[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, write),
-		unaryRoute[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
-		unaryRoute[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
+			f, rpc.RevocationServiceLogoutProcedure, asLogout),
+		unaryRoute[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, asWrite),
+		unaryRoute[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, asWrite),
+		unaryRoute[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, asWrite),
 		unaryRoute[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfResponsive),
-		unaryRoute[pb.RehearseRequest, pb.RehearseResponse](f, rpc.RevocationServiceRehearseProcedure, read),
-		unaryRoute[pb.DiagnoseRequest, pb.DiagnoseResponse](f, rpc.RevocationServiceDiagnoseProcedure, read),
-		unaryRoute[pb.CheckRequest, pb.ExplainResponse](f, rpc.RevocationServiceExplainProcedure, read),
-		unaryRoute[pb.StatusRequest, pb.StatusResponse](f, rpc.RevocationServiceStatusProcedure, read),
+		unaryRoute[pb.RehearseRequest, pb.RehearseResponse](f, rpc.RevocationServiceRehearseProcedure, asRead),
+		unaryRoute[pb.DiagnoseRequest, pb.DiagnoseResponse](f, rpc.RevocationServiceDiagnoseProcedure, asRead),
+		unaryRoute[pb.CheckRequest, pb.ExplainResponse](f, rpc.RevocationServiceExplainProcedure, asRead),
+		unaryRoute[pb.StatusRequest, pb.StatusResponse](f, rpc.RevocationServiceStatusProcedure, asRead),
 		connectapi.Stream(f.server, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream),
 	}
 }
@@ -57,7 +56,7 @@ func unaryRoute[Q, A any](f *Front, procedure string, choose nodeSelector) serve
 			defer func() { f.recordWriteOutcome(procedure, err, itemErrs...) }()
 		}
 
-		o := f.forward(ctx, choose, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+		o := f.forward(ctx, choose, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
 			req := connect.NewRequest(r.Msg)
 			copyHeaders(req.Header(), r.Header(), forwardedRequestHeaders)
 			limit := connect.WithReadMaxBytes(maxResponseBytes)
@@ -120,8 +119,8 @@ func delayUsableAfter(answer any, by time.Duration) {
 // writeIfResponsive is a [nodeSelector] that sends a write only to a node that has just answered a status call. It is
 // for Unblock: a frozen node would apply a queued unblock when it resumes, and might lift a block that was set
 // meanwhile.
-func writeIfResponsive(nodes clientapi.Nodes, ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	return nodes.Write(ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
+func writeIfResponsive(nodes Nodes, ctx context.Context, call attempt) outcome {
+	return asWrite(nodes, ctx, func(ctx context.Context, n nodepool.Node, alive func()) (any, error) {
 		if _, err := fetchStatus(ctx, n); err != nil {
 			return nil, err
 		}
@@ -129,6 +128,6 @@ func writeIfResponsive(nodes clientapi.Nodes, ctx context.Context, call clientap
 	})
 }
 
-func fetchStatus(ctx context.Context, n clientapi.Node) (*connect.Response[pb.StatusResponse], error) {
+func fetchStatus(ctx context.Context, n nodepool.Node) (*connect.Response[pb.StatusResponse], error) {
 	return nodeClient(n).Status(ctx, connect.NewRequest(&pb.StatusRequest{}))
 }

@@ -12,9 +12,9 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 )
 
 // httpReply is a node's response to a plain HTTP request.
@@ -80,7 +80,7 @@ func (f *Front) postWithFailover(
 	ctx context.Context, r *http.Request, body []byte, credential bool, proof []string,
 ) (*httpReply, error) {
 	var last503 atomic.Pointer[httpReply]
-	o := f.forward(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+	o := f.forward(ctx, asWrite, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
 		answer, err := postTo(ctx, n, r, body, credential, proof)
 		if err == nil && answer.status == http.StatusServiceUnavailable {
 			last503.Store(answer)
@@ -110,7 +110,7 @@ func (f *Front) postWithFailover(
 // postTo forwards r to one node. If credential is false, it sends the caller's headers that proof names instead of
 // the sidecar's credential.
 func postTo(
-	ctx context.Context, n clientapi.Node, r *http.Request, body []byte, credential bool, proof []string,
+	ctx context.Context, n nodepool.Node, r *http.Request, body []byte, credential bool, proof []string,
 ) (*httpReply, error) {
 	req, err := http.NewRequestWithContext(ctx, r.Method, n.URL+r.URL.Path, bytes.NewReader(body))
 	if err != nil {

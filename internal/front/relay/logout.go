@@ -5,9 +5,9 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -28,7 +28,7 @@ func (f *Front) Logout(
 
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
-	o := f.forward(ctx, clientapi.Nodes.Logout, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+	o := f.forward(ctx, asLogout, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
 		res, err := nodeClient(n).Logout(ctx, connect.NewRequest(request))
 		if err != nil {
 			return nil, err

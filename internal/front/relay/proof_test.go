@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/nodepool"
 )
 
 // headerRecorder is a transport that keeps the headers of the last request.
@@ -21,7 +21,7 @@ func (h *headerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestProofHeadersAreForwarded(t *testing.T) {
 	r, node := httptest.NewRequest(http.MethodPost, "/logout/webhook", nil), new(headerRecorder)
 	r.Header = http.Header{"New-Signature": {"a", "b"}, "Cookie": {"c"}}
-	n := clientapi.Node{URL: "http://127.0.0.1", HTTP: new(http.Client), Bare: node}
+	n := nodepool.Node{URL: "http://127.0.0.1", HTTP: new(http.Client), Bare: node}
 	const withCredential = false // a provider's message is forwarded without the sidecar's credential
 	proofHeaders := []string{"New-Signature"}
 	if _, err := postTo(t.Context(), n, r, nil, withCredential, proofHeaders); err != nil {

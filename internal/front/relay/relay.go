@@ -28,20 +28,33 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
+// Nodes is the cluster as the sidecar's replica reaches it. Package replica describes the methods.
+type Nodes interface {
+	Call(ctx context.Context, retries nodepool.Retries, call attempt) outcome
+	Logout(ctx context.Context, call attempt) outcome
+	Nodes(ctx context.Context) []nodepool.Node
+	Await(ctx context.Context, from nodepool.Node, receipt *pb.Receipt, after []string) error
+}
+
+type (
+	attempt = nodepool.Attempt[any]
+	outcome = nodepool.Outcome[any]
+)
+
 // Front forwards requests to the nodes.
 type Front struct {
 	server      *server.Server
-	nodes       func() clientapi.Nodes // returns nil until the sidecar has reached a node
-	now         func() time.Time       // the clock from which the deadlines of connections are computed
-	streamSlots server.Slots           // semaphore for the calls of RevokeStream
+	nodes       func() Nodes     // returns nil until the sidecar has reached a node
+	now         func() time.Time // the clock from which the deadlines of connections are computed
+	streamSlots server.Slots     // semaphore for the calls of RevokeStream
 	samples     sampleQueue
 
 	// invalidWrites counts the writes that were refused for bad input, and failedWrites all other failures.
@@ -50,7 +63,7 @@ type Front struct {
 }
 
 // New returns a Front. The function nodes returns nil until the sidecar has reached a node.
-func New(s *server.Server, nodes func() clientapi.Nodes, now func() time.Time) *Front {
+func New(s *server.Server, nodes func() Nodes, now func() time.Time) *Front {
 	return &Front{
 		server: s, nodes: nodes, now: now, streamSlots: make(server.Slots, s.Limits.Streams), samples: newSampleQueue(),
 		failedWrites: newFailureCounter("revokd_sidecar_writes_failed_total",
@@ -63,7 +76,7 @@ func New(s *server.Server, nodes func() clientapi.Nodes, now func() time.Time) *
 // maxResponseBytes is the largest answer of a node, in bytes.
 const maxResponseBytes = 16 << 20
 
-func nodeClient(n clientapi.Node) rpc.RevocationServiceClient {
+func nodeClient(n nodepool.Node) rpc.RevocationServiceClient {
 	return rpc.NewRevocationServiceClient(asProxy{n.HTTP}, n.URL, connect.WithReadMaxBytes(maxResponseBytes))
 }
 
@@ -76,19 +89,33 @@ func (c asProxy) Do(r *http.Request) (*http.Response, error) {
 	return c.Client.Do(r)
 }
 
-// nodeSelector chooses the nodes for a call, as [clientapi.Nodes.Write] and [clientapi.Nodes.Read] do.
-type nodeSelector func(clientapi.Nodes, context.Context, clientapi.Call) clientapi.Outcome
+// nodeSelector chooses the nodes for a call.
+type nodeSelector func(Nodes, context.Context, attempt) outcome
+
+func asRead(n Nodes, ctx context.Context, call attempt) outcome {
+	return n.Call(ctx, nodepool.Read, call)
+}
+
+func asWrite(n Nodes, ctx context.Context, call attempt) outcome {
+	return n.Call(ctx, nodepool.Write, call)
+}
+
+func asLogout(n Nodes, ctx context.Context, call attempt) outcome {
+	o := n.Logout(ctx, call)
+	o.Later = 0 // Logout has waited out any later cutoff
+	return o
+}
 
 // forward runs call against the nodes that choose selects. If that fails, it converts the outcome's error to the one
 // that the sidecar's caller should get: a node's error response if there is one, and otherwise an error of the sidecar.
-func (f *Front) forward(ctx context.Context, choose nodeSelector, call clientapi.Call) clientapi.Outcome {
+func (f *Front) forward(ctx context.Context, choose nodeSelector, call attempt) outcome {
 	nodes := f.nodes()
 	if nodes == nil {
-		return clientapi.Outcome{Err: refusal.ErrNoNode}
+		return outcome{Err: refusal.ErrNoNode}
 	}
 
 	var lastRefusal atomic.Pointer[connect.Error]
-	o := choose(nodes, ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
+	o := choose(nodes, ctx, func(ctx context.Context, n nodepool.Node, alive func()) (any, error) {
 		v, err := call(ctx, n, alive)
 		if refused := nodeError(err); refused != nil {
 			lastRefusal.Store(refused)
@@ -177,11 +204,11 @@ func refusalOf(code, message string, d *pb.ErrorDetail) refusal.Refusal {
 // awaitReplica waits until the sidecar's replica holds a write that a node has stored. The receipt r identifies the
 // write. If o.Err is set, the receipt is taken from its details instead, because a write that missed its quorum is
 // stored too. It returns o.Err if that is set, and otherwise [refusal.ErrNotHere] if the wait fails.
-func (f *Front) awaitReplica(ctx context.Context, o *clientapi.Outcome, r *pb.Receipt) error {
+func (f *Front) awaitReplica(ctx context.Context, o *outcome, r *pb.Receipt) error {
 	if o.Err != nil {
 		r = wire.Detail[pb.Receipt](o.Err)
 	}
-	if at := r.GetPositions(); len(at) == 0 || f.nodes().Await(ctx, o.Node, at, nil) == nil {
+	if len(r.GetPositions()) == 0 || f.nodes().Await(ctx, o.Node, r, nil) == nil {
 		return o.Err
 	}
 

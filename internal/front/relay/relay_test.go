@@ -22,10 +22,11 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/oauth"
 	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/internal/front/relay"
 	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
@@ -41,7 +42,7 @@ const annRequest = `{"who":{"user":"canary-ann"}}`
 // upstream stands in for the Go client between a sidecar and one real node. It records the requests, and injects the
 // faults that a test sets.
 type upstream struct {
-	node clientapi.Node
+	node nodepool.Node
 	base http.RoundTripper
 
 	down         atomic.Bool  // requests fail before they reach the node
@@ -83,12 +84,12 @@ func (u *upstream) sent() []*http.Request {
 	})
 }
 
-// Write calls the node once. If the node is unreachable or unavailable, it leaves Outcome.Node zero, which is how the
+// Call calls the node once. If the node is unreachable or unavailable, it leaves Outcome.Node zero, which is how the
 // Go client reports that no node gave a final answer.
-func (u *upstream) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
+func (u *upstream) Call(ctx context.Context, _ nodepool.Retries, call nodepool.Attempt[any]) nodepool.Outcome[any] {
 	v, err := call(ctx, u.node, func() {})
 	if err != nil && (!connect.IsWireError(err) || connect.CodeOf(err) == connect.CodeUnavailable) {
-		return clientapi.Outcome{Err: err}
+		return nodepool.Outcome[any]{Err: err}
 	}
 	if res, ok := v.(*connect.Response[pb.RevokeResponse]); ok && u.noQuorum.Load() {
 		unconfirmed := connect.NewWireError(connect.CodeDeadlineExceeded, errors.New("no quorum"))
@@ -97,20 +98,16 @@ func (u *upstream) Write(ctx context.Context, call clientapi.Call) clientapi.Out
 		unconfirmed.Meta().Set(server.HeaderAfter, res.Header().Get(server.HeaderAfter))
 		err = unconfirmed
 	}
-	return clientapi.Outcome{Value: v, Err: err, Node: u.node, Later: time.Duration(u.later.Load())}
+	return nodepool.Outcome[any]{Value: v, Err: err, Node: u.node, Later: time.Duration(u.later.Load())}
 }
 
-func (u *upstream) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	return u.Write(ctx, call)
+func (u *upstream) Logout(ctx context.Context, call nodepool.Attempt[any]) nodepool.Outcome[any] {
+	return u.Call(ctx, nodepool.Write, call)
 }
 
-func (u *upstream) Read(ctx context.Context, call clientapi.Call) clientapi.Outcome {
-	return u.Write(ctx, call)
-}
+func (u *upstream) Nodes(context.Context) []nodepool.Node { return []nodepool.Node{u.node} }
 
-func (u *upstream) All(context.Context) []clientapi.Node { return []clientapi.Node{u.node} }
-
-func (u *upstream) Await(context.Context, clientapi.Node, []*pb.Position, []string) error {
+func (u *upstream) Await(context.Context, nodepool.Node, *pb.Receipt, []string) error {
 	u.replicaWaits.Add(1)
 	if u.lagging.Load() {
 		return context.DeadlineExceeded
@@ -144,12 +141,12 @@ func startSidecarFor(t *testing.T, role string, node *apitest.Fixture) *sidecar 
 	replica := *apitest.Start(t)
 	s := &sidecar{Fixture: &replica, node: node, up: &upstream{base: node.H2C().Transport}}
 	credential := &http.Client{Transport: &bearer.Transport{Base: s.up, Token: apitest.TokenOf(role)}}
-	s.up.node = clientapi.Node{Addr: "n1", URL: node.URL, HTTP: credential, Bare: s.up}
+	s.up.node = nodepool.Node{Addr: "n1", URL: node.URL, HTTP: credential, Bare: s.up}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
 		Replica: service.NewNodeReplica(replica.Node, replica.Clock), Verifier: replica.Config.Verifier,
 		Health: new(health.Tracker), Status: func() metrics.Replica { return metrics.Replica{} },
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &s.log}),
-		Nodes: func() clientapi.Nodes {
+		Nodes: func() relay.Nodes {
 			if s.noNodeYet.Load() {
 				return nil
 			}

@@ -6,10 +6,10 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -31,7 +31,7 @@ func (f *Front) Rotate(
 		request.Items = append(request.Items, item)
 	}
 
-	o := f.forward(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+	o := f.forward(ctx, asWrite, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
 		return nodeClient(n).RotateBatch(ctx, connect.NewRequest(request))
 	})
 	if o.Err != nil {
@@ -53,7 +53,7 @@ func (f *Front) Rotate(
 // awaitReplicaIfReused waits for the sidecar's replica if answer says that a refresh token was reused, because the node
 // has then revoked the session. A failed wait is ignored: the node has already marked the tokens as used, so the caller
 // needs the response. The result reports whether answer is a response of Rotate or RotateBatch at all.
-func (f *Front) awaitReplicaIfReused(ctx context.Context, o *clientapi.Outcome, answer any) (rotation bool) {
+func (f *Front) awaitReplicaIfReused(ctx context.Context, o *outcome, answer any) (rotation bool) {
 	reused := func(m *pb.RotateResponse) bool { return m.GetOutcome() == pb.Rotation_ROTATION_REUSED }
 	switch m := answer.(type) {
 	case *pb.RotateResponse:

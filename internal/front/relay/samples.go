@@ -89,7 +89,7 @@ func (f *Front) sendSamples(ctx context.Context, items []*pb.CheckRequest) {
 
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	for _, n := range nodes.All(ctx) {
+	for _, n := range nodes.Nodes(ctx) {
 		calls.Go(func() { // errors do not matter, because more samples follow
 			_, _ = nodeClient(n).CheckBatch(ctx, connect.NewRequest(&pb.CheckBatchRequest{Items: items}))
 		})

@@ -8,10 +8,10 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -31,7 +31,7 @@ func (f *Front) revokeStream(ctx context.Context, caller *callerStream) error {
 	defer f.streamSlots.Free()
 
 	// Choose the node by a status call, because a stream cannot fail over once it has begun.
-	o := f.forward(ctx, clientapi.Nodes.Read, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
+	o := f.forward(ctx, asRead, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {
 		st, err := fetchStatus(ctx, n)
 		if err == nil && !st.Msg.GetReady() {
 			err = errNotReady

@@ -9,10 +9,10 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -100,7 +100,7 @@ func (f *Front) countFitting(items []*pb.RevokeRequest) int {
 func (f *Front) sendBatch(
 	ctx context.Context, items []*pb.RevokeRequest, waitForRateLimit bool,
 ) (*pb.RevokeBatchResponse, error) {
-	o := f.forward(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
+	o := f.forward(ctx, asWrite, func(ctx context.Context, n nodepool.Node, alive func()) (any, error) {
 		res, err := nodeClient(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
 		switch {
 		case waitForRateLimit && isRateLimited(res, err):
@@ -132,7 +132,7 @@ func isRateLimited(res *connect.Response[pb.RevokeBatchResponse], err error) boo
 
 // sendAsStream sends items through RevokeStream, and returns the outcome as a *pb.RevokeBatchResponse. It calls alive
 // before it waits for each response, to report that the node is making progress.
-func sendAsStream(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
+func sendAsStream(ctx context.Context, n nodepool.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
 	stream := nodeClient(n).RevokeStream(ctx)
 	defer stream.CloseResponse()
 	_ = stream.Send(&pb.RevokeStreamRequest{Items: items}) // Receive reports any error

@@ -1,3 +1,4 @@
+// Package clientapi has what package client shares with its middleware and with package embedded.
 package clientapi
 
 import "errors"

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/revokd/revokd/internal/shared/backoff"
 )
 
 const (
@@ -57,24 +59,7 @@ func (a *address) heard() {
 	}
 }
 
-// Silent reports whether addr has been dialed, and nothing has arrived from it since.
-func (b *Budget) Silent(addr string) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	a := b.addrs[addr]
-	return a != nil && a.silence.Load() != nil
-}
-
-type (
-	patienceKey struct{}
-	neededKey   struct{}
-)
-
-// WithPatience returns a context for calls that nobody waits for. If a connection to their address is unanswered, they
-// dial again only after half of pause, or up to all of it.
-func WithPatience(ctx context.Context, pause time.Duration) context.Context {
-	return context.WithValue(ctx, patienceKey{}, pause)
-}
+type neededKey struct{}
 
 // whileNeeded returns a copy of r whose dials stop waiting for the budget when end is called. net/http lets a dial
 // outlive its request, and keeps only the values of the context.
@@ -92,10 +77,9 @@ func (b *Budget) dial(
 		return c, new(address), err
 	}
 
-	patience, _ := ctx.Value(patienceKey{}).(time.Duration)
 	needless, _ := ctx.Value(neededKey{}).(chan struct{})
 	began := time.Now()
-	a, s, wait := b.take(addr, patience)
+	a, s, wait := b.take(addr)
 	for answer := s.ended; wait > 0; {
 		select {
 		case <-ctx.Done():
@@ -105,7 +89,7 @@ func (b *Budget) dial(
 		case <-answer:
 			answer, wait = nil, 1+rand.N(1+min(time.Since(began), maxReleaseJitter))
 		case <-time.After(min(wait, maxDialPause/2)): // a dial that times out meanwhile shortens the wait
-			a, s, wait = b.take(addr, patience)
+			a, s, wait = b.take(addr)
 			answer = s.ended
 		}
 	}
@@ -123,7 +107,7 @@ func (b *Budget) dial(
 }
 
 // take counts a dial to addr as part of a silence, unless it must wait.
-func (b *Budget) take(addr string, patience time.Duration) (_ *address, _ *silence, wait time.Duration) {
+func (b *Budget) take(addr string) (_ *address, _ *silence, wait time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -136,10 +120,7 @@ func (b *Budget) take(addr string, patience time.Duration) (_ *address, _ *silen
 
 	var pause time.Duration
 	if s.dials >= freeDials {
-		pause = min(minDialPause<<min(s.dials-freeDials, 16), maxDialPause)
-	}
-	if s.dials > 0 {
-		pause = max(pause, patience)
+		pause = backoff.Exponential{Min: minDialPause, Max: maxDialPause}.Limit(s.dials - freeDials)
 	}
 	wait = time.Duration(s.jitter*float64(pause)) - time.Since(a.lastDial)
 	if wait > 0 {

@@ -33,16 +33,14 @@ func TestBudgetLimitsDialsToSilentAddress(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		err         error
-		patience    time.Duration
 		least, most int
 	}{
 		{name: "connected but silent", least: freeDials + 6, most: freeDials + 12},
-		{name: "the same in the background", patience: d, least: 1, most: 2},
 		{name: "refused", err: errors.New("refused"), least: unlimited, most: unlimited + 1},
 		{name: "timed out", err: os.ErrDeadlineExceeded, least: unlimited, most: unlimited + 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			got := dialsWithin(WithPatience(t.Context(), test.patience), new(Budget), "a", d, test.err)
+			got := dialsWithin(t.Context(), new(Budget), "a", d, test.err)
 			if got < test.least || got > test.most {
 				t.Errorf("%s: %d dials in %v, want %d to %d", test.name, got, d, test.least, test.most)
 			}
@@ -55,9 +53,6 @@ func TestBudgetEndsWithAnswer(t *testing.T) {
 		const moment = minDialPause / 4
 		b := new(Budget)
 		dialsWithin(t.Context(), b, "a", time.Minute, nil)
-		if !b.Silent("a") || b.Silent("b") {
-			t.Fatalf("Silent = %t for the dialed address and %t for another one", b.Silent("a"), b.Silent("b"))
-		}
 
 		b.addrs["a"].heard()
 		for _, addr := range []string{"a", "b"} {
@@ -71,12 +66,13 @@ func TestBudgetEndsWithAnswer(t *testing.T) {
 // A dial that waits goes ahead soon after an answer.
 func TestAnswerReleasesWaitingDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, patient := new(Budget), WithPatience(t.Context(), time.Hour)
-		dialsWithin(patient, b, "a", time.Second, nil)
+		b := new(Budget)
+		dialsWithin(t.Context(), b, "a", time.Minute, nil)
+		_, _, _ = b.dial(t.Context(), "a", func() (net.Conn, error) { return nil, nil }) // a whole pause follows
 
-		time.AfterFunc(time.Second/2, b.addrs["a"].heard)
-		if got := dialsWithin(patient, b, "a", time.Second/2+2*maxReleaseJitter, nil); got != 1 {
-			t.Errorf("%d dials after the answer, want 1", got)
+		time.AfterFunc(minDialPause, b.addrs["a"].heard)
+		if got := dialsWithin(t.Context(), b, "a", minDialPause+2*maxReleaseJitter, nil); got != freeDials {
+			t.Errorf("%d dials after the answer, want %d", got, freeDials)
 		}
 	})
 }
@@ -98,8 +94,8 @@ func TestDroppedHandshakeIsNotRepeated(t *testing.T) {
 	tr.Budget = new(Budget)
 
 	_, err := tr.dialTLS(t.Context(), "tcp", "a:1")
-	if silent := tr.Budget.Silent("a:1"); !errors.Is(err, io.EOF) || silent {
-		t.Errorf("error %v, and Silent = %t; want EOF and false", err, silent)
+	if silent := tr.Budget.addrs["a:1"].silence.Load() != nil; !errors.Is(err, io.EOF) || silent {
+		t.Errorf("error %v, and silent = %t; want EOF and false", err, silent)
 	}
 	if alert := tr.Refused(t.Context(), "a:1", err); alert != nil || dials != 1 {
 		t.Errorf("Refused = %v after %d dials, want nil after 1", alert, dials)

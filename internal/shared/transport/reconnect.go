@@ -34,3 +34,21 @@ type reconnectKey struct{}
 func WithReconnect(ctx context.Context) context.Context {
 	return context.WithValue(ctx, reconnectKey{}, true)
 }
+
+type callerKey struct{}
+
+// WithoutLateHandshake returns a context whose end also ends the TLS handshakes of its requests. Otherwise net/http
+// completes them for a later call, which costs an overloaded node the time that it needs to recover.
+func WithoutLateHandshake(ctx context.Context) context.Context {
+	return context.WithValue(ctx, callerKey{}, ctx)
+}
+
+// endWithCaller returns the context for a dial, of which net/http has kept only the values.
+func endWithCaller(ctx context.Context) (_ context.Context, stop func() bool) {
+	caller, ok := ctx.Value(callerKey{}).(context.Context)
+	if !ok {
+		return ctx, func() bool { return false }
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	return ctx, context.AfterFunc(caller, cancel)
+}

@@ -136,6 +136,8 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 // dialTLS opens a TLS connection and adds it to t.Trusted. The handshake of net/http cannot be used for that, because
 // its VerifyConnection callback gets no handle with which to close the connection later.
 func (t *Transport) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
+	ctx, stop := endWithCaller(ctx)
+	defer stop()
 	raw, err := t.DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err

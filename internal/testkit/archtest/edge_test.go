@@ -17,6 +17,7 @@ const (
 var lowerLayers = []string{
 	"internal/node", "client", "client/", "token", "internal/token", "revocation", "internal/revocation", "cluster",
 	"cluster/replication", "cluster/voters", "internal/journal", "ttlstore", "bloom", shared,
+	"internal/follow", "internal/nodepool", "internal/replica",
 }
 
 // among reports whether a package is in a list. A name with a slash at its end stands for all packages below it.

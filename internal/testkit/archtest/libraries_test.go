@@ -30,7 +30,7 @@ var libraries = []library{
 	{"github.com/gomodule/redigo", "Apache-2.0", "reads a denylist in Redis, to take it over", "internal/cli/redisimport"},
 	{
 		"github.com/hashicorp/go-hclog", "MIT", "logs",
-		"client internal/shared/clientapi internal/cli internal/cli/ internal/app internal/audit " +
+		"client client/revokdauth internal/cli internal/cli/ internal/app internal/audit " +
 			"internal/shared/pki internal/token internal/node internal/journal cluster internal/app/edge " +
 			"internal/app/edge/edgetest internal/server internal/service internal/front/ embedded internal/process " +
 			"internal/shared/slogbridge internal/shared/health internal/nodepool internal/replica",

@@ -20,8 +20,8 @@ var imports = map[string]string{
 	"internal/cli/cmdutil":    "internal/shared/ internal/clustersecret proto/",
 	"internal/cli/datacmd": "internal/app internal/shared/ internal/audit internal/cli/cmdutil internal/node proto/ " +
 		"internal/shared/lineage internal/journal",
-	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
-		"internal/shared/ proto/ internal/revocation internal/token",
+	"internal/cli/democmd": "client internal/replica internal/app internal/process internal/cli/cmdutil " +
+		"internal/devissuer internal/shared/ proto/ internal/revocation internal/token",
 	"internal/cli/doctorcmd": "internal/cli/cmdutil proto/ internal/revocation",
 	"internal/cli/redisimport": "internal/server/connectapi internal/denylist internal/shared/textfile " +
 		"proto/ internal/revocation",
@@ -39,9 +39,10 @@ var imports = map[string]string{
 	"internal/shared/pki":               "internal/shared/atomicfile internal/shared/clock internal/shared/textfile",
 	"internal/shared/transport/bearer":  "internal/shared/textfile",
 	"internal/shared/transport/nodeurl": "internal/shared/transport/bearer internal/shared/textfile",
-	"internal/shared/clientapi":         "internal/shared/clock proto/revokd/v1 internal/revocation",
+	"internal/shared/clientapi":         "",
+	"internal/shared/wake":              "",
 	"internal/shared/transport": "internal/shared/platform internal/shared/transport/rawsock " +
-		"internal/shared/trust",
+		"internal/shared/trust internal/shared/backoff",
 	"internal/shared/trust":              "",
 	"internal/shared/transport/exchange": "cluster/replication internal/shared/wire proto/",
 
@@ -55,19 +56,25 @@ var imports = map[string]string{
 	"internal/shared/version":    "",
 
 	// In other programs
-	"client": "bloom cluster/replication internal/shared/ proto/revokd/v1 proto/revokd/v1/revokdv1connect " +
+	"client": "cluster/replication internal/follow internal/nodepool internal/replica internal/shared/ proto/ " +
+		"internal/revocation revocation ttlstore",
+	"internal/replica": "bloom cluster/replication internal/follow internal/nodepool internal/shared/ proto/ " +
 		"internal/revocation ttlstore",
+	"internal/nodepool": "internal/shared/ proto/revokd/v1",
+	"internal/follow":   "internal/shared/backoff",
 
-	"client/revokdauth": "client internal/shared/clientapi internal/revocation internal/token revocation",
+	"client/revokdauth": "client internal/replica internal/shared/clientapi internal/shared/view " +
+		"internal/revocation internal/token revocation",
 	"client/revokdgrpc": "client client/revokdauth client/revokdhttp internal/shared/clientapi revocation",
-	"client/revokdhttp": "client client/revokdauth internal/shared/setcookie internal/revocation revocation token",
+	"client/revokdhttp": "client client/revokdauth internal/replica internal/shared/setcookie " +
+		"internal/revocation revocation token",
 	"client/revokdjwt": "client internal/shared/clientapi internal/shared/keyformat client/revokdjwt/internal/recent " +
 		"internal/revocation internal/token revocation",
 
 	// A whole node in another program
 	"embedded": "client internal/app internal/app/edge internal/meter internal/shared/slogbridge " +
-		"internal/shared/clientapi internal/shared/platform internal/shared/version internal/journal",
-	"revokdtest": "client internal/app internal/app/edge internal/shared/clock internal/shared/clientapi " +
+		"internal/shared/clientapi internal/shared/platform internal/shared/version internal/journal internal/replica",
+	"revokdtest": "client internal/app internal/app/edge internal/shared/clock internal/replica " +
 		"internal/node internal/shared/memnet proto/ internal/revocation ttlstore",
 
 	// Process

@@ -1,0 +1,299 @@
+package follow
+
+import (
+	"hash/maphash"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/backoff"
+)
+
+const (
+	// Never is the staleness of a replica or node that has never caught up, and the deadline of a link without timers.
+	Never = time.Duration(math.MaxInt64)
+	// IdleTimeout is how long a node may send nothing before the link gives it up. Nodes use the same timeout.
+	IdleTimeout = 5 * time.Second
+	// MaxProbeEvery is the longest time between two probes in a session, so that neither side times out a healthy one.
+	MaxProbeEvery = 2 * time.Second
+	// IdleTick is the longest time between two ticks that finds a silent node in time.
+	IdleTick = maxHealthyStaleness - MaxProbeEvery
+	// PromptTime separates refusals from timeouts. A node that fails a session or a probe sooner is there, and says no.
+	PromptTime = time.Second
+
+	// maxHealthyStaleness is the greatest staleness of a healthy node. Nodes probe each other at least every 2 s.
+	maxHealthyStaleness = 3 * time.Second
+	// shedTime is how long an accepted session must last to reset the backoff. A lagging node closes its sessions once
+	// a second, and a growing backoff would delay the revocations that it still gets by gossip.
+	shedTime = PromptTime / 2
+	// maxHeldSilence is how long a silent session is held at most, unless MaxStaleness is shorter.
+	maxHeldSilence = 30 * time.Second
+)
+
+// State is the state of the session.
+type State uint8
+
+// The states. The package comment has the transitions.
+const (
+	Idle State = iota
+	Backoff
+	Dialing
+	Streaming
+	// Held is a session whose node is silent, like all others. If they are paused or overloaded, another one is no
+	// better, and new connections would keep them down. By this session the replica hears at once when they are back.
+	Held
+)
+
+// Config of a [Link].
+type Config struct {
+	ProbeEvery   time.Duration // how often the replica probes its node in the session
+	MaxStaleness time.Duration // when its checks begin to fail
+	// Brief marks a link that serves only during a start. It looks for no nearer node, and late for a healthy one:
+	// services that start together make the nodes lag, and health checks would add to that.
+	Brief   bool
+	Backoff backoff.Exponential // between two dials
+
+	// Seed gives the link its own stable order of equally good nodes. So replicas spread evenly, and return to their
+	// node when it is back.
+	Seed   maphash.Seed
+	Jitter func(time.Duration) time.Duration // as [backoff.Jitter]
+}
+
+// Session describes the current session, or the attempt to open one. Its times are on the monotonic clock.
+type Session struct {
+	State State
+	Addr  string // in Backoff, that of the last session
+	Began time.Duration
+	Heard time.Duration // when it was opened, or its last message arrived
+
+	chosen bool // the link has moved to this node, which was not just the next in the list
+	served bool // a valid message has arrived
+}
+
+// Active reports whether there is a session, or an attempt to open one.
+func (s Session) Active() bool { return s.State >= Dialing }
+
+// Open reports whether a node has accepted the session.
+func (s Session) Open() bool { return s.State >= Streaming }
+
+// Link is a replica's connection to the cluster. It is not safe for concurrent use.
+type Link struct {
+	cfg Config
+	now Now
+	out []Action
+
+	session   Session
+	untried   []string      // the addresses that are left in this round
+	redials   int           // failed sessions in a row
+	redialAt  time.Duration // the end of Backoff
+	resolving bool          // a Resolve is unanswered
+
+	order  order
+	health health
+	pace   pace
+	outage outage
+}
+
+// New returns an Idle link.
+func New(cfg Config) *Link {
+	return &Link{
+		cfg:    cfg,
+		order:  order{far: map[string]bool{}, avoided: map[string]time.Duration{}, outdated: map[string]outdated{}},
+		outage: outage{refused: map[string]bool{}},
+	}
+}
+
+// Session returns the state of the session.
+func (l *Link) Session() Session { return l.session }
+
+// Step handles an event, and returns what the host must do, in this order.
+func (l *Link) Step(now Now, e Event) []Action {
+	l.now, l.out = now, nil
+	switch e := e.(type) {
+	case Prefer:
+		l.order.first = e.Addr
+	case Start:
+		l.outage.end()
+		l.health.notBefore = now.Mono + min(PromptTime, l.FailoverAge())
+		l.session.State = Backoff
+		l.redial()
+	case Tick:
+		l.tick(e)
+	case Resolved:
+		l.resolving = false
+		l.redial()
+		l.probeResolved()
+	case Opened:
+		l.session.State, l.session.Heard = Streaming, now.Mono
+		l.order.first, l.pace.minRTT = l.session.Addr, Never
+		l.do(CloseIdle{}) // frees the connection to the former node, which thousands of replicas may be leaving
+	case Heard:
+		l.session.served = true
+		l.hear()
+	case Ended:
+		l.fail(e.Failure)
+	case Probed:
+		l.probed(e)
+	case Move:
+		l.move(e.Addr)
+	}
+	return l.out
+}
+
+// Deadline returns when the next [Tick] is due, apart from the regular ones.
+func (l *Link) Deadline() time.Duration {
+	at := l.checkDeadline()
+	if l.session.State == Backoff && !l.resolving {
+		at = min(at, l.redialAt)
+	}
+	return at
+}
+
+func (l *Link) do(a Action) { l.out = append(l.out, a) }
+
+func (l *Link) tick(e Tick) {
+	l.outage.silence += e.Waited
+	if l.session.State == Idle {
+		return
+	}
+	// A start saturates links and processors, so that one message of the copy can take longer than IdleTimeout.
+	if e.Reading && l.now.Loading && l.session.Open() {
+		l.hear()
+	}
+
+	l.tickPace()
+	l.tickHealth()
+	l.endSilence()
+	l.redial()
+}
+
+// endSilence gives up or holds a session whose node has been silent for too long.
+func (l *Link) endSilence() {
+	s := &l.session
+	silent := l.now.Mono - max(s.Began, s.Heard)
+	if !s.Active() {
+		return
+	}
+
+	// Behind a load balancer a new connection may lead to another node. A health check cannot tell, for that reason.
+	timedOut := l.now.Balanced && silent > maxHealthyStaleness
+	mayHold := silent < min(maxHeldSilence, l.cfg.MaxStaleness)
+	switch s.State {
+	case Dialing:
+		timedOut = timedOut || silent > IdleTimeout+l.extra()
+	case Streaming:
+		if l.now.Loading || l.timeToSpare() > 0 { // it may be this process that has stood still
+			silent = min(silent, l.outage.silence)
+		}
+		timedOut = timedOut || silent > IdleTimeout+l.extra()
+		if timedOut && mayHold && l.allSilent() {
+			s.State, timedOut = Held, false
+		}
+	case Held:
+		timedOut = !mayHold
+	}
+	if timedOut {
+		l.drop()
+	}
+}
+
+// hear notes that the node of the session speaks.
+func (l *Link) hear() {
+	if l.session.State == Held {
+		// Its first answers are old, so the replica stays stale until the next probe. That is no reason to leave.
+		l.endCheck()
+		l.health.notBefore = l.now.Mono + l.cfg.ProbeEvery + resumeGrace
+		l.setback()
+	}
+	l.session.State, l.session.Heard = Streaming, l.now.Mono
+	l.health.answered = false
+	l.outage.end()
+}
+
+// Responsive reports whether the node has sent something as recently as expected.
+func (l *Link) Responsive(mono time.Duration) bool {
+	if l.session.Open() {
+		return mono-l.session.Heard <= l.cfg.ProbeEvery+l.responseGrace()
+	}
+	return l.session.State == Dialing && mono-l.session.Began <= l.responseGrace()
+}
+
+// drop gives up a silent session.
+func (l *Link) drop() {
+	l.do(Hangup{Silent: true})
+	if l.session.served {
+		l.setback()
+	}
+	l.fail(Failed)
+}
+
+// fail enters Backoff after the session has ended.
+func (l *Link) fail(why Failure) {
+	s, took := &l.session, l.now.Mono-l.session.Began
+	lasted := took > PromptTime
+	if !lasted && !s.served && !l.now.NodeStarting {
+		l.outage.refused[s.Addr] = true
+	}
+	if !lasted && s.chosen {
+		l.order.avoided[s.Addr] = l.now.Mono
+	}
+	if l.order.first == s.Addr {
+		l.order.first = ""
+	}
+
+	l.outage.otherKey = l.outage.otherKey || why == OtherKey
+
+	slow := lasted && !s.served && why != Unreached
+	if slow {
+		l.setback()
+	}
+	if !(slow && l.canWait()) && (lasted || s.Open() && took > shedTime) || l.now.NodeStarting {
+		l.redials = 0
+	}
+	s.State, l.redialAt = Backoff, l.now.Mono+l.cfg.Jitter(l.cfg.Backoff.Limit(l.redials))
+	if slow || l.redials > 1 {
+		l.redialAt = max(l.redialAt, l.now.Mono+min(l.extra(), l.cfg.Jitter(l.cfg.Backoff.Max)))
+	}
+	l.redials++
+	if lasted || len(l.untried) == 0 { // a new round begins with fresh DNS answers
+		l.untried = nil
+		l.resolve()
+	}
+}
+
+func (l *Link) resolve() {
+	if !l.resolving {
+		l.resolving = true
+		l.do(Resolve{})
+	}
+}
+
+// redial tries the next node if Backoff is over. A round tries the node that has just failed last.
+func (l *Link) redial() {
+	if l.session.State != Backoff || l.now.Mono < l.redialAt || l.resolving && len(l.untried) == 0 {
+		return
+	}
+	if len(l.untried) == 0 {
+		failed := l.session.Addr
+		l.untried = l.Sorted(l.now.Addrs)
+		slices.SortStableFunc(l.untried, func(a, b string) int { return trueLast(a == failed, b == failed) })
+	}
+	l.dial(l.untried[0], false)
+}
+
+// move leaves the session for one with addr. Checks go on meanwhile with the records that the replica has.
+func (l *Link) move(addr string) {
+	if l.session.Active() {
+		l.do(Hangup{})
+	}
+	if l.session.State != Idle {
+		l.dial(addr, true)
+	}
+}
+
+func (l *Link) dial(addr string, chosen bool) {
+	l.session = Session{State: Dialing, Addr: addr, Began: l.now.Mono, chosen: chosen}
+	l.untried = slices.DeleteFunc(l.untried, func(a string) bool { return a == addr })
+	l.planRebalance(firstRebalance)
+	l.do(Dial{addr})
+}

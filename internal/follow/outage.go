@@ -1,0 +1,54 @@
+package follow
+
+import "time"
+
+// A replica that is starting has no records to fall back on. If it took a busy node for a lost one, a service that
+// fails open would accept every revoked token. So it needs evidence of an outage.
+
+const (
+	// outageSilence is how long the nodes may be silent before that is an outage, unless MaxStaleness is shorter. It
+	// leaves the time to give up one session and try another.
+	outageSilence = 2 * IdleTimeout
+	// idleSilence replaces it while nothing has shown that there is a node at all.
+	idleSilence = 3 * time.Second
+)
+
+// outage is the evidence since the last message from a node.
+type outage struct {
+	silence  time.Duration   // the sum of Tick.Waited
+	refused  map[string]bool // the addresses at which a session has failed at once
+	otherKey bool            // a session has been refused for its fingerprint key
+	found    finding
+}
+
+// finding is the result of the last health check of a replica that is still stale.
+type finding struct {
+	noBetterNode bool // no node could make the replica fresh
+	cannotAnswer bool // the current node has said that it is not ready, or too stale. A silent one has not.
+	otherKey     bool // all nodes that have answered have another fingerprint key
+}
+
+func (o *outage) end() {
+	o.silence, o.otherKey = 0, false
+	clear(o.refused)
+}
+
+// Outage reports whether every node refuses the replica, all have long been silent, or the current one has said that it
+// cannot answer and no other is better.
+func (l *Link) Outage() bool {
+	limit, o := outageSilence, &l.outage
+	if l.session.State == Idle {
+		limit = idleSilence
+	}
+	hopeless := o.found.noBetterNode && o.found.cannotAnswer
+	return l.Refused() || o.silence >= min(limit, l.cfg.MaxStaleness) || hopeless
+}
+
+// Refused reports whether a session has failed at once at every address.
+func (l *Link) Refused() bool { return len(l.outage.refused) >= len(l.now.Addrs) }
+
+// NoBetterNode reports whether the replica is stale, and no node could change that.
+func (l *Link) NoBetterNode() bool { return l.outage.found.noBetterNode }
+
+// OtherKey reports whether the replica is stale because the nodes have another fingerprint key.
+func (l *Link) OtherKey() bool { return l.outage.found.otherKey }

@@ -1,0 +1,97 @@
+package follow
+
+import "time"
+
+// A replica cannot tell a failed node from an overloaded one, or from its own lack of CPU time. If thousands answer
+// every delay with new connections, the handshakes cause the next delay. So each link backs off by itself, as TCP does
+// with its retransmission timeout: it waits longer after each setback and each slow answer, and is quick again only
+// when the replica has been fresh for a while.
+
+const (
+	// firstWait is the wait after one setback. Each further one doubles it, up to half of MaxStaleness.
+	firstWait = 500 * time.Millisecond
+	// An answer that takes slowAnswer longer than the fastest one of its session makes the wait slowFactor times that.
+	slowAnswer = 200 * time.Millisecond
+	slowFactor = 4
+	// halfLife is the time without any of these after which the wait is halved.
+	halfLife = 10 * time.Second
+)
+
+// pace is the state of that backoff.
+type pace struct {
+	limit time.Duration
+	wait  time.Duration // limit with jitter: what is added to timeouts and pauses
+	since time.Duration // when limit was last changed or confirmed
+
+	rtt, minRTT time.Duration // of the session
+}
+
+// setWait sets the wait, within its bounds.
+func (l *Link) setWait(limit time.Duration) {
+	p := &l.pace
+	if limit < firstWait {
+		limit = 0
+	}
+	p.limit = min(limit, l.cfg.MaxStaleness/2)
+	p.wait, p.since = l.cfg.Jitter(p.limit), l.now.Mono
+}
+
+// setback notes that a node has been too slow, or has been suspected without reason.
+func (l *Link) setback() {
+	if l.canWait() {
+		l.setWait(max(2*l.pace.limit, firstWait))
+	}
+}
+
+// tickPace takes the last round trip into account, and lets the wait decay.
+func (l *Link) tickPace() {
+	p, peer := &l.pace, l.now.Peer
+	if peer.Timed && peer.RTT != p.rtt {
+		p.rtt, p.minRTT = peer.RTT, min(p.minRTT, peer.RTT)
+		if wait := slowFactor * (p.rtt - p.minRTT); wait > max(slowFactor*slowAnswer, p.limit) && l.canWait() {
+			l.setWait(wait)
+		}
+	}
+
+	if l.stale() {
+		p.since = l.now.Mono
+	} else if p.limit > 0 && l.now.Mono-p.since >= halfLife {
+		l.setWait(p.limit / 2)
+	}
+}
+
+// calm reports whether the link waits no longer than usual.
+func (l *Link) calm() bool { return l.pace.limit == 0 }
+
+// extra returns how much longer than usual the link waits.
+func (l *Link) extra() time.Duration {
+	switch {
+	case !l.canWait(), l.session.State == Held:
+		return 0
+	case l.merelySlow():
+		return max(l.pace.wait, l.cfg.MaxStaleness/2-l.FailoverAge())
+	case l.now.Staleness > l.cfg.MaxStaleness: // haste has not helped
+		return min(l.pace.wait, l.cfg.Backoff.Max)
+	}
+	return min(l.pace.wait, l.timeToSpare()/2) // the attempt after it may fail too
+}
+
+// merelySlow reports whether the node speaks, and was healthy in its last answer. Another one would hardly help.
+func (l *Link) merelySlow() bool {
+	silent := l.now.Mono - l.session.Heard
+	return l.session.Open() && l.healthy(silent+l.responseGrace()) && l.healthy(l.now.Peer.Lag) && !l.now.Peer.Outdated
+}
+
+// timeToSpare returns how long the search for a node can wait, and still end before checks fail.
+func (l *Link) timeToSpare() time.Duration {
+	return max(max(l.cfg.MaxStaleness-l.now.Staleness, 0)-2*checkTimeout, 0)
+}
+
+// canWait reports whether the replica has records to answer from, and several addresses. A single one may be a load
+// balancer, where only a new connection can tell how the nodes are.
+func (l *Link) canWait() bool { return !l.now.Loading && len(l.now.Addrs) > 1 }
+
+// allSilent reports whether a link that can wait hears from no node.
+func (l *Link) allSilent() bool {
+	return l.canWait() && !l.health.answered && !(l.session.Open() && l.Responsive(l.now.Mono))
+}

@@ -1,0 +1,366 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/revokd/revokd/bloom"
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/nodepool"
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/view"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+const (
+	answerTTL            = 5 * time.Second // how long a node's answer is cached, unless half of MaxStaleness is shorter
+	maxAnswers           = 1 << 14
+	maxConcurrentLookups = 64 // concurrent lookups
+	maxFlights           = 1 << 14
+	lookupBackoff        = 500 * time.Millisecond // pause after a lookup that no node answered
+	// maxLookupRounds limits the lookups of one check. One answer can require another lookup: if it is a cutoff (which
+	// revokes tokens issued before a time), the check must also look for an exemption of this token.
+	maxLookupRounds = 3
+	// maxHeaderRounds replaces maxLookupRounds without a filter. The tries of parts then take a round for each level.
+	maxHeaderRounds = 64
+	// maxLookupSize is the largest number of fingerprints in one lookup. A check usually needs few.
+	maxLookupSize = 256
+)
+
+// lookups is the state of a mirror's calls about hits of its filter.
+type lookups struct {
+	slots    chan struct{} // a semaphore that limits concurrent lookups
+	resumeAt atomic.Int64  // after a failed lookup, the monotonic time at which lookups resume
+
+	hits, calls, refreshes atomic.Uint64 // for Status
+}
+
+// ask says how a check asks a node.
+type ask struct {
+	after []string      // consistency tokens that the node must satisfy
+	until time.Duration // when lookups give up, on the monotonic clock; 0: each after AskTimeout
+}
+
+// filterState represents the records that are older than the table: a Bloom filter of their fingerprints, and a cache
+// of the nodes' answers for fingerprints that hit the filter.
+type filterState struct {
+	bloom  *bloom.Filter                   // nil if there is only the header of a filter
+	covers map[replication.OriginID]uint64 // the version vector of the records in the filter
+
+	mu      sync.Mutex
+	answers map[revocation.Fingerprint]answer  // the cache; at most maxAnswers entries
+	flights map[revocation.Fingerprint]*flight // the lookups in progress; at most maxFlights
+}
+
+// answer is a node's reply to the lookup of one fingerprint: the record, or that there is none.
+type answer struct {
+	record  revocation.Record
+	holding revocation.Holding
+	asked   time.Duration // when the lookup was sent, on mirror.elapsed
+	// quorum and all are the times, on the same clock, as of which the node had caught up with a majority of the voters
+	// and with all voters.
+	quorum, all time.Duration
+}
+
+// flight is a lookup of one fingerprint in progress. Concurrent checks share it, as with singleflight.
+type flight struct {
+	done chan struct{}
+	ok   bool // whether there is an answer; like answer, it is valid once done is closed
+	answer
+}
+
+func newFilterState(f *view.Filtered) *filterState {
+	p := &filterState{
+		bloom: f.Filter, covers: make(map[replication.OriginID]uint64, len(f.Origins)),
+		answers: make(map[revocation.Fingerprint]answer), flights: make(map[revocation.Fingerprint]*flight),
+	}
+	for _, o := range f.Origins {
+		p.covers[o.ID] = o.Number
+	}
+	return p
+}
+
+// Held implements [revocation.Rest] without asking a node.
+func (p *filterState) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
+	if p.bloom == nil || p.bloom.Has(f.Hi, f.Lo) {
+		return revocation.Record{}, revocation.Doubtful
+	}
+	return revocation.Record{}, revocation.Absent
+}
+
+// invalidate drops the cached answers for records that have just arrived.
+func (p *filterState) invalidate(records []replication.Record) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.answers) == 0 {
+		return
+	}
+	for i := range records {
+		k := records[i].Key()
+		delete(p.answers, revocation.Fingerprint{Hi: k.Hi, Lo: k.Lo})
+	}
+}
+
+// filterQuery collects the fingerprints that one check has to look up on a node, and their answers. It implements
+// [revocation.Rest].
+type filterQuery struct {
+	filter      *filterState
+	notBefore   time.Duration                     // cached answers older than this are ignored
+	known       map[revocation.Fingerprint]answer // the answers that this check has used
+	missing     []revocation.Fingerprint          // the fingerprints that still need a lookup
+	quorum, all time.Duration                     // the earliest answer.quorum and answer.all in known
+	ask
+}
+
+// Held implements [revocation.Rest] from the cached answers. It adds a fingerprint without one to q.missing.
+func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
+	if _, holding := q.filter.Held(f); holding == revocation.Absent {
+		return revocation.Record{}, revocation.Absent
+	}
+
+	a, ok := q.known[f]
+	if !ok {
+		q.filter.mu.Lock()
+		a, ok = q.filter.answers[f]
+		q.filter.mu.Unlock()
+		ok = ok && a.asked >= q.notBefore
+		if !ok {
+			q.missing = append(q.missing, f)
+			if q.filter.bloom == nil { // with Doubtful, the check would walk every possible branch of a trie of parts
+				return revocation.Record{}, revocation.Absent
+			}
+			return revocation.Record{}, revocation.Doubtful
+		}
+		q.addAnswer(f, a)
+	}
+	return a.record, a.holding
+}
+
+func (q *filterQuery) addAnswer(f revocation.Fingerprint, a answer) {
+	q.known[f] = a
+	q.quorum, q.all = min(q.quorum, a.quorum), min(q.all, a.all)
+}
+
+// askNode completes a check that hit the filter, from cached answers or by asking a node. asOf is the time, on
+// mirror.elapsed, as of which the answering nodes had caught up. Cached answers count up to the age maxAge.
+func (m *mirror) askNode(
+	d *data, claims *revocation.Claims, level view.Level, maxAge time.Duration, a ask,
+) (v revocation.Verdict, asOf time.Duration) {
+	m.lookups.hits.Add(1)
+	q := &filterQuery{
+		filter: d.filter, notBefore: m.elapsed.Mono() - maxAge,
+		known:  make(map[revocation.Fingerprint]answer),
+		quorum: math.MaxInt64, all: math.MaxInt64, ask: a,
+	}
+	if a.after != nil { // cached answers may predate the writes that the consistency tokens name
+		q.notBefore = math.MaxInt64
+	}
+
+	rounds := maxLookupRounds
+	if d.isHeader() {
+		rounds = maxHeaderRounds
+	}
+
+	// Repeat the check until it needs no further answer.
+	for range rounds {
+		q.missing = q.missing[:0]
+		v = d.table.CheckWith(claims, m.now.Load(), q)
+		if d.isHeader() && len(q.missing) > 0 { // the verdict rests on the guess of Held
+			v = revocation.Verdict{Cause: revocation.CauseUnanswered}
+		}
+		if v.Cause != revocation.CauseUnanswered || len(q.missing) == 0 {
+			break
+		}
+
+		q.missing = q.missing[:min(len(q.missing), maxLookupSize)]
+		if !m.lookUpMissing(q) {
+			break
+		}
+	}
+
+	if level == view.All {
+		return v, q.all
+	}
+	return v, q.quorum
+}
+
+// lookUpMissing looks up the missing fingerprints on a node. If another check is already looking one of them up,
+// lookUpMissing waits for that answer. It reports whether it got all answers.
+func (m *mirror) lookUpMissing(q *filterQuery) bool {
+	// After a failure, lookups pause. Without a filter a pause refuses every token, so it lasts as long as the outage.
+	resume := time.Duration(m.lookups.resumeAt.Load())
+	paused := m.clock.Mono() < resume
+	if q.filter.bloom == nil {
+		paused = resume != 0 && m.inOutage()
+	}
+	if paused {
+		return false
+	}
+
+	timeout := m.cfg.AskTimeout
+	if q.until != 0 {
+		timeout = q.until - m.clock.Mono()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+
+	// A lookup with consistency tokens is neither shared nor cached.
+	if len(q.after) > 0 {
+		answers, err := m.lookup(ctx, q.missing, q.after)
+		for f, a := range answers {
+			q.addAnswer(f, a)
+		}
+		return err == nil
+	}
+
+	// Join the lookups that other checks have begun, and claim the remaining fingerprints as mine.
+	p := q.filter
+	flights := make(map[revocation.Fingerprint]*flight, len(q.missing))
+	var mine []revocation.Fingerprint
+	p.mu.Lock()
+	for _, f := range q.missing {
+		if flights[f] != nil {
+			continue
+		}
+		if a, ok := p.answers[f]; ok && a.asked >= q.notBefore { // another check has cached the answer meanwhile
+			q.addAnswer(f, a)
+			continue
+		}
+		flights[f] = p.flights[f]
+		if flights[f] == nil {
+			if len(p.flights) >= maxFlights {
+				p.mu.Unlock()
+				p.finishFlights(mine, nil)
+				return false
+			}
+			flights[f] = &flight{done: make(chan struct{})}
+			p.flights[f] = flights[f]
+			mine = append(mine, f)
+		}
+	}
+	p.mu.Unlock()
+
+	if len(mine) > 0 {
+		answers, err := m.lookup(ctx, mine, nil)
+		if err != nil {
+			m.log.Debug("no node answers the lookups that the Bloom filter cannot decide", "error", err)
+			m.lookups.resumeAt.Store(int64(m.clock.Mono() + lookupBackoff))
+		} else if q.filter.bloom == nil {
+			m.lookups.resumeAt.Store(0)
+		}
+		p.finishFlights(mine, answers)
+	}
+
+	// Wait for all answers, both the own and the shared ones.
+	for f, fl := range flights {
+		select {
+		case <-fl.done:
+		case <-ctx.Done():
+			return false
+		}
+		if !fl.ok {
+			return false
+		}
+		q.addAnswer(f, fl.answer)
+	}
+	return true
+}
+
+// finishFlights ends the flights for the fingerprints in list and caches their answers. With nil answers they fail.
+func (p *filterState) finishFlights(list []revocation.Fingerprint, answers map[revocation.Fingerprint]answer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, f := range list {
+		fl := p.flights[f]
+		delete(p.flights, f)
+		if a, ok := answers[f]; ok {
+			fl.ok, fl.answer = true, a
+			if len(p.answers) >= maxAnswers {
+				for old := range p.answers { // evict an arbitrary entry
+					delete(p.answers, old)
+					break
+				}
+			}
+			p.answers[f] = a
+		}
+		close(fl.done)
+	}
+}
+
+// lookup asks the nodes for the records with these fingerprints, starting with the current node. It skips nodes that
+// lack the writes named by the consistency tokens in after.
+func (m *mirror) lookup(
+	ctx context.Context, list []revocation.Fingerprint, after []string,
+) (map[revocation.Fingerprint]answer, error) {
+	select {
+	case m.lookups.slots <- struct{}{}:
+		defer func() { <-m.lookups.slots }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+
+	req := &revokdv1.LookupRequest{KeyId: uint64(m.snap.Load().cluster.ringID), After: after}
+	for _, f := range list {
+		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
+	}
+
+	// A lookup during the start may outlast AskTimeout, but must not wait longer for a silent node.
+	retries := nodepool.Read
+	retries.HedgeWithin = m.cfg.AskTimeout
+	o := nodepool.Call(ctx, m.pool, retries, func(
+		ctx context.Context, n nodepool.Node, _ func(),
+	) (map[revocation.Fingerprint]answer, error) {
+		sent := m.elapsed.Mono()
+		m.lookups.calls.Add(1)
+		res, err := replicationService(n).Lookup(ctx, connect.NewRequest(req))
+		if err != nil {
+			return nil, err
+		}
+		if len(after) > 0 && !res.Msg.GetHolds() {
+			return nil, errBehind
+		}
+		return answersOf(list, res.Msg, sent)
+	})
+	return o.Value, o.Err
+}
+
+// answersOf returns an answer for each fingerprint in list from a node's response. sent is when the lookup was sent, on
+// mirror.elapsed.
+func answersOf(
+	list []revocation.Fingerprint, m *revokdv1.LookupResponse, sent time.Duration,
+) (map[revocation.Fingerprint]answer, error) {
+	since := func(age *durationpb.Duration) time.Duration {
+		if age == nil || age.CheckValid() != nil {
+			return math.MinInt64
+		}
+		return sent - age.AsDuration()
+	}
+
+	// The response lists only the records that exist. The other fingerprints are absent.
+	out := make(map[revocation.Fingerprint]answer, len(list))
+	for _, f := range list {
+		out[f] = answer{asked: sent, quorum: since(m.GetQuorumAge()), all: since(m.GetAllAge())}
+	}
+	for b := m.GetRecords(); len(b) > 0; b = b[revocation.RecordSize:] {
+		r, err := revocation.ParseRecord(b)
+		if err != nil {
+			return nil, err
+		}
+		if a, ok := out[r.Fingerprint]; ok {
+			a.record, a.holding = r, revocation.Present
+			out[r.Fingerprint] = a
+		}
+	}
+	return out, nil
+}
+
+// errBehind means that a node does not yet have a write that the caller's consistency token names.
+var errBehind = errors.New("the node is behind")

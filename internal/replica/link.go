@@ -1,0 +1,184 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/follow"
+	"github.com/revokd/revokd/internal/nodepool"
+	"github.com/revokd/revokd/internal/shared/transport"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// linkState is what a mirror keeps for the actions of its link.
+type linkState struct {
+	session   *session    // nil between two attempts
+	peer      follow.Peer // the node of the session: see readPeerLocked
+	probes    context.Context
+	endProbes context.CancelFunc // nil if there are none
+
+	hasDialed bool
+	sessions  uint64 // opened so far
+	bytesIn   uint64 // of replication messages
+	lastError error  // why the last session ended or failed to begin
+}
+
+// tell hands an event to the link.
+func (m *mirror) tell(e follow.Event) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tellLocked(e)
+}
+
+// tellLocked hands an event to the link, and carries out its actions.
+func (m *mirror) tellLocked(e follow.Event) {
+	if m.closed {
+		return
+	}
+	s, mono := m.snap.Load(), m.clock.Mono()
+	now := follow.Now{
+		Mono: mono, Staleness: m.staleness(), Addrs: m.pool.Known(), Voters: m.core.Voters().Names, Peer: m.peer,
+		Loading: !s.caughtUp || s.phase == remote, Covered: !s.caughtUp && s.fallback != nil,
+		Balanced: m.balancedLocked(), NodeStarting: m.nodeIsStarting(),
+	}
+
+	for _, a := range m.link.Step(now, e) {
+		switch a := a.(type) {
+		case follow.Dial:
+			m.dialLocked(a.Addr)
+		case follow.Hangup:
+			if a.Silent {
+				m.lastError = fmt.Errorf("%s: %w", m.session.addr, nodepool.ErrSilent)
+			}
+			m.hangupLocked()
+		case follow.Resolve:
+			m.spawn(func(ctx context.Context) {
+				m.pool.Resolve(ctx)
+				m.tell(follow.Resolved{})
+			})
+		case follow.Probe:
+			m.probeLocked(a)
+		case follow.CancelProbes:
+			if m.endProbes != nil {
+				m.endProbes()
+				m.endProbes = nil
+			}
+		case follow.CloseIdle:
+			m.spawn(func(context.Context) { m.pool.CloseIdle() })
+		case follow.AdoptVoters:
+			m.logged.recovered = true
+			_ = m.replicateLocked(replication.SetVoters{Voters: m.core.VotersOf(m.session.id)})
+		}
+	}
+
+	if m.link.Deadline()-mono < m.nextTick-m.elapsed.Mono() {
+		m.tickNow.Signal()
+	}
+	m.openGateLocked()
+	m.changed.Broadcast()
+}
+
+// readPeerLocked takes from core what the node has last said: its time, and what the link needs.
+func (m *mirror) readPeerLocked() {
+	m.peer = follow.Peer{}
+	for _, p := range m.core.Peers() {
+		m.noteNodeTimeLocked(p)
+		voters := m.core.VotersOf(p.ID)
+		m.peer = follow.Peer{
+			Name: p.Name, RTT: p.RTT, Timed: p.Timed, Lag: follow.Never,
+			Outdated: len(voters.Names) > 0 && voters.Hash != m.core.Voters().Hash,
+		}
+		if quorum, _ := m.core.FreshSince(); p.View > never && quorum > never {
+			m.peer.Lag = p.View - quorum
+		}
+	}
+	m.setNow()
+}
+
+// never is above the times by which core says that something has never happened, and below all others.
+const never = time.Duration(-1 << 62)
+
+// probeLocked asks a node for its staleness, and tells the link unless that has lost interest.
+func (m *mirror) probeLocked(a follow.Probe) {
+	if m.endProbes == nil {
+		m.probes, m.endProbes = context.WithCancel(m.ctx)
+	}
+	ctx := m.probes
+	m.goroutines.Go(func() {
+		result := m.probe(transport.WithoutLateHandshake(ctx), a)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if ctx.Err() == nil {
+			m.tellLocked(result)
+		}
+	})
+}
+
+// probe sends a dummy lookup, whose response includes the node's staleness.
+func (m *mirror) probe(ctx context.Context, a follow.Probe) follow.Probed {
+	req := &revokdv1.LookupRequest{KeyId: uint64(m.snap.Load().cluster.ringID), Fingerprints: make([]byte, 16)}
+	result, calls := follow.Probed{Addr: a.Addr, Staleness: follow.Never, RTT: follow.Never}, 1
+	if a.Timed {
+		calls = 3
+	}
+
+	for range calls {
+		began := m.clock.Mono()
+		res, err := replicationService(m.pool.Node(a.Addr)).Lookup(ctx, connect.NewRequest(req))
+		if err != nil {
+			failure := failureOf(m.pool.Explain(ctx, a.Addr, err))
+			return follow.Probed{Addr: a.Addr, Staleness: follow.Never, Failure: failure}
+		}
+		result.RTT = min(result.RTT, m.clock.Mono()-began)
+		if age := res.Msg.GetQuorumAge(); age.IsValid() {
+			result.Staleness = age.AsDuration()
+		}
+	}
+	return result
+}
+
+func failureOf(err error) follow.Failure {
+	if errors.Is(err, nodepool.ErrKeyChanged) {
+		return follow.OtherKey
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" && op.Timeout() {
+		return follow.Unreached
+	}
+	return follow.Failed
+}
+
+func replicationService(n nodepool.Node) revokdv1connect.ReplicationServiceClient {
+	return revokdv1connect.NewReplicationServiceClient(n.HTTP, n.URL, connect.WithReadMaxBytes(1<<20))
+}
+
+// sorted returns addrs in the order in which calls try them.
+func (m *mirror) sorted(addrs []string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.link.Sorted(addrs)
+}
+
+func (m *mirror) balanced() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.balancedLocked()
+}
+
+// balancedLocked reports whether a new connection to the only address may lead to another node.
+func (m *mirror) balancedLocked() bool {
+	return len(m.pool.Known()) == 1 && m.snap.Load().caughtUp && len(m.core.Voters().Names) > 1
+}
+
+// inOutage reports whether the nodes are gone, and not merely busy.
+func (m *mirror) inOutage() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.link.Outage()
+}

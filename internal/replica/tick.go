@@ -1,0 +1,164 @@
+package replica
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/follow"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/wake"
+)
+
+const (
+	// tickInterval is the longest time between ticks, and so the precision of the time by which records expire.
+	// Staleness does not depend on ticks: each check reads the clock for it. While the mirror is healthy and nobody
+	// checks tokens, [follow.IdleTick] takes its place, because each tick wakes several threads of the runtime.
+	tickInterval = 100 * time.Millisecond
+	minTick      = 5 * time.Millisecond
+	// busyTime is how long a check keeps the mirror from being idle.
+	busyTime = time.Second
+	// sweepInterval is the time between two evictions of expired records.
+	sweepInterval = 10 * time.Second
+)
+
+// timekeeper has the times of a mirror. Records expire by the node's time, never by the clock of this machine.
+type timekeeper struct {
+	now     atomic.Int64   // the node's jump-filtered time, in Unix milliseconds; 0 until a node has sent it
+	idle    atomic.Bool    // the next check must call leaveIdle
+	elapsed *clock.Elapsed // measures staleness and all times of core, including machine suspends
+	clock   clock.Clock
+
+	nodeTimeOffset atomic.Int64 // now minus the monotonic clock
+	tickNow        wake.Chan    // cuts the pause between two ticks short
+
+	// These are guarded by mirror.mu, and measured by elapsed.
+	nodeTimeSeenAt time.Duration
+	nextTick       time.Duration
+}
+
+// tick runs the periodic work until ctx ends: the timers of both state machines, the log, the sampling of tokens and
+// the eviction of expired records.
+func (m *mirror) tick(ctx context.Context) {
+	t := time.NewTimer(0)
+	defer t.Stop()
+	var busyUntil, nextSample, pause time.Duration
+	last := m.clock.Mono()
+	nextSweep := last + sweepInterval
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.tickNow:
+			busyUntil = m.clock.Mono() + busyTime
+		case <-t.C:
+		}
+
+		m.mu.Lock()
+		mono := m.clock.Mono()
+		m.tickLocked(min(mono-last, pause))
+		if mono >= nextSample {
+			// Become idle only here. A verifier's cache of tokens bypasses leaveIdle until the samples are drained.
+			if mono >= busyUntil {
+				m.idle.Store(true)
+			}
+			nextSample = mono + sampleInterval
+			if m.reports != nil {
+				m.reports.wake.Signal()
+			}
+		}
+		last, pause = mono, m.planTickLocked(mono)
+		t.Reset(pause)
+		m.mu.Unlock()
+
+		m.logStatus()
+		if mono >= nextSweep {
+			nextSweep = mono + sweepInterval
+			m.snap.Load().table.Sweep(m.now.Load())
+		}
+	}
+}
+
+// tickLocked runs the timers. waited is that of [follow.Tick].
+func (m *mirror) tickLocked(waited time.Duration) {
+	m.nextTick = 0 // the next one is planned afterwards, so nothing has to signal tickNow
+	_ = m.replicateLocked(replication.Tick{})
+	m.adoptRingLocked()
+	m.readPeerLocked()
+
+	m.gateLeft -= waited
+	if m.nodeIsStarting() {
+		m.gateLeft = m.firstSyncWait()
+	}
+	m.tellLocked(follow.Tick{Waited: waited, Reading: m.session != nil && m.session.reading.Swap(false)})
+}
+
+// planTickLocked sets nextTick, and returns the time until then.
+func (m *mirror) planTickLocked(mono time.Duration) time.Duration {
+	now, longest := m.elapsed.Mono(), tickInterval
+	if m.idle.Load() && m.link.Responsive(mono) {
+		longest = min(max(m.snap.Load().fresh.Left(now, m.failoverAge), tickInterval), follow.IdleTick)
+	}
+	if m.gateLeft > 0 && m.snap.Load().gate != nil {
+		longest = min(longest, m.gateLeft)
+	}
+	pause := min(max(min(m.core.Deadline()-now, m.link.Deadline()-mono), minTick), longest)
+	m.nextTick = now + pause
+	return pause
+}
+
+// wakeUp runs before a check. About once a second at most it brings the time up to date, and ends the long pause
+// between ticks.
+func (t *timekeeper) wakeUp() {
+	if t.idle.Load() {
+		t.leaveIdle()
+	}
+}
+
+func (t *timekeeper) leaveIdle() {
+	t.setNow()
+	t.idle.Store(false)
+	t.tickNow.Signal()
+}
+
+// noteNodeTimeLocked takes the time that the node has last reported.
+func (t *timekeeper) noteNodeTimeLocked(p replication.PeerStats) {
+	if p.Guarded > 0 && p.GuardedAt > t.nodeTimeSeenAt {
+		t.nodeTimeSeenAt = p.GuardedAt
+		t.setNodeTime(p.Guarded)
+	}
+}
+
+// setNodeTime has the time go on from here with the monotonic clock, whatever the wall clock does. The result lags a
+// little, which only makes records expire that much later.
+func (t *timekeeper) setNodeTime(unixMilli int64) {
+	t.nodeTimeOffset.Store(unixMilli - t.clock.Mono().Milliseconds() - 1) // rounded down
+}
+
+// setNow sets now to the node's last reported time plus the time elapsed since.
+func (t *timekeeper) setNow() {
+	if zero := t.nodeTimeOffset.Load(); zero != 0 {
+		t.now.Store(clock.ExpiryTime(t.clock, time.UnixMilli(zero+t.clock.Mono().Milliseconds())).UnixMilli())
+	}
+}
+
+// coreNow returns the current times in the form that core takes.
+func (t *timekeeper) coreNow() replication.Now {
+	return replication.Now{Mono: t.elapsed.Mono(), Wall: t.clock.Now().UnixMilli(), Guarded: t.now.Load()}
+}
+
+// Now returns the node's jump-filtered time in Unix milliseconds, or 0 before a node has sent it.
+func (t *timekeeper) Now() int64 { return t.now.Load() }
+
+// Elapsed returns the time since some moment in the past, including machine suspends.
+func (t *timekeeper) Elapsed() time.Duration { return t.elapsed.Mono() }
+
+// sleep returns false if ctx ends before d has passed.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

@@ -3,13 +3,10 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
-	"io"
-	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -25,56 +22,26 @@ import (
 const nodesName = "dns+revokd.example.:7950"
 
 // names is a name server at which every name has the same addresses.
-type names struct{ ips atomic.Pointer[[]netip.Addr] }
+type names struct{ ips atomic.Pointer[[]string] }
 
 // set replaces the addresses by 127.0.0.N for each N of hosts. It returns them as the client dials them.
 func (ns *names) set(hosts ...byte) (addrs []string) {
-	var ips []netip.Addr
+	var ips []string
 	for _, host := range hosts {
 		ip := netip.AddrFrom4([4]byte{127, 0, 0, host})
-		ips, addrs = append(ips, ip), append(addrs, netip.AddrPortFrom(ip, 7950).String())
+		ips, addrs = append(ips, ip.String()), append(addrs, netip.AddrPortFrom(ip, 7950).String())
 	}
 	ns.ips.Store(&ips)
 	return addrs
 }
 
-// serve answers the queries of one connection.
-func (ns *names) serve(c net.Conn) {
-	defer c.Close()
-	var size uint16
-	for binary.Read(c, binary.BigEndian, &size) == nil {
-		query := make([]byte, size)
-		if _, err := io.ReadFull(c, query); err != nil {
-			return
-		}
-
-		end := 12 + bytes.IndexByte(query[12:], 0) + 5 // of the question: its name, type and class
-		answer := append([]byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[12:end]...)
-		if query[end-3] == 1 { // the type A
-			for _, ip := range *ns.ips.Load() {
-				answer = append(append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4), ip.AsSlice()...)
-				answer[7]++
-			}
-		}
-		_, _ = c.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(answer))), answer...))
-	}
-}
-
-// withNames runs test in virtual time, with a name server for the clients that it opens with hooks. It replaces the
-// resolver of the process, so the test must not be parallel.
+// withNames runs test in virtual time, with a name server for the clients that it opens with hooks.
 func withNames(t *testing.T, test func(t *testing.T, ns *names, hooks replica.Hooks)) {
+	t.Parallel()
 	ns := new(names)
 	ns.set()
-	defer func(r *net.Resolver) { net.DefaultResolver = r }(net.DefaultResolver)
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		near, far := net.Pipe()
-		go ns.serve(far)
-		return near, nil
-	}}
-
-	// The first lookup makes channels for the whole process, which must not belong to a bubble.
-	_, _ = net.DefaultResolver.LookupHost(t.Context(), "revokd.example.")
-	rig.InVirtualTime(t, func(t *testing.T) { test(t, ns, replica.Hooks{}) })
+	lookup := func(context.Context, string) ([]string, error) { return *ns.ips.Load(), nil }
+	rig.InVirtualTime(t, func(t *testing.T) { test(t, ns, replica.Hooks{LookupHost: lookup}) })
 }
 
 // A replica whose addresses have all fallen silent resolves their name again, although it keeps its session.
@@ -118,4 +85,28 @@ func TestClientOutlastsNameWithoutAddresses(t *testing.T) {
 		n.Cut(addrs...)
 		keepsAccepting(t, c, 70*time.Second) // beyond MaxStaleness, and the next request for the policy
 	})
+}
+
+// Before maintenance an operator takes a healthy node out of the name, and waits for its replicas to leave. They do at
+// their next look for a better node, even if they had settled on it.
+func TestClientLeavesNodeThatNameNoLongerHas(t *testing.T) {
+	// A replica looks 10 to 20 s after its start, and again 20 to 40 s later.
+	for name, age := range map[string]time.Duration{"new replicas": 0, "settled replicas": 24 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			withNames(t, func(t *testing.T, ns *names, hooks replica.Hooks) {
+				n, hosts := &rig.Network{To: rig.NewServer(t, rig.AnyPort).Addr}, []byte{1, 2, 3}
+				addrs := ns.set(hosts...)
+				c := OpenReadyWith(t, Config{Addrs: []string{nodesName}, Dial: n.Dial}, hooks)
+				time.Sleep(age) // the replica runs
+
+				removed := c.Status().Node
+				i := slices.Index(addrs, removed)
+				left := ns.set(slices.Delete(hosts, i, i+1)...)
+				keepsAccepting(t, c, 50*time.Second)
+				if st := c.Status(); !slices.Contains(left, st.Node) {
+					t.Errorf("Status() 50 s after %s has left the name = %+v, want one of %v", removed, st, left)
+				}
+			})
+		})
+	}
 }

@@ -65,7 +65,7 @@ type Failure uint8
 // The failures. The zero Failure is none.
 const (
 	Failed    Failure = iota + 1
-	Unreached         // the dial has timed out, so it has cost the node nothing
+	Unreached         // the dial has timed out, or an old connection is dead: that has cost the node nothing
 	OtherKey          // the node has another fingerprint key
 )
 

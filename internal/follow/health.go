@@ -200,7 +200,8 @@ func (l *Link) probe(addr string) {
 func (l *Link) probed(e Probed) {
 	c, mono := l.health.check, l.now.Mono
 	r := c.find(e.Addr)
-	r.Probed, r.pending, r.silent = e, false, e.Failure != 0 && mono-r.sent > PromptTime
+	late := e.Failure != 0 && mono-r.sent > PromptTime
+	r.Probed, r.pending, r.silent = e, false, late || e.Failure == Unreached
 	l.health.answered = l.health.answered || !r.silent
 
 	switch {
@@ -234,7 +235,7 @@ func (l *Link) continueCheck() {
 	case l.allSilent() && mono < c.redialAt:
 		waiting, c.timeoutAt = true, max(c.timeoutAt, c.redialAt)
 		for _, r := range slices.Clone(c.reports) {
-			if r.Failure == Unreached {
+			if r.Failure == Unreached && mono-r.sent >= l.cfg.Backoff.Min {
 				l.probe(r.Addr)
 			}
 		}

@@ -15,11 +15,38 @@ import (
 const (
 	// fallbackDelay is how long the copy of the records may take before a fallback is opened. Small tables need none.
 	fallbackDelay = 100 * time.Millisecond
-	// If the fallback is not ready after pauseAfter, the copy may be taking the processor or the link that it needs.
-	// The copy then pauses, for at most maxPause.
+	// A copy of largeCopy records needs one in any case.
+	largeCopy = 50_000
+	// The copy may take the processor or the link that the fallback needs to start. So a large one pauses at once, and
+	// any other after pauseAfter, until the fallback is ready or maxPause has passed.
 	pauseAfter = 300 * time.Millisecond
 	maxPause   = 3 * time.Second
 )
+
+// copyState says whether the first copy gives way to the fallback.
+type copyState uint8
+
+const (
+	running copyState = iota
+	mayPause
+	paused
+)
+
+// copyGoesOnLocked reports whether the session may read its next message.
+func (m *mirror) copyGoesOnLocked() bool {
+	isLarge := func(p replication.PeerStats) bool { return p.Ahead >= largeCopy }
+	if m.copy == mayPause && slices.ContainsFunc(m.core.Peers(), isLarge) {
+		m.copy = paused
+	}
+	return m.copy != paused
+}
+
+func (m *mirror) setCopy(state copyState) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.copy = state
+	m.changed.Broadcast()
+}
 
 // runFallback has a remote fallback answer the checks during a long first sync, and returns when the table has taken
 // over or ctx ends.
@@ -30,6 +57,7 @@ const (
 func (r *Replica) runFallback(ctx context.Context) {
 	copying, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer r.setCopy(running)
 	r.goroutines.Go(func() {
 		_ = r.wait(copying, func() bool { return r.snap.Load().caughtUp })
 		cancel()
@@ -37,10 +65,9 @@ func (r *Replica) runFallback(ctx context.Context) {
 
 	// The copy has begun when the node has said what it holds. Over a slow link, even that message takes long.
 	_ = r.wait(copying, func() bool { return r.openSessionLocked() != nil })
-	first, cancelFirst := context.WithTimeout(copying, 3*fallbackDelay)
-	_ = r.wait(first, func() bool { return r.core.Stats().Behind > 0 })
-	cancelFirst()
-	if !sleep(copying, fallbackDelay) {
+	r.waitFor(copying, 3*fallbackDelay, func() bool { return r.core.Stats().Behind > 0 })
+	r.waitFor(copying, fallbackDelay, func() bool { return !r.copyGoesOnLocked() })
+	if copying.Err() != nil {
 		return
 	}
 
@@ -55,33 +82,27 @@ func (r *Replica) runFallback(ctx context.Context) {
 	fallback.run(func() {})
 	defer fallback.Close()
 
-	if r.awaitFallback(copying, fallback) && r.handOver(fallback) {
-		r.takeOver(ctx, fallback)
+	fallback.waitFor(copying, pauseAfter, fallback.complete)
+	r.setCopy(paused)
+	fallback.waitFor(copying, maxPause, fallback.complete)
+	if !fallback.complete() {
+		r.setCopy(running)
 	}
+	if fallback.Ready(copying) != nil || !r.handOver(fallback) {
+		return
+	}
+
+	// The checks that have waited make their lookups now, which on a busy machine takes as long as the start has.
+	sleep(copying, min(r.clock.Mono()-r.openedAt, maxPause))
+	r.setCopy(running)
+	r.takeOver(ctx, fallback)
 }
 
-// awaitFallback reports whether the fallback has become ready before ctx ends.
-func (r *Replica) awaitFallback(ctx context.Context, fallback *mirror) bool {
-	soon, cancel := context.WithTimeout(ctx, pauseAfter)
+// waitFor is wait for at most d.
+func (m *mirror) waitFor(ctx context.Context, d time.Duration, ok func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	if fallback.Ready(soon) == nil {
-		return true
-	}
-
-	paused, resume := context.WithTimeout(ctx, maxPause)
-	defer resume()
-	r.pause.Store(&paused)
-	return fallback.Ready(ctx) == nil
-}
-
-// yieldToFallback blocks while the copy pauses.
-func (m *mirror) yieldToFallback(ctx context.Context) {
-	if paused := m.pause.Swap(nil); paused != nil {
-		select {
-		case <-(*paused).Done():
-		case <-ctx.Done():
-		}
-	}
+	_ = m.wait(ctx, ok)
 }
 
 // handOver sends the checks to the fallback, unless the table has caught up or follows another cluster.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -149,6 +150,9 @@ func failureOf(err error) follow.Failure {
 		return follow.OtherKey
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" && op.Timeout() {
+		return follow.Unreached
+	}
+	if strings.HasSuffix(err.Error(), "client connection lost") { // a ping has timed out; net/http has no sentinel
 		return follow.Unreached
 	}
 	return follow.Failed

@@ -33,14 +33,14 @@ type mirror struct {
 	timekeeper
 
 	cfg         Config
+	openedAt    time.Duration // on the monotonic clock
 	failoverAge time.Duration
 	log         hclog.Logger
 	pool        *nodepool.Pool
 	lookups     lookups
-	watch       *watch                          // shared with the fallback
-	reports     *reporter                       // nil in the fallback
-	retryNow    wake.Chan                       // cuts the pause between two attempts of bootstrap short
-	pause       atomic.Pointer[context.Context] // the reader of the session waits for its end: see awaitFallback
+	watch       *watch    // shared with the fallback
+	reports     *reporter // nil in the fallback
+	retryNow    wake.Chan // cuts the pause between two attempts of bootstrap short
 
 	ctx        context.Context // of the goroutines
 	stop       context.CancelFunc
@@ -55,6 +55,7 @@ type mirror struct {
 	settings
 	logged   statusLog
 	gateLeft time.Duration // how much longer checks wait even in an outage
+	copy     copyState
 	closed   bool
 }
 
@@ -64,7 +65,8 @@ func (m *mirror) init(ctx context.Context, cfg Config, w *watch) error {
 	m.changed.L = &m.mu
 	m.clock, m.elapsed, m.tickNow = cfg.Nodes.Clock, clock.NewElapsed(cfg.Nodes.Clock), wake.New()
 	m.lookups.slots = make(chan struct{}, maxConcurrentLookups)
-	m.logged = statusLog{opened: m.clock.Mono(), quietUntil: m.clock.Mono() + startupGrace}
+	m.openedAt = m.clock.Mono()
+	m.logged.quietUntil = m.openedAt + startupGrace
 
 	m.link = follow.New(follow.Config{
 		ProbeEvery: cfg.ProbeEvery, MaxStaleness: cfg.MaxStaleness, Brief: cfg.Mode == headerOnly,

@@ -38,6 +38,9 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 		return nil, errors.Join(err, r.pool.Close())
 	}
 
+	if cfg.Mode == Full && !cfg.Hooks.NoFallback {
+		r.copy = mayPause
+	}
 	r.run(func() {
 		r.spawn(r.watch.run)
 		r.spawn(r.reports.run)

@@ -118,10 +118,12 @@ func (m *mirror) runSession(ctx context.Context, s *session) error {
 		cancel()
 	})
 	for {
-		m.yieldToFallback(ctx)
 		msg, err := stream.Receive()
 		if err == nil {
 			err = m.receive(s, msg)
+		}
+		if err == nil && !m.snap.Load().caughtUp {
+			err = m.wait(ctx, m.copyGoesOnLocked)
 		}
 		if err != nil {
 			return err

@@ -100,7 +100,6 @@ func (r *Replica) Status() Status {
 
 // statusLog tracks which changes have been logged, so that each is logged once. Its times are on the monotonic clock.
 type statusLog struct {
-	opened        time.Duration // when Open was called
 	quietUntil    time.Duration // Unknown checks are not logged before this time
 	waitLogged    bool          // the log has said why Open waits
 	unknownLogged bool          // the log has said that checks are Unknown
@@ -112,7 +111,7 @@ type statusLog struct {
 func (m *mirror) logWaiting(err error) {
 	explained := m.pool.Refusal() != nil && m.cfg.Advice == m.log // the pool has logged it, and the log is on
 	m.mu.Lock()
-	due := !m.logged.waitLogged && !explained && m.clock.Mono()-m.logged.opened >= openLogDelay
+	due := !m.logged.waitLogged && !explained && m.clock.Mono()-m.openedAt >= openLogDelay
 	m.logged.waitLogged = m.logged.waitLogged || due
 	m.mu.Unlock()
 

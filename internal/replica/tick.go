@@ -91,6 +91,9 @@ func (m *mirror) tickLocked(waited time.Duration) {
 	if m.nodeIsStarting() {
 		m.gateLeft = m.firstSyncWait()
 	}
+	if m.copy == paused && m.openSessionLocked() != nil { // it is not listening
+		waited = 0
+	}
 	m.tellLocked(follow.Tick{Waited: waited, Reading: m.session != nil && m.session.reading.Swap(false)})
 }
 

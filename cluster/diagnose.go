@@ -82,7 +82,7 @@ type refusal struct {
 	at  time.Duration // on the monotonic clock; 0 if no node was refused yet
 }
 
-// recordRefusal counts a node that was not admitted, and keeps the reason for [Members.Trouble].
+// recordRefusal counts a node that was not admitted, and keeps the reason for [Members.Conditions].
 func (t *memberTable) recordRefusal(n *memberlist.Node, err error) {
 	t.refused.Add(1)
 

@@ -50,8 +50,8 @@ type Config struct {
 	Store ttlstore.Config
 	// Digests returns keyed hashes of the settings for verifying tokens, by name, as token.Verifier.Digests does. If it
 	// is set, the node compares them and Policy with the settings stored in its journal and with those of its peers,
-	// and reports differences in [Node.Warnings]. It then also refuses a policy that lacks a claim name which its data
-	// was written with.
+	// and reports differences in its conditions. It then also refuses a policy that lacks a claim name which its
+	// data was written with.
 	Digests func(secret []byte) map[string]string
 
 	Clock  clock.Clock  // nil: the operating system's

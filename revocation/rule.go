@@ -58,3 +58,6 @@ const (
 
 // ParseReason returns the reason with a name such as "password-changed". "" is ReasonUnspecified.
 func ParseReason(s string) (Reason, error) { return revocation.ParseReason(s) }
+
+// Reasons returns the names that [ParseReason] accepts.
+func Reasons() []string { return revocation.Reasons() }

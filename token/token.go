@@ -33,6 +33,9 @@ var (
 // 503, not 401.
 var ErrKeysUnavailable = token.ErrKeysUnavailable
 
+// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead: a minute.
+const MaxEarly = token.MaxEarly
+
 // ParseUnverified returns the claims of a token, including header.kid and token.sha256, and refuses malformed tokens.
 // It does not verify the signature. Use it only if another library has verified exactly this raw token.
 func ParseUnverified(raw string) (*revocation.Claims, error) { return token.ParseUnverified(raw) }

@@ -167,3 +167,19 @@ func TestRevokeFileResumesAfterInterrupt(t *testing.T) {
 		t.Errorf("Stat(resume file) = %v, want it removed", err)
 	}
 }
+
+// An error in the list would recur, so the advice is to correct the list.
+func TestRevokeFileDoesNotAdviseToRepeatAnError(t *testing.T) {
+	url := new(fakeNode).start(t)
+	for _, text := range []string{`["a",]`, "\xff\xfea\x00\n\x00\x00\xd8\n\x00", "jti,note\na,\"x\nb,y\n"} {
+		path := filepath.Join(t.TempDir(), "list")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		code, _, stderr := runLine("revoke", "--addr", url, "--from-file", path, "--as", "jti")
+		if code != cmdutil.ExitError || !strings.Contains(stderr, "--restart") ||
+			strings.Contains(stderr, "same command") {
+			t.Errorf("list %q: exit code %d, stderr %q; want 1 and the advice --restart", text, code, stderr)
+		}
+	}
+}

@@ -68,7 +68,7 @@ type Progress struct {
 // Refusal is a line that was rejected, with the reason.
 type Refusal struct {
 	Line int64
-	Err  error               // set if the line could not be parsed
+	Err  error               // set if the line could not be parsed, or is ambiguous
 	Item *revokdv1.ItemError // set if the node rejected the line
 }
 

@@ -15,12 +15,13 @@ import (
 
 // Form is the format of a list, as detected by [Open]. The zero Form is one JSON object per line.
 type Form struct {
-	plain       Plain
-	columns     *tableHeader // nil without a header
-	headerLines int64        // the number of lines up to the end of the header
-	separator   rune         // the separator of columns in CSV
-	isTable     bool         // the list is an ASCII table from a database client
-	isJSONArray bool         // the list is a JSON array
+	plain        Plain
+	columns      *tableHeader // nil without a header
+	headerLines  int64        // the number of lines up to the end of the header
+	separator    rune         // the separator of columns in CSV
+	quotedHeader bool         // one pair of quotes encloses the whole header of CSV
+	isTable      bool         // the list is an ASCII table from a database client
+	isJSONArray  bool         // the list is a JSON array
 }
 
 // Entries returns the noun for positions in the list, for messages: "entry" in a JSON array, otherwise "line".
@@ -93,6 +94,7 @@ func (f *Form) detectTextFormat(h *linePeeker, line string) error {
 		return err
 	}
 	if !f.isTable {
+		f.quotedHeader = isOneQuotedCell(first)
 		names, f.separator = f.csvHeader(first)
 		if names != nil {
 			f.headerLines = at
@@ -116,9 +118,10 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 		return nil, 0
 	}
 	for _, comma := range ",;\t|" {
-		r := newCSVReader(strings.NewReader(line), comma)
-		r.LazyQuotes = true
-		names, _ := r.Read() // with LazyQuotes, every line is valid
+		names := splitHeader(line, comma)
+		if f.quotedHeader {
+			names = strings.Split(line, string(comma))
+		}
 		for _, name := range names {
 			if len(names) > 1 &&
 				(keyByColumnName[normalizeName(name)] != "" ||

@@ -101,7 +101,7 @@ func TestEachListFormatIsDetectedAndParsed(t *testing.T) {
 		},
 		{
 			name: "CSV with line breaks in quotes",
-			text: "jti,note\r\na1,\"Lost.\r\n\r\n# x\nCalled, \"\"no\"\"\nanswer\"\r\n# \"b\na2,\"x\ny\"",
+			text: "jti,note\r\na1,\"Lost.\r\n\r\n# x\nCalled \"\"no\"\"\nan answer\"\r\n# \"b\na2,\"x\ny z\"",
 			want: []string{"2 {match:{claims:{jti:a1}}}", "8 {match:{claims:{jti:a2}}}"},
 		},
 		{
@@ -109,12 +109,16 @@ func TestEachListFormatIsDetectedAndParsed(t *testing.T) {
 			want: []string{"2 user: malformed", "4 {who:{user:c}}"},
 		},
 		{
-			name: "CSV with line breaks in a legacy code page", text: "jti,note\na1,\"Zo\xeb\nCalled,\n\"\na2,\n",
+			name: "CSV with line breaks in a legacy code page", text: "jti,note\na1,\"Zo\xeb\nwas called\n\"\na2,\n",
 			want: []string{"2 line: malformed (text): valid UTF-8", "5 {match:{claims:{jti:a2}}}"},
 		},
 		{
 			name: "CSV with a separator in a column's name", text: "\"note, long\",jti,x\nn,a1,b\n",
 			want: []string{"2 {match:{claims:{jti:a1}}}"},
+		},
+		{
+			name: "CSV with its whole header in quotes", text: "\"jti,note\"\na1,x\n\"a2,x\"\n",
+			want: []string{"2 {match:{claims:{jti:a1}}}", "3 line: malformed"},
 		},
 		{
 			name: "exp that is not a time",

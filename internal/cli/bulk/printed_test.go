@@ -95,7 +95,7 @@ func TestTableResumesAfterAnyRow(t *testing.T) {
 
 // The progress after a row of CSV with line breaks is at its last line, so that a resumed run numbers its lines right.
 func TestProgressCountsLinesWithinQuotes(t *testing.T) {
-	const text = "jti,note\na1,\"x\ny\nz\"\n"
+	const text = "jti,note\na1,\"x\ny y\nz z\"\n"
 	in, form, err := Open(strings.NewReader(text), Plain{})
 	if err != nil {
 		t.Fatal(err)

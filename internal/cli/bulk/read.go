@@ -31,14 +31,14 @@ func (c *chunk) full() bool { return len(c.lines) >= maxChunkLines || c.bytes >=
 // complete reports whether no line can be added to c.
 func (c *chunk) complete() bool { return c.full() || c.readErr != nil }
 
-// parsedLine is a line of the input, with either its request or its error.
+// parsedLine is a line of the input, with its request or its error. A row of CSV that may hide others has both.
 type parsedLine struct {
 	lineNumber         int64
 	endLine, endOffset int64 // the input's position after the line, or after a row of CSV with several lines
 	size               int   // length of the line in bytes, without its ending
 	req                *revokdv1.RevokeRequest
 	usesExpKey         bool     // the line called its expiry "exp"; errors must use that name
-	err                error    // why the line is not sent; req is then nil
+	err                error    // why the line is refused
 	ignoredColumns     []string // the quoted names of the columns that were left out
 }
 
@@ -145,13 +145,17 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 		}
 
 		e := parsedLine{lineNumber: number, endLine: l.position.Line, endOffset: l.position.Offset, size: len(l.line)}
+		e.err = l.checkJoinedLines(number)
 		if l.decode != nil {
 			e.req, err = l.decode(l.line)
 		} else {
 			var o *lineObject
 			o, err = l.parser.parse(l.line)
-			if err == nil && o == nil {
-				continue // the line names no token
+			if err == nil && o == nil { // the line names no token
+				if e.err != nil {
+					return e, nil
+				}
+				continue
 			}
 			if err == nil {
 				e.req, e.usesExpKey, err = o.toRequest()
@@ -159,7 +163,7 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 			}
 		}
 
-		e.err = err
+		e.err = errors.Join(err, e.err)
 		if err == nil {
 			if e.req.GetReason() == revokdv1.Reason_REASON_UNSPECIFIED {
 				e.req.Reason = defaults.GetReason()

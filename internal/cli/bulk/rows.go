@@ -99,6 +99,11 @@ func (r *rowParser) splitRow(line string) ([]string, error) {
 		return cells, nil
 	}
 
+	// A spreadsheet that has all values in one column quotes whole lines. The values would be taken for one id.
+	if r.quotedHeader && len(r.columns.keys) > 1 && isOneQuotedCell(line) && strings.ContainsRune(line, r.separator) {
+		return nil, malformedError("line", "text", "quotes around each value, not around the whole line")
+	}
+
 	// In CSV without quotes, a trailing comment would become part of an id.
 	cells, err := r.splitCSV(line)
 	if err != nil || r.plain.Whole || strings.Contains(line, `"`) {

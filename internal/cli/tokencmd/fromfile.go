@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -185,10 +186,14 @@ func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 // checkpointAfterError saves a checkpoint after a run has stopped early, and returns an error that tells the user how
 // to resume.
 func checkpointAfterError(ctx context.Context, c *cmdutil.Env, src *listSource, done bulk.Progress, err error) error {
+	advice := "run the same command again to continue"
 	switch {
 	case ctx.Err() != nil:
 		err = errors.New("interrupted")
 	case errors.Is(err, bulk.ErrInput):
+		if !errors.As(err, new(*fs.PathError)) { // the content is at fault, not the disk
+			advice = "correct the list, and run it with --restart"
+		}
 		err = fmt.Errorf("%s: %w", src.name, err)
 	default:
 		err = c.ExplainFailure(err)
@@ -200,7 +205,7 @@ func checkpointAfterError(ctx context.Context, c *cmdutil.Env, src *listSource, 
 	if saveErr := src.writeCheckpoint(done); saveErr != nil {
 		return errors.Join(err, saveErr)
 	}
-	return fmt.Errorf("%w; done: %s; run the same command again to continue", err, cmdutil.Count(done.Line, "line"))
+	return fmt.Errorf("%w; done: %s; %s", err, cmdutil.Count(done.Line, "line"), advice)
 }
 
 // printSummary prints the counts of revoked, covered, expired and rejected lines and, in a cluster, the receipt.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/revokd/revokd/internal/cli/bulk"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
@@ -41,12 +42,15 @@ func (r *refusalReporter) add(x bulk.Refusal) error {
 		Code    string `json:"code"`
 		Message string `json:"message"`
 	}{x.Line, "invalid_argument", ""}
-	if x.Err != nil {
-		line.Message = cmdutil.OneLine(x.Err.Error())
-	} else {
+	var causes []string
+	if x.Item != nil {
 		line.Code = x.Item.GetCode()
-		line.Message = cmdutil.WithDetail(x.Item.GetMessage(), x.Item.GetDetail())
+		causes = append(causes, cmdutil.WithDetail(x.Item.GetMessage(), x.Item.GetDetail()))
 	}
+	if x.Err != nil {
+		causes = append(causes, cmdutil.OneLine(strings.ReplaceAll(x.Err.Error(), "\n", "; ")))
+	}
+	line.Message = strings.Join(causes, "; ")
 
 	if r.file != nil {
 		b, err := json.Marshal(line)

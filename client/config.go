@@ -108,7 +108,7 @@ type Config struct {
 	url       *nodeurl.URL // set by useURL
 	adviceLog hclog.Logger // for the lines that go to slog.Default if no logger is set
 	clock     clock.Clock
-	hooked
+	hooked    //lint:ignore U1000 package replica uses its promoted method
 }
 
 // hooked has the options that only revokd may set, without a name in the API.

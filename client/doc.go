@@ -96,7 +96,7 @@
 // keeps its records and receives only the difference. Among healthy nodes it prefers a near one.
 //
 // It fails over when its staleness reaches 4 s or half of MaxStaleness. If its node is healthy and only slow, or after
-// recent timeouts, it waits up to half of MaxStaleness longer, because new connections would add to an overload. It
+// recent timeouts, it waits up to 15 s longer, because new connections would add to an overload. It
 // retries failed writes on the next node. A retried logout gets a later cutoff, unless the caller sets the time.
 //
 // During a long first sync, each token costs a call to a node every 5 s, and the nodes list the service twice. If that

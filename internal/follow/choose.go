@@ -150,6 +150,9 @@ func (l *Link) failOver(c *check) {
 		l.do(AdoptVoters{})
 	default:
 		l.outage.found.noBetterNode = true
+		if !has(func(r report) bool { return !r.silent || r.Failure == Unreached }) {
+			l.setback()
+		}
 		if l.session.State == Held && l.health.answered {
 			l.drop()
 		}

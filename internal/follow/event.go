@@ -46,6 +46,8 @@ type (
 	Opened struct{}
 	// Heard says that a valid message has arrived in the session.
 	Heard struct{}
+	// Copied says that the replica has all that its node had, so that any staleness is now the node's.
+	Copied struct{}
 	// Ended says that the session, or the attempt to open it, has failed.
 	Ended struct{ Failure Failure }
 	// Probed answers [Probe].
@@ -100,6 +102,7 @@ func (Tick) event()     {}
 func (Resolved) event() {}
 func (Opened) event()   {}
 func (Heard) event()    {}
+func (Copied) event()   {}
 func (Ended) event()    {}
 func (Probed) event()   {}
 func (Move) event()     {}

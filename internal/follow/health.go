@@ -128,22 +128,26 @@ func (l *Link) failoverIsDue() bool {
 	if l.now.Covered { // the first copy is stale until it ends, which says nothing about its node
 		return false
 	}
-	// Without a session the link is trying the nodes in turn. Asking all of them is worth its dials only once, when
-	// time runs out, or to see whether all have another key.
-	if !l.session.Open() && l.canWait() && !l.outage.otherKey {
-		if l.timeToSpare() > 0 || !l.calm() && l.health.fruitless > 0 {
-			return false
-		}
+	if !l.session.Open() && l.canWait() && !l.worthAskingAll() {
+		return false
 	}
 	extra := l.extra()
-	return l.now.Mono >= l.health.notBefore+extra && l.now.Staleness > l.FailoverAge()+extra
+	staleFor := max(l.now.Mono-l.pace.freshAt, l.now.Staleness-l.FailoverAge())
+	return l.now.Mono >= l.health.notBefore+extra && staleFor >= extra
+}
+
+// worthAskingAll reports whether a link without a session needs a health check, although it is trying the nodes in turn.
+func (l *Link) worthAskingAll() bool {
+	timeRunsOut := l.timeToSpare() == 0 && (l.calm() || l.health.fruitless == 0)
+	manyAreSilent := l.timeouts >= 2 && len(l.now.Addrs) > 3
+	return timeRunsOut || manyAreSilent || l.outage.otherKey
 }
 
 // beginFailover begins the search for a healthy node.
 func (l *Link) beginFailover() {
 	mono := l.now.Mono
 	c := &check{
-		silent: !l.merelySlow(), decideAt: Never, timeoutAt: mono + checkTimeout + l.extra(),
+		silent: !l.merelySlow(), decideAt: Never, timeoutAt: mono + checkTimeout,
 		redialAt: mono + l.cfg.Jitter(min(l.timeToSpare(), maxDialInterval)),
 	}
 	l.health.check, l.health.answered = c, false
@@ -151,8 +155,7 @@ func (l *Link) beginFailover() {
 
 	// No other node is asked while the current one is healthy, as it is during a long first sync.
 	if l.session.Open() && l.Responsive(mono) && !l.now.Peer.Outdated {
-		c.widenAt = mono + l.FailoverAge()/4 + l.extra()
-		c.timeoutAt += c.widenAt - mono
+		c.widenAt = mono + l.FailoverAge()/4
 		l.probe(l.session.Addr)
 		return
 	}
@@ -181,7 +184,9 @@ func (l *Link) probeResolved() {
 // probeAll probes the addresses that this check has not asked yet.
 func (l *Link) probeAll() {
 	c := l.health.check
-	c.widenAt = 0
+	if c.widenAt > 0 {
+		c.widenAt, c.timeoutAt = 0, l.now.Mono+checkTimeout
+	}
 	for _, addr := range l.now.Addrs {
 		if c.find(addr) == nil {
 			l.probe(addr)
@@ -232,7 +237,7 @@ func (l *Link) continueCheck() {
 	here := c.find(l.session.Addr)
 	switch {
 	case c.rebalance:
-	case l.allSilent() && mono < c.redialAt:
+	case l.allSilent() && mono < c.redialAt && c.decideAt == Never:
 		waiting, c.timeoutAt = true, max(c.timeoutAt, c.redialAt)
 		for _, r := range slices.Clone(c.reports) {
 			if r.Failure == Unreached && mono-r.sent >= l.cfg.Backoff.Min {

@@ -85,6 +85,7 @@ type Link struct {
 	session   Session
 	untried   []string      // the addresses that are left in this round
 	redials   int           // failed sessions in a row
+	timeouts  int           // attempts in a row that have failed late
 	redialAt  time.Duration // the end of Backoff
 	resolving bool          // a Resolve is unanswered
 
@@ -96,11 +97,13 @@ type Link struct {
 
 // New returns an Idle link.
 func New(cfg Config) *Link {
-	return &Link{
+	l := &Link{
 		cfg:    cfg,
 		order:  order{far: map[string]bool{}, avoided: map[string]time.Duration{}, outdated: map[string]outdated{}},
 		outage: outage{refused: map[string]bool{}},
 	}
+	l.pace.slowWait = cfg.Jitter(min(maxWait, cfg.MaxStaleness/2) - l.FailoverAge())
+	return l
 }
 
 // Session returns the state of the session.
@@ -130,6 +133,8 @@ func (l *Link) Step(now Now, e Event) []Action {
 	case Heard:
 		l.session.served = true
 		l.hear()
+	case Copied:
+		l.health.notBefore = 0
 	case Ended:
 		l.fail(e.Failure)
 	case Probed:
@@ -206,7 +211,7 @@ func (l *Link) hear() {
 		l.setback()
 	}
 	l.session.State, l.session.Heard = Streaming, l.now.Mono
-	l.health.answered = false
+	l.health.answered, l.timeouts = false, 0
 	l.outage.end()
 }
 
@@ -247,16 +252,28 @@ func (l *Link) fail(why Failure) {
 	if slow {
 		l.setback()
 	}
-	if !(slow && l.canWait()) && (lasted || s.Open() && took > shedTime) || l.now.NodeStarting {
+	if lasted && s.served {
+		l.untried = nil
+	} else if lasted {
+		l.timeouts++
+	}
+	l.backOff(slow, lasted || s.Open() && took > shedTime)
+}
+
+// backOff enters Backoff. The pause grows, unless the attempt has lasted.
+func (l *Link) backOff(slow, lasted bool) {
+	endsRound := len(l.untried) == 0
+	if lasted || l.now.NodeStarting {
 		l.redials = 0
 	}
-	s.State, l.redialAt = Backoff, l.now.Mono+l.cfg.Jitter(l.cfg.Backoff.Limit(l.redials))
-	if slow || l.redials > 1 {
-		l.redialAt = max(l.redialAt, l.now.Mono+min(l.extra(), l.cfg.Jitter(l.cfg.Backoff.Max)))
+	pause := l.cfg.Jitter(l.cfg.Backoff.Limit(l.redials))
+	if endsRound && (slow || l.redials > 1) {
+		pause = max(pause, min(l.extra(), l.cfg.Jitter(l.cfg.Backoff.Max)))
 	}
+	l.session.State, l.redialAt = Backoff, l.now.Mono+pause
 	l.redials++
-	if lasted || len(l.untried) == 0 { // a new round begins with fresh DNS answers
-		l.untried = nil
+
+	if endsRound { // the next one begins with fresh DNS answers
 		l.resolve()
 	}
 }

@@ -211,7 +211,7 @@ func TestRandomFaults(t *testing.T) {
 	// The longest wait of the link, and then the longest pause between two dials.
 	const recovery = maxStaleness/2 + maxBackoff
 
-	for seed := range uint64(300) {
+	for seed := range uint64(1000) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHost(t, 1+int(seed%5), seed)
 			all, shunned := h.now.Addrs, time.Duration(0)

@@ -8,8 +8,9 @@ import "time"
 // when the replica has been fresh for a while.
 
 const (
-	// firstWait is the wait after one setback. Each further one doubles it, up to half of MaxStaleness.
+	// firstWait is the wait after one setback. Each further one doubles it, up to maxWait or half of MaxStaleness.
 	firstWait = 500 * time.Millisecond
+	maxWait   = 15 * time.Second
 	// An answer that takes slowAnswer longer than the fastest one of its session makes the wait slowFactor times that.
 	slowAnswer = 200 * time.Millisecond
 	slowFactor = 4
@@ -23,6 +24,8 @@ type pace struct {
 	wait  time.Duration // limit with jitter: what is added to timeouts and pauses
 	since time.Duration // when limit was last changed or confirmed
 
+	slowWait    time.Duration // the least wait for a node that is merely slow
+	freshAt     time.Duration // the last tick at which the replica was not stale
 	rtt, minRTT time.Duration // of the session
 }
 
@@ -32,7 +35,7 @@ func (l *Link) setWait(limit time.Duration) {
 	if limit < firstWait {
 		limit = 0
 	}
-	p.limit = min(limit, l.cfg.MaxStaleness/2)
+	p.limit = min(limit, maxWait, l.cfg.MaxStaleness/2)
 	p.wait, p.since = l.cfg.Jitter(p.limit), l.now.Mono
 }
 
@@ -55,7 +58,10 @@ func (l *Link) tickPace() {
 
 	if l.stale() {
 		p.since = l.now.Mono
-	} else if p.limit > 0 && l.now.Mono-p.since >= halfLife {
+		return
+	}
+	p.freshAt = l.now.Mono
+	if p.limit > 0 && l.now.Mono-p.since >= halfLife {
 		l.setWait(p.limit / 2)
 	}
 }
@@ -69,7 +75,7 @@ func (l *Link) extra() time.Duration {
 	case !l.canWait(), l.session.State == Held:
 		return 0
 	case l.merelySlow():
-		return max(l.pace.wait, l.cfg.MaxStaleness/2-l.FailoverAge())
+		return max(min(l.pace.wait, l.timeToSpare()), l.pace.slowWait)
 	case l.now.Staleness > l.cfg.MaxStaleness: // haste has not helped
 		return min(l.pace.wait, l.cfg.Backoff.Max)
 	}

@@ -132,6 +132,7 @@ func (m *mirror) tryBootstrap(ctx context.Context, contact time.Duration) error 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.lastError = err
+	m.changed.Broadcast()
 	return err
 }
 

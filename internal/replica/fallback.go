@@ -64,7 +64,11 @@ func (r *Replica) runFallback(ctx context.Context) {
 	})
 
 	// The copy has begun when the node has said what it holds. Over a slow link, even that message takes long.
-	_ = r.wait(copying, func() bool { return r.openSessionLocked() != nil })
+	var dialedAt time.Duration
+	_ = r.wait(copying, func() bool {
+		dialedAt = r.link.Session().Began
+		return r.openSessionLocked() != nil
+	})
 	r.waitFor(copying, 3*fallbackDelay, func() bool { return r.core.Stats().Behind > 0 })
 	r.waitFor(copying, fallbackDelay, func() bool { return !r.copyGoesOnLocked() })
 	if copying.Err() != nil {
@@ -82,10 +86,11 @@ func (r *Replica) runFallback(ctx context.Context) {
 	fallback.run(func() {})
 	defer fallback.Close()
 
-	fallback.waitFor(copying, pauseAfter, fallback.complete)
+	settled := func() bool { return fallback.complete() || fallback.lastError != nil }
+	fallback.waitFor(copying, pauseAfter, settled)
 	r.setCopy(paused)
-	fallback.waitFor(copying, maxPause, fallback.complete)
-	if !fallback.complete() {
+	fallback.waitFor(copying, maxPause, settled)
+	if !fallback.complete() || fallback.lags() { // it may be long before it can answer
 		r.setCopy(running)
 	}
 	if fallback.Ready(copying) != nil || !r.handOver(fallback) {
@@ -93,7 +98,7 @@ func (r *Replica) runFallback(ctx context.Context) {
 	}
 
 	// The checks that have waited make their lookups now, which on a busy machine takes as long as the start has.
-	sleep(copying, min(r.clock.Mono()-r.openedAt, maxPause))
+	sleep(copying, min(r.clock.Mono()-dialedAt, maxPause))
 	r.setCopy(running)
 	r.takeOver(ctx, fallback)
 }

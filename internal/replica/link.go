@@ -26,6 +26,7 @@ type linkState struct {
 	endProbes context.CancelFunc // nil if there are none
 
 	hasDialed bool
+	copied    bool   // the link has been told so
 	sessions  uint64 // opened so far
 	bytesIn   uint64 // of replication messages
 	lastError error  // why the last session ended or failed to begin
@@ -46,7 +47,7 @@ func (m *mirror) tellLocked(e follow.Event) {
 	s, mono := m.snap.Load(), m.clock.Mono()
 	now := follow.Now{
 		Mono: mono, Staleness: m.staleness(), Addrs: m.pool.Known(), Voters: m.core.Voters().Names, Peer: m.peer,
-		Loading: !s.caughtUp || s.phase == remote, Covered: !s.caughtUp && s.fallback != nil,
+		Loading: !s.caughtUp || s.phase == remote, Covered: !m.copied && s.fallback != nil,
 		Balanced: m.balancedLocked(), NodeStarting: m.nodeIsStarting(),
 	}
 
@@ -81,6 +82,9 @@ func (m *mirror) tellLocked(e follow.Event) {
 
 	if m.link.Deadline()-mono < m.nextTick-m.elapsed.Mono() {
 		m.tickNow.Signal()
+	}
+	if !s.caughtUp && m.link.NoBetterNode() {
+		m.publishFreshnessLocked()
 	}
 	m.openGateLocked()
 	m.changed.Broadcast()

@@ -222,14 +222,25 @@ func (m *mirror) publishFreshnessLocked() {
 			s.fresh = *view.NewFreshness(m.core.FreshSince())
 		}
 		// Records expire by the node's time. Without it, tokens of any age would be accepted.
-		if now := m.now.Load(); !s.caughtUp && m.core.Leveled() && now > 0 {
+		if now := m.now.Load(); !s.caughtUp && m.core.Leveled() && now > 0 && m.copyCountsLocked(s) {
 			s.caughtUp = true
 			m.log.Info("the replica has caught up with a node", "records", s.table.Stats(now).Items)
 		}
 	})
 
+	if !m.copied && m.core.Leveled() {
+		m.copied = true
+		m.tellLocked(follow.Copied{})
+	}
 	m.openGateLocked()
 	if m.session != nil && !m.lags() {
 		m.pool.ForgetRefusals(m.session.addr)
 	}
+}
+
+// copyCountsLocked reports whether a complete copy ends the start. That of a node without a quorum may lack any record,
+// so it does only if there is no better node.
+func (m *mirror) copyCountsLocked(s *snapshot) bool {
+	fresh := s.fresh.Age(m.elapsed.Mono(), false) <= m.cfg.MaxStaleness
+	return fresh || m.cfg.Mode != Full || m.cfg.Freshness == view.Any || m.keyMismatch || m.link.NoBetterNode()
 }

@@ -88,7 +88,7 @@ func (m *mirror) tickLocked(waited time.Duration) {
 	m.readPeerLocked()
 
 	m.gateLeft -= waited
-	if m.nodeIsStarting() {
+	if m.nodeIsStarting() || m.copy == paused {
 		m.gateLeft = m.firstSyncWait()
 	}
 	if m.copy == paused && m.openSessionLocked() != nil { // it is not listening

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	. "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/replica"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
@@ -46,4 +48,44 @@ func TestStartOnNodeWithoutQuorumDoesNotFailOpen(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A replica that starts on a partitioned node moves before its first check, and so answers that rightly.
+func TestStartOnPartitionedNodeMovesAtOnce(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		cluster, n := clusterNetwork(t)
+		for _, addr := range cluster.Addrs {
+			n.Delays.Store(addr, time.Millisecond)
+		}
+		cluster.Isolate(cluster.Addrs[2])
+		time.Sleep(time.Minute) // that node becomes too stale to answer
+		cluster.Servers[cluster.Addrs[0]].Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+
+		for range 30 { // each start chooses its node at random
+			cfg := Config{Addrs: cluster.Addrs, Dial: n.Dial, OnUnknown: Allow(), Mode: mode}
+			WantStatus(t, OpenWithoutWaiting(t, cfg, replica.Hooks{}), "old0", revocation.Revoked)
+		}
+	})
+}
+
+// Without a quorum the remote fallback cannot answer, so a large copy does not wait for it. A service that fails open
+// then still rejects what was revoked before the outage.
+func TestLargeCopyGoesOnWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		const records = 60_000
+		cluster, n := clusterNetwork(t)
+		cluster.Servers[cluster.Addrs[0]].Revoke(t, rig.DenyOldTokens(t, 0, records)...)
+		time.Sleep(5 * time.Second) // all nodes get them
+		cluster.Isolate(cluster.Addrs...)
+		time.Sleep(time.Minute) // and become too stale to answer
+		for _, addr := range cluster.Addrs {
+			n.Delays.Store(addr, 20*time.Microsecond)
+		}
+
+		c := OpenWithoutWaiting(t, Config{Addrs: cluster.Addrs, Dial: n.Dial, OnUnknown: Allow()}, replica.Hooks{})
+		for i := 0; i < records; i += 1000 {
+			WantStatus(t, c, fmt.Sprint("old", i), revocation.Revoked)
+		}
+	})
 }

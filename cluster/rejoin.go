@@ -225,8 +225,8 @@ func (m *Members) joinRound(ctx context.Context) (met bool) {
 		return len(targets) > len(failed)
 	}
 
-	// Publish the reasons for [Members.Trouble]. If this node has itself refused to admit a node during the round, list
-	// that reason first.
+	// Publish the reasons for [Members.Conditions]. If this node has itself refused to admit a node during the round,
+	// list that reason first.
 	reasons = slices.DeleteFunc(reasons, func(r health.Condition) bool { return r.Kind == nil })
 	if r := m.table.lastRefusal(); r.at >= began {
 		reasons = append(health.List{r.why}, reasons...)

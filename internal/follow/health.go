@@ -136,11 +136,13 @@ func (l *Link) failoverIsDue() bool {
 	return l.now.Mono >= l.health.notBefore+extra && staleFor >= extra
 }
 
-// worthAskingAll reports whether a link without a session needs a health check, although it is trying the nodes in turn.
+// worthAskingAll reports whether a link without a session needs a health check, although it is trying the nodes in
+// turn.
 func (l *Link) worthAskingAll() bool {
 	timeRunsOut := l.timeToSpare() == 0 && (l.calm() || l.health.fruitless == 0)
 	manyAreSilent := l.timeouts >= 2 && len(l.now.Addrs) > 3
-	return timeRunsOut || manyAreSilent || l.outage.otherKey
+	starved := l.now.Mono < l.pace.starvedUntil
+	return (timeRunsOut || manyAreSilent) && !starved || l.outage.otherKey
 }
 
 // beginFailover begins the search for a healthy node.
@@ -187,8 +189,11 @@ func (l *Link) probeAll() {
 	if c.widenAt > 0 {
 		c.widenAt, c.timeoutAt = 0, l.now.Mono+checkTimeout
 	}
+
+	// The silent session asks its own node, until a second check suspects the connection.
+	spareCurrent := !c.rebalance && l.session.Open() && l.allSilent() && l.health.fruitless == 0
 	for _, addr := range l.now.Addrs {
-		if c.find(addr) == nil {
+		if c.find(addr) == nil && !(spareCurrent && addr == l.session.Addr) {
 			l.probe(addr)
 		}
 	}

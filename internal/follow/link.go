@@ -66,8 +66,9 @@ type Session struct {
 	Began time.Duration
 	Heard time.Duration // when it was opened, or its last message arrived
 
-	chosen bool // the link has moved to this node, which was not just the next in the list
-	served bool // a valid message has arrived
+	waited time.Duration // the sum of Tick.Waited since it began
+	chosen bool          // the link has moved to this node, which was not just the next in the list
+	served bool          // a valid message has arrived
 }
 
 // Active reports whether there is a session, or an attempt to open one.
@@ -158,6 +159,7 @@ func (l *Link) do(a Action) { l.out = append(l.out, a) }
 
 func (l *Link) tick(e Tick) {
 	l.outage.silence += e.Waited
+	l.session.waited += e.Waited
 	if l.session.State == Idle {
 		return
 	}
@@ -166,7 +168,7 @@ func (l *Link) tick(e Tick) {
 		l.hear()
 	}
 
-	l.tickPace()
+	l.tickPace(e)
 	l.tickHealth()
 	l.endSilence()
 	l.redial()
@@ -184,8 +186,8 @@ func (l *Link) endSilence() {
 	timedOut := l.now.Balanced && silent > maxHealthyStaleness
 	mayHold := silent < min(maxHeldSilence, l.cfg.MaxStaleness)
 	switch s.State {
-	case Dialing:
-		timedOut = timedOut || silent > IdleTimeout+l.extra()
+	case Dialing: // a process that is short of CPU time would have to do it all again
+		timedOut = timedOut || min(silent, s.waited) > IdleTimeout
 	case Streaming:
 		if l.now.Loading || l.timeToSpare() > 0 { // it may be this process that has stood still
 			silent = min(silent, l.outage.silence)

@@ -194,6 +194,47 @@ func TestWaitGrowsAndDecays(t *testing.T) {
 	}
 }
 
+// A link without a session finds the only healthy node, however many others are silent.
+func TestEveryAddressGetsItsTurn(t *testing.T) {
+	for _, silence := range []fault{frozen, blackholed} {
+		for _, n := range []int{3, 5} {
+			h := newHost(t, n, 0)
+			h.step(Start{})
+			h.run(2 * sec)
+			h.setAll(refusing)
+			h.run(2 * maxStaleness)
+
+			h.setAll(silence)
+			h.nodes[n-1].heal()
+			h.await(2*IdleTimeout+2*maxBackoff, "a fresh replica", h.fresh)
+		}
+	}
+}
+
+// A node that is healthy, but whose answers keep coming too late, is left for a fast one.
+func TestSlowNodeIsLeft(t *testing.T) {
+	h := following(t, 0)
+	slow := h.session
+	h.staleLimit = maxStaleness
+	for slow.rtt < 8*sec { // so gradually that it never falls silent
+		slow.rtt += sec / 2
+		h.run(sec)
+	}
+	h.await(maxStaleness/2, "another node", func() bool { return h.session != slow && h.fresh() })
+}
+
+// While its process is short of CPU time, the link neither gives up a dial nor adds others.
+func TestStarvedLinkKeepsItsDial(t *testing.T) {
+	h := following(t, 0)
+	h.setAll(frozen)
+	h.step(Move{Addr: h.nodes[1].addr})
+	for range 14 {
+		h.now.Mono += 2 * sec
+		h.step(Tick{Waited: tickEvery})
+	}
+	h.must(h.session == h.nodes[1] && len(h.probes) == 0, "the same dial, and no health check")
+}
+
 // disturb gives n a random fault, or makes it slow.
 func (h *host) disturb(n *node) {
 	n.fault, n.lag, n.rtt = fault(h.rand.IntN(int(cutOff)+1)), 0, ms

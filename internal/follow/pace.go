@@ -11,8 +11,8 @@ const (
 	// firstWait is the wait after one setback. Each further one doubles it, up to maxWait or half of MaxStaleness.
 	firstWait = 500 * time.Millisecond
 	maxWait   = 15 * time.Second
-	// An answer that takes slowAnswer longer than the fastest one of its session makes the wait slowFactor times that.
-	slowAnswer = 200 * time.Millisecond
+	// An answer or a tick that is over minDelay late makes the wait slowFactor times its delay.
+	minDelay   = 200 * time.Millisecond
 	slowFactor = 4
 	// halfLife is the time without any of these after which the wait is halved.
 	halfLife = 10 * time.Second
@@ -24,9 +24,11 @@ type pace struct {
 	wait  time.Duration // limit with jitter: what is added to timeouts and pauses
 	since time.Duration // when limit was last changed or confirmed
 
-	slowWait    time.Duration // the least wait for a node that is merely slow
-	freshAt     time.Duration // the last tick at which the replica was not stale
-	rtt, minRTT time.Duration // of the session
+	slowWait     time.Duration // the least wait for a node that is merely slow
+	freshAt      time.Duration // the last tick at which the replica was not stale
+	tickedAt     time.Duration
+	starvedUntil time.Duration // a tick was late shortly before
+	rtt, minRTT  time.Duration // of the session
 }
 
 // setWait sets the wait, within its bounds.
@@ -46,15 +48,25 @@ func (l *Link) setback() {
 	}
 }
 
-// tickPace takes the last round trip into account, and lets the wait decay.
-func (l *Link) tickPace() {
+// delayed notes that an answer or a tick is late.
+func (l *Link) delayed(by time.Duration) {
+	if by > minDelay && slowFactor*by > l.pace.limit && l.canWait() {
+		l.setWait(slowFactor * by)
+	}
+}
+
+// tickPace takes the delays into account, and lets the wait decay.
+func (l *Link) tickPace(e Tick) {
 	p, peer := &l.pace, l.now.Peer
 	if peer.Timed && peer.RTT != p.rtt {
 		p.rtt, p.minRTT = peer.RTT, min(p.minRTT, peer.RTT)
-		if wait := slowFactor * (p.rtt - p.minRTT); wait > max(slowFactor*slowAnswer, p.limit) && l.canWait() {
-			l.setWait(wait)
-		}
+		l.delayed(p.rtt - p.minRTT)
 	}
+	if late := l.now.Mono - p.tickedAt - e.Waited; late > minDelay && p.tickedAt != 0 {
+		p.starvedUntil = l.now.Mono + IdleTimeout
+		l.delayed(late)
+	}
+	p.tickedAt = l.now.Mono
 
 	if l.stale() {
 		p.since = l.now.Mono

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"runtime"
@@ -27,7 +26,8 @@ func (r *Replica) Check(claims *revocation.Claims, o view.CheckOptions, v *revoc
 	case s.filter != nil:
 		*v = r.checkFilter(s, claims, o, ask{})
 	default:
-		r.checkTable(s, claims, o, v)
+		s.table.CheckInto(claims, r.now.Load(), v)
+		r.judge(s, o, v)
 	}
 	r.sample(claims, o) // last, so that it runs while the CPU waits for the Bloom filter
 }
@@ -62,20 +62,16 @@ func (m *mirror) check(claims *revocation.Claims, o view.CheckOptions, a ask) (v
 	case s.filter != nil:
 		v = m.checkFilter(s, claims, o, a)
 	default:
-		m.checkTable(s, claims, o, &v)
+		s.table.CheckInto(claims, m.now.Load(), &v)
+		m.judge(s, o, &v)
 	}
 	return v
 }
 
-// checkTable checks a token in a table that has all records.
-func (m *mirror) checkTable(s *snapshot, claims *revocation.Claims, o view.CheckOptions, v *revocation.Verdict) {
-	s.table.CheckInto(claims, m.now.Load(), v)
-	m.judge(s, o, v)
-	runtime.KeepAlive(s)
-}
-
-// judge turns an Active verdict into Unknown if the table is incomplete or too stale.
+// judge turns an Active verdict into Unknown if the table is incomplete or too stale. A caller that has read the
+// table needs nothing else to keep its memory alive until then.
 func (m *mirror) judge(s *snapshot, o view.CheckOptions, v *revocation.Verdict) {
+	runtime.KeepAlive(s)
 	if !s.caughtUp {
 		view.NotReady(v)
 		return
@@ -84,7 +80,10 @@ func (m *mirror) judge(s *snapshot, o view.CheckOptions, v *revocation.Verdict) 
 }
 
 func (m *mirror) limit(o view.CheckOptions) time.Duration {
-	return cmp.Or(o.MaxStaleness, m.cfg.MaxStaleness)
+	if o.MaxStaleness != 0 {
+		return o.MaxStaleness
+	}
+	return m.cfg.MaxStaleness
 }
 
 // checkFilter checks a token against a filter. If it has to ask a node, the staleness of the verdict is that of this
@@ -149,7 +148,6 @@ func (r *Replica) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Clai
 			dst = append(dst, pending[i].End())
 			r.judge(s, o, &dst[len(dst)-1])
 		}
-		runtime.KeepAlive(s)
 		tokens = tokens[n:]
 	}
 	return dst

@@ -18,7 +18,6 @@ func (m *mirror) Policy() *revocation.Policy { return m.snap.Load().table.Policy
 func (r *Replica) Explain(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	r.wakeUp()
 	s := r.snap.Load()
-	defer runtime.KeepAlive(s)
 	v, steps := s.table.Explain(claims, r.now.Load())
 	r.judge(s, r.Options(), &v)
 	return v, steps

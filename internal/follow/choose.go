@@ -81,7 +81,7 @@ func (l *Link) candidates(reports []report) []report {
 // and follows the one that it likes best, which is near however near the others may be.
 func (l *Link) settled() bool {
 	current, rtt := l.session.Addr, l.now.Peer.RTT
-	if !slices.Contains(l.now.Addrs, current) { // DNS no longer names it
+	if l.unnamed() {
 		return false
 	}
 	mayBeBetter := func(addr string) bool {

@@ -97,7 +97,7 @@ func (l *Link) tickHealth() {
 	}
 	switch {
 	case h.check == nil:
-	case h.check.rebalance && (stale || !l.calm()):
+	case h.check.rebalance && (stale || !l.mayRebalance()):
 		l.endCheck()
 	case !h.check.rebalance && (!stale || h.check.silent && l.canWait() && l.merelySlow()): // a false alarm
 		l.endCheck()
@@ -112,7 +112,7 @@ func (l *Link) tickHealth() {
 			l.beginFailover()
 		}
 	case !l.session.Open():
-	case l.now.Mono >= h.rebalanceAt && !l.calm(): // the round trips would say nothing about distance
+	case l.now.Mono >= h.rebalanceAt && !l.mayRebalance():
 		l.planRebalance(min(2*h.rebalanceEvery, maxRebalance))
 	case l.now.Mono >= h.rebalanceAt && !l.cfg.Brief:
 		h.check = &check{rebalance: true, decideAt: Never, timeoutAt: Never}
@@ -122,6 +122,12 @@ func (l *Link) tickHealth() {
 		l.do(CloseIdle{})
 	}
 }
+
+// mayRebalance reports whether round trips say something about distance, or the link must leave its node anyway.
+func (l *Link) mayRebalance() bool { return l.calm() || l.unnamed() }
+
+// unnamed reports whether DNS no longer names the node of the session.
+func (l *Link) unnamed() bool { return !slices.Contains(l.now.Addrs, l.session.Addr) }
 
 // failoverIsDue reports whether a stale replica should look for a healthy node now.
 func (l *Link) failoverIsDue() bool {

@@ -2,6 +2,7 @@ package follow_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -221,6 +222,18 @@ func TestSlowNodeIsLeft(t *testing.T) {
 		h.run(sec)
 	}
 	h.await(maxStaleness/2, "another node", func() bool { return h.session != slow && h.fresh() })
+}
+
+// A link leaves a node that DNS no longer names, even if the answers are never calm enough to look for a nearer one.
+func TestUnnamedNodeIsLeftDespiteDelays(t *testing.T) {
+	h := following(t, 0)
+	unnamed := h.session
+	h.now.Addrs = slices.DeleteFunc(slices.Clone(h.now.Addrs), func(a string) bool { return a == unnamed.addr })
+	for i := range 30 {
+		unnamed.rtt = ms + time.Duration(i%2)*500*ms
+		h.run(2 * sec)
+	}
+	h.must(h.session != unnamed, "another node")
 }
 
 // While its process is short of CPU time, the link neither gives up a dial nor adds others.

@@ -160,7 +160,7 @@ bench-quick: ## the same with small sizes: shows that it works
 
 .PHONY: bench-go
 bench-go: ## Go benchmarks of the packages, COUNT times (default 6), in the format of benchstat
-	go test -run '^$$' -bench . -benchmem -count $${COUNT:-6} -timeout 120m ./internal/revocation ./ttlstore ./bloom ./internal/journal ./internal/token ./internal/node ./client
+	go test -run '^$$' -bench . -benchmem -count $${COUNT:-6} -timeout 120m ./internal/revocation ./ttlstore ./bloom ./internal/journal ./internal/token ./internal/node ./internal/replica ./client
 
 .PHONY: readme-figures
 readme-figures: ## the report and the figures in README.md and docs/performance.md, from bench/results

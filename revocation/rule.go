@@ -4,10 +4,10 @@ import "github.com/revokd/revokd/internal/revocation"
 
 // Rule is the revocation that rejects a token. Its fields and methods are:
 //
-//	Shape     *Shape                 the claims that it names; must not be changed
+//	Shape     *Shape                 the claims that it names; nil in a verdict that is not Revoked
 //	Class     Class
 //	Reason    Reason
-//	ExpiresAt uint32                 the Unix second until which it is kept
+//	ExpiresAt uint32                 the Unix second until which it is kept; decades ahead for a ban
 //	Value     int64                  the threshold of ClassBelow, and otherwise the time that Since returns
 //	Tagged    bool                   the time is up to a second early
 //	Since() (ms int64, ok bool)      when it was made, or its cutoff; ok is false for ClassBelow
@@ -16,7 +16,7 @@ import "github.com/revokd/revokd/internal/revocation"
 type Rule = revocation.Rule
 
 // Shape has the Names of the claims that a rule matches, without their values, and the claim that it has Compared. Its
-// String method returns a form such as {iss,sub}<iat, and ID a hash of it.
+// String method returns a form such as {iss,sub}<iat, and ID a hash of it. It must not be changed.
 type Shape = revocation.Shape
 
 // ShapeID identifies a [Shape].

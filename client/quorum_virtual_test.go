@@ -89,3 +89,22 @@ func TestLargeCopyGoesOnWithoutQuorum(t *testing.T) {
 		}
 	})
 }
+
+// If the other nodes are silent, a service that fails open does not wait for them to be given up: a request with a
+// short deadline passes as in any outage.
+func TestStartWithoutQuorumFailsOpenBesideSilentNodes(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		cluster, n := clusterNetwork(t)
+		cluster.Isolate(cluster.Addrs...)
+		time.Sleep(time.Minute) // all become too stale to answer
+		n.Frozen.Store(cluster.Addrs[1], true)
+
+		c := OpenWithoutWaiting(t, Config{Addrs: cluster.Addrs[:2], Dial: n.Dial, OnUnknown: Allow()}, replica.Hooks{})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := c.AllowContext(ctx, rig.AliceClaims(t, "good")); err != nil {
+			t.Errorf("AllowContext(good token) = %v, want nil; status: %+v", err, c.Status())
+		}
+	})
+}

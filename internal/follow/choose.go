@@ -120,6 +120,7 @@ func (l *Link) failOver(c *check) {
 	has := func(ok func(report) bool) bool { return slices.ContainsFunc(c.reports, ok) }
 	l.outage.found = finding{
 		cannotAnswer: l.session.Open() && !here.silent && here.Staleness > l.cfg.MaxStaleness,
+		healthyNode:  has(func(r report) bool { return l.healthy(r.Staleness) }),
 		otherKey: has(func(r report) bool { return r.Failure == OtherKey }) &&
 			!has(func(r report) bool { return !r.pending && r.Failure == 0 }),
 	}

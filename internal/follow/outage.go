@@ -25,6 +25,7 @@ type outage struct {
 type finding struct {
 	noBetterNode bool // no node could make the replica fresh
 	cannotAnswer bool // the current node has said that it is not ready, or too stale. A silent one has not.
+	healthyNode  bool // a node has answered that is healthy
 	otherKey     bool // all nodes that have answered have another fingerprint key
 }
 
@@ -49,6 +50,12 @@ func (l *Link) Refused() bool { return len(l.outage.refused) >= len(l.now.Addrs)
 
 // NoBetterNode reports whether the replica is stale, and no node could change that.
 func (l *Link) NoBetterNode() bool { return l.outage.found.noBetterNode }
+
+// KnowsHealthyNode reports whether the replica is stale, and a node that could change that has answered.
+func (l *Link) KnowsHealthyNode() bool {
+	c := l.health.check
+	return l.outage.found.healthyNode || c != nil && c.decideAt != Never
+}
 
 // OtherKey reports whether the replica is stale because the nodes have another fingerprint key.
 func (l *Link) OtherKey() bool { return l.outage.found.otherKey }

@@ -26,7 +26,8 @@ type linkState struct {
 	endProbes context.CancelFunc // nil if there are none
 
 	hasDialed bool
-	copied    bool   // the link has been told so
+	copied    bool // the table has had all that a node had, at copiedAt
+	copiedAt  time.Duration
 	sessions  uint64 // opened so far
 	bytesIn   uint64 // of replication messages
 	lastError error  // why the last session ended or failed to begin
@@ -83,7 +84,7 @@ func (m *mirror) tellLocked(e follow.Event) {
 	if m.link.Deadline()-mono < m.nextTick-m.elapsed.Mono() {
 		m.tickNow.Signal()
 	}
-	if !s.caughtUp && m.link.NoBetterNode() {
+	if !s.caughtUp && m.copied {
 		m.publishFreshnessLocked()
 	}
 	m.openGateLocked()

@@ -229,18 +229,11 @@ func (m *mirror) publishFreshnessLocked() {
 	})
 
 	if !m.copied && m.core.Leveled() {
-		m.copied = true
+		m.copied, m.copiedAt = true, m.clock.Mono()
 		m.tellLocked(follow.Copied{})
 	}
 	m.openGateLocked()
 	if m.session != nil && !m.lags() {
 		m.pool.ForgetRefusals(m.session.addr)
 	}
-}
-
-// copyCountsLocked reports whether a complete copy ends the start. That of a node without a quorum may lack any record,
-// so it does only if there is no better node.
-func (m *mirror) copyCountsLocked(s *snapshot) bool {
-	fresh := s.fresh.Age(m.elapsed.Mono(), false) <= m.cfg.MaxStaleness
-	return fresh || m.cfg.Mode != Full || m.cfg.Freshness == view.Any || m.keyMismatch || m.link.NoBetterNode()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 const (
@@ -15,6 +16,8 @@ const (
 	// busyNodeWait is how long a check waits during the start while there is no outage. Many replicas that start
 	// together can saturate their machines.
 	busyNodeWait = 5 * time.Second
+	// searchTime is how long a stale first copy waits for a healthy node to answer.
+	searchTime = 300 * time.Millisecond
 )
 
 func (m *mirror) firstSyncWait() time.Duration { return max(firstSyncWait, m.cfg.Hooks.FirstSyncWait) }
@@ -22,6 +25,17 @@ func (m *mirror) firstSyncWait() time.Duration { return max(firstSyncWait, m.cfg
 // nodeIsStarting reports whether an embedded node is still reading its journal. It refuses sessions meanwhile, but that
 // is part of the service's start, and no outage.
 func (m *mirror) nodeIsStarting() bool { return m.cfg.Hooks.Replayed != nil && !m.cfg.Hooks.Replayed() }
+
+// copyCountsLocked reports whether a complete copy ends the start. That of a node without a quorum may lack any record,
+// so it does only if no better node answers.
+func (m *mirror) copyCountsLocked(s *snapshot) bool {
+	fresh := s.fresh.Age(m.elapsed.Mono(), false) <= m.cfg.MaxStaleness
+	if fresh || m.cfg.Mode != Full || m.cfg.Freshness == view.Any || m.keyMismatch {
+		return true
+	}
+	searched := m.copied && m.clock.Mono()-m.copiedAt >= searchTime && !m.link.KnowsHealthyNode()
+	return searched || m.link.NoBetterNode()
+}
 
 // closeGate makes checks wait. Only Open does so: after an outage the service is serving requests by the time a node is
 // found, and must not stall them.

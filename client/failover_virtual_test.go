@@ -45,7 +45,7 @@ func TestClientsSpreadOutWhenNodesReturn(t *testing.T) {
 // keepsAccepting checks a good token ten times a second for d, and ends the test if it is refused.
 func keepsAccepting(t *testing.T, c *Client, d time.Duration) {
 	t.Helper()
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) { // the rate of checks
 		WantStatus(t, c, "good", revocation.Active)
 	}
 }

@@ -159,7 +159,7 @@ func (c *heldConn) Read(b []byte) (int, error) {
 	if c.upgraded.Load() && c.read > c.h.copied {
 		select {
 		case <-c.h.released:
-			time.Sleep(c.h.copyDelay)
+			time.Sleep(c.h.copyDelay) // a slow link
 		case <-c.closed:
 		}
 	}

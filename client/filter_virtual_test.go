@@ -28,7 +28,7 @@ func refreshFilters(t *testing.T, s *rig.Server, clients ...*Client) {
 
 	s.Revoke(t, rig.DenyOldTokens(t, 1_000_000+first.Records, 1<<16+first.Records/16+1)...)
 	for _, c := range clients {
-		for began := time.Now(); c.Status().Filter.Refreshed == before[c]; time.Sleep(time.Second) {
+		for began := time.Now(); c.Status().Filter.Refreshed == before[c]; time.Sleep(time.Second) { // polls
 			if time.Since(began) > time.Minute {
 				t.Fatalf("Status().Filter after a minute = %+v, want a new filter", c.Status().Filter)
 			}

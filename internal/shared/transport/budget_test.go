@@ -71,7 +71,8 @@ func TestAnswerReleasesWaitingDial(t *testing.T) {
 		_, _, _ = b.dial(t.Context(), "a", func() (net.Conn, error) { return nil, nil }) // a whole pause follows
 
 		time.AfterFunc(minDialPause, b.addrs["a"].heard)
-		if got := dialsWithin(t.Context(), b, "a", minDialPause+2*maxReleaseJitter, nil); got != freeDials {
+		const soon = maxReleaseJitter + 10*time.Millisecond // less than the shortest pause after the free dials
+		if got := dialsWithin(t.Context(), b, "a", minDialPause+soon, nil); got != freeDials {
 			t.Errorf("%d dials after the answer, want %d", got, freeDials)
 		}
 	})

@@ -83,6 +83,11 @@ var filterCases = []struct {
 		l.set(proxyFaults{holdPolls: true})
 		return cmp.Or(err, l.revoke("jti=new"), l.pass(maxLag*time.Millisecond), l.refuses(l.token(claims{jti: "new"})))
 	}},
+	{"there is neither a lease nor a stated max_lag", []string{"lease"}, func(l *filterLab) error {
+		err := cmp.Or(l.create(object{"max_lag_ms": nil}, "on"), l.pass(learnGap), l.says(l.token(claims{}), "active"))
+		l.set(proxyFaults{holdPolls: true})
+		return cmp.Or(err, l.revoke("jti=new"), l.refuses(l.token(claims{jti: "new"})))
+	}},
 	{"a request names a write", []string{"after_header"}, func(l *filterLab) error {
 		err := l.start(nil)
 		l.set(proxyFaults{holdPolls: true})

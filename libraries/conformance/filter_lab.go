@@ -22,7 +22,8 @@ import (
 )
 
 // filterLab is a node in this process, a proxy before it, and a client with the filter. The clocks of node and client
-// move together, and only when the lab says so.
+// move together, and only when the lab says so. A write would wait for good for a follower whose polls are held back.
+// So the proxy passes no lease on, and the client states max_lag.
 type filterLab struct {
 	library *service
 	off     string // the rule that is switched off
@@ -121,6 +122,7 @@ func (l *filterLab) forward(r *http.Request, body []byte) (answer []byte, status
 		return nil, 0
 	}
 	call.Header = r.Header.Clone()
+	call.Header.Del("Revokd-Lease")
 	if text := call.Header.Get("Revokd-Filter"); text != "" && faults.header != nil {
 		call.Header["Revokd-Filter"] = strings.Fields(faults.header(text))
 	}
@@ -136,13 +138,16 @@ func (l *filterLab) forward(r *http.Request, body []byte) (answer []byte, status
 	return answer, res.StatusCode
 }
 
-// create makes the client with further members of the command, and waits until its filter has the state want.
+// create makes the client with further members of the command, and waits until its filter has the state want. A member
+// that is nil is left out.
 func (l *filterLab) create(members object, want string) error {
 	create := object{"url": l.url, "frozen": true, "follower": true, "filter": true, "timeout_ms": 20000}
+	create["max_lag_ms"] = statedLag
 	if l.off != "" {
 		create["off"] = l.off
 	}
 	maps.Copy(create, members)
+	maps.DeleteFunc(create, func(_ string, value any) bool { return value == nil })
 
 	if _, err := l.library.do("create", create); err != nil {
 		return err

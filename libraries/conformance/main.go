@@ -19,6 +19,9 @@ import (
 
 const defaultParts = "scripts,bugs,vectors,nodes,filter,stray,conditions"
 
+// statedLag is the max_lag_ms of a client that must use its cache although it has no lease.
+const statedLag = 2500
+
 var (
 	parts        = flag.String("parts", defaultParts, "README.md lists them all")
 	vectorsFile  = flag.String("vectors", "internal/revocation/testdata/vectors.txt", "the test vectors")
@@ -76,10 +79,10 @@ func run(command []string) (err error) {
 	if s.library, err = startService(command); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.library.stop()) }()
 	if s.can, err = s.abilities(); err != nil {
-		return err
+		return errors.Join(err, s.library.stop())
 	}
+	defer func() { err = errors.Join(err, s.exit()) }()
 
 	known := map[string]func() (string, error){
 		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
@@ -97,7 +100,7 @@ func run(command []string) (err error) {
 			fmt.Printf("ok  %s: %s (%.1f s)\n", name, result, time.Since(begin).Seconds())
 		}
 	}
-	return errors.Join(err, s.leaveOpen())
+	return err
 }
 
 // abilities returns the library's optional features, which the service reports when it creates a client.
@@ -111,14 +114,26 @@ func (s *suite) abilities() ([]string, error) {
 	return r.Can, err
 }
 
-// leaveOpen leaves a client open, to check that its background follower does not keep the process from exiting.
-func (s *suite) leaveOpen() error {
-	nodes := newStage(1) // never closed, so that the follower stays connected until the service exits
+// exit ends the service with a client open. The follower must not keep the process alive, and must release its lease.
+func (s *suite) exit() error {
+	nodes := newStage(1)
+	defer nodes.close()
 	_, err := s.library.do("create", object{"url": nodes.url(), "frozen": false, "follower": s.follows()})
 	if err == nil {
 		_, err = s.library.do("check", object{"token": tokenOf("A")})
 	}
-	return err
+	if err != nil || !s.follows() {
+		return errors.Join(err, s.library.stop())
+	}
+
+	l, err := nodes.awaitLease(nodes.nodes)
+	if err = errors.Join(err, s.library.stop()); err == nil {
+		err = until(func() error { return nodes.expectReleased(l, true) })
+	}
+	if err != nil {
+		return fmt.Errorf("at the exit of the process: %w", err)
+	}
+	return nil
 }
 
 // follows reports whether the library has a follower, which polls a node for changes in the background.
@@ -145,7 +160,7 @@ func (s *suite) expect(t *oracle.Token, verdicts, says string) error {
 
 // playable returns the scripts that match -script and need only features that the library has.
 func (s *suite) playable() []*script {
-	return slices.DeleteFunc(parseScripts(scriptsText), func(sc *script) bool {
+	return slices.DeleteFunc(allScripts(), func(sc *script) bool {
 		return !strings.Contains(sc.name, *only) ||
 			slices.ContainsFunc(sc.needs, func(need string) bool { return !slices.Contains(s.can, need) })
 	})
@@ -163,7 +178,7 @@ func (s *suite) scripts() (result string, err error) {
 			err = errors.Join(err, fmt.Errorf("%s\n    %w", sc.name, failure))
 		}
 	}
-	return fmt.Sprintf("%d of %d apply", len(all), len(parseScripts(scriptsText))), err
+	return fmt.Sprintf("%d of %d apply", len(all), len(allScripts())), err
 }
 
 // bugs turns off each of the library's safety rules in turn, and checks that the rule's script then sees a wrong

@@ -2,7 +2,7 @@ package main
 
 import (
 	"cmp"
-	_ "embed"
+	"embed"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,10 +11,15 @@ import (
 	"time"
 )
 
-//go:embed scripts.txt
-var scriptsText string
+//go:embed scripts.txt leases.txt
+var scriptFiles embed.FS
 
-// script is one scenario of scripts.txt. That file explains the steps.
+// allScripts returns the scripts of both files.
+func allScripts() []*script {
+	return append(parseScripts("scripts.txt"), parseScripts("leases.txt")...)
+}
+
+// script is one scenario. The head of scripts.txt explains the steps.
 type script struct {
 	name         string
 	needs, finds []string          // features that the library needs; safety rules without which the script must fail
@@ -24,7 +29,7 @@ type script struct {
 
 // step is a line of a script.
 type step struct {
-	line    int
+	place   string // FILE:LINE
 	text    string
 	words   []string          // the fields without "="; the first is the kind of step
 	options map[string]string // the fields of the form NAME=VALUE
@@ -47,12 +52,13 @@ func number(text string) int {
 	return n
 }
 
-// parseScripts parses the text of scripts.txt.
-func parseScripts(text string) (all []*script) {
+// parseScripts parses one of scriptFiles.
+func parseScripts(file string) (all []*script) {
+	text, _ := scriptFiles.ReadFile(file) // it is embedded
 	var s *script
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(string(text), "\n") {
 		line, _, _ = strings.Cut(line, "#")
-		st := step{line: i + 1, text: strings.TrimSpace(line), options: map[string]string{}}
+		st := step{place: fmt.Sprint(file, ":", i+1), text: strings.TrimSpace(line), options: map[string]string{}}
 		for _, word := range strings.Fields(line) {
 			if name, value, ok := strings.Cut(word, "="); ok {
 				st.options[name] = value
@@ -93,6 +99,9 @@ type player struct {
 	open    map[string]<-chan reply // the replies of commands that run in the background, by their name in the script
 	holds   map[string]*held        // the responses that nodes are holding back, by the same names
 	crowded []<-chan reply          // the replies of the checks that crowd has begun
+	leases  bool                    // there is a follower or no max_lag, so the library may make calls of its own
+	lease   *lease                  // that of the latest "leased" step
+	closed  bool                    // the script has closed the client
 }
 
 // play plays the script. If off is not empty, that safety rule of the library is turned off.
@@ -104,17 +113,20 @@ func (s *script) play(library *service, off string) (err error) {
 	defer p.close()
 	p.chosen = p.nodes
 
-	// The script's options override these defaults. timeout_ms=0 asks for the library's own default.
-	create := object{
-		"url": p.url(), "frozen": true, "follower": slices.Contains(s.needs, "follower"), "timeout_ms": 20000, "settle_ms": 0,
+	// The script's options override these defaults.
+	follower := slices.Contains(s.needs, "follower")
+	create := object{"url": p.url(), "frozen": true, "follower": follower, "timeout_ms": 20000}
+	if !follower {
+		create["max_lag_ms"] = statedLag
 	}
 	for name, value := range s.create {
-		create[name] = number(value)
+		if value == "default" || name == "nodes" {
+			delete(create, name)
+		} else {
+			create[name] = number(value)
+		}
 	}
-	delete(create, "nodes")
-	if create["timeout_ms"] == 0 {
-		delete(create, "timeout_ms")
-	}
+	p.leases = follower || create["max_lag_ms"] == nil
 	create["wait"] = create["wait"] == 1
 	if off != "" {
 		create["off"] = off
@@ -127,13 +139,12 @@ func (s *script) play(library *service, off string) (err error) {
 		for _, h := range p.holds {
 			close(h.release)
 		}
-		_, closing := library.do("close", nil)
-		err = cmp.Or(err, closing)
+		err = cmp.Or(err, p.closeClient())
 	}()
 
 	for _, st := range s.steps {
 		if err := p.step(st); err != nil {
-			return fmt.Errorf("scripts.txt:%d: %s: %w", st.line, st.text, err)
+			return fmt.Errorf("%s: %s: %w", st.place, st.text, err)
 		}
 	}
 
@@ -147,7 +158,7 @@ func (s *script) play(library *service, off string) (err error) {
 }
 
 // step carries out one step. The head of scripts.txt describes each kind.
-func (p *player) step(s step) error {
+func (p *player) step(s step) (err error) {
 	switch s.word(0) {
 	case "check", "claims", "fork":
 		return p.check(s)
@@ -190,8 +201,7 @@ func (p *player) step(s step) error {
 	case "pass":
 		return p.pass(number(s.word(1)))
 	case "clock":
-		_, err := p.service.do("clock", object{"monotonic_ms": number(s.word(1)), "wall_ms": number(s.word(2))})
-		return err
+		_, err = p.service.do("clock", object{"monotonic_ms": number(s.word(1)), "wall_ms": number(s.word(2))})
 	case "status":
 		return until(func() error { return p.status(s) })
 	case "asked", "writes", "late":
@@ -200,10 +210,39 @@ func (p *player) step(s step) error {
 		return p.stall(s.word(1), time.Duration(number(s.word(2)))*time.Millisecond)
 	case "calm":
 		return p.calm(time.Duration(number(s.word(1))) * time.Millisecond)
+	case "confirmed":
+		_, err = p.awaitConfirmation(p.chosen)
+	case "leased":
+		p.lease, err = p.awaitLease(p.chosen)
+	case "released":
+		return until(func() error { return p.expectReleased(p.lease, true) })
+	case "unreleased":
+		return cmp.Or(p.moment(), p.expectReleased(p.lease, false))
+	case "close":
+		return p.closeClient()
 	default:
 		return p.direct(s)
 	}
-	return nil
+	return err
+}
+
+// closeClient closes the library's client, unless the script has done so.
+func (p *player) closeClient() (err error) {
+	if !p.closed {
+		p.closed = true
+		_, err = p.service.do("close", nil)
+	}
+	return err
+}
+
+// counted returns the number of calls so far, as the step "check" counts them.
+func (p *player) counted() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.leases {
+		return p.questions
+	}
+	return p.calls
 }
 
 // pass moves the clocks of the library and of the nodes.
@@ -234,7 +273,7 @@ func (p *player) check(s step) error {
 		}
 	}
 
-	before, _ := p.seen()
+	before := p.counted()
 	r, err := p.service.do(do, command)
 	if err != nil {
 		return err
@@ -244,9 +283,8 @@ func (p *player) check(s step) error {
 	}
 
 	// The step gives the number of calls as "2" for exactly two, or "2+" for at least two.
-	after, _ := p.seen()
 	want, orMore := strings.CutSuffix(cmp.Or(s.word(3), "0+"), "+")
-	calls, most := after-before, s.options["most"]
+	calls, most := p.counted()-before, s.options["most"]
 	if calls < number(want) || calls > number(want) && !orMore || most != "" && calls > number(most) {
 		return differs("the library made %d calls", calls)
 	}
@@ -424,7 +462,7 @@ func (p *player) direct(s step) (err error) {
 			case "change":
 				n.ring = append(n.ring, number(s.word(1)))
 			case "restart":
-				n.run, n.first, n.ring = n.run+"f", number(s.word(1)), nil
+				n.run, n.first, n.ring, n.holder = n.run+"f", number(s.word(1)), nil, nil
 			case "fault":
 				n.fault = s.word(1)
 			case "stop":

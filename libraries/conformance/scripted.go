@@ -29,6 +29,7 @@ type stage struct {
 	nodes      []*scriptedNode
 	asked      *scriptedNode // the node that got the latest call with tokens
 	calls      int           // number of calls of /v1/sync, and of those that a single node has refused
+	questions  int           // number of calls with tokens
 	writes     int           // number of writes
 	deadline   int           // the latest write's Revokd-Deadline, in milliseconds after its node's time
 	late       int           // number of writes that were refused as late
@@ -38,6 +39,8 @@ type stage struct {
 	hold       *held         // if set, holds back the response to the next call with tokens
 	moved      chan struct{} // closed and replaced by every change
 	over       chan struct{} // closed when the script has ended
+
+	leases map[string]*lease // by id. The nodes share them, as real ones pass a release on.
 }
 
 // held is a response that is computed at once but sent only when the script releases it.
@@ -54,14 +57,17 @@ type scriptedNode struct {
 	verdicts map[string]string // by the name of the token; the default is active
 	settings map[string]int    // see the step "set" in scripts.txt
 	fault    string            // how responses are damaged (see respond), or empty
+
+	holder    *lease // that of the latest poll which has confirmed changes of this run
+	confirmed int    // the position of that poll
 }
 
 func newStage(nodes int) *stage {
-	s := &stage{moved: make(chan struct{}), over: make(chan struct{})}
+	s := &stage{moved: make(chan struct{}), over: make(chan struct{}), leases: map[string]*lease{}}
 	for i := range nodes {
 		n := &scriptedNode{
 			stage: s, run: fmt.Sprint("a", i), first: 1000, verdicts: map[string]string{},
-			settings: map[string]int{"fresh_ms": 30000, "keep_ms": 300000, "holds": 1},
+			settings: map[string]int{"fresh_ms": 30000, "keep_ms": 300000, "holds": 1, "lease_ms": 2500},
 		}
 		n.server = httptest.NewServer(n)
 		s.nodes = append(s.nodes, n)
@@ -153,6 +159,10 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		n.violations = append(n.violations, "Revokd-Cluster belongs in all calls with several addresses, and no others")
 	}
 
+	if l := n.leaseOf(r, "Revokd-Release"); l != nil {
+		l.released = true
+	}
+
 	// A single node refuses a call that demands a cluster.
 	if alone != 0 && demands {
 		n.calls++
@@ -168,11 +178,13 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	var answer object
 	var hold *held
+	var delay time.Duration
 	if r.URL.Path == "/v1/sync" {
 		answer, hold = n.sync(r, body)
 	} else {
 		n.sent = r.URL.Path + " " + string(body)
 		n.writes++
+		delay = time.Duration(n.settings["write_ms"]) * time.Millisecond
 		if n.settings["keeps_writes"] == 1 {
 			n.settings["holds"] = 1
 		}
@@ -196,9 +208,11 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		len(answers) > 0 && n.settings["refuses_tokens"] == 1 {
 		fault = "400"
 	}
+	n.holdBack(r, len(answers))
 	n.mu.Unlock()
 
 	// Wait without the lock, so that the script and other calls can go on.
+	time.Sleep(delay)
 	if hold != nil {
 		close(hold.made)
 		select {
@@ -243,13 +257,15 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 
 	n.calls++
 	if len(call.Tokens) > 0 {
+		n.questions++
 		n.asked, n.sent = n, string(body)
 		hold, n.hold = n.hold, nil
 	}
 
 	// A long poll waits while the library is up to date and the node has no fault.
-	timeout := time.After(time.Duration(call.WaitMS) * time.Millisecond)
-	wait := call.WaitMS > 0 && len(call.Tokens)+len(call.After) == 0
+	leaseMS, longest := n.grant(r, call)
+	timeout := time.After(longest)
+	wait := longest > 0 && len(call.Tokens)+len(call.After) == 0
 	for wait && n.fault == "" && call.Run == n.run && call.Position == n.first+len(n.ring) {
 		moved := n.moved
 		n.mu.Unlock()
@@ -281,10 +297,15 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 		"holds": holds, "pause_ms": n.settings["pause_ms"], "features": []string{"of-a-later-version"}, "answers": answers,
 		"later": object{"list": []any{1.5e-7, nil, true, "}\"\\ ë\u2028"}},
 	}
-	for _, name := range []string{"lagging", "cluster"} {
+	for _, name := range []string{"lagging", "cluster", "no_quorum"} {
 		if n.settings[name] == 1 {
 			answer[name] = true
 		}
+	}
+	if l := n.leaseOf(r, "Revokd-Lease"); n.settings["recall"] == 1 && l != nil && l.run == n.run {
+		answer["recall"] = true
+	} else if leaseMS > 0 && call.Run == n.run && n.settings["no_quorum"] == 0 {
+		answer["lease_ms"] = leaseMS
 	}
 	if n.settings["tells_time"] == 1 {
 		answer["time_ms"] = n.now()
@@ -343,6 +364,10 @@ func respond(w http.ResponseWriter, fault string, answer object) {
 	w.Header().Set("Content-Type", "application/json")
 	if missing, ok := strings.CutPrefix(fault, "without-"); ok {
 		delete(answer, missing)
+	}
+	if fault == "other_run" {
+		answer["run"], answer["changed"] = "other", []int{0}
+		delete(answer, "lease_ms")
 	}
 	body := encode(answer)
 

@@ -72,6 +72,7 @@ func (s *suite) replay(lines []string, count *counts) (err error) {
 	defer func() { err = cmp.Or(err, r.node.Close()) }()
 
 	create := object{"url": r.node.URL, "frozen": true, "follower": false, "timeout_ms": 20000}
+	create["max_lag_ms"] = statedLag
 	if *ruleOff != "" {
 		create["off"] = *ruleOff
 	}

@@ -106,10 +106,11 @@ func (s *stage) awaitConfirmation(nodes []*scriptedNode) (l *lease, err error) {
 	return l, err
 }
 
-// awaitLease waits until a follower has taken the answer to a poll that it has sent after this call began. The first
-// confirmation is that poll, and the second shows that its answer has been taken.
+// awaitLease waits until a follower has taken the answer to a poll that it has sent after this call began. That poll
+// confirms one change, and the confirmation of a second shows that its answer has been taken.
 func (s *stage) awaitLease(nodes []*scriptedNode) (l *lease, err error) {
 	const unusedSlot = 5000
+	l, err = s.awaitConfirmation(nodes) // a change before a poll without a run would void all verdicts
 	for i := 0; i < 2 && err == nil; i++ {
 		s.change(func() {
 			for _, n := range nodes {

@@ -32,7 +32,7 @@ public final class Main {
             ApplicationContextInitializer<GenericApplicationContext> chains) {
         return new SpringApplicationBuilder(app).web(type).initializers(chains)
                 .run("--server.address=127.0.0.1", "--server.port=0", "--logging.level.root=error",
-                        "--revokd.max-lag=0", "--revokd.settle=0", "--revokd.timeout=60",
+                        "--revokd.max-lag=0", "--revokd.timeout=60",
                         "--revokd.both-tokens=/accepts/renew-both,/accepts/logout-both,/credentials/renew-both,"
                                 + "/credentials/logout-both")
                 .getEnvironment().getProperty("local.server.port");

@@ -2,6 +2,8 @@ package io.github.revokd;
 
 /** The attempts of a write or a renewal. In an old outage, and on an event loop, it gets one short attempt. */
 final class Attempts {
+    static final long SILENT = 3500; // milliseconds. A write can wait 2.6 s for the lease of a dead process.
+
     final boolean old;
     final boolean brief;
     final Deadline end;
@@ -16,6 +18,11 @@ final class Attempts {
         brief = old || Threads.onEventLoop();
         millis = brief ? state.settings.timeout() + Writes.LOGOUT_WAIT : Integer.MAX_VALUE;
         end = deadline.within(millis);
+    }
+
+    /** Returns a node's share of a write's time, but so much that a wait for a lease does not look like silence. */
+    static Deadline outlastLease(Deadline share, Deadline whole) {
+        return share.left() < SILENT && whole.left() >= SILENT ? whole.within(SILENT) : share;
     }
 
     /** Returns the deadline for a node's first answer. After that, a slow node keeps its time on an event loop. */

@@ -70,7 +70,7 @@ final class Checks {
         Deadline deadline = Deadline.in(patience);
         do {
             Deadline once = deadline.within(patience == 0 ? timeout : Math.min(timeout, deadline.left()));
-            Answer answer = new Tour(state).run(new State.Question(List.of(), "", 0), once);
+            Answer answer = new Tour(state).run(new State.Question(List.of(), ""), once);
             if (answer != null && answer.fresh() > 0) {
                 return;
             }
@@ -114,7 +114,7 @@ final class Checks {
         if (after.length() > Answer.MAX_AFTER || after.chars().anyMatch(c -> c > '~')) {
             return BAD_AFTER;
         }
-        Answer answer = resting() ? null : state.sync(new State.Question(List.of(key), after, 0));
+        Answer answer = resting() ? null : state.sync(new State.Question(List.of(key), after));
         return answer == null ? unanswered() : answer.verdict(0);
     }
 
@@ -128,12 +128,12 @@ final class Checks {
         synchronized (this) {
             earlier = flights.get(key) == boarding ? null : flights.get(key);
         }
-        if (earlier == null || state.settings.maxLag() == 0) {
+        if (earlier == null || !state.isCurrent(state.memory, clock.now())) {
             return board(key, pilot);
         }
         // That call was sent before this check began. So its answer counts only by way of the memory.
         return earlier.answer.thenCompose(ignored -> {
-            Verdict verdict = state.recall(key, clock.now());
+            Verdict verdict = state.recall(key, clock.now(), Memory.Use.VERDICTS);
             return verdict == null ? board(key, pool) : completedFuture(verdict);
         });
     }
@@ -166,11 +166,19 @@ final class Checks {
         }
         return flight.answer.thenCompose(answer -> {
             if (answer != null) {
-                return completedFuture(answer.verdict(seat));
+                return completedFuture(verdict(key, answer, seat));
             }
             // The pilot may have been interrupted, which says nothing about the nodes.
             return seat > 0 && flight.interrupted ? board(key, pool) : completedFuture(withoutNodes(key));
         });
+    }
+
+    /** A node that is not up to date must not refuse a token only because the lease has ended with the outage. */
+    private Verdict verdict(Key key, Answer answer, int seat) {
+        Verdict verdict = answer.verdict(seat);
+        boolean stale = answer.fresh() == 0 && verdict.kind() == Verdict.Kind.UNKNOWN;
+        Verdict cached = stale ? state.recallRecent(key, clock.now(), Memory.Use.UNANSWERED) : null;
+        return cached == null ? verdict : cached;
     }
 
     private void fly(Flight flight, Flight ahead) {
@@ -184,7 +192,7 @@ final class Checks {
                     flying.add(flight);
                 }
             }
-            answer = state.sync(new State.Question(flight.keys, "", 0));
+            answer = state.sync(new State.Question(flight.keys, ""));
             flight.interrupted = Thread.currentThread().isInterrupted();
         } catch (RuntimeException | Error error) {
             failure = error;
@@ -206,7 +214,7 @@ final class Checks {
     }
 
     private Verdict withoutNodes(Key key) {
-        if (Thread.currentThread().isInterrupted() && !resting()) { // The nodes may be well, so maxLag still holds.
+        if (Thread.currentThread().isInterrupted() && !resting()) { // The nodes may be well, so this is no outage.
             return INTERRUPTED;
         }
         Verdict verdict = state.recallUnanswered(key);

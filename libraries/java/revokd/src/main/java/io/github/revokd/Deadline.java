@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.net.SocketTimeoutException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 
 /**
  * A timeout that counts only the time in which its thread really waits. A pause of the garbage collector, SIGSTOP or a
@@ -15,6 +16,7 @@ final class Deadline {
 
     private final Account account;
     private final long end;
+    private final BooleanSupplier abandoned;
 
     /** What a deadline shares with those derived from it. */
     private static final class Account {
@@ -28,8 +30,13 @@ final class Deadline {
     }
 
     private Deadline(Account account, long end) {
+        this(account, end, () -> false);
+    }
+
+    private Deadline(Account account, long end, BooleanSupplier abandoned) {
         this.account = account;
         this.end = end;
+        this.abandoned = abandoned;
     }
 
     static Deadline in(long millis) {
@@ -50,12 +57,17 @@ final class Deadline {
         return new Deadline(account, end + millis);
     }
 
+    /** Returns a deadline that has also passed while a condition holds. A wait asks that before each slice. */
+    Deadline orWhen(BooleanSupplier condition) {
+        return new Deadline(account, end, condition);
+    }
+
     long left() {
         return Math.max(end - waited(), 0);
     }
 
     boolean passed() {
-        return left() == 0;
+        return left() == 0 || abandoned.getAsBoolean();
     }
 
     long waited() {

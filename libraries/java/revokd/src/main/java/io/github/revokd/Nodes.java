@@ -195,6 +195,13 @@ final class Nodes {
             }
         }
 
+        /** Lets a balancer pick a node anew for the next call. */
+        void redial() {
+            if (single) {
+                disconnect();
+            }
+        }
+
         /** Returns the words for a failure of this node. */
         String failure(IOException error) {
             return address + ": " + (error.getMessage() == null ? error : error.getMessage());

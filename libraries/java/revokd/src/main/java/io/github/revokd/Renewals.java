@@ -51,7 +51,7 @@ final class Renewals {
                 Write revoke = Write.sessionOf(key.text()).verified(verified ? key.text() : null);
                 state.wrote(result.response.receiptAfter(), "Revoke", revoke.requests().get(0));
             }
-            writes.settle();
+            writes.catchUp();
             throw new RevokdException.Reused();
         }
         checks.logged(result.verdict).allow();
@@ -93,10 +93,11 @@ final class Renewals {
             }
             try {
                 boolean last = node == tour.get(tour.size() - 1);
-                Deadline usual = last ? deadline : deadline.share(1.0 / 3);
+                boolean rotates = method.equals("Rotate");
+                Deadline share = last ? deadline : deadline.share(1.0 / 3);
+                Deadline usual = rotates ? Attempts.outlastLease(share, deadline) : share; // A reuse revokes.
                 Deadline first = limit.first(usual, last);
                 String path = Writes.SERVICE + method;
-                boolean rotates = method.equals("Rotate");
                 Response response = rotates ? node.write(path, "", body, first, limit.old ? first : usual)
                         : node.post(path, "", body, first);
                 Verdict verdict = verdict(node, response, rotates ? "outcome" : "verdict");

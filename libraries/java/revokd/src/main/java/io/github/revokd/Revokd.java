@@ -14,6 +14,8 @@ import javax.net.ssl.KeyManager;
 /**
  * A client for all threads of a process. It asks a node once about each token, and connects with its first call.
  *
+ * <p>A check sees every write that had returned before it began, in any process, unless no address has a quorum.
+ *
  * <p><b>No check verifies a signature.</b> Check only tokens that your framework has verified.
  *
  * <p>The methods that end in Async never block. Their futures may complete in a thread of the library, so what follows
@@ -352,7 +354,7 @@ public final class Revokd implements AutoCloseable {
         return wantsFilter ? Optional.of(filterStatus(core.settings, core.state.memory)) : Optional.empty();
     }
 
-    /** Waits for running writes and rotations. Then it ends the follower, the watchers and the connections. */
+    /** Waits for running writes and rotations. Then it releases the lease, and ends watchers and connections. */
     @Override
     public void close() {
         own.close();
@@ -436,12 +438,12 @@ public final class Revokd implements AutoCloseable {
         private String urlFile;
         private Path caFile;
         private KeyManager[] keys;
-        private long maxLag = 2500;
+        private long maxLag = Settings.DEFAULT_LAG;
+        private boolean leased = true;
         private long outageGrace;
         private long memory = 16 << 20;
         private long timeout = 1000;
         private long patience = Outage.YOUNG;
-        private long settle = 20;
         private boolean follow = true;
         private boolean filter;
 
@@ -471,9 +473,13 @@ public final class Revokd implements AutoCloseable {
             return this;
         }
 
-        /** Sets how long remembered verdicts count without news from a node that answers. 0 asks every time. */
+        /**
+         * Lets cached verdicts count for this long after news from a node, with or without a lease. A check can then
+         * miss a write that has returned. 0 asks every time. By default they count only under a lease.
+         */
         public Builder maxLag(Duration time) {
             maxLag = millis("maxLag", time, 0, 300);
+            leased = false;
             return this;
         }
 
@@ -504,13 +510,10 @@ public final class Revokd implements AutoCloseable {
             return this;
         }
 
-        /** Sets how long a write waits before it returns, so that other processes hear of it. */
-        public Builder settle(Duration time) {
-            settle = millis("settle", time, 0, 60);
-            return this;
-        }
-
-        /** Sets whether a thread listens for changes. Without it, a revocation from elsewhere may need maxLag. */
+        /**
+         * Sets whether a thread listens for changes, and holds the lease. Without it every check asks, unless
+         * {@link #maxLag} is set. Turn it off in a process that is frozen between requests, or writes wait for it.
+         */
         public Builder follow(boolean listen) {
             follow = listen;
             return this;
@@ -518,7 +521,7 @@ public final class Revokd implements AutoCloseable {
 
         /**
          * Sets whether the follower loads a filter of all revocations, so that most new tokens need no call, and pass
-         * in an outage. A revocation then reaches a new token as late as a remembered one. The default is false.
+         * in an outage. The default is false.
          */
         public Builder filter(boolean load) {
             filter = load;
@@ -559,8 +562,8 @@ public final class Revokd implements AutoCloseable {
             String text = given ? url : System.getenv(name);
             String file = given ? urlFile : System.getenv(name + "_FILE");
             Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
-            return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, outageGrace, memory, timeout,
-                    waits ? patience : 0, settle, follow, filter && follow && maxLag > 0, clock, null);
+            return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, leased, outageGrace, memory, timeout,
+                    waits ? patience : 0, follow, filter && follow && maxLag > 0, clock, null);
         }
 
         static long millis(String name, Duration time, long leastMillis, long mostSeconds) {

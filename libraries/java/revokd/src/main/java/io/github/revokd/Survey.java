@@ -69,9 +69,6 @@ final class Survey {
     }
 
     private boolean probe(Nodes.Node candidate) throws IOException {
-        state.calls.increment();
-        String question = Answer.question("", 0, 0, List.of(), List.of());
-        Response response = candidate.post("/v1/sync", "", question, Deadline.in(state.settings.timeout()));
-        return Answer.read(response, 0, "", 0).healthy();
+        return state.probe(candidate, "", Deadline.in(state.settings.timeout())).healthy();
     }
 }

@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.Executor;
@@ -39,6 +40,12 @@ final class Threads {
                 new LinkedBlockingQueue<>(), task -> daemon(task, name));
         pool.allowCoreThreadTimeOut(true);
         return pool;
+    }
+
+    /** Returns one thread for a task that is submitted again and again. At most one more run of it waits. */
+    static Executor coalescing(String name) {
+        return new ThreadPoolExecutor(0, 1, 10, TimeUnit.SECONDS, new ArrayBlockingQueue<>(1),
+                task -> daemon(task, name), new ThreadPoolExecutor.DiscardPolicy());
     }
 
     /** Ends the idle threads of a pool now, and later ones as soon as they are idle. */

@@ -9,11 +9,13 @@ final class Tour {
     private static final double SHARE = 0.6; // of the remaining time, for a node that is not the last
     private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
     private static final long STALL = 500; // milliseconds after which a node may have closed a connection in good faith
+    private static final long OVERDUE = 300; // milliseconds beyond a poll's wait, after which other nodes are asked
 
     private final State state;
     private final List<Nodes.Node> nodes;
     private final List<String> errors = new ArrayList<>();
     private Answer lagging; // It is valid, and serves if no node is healthy.
+    private Answer isolated; // It is valid but has no quorum, and serves if no other has one.
     private Answer unfit; // It is stale or lacks a write, so it calls no token active.
     private boolean failed;
     private boolean lacked;
@@ -22,6 +24,11 @@ final class Tour {
     Tour(State state) {
         this.state = state;
         nodes = state.nodes.tour();
+    }
+
+    /** Returns the part of a deadline for one of these nodes. */
+    static Deadline share(Deadline deadline, Nodes.Node node, List<Nodes.Node> nodes) {
+        return node == nodes.get(nodes.size() - 1) ? deadline : deadline.share(SHARE);
     }
 
     /** Returns null if no node has answered by the deadline, or after an interrupt. */
@@ -33,15 +40,22 @@ final class Tour {
                 break;
             }
             long began = deadline.waited();
-            Deadline share = node == nodes.get(nodes.size() - 1) ? deadline : deadline.share(SHARE);
+            Deadline share = share(deadline, node, nodes).plus(question.waitFor());
+            boolean watched = question.polls() && node == nodes.get(0);
+            if (isolated != null) {
+                node.redial();
+            }
             try {
-                State.Reply reply = ask(node, question, share.plus(question.waitFor()));
-                if (ends(node, reply)) {
+                State.Reply reply = ask(node, question, watched ? watch(share, question) : share);
+                if (ends(node, question, reply)) {
                     return serve(reply.answer());
                 }
             } catch (IOException error) {
                 if (Thread.currentThread().isInterrupted()) { // It has closed the socket of a virtual thread.
                     return lagging;
+                }
+                if (watched && node != state.nodes.current()) {
+                    return state.sync(question.withoutWait());
                 }
                 errors.add(node.failure(error));
                 failed = true;
@@ -49,13 +63,29 @@ final class Tour {
                 node.disconnect();
                 node.leave();
             }
-            if (unfit != null && !question.keys().isEmpty() && unfit.judgesAll()) {
+            if (unfit != null && !question.keys().isEmpty() && unfit.judgesAll() && !unfit.noQuorum()) {
                 break;
             }
             deadline = deadline.plus(Math.min(question.waitFor(), deadline.waited() - began)); // A long poll is free.
-            question = new State.Question(question.keys(), question.after(), 0);
+            question = question.withoutWait();
+        }
+        if (lagging == null && isolated != null) {
+            state.search.fail();
+            return serve(isolated);
         }
         return lagging == null ? giveUp(first) : serve(lagging);
+    }
+
+    /** Lets a poll end when the process turns to another node, and looks for one as soon as the poll is overdue. */
+    private Deadline watch(Deadline share, State.Question poll) {
+        Deadline due = share.within(poll.waitFor() + OVERDUE);
+        return share.orWhen(() -> {
+            boolean moved = nodes.get(0) != state.nodes.current();
+            if (!moved && due.passed()) {
+                state.search.start();
+            }
+            return moved;
+        });
     }
 
     /** Asks again if it was this process that has spoilt the answer, by standing still. */
@@ -71,11 +101,11 @@ final class Tour {
                 throw error;
             }
         }
-        return state.ask(node, new State.Question(question.keys(), question.after(), 0), deadline);
+        return state.ask(node, question.withoutWait(), deadline);
     }
 
     /** Notes an answer, and reports whether it serves the call at once. */
-    private boolean ends(Nodes.Node node, State.Reply reply) {
+    private boolean ends(Nodes.Node node, State.Question question, State.Reply reply) {
         Answer answer = reply.answer();
         if (answer.fresh() == 0 || reply.lacksWrite()) {
             unfit = answer;
@@ -84,6 +114,16 @@ final class Tour {
             node.leave();
             return false;
         }
+        if (answer.noQuorum()) {
+            isolated = isolated == null ? answer : isolated;
+            errors.add(node + ": the node reaches no quorum");
+            boolean serves = lagging == null && (question.keys().isEmpty() || state.search.inVain());
+            if (serves) {
+                state.search.start();
+            }
+            return serves;
+        }
+        state.search.end();
         if (answer.healthy()) {
             if (node != nodes.get(0)) { // A slow answer of the first must not undo a move that was made meanwhile.
                 node.use();

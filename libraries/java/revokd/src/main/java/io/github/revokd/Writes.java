@@ -59,7 +59,7 @@ final class Writes {
             }
         }
         if (last != null || state.pending.count > 0) { // A refused logout may have been stored in part.
-            settle();
+            catchUp();
         }
         if (refused != null) {
             throw refused;
@@ -74,15 +74,13 @@ final class Writes {
         return new Receipt(outcome, String.join(",", after), usable, List.copyOf(notes));
     }
 
-    /** Fetches what a write has changed, and gives other processes the time to hear of it. */
-    void settle() {
+    /** Fetches what a write has changed. */
+    void catchUp() {
         // Otherwise no cached verdict would count in an outage that follows.
         if (state.pending.count > 0 && state.memory.knowsTokens()) {
             state.sync(List.of());
         }
-        if (state.settings.standIn() == null) {
-            Clock.sleep(state.settings.settle());
-        } else {
+        if (state.settings.standIn() != null) {
             state.settings.standIn().changed();
         }
     }
@@ -161,9 +159,13 @@ final class Writes {
             Nodes.Node node = tour.get((attempt - 1) % tour.size());
             boolean last = attempt >= tour.size();
             boolean busy = false;
-            Deadline usual = (last ? deadline : deadline.share(0.3)).plus(wait);
-            Deadline first = limit.first(usual, last);
-            Deadline until = limit.old ? first : usual;
+            Deadline whole = deadline.plus(wait);
+            Deadline usual = last ? whole : Attempts.outlastLease(deadline.share(0.3).plus(wait), whole);
+            Deadline silent = deadline.within(Attempts.SILENT);
+            // A node that the follower or a check has left meanwhile gets no more time than a lease can need.
+            Deadline first =
+                    limit.first(usual, last).orWhen(() -> !last && silent.passed() && node != state.nodes.current());
+            Deadline until = limit.old ? limit.first(usual, last) : usual;
             // A node that would have to wait longer says so at once, and the logout is not repeated.
             String headers = logout ? "\r\nConnect-Timeout-Ms: " + until.left() : "";
             try {

@@ -222,7 +222,8 @@ class ClientTest {
     }
 
     private Revokd.Builder settings() {
-        return Revokd.builder().url("http://" + address).follow(false).timeout(Duration.ofSeconds(120));
+        return Revokd.builder().url("http://" + address).follow(false).maxLag(Duration.ofMillis(2500))
+                .timeout(Duration.ofSeconds(120));
     }
 
     private Revokd build(Revokd.Builder settings) {

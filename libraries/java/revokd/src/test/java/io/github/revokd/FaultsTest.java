@@ -258,8 +258,8 @@ class FaultsTest {
     }
 
     private Revokd client(FakeNode... nodes) {
-        return Revokd.builder().url(url(nodes)).follow(false).settle(Duration.ZERO).timeout(Duration.ofSeconds(120))
-                .build(clock);
+        return Revokd.builder().url(url(nodes)).follow(false).maxLag(Duration.ofMillis(2500))
+                .timeout(Duration.ofSeconds(120)).build(clock);
     }
 
     private State state(FakeNode... nodes) {
@@ -268,7 +268,7 @@ class FaultsTest {
 
     private static Settings settings(Clock clock, FakeNode... nodes) {
         return new Settings(
-                Url.parse(url(nodes), null), null, 2500, 0, 1 << 20, 120_000, 0, 0, false, false, clock, null);
+                Url.parse(url(nodes), null), null, 2500, false, 0, 1 << 20, 120_000, 0, false, false, clock, null);
     }
 
     private static String url(FakeNode... nodes) {

@@ -48,8 +48,8 @@ class FilterTest {
             return now;
         }
     };
-    private final State state = new State(new Settings(Settings.of(node).url(), null, 2500, 0, 1 << 20, 1000, 0, 0,
-            true, true, new Clock(node::millis, node::millis), node), write -> { });
+    private final State state = new State(new Settings(Settings.of(node).url(), null, 2500, false, 0, 1 << 20, 1000,
+            0, true, true, new Clock(node::millis, node::millis), node), write -> { });
 
     @BeforeEach
     void start() {
@@ -300,7 +300,7 @@ class FilterTest {
         state.wrote("after", "Revoke", null);
         assertFalse(clears(BOB));
         answer.put("answers", List.of());
-        new Writes(state).settle();
+        new Writes(state).catchUp();
         assertTrue(clears(BOB));
     }
 
@@ -333,15 +333,15 @@ class FilterTest {
 
     /** Returns the parameters of a call about these tokens, or else of the follower's. */
     private String header(Key... keys) {
-        Filter.Request request =
-                state.memory.filter.request(new State.Question(List.of(keys), "", keys.length == 0 ? 1 : 0), now);
+        State.Question question = new State.Question(List.of(keys), "", keys.length == 0 ? 1 : 0, false);
+        Filter.Request request = state.memory.filter.request(question, now);
         return request == null ? "" : request.header().replace("\r\nRevokd-Filter: ", "");
     }
 
     private void poll(Object filter) {
         answer.put("filter", filter);
         answer.put("answers", List.of());
-        state.sync(new State.Question(List.of(), "", 1));
+        state.sync(new State.Question(List.of(), "", 1, false));
     }
 
     private void ask(Key key, Map<String, ?> item) {

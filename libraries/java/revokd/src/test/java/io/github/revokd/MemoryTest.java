@@ -19,7 +19,7 @@ class MemoryTest {
         Random random = new Random(1);
         List<Key> keys = IntStream.range(10, 22).mapToObj(i -> Key.ofToken("" + i)).toList();
         Memory memory = new Memory(ROOM * ENTRY, "run", null);
-        memory.apply(new Answer("run", 0, new int[0], 1000, false, false, true, 0, 0, List.of(), Map.of()), 0);
+        memory.apply(new Answer("run", 0, new int[0], 1000, false, false, true, 0, 0, 0, List.of(), Map.of()), 0);
         Map<Key, Memory.Entry> model = new LinkedHashMap<>();
         for (int step = 0; step < 5000; step++) {
             Key key = keys.get(random.nextInt(keys.size()));
@@ -41,7 +41,7 @@ class MemoryTest {
             assertEquals((long) ENTRY * model.size(), memory.size);
             for (Key each : keys) {
                 assertEquals(model.containsKey(each) ? model.get(each).verdict() : null,
-                        memory.recall(each, 0, 1, 0, Memory.Use.CHECK));
+                        memory.recall(each, 0, 0, Memory.Use.CHECK));
             }
         }
     }

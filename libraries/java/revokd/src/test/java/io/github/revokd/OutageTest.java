@@ -123,7 +123,7 @@ class OutageTest {
 
     @Test
     void onAnEventLoopTheFirstAnswerToAWriteHasLittleTime() {
-        Settings settings = new Settings(Url.parse("http://" + node.address(), null), null, 0, 0, 0, 1000, 5000, 0,
+        Settings settings = new Settings(Url.parse("http://" + node.address(), null), null, 0, false, 0, 0, 1000, 5000,
                 false, false, new Clock(), null);
         runOn("reactor", () -> {
             Deadline usual = Deadline.in(12_000);

@@ -17,7 +17,7 @@ final class Bugs {
     private static final Map<String, List<String>> CHANGES = Map.ofEntries(
             bug("slots", "Memory", "changed.get(slot) > entry.position", "false"),
             bug("slot_zero", "Memory", "changed.get(0) <= since", "true"),
-            bug("max_lag", "Memory", "lag > maxLag", "false"),
+            bug("max_lag", "State", "now - known.heard <= settings.maxLag()", "true"),
             bug("fresh", "Memory", "time >= freshUntil", "false"),
             bug("end", "Memory", "time < end", "true"),
             bug("only_grow", "Memory", "Math.max(changed.get(slot), answer.position())", "answer.position()"),

@@ -61,7 +61,6 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
         time(command, "timeout_ms", builder::timeout);
         time(command, "max_lag_ms", builder::maxLag);
         time(command, "grace_ms", builder::outageGrace);
-        time(command, "settle_ms", builder::settle);
         if (command.get("memory") instanceof Long bytes) {
             builder.memory(bytes);
         }

@@ -448,7 +448,7 @@ class NoKeyTest {
         node.start();
         ApplicationContextInitializer<GenericApplicationContext> beans = app -> {
             if (!autoconfigured) {
-                app.registerBean(Revokd.class, () -> node.client().settle(Duration.ZERO).follow(false).build());
+                app.registerBean(Revokd.class, () -> node.client().follow(false).build());
                 Class<?> filter = reactive ? RevokdWebFilter.class : RevokdFilter.class;
                 app.registerBean(filter);
             }
@@ -461,7 +461,7 @@ class NoKeyTest {
         var app = new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class).initializers(beans)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
                 .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url=" + node.url, "--revokd.timeout=60",
-                        "--revokd.settle=0", "--revokd.follow=false", "--spring.autoconfigure.exclude="
+                        "--revokd.follow=false", "--spring.autoconfigure.exclude="
                                 + (autoconfigured ? "" : RevokdAutoConfiguration.class.getName()));
         revokd = app.getBean(Revokd.class);
         browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));

@@ -42,6 +42,13 @@ class PropertiesTest {
     }
 
     @Test
+    void onlyAStatedMaxLagReplacesTheLease() {
+        spring.run(app -> assertTrue(app.getBean(Revokd.class).own.settings.leased()));
+        spring.withPropertyValues("revokd.max-lag=2500ms")
+                .run(app -> assertFalse(app.getBean(Revokd.class).own.settings.leased()));
+    }
+
+    @Test
     void anOutageGraceOutOfRangeIsRefused() {
         assertEquals("outageGrace: out of range: 0 ms to 86400 s", assertThrows(IllegalArgumentException.class,
                 () -> Revokd.builder().outageGrace(Duration.ofDays(2))).getMessage());
@@ -50,7 +57,7 @@ class PropertiesTest {
     @ParameterizedTest
     @ValueSource(strings = {
         "revokd.max-lag=1", "revokd.maxLag=1", "revokd.max_lag=1", "revokd.ca-file=", "revokd.memory=32MB",
-        "revokd.follow=false", "revokd.timeout=1", "revokd.settle=0", "revokd.remember=10", "revokd.both-tokens=/a,/b",
+        "revokd.follow=false", "revokd.timeout=1", "revokd.remember=10", "revokd.both-tokens=/a,/b",
         "revokd.both-tokens[0]=/a", "revokd.both-tokens.0=/a", "revokd=", "revokd-own.grace=1",
         "management.health.revokd.enabled=false", "REVOKD_DATA_DIR=as in an imported .env file",
     })
@@ -59,7 +66,7 @@ class PropertiesTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"revokd.grace", "revokd.uri", "revokd.max.lag", "revokd.url.file"})
+    @ValueSource(strings = {"revokd.grace", "revokd.settle", "revokd.uri", "revokd.max.lag", "revokd.url.file"})
     void anUnknownPropertyFailsTheStart(String name) {
         assertRefuses(name, spring.withPropertyValues(name + "=secret"));
         assertRefuses(name, spring.withSystemProperties(name + "=secret"));
@@ -81,7 +88,8 @@ class PropertiesTest {
     }
 
     @Test
-    void theRemovedVariableFailsTheStart() {
+    void theRemovedVariablesFailTheStart() {
+        assertRefuses("revokd.settle (REVOKD_SETTLE)", withEnvironment(Map.of("REVOKD_SETTLE", "0")));
         assertRefuses("revokd.grace (REVOKD_GRACE)", withEnvironment(Map.of("REVOKD_GRACE", "60")));
     }
 

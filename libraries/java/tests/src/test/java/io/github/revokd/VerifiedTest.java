@@ -423,7 +423,7 @@ class VerifiedTest {
         return new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class).initializers(beans)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
                 .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url=http://127.0.0.1:" + node,
-                        "--revokd.timeout=60", "--revokd.settle=0", "--revokd.follow=false");
+                        "--revokd.timeout=60", "--revokd.follow=false");
     }
 
     private static JwtDecoder decoder() {

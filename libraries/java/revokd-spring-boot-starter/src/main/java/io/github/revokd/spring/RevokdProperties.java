@@ -18,7 +18,6 @@ public record RevokdProperties(
         @DurationUnit(ChronoUnit.SECONDS) Duration maxLag,
         @DurationUnit(ChronoUnit.SECONDS) Duration outageGrace,
         @DurationUnit(ChronoUnit.SECONDS) Duration timeout,
-        @DurationUnit(ChronoUnit.SECONDS) Duration settle,
         @DurationUnit(ChronoUnit.SECONDS) @DefaultValue("0") Duration remember) {
 
     /** Returns a builder with these properties, for a bean of your own that adds a client certificate. */
@@ -33,7 +32,6 @@ public record RevokdProperties(
         Optional.ofNullable(maxLag).ifPresent(builder::maxLag);
         Optional.ofNullable(outageGrace).ifPresent(builder::outageGrace);
         Optional.ofNullable(timeout).ifPresent(builder::timeout);
-        Optional.ofNullable(settle).ifPresent(builder::settle);
         return builder;
     }
 

@@ -1,6 +1,7 @@
 package io.github.revokd.spring;
 
 import java.util.List;
+import java.util.Locale;
 import java.util.stream.Stream;
 import org.springframework.boot.context.properties.bind.DataObjectPropertyName;
 import org.springframework.boot.context.properties.source.ConfigurationPropertyName;
@@ -17,7 +18,7 @@ import org.springframework.core.env.SystemEnvironmentPropertySource;
 final class UnknownProperties {
     private static final ConfigurationPropertyName PREFIX = ConfigurationPropertyName.of("revokd");
     private static final ConfigurationPropertyName BOTH_TOKENS = ConfigurationPropertyName.of(BothTokens.PROPERTY);
-    private static final ConfigurationPropertyName GRACE = PREFIX.append("grace");
+    private static final List<String> REMOVED = List.of("grace", "settle");
     private static final List<ConfigurationPropertyName> KNOWN = Stream.concat(
             Stream.of(RevokdProperties.class.getRecordComponents())
                     .map(component -> PREFIX.append(DataObjectPropertyName.toDashedForm(component.getName()))),
@@ -29,9 +30,11 @@ final class UnknownProperties {
         for (ConfigurationPropertySource source : ConfigurationPropertySources.get(environment)) {
             if (source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource) {
                 // The command, a sidecar and Kubernetes have variables with the same prefix. None of them reads
-                // REVOKD_GRACE, so it can only be meant as the outage grace.
-                if (source.getConfigurationProperty(GRACE) != null) {
-                    throw unknown(GRACE + " (REVOKD_GRACE)");
+                // these, so they can only be meant for the library.
+                for (String name : REMOVED) {
+                    if (source.getConfigurationProperty(PREFIX.append(name)) != null) {
+                        throw unknown(PREFIX.append(name) + " (REVOKD_" + name.toUpperCase(Locale.ROOT) + ")");
+                    }
                 }
             } else if (source instanceof IterableConfigurationPropertySource names) {
                 for (ConfigurationPropertyName name : names) {

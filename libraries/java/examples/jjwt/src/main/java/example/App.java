@@ -124,8 +124,8 @@ public class App {
     }
 
     @PostMapping("/logout-here")
-    ResponseEntity<Void> logout(Authentication user) {
-        return ResponseEntity.ok().header(Revokd.AFTER, revokd.verified(token(user)).logout().after()).build();
+    void logout(Authentication user) {
+        revokd.verified(token(user)).logout();
     }
 
     @PostMapping("/logout-everywhere")

@@ -3,7 +3,6 @@ package example;
 import example.Users.Form;
 import example.Users.Tokens;
 import io.github.revokd.Next;
-import io.github.revokd.Receipt;
 import io.github.revokd.Revokd;
 import java.util.Map;
 import java.util.UUID;
@@ -82,9 +81,8 @@ public class App {
     }
 
     @PostMapping("/logout-here")
-    ResponseEntity<Void> logout(@AuthenticationPrincipal Jwt jwt) {
-        Receipt receipt = revokd.verified(jwt.getTokenValue()).logout();
-        return ResponseEntity.ok().header(Revokd.AFTER, receipt.after()).build();
+    void logout(@AuthenticationPrincipal Jwt jwt) {
+        revokd.verified(jwt.getTokenValue()).logout();
     }
 
     @PostMapping("/logout-everywhere")

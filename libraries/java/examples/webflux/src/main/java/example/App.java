@@ -84,10 +84,9 @@ public class App {
     }
 
     @PostMapping("/logout-here")
-    Mono<ResponseEntity<Void>> logout(@AuthenticationPrincipal Jwt jwt) {
+    Mono<Void> logout(@AuthenticationPrincipal Jwt jwt) {
         String token = jwt.getTokenValue();
-        return write(Write.logout(token, null).verified(token))
-                .map(receipt -> ResponseEntity.ok().header(Revokd.AFTER, receipt.after()).build());
+        return write(Write.logout(token, null).verified(token)).then();
     }
 
     @PostMapping("/logout-everywhere")

@@ -128,7 +128,9 @@ final class Checks {
         synchronized (this) {
             earlier = flights.get(key) == boarding ? null : flights.get(key);
         }
-        if (earlier == null || !state.isCurrent(state.memory, clock.now())) {
+        Settings settings = state.settings;
+        boolean cacheCounts = settings.leased() ? state.isCurrent(state.memory, clock.now()) : settings.maxLag() > 0;
+        if (earlier == null || !cacheCounts) {
             return board(key, pilot);
         }
         // That call was sent before this check began. So its answer counts only by way of the memory.

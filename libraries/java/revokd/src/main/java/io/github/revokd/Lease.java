@@ -26,7 +26,7 @@ final class Lease {
     /** Returns the id for a poll, or null after {@link #close}. */
     synchronized String ask(Nodes.Node node, long now) {
         if (now - asked > DORMANT) { // Processes that are restored from one snapshot must not confirm for each other.
-            retire();
+            release();
         }
         asked = now;
         if (id == null && !closed) {

@@ -6,8 +6,10 @@ import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
@@ -15,11 +17,16 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** A node on loopback that calls every token active, and every refresh token reused. It holds its own writes. */
+/** A node on loopback that gives every token one verdict, and calls every refresh token reused. It holds its writes. */
 final class FakeNode implements AutoCloseable {
     final List<String> writes = new CopyOnWriteArrayList<>(); // the method, a blank and the body
     final Set<Object> held = ConcurrentHashMap.newKeySet();
     final AtomicInteger judged = new AtomicInteger();
+    final List<String> polls = new CopyOnWriteArrayList<>(); // the ids of their leases
+    final List<String> released = new CopyOnWriteArrayList<>();
+    final Map<String, Object> says = new ConcurrentHashMap<>(); // members that replace those of an answer
+    volatile String verdict = "active";
+    volatile CompletableFuture<Void> pollGate = CompletableFuture.completedFuture(null);
     volatile int fresh = 30_000;
     volatile boolean lagging;
     volatile boolean available = true; // for all calls but those of /v1/sync
@@ -50,10 +57,24 @@ final class FakeNode implements AutoCloseable {
         Map<?, ?> request = Json.object(new String(call.getRequestBody().readAllBytes(), UTF_8));
         onSync.run();
         List<?> answers = Json.list(request.get("tokens")).stream()
-                .map(token -> Map.of("verdict", "active", "keep_ms", 300_000, "slots", List.of(1))).toList();
+                .map(token -> Map.of("verdict", verdict, "keep_ms", 300_000, "slots", List.of(1))).toList();
         judged.addAndGet(answers.size());
-        send(call, 200, Map.of("run", address(), "position", 0, "changed", List.of(), "fresh_ms", fresh,
-                "lagging", lagging, "holds", held.containsAll(Json.list(request.get("after"))), "answers", answers));
+        Optional.ofNullable(call.getRequestHeaders().getFirst("Revokd-Release")).ifPresent(released::add);
+        String lease = call.getRequestHeaders().getFirst("Revokd-Lease");
+        if (lease != null) {
+            polls.add(lease);
+            pollGate.join();
+            Clock.sleep(10); // A real node holds a poll too, or its follower would spin.
+        }
+
+        Map<String, Object> answer = new HashMap<>(Map.of("run", address(), "position", 0, "changed", List.of(),
+                "fresh_ms", fresh, "lagging", lagging, "holds", held.containsAll(Json.list(request.get("after"))),
+                "answers", answers));
+        answer.putAll(says);
+        if (lease != null && answer.get("run").equals(request.get("run")) && !says.containsKey("no_quorum")) {
+            answer.putIfAbsent("lease_ms", 2500);
+        }
+        send(call, 200, answer);
     }
 
     private void write(HttpExchange call) throws IOException {

@@ -271,7 +271,7 @@ class FaultsTest {
                 Url.parse(url(nodes), null), null, 2500, false, 0, 1 << 20, 120_000, 0, false, false, clock, null);
     }
 
-    private static String url(FakeNode... nodes) {
+    static String url(FakeNode... nodes) {
         return Stream.of(nodes).map(FakeNode::address).collect(Collectors.joining(",", "http://", ""));
     }
 
@@ -285,7 +285,7 @@ class FaultsTest {
     }
 
     /** The timeout of the test ends a wait that is in vain. */
-    private static void until(BooleanSupplier condition) {
+    static void until(BooleanSupplier condition) {
         while (!condition.getAsBoolean()) {
             assertFalse(Thread.currentThread().isInterrupted());
             Clock.sleep(5);

@@ -104,7 +104,7 @@ class FilterTest {
     @Test
     void aRevokedVerdictWinsAndWatchersAsk() {
         assertTrue(clears(BOB));
-        assertNull(state.recall(BOB, now));
+        assertNull(state.recall(BOB, now, Memory.Use.VERDICTS));
 
         ask(BOB, Map.of("verdict", "revoked", "keep_ms", 1000, "slots", List.of()));
         assertEquals(Verdict.REVOKED, state.recall(BOB, now, Memory.Use.CHECK));
@@ -226,7 +226,7 @@ class FilterTest {
     @Test
     void aNodeThatMayLackAnOwnWriteGivesNoStencil() {
         now += 250;
-        Filter.Request request = state.memory.filter.request(new State.Question(List.of(token("odd")), "x", 0), now);
+        Filter.Request request = state.memory.filter.request(new State.Question(List.of(token("odd")), "x"), now);
         assertEquals(-1, request.example());
 
         answer.put("holds", false);

@@ -108,17 +108,17 @@ class ExamplesTest {
         Login here = browser.login("ann", "tulip");
         Login there = browser.login("ann", "tulip");
         assertEquals(List.of(200, 200), List.of(browser.me(here.access()), browser.me(there.access())));
-        String after = browser.call("POST /logout-here", here.access()).headers().firstValue(Revokd.AFTER).get();
+        assertEquals(200, browser.call("POST /logout-here", here.access()).statusCode());
         HttpResponse<String> refused = browser.call("GET /me", here.access());
         assertEquals(401, refused.statusCode());
         assertTrue(refused.headers().firstValue("WWW-Authenticate").get().contains("invalid_token"));
         assertEquals(401, browser.renew(here).statusCode());
-        assertEquals(200, browser.me(there.access(), after));
         assertEquals(503, browser.me(there.access(), "x".repeat(3000)), "the header reaches the library");
         try (Revokd other = node.client().build()) {
+            assertEquals(200, browser.me(there.access(), other.revokeUser("nobody").after()));
             other.write(Write.tokens(there.access()).verified(there.access()));
+            assertEquals(401, browser.me(there.access()), "after the logout of another process");
         }
-        until("the logout of another process", () -> browser.me(there.access()) == 401);
         return here;
     }
 

@@ -1,0 +1,326 @@
+package io.github.revokd;
+
+import static io.github.revokd.FaultsTest.until;
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.File;
+import java.io.IOException;
+import java.net.URI;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** The rules of leases. A verdict that changes without a slot shows whether a check has asked. */
+@Timeout(value = 100, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+class LeaseTest {
+    private static final String TOKEN = "a.b.c";
+
+    private final AtomicLong time = new AtomicLong();
+    private final List<Revokd> clients = new ArrayList<>();
+    private final CompletableFuture<Void> gate = new CompletableFuture<>();
+    private FakeNode first;
+    private FakeNode second;
+
+    /** An application that takes a lease, and ends without close. */
+    static final class Exits {
+        public static void main(String[] args) {
+            Revokd revokd = Revokd.builder().url(args[0]).timeout(Duration.ofSeconds(60)).build();
+            while (revokd.status().hits() == 0) {
+                revokd.allow(TOKEN);
+            }
+        }
+    }
+
+    @BeforeEach
+    void start() throws IOException {
+        first = new FakeNode();
+        second = new FakeNode();
+    }
+
+    @AfterEach
+    void stop() {
+        gate.complete(null);
+        clients.forEach(Revokd::close);
+        first.close();
+        second.close();
+    }
+
+    @Test
+    void withoutAFollowerEveryCheckAsksUnlessMaxLagIsStated() {
+        Revokd asking = build(settings(first).follow(false));
+        Revokd lagging = build(settings(first).follow(false).maxLag(Duration.ofMillis(2500)));
+        List.of(asking, lagging).forEach(revokd -> revokd.allow(TOKEN));
+        first.verdict = "revoked";
+        assertEquals(List.of(Verdict.REVOKED, Verdict.ACTIVE), List.of(asking.check(TOKEN), lagging.check(TOKEN)));
+        assertEquals(List.of(), first.polls);
+    }
+
+    @Test
+    void aCheckWithoutALeaseJoinsNoEarlierCall() {
+        Revokd revokd = build(settings(first).follow(false));
+        CompletableFuture<Void> asked = new CompletableFuture<>();
+        first.onSync = () -> {
+            if (asked.complete(null)) {
+                gate.join();
+            }
+        };
+        revokd.checkAsync(TOKEN, null);
+        asked.join();
+        assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+    }
+
+    @Test
+    void aLeaseCountsFromTheSendingOfItsPoll() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.onSync = () -> time.set(1000);
+        poll(revokd);
+        first.onSync = () -> { };
+        first.says.put("lease_ms", 0);
+        poll(revokd);
+
+        first.verdict = "revoked";
+        time.set(2499);
+        assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+        time.set(2500);
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @Test
+    void aRecalledLeaseIsReleasedAndTheNextHasANewId() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        poll(revokd);
+        first.says.put("recall", true);
+        poll(revokd);
+        first.verdict = "revoked";
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+        awaitRelease(first);
+
+        poll(revokd);
+        assertNotEquals(first.polls.get(0), first.polls.get(2));
+        assertTrue(first.polls.get(2).matches("[0-9a-f]{16}"));
+    }
+
+    @Test
+    void aGrantThatFollowsItsReleaseIsReleasedAgain() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.pollGate = gate;
+        CompletableFuture<Void> late = CompletableFuture.runAsync(() -> poll(revokd));
+        until(() -> !first.polls.isEmpty());
+        revokd.own.state.lease.release();
+        gate.complete(null);
+        late.join();
+
+        first.verdict = "revoked";
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+        until(() -> first.released.size() == 2);
+    }
+
+    @Test
+    void aProcessThatWasDormantTakesANewId() {
+        Revokd revokd = build(settings(first).follow(false));
+        poll(revokd);
+        time.set(10_001);
+        poll(revokd);
+        assertNotEquals(first.polls.get(0), first.polls.get(1));
+    }
+
+    @Test
+    void closeReleasesOnlyItsOwnLeaseAndLaterChecksAsk() {
+        Revokd closed = leased(first);
+        Revokd open = leased(first);
+        closed.close();
+        assertEquals(Set.of(first.polls.get(0)), Set.copyOf(first.released));
+        first.verdict = "revoked";
+        assertEquals(List.of(Verdict.REVOKED, Verdict.ACTIVE), List.of(closed.check(TOKEN), open.check(TOKEN)));
+    }
+
+    @Test
+    void aJvmThatEndsReleasesItsLease() throws IOException, InterruptedException {
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+        String path = origin(Revokd.class) + File.pathSeparator + origin(Exits.class);
+        Process process = new ProcessBuilder(java, "-cp", path, Exits.class.getName(), FaultsTest.url(first)).start();
+        try {
+            assertTrue(process.waitFor(60, TimeUnit.SECONDS));
+            assertEquals(0, process.exitValue(), new String(process.getErrorStream().readAllBytes(), UTF_8));
+        } finally {
+            process.destroyForcibly();
+        }
+        assertEquals(Set.of(first.polls.get(0)), Set.copyOf(first.released));
+    }
+
+    @Test
+    void anIdleFollowerReleasesItsLease() {
+        Revokd revokd = leased(first);
+        time.set(60_000);
+        until(() -> !revokd.status().following() && first.released.containsAll(first.polls));
+    }
+
+    @Test
+    void aCallbackThatWritesDoesNotHoldUpTheFollower() {
+        Revokd revokd = leased(first);
+        first.writeGate = gate;
+        first.verdict = "revoked";
+        revokd.onRevoked("a.watched.c", () -> revokd.revokeUser("ann"));
+        until(() -> first.writes.size() == 1);
+        int polls = first.polls.size();
+        until(() -> first.polls.size() > polls + 1);
+    }
+
+    @Test
+    void aWriteAtAnotherNodeMovesTheLease() {
+        Revokd revokd = leased(first, second);
+        first.confirms = false;
+        revokd.revokeUser("ann");
+        awaitRelease(first);
+        awaitLease(revokd, second);
+    }
+
+    @Test
+    void anOverduePollMovesTheLease() {
+        Revokd revokd = leased(first, second);
+        first.pollGate = gate;
+        awaitRelease(first);
+        awaitLease(revokd, second);
+    }
+
+    @Test
+    void aPollWithoutQuorumMovesTheLease() {
+        Revokd revokd = leased(first, second);
+        first.says.put("no_quorum", true);
+        awaitRelease(first);
+        awaitLease(revokd, second);
+    }
+
+    @Test
+    void aNodeThatIsGoneHasItsLeaseReleasedAtAnother() {
+        leased(first, second);
+        first.close();
+        until(() -> second.released.contains(first.polls.get(0)));
+    }
+
+    @Test
+    void anotherRunAtTheGrantersAddressGetsAFewPollsBeforeTheRelease() {
+        leased(first);
+        first.pollGate = gate;
+        int before = first.polls.size();
+        until(() -> first.polls.size() > before);
+        first.says.put("run", "other");
+        gate.complete(null);
+        awaitRelease(first);
+        assertTrue(first.polls.lastIndexOf(first.polls.get(0)) >= before + 3, first.polls.toString());
+    }
+
+    @Test
+    void aCheckWithoutQuorumAsksTheOtherAddresses() {
+        Revokd revokd = build(settings(first, second).follow(false));
+        first.says.put("no_quorum", true);
+        second.verdict = "revoked";
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @Test
+    void withoutAnyQuorumChecksAskOneNodeUntilAProbeFindsOne() {
+        Revokd revokd = build(settings(first, second).follow(false));
+        List.of(first, second).forEach(node -> node.says.put("no_quorum", true));
+        revokd.allow(TOKEN);
+        revokd.allow(TOKEN);
+        assertEquals(List.of(2, 1), List.of(first.judged.get(), second.judged.get()));
+
+        second.says.clear();
+        second.verdict = "revoked";
+        time.set(500);
+        until(() -> revokd.check(TOKEN) == Verdict.REVOKED);
+    }
+
+    @Test
+    void aCheckAfterAPauseDoesNotRelyOnAnEarlierSearch() {
+        Revokd revokd = build(settings(first, second).follow(false));
+        List.of(first, second).forEach(node -> node.says.put("no_quorum", true));
+        revokd.allow(TOKEN);
+        second.says.clear();
+        second.verdict = "revoked";
+        time.set(2500);
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @Test
+    void theCacheOutlivesNodesThatFailOneByOne() {
+        Revokd revokd = build(settings(first, second).follow(false));
+        revokd.allow(TOKEN);
+        first.close();
+        revokd.allow(TOKEN);
+        second.close();
+        time.set(29_000);
+        assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+    }
+
+    @Test
+    void aRecentVerdictServesBesideANodeThatIsNotReady() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.says.putAll(Map.of("run", "restarted", "fresh_ms", 0));
+        assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+        time.set(2501);
+        assertEquals("stale", revokd.check(TOKEN).cause());
+    }
+
+    @Test
+    void aNodeHasTheTimeToWaitOutALeaseIfTheWriteHasIt() {
+        Deadline usual = Deadline.in(10_000);
+        assertEquals(3500, Attempts.outlastLease(usual.share(0.3), usual).left());
+        assertEquals(5000, Attempts.outlastLease(usual.share(0.5), usual).left());
+        Deadline brief = Deadline.in(1000);
+        assertEquals(300, Attempts.outlastLease(brief.share(0.3), brief).left());
+    }
+
+    private Revokd.Builder settings(FakeNode... nodes) {
+        return Revokd.builder().url(FaultsTest.url(nodes)).timeout(Duration.ofSeconds(300));
+    }
+
+    private Revokd build(Revokd.Builder settings) {
+        Revokd revokd = settings.build(new Clock(time::get, time::get));
+        clients.add(revokd);
+        return revokd;
+    }
+
+    /** Returns a client whose follower holds a lease of the first of these nodes, with a cached token. */
+    private Revokd leased(FakeNode... nodes) {
+        Revokd revokd = build(settings(nodes));
+        revokd.allow(TOKEN);
+        awaitLease(revokd, nodes[0]);
+        return revokd;
+    }
+
+    private static Path origin(Class<?> type) {
+        return Path.of(URI.create(type.getProtectionDomain().getCodeSource().getLocation().toString()));
+    }
+
+    /** Does the follower's work once. */
+    private static void poll(Revokd revokd) {
+        revokd.own.state.sync(new State.Question(List.of(), "", 1000, true));
+    }
+
+    private static void awaitLease(Revokd revokd, FakeNode node) {
+        until(() -> String.valueOf(revokd.own.state.lease.granter()).equals(node.address()));
+    }
+
+    private static void awaitRelease(FakeNode node) {
+        until(() -> node.released.contains(node.polls.get(0)));
+    }
+}

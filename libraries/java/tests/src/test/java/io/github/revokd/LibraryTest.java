@@ -167,7 +167,7 @@ class LibraryTest {
                 default -> Write.match(Map.of(claim, claim.length()));
             });
         }
-        until("the new row", () -> rows.get("key", null, load::apply).get().equals("read"));
+        assertEquals(Optional.of("read"), rows.get("key", null, load::apply));
         table.clear();
         revokd.write(Write.match(claims));
         assertEquals(Optional.empty(), rows.getAsync("key", null, key -> completedFuture(load.apply(key))).join());

@@ -19,7 +19,13 @@ BUGS = {
         "_stencils",
         {"self._changed[0] > stencil.position or ": ""},
     ),
-    "max_lag": ("_memory", {"if now - heard > max_lag:": "if False:"}),
+    "lease": ("_memory", {"if now >= self.lease.until:": "if False:"}),
+    "join": (
+        "_checks",
+        {" and process.recalls():": ":", "process.recall(key)": "process.recall_unanswered(key)"},
+    ),
+    "no_quorum": ("_protocol", {'body.get("no_quorum") is True': "False"}),
+    "max_lag": ("_memory", {"if now - self.heard > max_lag:": "if False:"}),
     "fresh": ("_memory", {"if then >= fresh:": "if False:"}),
     "end": ("_memory", {"if then < end and": "if"}, "_stencils", {" or now >= stencil.until": ""}),
     "only_grow": ("_memory", {"max(changed[slot], position)": "position"}),
@@ -50,7 +56,7 @@ BUGS = {
     "filter_revoked": ("_filter", {"if key not in self.entries:": "if False:"}),
     "filter_example": ("_stencil", {" or list(reading.tags[: len(tags)]) != tags": ""}),
 }
-SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "outage_grace", "settle_ms": "settle"}
+SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "outage_grace"}
 
 
 def load(bug):
@@ -182,7 +188,9 @@ class Service:
                 if self.loop:
                     self.loop = asyncio.new_event_loop()
                     threading.Thread(target=self.loop.run_forever, daemon=True).start()
-                os.write(writer, json.dumps(self.check(command)).encode())
+                answer = self.check(command)
+                self.close(command)
+                os.write(writer, json.dumps(answer).encode())
             finally:
                 os._exit(0)
         os.close(writer)
@@ -199,7 +207,7 @@ class Service:
 
     def close(self, _):
         if self.client:
-            self.client.close()
+            self.call("close")
 
 
 if __name__ == "__main__":

@@ -59,7 +59,7 @@ def logout(request):
         if error.kind != "unknown_issuer":
             raise
         receipt = None  # forged, or signed with a former secret
-    return Response({}, headers={"Revokd-After": receipt.after}) if receipt else Response({}, status=401)
+    return Response({}, status=200 if receipt else 401)
 
 
 @api_view(["POST"])

@@ -4,7 +4,7 @@ import uuid
 from typing import Annotated
 
 import jwt
-from fastapi import APIRouter, Body, Depends, FastAPI, HTTPException, Response
+from fastapi import APIRouter, Body, Depends, FastAPI, HTTPException
 from users import PASSWORDS, SECRET, sign
 
 from revokd import Revokd, RevokdError, verified
@@ -57,13 +57,12 @@ async def me(claims: Claims):
 
 
 @app.post("/logout")
-async def logout(token: Annotated[str, Depends(bearer_token)], response: Response):
+async def logout(token: Annotated[str, Depends(bearer_token)]):
     try:  # An expired token still ends its session.
         jwt.decode(token, SECRET, ["HS256"], audience=["access", "refresh"], options={"verify_exp": False})
     except jwt.InvalidTokenError:
         raise HTTPException(401) from None
-    receipt = await revokd.aio.logout(verified(token))
-    response.headers["Revokd-After"] = receipt.after
+    await revokd.aio.logout(verified(token))
     return {}
 
 

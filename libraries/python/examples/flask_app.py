@@ -35,8 +35,8 @@ def me():
 @app.post("/logout")
 @jwt_required(verify_type=False)  # send the refresh token, because the access token may have expired
 def logout():
-    receipt = jwt.logout()
-    return {}, {"Revokd-After": receipt.after}
+    jwt.logout()
+    return {}
 
 
 @app.post("/logout-everywhere")

@@ -77,13 +77,13 @@ async def _ask_after(process: Process, driver: Driver, key: Key, after: str, dea
 
 
 async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> Verdict:
-    if (verdict := process.recall_in_silence(key)) is not None:
+    if (verdict := process.recall_in_outage(key)) is not None:
         process.hits += 1
         return verdict
 
     # A call that is under way was sent before this check began. So its answer counts only by way of the memory.
     flight = driver.flights.get(key)
-    if flight and flight is not driver.boarding and process.settings.max_lag:
+    if flight and flight is not driver.boarding and process.recalls():
         await _wait(process, driver, flight, deadline - driver.clock.now())
         if (verdict := process.recall(key)) is not None:
             return verdict

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 File = str | os.PathLike[str]
 
+LAG = 2.5  # seconds
+
 _REREAD = 5.0  # seconds until a new token in the URL's file counts
 _SEARCH = 2.0  # seconds between searches for a node that is not lagging
 _TIMEOUT = 1.0  # seconds for one attempt of a check, by default
@@ -27,17 +29,16 @@ class Settings:
     ca_file: File | None
     cert_file: File | None
     key_file: File | None
-    max_lag: float
+    max_lag: float | None
     outage_grace: float
     memory: int
     given_timeout: float | None
-    settle: float
     follow: bool
     filter: bool = False
 
     def __post_init__(self) -> None:
-        for name, most in (("max_lag", 300), ("outage_grace", 86400), ("timeout", 300), ("settle", 60)):
-            if not 0 <= getattr(self, name) <= most:
+        for name, most in (("max_lag", 300), ("outage_grace", 86400), ("timeout", 300)):
+            if not 0 <= (getattr(self, name) or 0) <= most:
                 raise ValueError(f"{name}: out of range: 0 to {most} seconds")
         if self.timeout == 0:
             raise ValueError("timeout: out of range: a node needs some time to answer")
@@ -56,8 +57,13 @@ class Settings:
         return _TIMEOUT if self.given_timeout is None else self.given_timeout
 
     @property
+    def lag(self) -> float:
+        """For how long the latest news from the nodes is taken for their state."""
+        return LAG if self.max_lag is None else self.max_lag
+
+    @property
     def follows(self) -> bool:
-        return self.follow and self.max_lag > 0
+        return self.follow and self.max_lag != 0
 
     @property
     def outage_window(self) -> float:

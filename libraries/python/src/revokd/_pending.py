@@ -1,4 +1,4 @@
-"""The writes of this process that no node has been seen to hold yet."""
+"""The writes of this process that no node has been seen to hold yet. No lease covers max_lag or an outage."""
 
 import itertools
 import threading

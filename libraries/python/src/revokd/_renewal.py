@@ -64,7 +64,6 @@ async def rotate(process: Process, driver: Driver, subject: Subject, key_id: str
         again = {**body, "scope": "SCOPE_SESSION"}
         process.wrote(node, after_of(response), repeater(process, "Revoke", again) if "token" in body else None)
         await process.confirm(driver)
-        await driver.sleep(process.settings.settle)
         raise Reused("the refresh token was used before, so its session has ended")
     if verdict is not ACTIVE:
         raise tell(process, verdict).error()
@@ -116,7 +115,7 @@ async def _ask_each(
         if errors and (time.monotonic() > latest or driver.clock.now() >= retries.end):
             break
         left, last = retries.deadline - driver.clock.now(), node == tour[-1]
-        timeout, first = retries.timeouts(left if last else left / 3, last)
+        timeout, first = retries.timeouts(left if last else left / 3, left if rotates else 0, last)
         try:
             response = await call(driver, node, method, body, timeout, first)
             verdict = _verdict(response, "outcome" if rotates else "verdict")

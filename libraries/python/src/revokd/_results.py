@@ -125,7 +125,7 @@ class Receipt:
     outcome: str
     """One of "revoked", "covered", "already_expired" and "unblocked"."""
     after: str
-    """The text for the header Revokd-After. A check that is given the text includes the write, in any process."""
+    """The text for the header Revokd-After. A check with it includes the write, also with max_lag or in an outage."""
     usable_after: datetime | None
     """For a revoked user: the time from which new tokens count."""
     notes: tuple[Note, ...]

@@ -64,8 +64,10 @@ def test_life_of_a_login(framework, tmp_path):
 
             laptop, tablet, bob = Login(app), Login(app), Login(app, "bob", "daisy")
             assert (laptop.me(), tablet.me(), bob.me()) == (200, 200, 200)
-            after = phone.post("/logout").headers["Revokd-After"]
+            assert phone.post("/logout").status == 200
             assert (phone.me(), phone.renew(), laptop.me()) == (401, 401, 200)
+            with Revokd(node.url, timeout=60) as admin:
+                after = admin.revoke(sign()).after
             before = syncs(node)
             assert [laptop.me(**{"Revokd-After": after}) for _ in range(3)] == [200] * 3
             assert syncs(node) - before == 3

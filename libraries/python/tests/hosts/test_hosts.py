@@ -83,7 +83,6 @@ def test_every_worker_hears_of_a_revocation(host, node, tmp_path):
             assert [answer["verdict"] for answer in pool.map(ask, tokens)] == ["active", "revoked"] * 100
 
         admin.revoke(token)
-        time.sleep(2.5)  # max_lag, which is the promise
         assert [without(pid, ask)["verdict"] for pid in (first, second)] == ["revoked"] * 2
 
         app.process.terminate()

@@ -2,4 +2,4 @@ import os
 
 SECRET = os.environ["JWT_SECRET"]
 COOKIES = os.environ["LOGIN"] == "cookies"
-SETTINGS = {"max_lag": 0, "settle": 0, "timeout": 60}  # No verdict depends on timing.
+SETTINGS = {"max_lag": 0, "timeout": 60}  # No verdict depends on timing.

@@ -19,7 +19,7 @@ from revokd._results import ACTIVE, Verdict
 
 @pytest.fixture
 def client(fake, clock):
-    with Revokd(fake.url, follow=False, timeout=PATIENCE) as made:
+    with Revokd(fake.url, follow=False, max_lag=2.5, timeout=PATIENCE) as made:
         yield made
 
 

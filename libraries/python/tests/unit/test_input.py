@@ -57,7 +57,14 @@ def test_url_from_the_environment(encoding, tmp_path, monkeypatch):
         Revokd()
 
 
-@pytest.mark.parametrize("setting", [{"max_lag": 2500}, {"outage_grace": -1}, {"timeout": 0}, {"settle": float("nan")}])
+def test_settle_is_no_setting():
+    with pytest.raises(TypeError, match="settle"):
+        Revokd("http://127.0.0.1:1", settle=0)
+
+
+@pytest.mark.parametrize(
+    "setting", [{"max_lag": 2500}, {"outage_grace": -1}, {"timeout": 0}, {"max_lag": float("nan")}]
+)
 def test_a_setting_out_of_range_is_refused(setting):
     with pytest.raises(ValueError, match=f"{next(iter(setting))}: out of range"):
         Revokd("http://127.0.0.1:1", **setting)

@@ -41,7 +41,7 @@ def answer_once_close_waits(fake, driver, monkeypatch):
 
 
 def test_close_waits_for_the_logout_of_another_thread(fake, monkeypatch):
-    client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+    client = Revokd(fake.url, timeout=PATIENCE)
     process = client._follower().process
     answer_once_close_waits(fake, process.threads, monkeypatch)
     threading.Thread(target=client.logout, args=["a.b.c"], daemon=True).start()
@@ -52,7 +52,7 @@ def test_close_waits_for_the_logout_of_another_thread(fake, monkeypatch):
 
 def test_close_waits_for_the_logout_of_another_task(fake, monkeypatch):
     async def main():
-        client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+        client = Revokd(fake.url, timeout=PATIENCE)
         answer_once_close_waits(fake, client._follower().process.tasks(), monkeypatch)
         logout = asyncio.create_task(client.aio.logout("a.b.c"))
         await asyncio.sleep(0)
@@ -74,7 +74,7 @@ async def cancel_at_once(call):
 @pytest.mark.parametrize("method", ["Logout", "Revoke", "Block", "Unblock"])
 def test_only_an_unblock_ends_with_its_caller(fake, method):
     async def main():
-        client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+        client = Revokd(fake.url, timeout=PATIENCE)
         await cancel_at_once(client.aio.write(method, {}))
         await client.aio.close()
 
@@ -84,7 +84,7 @@ def test_only_an_unblock_ends_with_its_caller(fake, method):
 
 def test_a_failure_after_the_caller_has_left_is_logged(fake, caplog):
     async def main():
-        client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+        client = Revokd(fake.url, timeout=PATIENCE)
         await cancel_at_once(client.aio.logout("a.b.c"))
         await client.aio.close()
 
@@ -101,7 +101,7 @@ def test_a_logout_that_ends_with_its_loop_is_logged(fake, caplog):
 
 def test_an_unblock_waits_for_a_block_whose_caller_has_left(fake, monkeypatch):
     async def main():
-        client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+        client = Revokd(fake.url, timeout=PATIENCE)
         answer_once_close_waits(fake, client._follower().process.tasks(), monkeypatch)
         await cancel_at_once(client.aio.block(user=7, reason="user_suspended"))
         await asyncio.wait_for(client.aio.unblock(user=7), PATIENCE)

@@ -8,11 +8,11 @@ from typing import get_args
 import pytest
 from rig import PATIENCE
 
-from revokd import Reason, Refused, Revokd, _unchecked, _writes
+from revokd import Reason, Refused, Revokd, _driver, _running, _unchecked, _writes
 
 
 def client(*nodes, timeout=PATIENCE):
-    return Revokd("http://" + ",".join(f"127.0.0.1:{node.server_port}" for node in nodes), timeout=timeout, settle=0)
+    return Revokd("http://" + ",".join(f"127.0.0.1:{node.server_port}" for node in nodes), timeout=timeout)
 
 
 def test_the_reasons_are_those_of_the_api():
@@ -43,6 +43,24 @@ def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):
     sent = {"token": "a.b.c", "refreshToken": "d.e.f", "scope": "LOGOUT_SCOPE_EVERYWHERE"}
     assert ([body for _, body in fake.writes], second.writes) == ([sent], [])
     assert int(fake.writes[0][0]["Connect-Timeout-Ms"]) >= 1000 * PATIENCE
+
+
+@pytest.mark.parametrize(
+    ("method", "timeout", "seconds"),
+    [("logout", 1, 3.5), ("revoke", 1, 3.5), ("rotate", 1, 3.5), ("logout_everywhere", 1, 5), ("revoke", 0.1, 0.3)],
+)
+def test_a_node_may_wait_for_a_lease_if_the_write_has_the_time(fake, second, monkeypatch, method, timeout, seconds):
+    times = []
+
+    async def write(driver, node, request, timeout, first):
+        times.append(timeout)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(_driver.Driver, "write", write)
+    monkeypatch.setattr(_running.RunningClock, "now", lambda _: 0)
+    with pytest.raises(KeyboardInterrupt):
+        getattr(client(fake, second, timeout=timeout), method)("a.b.c")
+    assert times == [pytest.approx(seconds)]
 
 
 def test_a_void_revocation_returns_and_warns(fake, caplog):

@@ -16,7 +16,7 @@ STORED, REFUSED = (200, b"", {"outcome": "OUTCOME_COVERED"}), (403, b"", {"code"
 
 @pytest.fixture
 def revokd(fake):
-    with Revokd(fake.url, timeout=PATIENCE, settle=0) as client:
+    with Revokd(fake.url, timeout=PATIENCE) as client:
         yield client
 
 

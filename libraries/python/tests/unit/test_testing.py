@@ -125,7 +125,7 @@ def test_an_outage_has_no_cache_before_it_and_no_pause_after_it(call, double, ad
 
 def test_a_client_that_was_in_use_turns_to_it_and_back(fake, clock):
     token = sign()
-    with Revokd(fake.url, follow=False, timeout=PATIENCE) as client:
+    with Revokd(fake.url, follow=False, max_lag=2.5, timeout=PATIENCE) as client:
         client.allow(token)
         with FakeNode() as node:
             node.client.revoke(token)

@@ -35,7 +35,7 @@ STATEMENTS = {
 def revokd(fake, second):
     fake.syncs = True
     fake.write = (200, {"outcome": "ROTATION_ROTATED", "verdict": "VERDICT_ACTIVE", "next": NEXT})
-    with Revokd(f"{fake.url},127.0.0.1:{second.server_port}", timeout=PATIENCE, settle=0, follow=False) as client:
+    with Revokd(f"{fake.url},127.0.0.1:{second.server_port}", timeout=PATIENCE, follow=False) as client:
         client.allow(A)
         yield client
     assert second.writes == []

@@ -10,6 +10,7 @@ from typing import Any
 from unittest import mock
 
 from .._client import Revokd
+from .._driver import Driver
 from .._follower import Follower
 from .._protocol import Key
 from .._results import log
@@ -147,7 +148,7 @@ class _Follower(Follower):
         self._fake._tell_watchers()
         return stop
 
-    def close(self) -> None:
+    async def close(self, driver: Driver) -> None:
         for handle, (client, _, _) in list(self._fake._watchers.items()):
             if client is self._client:
                 self._fake._watchers.pop(handle, None)

@@ -50,7 +50,7 @@ class Transport(Threads):
 class FakeProcess(Process):
     def __init__(self, settings: Settings, call: Call, down: bool) -> None:
         files = {"ca_file": None, "cert_file": None, "key_file": None}
-        super().__init__(replace(settings, url=_URL, max_lag=0, settle=0, **files))  # type: ignore[arg-type]
+        super().__init__(replace(settings, url=_URL, max_lag=0, **files))  # type: ignore[arg-type]
         self.threads = Transport(self.nodes, call, down)
         self.outage.window = 0
 

@@ -70,7 +70,7 @@ def answer(verify, text):
     return "accepted"
 
 
-settings.REVOKD.update(rotation_grace=1, settle=0)
+settings.REVOKD.update(rotation_grace=1)
 call_command("migrate", verbosity=0)
 user = User.objects.create_user("ann")
 Revokd(timeout=60).revoke_session(id="ended")

@@ -49,7 +49,8 @@
 //  4. A datagram acknowledges nothing and answers no probe. It may be lost, repeated, reordered or forged, so a replica
 //     merges only signed, whole writes that continue its vector.
 //  5. A view of a peer dates from when this replica sent the probe that the peer answered. Only the local clock counts.
-//  6. Memory is bounded. All peers share one log of LogBytes. Each peer has cursors and vectors, but no queue of
+//  6. A replica that holds a lease has every record that a majority of the voters has released.
+//  7. Memory is bounded. All peers share one log of LogBytes. Each peer has cursors and vectors, but no queue of
 //     records.
 //
 // # Reading order
@@ -62,6 +63,7 @@
 //  5. pull.go, scan.go, scan_serve.go: catching up.
 //  6. antientropy.go, antientropy_clients.go: anti-entropy between nodes, and with clients.
 //  7. freshness.go, read.go: staleness and quorum reads.
+//  8. lease.go, grant.go, confirm.go, release.go: leases, by which a write that has returned is seen everywhere.
 //
 // The other files can wait:
 //

@@ -57,6 +57,9 @@ func (r *Replica) handleWritten(e Written) {
 	}
 	r.wakeClients()
 	r.requestFsyncs(o, o.applied, e.Wait)
+	if e.Release {
+		r.awaitRelease(o, o.applied)
+	}
 	r.scheduleGossip(o)
 }
 

@@ -25,6 +25,8 @@ type probe struct {
 	votersHash uint64   // hash of the voter configuration under which the peer answered
 	isVoter    bool     // whether the peer was one of these voters
 	staleness  []uint64 // the peer's staleness relative to each voter: see Replica.encodeStaleness
+	leaseID    uint64   // of the lease that the probe has asked for, or 0
+	lease      time.Duration
 }
 
 // maybeProbe requests the peer's version vector, unless the last request is more recent than the duration every, too
@@ -51,6 +53,7 @@ func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 	} else {
 		p.reads.requested = r.reads.begun
 	}
+	r.askForLease(p, &p.probes[len(p.probes)-1])
 	r.queueUintFrame(p, frameProbe, p.lastRequestID)
 }
 
@@ -70,7 +73,7 @@ func (r *Replica) receiveProbe(p *peer, f *reader) {
 
 	p.probesToAnswer = append(p.probesToAnswer, id)
 	r.wake(p)
-	r.maybeProbe(p, r.cfg.ProbeEvery/2) // piggyback our own probe on the answer: it saves a packet when idle
+	r.maybeProbe(p, r.probeInterval(p)/2) // piggyback our own probe on the answer: it saves a packet when idle
 }
 
 // fillProbeAnswers writes the answers to the peer's probes (version vector requests). An answer does not contain the
@@ -173,6 +176,9 @@ func (r *Replica) updateFreshness(p *peer) {
 
 	if !r.caughtUp {
 		r.caughtUp = true
+		if p.hasLeases && !r.cfg.NoLease {
+			p.probeSentAt = -time.Hour // it can ask for a lease now
+		}
 		if slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.Partial }) {
 			// Search the store for records of this node that follow a gap which catching up has not closed. They
 			// replicate only if they are rewritten (see needsReissue).
@@ -192,6 +198,7 @@ func (r *Replica) updateFreshness(p *peer) {
 		len(q.staleness) != len(r.voters.Names) {
 		return // the peer uses another voter configuration
 	}
+	r.takeLease(p, &q)
 	if q.isVoter && p.isVoter || r.without("non-voters") {
 		r.advanceFreshAsOf(p.name, q.sentAt)
 		if slices.Contains(r.voters.Names, p.name) {
@@ -279,8 +286,14 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 		}
 	}
 
+	if changed && len(r.voters.Names) > 0 && !r.cfg.Client && !r.without("release-after-change") {
+		r.quietUntil = r.steady() + LeaseWait
+	}
 	r.voters = v
 	r.isVoter = votes
+	if !r.cfg.Client {
+		r.changeLeaseVoters(changed)
+	}
 	r.out.Views = true
 	r.out.Acks = true
 	for _, p := range r.allPeers() {

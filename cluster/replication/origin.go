@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Origin is the persistent description of a writer that numbers its records consecutively. A node starts a new origin
@@ -70,6 +71,10 @@ type origin struct {
 	writerSession PeerID // session in which the origin's node last said that it is still writing it
 	claim         pendingClaim
 	awaited       awaitedSeqs
+
+	confirms  [tiers]confirmations
+	release   releases
+	awaitedAt time.Duration // when a confirmation was last wanted
 }
 
 func (o *origin) summary() originSummary { return originSummary{o.ID, o.Sealed, o.expires()} }

@@ -10,6 +10,7 @@ type peer struct {
 	client        bool
 	gotHello      bool        // the peer's hello frame has arrived
 	incarnation   Incarnation // identifies the peer's data directory
+	boot          uint64      // identifies the peer's process
 	helloSent     bool        // our hello frame has been sent
 	vectorSent    bool        // our first version vector has been sent
 	gotVector     bool        // the peer's first version vector has arrived
@@ -58,6 +59,15 @@ type peer struct {
 	voters         Voters // the peer's full voter list; only a client stores it
 
 	sentKeysVersion uint64 // Replica.keysVersion as last sent
+
+	hasLeases        bool    // the peer's version knows leases
+	holder           *holder // the lease that we have granted in this session, or nil
+	progress         map[*origin]*progress
+	quiet, sentQuiet bool     // the peer, and this node as last sent, releases nothing: see [Replica.Quiet]
+	holders          []uint64 // the boots of the nodes that hold the peer's lease
+	sentHolders      []uint64 // those that hold ours, as last sent
+	clients          int      // how many the peer has
+	returnProbe      uint64   // id of the probe that follows the return of our lease
 
 	hasMore bool // the last message from the peer was full, so more is likely to follow
 	// drainedAt is a time at which the peer had nothing more to send us. It is when we sent the latest probe that the
@@ -136,6 +146,9 @@ func (r *Replica) disconnect(id PeerID) {
 		r.endServedScan(p)
 	}
 	r.forgetClientRead(p)
+	if p.holder != nil && r.without("close-ends-lease") {
+		p.holder.returned = true
+	}
 	if p.scanPart != nil {
 		r.releaseScanPart(p.scanPart)
 	}

@@ -41,7 +41,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	if p.client && t < frameUnknown {
 		switch t {
 		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound,
-			frameBranch, frameWantRead:
+			frameBranch, frameWantRead, frameWantLease, frameReturn, frameConfirm:
 		default:
 			return fmt.Errorf("%w: frame %d from a client", ErrProtocol, t)
 		}
@@ -117,6 +117,22 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 		r.receivePublicKey(p, f)
 	case frameRepair:
 		return r.receiveRepair(p, f)
+	case frameWantLease:
+		r.receiveLeaseRequest(p, f)
+	case frameLease:
+		r.receiveLease(p, f)
+	case frameRecall:
+		if r.cfg.Client {
+			r.endLease()
+		}
+	case frameReturn:
+		r.receiveReturn(p, f)
+	case frameWantConfirm, frameConfirm, frameWantRelease, frameRelease:
+		r.receiveProgress(p, t, f)
+	case frameHolders:
+		r.receiveHolders(p, f)
+	case frameHeld:
+		r.heldAt = r.now.Mono
 	default: // frames of later versions are skipped
 		f.take(len(f.b))
 	}
@@ -148,7 +164,11 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 
 	p.gotHello = true
 	p.name = h.name
-	p.incarnation = h.incarnation
+	p.incarnation, p.boot = h.incarnation, h.boot
+	p.hasLeases = h.version >= leaseVersion && !r.without("leases")
+	if r.cfg.Client { // the former node can no longer get its confirmations
+		r.endLease()
+	}
 	if h.client && !p.client { // the transport has not said so
 		r.unlistPeer(p)
 		p.client = true

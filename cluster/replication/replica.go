@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -102,6 +103,16 @@ type Replica struct {
 	caughtUp        bool // this replica has caught up with some peer since it started
 	priorFreshness  priorFreshness
 
+	lease           lease
+	grants          grants
+	awaited         []*origin     // those of which a confirmation has recently been wanted
+	leaseDue        time.Duration // when leases next need a step
+	quietUntil      time.Duration // see [Replica.Quiet]
+	wasQuiet        bool          // in the last step
+	announceAt      time.Duration // the earliest time of the next frameHeld
+	heldAt          time.Duration // when a frameHeld last arrived
+	releasedVersion uint64        // changeCount in the last call of releaseForOldPeers
+
 	// The following fields are the state of anti-entropy (antientropy.go), and buffers that scans use too.
 	clientRounds  clientRounds
 	comparison    *comparison              // the comparison that this replica drives, or nil
@@ -142,6 +153,13 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		reissueSearching: !cfg.Client,
 		priorFreshness:   priorFreshness{never, never},
 		reads:            quorumReads{answered: make(map[string]uint64)},
+		lease:            newLease(&cfg),
+		grants:           grants{byID: [tiers]map[uint64]*holder{{}, {}}, misses: make(map[string]*misses)},
+		quietUntil:       cfg.QuietUntil,
+		heldAt:           never,
+	}
+	if r.without("release-at-start") {
+		r.quietUntil = 0
 	}
 
 	// Origins keep their indices, because the dots in the store refer to them.
@@ -234,6 +252,18 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 		}
 	case Await:
 		r.requestFsyncs(r.origins.get(e.Dot.Index()), e.Dot.Number(), e.For)
+		if e.Release {
+			r.awaitRelease(r.origins.get(e.Dot.Index()), e.Dot.Number())
+		}
+	case Polled:
+		if h := r.grants.byID[below][e.ID]; h != nil {
+			h.position = max(h.position, e.Position)
+		}
+	case Returned:
+		r.returnBelow(e.ID)
+	case Resign:
+		r.lease.resigned = true
+		r.endLease()
 	case SetMembers:
 		r.batching.members = e.Count
 	case BeginRead:
@@ -319,12 +349,17 @@ func (r *Replica) runDueTasks() {
 		if !p.gotHello {
 			continue
 		}
-		r.maybeProbe(p, r.cfg.ProbeEvery)
 		r.updateFreshness(p)
+		r.maybeProbe(p, r.probeInterval(p))
 		r.reportCaughtUp(p)
 	}
 
 	r.runQuorumReads()
+	r.leaseDue = math.MaxInt64
+	r.runLease()
+	r.runQuiet()
+	r.releaseForOldPeers()
+	r.runConfirmations()
 	r.runComparison()
 	r.checkQuorumWaits()
 	r.releaseDueVectors()
@@ -333,7 +368,7 @@ func (r *Replica) runDueTasks() {
 
 // Deadline returns the time of the next Tick if no other event comes first.
 func (r *Replica) Deadline() time.Duration {
-	next := r.now.Mono + r.cfg.ProbeEvery
+	next := min(r.now.Mono+r.cfg.ProbeEvery, r.leaseDue)
 
 	// Catching up, reissuing, recounting and anti-entropy advance only during a step, so they need frequent ticks.
 	if len(r.laggingOrigins) > 0 || r.scan != nil || r.reissueSearching {
@@ -374,7 +409,7 @@ func (r *Replica) Deadline() time.Duration {
 			next = min(next, at)
 		}
 		if p.gotHello && len(p.probes) < maxProbes { // the conditions under which a probe can be sent
-			next = min(next, p.probeSentAt+r.cfg.ProbeEvery)
+			next = min(next, p.probeSentAt+r.probeInterval(p))
 		}
 	}
 

@@ -18,7 +18,11 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	// Nothing else is sent until both sides have introduced themselves.
 	if !p.helloSent {
 		p.helloSent = true
-		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client})
+		version := uint64(protocolVersion)
+		if r.without("leases") {
+			version = minProtocolVersion
+		}
+		w.hello(hello{version, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client})
 	}
 	if !p.gotHello {
 		p.fillPending = len(w.b) > len(b)
@@ -38,6 +42,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	p.originFrames = p.originFrames[:0]
 	r.fillVoters(w, p)
 	r.fillBatchingMode(w, p)
+	r.fillProgress(w, p)
 
 	if !p.vectorSent || p.vectorDue || len(p.probesToAnswer) > 0 || r.owesReadReply(p) ||
 		r.owesVector(p) && now.Mono >= p.vectorSentAt+vectorInterval {
@@ -141,7 +146,11 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 		for _, o := range moved {
 			w.uint(uint64(o.Index))
 			w.uint(o.applied)
-			w.uint(o.durable)
+			if r.hidesUnreleased(p) {
+				w.uint(min(o.durable, o.release.done))
+			} else {
+				w.uint(o.durable)
+			}
 		}
 		w.endFrame()
 		moved = moved[:0]

@@ -20,6 +20,7 @@ type Stats struct {
 	Reissued       uint64
 	Impostors      uint64 // peers' claims of records or origins that the named writer never wrote
 	Unasked        uint64 // records dropped because a peer relayed them without a request
+	ExpiredLeases  uint64 // times that writes have waited until a lease ran out
 
 	AuditsEqual      uint64 // anti-entropy comparisons that found no difference
 	AuditDifferences uint64 // anti-entropy comparisons that found one
@@ -44,6 +45,7 @@ type PeerStats struct {
 	Records uint64
 	View    time.Duration // this replica holds all that the peer held at this monotonic time
 	Votes   bool
+	Clients int // how many the peer had when it last answered a request for a lease
 	// Guarded is the peer's expiry clock ([Now.Guarded]) in Unix milliseconds, as reported at GuardedAt; 0 if unknown.
 	Guarded   int64
 	GuardedAt time.Duration
@@ -89,6 +91,7 @@ func (r *Replica) describePeers(peers []*peer) []PeerStats {
 			Timed:       p.hasRTT,
 			View:        p.freshAsOf,
 			Votes:       p.isVoter,
+			Clients:     p.clients,
 			Guarded:     p.expiryClock,
 			GuardedAt:   p.expiryClockAt,
 			Audit:       r.lastEqualTime(p),

@@ -95,7 +95,12 @@ type Now struct {
 	Mono    time.Duration // the monotonic clock, which measures all intervals
 	Wall    int64         // Unix milliseconds; only for comparisons with the clocks of peers
 	Guarded int64         // Unix milliseconds with forward clock jumps filtered out; decides expiry
+	// Skipped is how much of Mono comes from forward jumps of the wall clock, by which a host may notice that its
+	// machine was paused. A lease must end early for its holder rather than for its granter, who leaves this time out.
+	Skipped time.Duration
 }
+
+func (n Now) steady() time.Duration { return n.Mono - n.Skipped }
 
 // Merged describes the effect of a call of [Store.Merge].
 type Merged struct {
@@ -185,6 +190,15 @@ type Config struct {
 	Boot        uint64 // random number that identifies this process; new at each start
 	KeyID       uint64 // identifies the secret hash key for record keys; peers must have the same id
 	Client      bool   // a client only reads: it accepts everything from its peers, and serves no records
+
+	// NoLease is for a client that accepts any staleness. It takes no lease, so no write waits for it.
+	NoLease bool
+	// QuietUntil is when the leases that an earlier run of this node has granted are over, as Now.Mono less
+	// Now.Skipped. See [Replica.Quiet].
+	QuietUntil time.Duration
+	// Feed returns the position of the changes that libraries poll. It must cover every record in the store. Only a
+	// host that calls [Replica.Grant] needs it.
+	Feed func() uint64
 
 	// Signer is the public key that verifies this node's datagrams. It is new at each start. If it is nil, the replica
 	// does not gossip.
@@ -276,6 +290,7 @@ type (
 		Records []Record // the host may reuse this slice after Step returns
 		Unnamed []Record
 		Wait    Wait // which nodes are asked to fsync the records at once, as by an [Await] event
+		Release bool // as in Await
 	}
 	// Journaled: every [JournalWrite] up to the one with this Token (its sequence number) has been fsynced.
 	Journaled struct{ Token uint64 }
@@ -367,10 +382,12 @@ type Outputs struct {
 	CaughtUp []CaughtUp
 	Changed  []Record // records that this step has changed in the store; set only on a client
 	Sync     bool     // the host must fsync all journal writes now
-	Acks     bool     // the result of [Replica.Confirmed] or [Replica.Durable] may have changed
+	Acks     bool     // the result of [Replica.Confirmed], [Replica.Durable] or [Replica.Released] may have changed
 	Fence    bool     // a copy of this node has used its origins, so the host must call NewOrigin
-	Views    bool     // the result of [Replica.FreshSince] or [Replica.View] may have changed
+	Views    bool     // the result of [Replica.FreshSince], [Replica.View] or [Replica.Lease] may have changed
 	Reads    bool     // more quorum reads are complete: see [Replica.Reads]
+	// Libraries is set if the host should ask [Replica.HoldPoll] again about the polls that it holds.
+	Libraries bool
 
 	Gossip  []*Datagram // datagrams to sign and broadcast, in this order; the host may retain or drop them
 	Relay   *Datagram   // a new datagram from another node that the host should forward, or nil

@@ -372,6 +372,7 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	c.Logger = a.cfg.Logger
 	c.Dir = filepath.Join(a.dir, journalDir)
 	c.RingFile = filepath.Join(a.dir, keyRingFile)
+	c.LeaseFile = filepath.Join(a.dir, leaseFile)
 	c.Key = key
 	c.Policy = a.cfg.Domain.policy(a.verifier)
 	c.Cluster = members
@@ -612,19 +613,20 @@ func (a *agent) run(ctx context.Context) error {
 	})
 
 	// Serve until ctx ends, a component fails, or the node leaves its cluster.
-	serving, stopServing := context.WithCancel(ctx)
+	serving, stopServing := context.WithCancel(background)
 	defer stopServing()
-	defer context.AfterFunc(background, stopServing)() // if the node fails, the API ends too
 	g.Go(func() error {
 		defer stop()
 		return a.serve(serving)
 	})
 	g.Go(func() error {
 		select {
+		case <-ctx.Done():
 		case <-a.leftCluster:
-			stopServing()
 		case <-background.Done():
 		}
+		a.node.Resign(background) // its holders need the API to return their leases
+		stopServing()
 		return nil
 	})
 

@@ -49,6 +49,11 @@ func (f *follower) ReadNow(ctx context.Context) error {
 	return node.ErrNotReady
 }
 
+func (f *follower) Current(ctx context.Context) bool {
+	r := f.replica.Load()
+	return r != nil && r.Current(ctx)
+}
+
 func (f *follower) Holds(ctx context.Context, after []string) bool {
 	r := f.replica.Load()
 	return r != nil && r.Holds(ctx, after)

@@ -178,9 +178,14 @@ func (f *follower) run(ctx context.Context, s *server.Server, banner string, ser
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, background := errgroup.WithContext(background)
-	serving, stopServing := context.WithCancel(ctx)
+	serving, stopServing := context.WithCancel(background)
 	defer stopServing()
-	defer context.AfterFunc(background, stopServing)()
+	defer context.AfterFunc(ctx, func() {
+		if r := f.replica.Load(); r != nil && r.HasLibraries() { // they need the API to return their leases
+			r.Resign()
+		}
+		stopServing()
+	})()
 
 	if cfg.MetricsAddr != "" {
 		metricsServer, err := edge.NewMetricsServer(s)
@@ -287,7 +292,7 @@ func (f *follower) follow(ctx context.Context) error {
 		return fmt.Errorf("--follow or REVOKD_URL: %w", err)
 	}
 	f.replica.Store(current)
-	defer func() { _ = f.replica.Load().Close() }() // Close only frees memory, and the process is exiting
+	defer func() { _ = f.replica.Load().Close() }() // the process is exiting
 
 	ticker := time.NewTicker(keyPollInterval)
 	defer ticker.Stop()
@@ -312,7 +317,7 @@ func (f *follower) follow(ctx context.Context) error {
 		keyChangedPolls = 0
 		if next := f.reopenReplica(ctx); next != nil {
 			f.replica.Store(next)
-			_ = current.Close() // Close only frees memory
+			_ = current.Close() // it can fail only to free memory
 			current = next
 		}
 	}

@@ -24,6 +24,7 @@ const (
 	identityFile     = "identity.json"
 	journalDir       = "journal"
 	keyRingFile      = "fingerprint.ring" // the fingerprint keys in use; written only after a key rotation
+	leaseFile        = "leases"           // see node.Config.LeaseFile
 	generatedKeyFile = "fingerprint.key"  // the key that a single node generates if it has no --key-file
 )
 

@@ -18,6 +18,7 @@
 //
 //	event.go     what goes in and out
 //	link.go      the states of the session
+//	renewal.go   the search for a node that renews the lease, which comes before any health check
 //	health.go    when a health check begins and ends
 //	choose.go    the order of the nodes, and the choice after a health check
 //	pace.go      how long the link waits, so that many replicas do not overload their nodes

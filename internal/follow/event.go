@@ -6,11 +6,13 @@ import "time"
 type Now struct {
 	Mono      time.Duration // the monotonic clock
 	Staleness time.Duration // of the replica, with respect to a quorum
+	Unproven  time.Duration // since the replica was last known to reach a quorum; 0 if it needs no lease
 	Addrs     []string      // of the nodes; at least one from [Start] on
 	Voters    []string      // the names in the voter list that the replica follows
 	Peer      Peer          // the node of the session
 
 	Loading      bool // the replica has no records to answer from
+	Behind       bool // it lacks records that its node has named
 	Covered      bool // it is loading, and its remote fallback answers the checks
 	Balanced     bool // the only address may be that of a load balancer
 	NodeStarting bool // the node is in this process, and still reads its journal
@@ -22,6 +24,7 @@ type Peer struct {
 	RTT      time.Duration
 	Timed    bool          // RTT has been measured
 	Lag      time.Duration // the staleness that its last answer has left the replica with
+	Clients  int           // how many the node has
 	Outdated bool          // the replica has rejected its voter list in favor of a newer one
 }
 
@@ -56,6 +59,7 @@ type (
 		Staleness time.Duration // of the node; [Never] if it has not answered or is not ready
 		RTT       time.Duration
 		Failure   Failure
+		Renewal   bool // that of the Probe
 	}
 	// Move asks for a session with this node at once.
 	Move struct{ Addr string }
@@ -85,11 +89,12 @@ type (
 	Resolve struct{}
 	// Probe asks a node for its staleness.
 	Probe struct {
-		Addr  string
-		Timed bool // the round trip counts, so the call is repeated without its handshake
+		Addr    string
+		Timed   bool // the round trip counts, so the call is repeated without its handshake
+		Renewal bool // it is not part of a health check, but of the search for a node that renews the lease
 	}
-	// CancelProbes ends the running probes, of which the host reports nothing more.
-	CancelProbes struct{}
+	// CancelProbes ends the running probes of one kind, of which the host reports nothing more.
+	CancelProbes struct{ Renewal bool }
 	// CloseIdle closes the connections that the session does not use.
 	CloseIdle struct{}
 	// AdoptVoters makes the replica follow the outdated voter list of its node.

@@ -210,7 +210,7 @@ func (l *Link) probe(addr string) {
 	c.reports = slices.DeleteFunc(c.reports, func(r report) bool { return r.Addr == addr })
 	c.reports = append(c.reports, report{Probed{Addr: addr, Staleness: Never}, l.now.Mono, true, true})
 	l.health.hasConns = l.health.hasConns || len(c.reports) > 1
-	l.do(Probe{addr, c.rebalance})
+	l.do(Probe{Addr: addr, Timed: c.rebalance})
 }
 
 func (l *Link) probed(e Probed) {

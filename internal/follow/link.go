@@ -94,6 +94,9 @@ type Link struct {
 	health health
 	pace   pace
 	outage outage
+
+	renewal renewal
+	crowd   int // how many clients the node had when it last said so
 }
 
 // New returns an Idle link.
@@ -113,6 +116,7 @@ func (l *Link) Session() Session { return l.session }
 // Step handles an event, and returns what the host must do, in this order.
 func (l *Link) Step(now Now, e Event) []Action {
 	l.now, l.out = now, nil
+	l.noteRenewal()
 	switch e := e.(type) {
 	case Prefer:
 		l.order.first = e.Addr
@@ -139,7 +143,11 @@ func (l *Link) Step(now Now, e Event) []Action {
 	case Ended:
 		l.fail(e.Failure)
 	case Probed:
-		l.probed(e)
+		if e.Renewal {
+			l.asked(e)
+		} else {
+			l.probed(e)
+		}
 	case Move:
 		l.move(e.Addr)
 	}
@@ -169,6 +177,7 @@ func (l *Link) tick(e Tick) {
 	}
 
 	l.tickPace(e)
+	l.tickRenewal(e)
 	l.tickHealth()
 	l.endSilence()
 	l.redial()
@@ -271,6 +280,9 @@ func (l *Link) backOff(slow, lasted bool) {
 	pause := l.cfg.Jitter(l.cfg.Backoff.Limit(l.redials))
 	if endsRound && (slow || l.redials > 1) {
 		pause = max(pause, min(l.extra(), l.cfg.Jitter(l.cfg.Backoff.Max)))
+	}
+	if l.Refused() && l.now.Unproven > 0 {
+		pause = min(pause, max(l.cfg.Jitter(l.comebackTime()), l.cfg.Backoff.Min))
 	}
 	l.session.State, l.redialAt = Backoff, l.now.Mono+pause
 	l.redials++

@@ -66,3 +66,11 @@ func (r *replicator) readProgressSignal(read uint64) <-chan struct{} {
 	}
 	return r.readsDone
 }
+
+// wakeReadersLocked closes the channel of readProgressSignal.
+func (r *replicator) wakeReadersLocked() {
+	if r.readsDone != nil {
+		close(r.readsDone)
+		r.readsDone = nil
+	}
+}

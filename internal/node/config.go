@@ -41,7 +41,11 @@ type Config struct {
 	// RingFile is the file that stores the fingerprint keys once a second key was added. It has mode 0600 and is
 	// replaced atomically. Without it keys cannot be rotated, unless Durability is memory.
 	RingFile string
-	Policy   revocation.Policy // what is known about the issuers and their tokens
+	// LeaseFile exists while leases of this node may be in force, so that its next run waits for their end. Without it
+	// no run waits.
+	LeaseFile string
+
+	Policy revocation.Policy // what is known about the issuers and their tokens
 	// Slack is how long a record is kept after its expiry; default [revocation.DefaultSlack]. It cannot change once Dir
 	// has a journal: see [ErrSlack].
 	Slack time.Duration

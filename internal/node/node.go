@@ -161,6 +161,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, errors.Join(err, n.Close())
 	}
 
+	n.replicator.initLeases()
 	if cfg.Cluster != nil {
 		if n.members, err = newMembership(n); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -248,6 +249,7 @@ func (n *Node) Run(ctx context.Context) error {
 // Close releases the data directory and the memory. Run must have returned or never been called. The node must not be
 // used afterwards.
 func (n *Node) Close() error {
+	n.replicator.removeLeaseFile()
 	err := n.table.Close()
 	if n.journal != nil {
 		err = errors.Join(n.journal.Close(), err)

@@ -116,7 +116,8 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 		return results, Receipt{}, err
 	}
 
-	receipt, err := n.replicator.confirm(ctx, w.progress.awaited, AckQuorum, 0)
+	// No check from memory reads a mark, so the holders of leases need not have it.
+	receipt, err := n.replicator.confirm(ctx, w.progress.awaited, AckQuorum, false, 0)
 	if err != nil && !errors.Is(err, ErrAck) {
 		return nil, Receipt{}, err
 	}

@@ -58,6 +58,7 @@ type replicator struct {
 	reissueReady chan struct{}        // tells reissueLoop that toReissue has records
 
 	fanOut fanOut
+	leases leases
 	load   loadMeter
 
 	nextTick  time.Duration // time of the next tick, on the clock Node.elapsed
@@ -107,6 +108,8 @@ func (r *replicator) initStateMachine(
 		AuditEvery:   r.n.cfg.AuditEvery,
 		NodeRecords:  r.n.cfg.NodeRecords,
 		NodeRate:     r.n.cfg.NodeRate,
+		QuietUntil:   r.leases.quietUntil,
+		Feed:         func() uint64 { return r.n.table.Changes().Position() },
 	}, &view.Store{Table: r.n.table, Trusted: r.n.trustsClock, Mends: true}, origins, vector)
 	if err != nil {
 		return err
@@ -132,7 +135,9 @@ func randomUint64() uint64 {
 
 // now reads the three clocks that the state machine uses: the monotonic, the wall and the jump-filtered one (Guarded).
 func (r *replicator) now() replication.Now {
-	return replication.Now{Mono: r.n.elapsedClock.Mono(), Wall: r.n.cfg.Clock.Now().UnixMilli(), Guarded: r.n.Now()}
+	mono, gained := r.n.elapsedClock.Parts()
+	wall := r.n.cfg.Clock.Now().UnixMilli()
+	return replication.Now{Mono: mono + gained, Skipped: gained, Wall: wall, Guarded: r.n.Now()}
 }
 
 // step passes an event to the state machine and carries out the result.
@@ -149,7 +154,9 @@ func (r *replicator) stepLocked(e replication.Event) {
 		return
 	}
 
-	out := r.core.Step(r.now(), e)
+	now := r.now()
+	out := r.core.Step(now, e)
+	r.followLeasesLocked(now.Mono, e, out)
 	r.ownRecordsBound.Store(int64(r.core.Held()))
 	r.writePause.Store(int64(r.core.WritePause()))
 
@@ -219,9 +226,8 @@ func (r *replicator) stepLocked(e replication.Event) {
 	if len(writes) > 0 && len(r.afterWaiters) > 0 { // a step that merges peers' records also emits a journal write
 		r.wakeAfterWaiters()
 	}
-	if readsCompleted && r.readsDone != nil {
-		close(r.readsDone)
-		r.readsDone = nil
+	if readsCompleted {
+		r.wakeReadersLocked()
 	}
 	if acksChanged || stalenessChanged {
 		r.wakeAckWaiters()
@@ -337,7 +343,9 @@ func (r *replicator) publishStaleness() {
 	if r.n.cfg.Cluster == nil {
 		return
 	}
-	r.n.freshness.Store(view.NewFreshness(r.core.FreshSince()))
+	f := view.NewFreshness(r.core.FreshSince())
+	f.LeasedUntil, _ = r.core.Lease()
+	r.n.freshness.Store(f)
 }
 
 // refreshStaleness calls publishStaleness outside a step of the state machine. It is called when another condition of

@@ -97,6 +97,7 @@ func (s *session) hasEnded() bool {
 // the reason and closes the stream. There is at most one session per peer node. If two nodes dial each other at once,
 // the connection opened by the node whose name sorts first wins.
 func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) error {
+	n.replicator.createLeaseFile()
 	s, err := n.replicator.openSession(stream, peer)
 	if err != nil {
 		stream.Close()

@@ -11,7 +11,8 @@ package node
 //  5. Cover: stampAndCheckCovered finds out whether the table already has records that deny at least as much.
 //  6. Admit: admit reserves room for the new records, and accept stages them.
 //  7. Commit: commit merges them into the table, and replicates them while the journal writes them (write_commit.go).
-//  8. Confirm: back in Node.Write, confirm waits until enough other nodes have them on disk (write_ack.go).
+//  8. Confirm: back in Node.Write, confirm waits until enough voters have them on disk, and every holder of a lease
+//     in memory (write_ack.go).
 //
 // An ordinary write takes each step once. Only a block or unblock that has lost to a concurrent opposite one goes back
 // to step 2 (write_progress.go).
@@ -81,7 +82,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		progress = next
 
 		// The records are durable here. Wait for the other nodes.
-		receipt, err = n.replicator.confirm(ctx, progress.awaited, o.Ack, o.AckTimeout)
+		receipt, err = n.replicator.confirm(ctx, progress.awaited, o.Ack, o.Ack != AckLocal, o.AckTimeout)
 		if !o.NoAfter {
 			receipt.After = n.consistencyToken(receipt.Positions)
 			progress.retry.reuseToken(&receipt)
@@ -169,7 +170,7 @@ func (n *Node) writeLocally(
 	}
 	w.writer = o.Writer
 	w.confirmation = o.Confirmation
-	w.ack = o.Ack
+	w.ack, w.awaitsLeases = o.Ack, o.Ack != AckLocal
 	if o.Bulk {
 		w.lane = replication.Bulk
 	}
@@ -205,6 +206,7 @@ type pendingWrite struct {
 	encoded       []replication.Record // staged, encoded for the journal and the peers
 	lane          replication.Lane     // the priority of replication: urgent or bulk
 	ack           Ack                  // the acknowledgement level that the caller will wait for
+	awaitsLeases  bool                 // the caller will also wait until every holder of a lease has the records
 	onlyRenumbers bool                 // the records are in the table already, and only get new sequence numbers
 	relaxesRule   bool                 // a record can make a check accept a token that it rejects now
 	firstDot      replication.Dot      // the dot of staged[0]; staged[i] has firstDot+i

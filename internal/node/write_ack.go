@@ -27,7 +27,7 @@ func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, lim
 	}
 	n.replicator.mu.Unlock()
 
-	receipt, err := n.replicator.confirm(ctx, needs, level, limit)
+	receipt, err := n.replicator.confirm(ctx, needs, level, level != AckLocal, limit)
 	receipt.After = n.consistencyToken(receipt.Positions)
 	return receipt, err
 }
@@ -53,26 +53,29 @@ type ackWaiter struct {
 	// opposite unblock that the other node has already accepted.
 	vectorsAtAck map[string][]replication.VectorEntry
 	level        Ack           // never AckDefault
+	awaitsLeases bool          // the voters must also release the records, so that every holder of a lease has them
 	done         chan struct{} // closed when the level is reached
 	receipt      Receipt       // valid once done is closed
 }
 
 // confirm waits until the records with these dots are durable on as many voters as the level requires, and until this
-// node has caught up with those voters. A limit of 0 means Config.AckTimeout. The receipt is valid even with an error.
+// node has caught up with those voters. With awaitsLeases it also waits until every holder of a lease has them. A limit
+// of 0 means Config.AckTimeout. The receipt is valid even with an error.
 func (r *replicator) confirm(
-	ctx context.Context, needs []replication.Dot, asked Ack, limit time.Duration,
+	ctx context.Context, needs []replication.Dot, asked Ack, awaitsLeases bool, limit time.Duration,
 ) (Receipt, error) {
 	if limit == 0 {
 		limit = r.n.cfg.AckTimeout
 	}
 
-	// Return at once if the level has been reached already, which is always so for AckLocal.
+	// Return at once if the level has been reached already, which is always so for a write that asks for AckLocal.
 	r.mu.Lock()
 	onStack := ackWaiter{awaited: lastPerOrigin(needs), level: r.resolveAck(asked)}
+	onStack.awaitsLeases = awaitsLeases && len(r.voters.Names) > 0 // without voters there are no leases
 	if onStack.level > AckLocal {
 		onStack.vectorsAtAck = make(map[string][]replication.VectorEntry)
 	}
-	receipt, ok := r.receipt(&onStack)
+	receipt, ok := r.outcome(&onStack)
 	if ok {
 		r.mu.Unlock()
 		return receipt, nil
@@ -83,7 +86,7 @@ func (r *replicator) confirm(
 	w.done = make(chan struct{})
 	r.ackWaiters = append(r.ackWaiters, w)
 	for _, d := range w.awaited {
-		r.stepLocked(replication.Await{Dot: d, For: r.replicationWaitOf(w.level)})
+		r.stepLocked(replication.Await{Dot: d, For: r.replicationWaitOf(w.level), Release: w.awaitsLeases})
 	}
 	r.mu.Unlock()
 
@@ -112,8 +115,18 @@ func (r *replicator) confirm(
 	if len(r.voters.Names) == 0 {
 		err = fmt.Errorf("%w: %w", err, ErrNoVoters)
 	}
-	receipt, _ = r.receipt(w)
+	if receipt, ok = r.receipt(w); ok {
+		err = fmt.Errorf("%w: the write is stored, but a replica may not have it yet", err)
+	}
 	return receipt, err
+}
+
+// outcome returns the receipt of a write whose wait is over. r.mu must be held.
+func (r *replicator) outcome(w *ackWaiter) (_ Receipt, ok bool) {
+	if w.awaitsLeases && slices.ContainsFunc(w.awaited, func(d replication.Dot) bool { return !r.core.Released(d) }) {
+		return Receipt{}, false
+	}
+	return r.receipt(w)
 }
 
 // lastPerOrigin reduces dots to the highest one of each origin. Waiting for these is enough, because a node
@@ -135,12 +148,12 @@ func lastPerOrigin(dots []replication.Dot) []replication.Dot {
 }
 
 // resolveAck returns the acknowledgement level for a write that asked for the given one. The default is a quorum,
-// unless there is known to be only one voter. r.mu must be held.
+// unless this node is known to be the only voter. r.mu must be held.
 func (r *replicator) resolveAck(asked Ack) Ack {
 	switch {
 	case asked != AckDefault:
 		return asked
-	case len(r.voters.Names) > 1, r.awaitsVoters():
+	case len(r.voters.Names) > 0 && !r.isOnlyVoterLocked(), r.awaitsVoters():
 		return AckQuorum
 	}
 	return AckLocal
@@ -167,7 +180,7 @@ func (r *replicator) replicationWaitOf(asked Ack) replication.Wait {
 // wakeAckWaiters wakes the writes that have reached their acknowledgement level. r.mu must be held.
 func (r *replicator) wakeAckWaiters() {
 	r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(w *ackWaiter) bool {
-		receipt, ok := r.receipt(w)
+		receipt, ok := r.outcome(w)
 		if ok {
 			w.receipt = receipt
 			close(w.done)

@@ -32,12 +32,12 @@ type WriteOptions struct {
 }
 
 // Ack is an acknowledgement level: how many voters must hold a write durably before the call returns. A single node is
-// the only voter.
+// the only voter. Unless a write asks for AckLocal, it also waits until every holder of a lease has it.
 type Ack uint8
 
 // The acknowledgement levels.
 const (
-	AckDefault Ack = iota // AckQuorum, or AckLocal with only one voter
+	AckDefault Ack = iota // AckQuorum, or AckLocal on the only voter
 	AckLocal              // this node
 	AckQuorum             // a majority of the voters
 	AckAll                // all voters

@@ -33,6 +33,8 @@ const (
 	balancerHedges = 8
 	// minHedgeDelay keeps a short deadline from multiplying the load on a node that is only slow.
 	minHedgeDelay = 250 * time.Millisecond
+	// maxHeld is how long a write may wait for a lease at its node before the next one is called all the same.
+	maxHeld = 3 * time.Second
 )
 
 // Retries says how a kind of call is retried and hedged across nodes.
@@ -98,6 +100,7 @@ func Call[T any](ctx context.Context, p *Pool, m Retries, call Attempt[T]) Outco
 	var unconfirmed Outcome[T] // from a node that has the write, but too few confirmations
 	next := time.NewTimer(0)   // fires when the next attempt is due
 	defer next.Stop()
+	heldUntil := p.cfg.Clock.Mono() + maxHeld
 
 	for ctx.Err() == nil && !t.exhausted() {
 		select {
@@ -107,6 +110,12 @@ func Call[T any](ctx context.Context, p *Pool, m Retries, call Attempt[T]) Outco
 				next.Reset(t.hedgeDelay)
 			}
 		case <-next.C:
+			// Another node would wait for the same lease, and choose a later cutoff.
+			if m.IsWrite && p.cfg.Clock.Mono() < heldUntil && slices.ContainsFunc(t.running, p.owner.Held) {
+				next.Reset(minHedgeDelay)
+				continue
+			}
+
 			// Begin the next attempt, unless all nodes have had their chance to do better than an unconfirmed write.
 			if t.attempts >= t.limit && unconfirmed.Err != nil {
 				return unconfirmed

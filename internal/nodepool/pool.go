@@ -43,6 +43,7 @@ type Config struct {
 type Owner struct {
 	Sorted      func(addrs []string) []string // returns a copy, in the order in which to try them
 	Balanced    func() bool                   // reports whether the only address may be that of a load balancer
+	Held        func(addr string) bool        // reports whether that node has just said that writes wait for a lease
 	BeforeWrite func(context.Context, Node)   // runs before each attempt of a write
 }
 

@@ -283,7 +283,7 @@ func BenchmarkCheck(b *testing.B) {
 					for i := range b.N {
 						var v revocation.Verdict
 						began := time.Now()
-						c.Check(tokens[i&(1<<15-1)], c.Options(), &v)
+						c.Check(context.Background(), tokens[i&(1<<15-1)], c.Options(), &v)
 						spent = append(spent, time.Since(began))
 						if v.Status == revocation.Revoked {
 							b.Fatalf("Check(unrevoked token) = %+v, want not Revoked", v)

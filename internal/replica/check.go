@@ -15,24 +15,28 @@ func (r *Replica) Options() view.CheckOptions { return view.CheckOptions{Freshne
 
 // Check writes the verdict on verified claims into v, which saves a copy. Nil claims count as revoked. It allocates
 // nothing, unless it has to ask a node.
-func (r *Replica) Check(claims *revocation.Claims, o view.CheckOptions, v *revocation.Verdict) {
+func (r *Replica) Check(ctx context.Context, claims *revocation.Claims, o view.CheckOptions, v *revocation.Verdict) {
 	r.wakeUp()
 	switch s := r.snap.Load(); {
 	case s.phase != local, claims == nil:
-		*v = r.route(context.Background(), claims, o, func(m *mirror, askUntil time.Duration) revocation.Verdict {
+		*v = r.route(ctx, claims, o, func(m *mirror, askUntil time.Duration) revocation.Verdict {
 			return m.check(claims, o, ask{until: askUntil})
 		})
 		return
 	case s.filter != nil:
-		*v = r.checkFilter(s, claims, o, ask{})
+		r.catchUp(ctx, o)
+		*v = r.check(claims, o, ask{})
 	default:
 		s.table.CheckInto(claims, r.now.Load(), v)
-		r.judge(s, o, v)
+		if !r.judge(s, o, v) && r.readsFirst(s, o) { // asking afterwards saves a reading of the clock
+			r.catchUp(ctx, o)
+			*v = r.check(claims, o, ask{})
+		}
 	}
 	r.sample(claims, o) // last, so that it runs while the CPU waits for the Bloom filter
 }
 
-// route calls check on the mirror that the phase names.
+// route calls check on the mirror that the phase names, once that has the writes that have returned.
 func (r *Replica) route(
 	ctx context.Context, claims *revocation.Claims, o view.CheckOptions,
 	check func(m *mirror, askUntil time.Duration) revocation.Verdict,
@@ -41,10 +45,14 @@ func (r *Replica) route(
 		return revocation.Verdict{Status: revocation.Revoked}
 	}
 	r.sample(claims, o)
-	if v, done := r.checkDuringStart(ctx, check); done {
+	checkCurrent := func(m *mirror, askUntil time.Duration) revocation.Verdict {
+		m.catchUp(ctx, o)
+		return check(m, askUntil)
+	}
+	if v, done := r.checkDuringStart(ctx, checkCurrent); done {
 		return v
 	}
-	return check(&r.mirror, 0)
+	return checkCurrent(&r.mirror, 0)
 }
 
 func (r *Replica) sample(claims *revocation.Claims, o view.CheckOptions) {
@@ -68,15 +76,15 @@ func (m *mirror) check(claims *revocation.Claims, o view.CheckOptions, a ask) (v
 	return v
 }
 
-// judge turns an Active verdict into Unknown if the table is incomplete or too stale. A caller that has read the
-// table needs nothing else to keep its memory alive until then.
-func (m *mirror) judge(s *snapshot, o view.CheckOptions, v *revocation.Verdict) {
+// judge turns an Active verdict into Unknown if the table is incomplete or too stale, and reports whether it has a
+// lease. A caller that has read the table needs nothing else to keep its memory alive until then.
+func (m *mirror) judge(s *snapshot, o view.CheckOptions, v *revocation.Verdict) (leased bool) {
 	runtime.KeepAlive(s)
 	if !s.caughtUp {
 		view.NotReady(v)
-		return
+		return false
 	}
-	s.fresh.Judge(v, m.elapsed, o.Freshness == view.All, o.Freshness == view.Any, m.limit(o))
+	return s.fresh.Judge(v, m.elapsed, o.Freshness == view.All, o.Freshness == view.Any, m.limit(o))
 }
 
 func (m *mirror) limit(o view.CheckOptions) time.Duration {
@@ -128,12 +136,13 @@ const prefetchBatch = 16
 // CheckBatch appends the verdict on each token to dst. It prefetches the Bloom filter for several tokens at once.
 func (r *Replica) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Claims) []revocation.Verdict {
 	r.wakeUp()
+	r.catchUp(context.Background(), r.Options())
 	var pending [prefetchBatch]revocation.Pending
 	for o := r.Options(); len(tokens) > 0; {
 		s := r.snap.Load()
 		if s.phase != local || s.filter != nil || tokens[0] == nil {
 			dst = append(dst, revocation.Verdict{})
-			r.Check(tokens[0], o, &dst[len(dst)-1])
+			r.Check(context.Background(), tokens[0], o, &dst[len(dst)-1])
 			tokens = tokens[1:]
 			continue
 		}

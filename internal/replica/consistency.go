@@ -21,7 +21,7 @@ const readTimeout = 2500 * time.Millisecond
 func (r *Replica) CheckContext(ctx context.Context, claims *revocation.Claims, after []string) (v revocation.Verdict) {
 	o := r.Options()
 	if len(after) == 0 && r.snap.Load().phase == local {
-		r.Check(claims, o, &v)
+		r.Check(ctx, claims, o, &v)
 		return v
 	}
 
@@ -144,17 +144,26 @@ func (r *Replica) ReadNow(ctx context.Context) error {
 // freshRead waits until the mirror has every write that a majority had confirmed before the call. It reports whether
 // that succeeded.
 func (m *mirror) freshRead(ctx context.Context) bool {
-	m.mu.Lock()
-	if m.closed || m.snap.Load().phase == empty || ctx.Err() != nil {
-		m.mu.Unlock()
+	if ctx.Err() != nil {
 		return false
 	}
-	_ = m.replicateLocked(replication.BeginRead{})
-	read, _ := m.core.Reads()
-	m.mu.Unlock()
+	read, ok := m.beginRead()
+	return ok && m.wait(ctx, func() bool { return m.hasReadLocked(read) }) == nil
+}
 
-	return m.wait(ctx, func() bool {
-		_, done := m.core.Reads()
-		return done >= read && m.snap.Load().caughtUp && !m.keyMismatch
-	}) == nil
+// beginRead begins a fresh read, and returns its number.
+func (m *mirror) beginRead() (read uint64, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed || m.snap.Load().phase == empty {
+		return 0, false
+	}
+	_ = m.replicateLocked(replication.BeginRead{})
+	read, _ = m.core.Reads()
+	return read, true
+}
+
+func (m *mirror) hasReadLocked(read uint64) bool {
+	_, done := m.core.Reads()
+	return done >= read && m.snap.Load().caughtUp && !m.keyMismatch
 }

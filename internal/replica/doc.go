@@ -16,6 +16,7 @@
 //	replica.go, config.go     Open and Close
 //	snapshot.go               the phases
 //	check.go, consistency.go  checks; with consistency tokens, and fresh reads
+//	lease.go                  checks without a lease, and its return
 //	start.go, fallback.go     checks before the first sync has ended
 //	filter*.go                the filter: lookups for its hits, and its replacement
 //	mirror.go, bootstrap.go   the replication state machine, and its first contact with a node

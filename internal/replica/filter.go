@@ -296,7 +296,7 @@ func (p *filterState) finishFlights(list []revocation.Fingerprint, answers map[r
 }
 
 // lookup asks the nodes for the records with these fingerprints, starting with the current node. It skips nodes that
-// lack the writes named by the consistency tokens in after.
+// lack the writes named by the consistency tokens in after, and those without a quorum unless no other answers.
 func (m *mirror) lookup(
 	ctx context.Context, list []revocation.Fingerprint, after []string,
 ) (map[revocation.Fingerprint]answer, error) {
@@ -307,12 +307,14 @@ func (m *mirror) lookup(
 		return nil, ctx.Err()
 	}
 
-	req := &revokdv1.LookupRequest{KeyId: uint64(m.snap.Load().cluster.ringID), After: after}
+	s := m.snap.Load()
+	req := &revokdv1.LookupRequest{KeyId: uint64(s.cluster.ringID), After: after, Current: m.readsFirst(s, view.CheckOptions{})}
 	for _, f := range list {
 		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
 	}
 
 	// A lookup during the start may outlast AskTimeout, but must not wait longer for a silent node.
+	var lastResort atomic.Pointer[map[revocation.Fingerprint]answer] // from a node without a quorum
 	retries := nodepool.Read
 	retries.HedgeWithin = m.cfg.AskTimeout
 	o := nodepool.Call(ctx, m.pool, retries, func(
@@ -327,8 +329,16 @@ func (m *mirror) lookup(
 		if len(after) > 0 && !res.Msg.GetHolds() {
 			return nil, errBehind
 		}
-		return answersOf(list, res.Msg, sent)
+		answers, err := answersOf(list, res.Msg, sent)
+		if err == nil && res.Msg.GetNoQuorum() {
+			lastResort.Store(&answers)
+			return nil, errBehind
+		}
+		return answers, err
 	})
+	if answers := lastResort.Load(); o.Err != nil && answers != nil {
+		return *answers, nil
+	}
 	return o.Value, o.Err
 }
 
@@ -362,5 +372,5 @@ func answersOf(
 	return out, nil
 }
 
-// errBehind means that a node does not yet have a write that the caller's consistency token names.
+// errBehind means that a node may lack a write that the lookup must see.
 var errBehind = errors.New("the node is behind")

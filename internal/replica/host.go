@@ -15,7 +15,7 @@ import (
 // records at hand, and may be incomplete.
 func (r *Replica) Inspect(claims *revocation.Claims) (v revocation.Verdict, steps []revocation.Step) {
 	_, steps = r.Explain(claims)
-	r.Check(claims, view.CheckOptions{Freshness: r.cfg.Freshness, Synthetic: true}, &v)
+	r.Check(context.Background(), claims, view.CheckOptions{Freshness: r.cfg.Freshness, Synthetic: true}, &v)
 	return v, steps
 }
 

@@ -20,10 +20,10 @@ import (
 
 // linkState is what a mirror keeps for the actions of its link.
 type linkState struct {
-	session   *session    // nil between two attempts
-	peer      follow.Peer // the node of the session: see readPeerLocked
-	probes    context.Context
-	endProbes context.CancelFunc // nil if there are none
+	session *session    // nil between two attempts
+	peer    follow.Peer // the node of the session: see readPeerLocked
+	// The running probes of a health check, and of the search for a node that renews the lease.
+	checks, searches probes
 
 	hasDialed bool
 	copied    bool // the table has had all that a node had, at copiedAt
@@ -31,6 +31,19 @@ type linkState struct {
 	sessions  uint64 // opened so far
 	bytesIn   uint64 // of replication messages
 	lastError error  // why the last session ended or failed to begin
+}
+
+// probes is a group of probes that end together.
+type probes struct {
+	ctx    context.Context
+	cancel context.CancelFunc // nil if there are none
+}
+
+func (s *linkState) probesFor(renewal bool) *probes {
+	if renewal {
+		return &s.searches
+	}
+	return &s.checks
 }
 
 // tell hands an event to the link.
@@ -50,6 +63,7 @@ func (m *mirror) tellLocked(e follow.Event) {
 		Mono: mono, Staleness: m.staleness(), Addrs: m.pool.Known(), Voters: m.core.Voters().Names, Peer: m.peer,
 		Loading: !s.caughtUp || s.phase == remote, Covered: !m.copied && s.fallback != nil,
 		Balanced: m.balancedLocked(), NodeStarting: m.nodeIsStarting(),
+		Unproven: m.unprovenLocked(), Behind: m.core.Behind(),
 	}
 
 	for _, a := range m.link.Step(now, e) {
@@ -69,9 +83,9 @@ func (m *mirror) tellLocked(e follow.Event) {
 		case follow.Probe:
 			m.probeLocked(a)
 		case follow.CancelProbes:
-			if m.endProbes != nil {
-				m.endProbes()
-				m.endProbes = nil
+			if p := m.probesFor(a.Renewal); p.cancel != nil {
+				p.cancel()
+				p.cancel = nil
 			}
 		case follow.CloseIdle:
 			m.spawn(func(context.Context) { m.pool.CloseIdle() })
@@ -87,6 +101,7 @@ func (m *mirror) tellLocked(e follow.Event) {
 	if !s.caughtUp && m.copied {
 		m.publishFreshnessLocked()
 	}
+	m.publishCutOffLocked()
 	m.openGateLocked()
 	m.changed.Broadcast()
 }
@@ -98,7 +113,7 @@ func (m *mirror) readPeerLocked() {
 		m.noteNodeTimeLocked(p)
 		voters := m.core.VotersOf(p.ID)
 		m.peer = follow.Peer{
-			Name: p.Name, RTT: p.RTT, Timed: p.Timed, Lag: follow.Never,
+			Name: p.Name, RTT: p.RTT, Timed: p.Timed, Lag: follow.Never, Clients: p.Clients,
 			Outdated: len(voters.Names) > 0 && voters.Hash != m.core.Voters().Hash,
 		}
 		if quorum, _ := m.core.FreshSince(); p.View > never && quorum > never {
@@ -113,12 +128,14 @@ const never = time.Duration(-1 << 62)
 
 // probeLocked asks a node for its staleness, and tells the link unless that has lost interest.
 func (m *mirror) probeLocked(a follow.Probe) {
-	if m.endProbes == nil {
-		m.probes, m.endProbes = context.WithCancel(m.ctx)
+	p := m.probesFor(a.Renewal)
+	if p.cancel == nil {
+		p.ctx, p.cancel = context.WithCancel(m.ctx)
 	}
-	ctx := m.probes
+	ctx := p.ctx
 	m.goroutines.Go(func() {
 		result := m.probe(transport.WithoutLateHandshake(ctx), a)
+		result.Renewal = a.Renewal
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if ctx.Err() == nil {

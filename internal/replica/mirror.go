@@ -51,6 +51,7 @@ type mirror struct {
 	core    *replication.Replica
 	store   store // core's access to the table
 	link    *follow.Link
+	granter view.Granter
 	linkState
 	settings
 	logged   statusLog
@@ -63,6 +64,7 @@ type mirror struct {
 func (m *mirror) init(ctx context.Context, cfg Config, w *watch) error {
 	m.cfg, m.log, m.watch, m.retryNow = cfg, cfg.Nodes.Logger, w, wake.New()
 	m.changed.L = &m.mu
+	m.initGranter()
 	m.clock, m.elapsed, m.tickNow = cfg.Nodes.Clock, clock.NewElapsed(cfg.Nodes.Clock), wake.New()
 	m.lookups.slots = make(chan struct{}, maxConcurrentLookups)
 	m.openedAt = m.clock.Mono()
@@ -86,7 +88,7 @@ func (m *mirror) init(ctx context.Context, cfg Config, w *watch) error {
 	}
 
 	m.pool = nodepool.New(cfg.Nodes, nodepool.Owner{
-		Sorted: m.sorted, Balanced: m.balanced,
+		Sorted: m.sorted, Balanced: m.balanced, Held: m.isHeld,
 		BeforeWrite: func(ctx context.Context, n nodepool.Node) { m.reports.send(ctx, n, false) },
 	})
 	m.ctx, m.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -118,6 +120,7 @@ func (m *mirror) spawn(f func(context.Context)) { m.goroutines.Go(func() { f(m.c
 
 // Close returns when all goroutines have ended. Checks may still be under way. Later ones answer Unknown.
 func (m *mirror) Close() error {
+	m.Resign()
 	m.mu.Lock()
 	wasClosed := m.closed
 	m.closed = true
@@ -206,6 +209,9 @@ func (m *mirror) replicateLocked(e replication.Event) (err error) {
 	if out.Views {
 		m.publishFreshnessLocked()
 	}
+	if out.Libraries {
+		m.granter.WakeLocked()
+	}
 
 	if m.core.Deadline()+tickInterval < m.nextTick { // the event has left work that cannot wait for an idle tick
 		m.tickNow.Signal()
@@ -218,8 +224,10 @@ func (m *mirror) replicateLocked(e replication.Event) (err error) {
 func (m *mirror) publishFreshnessLocked() {
 	m.readPeerLocked() // by the next tick, the time in the node's answer might be a second old
 	m.publishLocked(func(s *snapshot) {
+		s.fresh.LeasedUntil = 0
 		if !m.keyMismatch {
 			s.fresh = *view.NewFreshness(m.core.FreshSince())
+			s.fresh.LeasedUntil, _ = m.core.Lease()
 		}
 		// Records expire by the node's time. Without it, tokens of any age would be accepted.
 		if now := m.now.Load(); !s.caughtUp && m.core.Leveled() && now > 0 && m.copyCountsLocked(s) {
@@ -232,6 +240,7 @@ func (m *mirror) publishFreshnessLocked() {
 		m.copied, m.copiedAt = true, m.clock.Mono()
 		m.tellLocked(follow.Copied{})
 	}
+	m.publishCutOffLocked()
 	m.openGateLocked()
 	if m.session != nil && !m.lags() {
 		m.pool.ForgetRefusals(m.session.addr)

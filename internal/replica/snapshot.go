@@ -24,6 +24,7 @@ type snapshot struct {
 	*data
 	fresh    view.Freshness
 	caughtUp bool // the table has had all that a node had, and the node's time is known
+	cutOff   bool // no quorum can be reached, so checks without a lease go on from memory
 
 	cluster  *cluster      // nil until a node has answered
 	gate     chan struct{} // not nil while checks wait after Open; closed when they may go on

@@ -58,6 +58,9 @@ type Feed struct {
 // Changes returns the log of the table.
 func (f Feed) Changes() *revocation.Changes { return f.data.table.Changes() }
 
+// Granter returns what grants the leases of libraries.
+func (f Feed) Granter() *view.Granter { return &f.r.granter }
+
 // Holds is [Replica.Holds] for this table.
 func (f Feed) Holds(ctx context.Context, after []string) bool {
 	return f.r.Holds(ctx, after) && f.r.snap.Load().data == f.data
@@ -95,7 +98,9 @@ func (r *Replica) Clears(sum revocation.Summary, o view.CheckOptions) (v revocat
 	s := r.snap.Load()
 	if s.phase == local && s.table.Clears(&sum, r.now.Load(), r.reports.sampler.Kinds()) {
 		v.Status = revocation.Active
-		r.judge(s, o, &v)
+		if !r.judge(s, o, &v) && r.readsFirst(s, o) {
+			v = revocation.Verdict{}
+		}
 	}
 	runtime.KeepAlive(s)
 	return v

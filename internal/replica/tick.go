@@ -100,7 +100,7 @@ func (m *mirror) tickLocked(waited time.Duration) {
 // planTickLocked sets nextTick, and returns the time until then.
 func (m *mirror) planTickLocked(mono time.Duration) time.Duration {
 	now, longest := m.elapsed.Mono(), tickInterval
-	if m.idle.Load() && m.link.Responsive(mono) {
+	if m.idle.Load() && m.link.Responsive(mono) && !m.link.Searching() {
 		longest = min(max(m.snap.Load().fresh.Left(now, m.failoverAge), tickInterval), follow.IdleTick)
 	}
 	if m.gateLeft > 0 && m.snap.Load().gate != nil {
@@ -148,7 +148,8 @@ func (t *timekeeper) setNow() {
 
 // coreNow returns the current times in the form that core takes.
 func (t *timekeeper) coreNow() replication.Now {
-	return replication.Now{Mono: t.elapsed.Mono(), Wall: t.clock.Now().UnixMilli(), Guarded: t.now.Load()}
+	mono, gained := t.elapsed.Parts()
+	return replication.Now{Mono: mono + gained, Skipped: gained, Wall: t.clock.Now().UnixMilli(), Guarded: t.now.Load()}
 }
 
 // Now returns the node's jump-filtered time in Unix milliseconds, or 0 before a node has sent it.

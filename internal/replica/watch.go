@@ -284,7 +284,9 @@ func (w *watch) dropLocked(r *registration) {
 // check queues the callback of a registration if its token is revoked, or a retry if the replica cannot answer.
 func (w *watch) check(r *registration, claims *revocation.Claims) {
 	var v revocation.Verdict
-	w.replica.Check(claims, w.replica.Options(), &v)
+	o := w.replica.Options()
+	o.Repeated = true
+	w.replica.Check(context.Background(), claims, o, &v)
 
 	w.mu.Lock()
 	defer w.mu.Unlock()

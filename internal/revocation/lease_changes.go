@@ -67,6 +67,13 @@ func (t *Table) Changes() *Changes {
 // Run returns the random id of the log. The positions and slots of one log mean nothing in another.
 func (c *Changes) Run() string { return c.runID }
 
+// Position returns the number of changes so far.
+func (c *Changes) Position() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.position
+}
+
 // slot returns the [Slot] for the low half of the hash of a match. A record and its parts derive from the same hash,
 // and so share a slot.
 func (c *Changes) slot(low uint64) Slot { return max(1, Slot(mix(low^c.slotSecret)>>(64-slotBits))) }

@@ -60,6 +60,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	select {
 	case err = <-failed:
 		close(s.stopping)
+		close(s.draining)
 		s.cancelDetached()
 	case <-ctx.Done():
 		// Report "not ready", but keep serving until load balancers have noticed.
@@ -73,6 +74,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		}
 
 		// Stop accepting requests, and let the running ones finish.
+		close(s.draining)
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
 		// Revocations keep running after their caller disconnects, so closing connections does not stop them. Cancel

@@ -155,6 +155,7 @@ type Server struct {
 	detachedCtx    context.Context
 	cancelDetached context.CancelFunc
 
+	draining        chan struct{} // closed when it no longer accepts requests
 	stopping        chan struct{} // closed when the context of Serve has ended
 	mu              sync.RWMutex  // guards ended; held for reading during runningHandlers.Add
 	ended           bool          // no further handler may begin
@@ -168,7 +169,7 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	s := &Server{Config: cfg, routes: map[string]*Route{}, errorWriter: connect.NewErrorWriter()}
-	s.stopping = make(chan struct{})
+	s.stopping, s.draining = make(chan struct{}), make(chan struct{})
 	s.runID = rand.Text()[:8]
 	s.reconnectSignal.Store(new(make(chan struct{})))
 	s.detachedSlots = make(Slots, cfg.Limits.Connections)
@@ -184,6 +185,9 @@ func New(cfg Config) (*Server, error) {
 
 // Stopping returns a channel that is closed when shutdown begins. Streams must end then.
 func (s *Server) Stopping() <-chan struct{} { return s.stopping }
+
+// Draining returns a channel that is closed [Config.Linger] after that of Stopping.
+func (s *Server) Draining() <-chan struct{} { return s.draining }
 
 // isAllowedHost reports whether a Host header names this server.
 func (s *Server) isAllowedHost(host string) bool {

@@ -71,6 +71,8 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 // Two kinds of checks already have their verdict after the first step: a check by ids, and that of a token which the
 // verifier's cache shows to be Active.
 func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult) {
+	c.awaitCurrent(ctx, &req)
+
 	// Get the claims, or else an error or an early verdict.
 	if req.IDs != nil {
 		c.checkIDs(ctx, &req, &res)

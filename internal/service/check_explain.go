@@ -26,6 +26,7 @@ func (c *Checker) Explain(ctx context.Context, req CheckRequest) ([]Explanation,
 	}
 
 	// Wait for the writes that the verdicts must include.
+	c.awaitCurrent(ctx, &req)
 	didFreshRead, caughtUp := c.freshRead(ctx, &req)
 	if res.Err != nil {
 		return []Explanation{}, res.Err

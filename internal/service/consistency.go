@@ -12,6 +12,20 @@ import (
 type FreshRead struct {
 	tried    bool // the read has been tried
 	caughtUp bool // it has succeeded
+	awaited  bool // awaitCurrent has run
+}
+
+// awaitCurrent waits until the replica has every write that returned before the call, unless req asks for less or for
+// a fresh read. With a lease that takes no time. In an outage the check goes on with what the replica has.
+func (c *Checker) awaitCurrent(ctx context.Context, req *CheckRequest) {
+	level, shared := req.Freshness.Freshness, req.SharedRead
+	if level == view.Any || level == view.Now && req.IDs == nil || shared != nil && shared.awaited {
+		return
+	}
+	c.replica.Current(ctx)
+	if shared != nil {
+		shared.awaited = true
+	}
 }
 
 // freshRead makes a fresh read (see [FreshRead]) if req asks for one. It reports whether req did, and whether the
@@ -29,7 +43,7 @@ func (c *Checker) freshRead(ctx context.Context, req *CheckRequest) (requested, 
 
 	caughtUp = c.replica.ReadNow(ctx) == nil
 	if req.SharedRead != nil {
-		*req.SharedRead = FreshRead{tried: true, caughtUp: caughtUp}
+		req.SharedRead.tried, req.SharedRead.caughtUp = true, caughtUp
 	}
 	return true, caughtUp
 }

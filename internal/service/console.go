@@ -58,6 +58,7 @@ func (c *Checker) SignedOut(id string) bool {
 	_ = claims.Set("iss", revocation.String(consoleSessionIssuer)) // the names are valid
 	_ = claims.Set("jti", revocation.String(id))
 
+	c.node.Current(context.Background())
 	_, steps := c.node.Explain(&claims)
 	for _, s := range steps {
 		if s.Found != nil && s.Found.Class == revocation.ClassDeny && slices.Contains(s.Shape.Names, "jti") {

@@ -132,15 +132,16 @@ func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits d
 	}
 
 	// Cancel the session when the server stops. A client's session is also canceled (shed) when this node lags, so that
-	// the client moves to another node. Sessions with nodes stay, because this node needs them to catch up.
+	// the client moves to another node. Sessions with nodes stay while it serves checks, which need them.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s := &session{front: f, call: call, stream: stream, deadlines: limits}
 	var shed <-chan struct{}
+	stopping := f.server.Draining()
 	if peer.Client {
-		shed = server.Shed(ctx)
+		shed, stopping = server.Shed(ctx), f.server.Stopping()
 	}
-	go func() { cancel(s.awaitCloseReason(ctx, f.server.Stopping(), shed)) }() // exits at the deferred cancel
+	go func() { cancel(s.awaitCloseReason(ctx, stopping, shed)) }() // exits at the deferred cancel
 
 	// Clear the server's default deadlines, which suit unary calls but would break off a long-lived stream.
 	_ = limits.SetReadDeadline(time.Time{})

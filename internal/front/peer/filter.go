@@ -70,13 +70,14 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, req *pb.LookupReq
 	}
 
 	// Wait for the writes that the request names before the lookup, so that the result includes them.
+	noQuorum := req.GetCurrent() && !f.node.Current(ctx)
 	holds := f.node.Holds(ctx, req.GetAfter())
 	records, quorum, all, err := f.node.Lookup(list)
 	if err != nil {
 		return nil, err
 	}
 
-	m := &pb.LookupResponse{Holds: holds}
+	m := &pb.LookupResponse{Holds: holds, NoQuorum: noQuorum}
 	for _, r := range records {
 		m.Records, _ = r.AppendBinary(m.Records)
 	}

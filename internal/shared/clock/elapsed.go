@@ -79,6 +79,15 @@ func (e *Elapsed) Mono() time.Duration {
 	return e.compareClocks()
 }
 
+// Parts returns the two terms of Mono: the monotonic time, and what the wall clock has gained on it.
+func (e *Elapsed) Parts() (mono, gained time.Duration) {
+	mono = e.clock.Mono()
+	if int64(mono) >= e.nextCompare.Load() {
+		e.compareClocks()
+	}
+	return mono, time.Duration(e.missedNanos.Load())
+}
+
 // compareClocks adds to e.missedNanos what the wall clock has gained on the monotonic one, and returns the result of
 // Mono.
 func (e *Elapsed) compareClocks() time.Duration {

@@ -20,4 +20,6 @@ type CheckOptions struct {
 	// Synthetic says that the claims do not come from a real token, so they must not be sampled for warnings and dry
 	// runs.
 	Synthetic bool
+	// Repeated says that the check is made again when a record arrives, so it need not wait for a lease.
+	Repeated bool
 }

@@ -181,6 +181,14 @@ type Freshness struct {
 	quorumSyncedAt, allSyncedAt time.Duration
 	known                       bool
 	soleVoter                   bool // this replica is a majority by itself
+
+	// LeasedUntil is the end of the replica's lease. Until then it has every write that has returned.
+	LeasedUntil time.Duration
+}
+
+// Leased reports whether the replica holds a lease.
+func (f *Freshness) Leased(elapsed *clock.Elapsed) bool {
+	return f.soleVoter || elapsed.Recent() < f.LeasedUntil
 }
 
 // NewFreshness returns the Freshness of a replica that was last in sync with a majority of the voters, and with all of
@@ -206,15 +214,18 @@ func (f *Freshness) Age(now time.Duration, all bool) time.Duration {
 }
 
 // Judge sets v.Age to the replica's staleness, and turns Active into Unknown if that exceeds limit. Revoked stays. If
-// all is set, staleness is measured against all voters instead of a majority. If any is set, limit is ignored.
-func (f *Freshness) Judge(v *revocation.Verdict, elapsed *clock.Elapsed, all, any bool, limit time.Duration) {
+// all is set, staleness is measured against all voters instead of a majority. If any is set, limit is ignored. It
+// returns the result of Leased, for which it reads the clock only once.
+func (f *Freshness) Judge(v *revocation.Verdict, elapsed *clock.Elapsed, all, any bool, limit time.Duration) bool {
 	if f.soleVoter && !all { // a single voter is never stale, so the clock need not be read
-		return
+		return true
 	}
-	v.Age = f.Age(elapsed.Recent(), all)
+	now := elapsed.Recent()
+	v.Age = f.Age(now, all)
 	if v.Status == revocation.Active && v.Age > limit && !any {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseStale
 	}
+	return now < f.LeasedUntil
 }
 
 // NotReady adjusts the verdict of a replica that is still loading. It may lack revocations, so Active becomes Unknown.

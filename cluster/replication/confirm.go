@@ -1,0 +1,243 @@
+package replication
+
+import (
+	"slices"
+	"time"
+)
+
+// A replica confirms a record when it has applied it, and each holder below it has confirmed it too or has let its
+// lease run out. It waits for no other node, so confirmations form no cycle. They are sent only on request, and only
+// for the records that a write waits for.
+
+const (
+	// awaitedFor is how long an origin stays in Replica.awaited after the last request for it.
+	awaitedFor = time.Minute
+	// Once a holder has delayed a write for heldAfter, the clients hear of it every heldEvery. See [Replica.HeldAt].
+	heldAfter = 250 * time.Millisecond
+	heldEvery = 500 * time.Millisecond
+)
+
+// confirmations tracks for one origin what the holders of one tier have confirmed. done <= begun.
+type confirmations struct {
+	wanted, begun, done uint64
+	waits               []wait // for the numbers above done, in their order
+}
+
+// wait is the wait until the holders have confirmed an origin up to a number.
+type wait struct {
+	number   uint64
+	position uint64 // of the feed, which the libraries must reach
+	began    time.Duration
+	// holders are those that may still lack the record. A later one has it, because its lease has named it.
+	holders []*holder
+	blocker *holder // the last of holders, once it has been seen to lack the record
+}
+
+// progress is what a session has exchanged about the confirmation and the release of an origin.
+type progress struct{ confirm, release exchange }
+
+// exchange has the sequence numbers of the requests and their answers, in both directions.
+type exchange struct{ asked, received, wanted, sent uint64 }
+
+// progressOf returns the session's state for o.
+func (p *peer) progressOf(o *origin) *progress {
+	if p.progress[o] == nil {
+		if p.progress == nil {
+			p.progress = make(map[*origin]*progress)
+		}
+		p.progress[o] = new(progress)
+	}
+	return p.progress[o]
+}
+
+// wantConfirmed has the holders of a tier confirm the records of o up to number, once these are here.
+func (r *Replica) wantConfirmed(o *origin, t tier, number uint64) {
+	o.confirms[t].wanted = max(o.confirms[t].wanted, number)
+	o.awaitedAt = r.now.Mono
+	if !slices.Contains(r.awaited, o) {
+		r.awaited = append(r.awaited, o)
+	}
+}
+
+// runConfirmations begins and ends the waits for holders, and wakes the peers that this concerns.
+func (r *Replica) runConfirmations() {
+	r.awaited = slices.DeleteFunc(r.awaited, func(o *origin) bool {
+		return r.now.Mono > o.awaitedAt+awaitedFor || r.origins.get(o.Index) != o
+	})
+	for _, o := range r.awaited {
+		for t := range tiers {
+			r.beginWait(o, t)
+			r.endWaits(o, t)
+		}
+		r.runRelease(o)
+		for _, p := range r.nodePeers {
+			if p.hasLeases && r.owesProgress(p, o) {
+				r.wake(p)
+			}
+		}
+	}
+	r.sweepHolders()
+}
+
+// beginWait begins a wait for the wanted records of o that have arrived since the last one.
+func (r *Replica) beginWait(o *origin, t tier) {
+	c, g := &o.confirms[t], &r.grants
+	number := min(c.wanted, o.applied)
+	if number <= c.begun {
+		return
+	}
+
+	c.begun = number
+	if t == below {
+		r.wakeClients()
+		if g.hasLibraries {
+			g.position, r.out.Libraries = r.cfg.Feed(), true
+		}
+	}
+	c.waits = append(c.waits, wait{number: number, position: g.position, began: r.steady(), holders: g.list[t]})
+}
+
+// endWaits ends the oldest waits, as far as no holder blocks them.
+func (r *Replica) endWaits(o *origin, t tier) {
+	c, n := &o.confirms[t], 0
+	for ; n < len(c.waits) && !r.isBlocked(o, &c.waits[n]); n++ {
+		c.done, r.out.Acks = c.waits[n].number, true
+	}
+	c.waits = slices.Delete(c.waits, 0, n)
+}
+
+// isBlocked reports whether a holder keeps w from ending. It looks at each holder only until that has confirmed, so a
+// confirmation costs the same however many holders there are.
+func (r *Replica) isBlocked(o *origin, w *wait) bool {
+	now := r.steady()
+	for ; len(w.holders) > 0; w.holders = w.holders[:len(w.holders)-1] {
+		h := w.holders[len(w.holders)-1]
+		confirmed := h.returned || h.peer == nil && h.position >= w.position ||
+			h.peer != nil && h.peer.progress[o] != nil && h.peer.progress[o].confirm.received >= w.number
+		end := min(h.until, w.began+LeaseWait) // a renewal since then has named the record
+		if !confirmed && now < end {
+			w.blocker = h
+			r.dueAt(end)
+			r.announceHold(w.began)
+			return true
+		}
+		if w.blocker == h {
+			r.noteDelay(h, now-w.began, !confirmed)
+		}
+	}
+	return false
+}
+
+// announceHold tells the clients now and then that a write has been waiting for a lease since the given time.
+func (r *Replica) announceHold(since time.Duration) {
+	if at := max(since+heldAfter, r.announceAt); r.steady() < at {
+		r.dueAt(at)
+		return
+	}
+	r.announceAt = r.steady() + heldEvery
+	r.dueAt(r.announceAt)
+	for _, p := range r.clientPeers.visit() {
+		if p.hasLeases {
+			r.queueUintFrame(p, frameHeld)
+		}
+	}
+}
+
+// HeldAt returns when the node of a client last said that writes are waiting for a lease, or the smallest Duration. It
+// says so twice a second. The client's own write is then probably slow for that reason, and need not be repeated.
+func (r *Replica) HeldAt() time.Duration { return r.heldAt }
+
+// dueAt has a step take place no later than at the given time of [Replica.steady].
+func (r *Replica) dueAt(at time.Duration) { r.leaseDue = min(r.leaseDue, at-r.steady()+r.now.Mono) }
+
+// confirmed returns the number up to which this replica confirms the records of o.
+func (r *Replica) confirmed(o *origin) uint64 {
+	if r.without("confirm-without-holders") {
+		return o.confirms[below].begun
+	}
+	return o.confirms[below].done
+}
+
+// wantedOf returns the numbers up to which this replica waits for a peer to confirm and to release o, or 0.
+func (r *Replica) wantedOf(p *peer, o *origin) (confirm, release uint64) {
+	switch c := &o.confirms[below]; {
+	case p.client && p.holder != nil && c.done < c.begun:
+		return c.begun, 0
+	case p.client:
+		return 0, 0
+	case p.isVoter:
+		release = o.release.asked
+	}
+	return o.confirms[beside].begun, release
+}
+
+func (e *exchange) owesRequest(number uint64) bool { return e.asked < number }
+func (e *exchange) owesAnswer(number uint64) bool  { return e.sent < min(e.wanted, number) }
+
+// owesProgress reports whether fillProgress has something about o for the peer.
+func (r *Replica) owesProgress(p *peer, o *origin) bool {
+	s := p.progressOf(o)
+	confirm, release := r.wantedOf(p, o)
+	return s.confirm.owesRequest(confirm) || s.release.owesRequest(release) ||
+		s.confirm.owesAnswer(r.confirmed(o)) || s.release.owesAnswer(o.release.done)
+}
+
+// fillProgress writes the requests for confirmations and releases, and the answers to those of the peer.
+func (r *Replica) fillProgress(w *writer, p *peer) {
+	if !p.hasLeases {
+		return
+	}
+	confirms := false
+	for _, o := range r.awaited {
+		write := func(t frameType, sent *uint64, number uint64) {
+			r.fillOrigin(w, p, o)
+			w.beginFrame(t)
+			w.uint(uint64(o.Index))
+			w.uint(number)
+			w.endFrame()
+			*sent = number
+		}
+
+		s := p.progressOf(o)
+		confirm, release := r.wantedOf(p, o)
+		if s.confirm.owesRequest(confirm) {
+			write(frameWantConfirm, &s.confirm.asked, confirm)
+			p.vectorDue = p.vectorDue || !p.client && !o.own // so that the peer can pull the record
+		}
+		if s.release.owesRequest(release) {
+			write(frameWantRelease, &s.release.asked, release)
+		}
+		if s.confirm.owesAnswer(r.confirmed(o)) {
+			write(frameConfirm, &s.confirm.sent, r.confirmed(o))
+			confirms = true
+		}
+		if s.release.owesAnswer(o.release.done) {
+			write(frameRelease, &s.release.sent, o.release.done)
+		}
+	}
+	r.fillHolders(w, p, confirms)
+}
+
+// receiveProgress handles the four frames of fillProgress.
+func (r *Replica) receiveProgress(p *peer, t frameType, f *reader) {
+	o, number := p.origin(r, f.uint()), f.uintUpTo(MaxNumber)
+	if o == nil || f.err != nil {
+		return
+	}
+
+	switch s := p.progressOf(o); {
+	case t == frameConfirm:
+		s.confirm.received = max(s.confirm.received, number)
+		r.out.Acks = r.out.Acks || !p.client
+	case t == frameWantConfirm:
+		s.confirm.wanted = max(s.confirm.wanted, number)
+		r.wantConfirmed(o, below, number)
+	case r.cfg.Client:
+	case t == frameWantRelease:
+		s.release.wanted = max(s.release.wanted, number)
+		r.wantReleased(o, number)
+	case t == frameRelease:
+		s.release.received = max(s.release.received, number)
+		r.out.Acks = true
+	}
+}

@@ -1,0 +1,354 @@
+package replication
+
+import (
+	"slices"
+	"time"
+)
+
+// A voter grants leases to nodes. Any replica grants them to the holders below it, which are its clients and the
+// libraries that poll its host. Those leases end no later than its own.
+//
+// A granter measures with [Now.steady], and ends a lease early only if its holder returns it. A closed connection
+// proves nothing, because a proxy may have closed it.
+
+// tier is a kind of holder.
+type tier uint8
+
+const (
+	below tier = iota
+	beside
+	tiers
+)
+
+const (
+	// minLease is the shortest lease that is worth a message.
+	minLease = 50 * time.Millisecond
+	// maxHolders limits the holders, present and recent, beyond which a new library gets no lease.
+	maxHolders = 1 << 14
+	// A holder is remembered for forgetHolder after its lease, or for forgetSlowHolder if it has delayed a write.
+	forgetHolder     = 10 * time.Second
+	forgetSlowHolder = 10 * time.Minute
+	// SlowConfirmation is the time from which a holder counts as having delayed a write.
+	SlowConfirmation = 100 * time.Millisecond
+
+	// A holder that has missed its lease holderMisses times gets none for banTime. Neither do the new libraries of a
+	// credential whose new libraries have done so credentialMisses times.
+	holderMisses     = 2
+	credentialMisses = 5
+	banTime          = 30 * time.Second
+)
+
+// Library is a holder without a session. It caches verdicts, and polls the host for the changes of a feed.
+type Library struct {
+	ID                  uint64
+	Credential, Address string
+}
+
+type (
+	// Polled is the event that a library has taken the changes up to a position of [Config.Feed].
+	Polled struct{ ID, Position uint64 }
+	// Returned is the event that a library has stopped using a lease, which any node may have granted.
+	Returned struct{ ID uint64 }
+)
+
+func (Polled) event()   {}
+func (Returned) event() {}
+
+// grants is the state of this replica as a granter.
+type grants struct {
+	// list is only appended to or replaced, so that a wait can keep the holders of its beginning without a copy.
+	list     [tiers][]*holder
+	byID     [tiers]map[uint64]*holder
+	recalled []*holder // those that endLease waits for
+	sweepAt  time.Duration
+
+	hasRecalled  bool
+	hasLibraries bool
+	position     uint64             // of the feed, when the latest wait began
+	misses       map[string]*misses // by credential
+}
+
+// holder is a node, client or library that this replica has granted a lease.
+type holder struct {
+	peer     *peer // its latest session; nil for a library
+	library  Library
+	position uint64 // that a library has confirmed
+
+	since, until       time.Duration
+	recalled, returned bool
+	misses             misses
+	delays             Delays
+}
+
+// Delays says how a holder has delayed writes by [SlowConfirmation] or more.
+type Delays struct {
+	Count   uint64 // how often; the writes that wait together count once
+	Expired uint64 // how often it has not confirmed at all
+	Longest time.Duration
+}
+
+// misses counts the times in a row, at most banTime apart, that a write has waited out a lease.
+type misses struct {
+	count int
+	last  time.Duration
+}
+
+func (m *misses) add(now time.Duration) {
+	if now-m.last >= banTime {
+		m.count = 0
+	}
+	if m.count == 0 || now-m.last >= LeaseWait { // one pause can affect many writes and holders
+		m.count, m.last = m.count+1, now
+	}
+}
+
+func (m *misses) reach(limit int, now time.Duration) bool {
+	return m != nil && m.count >= limit && now-m.last < banTime
+}
+
+// holds reports whether the holder may still use its lease.
+func (h *holder) holds(now time.Duration) bool { return !h.returned && now < h.until }
+
+// grantable returns the lease that a holder can get now, or 0. h is nil if it is new.
+func (r *Replica) grantable(t tier, h *holder) time.Duration {
+	switch {
+	case r.lease.resigned, h != nil && (h.returned || h.recalled), r.without("leases"):
+		return 0
+	case t == beside && (!r.isVoter || r.reissuingFenced):
+		return 0
+	case t == beside:
+		return LeaseTime
+	case h != nil && h.misses.reach(holderMisses, r.steady()), r.lease.until < r.now.Mono+minLease:
+		return 0
+	case r.without("lease-uncapped"):
+		return LeaseTime
+	}
+	return min(LeaseTime, r.lease.until-r.now.Mono).Truncate(time.Millisecond)
+}
+
+// grant makes writes wait for a holder for the time d.
+func (r *Replica) grant(t tier, id uint64, d time.Duration) *holder {
+	g, now := &r.grants, r.steady()
+	h := g.byID[t][id]
+	if h == nil {
+		h = &holder{since: now}
+		g.byID[t][id], g.list[t] = h, append(g.list[t], h)
+	}
+	if !r.without("lease-without-margin") {
+		d += leaseMargin
+	}
+	h.until = max(h.until, now+d)
+	return h
+}
+
+// steady returns the time by which this replica measures the leases that it grants.
+func (r *Replica) steady() time.Duration {
+	if r.without("grant-by-wall-clock") {
+		return r.now.Mono
+	}
+	return r.now.steady()
+}
+
+// receiveLeaseRequest grants a lease with the answer to a probe. That answer is written later, so it names every record
+// whose wait has begun without this holder.
+func (r *Replica) receiveLeaseRequest(p *peer, f *reader) {
+	probeID, id, t := f.uint(), f.uint(), below
+	if !p.client {
+		id, t = p.boot, beside
+	}
+	// A client has one lease at a time, so it cannot fill the list.
+	if f.err != nil || r.cfg.Client || p.client && p.holder != nil && p.holder != r.grants.byID[t][id] {
+		return
+	}
+
+	d := r.grantable(t, r.grants.byID[t][id])
+	if d > 0 {
+		p.holder = r.grant(t, id, d)
+		p.holder.peer = p
+	}
+	r.queueUintFrame(p, frameLease, probeID, uint64(d.Milliseconds()), uint64(len(r.clientPeers.list)))
+}
+
+// libraryLease returns the lease that a library can get now, or 0.
+func (r *Replica) libraryLease(l Library) time.Duration {
+	g := &r.grants
+	h := g.byID[below][l.ID]
+	if h == nil && (len(g.list[below]) >= maxHolders || g.misses[l.Credential].reach(credentialMisses, r.steady())) {
+		return 0
+	}
+	return r.grantable(below, h)
+}
+
+// HoldPoll returns how long the host may hold the poll of a library, after its [Polled] event. [Outputs.Libraries] ends
+// that time early.
+func (r *Replica) HoldPoll(l Library) time.Duration {
+	if h := r.grants.byID[below][l.ID]; h != nil && h.holds(r.steady()) {
+		if h.recalled || h.position < r.grants.position {
+			return 0
+		}
+		if left := h.until - leaseMargin - r.steady(); left > 2*minLease {
+			return left / 2
+		}
+	}
+	if r.libraryLease(l) > 0 {
+		return 0
+	}
+	return RenewEvery
+}
+
+// Grant returns the lease for the answer to a library's poll, from now on, or 0. The host must read the changes for
+// that answer afterwards. If recalled is true, the library must return its lease.
+func (r *Replica) Grant(now Now, l Library) (d time.Duration, recalled bool) {
+	r.now = now
+	if d = r.libraryLease(l); d > 0 {
+		r.grant(below, l.ID, d).library = l
+		r.grants.hasLibraries = true
+	}
+	h := r.grants.byID[below][l.ID]
+	return d, h != nil && h.recalled && !h.returned
+}
+
+// receiveReturn ends a lease. A node can return only its own, but it passes on those of its clients.
+func (r *Replica) receiveReturn(p *peer, f *reader) {
+	switch id := f.uint(); {
+	case f.err != nil:
+	case !p.client && id == p.boot:
+		r.endGrant(beside, id)
+	case p.client:
+		r.returnBelow(id)
+	default:
+		r.endGrant(below, id)
+	}
+}
+
+// returnBelow ends the lease of a client or library, or tells the nodes if it is not from here.
+func (r *Replica) returnBelow(id uint64) {
+	if r.endGrant(below, id) {
+		return
+	}
+	for _, p := range r.nodePeers {
+		r.queueUintFrame(p, frameReturn, id)
+	}
+}
+
+// endGrant reports whether this replica has granted the lease. The holder stays, so that a late request renews nothing.
+func (r *Replica) endGrant(t tier, id uint64) bool {
+	h := r.grants.byID[t][id]
+	if h != nil {
+		h.returned = true
+	}
+	return h != nil
+}
+
+// recallHolders asks the holders below this replica to return their leases, and renews these no more.
+func (r *Replica) recallHolders() {
+	for _, h := range r.grants.list[below] {
+		if h.recalled || !h.holds(r.steady()) {
+			continue
+		}
+		h.recalled, r.grants.hasRecalled = true, true
+		r.grants.recalled = append(r.grants.recalled, h)
+		if h.peer == nil {
+			r.out.Libraries = true
+		} else if r.peers[h.peer.id] == h.peer {
+			r.queueUintFrame(h.peer, frameRecall)
+		}
+	}
+}
+
+// recalledAreGone reports whether the leases of all recalled holders have ended.
+func (r *Replica) recalledAreGone() bool {
+	for g := &r.grants; len(g.recalled) > 0; g.recalled = g.recalled[1:] {
+		if h := g.recalled[0]; h.holds(r.steady()) {
+			r.dueAt(h.until)
+			return false
+		}
+	}
+	return true
+}
+
+// noteDelay notes that a holder has delayed a write, and whether it has not confirmed it at all.
+func (r *Replica) noteDelay(h *holder, by time.Duration, expired bool) {
+	if by >= SlowConfirmation {
+		h.delays.Count++
+		h.delays.Longest = max(h.delays.Longest, by)
+	}
+	if by < SlowConfirmation || !expired {
+		return
+	}
+
+	h.delays.Expired++
+	r.stats.ExpiredLeases++
+	now := r.steady()
+	h.misses.add(now)
+	if name := h.library.Credential; h.peer == nil && now-h.since < banTime {
+		if r.grants.misses[name] == nil {
+			r.grants.misses[name] = new(misses)
+		}
+		r.grants.misses[name].add(now)
+	}
+}
+
+// sweepHolders forgets the holders whose leases are long over.
+func (r *Replica) sweepHolders() {
+	g, now := &r.grants, r.steady()
+	if now < g.sweepAt {
+		return
+	}
+	g.sweepAt = now + forgetHolder
+
+	isOver := func(h *holder) bool {
+		return now > h.until+forgetSlowHolder || now > h.until+forgetHolder && h.delays.Count == 0
+	}
+	for t := range tiers {
+		g.list[t] = slices.DeleteFunc(slices.Clone(g.list[t]), isOver)
+		for id, h := range g.byID[t] {
+			if !isOver(h) {
+				continue
+			}
+			delete(g.byID[t], id)
+			if h.peer != nil && h.peer.holder == h {
+				h.peer.holder = nil
+			}
+		}
+	}
+}
+
+// HasLibraries reports whether a library has ever held a lease of this replica.
+func (r *Replica) HasLibraries() bool { return r.grants.hasLibraries }
+
+// NeedsQuietStart reports whether the next run of this node needs a [Config.QuietUntil]: for leases that are still in
+// force, or so that the holders which it has sent away can come back before a write returns.
+func (r *Replica) NeedsQuietStart() bool {
+	holds := func(h *holder) bool { return h.holds(r.steady()) }
+	return r.Quiet() || r.grants.hasRecalled || slices.ContainsFunc(slices.Concat(r.grants.list[:]...), holds)
+}
+
+// Holder describes a node, client or library that holds a lease of this replica, or did so recently.
+type Holder struct {
+	Peer    PeerID // its latest session, which may have ended; 0 for a library
+	Name    string // of that peer
+	Node    bool
+	Library Library       // without its ID, which is secret
+	Left    time.Duration // of its lease; 0 if that has ended
+	Banned  bool          // it has missed its lease too often, and gets none for now
+	Delays  Delays
+}
+
+// Holders describes the holders, as of the last step.
+func (r *Replica) Holders() (list []Holder) {
+	now := r.steady()
+	for _, h := range slices.Concat(r.grants.list[:]...) {
+		s := Holder{Library: h.library, Delays: h.delays}
+		s.Library.ID = 0
+		if h.peer != nil {
+			s.Peer, s.Name, s.Node = h.peer.id, h.peer.name, !h.peer.client
+		}
+		if h.holds(now) {
+			s.Left = h.until - now
+		}
+		s.Banned = !s.Node && h.misses.reach(holderMisses, now)
+		list = append(list, s)
+	}
+	return list
+}

@@ -1,0 +1,209 @@
+package replication
+
+import (
+	"slices"
+	"time"
+)
+
+// A voter releases a record when it has fsynced it, and all holders of its leases, below it and beside it, have
+// confirmed it or let their leases run out. A write returns when a majority of the voters has released it. That
+// majority shares a voter with the one that has granted any lease, so no holder lacks the write.
+//
+// The writer asks every node for a confirmation, and a voter's comes with the list of the nodes that hold its lease. So
+// the writer can usually tell by itself that a voter would release the record, which saves a round between all nodes.
+// It asks the voters to do so only if that fails.
+
+// releaseDelay is how long a writer tries that.
+const releaseDelay = 10 * time.Millisecond
+
+// releases tracks the release of an origin's records.
+type releases struct {
+	done    uint64 // this replica has released them up to here
+	awaited uint64 // a write of this node waits until a majority has released them up to here
+	asked   uint64 // the voters are asked to release them up to here
+	// If the number timed is not released by timedUntil, the voters are asked.
+	timed      uint64
+	timedUntil time.Duration
+	quietSince time.Duration // when a release first had to wait for Replica.quietUntil; 0 if none does
+}
+
+// awaitRelease is called when a write of this node waits for the release of a record.
+func (r *Replica) awaitRelease(o *origin, number uint64) {
+	if o != nil {
+		o.release.awaited = max(o.release.awaited, number)
+		r.wantReleased(o, number)
+	}
+}
+
+// wantReleased makes this replica work towards its own release of a record.
+func (r *Replica) wantReleased(o *origin, number uint64) {
+	for t := range tiers {
+		r.wantConfirmed(o, t, number)
+	}
+}
+
+// Quiet reports whether this node releases nothing yet, because it cannot know of all leases: it has forgotten those of
+// its last run, or other voters have granted them under the former configuration.
+func (r *Replica) Quiet() bool { return r.steady() < r.quietUntil }
+
+// runRelease releases what it can of o, and asks the voters if a write has waited for long.
+func (r *Replica) runRelease(o *origin) {
+	s := &o.release
+	number := min(o.durable, o.confirms[below].done, o.confirms[beside].done)
+	switch {
+	case r.without("release-before-fsync"):
+		number = min(o.confirms[below].done, o.confirms[beside].done)
+	case r.without("release-without-clients"):
+		number = min(o.durable, o.confirms[beside].done)
+	case r.without("release-without-nodes"):
+		number = min(o.durable, o.confirms[below].done)
+	}
+
+	switch {
+	case number <= s.done:
+	case r.Quiet():
+		if s.quietSince == 0 {
+			s.quietSince = r.steady()
+		}
+		r.announceHold(s.quietSince)
+	default:
+		s.done, s.quietSince, r.out.Acks = number, 0, true
+		r.releaseToOldPeers(o)
+	}
+
+	if s.timed != 0 && r.Released(MakeDot(o.Index, s.timed)) {
+		s.timed = 0
+	} else if s.timed != 0 && r.steady() >= s.timedUntil {
+		s.timed, s.asked = 0, s.awaited
+	}
+	if s.timed == 0 && s.asked < s.awaited {
+		if r.Released(MakeDot(o.Index, s.awaited)) {
+			s.awaited = s.asked
+		} else {
+			s.timed, s.timedUntil = s.awaited, r.steady()+releaseDelay
+		}
+	}
+	if s.timed != 0 {
+		r.dueAt(s.timedUntil)
+	}
+}
+
+// runQuiet tells the other nodes when this one begins or ceases to be quiet.
+func (r *Replica) runQuiet() {
+	quiet := r.Quiet()
+	if quiet {
+		r.dueAt(r.quietUntil)
+	}
+	if quiet != r.wasQuiet {
+		r.wasQuiet, r.out.Acks, r.out.Views = quiet, true, true
+		for _, p := range r.nodePeers {
+			r.wake(p)
+		}
+	}
+}
+
+// fillHolders tells a node whether this one is quiet and, beside a confirmation, which nodes hold its lease. It sends
+// only changes.
+func (r *Replica) fillHolders(w *writer, p *peer, confirms bool) {
+	if r.cfg.Client || p.client || !confirms && p.sentQuiet == r.Quiet() {
+		return
+	}
+	var room [8]uint64
+	boots := room[:0]
+	for _, h := range r.grants.list[beside] {
+		if h.holds(r.steady()) {
+			boots = append(boots, h.peer.boot)
+		}
+	}
+	if p.sentQuiet == r.Quiet() && slices.Equal(boots, p.sentHolders) {
+		return
+	}
+
+	p.sentQuiet, p.sentHolders = r.Quiet(), append(p.sentHolders[:0], boots...)
+	w.beginFrame(frameHolders)
+	w.flag(p.sentQuiet)
+	w.uint(uint64(len(boots)))
+	w.hashes(boots)
+	w.endFrame()
+}
+
+func (r *Replica) receiveHolders(p *peer, f *reader) {
+	p.quiet, p.holders = f.flag(), p.holders[:0]
+	for range f.count(8) {
+		p.holders = append(p.holders, f.fixed64())
+	}
+	r.out.Acks = true
+}
+
+// Released reports whether a majority of the voters has released a record. Only an [Await] or [Written] event with
+// Release set makes them do so.
+func (r *Replica) Released(d Dot) bool {
+	o, number := r.origins.get(d.Index()), d.Number()
+	if o == nil || o.Fenced || len(r.voters.Names) == 0 {
+		return false
+	}
+
+	count := int(boolByte(r.isVoter && !r.Quiet() && o.release.done >= number))
+	for _, p := range r.nodePeers {
+		if p.gotHello && r.countsForQuorum(p) && r.hasReleased(p, o, number) {
+			count++
+		}
+	}
+	return count >= r.voters.Majority()
+}
+
+// hasReleased reports whether a voter has released a record, or would if it were asked.
+func (r *Replica) hasReleased(p *peer, o *origin, number uint64) bool {
+	durable := entryAt(p.durable, o.Index) >= number || r.without("release-before-fsync")
+	if !p.hasLeases { // it grants none
+		return durable
+	}
+	s := p.progress[o]
+	if s == nil || p.quiet {
+		return false
+	}
+
+	lacks := func(boot uint64) bool {
+		if boot == r.cfg.Boot {
+			return r.confirmed(o) < number
+		}
+		return !slices.ContainsFunc(r.nodePeers, func(q *peer) bool {
+			return q.boot == boot && q.progress[o] != nil && q.progress[o].confirm.received >= number
+		})
+	}
+	return s.release.received >= number ||
+		durable && s.confirm.received >= number && (!slices.ContainsFunc(p.holders, lacks) || r.without("release-unlisted"))
+}
+
+// A node of 0.9 knows no releases, and lets a write return when a majority has fsynced it. So a voter reports to such a
+// node as durable only what it has released, and releases everything while one is connected.
+
+func (p *peer) isOldNode() bool { return p.gotHello && !p.hasLeases && !p.client }
+
+// hidesUnreleased reports whether the peer is such a node, and this replica a voter.
+func (r *Replica) hidesUnreleased(p *peer) bool {
+	return p.isOldNode() && r.isVoter && !r.without("leases") && !r.without("old-node-ack")
+}
+
+// releaseForOldPeers wants all new records released if a node of 0.9 is connected.
+func (r *Replica) releaseForOldPeers() {
+	if !slices.ContainsFunc(r.nodePeers, r.hidesUnreleased) {
+		return
+	}
+	for _, index := range r.changedSince(r.releasedVersion) {
+		if o := r.origins.get(index); o.applied > o.release.done {
+			r.wantReleased(o, o.applied)
+		}
+	}
+	r.releasedVersion = r.changeCount
+}
+
+// releaseToOldPeers reports a release to the nodes of 0.9.
+func (r *Replica) releaseToOldPeers(o *origin) {
+	for _, p := range r.nodePeers {
+		if r.hidesUnreleased(p) {
+			r.markChanged(o)
+			r.sendVectorNow(p)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package library
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/view"
+)
+
+// The headers with the id of the lease that a library asks for, and of one that it has stopped using.
+const (
+	headerLease   = "Revokd-Lease"
+	headerRelease = "Revokd-Release"
+)
+
+// lease is the part of a call that concerns the library's lease. Its zero value is that of a call that asks for none.
+type lease struct {
+	granter *view.Granter
+	library replication.Library
+	began   time.Time
+
+	hold    time.Duration   // how long the poll may be held
+	changed <-chan struct{} // closed if it must end sooner
+
+	lasts    time.Duration // from the sending of the call
+	recalled bool
+}
+
+// leaseID returns the id in a header, or 0 if there is none.
+func leaseID(req *server.Request, header string) (uint64, error) {
+	text := req.Header[header]
+	if text == nil {
+		return 0, nil
+	}
+	id, err := strconv.ParseUint(text[0], 16, 64)
+	if err != nil || len(text[0]) != 16 {
+		return 0, refusal.Bad(header, "malformed", "string", "16 hex digits")
+	}
+	return id, nil
+}
+
+// readLease takes back the lease that a call releases, and notes what the call confirms.
+func (f *Front) readLease(req *server.Request, q *syncRequest) (l lease, err error) {
+	released, err := leaseID(req, headerRelease)
+	if err != nil {
+		return l, err
+	}
+	id, err := leaseID(req, headerLease)
+	if id|released == 0 || err != nil {
+		return l, err
+	}
+
+	feed := f.checker.Feed()
+	if released != 0 {
+		feed.Granter().Return(released)
+	}
+	if id == 0 || q.from.FeedID != feed.Changes().Run() { // the position would mean nothing
+		return l, nil
+	}
+
+	l = lease{granter: feed.Granter(), library: replication.Library{ID: id, Address: req.From}, began: time.Now()}
+	if req.Caller != nil {
+		l.library.Credential = req.Caller.Name
+	}
+	l.hold, l.changed = l.granter.Poll(l.library, q.from.Position)
+	return l, nil
+}
+
+func (l *lease) isWanted() bool { return l.library.ID != 0 }
+
+// grant must be called before the changes for the answer are read.
+func (l *lease) grant() {
+	if !l.isWanted() {
+		return
+	}
+	held := time.Since(l.began)
+	if l.lasts, l.recalled = l.granter.Grant(l.library); l.lasts > 0 {
+		l.lasts += held
+	}
+}
+
+// appendMembers appends the members of the answer.
+func (l *lease) appendMembers(b []byte) []byte {
+	if l.lasts > 0 {
+		b = strconv.AppendInt(append(b, `,"lease_ms":`...), l.lasts.Milliseconds(), 10)
+	}
+	if l.recalled {
+		b = append(b, `,"recall":true`...)
+	}
+	return b
+}

@@ -1,0 +1,157 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/view"
+)
+
+// A node without a lease has been cut off from the voters if it has run for outageAfter since its renewal was due. That
+// is about when the lease runs out, so the checks of a node that has not stood still hardly wait.
+const outageAfter = replication.LeaseTime - 2*replication.RenewEvery
+
+// leases is what a node keeps beside the leases of its state machine.
+type leases struct {
+	granter view.Granter
+	cutOff  atomic.Bool // no quorum answers, so checks go on from memory
+
+	// These are guarded by replicator.mu.
+	overdue  time.Duration // for how long the node has run without a renewal that was due
+	tickedAt time.Duration
+	resigned chan struct{} // not nil while Resign waits
+
+	quietUntil time.Duration // on the monotonic clock; 0 if the last run has left no lease behind
+	fileOnce   sync.Once
+}
+
+// initLeases finds out whether the last run may have left leases behind. The directory must be locked.
+func (r *replicator) initLeases() {
+	if path := r.n.cfg.LeaseFile; path != "" {
+		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+			r.leases.quietUntil = r.n.cfg.Clock.Mono() + replication.LeaseWait
+		}
+	}
+
+	core := func() *replication.Replica {
+		if r.ended {
+			return nil
+		}
+		return r.core
+	}
+	r.leases.granter = view.Granter{Mu: &r.mu, Core: core, Step: r.stepLocked, Now: r.now, Prepare: r.createLeaseFile}
+}
+
+// createLeaseFile must be called before a lease is granted.
+func (r *replicator) createLeaseFile() {
+	r.leases.fileOnce.Do(func() {
+		if path := r.n.cfg.LeaseFile; path != "" {
+			if err := atomicfile.Write(path, nil); err != nil {
+				r.n.log.Error("after a crash, wait 3 s before you start this node again", "error", err)
+			}
+		}
+	})
+}
+
+// removeLeaseFile spares the next run its wait, if nobody has held a lease to the end. The state machine must have stopped.
+func (r *replicator) removeLeaseFile() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if path := r.n.cfg.LeaseFile; path != "" && r.core != nil && !r.core.NeedsQuietStart() {
+		_ = os.Remove(path) // if it stays, the next run waits
+	}
+}
+
+// Granter returns what grants the leases of libraries.
+func (n *Node) Granter() *view.Granter { return &n.replicator.leases.granter }
+
+// Current reports whether the node has every write that returned before the call. If it holds no lease, that takes a
+// quorum read. It returns false at once if the node is not ready or reaches no quorum.
+func (n *Node) Current(ctx context.Context) bool {
+	f, r := n.freshness.Load(), n.replicator
+	switch {
+	case !n.caughtUp.Load():
+		return false
+	case f == nil || f.Leased(n.elapsedClock):
+		return true
+	case r.leases.cutOff.Load() || f.Age(0, false) == view.Oldest:
+		return false
+	}
+
+	ctx, cancel := view.ReadContext(ctx)
+	defer cancel()
+	for read, next := r.beginRead(); next != nil; next = r.readProgressSignal(read) {
+		if r.leases.cutOff.Load() {
+			return false
+		}
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// watchQuorumLocked notes whether the node is cut off. isTick is true for the regular steps, which measure how long it
+// has run.
+func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
+	l := &r.leases
+	if _, provedAt := r.core.Lease(); provedAt > now-2*replication.RenewEvery {
+		l.overdue = 0
+	} else if isTick {
+		l.overdue += min(now-l.tickedAt, 2*replication.RenewEvery)
+	}
+	if isTick {
+		l.tickedAt = now
+	}
+
+	if cutOff := l.overdue >= outageAfter; cutOff != l.cutOff.Load() {
+		l.cutOff.Store(cutOff)
+		r.wakeReadersLocked()
+	}
+}
+
+// Resign prepares the node for its stop, so that no write has to wait for a lease afterwards. It takes back those that
+// the node has granted to clients and libraries, and returns its own. From then on each check makes a quorum read.
+// Resign returns within a lease's time, or when ctx ends.
+func (n *Node) Resign(ctx context.Context) {
+	r, done := n.replicator, make(chan struct{})
+	r.mu.Lock()
+	if r.core == nil || r.ended {
+		r.mu.Unlock()
+		return
+	}
+	r.leases.resigned = done
+	r.stepLocked(replication.Resign{})
+	r.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, replication.LeaseWait+time.Second)
+	defer cancel()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// followLeasesLocked does what a step of the state machine means for the leases.
+func (r *replicator) followLeasesLocked(now time.Duration, e replication.Event, out *replication.Outputs) {
+	l := &r.leases
+	if out.Libraries {
+		l.granter.WakeLocked()
+	}
+	if l.resigned != nil && r.core.Resigned() {
+		close(l.resigned)
+		l.resigned = nil
+	}
+	if _, isTick := e.(replication.Tick); isTick || out.Views {
+		r.watchQuorumLocked(now, isTick)
+	}
+}

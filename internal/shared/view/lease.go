@@ -1,0 +1,94 @@
+package view
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+)
+
+// The limits of a check's wait for a fresh read, which it makes when its replica holds no lease. The wait usually ends
+// much sooner, with the read or with the beginning of an outage.
+const (
+	maxReadWait = 5 * time.Second
+	minReadWait = 50 * time.Millisecond
+)
+
+// ReadContext returns the context for such a wait. It leaves the caller half of its time, because the check goes on
+// from memory afterwards. For that reason, too, the holder of a token cannot skip the read by hanging up.
+func ReadContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	limit := maxReadWait
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, max(time.Until(deadline)/2, minReadWait))
+	}
+	return context.WithTimeout(context.Background(), limit)
+}
+
+// Granter grants the leases of libraries, for the host of a state machine. A nil Granter grants none.
+type Granter struct {
+	// Mu is the host's lock. It is held during the calls of the functions.
+	Mu   *sync.Mutex
+	Core func() *replication.Replica // nil while the state machine does not run
+	Step func(replication.Event)
+	Now  func() replication.Now
+	// Prepare, unless nil, is called without Mu before a lease is granted.
+	Prepare func()
+
+	changed chan struct{}
+}
+
+// Poll notes that a library has taken the changes up to position. It returns how long its poll may be held, unless
+// changed is closed first.
+func (g *Granter) Poll(l replication.Library, position uint64) (hold time.Duration, changed <-chan struct{}) {
+	if g == nil {
+		return replication.RenewEvery, nil
+	}
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	if g.Core() == nil {
+		return replication.RenewEvery, nil
+	}
+
+	g.Step(replication.Polled{ID: l.ID, Position: position})
+	if g.changed == nil {
+		g.changed = make(chan struct{})
+	}
+	return g.Core().HoldPoll(l), g.changed
+}
+
+// Grant is [replication.Replica.Grant].
+func (g *Granter) Grant(l replication.Library) (d time.Duration, recalled bool) {
+	if g == nil {
+		return 0, false
+	}
+	if g.Prepare != nil {
+		g.Prepare()
+	}
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	if g.Core() == nil {
+		return 0, false
+	}
+	return g.Core().Grant(g.Now(), l)
+}
+
+// Return ends the lease of a library.
+func (g *Granter) Return(id uint64) {
+	if g == nil {
+		return
+	}
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	if g.Core() != nil {
+		g.Step(replication.Returned{ID: id})
+	}
+}
+
+// WakeLocked ends the polls that are held. The host calls it for [replication.Outputs.Libraries].
+func (g *Granter) WakeLocked() {
+	if g.changed != nil {
+		close(g.changed)
+		g.changed = nil
+	}
+}

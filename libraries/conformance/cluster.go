@@ -142,7 +142,7 @@ func (c *cluster) configure(writers []oracle.Writer) error {
 			entry["grants"] = []oracle.Claims{w.Grant}
 		} else if w.Name == oracle.Admin.Name {
 			entry["role"] = "admin"
-		} else if *withFilter {
+		} else if *withFilter || w.Name == subscriber.Name {
 			entry["role"] = "subscriber,writer"
 		}
 		credentials = append(credentials, entry)
@@ -294,6 +294,22 @@ func (c *cluster) kill(n *node) {
 	c.web.CloseIdleConnections()
 }
 
+// stop sends a node a signal that ends it, and waits for that.
+func (c *cluster) stop(n *node, signal os.Signal) error {
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	defer cancel()
+	if err := n.process.Signal(signal); err != nil {
+		return err
+	}
+	_, err := n.process.Wait(ctx)
+	n.process = nil
+	c.web.CloseIdleConnections()
+	return err
+}
+
+// signal sends a node a signal by its name.
+func (n *node) signal(name string) error { return sendSignal(n.process.Pid(), name) }
+
 func (c *cluster) restart(n *node) error {
 	if err := c.start(n); err != nil {
 		return err
@@ -364,19 +380,6 @@ func (c *cluster) expect(n *node, t *oracle.Token, after, want string) error {
 		return fmt.Errorf("the verdict of %s is %s, want %s", n.name, verdict, want)
 	}
 	return err
-}
-
-// awaitWrite waits until all running nodes have the write with the consistency token after. It checks an unrelated
-// token, which is Active only once the node has that write.
-func (c *cluster) awaitWrite(after string) error {
-	return until(func() error {
-		for _, n := range c.running() {
-			if verdict, err := c.check(n, c.newToken("bystander", "s").Text, after); verdict != "active" {
-				return errors.Join(fmt.Errorf("%s does not get a write: the verdict is %q", n.name, verdict), err)
-			}
-		}
-		return nil
-	})
 }
 
 // tokensMade counts the calls of newToken, to give each token its own jti.

@@ -15,14 +15,14 @@ import (
 
 const (
 	stories = 8     // per history; a story is a set of tokens with a series of writes and logins
-	maxLag  = 2600  // ms, a little more than the library's max_lag
+	maxLag  = 2600  // ms, a little more than statedLag, and than a lease
 	stale   = 31000 // ms, a little more than the nodes' --max-staleness
 	retry   = 600   // ms, a little more than the library's pause after a failure
 )
 
-// history plays one seeded history of the model on real nodes. The library's clocks are frozen, so verdicts can be
-// judged exactly: once the clocks have advanced by max_lag, a verdict must equal the model's, whether it is cached or
-// not.
+// history plays one seeded history of the model on real nodes. As soon as a write has returned, each verdict must equal
+// the model's, whether it is cached or not. A client without a follower states max_lag, and its clocks first advance by
+// that.
 type history struct {
 	*cluster
 	*suite
@@ -30,6 +30,9 @@ type history struct {
 	proxies []*proxy // proxies[i] is between the library and nodes[i]
 	after   string   // consistency token of the latest write
 	count   *counts
+
+	follower bool      // the client has one
+	passed   time.Time // the real time to which its frozen clocks have advanced
 }
 
 // counts tallies the writes, verdicts and cache hits of a run, to show that it has tested enough of each.
@@ -82,6 +85,9 @@ func (s *suite) history(seed uint64, count *counts) error {
 	// Play the first half without a follower, and the second with one if the library has it.
 	for half, follower := range []bool{false, s.follows()} {
 		create := object{"url": c.url(addresses), "frozen": true, "follower": follower, "timeout_ms": 20000}
+		if !follower {
+			create["max_lag_ms"] = statedLag
+		}
 		if *ruleOff != "" {
 			create["off"] = *ruleOff
 		}
@@ -89,6 +95,7 @@ func (s *suite) history(seed uint64, count *counts) error {
 			return err
 		}
 
+		h.follower, h.passed = follower, time.Now()
 		err := h.half(model, half)
 		status, _ := s.library.do("status", nil) // close reports a service that has exited
 		count.hits += status.Hits
@@ -191,10 +198,15 @@ func (h *history) record(r *oracle.Request, send func() (string, error)) error {
 	return nil
 }
 
-// judgeLater waits until all nodes have the latest write, advances the library's clocks by max_lag, and judges the
-// tokens.
+// judgeLater advances the library's clocks, and judges the tokens. With a follower they only catch up with real time,
+// in which the nodes count its lease.
 func (h *history) judgeLater(tokens []*oracle.Token) error {
-	if err := cmp.Or(h.awaitWrite(h.after), h.library.pass(maxLag)); err != nil {
+	ms := maxLag
+	if h.follower {
+		ms = int(time.Since(h.passed).Milliseconds())
+		h.passed = h.passed.Add(time.Duration(ms) * time.Millisecond)
+	}
+	if err := h.library.pass(ms); err != nil {
 		return err
 	}
 	return h.judge(tokens)

@@ -17,7 +17,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
-const defaultParts = "scripts,bugs,vectors,nodes,filter,stray,conditions"
+const defaultParts = "scripts,bugs,vectors,nodes,leases,filter,stray,conditions"
 
 // statedLag is the max_lag_ms of a client that must use its cache although it has no lease.
 const statedLag = 2500
@@ -87,7 +87,7 @@ func run(command []string) (err error) {
 	known := map[string]func() (string, error){
 		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
 		"stray": s.stray, "balancer": s.balancer, "delay": s.delay, "failover": s.failover, "restart": s.onlyNode,
-		"late": s.late, "conditions": s.conditions, "filter": s.filter,
+		"late": s.late, "conditions": s.conditions, "filter": s.filter, "leases": s.leases,
 	}
 	for name := range strings.SplitSeq(*parts, ",") {
 		if known[name] == nil {

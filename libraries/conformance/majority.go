@@ -30,7 +30,7 @@ func (s *suite) majority() (string, error) {
 	if err := s.partition(c, wires, "revoked", c.nodes[0].api, c.nodes[1].api, c.nodes[2].api); err != nil {
 		return "", fmt.Errorf("with all addresses: %w", err)
 	}
-	return "no Active beyond the bound, a move to the majority, and all verdicts right after healing", nil
+	return "no Active beyond the bound, none beside a majority, and all verdicts right after healing", nil
 }
 
 // partition partitions the first node. final is the verdict on the revoked token that the library must reach during the
@@ -58,11 +58,12 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 		return err
 	}
 
-	// Active is allowed only within the staleness bound. The sleep only limits the number of checks.
+	// Only a library that cannot reach the majority may say Active, and only within the staleness bound. The sleep only
+	// limits the number of checks.
 	for alone := time.Duration(0); alone < staleness+time.Second; time.Sleep(20 * time.Millisecond) {
-		allowed := "unknown|" + final
+		allowed := final
 		alone = time.Since(partitioned)
-		if alone <= staleness {
+		if alone <= staleness && final == "unknown" {
 			allowed += "|active"
 		}
 		if err := check(revoked, allowed); err != nil {
@@ -73,9 +74,6 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 	// Make sure that the partition has kept the revocation from the node.
 	if verdict, err := c.check(c.nodes[0], revoked.Text, ""); verdict != "unknown" {
 		return cmp.Or(err, fmt.Errorf("the partition has failed: the node says %s", verdict))
-	}
-	if err := await(revoked, final); err != nil {
-		return fmt.Errorf("during the partition: %w", err)
 	}
 
 	// Heal the partition. The revoked token must not become Active again.

@@ -14,6 +14,7 @@ type proxy struct {
 	target   func() string         // chooses the address for a new connection
 	busy     atomic.Int64          // time of the latest traffic, in Unix nanoseconds
 	delay    atomic.Pointer[delay] // if not nil, requests are held back
+	latency  atomic.Int64          // nanoseconds by which each read is delayed
 
 	mu    sync.Mutex // guards the fields below
 	shut  bool       // new connections are closed at once
@@ -77,6 +78,7 @@ func (p *proxy) relay(to, from net.Conn, requests bool) {
 			p.busy.Store(time.Now().UnixNano())
 		}
 
+		time.Sleep(time.Duration(p.latency.Load()))
 		if d := p.delay.Load(); d != nil && requests && n > 0 {
 			d.holding.Store(true)
 			<-d.release

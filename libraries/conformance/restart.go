@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -60,15 +59,9 @@ func (s *suite) onlyNode() (string, error) {
 
 // bounce restarts a node, which serves for a while before and after. It returns how long the node was away.
 func (c *cluster) bounce(n *node, signal os.Signal) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
-	defer cancel()
-
 	time.Sleep(1500 * time.Millisecond) // so that calls are in flight and verdicts cached
 	stopped := time.Now()
-	if err := n.process.Signal(signal); err != nil {
-		return 0, err
-	}
-	if _, err := n.process.Wait(ctx); err != nil {
+	if err := c.stop(n, signal); err != nil {
 		return 0, err
 	}
 

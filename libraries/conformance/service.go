@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"os/exec"
 	"sync"
 	"time"
+
+	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
 // waitLimit is the timeout for anything that must happen.
@@ -120,6 +123,12 @@ func (s *service) do(do string, members object) (reply, error) {
 	return r, err
 }
 
+// says returns an error unless the library's verdict on t is one of verdicts.
+func (s *service) says(t *oracle.Token, verdicts string) error {
+	r, err := s.do("check", object{"token": t.Text})
+	return cmp.Or(err, expect(r, verdicts, ""))
+}
+
 // pass advances the library's monotonic clock and wall clock.
 func (s *service) pass(ms int) error {
 	_, err := s.do("clock", object{"monotonic_ms": ms, "wall_ms": ms})
@@ -182,7 +191,10 @@ func until(try func() error) error {
 	}
 }
 
-// signal sends the service a signal by its name. The shell sends it, because package syscall lacks SIGSTOP on Windows.
-func (s *service) signal(name string) error {
-	return exec.Command("sh", "-c", fmt.Sprintf("kill -%s %d", name, s.cmd.Process.Pid)).Run()
+// signal sends the service a signal by its name.
+func (s *service) signal(name string) error { return sendSignal(s.cmd.Process.Pid, name) }
+
+// sendSignal has the shell send a signal, because package syscall lacks SIGSTOP on Windows.
+func sendSignal(pid int, name string) error {
+	return exec.Command("sh", "-c", fmt.Sprintf("kill -%s %d", name, pid)).Run()
 }

@@ -83,7 +83,7 @@ func TestHealthCheckDoesNotUndoFailover(t *testing.T) {
 		n.Frozen.Store(c.Status().Node, true)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // ends before the health check does
 		defer cancel()
-		if _, err := c.Revoke(ctx, Match{"iss": "i", "sub": "bob"}); err != nil {
+		if _, err := c.Revoke(ctx, Match{"iss": "i", "sub": "bob"}, Acknowledged(AckLocal, 0)); err != nil {
 			t.Fatalf("Revoke: %v", err)
 		}
 

@@ -62,7 +62,11 @@ func pauseBesideCrowd(t *testing.T, size int, dialCost time.Duration) (dials, ke
 	before := n.Dials()
 	n.LimitCapacity(dialCost)
 	n.Pause(10 * time.Second)
-	s.Revoke(t, rig.DenyOldTokens(t, 0, 1)...)
+	// The node's clock stands still, so a write that waits for the leases would not return.
+	_, _, err := s.Node.Write(t.Context(), rig.DenyOldTokens(t, 0, 1), node.WriteOptions{Ack: node.AckLocal})
+	if err != nil {
+		t.Fatalf("Write: %v", err)
+	}
 	good, revoked := rig.AliceClaims(t, "good"), rig.AliceClaims(t, "old0")
 	for waiting := true; waiting; { // a replica that never recovers refuses the good token after MaxStaleness
 		time.Sleep(time.Second) // the rate of the checks

@@ -20,7 +20,7 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 	t.Parallel()
 	const pause = 31 * time.Second // just above the default MaxStaleness
 	for name, blocked := range map[string]revocation.Status{
-		"frozen": revocation.Unknown, "paused": revocation.Revoked,
+		"frozen": revocation.Active, "paused": revocation.Revoked,
 	} {
 		t.Run(name, func(t *testing.T) {
 			rig.InVirtualTime(t, func(t *testing.T) {
@@ -28,12 +28,17 @@ func TestCheckNoticesPauseWithoutATick(t *testing.T) {
 				wall := &rig.ShiftedWallClock{Clock: mono}
 				s := rig.NewServer(t, rig.AnyPort)
 				blockFor(t, s, "blocked", 20*time.Second)
-				c := OpenReadyWith(t, Config{Addrs: []string{s.Addr}}, replica.Hooks{Clock: wall})
+				n := &rig.Network{To: s.Addr}
+				c := OpenReadyWith(t, Config{Addrs: rig.ThreeNodes, Dial: n.Dial}, replica.Hooks{Clock: wall})
 				time.Sleep(2345 * time.Millisecond) // the client becomes idle, and is between two of its timers
 
+				freezeAll(n)
 				map[string]*atomic.Int64{"frozen": &mono.Offset, "paused": &wall.Offset}[name].Store(int64(pause))
 				time.Sleep(2 * time.Millisecond) // the wall clock is read once a millisecond
-				WantStatus(t, c, "blocked", blocked)
+				v := c.CheckFresh(rig.AliceClaims(t, "blocked"), CheckOptions{Freshness: Any})
+				if v.Status != blocked || v.Age < pause {
+					t.Errorf("CheckFresh = %+v, want %s and an age of %s", v, blocked, pause)
+				}
 				if v := c.Check(rig.AliceClaims(t, "good")); v.Cause != revocation.CauseStale || v.Age < pause {
 					t.Errorf("Check = %+v, want CauseStale and an age of %s", v, pause)
 				}

@@ -50,6 +50,7 @@ type report struct {
 	Probed
 	sent    time.Duration
 	pending bool
+	shared  bool // it is pending, and the search for a renewal has sent the probe
 	silent  bool // it is pending, or has failed late
 }
 
@@ -208,16 +209,19 @@ func (l *Link) probeAll() {
 func (l *Link) probe(addr string) {
 	c := l.health.check
 	c.reports = slices.DeleteFunc(c.reports, func(r report) bool { return r.Addr == addr })
-	c.reports = append(c.reports, report{Probed{Addr: addr, Staleness: Never}, l.now.Mono, true, true})
+	shared := !c.rebalance && l.CutOff() && slices.Contains(l.renewal.asking, addr)
+	c.reports = append(c.reports, report{Probed{Addr: addr, Staleness: Never}, l.now.Mono, true, shared, true})
 	l.health.hasConns = l.health.hasConns || len(c.reports) > 1
-	l.do(Probe{Addr: addr, Timed: c.rebalance})
+	if !shared {
+		l.do(Probe{Addr: addr, Timed: c.rebalance})
+	}
 }
 
 func (l *Link) probed(e Probed) {
 	c, mono := l.health.check, l.now.Mono
 	r := c.find(e.Addr)
 	late := e.Failure != 0 && mono-r.sent > PromptTime
-	r.Probed, r.pending, r.silent = e, false, late || e.Failure == Unreached
+	r.Probed, r.pending, r.shared, r.silent = e, false, false, late || e.Failure == Unreached
 	l.health.answered = l.health.answered || !r.silent
 
 	switch {
@@ -304,5 +308,8 @@ func (l *Link) endCheck() {
 	if l.health.check != nil {
 		l.health.check = nil
 		l.do(CancelProbes{})
+		if l.CutOff() {
+			l.endSearch()
+		}
 	}
 }

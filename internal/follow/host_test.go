@@ -40,8 +40,9 @@ type node struct {
 
 // A call is a dial, a probe of a health check, or a probe in the session, that has no answer yet.
 type call struct {
-	to   *node
-	sent time.Duration
+	to      *node
+	sent    time.Duration
+	renewal bool // that of a Probe
 }
 
 // host plays a replica and its nodes in virtual time, and fails the test at any action that does not fit its state.
@@ -52,6 +53,9 @@ type host struct {
 	nodes []*node // in the link's order of preference
 	now   Now
 
+	leases  bool // the replica needs one
+	clients int  // of each node
+
 	session         *node
 	dialing, asking *call
 	probes          []*call
@@ -61,10 +65,12 @@ type host struct {
 	stalledUntil             time.Duration // the process of the replica does not run
 	staleLimit               time.Duration
 
-	states  []State         // each one that the link has entered
-	dials   []time.Duration // the times of those in the last 30 s
-	adopted int
-	log     []string
+	states    []State         // each one that the link has entered
+	dials     []time.Duration // the times of those in the last 30 s
+	adopted   int
+	searched  int // the probes for a node that renews the lease
+	wasCutOff bool
+	log       []string
 }
 
 // newHost returns an Idle link with n healthy nodes.
@@ -133,6 +139,9 @@ func (h *host) must(ok bool, want string) {
 
 func (h *host) step(e Event) {
 	h.now.Staleness = h.staleness()
+	if h.leases && !h.now.Loading {
+		h.now.Unproven = h.now.Staleness
+	}
 	h.now.Balanced = len(h.now.Addrs) == 1 && len(h.now.Voters) > 1 && !h.now.Loading
 	for _, a := range h.Step(h.now, e) {
 		h.logf("%T%v: %T%v", e, e, a, a)
@@ -140,6 +149,7 @@ func (h *host) step(e Event) {
 	}
 
 	s := h.Session()
+	h.wasCutOff = h.wasCutOff || h.CutOff()
 	h.must(s.Active() == (h.session != nil), "a session exactly in the active states")
 	h.must(!s.Active() || s.Addr == h.session.addr && s.Open() == (h.dialing == nil), "the session of the host")
 	if s.State != h.states[len(h.states)-1] {
@@ -152,7 +162,7 @@ func (h *host) do(a Action) {
 	case Dial:
 		h.must(h.session == nil, "no Dial during a session")
 		h.session = h.node(a.Addr)
-		h.dialing = &call{h.session, h.now.Mono}
+		h.dialing = &call{to: h.session, sent: h.now.Mono}
 		h.dials = slices.DeleteFunc(h.dials, func(at time.Duration) bool { return h.now.Mono-at > 30*sec })
 		h.dials = append(h.dials, h.now.Mono)
 		h.must(len(h.dials) <= 30, "at most 30 dials in 30 s")
@@ -163,11 +173,16 @@ func (h *host) do(a Action) {
 		h.must(!h.resolving, "one Resolve at a time")
 		h.resolving = true
 	case Probe:
-		pending := slices.ContainsFunc(h.probes, func(c *call) bool { return c.to.addr == a.Addr })
+		pending := slices.ContainsFunc(h.probes, func(c *call) bool {
+			return c.to.addr == a.Addr && c.renewal == a.Renewal
+		})
+		if a.Renewal {
+			h.searched++
+		}
 		h.must(!pending, "one Probe of an address at a time")
-		h.probes = append(h.probes, &call{h.node(a.Addr), h.now.Mono})
+		h.probes = append(h.probes, &call{h.node(a.Addr), h.now.Mono, a.Renewal})
 	case CancelProbes:
-		h.probes = nil
+		h.probes = slices.DeleteFunc(h.probes, func(c *call) bool { return c.renewal == a.Renewal })
 	case AdoptVoters:
 		h.must(h.session != nil && h.dialing == nil, "no AdoptVoters without an open session")
 		h.adopted, h.now.Peer.Outdated = h.adopted+1, false
@@ -203,7 +218,7 @@ func (h *host) playSession() {
 			h.hangup()
 			h.step(Ended{Failure: failure})
 		} else if ends {
-			h.dialing, h.asking = nil, &call{n, mono}
+			h.dialing, h.asking = nil, &call{to: n, sent: mono}
 			h.step(Opened{})
 		}
 	case h.asking != nil:
@@ -211,6 +226,7 @@ func (h *host) playSession() {
 			sent := h.asking.sent
 			h.asking, h.askAt, h.now.Loading = nil, sent+probeEvery, false
 			h.now.Peer = Peer{Name: n.name, RTT: mono - sent, Timed: true, Lag: Never, Outdated: n.outdated}
+			h.now.Peer.Clients = h.clients
 			if !n.outdated && n.lag != Never {
 				h.freshAt = max(h.freshAt, sent-n.lag)
 				h.now.Peer.Lag = sent - h.freshAt
@@ -218,7 +234,7 @@ func (h *host) playSession() {
 			h.step(Heard{})
 		}
 	case mono >= h.askAt:
-		h.asking = &call{n, mono}
+		h.asking = &call{to: n, sent: mono}
 	}
 }
 
@@ -249,9 +265,9 @@ func (h *host) advance() {
 		if failure, ends := h.outcome(c); ends && slices.Contains(h.probes, c) {
 			h.probes = slices.DeleteFunc(h.probes, func(other *call) bool { return other == c })
 			if failure != 0 {
-				h.step(Probed{Addr: c.to.addr, Staleness: Never, Failure: failure})
+				h.step(Probed{Addr: c.to.addr, Staleness: Never, Failure: failure, Renewal: c.renewal})
 			} else {
-				h.step(Probed{Addr: c.to.addr, Staleness: c.to.lag, RTT: c.to.rtt})
+				h.step(Probed{Addr: c.to.addr, Staleness: c.to.lag, RTT: c.to.rtt, Renewal: c.renewal})
 			}
 		}
 	}

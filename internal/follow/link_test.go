@@ -268,6 +268,7 @@ func TestRandomFaults(t *testing.T) {
 	for seed := range uint64(1000) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHost(t, 1+int(seed%5), seed)
+			h.leases = seed%3 > 0
 			all, shunned := h.now.Addrs, time.Duration(0)
 			h.step(Start{})
 			for range 30 {

@@ -19,8 +19,10 @@ const (
 	minPatience       = 300 * time.Millisecond
 	patiencePerClient = 3 * time.Millisecond
 	maxPatience       = 3 * time.Second
+	maxRoundTrip      = 500 * time.Millisecond
 	// searchTime is how long it lasts.
-	searchTime = 1500 * time.Millisecond
+	searchTime      = 1500 * time.Millisecond
+	minComebackTime = 2300 * time.Millisecond
 	// maxQuorumAge is the staleness up to which a node is taken to have a quorum.
 	maxQuorumAge = time.Second
 )
@@ -50,13 +52,16 @@ func (l *Link) Searching() bool { return l.renewal.overdue && !l.CutOff() }
 // comebackTime limits the pause between two dials that are refused. A node that has restarted lets no write return for
 // the time of a lease, and the replica should be back by then.
 func (l *Link) comebackTime() time.Duration {
-	return searchTime + time.Duration(l.crowd)*patiencePerClient
+	return minComebackTime + time.Duration(l.crowd)*patiencePerClient
 }
 
 // isOverdue reports whether the replica should have heard from a quorum by now.
 func (l *Link) isOverdue() bool {
-	return l.now.Unproven > l.cfg.ProbeEvery+renewalSlack+2*min(l.now.Peer.RTT, IdleTimeout)
+	return l.now.Unproven > l.cfg.ProbeEvery+renewalSlack+2*l.roundTrip()
 }
+
+// roundTrip returns the last one that was measured, unless that was rather a pause.
+func (l *Link) roundTrip() time.Duration { return min(l.pace.rtt, maxRoundTrip) }
 
 // noteRenewal ends the search if the renewal has come.
 func (l *Link) noteRenewal() {
@@ -83,12 +88,11 @@ func (l *Link) tickRenewal(e Tick) {
 		*r = renewal{overdue: true, patience: min(minPatience+crowd+l.pace.wait, maxPatience)}
 	}
 
-	// Each session gets the same time. A replica that lacks records would lack them at any node.
-	isNew := l.session.Active() && l.session.waited < r.patience
+	// Each session gets the same time, after its handshakes. A replica that lacks records would lack them at any node.
+	isNew := l.session.Active() && l.session.waited < r.patience+4*l.roundTrip()
 	switch {
 	case !r.overdue || r.waited < r.patience:
-	case l.CutOff():
-		l.endSearch()
+	case l.CutOff(): // a health check will take the probes over, and so save its dials
 	case isNew, l.now.Behind && l.Responsive(l.now.Mono):
 	case r.found != "":
 		addr := r.found
@@ -124,6 +128,9 @@ func (l *Link) asked(e Probed) {
 	_, outdated := l.order.outdated[e.Addr]
 	if e.Staleness <= maxQuorumAge && !outdated && (r.found == "" || l.compare(e.Addr, r.found) < 0) {
 		r.found = e.Addr
+	}
+	if c := l.health.check; c != nil && c.find(e.Addr) != nil && c.find(e.Addr).shared {
+		l.probed(e)
 	}
 }
 

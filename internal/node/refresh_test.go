@@ -308,8 +308,8 @@ var rotationVectors = map[string]func(t *testing.T, m *rotationCluster, r0 strin
 		m.rotate("c", r0, TurnReused)
 	},
 	"09 a node that was partitioned knows the logout": func(t *testing.T, m *rotationCluster, r0 string) {
-		m.advanceTo(1)
 		m.cut("ac", "bc")
+		m.advanceTo(3) // the lease of c runs out
 		m.write("a", revocation.Request{Match: match(t, "iss=i,sub=alice")})
 		m.wantNoMajority("c", r0)
 		m.heal("bc")

@@ -119,6 +119,7 @@ func newSocketClient(t *testing.T, m *mesh) *socketClient {
 	t.Cleanup(func() { _ = c.table.Close() })
 	c.replica, err = replication.New(replication.Config{
 		Name: "x", Boot: 1, KeyID: uint64(key.ID()), Client: true, Random: rand.Uint64, Deadline: view.RetainUntil,
+		NoLease:      true, // writes must not wait for it
 		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
 	}, &view.Store{Table: c.table}, nil, nil)
 	if err != nil {

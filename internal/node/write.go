@@ -22,6 +22,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/journal"
@@ -62,9 +63,13 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		return progress.results, Receipt{}, nil
 	}
 
-	arrival := n.catchUpForBlocks(ctx, requests, &progress)
+	hasBlocks := slices.ContainsFunc(requests, isBlockOrUnblock)
+	var arrival time.Duration
+	if hasBlocks {
+		arrival = n.catchUpForBlocks(ctx, &progress)
+	}
 
-	// An ordinary write passes through this loop once, and returns at len(lost) == 0. Further attempts are only for a
+	// An ordinary write passes through this loop once, and leaves it at len(lost) == 0. Further attempts are only for a
 	// block that has lost to a concurrent unblock, or the reverse, and must be written again.
 	var receipt Receipt
 	var lost []plannedRequest
@@ -81,8 +86,10 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		}
 		progress = next
 
-		// The records are durable here. Wait for the other nodes.
-		receipt, err = n.replicator.confirm(ctx, progress.awaited, o.Ack, o.Ack != AckLocal, o.AckTimeout)
+		// The records are durable here. Wait for the other nodes. A block waits for the leases afterwards, because they
+		// can take longer than rewriteWindow.
+		awaitsLeases := o.Ack != AckLocal && !hasBlocks
+		receipt, err = n.replicator.confirm(ctx, progress.awaited, o.Ack, awaitsLeases, o.AckTimeout)
 		if !o.NoAfter {
 			receipt.After = n.consistencyToken(receipt.Positions)
 			progress.retry.reuseToken(&receipt)
@@ -95,7 +102,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		lost = n.supersededBlocks(progress)
 		if len(lost) == 0 {
 			progress.retry.setSucceeded()
-			return progress.results, receipt, nil
+			break
 		}
 
 		// An opposite block or unblock has a later timestamp. If that is because another node's clock is ahead, this
@@ -108,11 +115,15 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		progress = progress.forRewriteOf(lost)
 	}
 
-	// The attempts or the time have run out, and these requests are still not in force.
+	// If any are lost, the attempts or the time have run out.
 	for _, b := range lost {
 		progress.results[b.requestIndex] = Result{Err: ErrSuperseded}
 	}
-	return progress.results, receipt, nil
+	if o.Ack != AckLocal && hasBlocks {
+		_, err = n.replicator.confirm(ctx, progress.awaited, AckLocal, true, o.AckTimeout)
+		o.Timing.setConfirmed()
+	}
+	return progress.results, receipt, err
 }
 
 // checkWritable returns an error if the node cannot carry out requests at the moment.

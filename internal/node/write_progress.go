@@ -35,16 +35,14 @@ func newWriteProgress(requests int, refused map[int]error) writeProgress {
 // given up.
 const rewriteWindow = 500 * time.Millisecond
 
-// catchUpForBlocks makes a quorum read if there is a block or unblock among the requests, because what these store
-// depends on the acknowledged ones before them. It waits for half of rewriteWindow at most, since a node without a
-// quorum must still enforce a block. It returns when it was called, on the monotonic clock, or 0 for other requests.
-func (n *Node) catchUpForBlocks(ctx context.Context, requests []revocation.Request, p *writeProgress) time.Duration {
-	if !slices.ContainsFunc(requests, func(r revocation.Request) bool {
-		return r.Action == revocation.Block || r.Action == revocation.Unblock
-	}) {
-		return 0
-	}
+func isBlockOrUnblock(r revocation.Request) bool {
+	return r.Action == revocation.Block || r.Action == revocation.Unblock
+}
 
+// catchUpForBlocks makes a quorum read for a write with a block or unblock, because what these store depends on the
+// acknowledged ones before them. It waits for half of rewriteWindow at most, since a node without a quorum must still
+// enforce a block. It returns when it was called, on the monotonic clock.
+func (n *Node) catchUpForBlocks(ctx context.Context, p *writeProgress) time.Duration {
 	arrival := n.cfg.Clock.Mono()
 	ctx, cancel := context.WithTimeout(ctx, rewriteWindow) // ReadNow takes half of it
 	defer cancel()

@@ -64,6 +64,6 @@ func unopened(t testing.TB, cfg Config, addrs ...string) *Replica {
 
 // verdictOn checks alice's token with this id.
 func verdictOn(t *testing.T, r *Replica, jti string) (v revocation.Verdict) {
-	r.Check(rig.AliceClaims(t, jti), r.Options(), &v)
+	r.Check(context.Background(), rig.AliceClaims(t, jti), r.Options(), &v)
 	return v
 }

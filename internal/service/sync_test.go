@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/ttlstore"
 )
 
@@ -67,6 +68,13 @@ func (r *racingReplica) Policy() *revocation.Policy   { return r.table.Policy() 
 func (r *racingReplica) Changes() *revocation.Changes { return r.table.Changes() }
 func (r *racingReplica) MaxStaleness() time.Duration  { return time.Minute }
 
+func (r *racingReplica) Granter() *view.Granter { return nil }
+
+func (r *racingReplica) Current(context.Context) bool {
+	defer r.around()()
+	return r.arrived
+}
+
 func (r *racingReplica) Holds(context.Context, []string) bool {
 	defer r.around()()
 	return r.arrived
@@ -124,7 +132,7 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		// revocation has arrived. So a result that claims either must also invalidate the cached verdict.
 		r.momentsLeft = moment
 		got := c.Sync(t.Context(), before.Cursor, []string{"the revocation"}, tokens)
-		if (got.HasAwaitedWrites || got.FreshFor > 0) && !invalidates(got) {
+		if (got.HasAwaitedWrites || got.FreshFor > 0 || !got.NoQuorum) && !invalidates(got) {
 			t.Errorf("moment %d: Sync = %+v, want ChangedSlots to invalidate the cached verdict", moment, got)
 		}
 
@@ -161,7 +169,7 @@ func TestSyncWithoutTablePromisesNothing(t *testing.T) {
 }
 
 // Even a sidecar that has no table yet returns a cursor from Sync on which the caller can wait. A nil channel from
-// NextChange would mean that something has changed, and the caller would ask again without a pause.
+// Next would mean that something has changed, and the caller would ask again without a pause.
 func TestSyncWithoutTableReturnsCursorToWaitOn(t *testing.T) {
 	c := NewChecker(feedOnlyReplica{feed: NoFeed{}}, nil, hclog.NewNullLogger())
 	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
@@ -169,8 +177,8 @@ func TestSyncWithoutTableReturnsCursorToWaitOn(t *testing.T) {
 	if s.FeedID == "" {
 		t.Error("Sync().FeedID is empty, want an id")
 	}
-	if c.NextChange(s.Cursor) == nil {
-		t.Errorf("NextChange(%+v) = nil, want a channel to wait on", s.Cursor)
+	if c.Feed().Changes().Next(s.FeedID, s.Position) == nil {
+		t.Errorf("Next(%+v) = nil, want a channel to wait on", s.Cursor)
 	}
 }
 
@@ -214,3 +222,5 @@ func TestSyncReportsLaggingReplica(t *testing.T) {
 		}
 	}
 }
+
+func (feedOnlyReplica) Current(context.Context) bool { return false }

@@ -23,6 +23,9 @@ type syncResponse struct {
 	Holds    bool
 	Lagging  bool
 	Cluster  bool
+	Recall   bool
+	NoQuorum bool  `json:"no_quorum"`
+	LeaseMS  int   `json:"lease_ms"`
 	PauseMS  int   `json:"pause_ms"`
 	TimeMS   int64 `json:"time_ms"`
 	Features []string

@@ -1,0 +1,124 @@
+package node
+
+import (
+	"context"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
+)
+
+// newLeasedMesh returns three voters that hold their leases.
+func newLeasedMesh(t *testing.T) *mesh {
+	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
+	time.Sleep(time.Second) // they have probed each other
+	return m
+}
+
+// A partitioned node goes on from memory only once a write no longer waits for it, and then without delay.
+func TestPartitionedNodeIsCurrentWhileWritesWait(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		m := newLeasedMesh(t)
+		m.cutLink["ac"]()
+		m.cutLink["bc"]()
+		if !m.nodes["c"].Current(t.Context()) {
+			t.Error("Current = false at the beginning of the partition, want true")
+		}
+		if _, err := m.revoke("a", "j", AckDefault, 0); err != nil {
+			t.Fatalf("Write: %v", err)
+		}
+
+		began := time.Now()
+		if m.nodes["c"].Current(t.Context()) || time.Since(began) > replication.RenewEvery {
+			t.Errorf("Current = true, or takes %s, after a write that the node lacks", time.Since(began))
+		}
+
+		m.link("b", "c")
+		m.waitUntil("c is current again", func() bool { return m.nodes["c"].Current(t.Context()) })
+		if v := m.nodes["c"].Check(claimsAt(t, time.Now(), "j")); v.Status != revocation.Revoked {
+			t.Errorf("Check = %s, want revoked", v.Status)
+		}
+	})
+}
+
+// No write waits for a node that has resigned. Until it stops, it reads before it answers.
+func TestResignedNodeDelaysNoWrite(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		m := newLeasedMesh(t)
+		m.nodes["c"].Resign(t.Context())
+		if !m.nodes["c"].Current(t.Context()) {
+			t.Error("Current = false, want a quorum read")
+		}
+
+		m.cutLink["ac"]()
+		m.cutLink["bc"]()
+		if _, err := m.revoke("a", "j", AckDefault, 100*time.Millisecond); err != nil {
+			t.Errorf("Write: %v", err)
+		}
+		if m.nodes["c"].Current(t.Context()) {
+			t.Error("Current = true without a lease or a quorum")
+		}
+	})
+}
+
+// Only a write that asks for AckLocal does not wait for a lease.
+func TestLocalWriteDoesNotWaitForLease(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		m := newLeasedMesh(t)
+		m.cutLink["ac"]()
+		m.cutLink["bc"]()
+		if _, err := m.revoke("a", "j", AckLocal, time.Millisecond); err != nil {
+			t.Errorf("Write(AckLocal): %v", err)
+		}
+		// This one is covered, and has a quorum at once.
+		if _, err := m.revoke("a", "j", AckDefault, time.Second); err == nil {
+			t.Error("Write = nil while c holds a lease and lacks the record, want an error")
+		}
+	})
+}
+
+// A node is not ready, and lets no write return, for as long as a lease of its last run may be in force.
+func TestRestartWaitsForLeasesOfLastRun(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cfg := Config{
+			Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Clock: newRuntimeClock(),
+			LeaseFile: filepath.Join(t.TempDir(), "leases"),
+		}
+		library := replication.Library{ID: 1}
+		for i, run := range []struct {
+			waits bool
+			last  func(*Node)
+		}{
+			{false, func(*Node) {}},
+			{false, func(n *Node) { n.Granter().Grant(library) }},
+			{true, func(n *Node) { n.Granter().Grant(library); n.Granter().Return(library.ID) }},
+			{false, func(*Node) {}},
+		} {
+			n, err := New(cfg)
+			if err != nil {
+				t.Fatalf("New: %v", err)
+			}
+			ctx, stop := context.WithCancel(t.Context())
+			var running sync.WaitGroup
+			running.Go(func() { _ = n.Run(ctx) })
+			time.Sleep(time.Second) // it has started
+
+			unready, began := len(n.Ready()) > 0, time.Now()
+			_, _, err = n.Write(ctx, []revocation.Request{{Match: match(t, "iss=i,jti=j")}}, WriteOptions{})
+			if waited := time.Since(began) > time.Second; err != nil || unready != run.waits || waited != run.waits {
+				t.Errorf("run %d: unready: %t, Write = %v after %s; want a wait: %t",
+					i, unready, err, time.Since(began), run.waits)
+			}
+
+			run.last(n)
+			stop()
+			running.Wait()
+			if err := n.Close(); err != nil {
+				t.Fatalf("Close: %v", err)
+			}
+		}
+	})
+}

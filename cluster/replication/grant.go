@@ -24,7 +24,8 @@ const (
 	// minLease is the shortest lease that is worth a message.
 	minLease = 50 * time.Millisecond
 	// maxHolders limits the holders, present and recent, beyond which a new library gets no lease.
-	maxHolders = 1 << 14
+	maxHolders      = 1 << 14
+	maxEarlyReturns = 256
 	// A holder is remembered for forgetHolder after its lease, or for forgetSlowHolder if it has delayed a write.
 	forgetHolder     = 10 * time.Second
 	forgetSlowHolder = 10 * time.Minute
@@ -61,6 +62,8 @@ type grants struct {
 	byID     [tiers]map[uint64]*holder
 	recalled []*holder // those that endLease waits for
 	sweepAt  time.Duration
+	// early has the latest ids that were returned without a grant from here. Their request may have been overtaken.
+	early []uint64
 
 	hasRecalled  bool
 	hasLibraries bool
@@ -173,7 +176,8 @@ func (r *Replica) receiveLeaseRequest(p *peer, f *reader) {
 func (r *Replica) libraryLease(l Library) time.Duration {
 	g := &r.grants
 	h := g.byID[below][l.ID]
-	if h == nil && (len(g.list[below]) >= maxHolders || g.misses[l.Credential].reach(credentialMisses, r.steady())) {
+	if h == nil && (len(g.list[below]) >= maxHolders || slices.Contains(g.early, l.ID) ||
+		g.misses[l.Credential].reach(credentialMisses, r.steady())) {
 		return 0
 	}
 	return r.grantable(below, h)
@@ -236,6 +240,9 @@ func (r *Replica) endGrant(t tier, id uint64) bool {
 	h := r.grants.byID[t][id]
 	if h != nil {
 		h.returned = true
+	} else {
+		g := &r.grants
+		g.early = append(g.early[max(0, len(g.early)-maxEarlyReturns):], id)
 	}
 	return h != nil
 }

@@ -370,6 +370,10 @@ func (r *Replica) runDueTasks() {
 func (r *Replica) Deadline() time.Duration {
 	next := min(r.now.Mono+r.cfg.ProbeEvery, r.leaseDue)
 
+	if !r.cfg.Client && r.lease.provedAt <= r.now.Mono && len(r.voters.Names) > 0 { // the host must notice an outage
+		next = min(next, r.now.Mono+RenewEvery)
+	}
+
 	// Catching up, reissuing, recounting and anti-entropy advance only during a step, so they need frequent ticks.
 	if len(r.laggingOrigins) > 0 || r.scan != nil || r.reissueSearching {
 		pause := 5 * time.Millisecond

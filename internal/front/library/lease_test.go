@@ -108,6 +108,16 @@ func TestResignRecallsLibrary(t *testing.T) {
 	}
 }
 
+// The release of a short script can overtake its first poll, which must then get no lease that writes would wait for.
+func TestReleaseBeforeFirstPoll(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	first := poll(f, t, syncResponse{}, "Revokd-Release", leaseID)
+	if s := poll(f, t, first, "Revokd-Lease", leaseID); s.LeaseMS != 0 {
+		t.Errorf("lease_ms = %d, want none", s.LeaseMS)
+	}
+}
+
 func TestNodeThatIsNotReadyMarksItsAnswers(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true })

@@ -81,7 +81,7 @@ final class Tour {
         Deadline due = share.within(poll.waitFor() + OVERDUE);
         return share.orWhen(() -> {
             boolean moved = nodes.get(0) != state.nodes.current();
-            if (!moved && due.passed()) {
+            if (!moved && due.passed() && !state.outage.lasts()) { // An outage must not multiply the connections.
                 state.search.start();
             }
             return moved;

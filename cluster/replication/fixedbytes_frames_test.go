@@ -13,25 +13,29 @@ type frameExample struct {
 	kind  frameType
 	route route
 
-	// write makes the result of newSender send the frame.
+	// write makes the result of newSender send the frame. It is nil if only the last release sends this form.
 	write func(s *sessionEnd)
 	// read lets the result of newReceiver hear the frame, and checks its effect.
 	read func(s *sessionEnd, name string)
 }
 
-var frameExamples = slices.Concat(sessionExamples, streamExamples, scanExamples, freshnessExamples, antiEntropyExamples)
+var frameExamples = slices.Concat(
+	sessionExamples, streamExamples, scanExamples, freshnessExamples, antiEntropyExamples, leaseExamples,
+)
 
 // sessionExamples are the frames that set up a session, and those that the replica only carries.
 var sessionExamples = []frameExample{
+	{name: "hello/node", kind: frameHello, read: readHello(2, false)},
+	{name: "hello/client", kind: frameHello, route: clientToNode, read: readHello(2, true)},
 	{
-		name: "hello/node", kind: frameHello,
+		name: "hello/node-3", kind: frameHello,
 		write: func(*sessionEnd) {}, // every session begins with it
-		read:  readHello(false),
+		read:  readHello(3, false),
 	},
 	{
-		name: "hello/client", kind: frameHello, route: clientToNode,
+		name: "hello/client-3", kind: frameHello, route: clientToNode,
 		write: func(*sessionEnd) {},
-		read:  readHello(true),
+		read:  readHello(3, true),
 	},
 	{
 		name: "keys", kind: frameKeys,
@@ -76,16 +80,17 @@ var sessionExamples = []frameExample{
 	},
 }
 
-func readHello(client bool) func(*sessionEnd, string) {
+func readHello(version uint64, client bool) func(*sessionEnd, string) {
 	return func(s *sessionEnd, name string) {
 		s.hear(name)
 		s.want("gotHello", s.peer.gotHello, true)
+		s.want("hasLeases", s.peer.hasLeases, version == 3)
 
 		// The replica does not keep all fields, so decode them again.
 		in := reader{b: s.file.Bytes(s.t, name)}
 		_, content, _ := in.next()
 		s.want("hello()", content.hello(), hello{
-			version: 2, keyID: exampleKeyID, name: "sender", incarnation: exampleIncarnation, boot: exampleBoot,
+			version: version, keyID: exampleKeyID, name: "sender", incarnation: exampleIncarnation, boot: exampleBoot,
 			client: client,
 		})
 	}

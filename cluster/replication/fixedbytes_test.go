@@ -27,6 +27,9 @@ const (
 func TestFramesAreWrittenAsFixedBytes(t *testing.T) {
 	file := fixedbytes.Read(t, framesFile)
 	for _, e := range frameExamples {
+		if e.write == nil {
+			continue
+		}
 		t.Run(e.name, func(t *testing.T) {
 			s := newSender(t, file, e.route)
 			e.write(s)
@@ -72,7 +75,7 @@ func TestFixedBytesAreAcceptedFromClients(t *testing.T) {
 // Each type of frame has an example that is both written and read, and each example in the file is used.
 func TestEveryFrameHasFixedBytes(t *testing.T) {
 	for name, kind := range fixedbytes.Kinds(t, "frameType") {
-		covers := func(e frameExample) bool { return int(e.kind) == kind }
+		covers := func(e frameExample) bool { return int(e.kind) == kind && e.write != nil }
 		if name != "frameUnknown" && !slices.ContainsFunc(frameExamples, covers) {
 			t.Errorf("frameExamples has no example that writes %s, want one", name)
 		}

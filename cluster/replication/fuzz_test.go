@@ -60,6 +60,16 @@ func sampleMessages() [][]byte {
 		one(frameRepair, func(w *writer) { w.uint(1); w.uint(1); w.records(r[:]); w.fixed64(1) }),
 		one(frameWindow, func(w *writer) { w.uint(1) }),
 		one(frameVoters, func(w *writer) { w.fixed64(1); w.flag(true); w.uint(1); w.uint(1); w.string("a") }),
+		one(frameWantLease, func(w *writer) { w.uint(1); w.uint(7) }),
+		one(frameLease, func(w *writer) { w.uint(1); w.uint(2500); w.uint(3) }),
+		one(frameRecall, func(*writer) {}),
+		one(frameReturn, func(w *writer) { w.uint(7) }),
+		one(frameWantConfirm, func(w *writer) { w.uint(1); w.uint(2) }),
+		one(frameConfirm, func(w *writer) { w.uint(1); w.uint(2) }),
+		one(frameWantRelease, func(w *writer) { w.uint(1); w.uint(2) }),
+		one(frameRelease, func(w *writer) { w.uint(1); w.uint(2) }),
+		one(frameHolders, func(w *writer) { w.flag(false); w.uint(1); w.fixed64(7) }),
+		one(frameHeld, func(*writer) {}),
 		buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) }),
 	}
 }

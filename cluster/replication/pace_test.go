@@ -52,8 +52,8 @@ type pacedMesh struct {
 	vectors     map[[2]int]int // by (from, to): number of version vectors sent
 }
 
-// newPacedMesh returns n connected nodes with their counters at zero. They have just exchanged probes and lag samples,
-// so these cause no messages for most of a second.
+// newPacedMesh returns n connected nodes with their counters at zero. They have just exchanged lag samples, so these
+// cause no messages for most of a second. The next probes are due in 50 ms.
 func newPacedMesh(t *testing.T, n int, prepare ...func(*pacedMesh)) *pacedMesh {
 	f := &pacedMesh{
 		mesh: newMesh(t, n, noMutant), woken: map[[2]int]bool{},
@@ -229,7 +229,7 @@ func TestAwaitAsksOnlyNeededVoters(t *testing.T) {
 	for level, want := range peersNeededOfFive {
 		f := newPacedMesh(t, 5)
 		d := f.write(nodeA, WaitSelf) // asks no peer for an acknowledgement
-		f.step(nodeA, Await{d, level})
+		f.step(nodeA, Await{Dot: d, For: level})
 		f.deliverAll()
 		f.wantConfirmed(nodeA, d, want, "after Await")
 	}
@@ -242,7 +242,7 @@ func TestAwaitConfirmsRecordOfAnotherNode(t *testing.T) {
 		f := newPacedMesh(t, 5)
 		d := f.dotAt(nodeB, nodeA, f.write(nodeA, WaitSelf))
 
-		f.step(nodeB, Await{d, level})
+		f.step(nodeB, Await{Dot: d, For: level})
 		f.deliverAll()
 		f.wantConfirmed(nodeB, d, want, "a write that a record of another node covers")
 		if !f.replicas[nodeB].Durable(d) {
@@ -391,6 +391,7 @@ func TestRecordsGoAroundADeadLink(t *testing.T) {
 // and no prompt vectors, because under load the extra messages would delay records further.
 func TestSlightlyLateRecordCausesNoTraffic(t *testing.T) {
 	f := newPacedMesh(t, 3)
+	f.run(RenewEvery - 2*maxVectorDelay + time.Millisecond) // until just after the probes that renew the leases
 
 	// Node a writes. Its message to node c is held back, but node b gets the record.
 	f.mesh.write(nodeA, testRecord(99, 1))

@@ -160,7 +160,7 @@ func TestClientPullsWhatIsNotPushed(t *testing.T) {
 	l.node.sendVectorNow(l.node.peers[1])
 
 	// Fill the client's list of probes with answers that announce records which will never arrive.
-	for range maxProbes {
+	for len(l.client.peers[1].probes) < maxProbes {
 		waiting := probe{answered: true, vector: []uint64{0, MaxNumber}}
 		l.client.peers[1].probes = append(l.client.peers[1].probes, waiting)
 	}

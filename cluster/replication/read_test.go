@@ -42,14 +42,14 @@ func TestConcurrentReadsShareProbe(t *testing.T) {
 		t.Fatal("the reads are complete, want them to wait for the announced record")
 	}
 
-	// With c cut off, a pulls the record from b.
+	// With c cut off, a pulls the record from b. It also renews its lease once.
 	m.cut = func(from, to int) bool { return from == nodeC || to == nodeC }
 	m.exchange(400 * time.Millisecond)
 	if _, _, held := m.store[nodeA].Held(&late, m.now); !held || !m.readsComplete(nodeA) {
 		t.Fatalf("record held: %t, reads complete: %t; want both", held, m.readsComplete(nodeA))
 	}
-	if probes := m.replicas[nodeA].peers[peerID(nodeB)].lastRequestID - asked; probes != 2 {
-		t.Errorf("a sent b %d probes for 101 reads, want 2", probes)
+	if probes := m.replicas[nodeA].peers[peerID(nodeB)].lastRequestID - asked; probes != 3 {
+		t.Errorf("a sent b %d probes for 101 reads and a renewal, want 3", probes)
 	}
 }
 
@@ -120,16 +120,17 @@ func TestClientReadWaitsForQuorum(t *testing.T) {
 	m.write(nodeB, record)
 	exchange(10 * time.Millisecond)
 	client.Step(m.now, BeginRead{})
+	read, _ := client.Reads() // a client without a lease makes reads of its own too
 	exchange(100 * time.Millisecond)
-	if _, done := client.Reads(); done != 0 {
-		t.Fatalf("while the node is cut off, Reads() has %d done, want 0", done)
+	if _, done := client.Reads(); done >= read {
+		t.Fatalf("while the node is cut off, Reads() has %d done, want less than %d", done, read)
 	}
 
 	// Heal the partition. The record must be there at the moment when the read completes.
 	cutOff = false
 	for range 5000 {
 		exchange(time.Millisecond)
-		if _, done := client.Reads(); done == 1 {
+		if _, done := client.Reads(); done >= read {
 			if _, _, held := store.Held(&record, m.now); !held {
 				t.Error("when the read completed, Held(record) = false, want true")
 			}

@@ -116,14 +116,14 @@ func (c *traceCluster) write(n *traceNode, r Record) {
 	c.deliver()
 
 	n.syncing = false
-	c.step(n, Await{n.last, WaitSelf})
+	c.step(n, Await{Dot: n.last, For: WaitSelf})
 	c.deliver()
 	c.printf("%s: confirmed by %v", n.name, n.replica.Confirmed(n.last.Index(), n.last.Number()))
 }
 
 func (c *traceCluster) run(d time.Duration) {
 	for range d / time.Millisecond {
-		c.now = Now{c.now.Mono + time.Millisecond, c.now.Wall + 1, c.now.Guarded + 1}
+		c.now = Now{Mono: c.now.Mono + time.Millisecond, Wall: c.now.Wall + 1, Guarded: c.now.Guarded + 1}
 		for _, n := range c.nodes {
 			if n.replica != nil && n.tickAt <= c.now.Mono {
 				c.step(n, Tick{})

@@ -130,10 +130,11 @@ func (n *traceNode) dot(index, number uint64) string {
 }
 
 // describe returns a frame that n has sent, or "" for one that says nothing about records: session setup after the
-// hello, flow control and staleness probes.
+// hello, flow control, and the probes that measure staleness and renew leases.
 func (n *traceNode) describe(t frameType, f *reader) string {
 	switch t {
-	case frameOrigin, frameVoters, framePace, frameSigner, frameWindow, frameProbe, frameAnswer:
+	case frameOrigin, frameVoters, framePace, frameSigner, frameWindow, frameProbe, frameAnswer, frameWantLease,
+		frameLease:
 		return ""
 	case frameHello:
 		return "hello"

@@ -107,7 +107,7 @@ func (w *World) injectFaults(end time.Duration) {
 	wipes := w.chance(0.4)
 	steps := w.chance(0.3)
 	disks := w.chance(0.4)
-	versions := w.chance(0.4)
+	versions := w.opts.Seed%3 == 0 // not by chance, so that a few seeds surely have some
 
 	var next func()
 	next = func() {

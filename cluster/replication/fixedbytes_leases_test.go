@@ -1,0 +1,115 @@
+package replication
+
+import "time"
+
+const exampleLeaseID = 7000
+
+// leaseExamples are the frames that grant and end leases, and those that make a write wait for their holders.
+var leaseExamples = []frameExample{
+	{
+		name: "want-lease", kind: frameWantLease, route: clientToNode,
+		write: func(s *sessionEnd) {
+			s.peer.hasLeases, s.caughtUp, s.lease.id = true, true, exampleLeaseID
+			s.maybeProbe(s.peer, 0)
+		},
+		read: func(s *sessionEnd, name string) {
+			s.lease.until = s.now.Mono + 2*time.Second
+			s.hear(name)
+			s.want("whether the lease is granted", s.grants.byID[below][exampleLeaseID] != nil, true)
+		},
+	},
+	{
+		name: "lease", kind: frameLease, route: nodeToClient,
+		write: func(s *sessionEnd) {
+			s.lease.until = s.now.Mono + 2*time.Second
+			s.hear("want-lease")
+		},
+		read: func(s *sessionEnd, name string) {
+			s.peer.probes = []probe{{id: exampleID}}
+			s.hear(name)
+			s.want("the lease", s.peer.probes[0].lease, 2*time.Second)
+			s.want("clients", s.peer.clients, 1)
+		},
+	},
+	{
+		name: "recall", kind: frameRecall, route: nodeToClient,
+		write: func(s *sessionEnd) {
+			s.grant(below, exampleLeaseID, LeaseTime).peer = s.peer
+			s.recallHolders()
+		},
+		read: func(s *sessionEnd, name string) {
+			s.lease.until = s.now.Mono + LeaseTime
+			s.hear(name)
+			s.want("the end of the lease", s.lease.until, never)
+		},
+	},
+	{
+		name: "return", kind: frameReturn, route: clientToNode,
+		write: func(s *sessionEnd) {
+			s.lease.returning = []uint64{exampleLeaseID}
+			s.runLease()
+		},
+		read: func(s *sessionEnd, name string) {
+			h := s.grant(below, exampleLeaseID, LeaseTime)
+			s.hear(name)
+			s.want("returned", h.returned, true)
+		},
+	},
+	{
+		name: "want-confirm", kind: frameWantConfirm,
+		write: writeProgress(func(o *origin, _ *progress) { o.confirms[beside].begun = 299 }),
+		read:  readProgress(progress{confirm: exchange{wanted: 299}}),
+	},
+	{
+		name: "confirm", kind: frameConfirm,
+		write: writeProgress(func(o *origin, s *progress) { o.confirms[below].done, s.confirm.wanted = 298, 298 }),
+		read:  readProgress(progress{confirm: exchange{received: 298}}),
+	},
+	{
+		name: "want-release", kind: frameWantRelease,
+		write: writeProgress(func(o *origin, _ *progress) { o.release.asked = 297 }),
+		read:  readProgress(progress{release: exchange{wanted: 297}}),
+	},
+	{
+		name: "release", kind: frameRelease,
+		write: writeProgress(func(o *origin, s *progress) { o.release.done, s.release.wanted = 289, 289 }),
+		read:  readProgress(progress{release: exchange{received: 289}}),
+	},
+	{
+		name: "holders", kind: frameHolders,
+		write: func(s *sessionEnd) {
+			s.peer.hasLeases, s.peer.boot, s.quietUntil = true, exampleBoot, s.now.Mono+LeaseWait
+			s.grant(beside, exampleBoot, LeaseTime).peer = s.peer
+		},
+		read: func(s *sessionEnd, name string) {
+			s.hear(name)
+			s.want("quiet", s.peer.quiet, true)
+			s.want("the holders", s.peer.holders, []uint64{exampleBoot})
+		},
+	},
+	{
+		name: "held", kind: frameHeld, route: nodeToClient,
+		write: func(s *sessionEnd) {
+			s.peer.hasLeases = true
+			s.announceHold(s.now.Mono - heldAfter)
+		},
+		read: func(s *sessionEnd, name string) {
+			s.hear(name)
+			s.want("HeldAt()", s.HeldAt(), s.now.Mono)
+		},
+	},
+}
+
+func writeProgress(prepare func(*origin, *progress)) func(*sessionEnd) {
+	return func(s *sessionEnd) {
+		s.peer.hasLeases, s.peer.isVoter, s.awaited = true, true, []*origin{s.writing}
+		prepare(s.writing, s.peer.progressOf(s.writing))
+	}
+}
+
+func readProgress(want progress) func(*sessionEnd, string) {
+	return func(s *sessionEnd, name string) {
+		s.hear(name)
+		s.want("the progress", *s.peer.progressOf(s.writing), want)
+	}
+}

@@ -13,16 +13,15 @@ var leaseExamples = []frameExample{
 			s.maybeProbe(s.peer, 0)
 		},
 		read: func(s *sessionEnd, name string) {
-			s.lease.until = s.now.Mono + 2*time.Second
 			s.hear(name)
-			s.want("whether the lease is granted", s.grants.byID[below][exampleLeaseID] != nil, true)
+			s.want("the request", s.peer.leaseRequest, leaseRequest{probeID: exampleID, id: exampleLeaseID})
 		},
 	},
 	{
 		name: "lease", kind: frameLease, route: nodeToClient,
 		write: func(s *sessionEnd) {
 			s.lease.until = s.now.Mono + 2*time.Second
-			s.hear("want-lease")
+			s.hear("want-lease", "probe")
 		},
 		read: func(s *sessionEnd, name string) {
 			s.peer.probes = []probe{{id: exampleID}}

@@ -72,6 +72,9 @@ func (r *Replica) receiveProbe(p *peer, f *reader) {
 	}
 
 	p.probesToAnswer = append(p.probesToAnswer, id)
+	if q := p.leaseRequest; q.probeID == id && q.id != 0 {
+		r.grantWithAnswer(p, q)
+	}
 	r.wake(p)
 	r.maybeProbe(p, r.probeInterval(p)/2) // piggyback our own probe on the answer: it saves a packet when idle
 }

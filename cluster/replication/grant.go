@@ -152,15 +152,18 @@ func (r *Replica) steady() time.Duration {
 	return r.now.steady()
 }
 
-// receiveLeaseRequest grants a lease with the answer to a probe. That answer is written later, so it names every record
+// leaseRequest asks for a lease with the answer to the probe that follows it.
+type leaseRequest struct{ probeID, id uint64 }
+
+// grantWithAnswer grants a lease with the answer to a probe. That answer is written later, so it names every record
 // whose wait has begun without this holder.
-func (r *Replica) receiveLeaseRequest(p *peer, f *reader) {
-	probeID, id, t := f.uint(), f.uint(), below
+func (r *Replica) grantWithAnswer(p *peer, q leaseRequest) {
+	id, t := q.id, below
 	if !p.client {
 		id, t = p.boot, beside
 	}
 	// A client has one lease at a time, so it cannot fill the list.
-	if f.err != nil || r.cfg.Client || p.client && p.holder != nil && p.holder != r.grants.byID[t][id] {
+	if p.client && p.holder != nil && p.holder != r.grants.byID[t][id] {
 		return
 	}
 
@@ -169,7 +172,7 @@ func (r *Replica) receiveLeaseRequest(p *peer, f *reader) {
 		p.holder = r.grant(t, id, d)
 		p.holder.peer = p
 	}
-	r.queueUintFrame(p, frameLease, probeID, uint64(d.Milliseconds()), uint64(len(r.clientPeers.list)))
+	r.queueUintFrame(p, frameLease, q.probeID, uint64(d.Milliseconds()), uint64(len(r.clientPeers.list)))
 }
 
 // libraryLease returns the lease that a library can get now, or 0.

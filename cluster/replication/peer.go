@@ -60,8 +60,9 @@ type peer struct {
 
 	sentKeysVersion uint64 // Replica.keysVersion as last sent
 
-	hasLeases        bool    // the peer's version knows leases
-	holder           *holder // the lease that we have granted in this session, or nil
+	hasLeases        bool         // the peer's version knows leases
+	leaseRequest     leaseRequest // the peer's latest
+	holder           *holder      // the lease that we have granted in this session, or nil
 	progress         map[*origin]*progress
 	quiet, sentQuiet bool     // the peer, and this node as last sent, releases nothing: see [Replica.Quiet]
 	holders          []uint64 // the boots of the nodes that hold the peer's lease

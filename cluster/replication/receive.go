@@ -118,7 +118,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	case frameRepair:
 		return r.receiveRepair(p, f)
 	case frameWantLease:
-		r.receiveLeaseRequest(p, f)
+		p.leaseRequest = leaseRequest{probeID: f.uint(), id: f.uint()}
 	case frameLease:
 		r.receiveLease(p, f)
 	case frameRecall:

@@ -54,19 +54,27 @@ func (s *suite) leases() (string, error) {
 
 	slowest := map[time.Duration]time.Duration{} // by limit
 	for _, c := range leaseCases {
-		took, err := c.play(l)
-		if err == nil && took > c.limit {
-			err = fmt.Errorf("a write took %v, want at most %v", took, c.limit)
+		begin := time.Now() // DEBUG
+		took, failure := c.play(l)
+		fmt.Println(c.name, took, time.Since(begin)) // DEBUG
+		if failure == nil && took > c.limit {
+			failure = fmt.Errorf("a write took %v, want at most %v", took, c.limit)
 		}
-		if err = cmp.Or(err, l.ready()); err != nil {
-			return "", fmt.Errorf("leases: with %s: %w", c.name, err)
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("leases: with %s: %w", c.name, failure))
+		}
+		if len(l.running()) < len(l.nodes) {
+			return "", err
+		}
+		if failure := l.ready(); failure != nil {
+			return "", errors.Join(err, fmt.Errorf("leases: after %s: %w", c.name, failure))
 		}
 		slowest[c.limit] = max(slowest[c.limit], took)
 	}
 
-	_, err = s.library.do("close", nil)
+	_, closing := s.library.do("close", nil)
 	return fmt.Sprintf("%d cases; the slowest write took %.2f s, and %.2f s after a fault",
-		len(leaseCases), slowest[withoutLease].Seconds(), slowest[afterFault].Seconds()), err
+		len(leaseCases), slowest[withoutLease].Seconds(), slowest[afterFault].Seconds()), errors.Join(err, closing)
 }
 
 // rounds plays n rounds with new clients.

@@ -202,6 +202,7 @@ func (l *leaseLab) play(r round, resume func() error, writers ...*service) (time
 func (l *leaseLab) judge(t trial, good *oracle.Token, resume func() error) (err error) {
 	tokens := append(slices.Clone(t.tokens), good)
 	var answers []<-chan reply
+	begin := time.Now()
 	for _, s := range l.services() {
 		for _, token := range tokens {
 			answers = append(answers, s.send("check", object{"token": token.Text}))
@@ -218,7 +219,8 @@ func (l *leaseLab) judge(t trial, good *oracle.Token, resume func() error) (err 
 		}
 		r, failure := l.services()[service].await(answer)
 		if failure = cmp.Or(failure, expect(r, want, "")); failure != nil {
-			err = errors.Join(err, fmt.Errorf("service %d, token %d: want %s: %w", service, token, want, failure))
+			err = errors.Join(err, fmt.Errorf("service %d, token %d, in %v: %w, want %s",
+				service, token, r.at.Sub(begin).Round(time.Millisecond), failure, want))
 		}
 	}
 	return err

@@ -54,9 +54,7 @@ func (s *suite) leases() (string, error) {
 
 	slowest := map[time.Duration]time.Duration{} // by limit
 	for _, c := range leaseCases {
-		begin := time.Now() // DEBUG
 		took, failure := c.play(l)
-		fmt.Println(c.name, took, time.Since(begin)) // DEBUG
 		if failure == nil && took > c.limit {
 			failure = fmt.Errorf("a write took %v, want at most %v", took, c.limit)
 		}

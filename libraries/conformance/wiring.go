@@ -92,7 +92,7 @@ func (w *wiring) listenGossip(n *node) error {
 func (w *wiring) carry(from net.Conn, to *node, api *string) {
 	defer from.Close()
 	w.mu.Lock()
-	partitioned := w.crossesPartition(from, to)
+	partitioned := w.alone != nil && (to == w.alone || dialledBy(w.alonePid)(from))
 	if !partitioned {
 		w.wires[from] = to
 	}
@@ -117,20 +117,18 @@ func (w *wiring) isolate(n *node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.alone = n
-	if n != nil {
-		w.alonePid = n.process.Pid()
+	if n == nil {
+		return
 	}
+
+	w.alonePid = n.process.Pid()
+	dialled := dialledBy(w.alonePid)
 	for from, to := range w.wires {
-		if w.crossesPartition(from, to) {
+		if to == n || dialled(from) {
 			_ = from.Close() // it may be closed already
 			delete(w.wires, from)
 		}
 	}
-}
-
-// crossesPartition reports whether a connection crosses the partition. The caller holds w.mu.
-func (w *wiring) crossesPartition(from net.Conn, to *node) bool {
-	return w.alone != nil && (to == w.alone || hasDialled(w.alonePid, from))
 }
 
 func (w *wiring) close() {
@@ -139,25 +137,28 @@ func (w *wiring) close() {
 	}
 }
 
-// hasDialled reports whether a process owns the other end of a connection. All nodes dial from 127.0.0.1 and TLS hides
-// their names, so it looks the socket up in /proc.
-func hasDialled(pid int, conn net.Conn) bool {
-	port := func(a net.Addr) string { return fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port) }
-	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp", pid)) // without it the partition fails, and the test with it
+// dialledBy returns a function that reports whether a process owns the other end of a connection. All nodes dial from
+// 127.0.0.1 and TLS hides their names, so it looks the sockets up in /proc.
+func dialledBy(pid int) func(net.Conn) bool {
+	owned := map[string]bool{}
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	for _, file := range files {
+		target, _ := os.Readlink(file) // it may have been closed since
+		owned[target] = true
+	}
 
+	ports := map[string]bool{}                                    // of both ends
+	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp", pid)) // without it the partition and the test fail
 	for line := range strings.Lines(string(table)) {
 		const local, remote, inode = 1, 2, 9
-		f := strings.Fields(line)
-		if len(f) <= inode || !strings.HasSuffix(f[local], port(conn.RemoteAddr())) ||
-			!strings.HasSuffix(f[remote], port(conn.LocalAddr())) {
-			continue
-		}
-		for _, file := range files {
-			if target, _ := os.Readlink(file); target == "socket:["+f[inode]+"]" {
-				return true
-			}
+		if f := strings.Fields(line); len(f) > inode && owned["socket:["+f[inode]+"]"] {
+			_, from, _ := strings.Cut(f[local], ":")
+			_, to, _ := strings.Cut(f[remote], ":")
+			ports[from+to] = true
 		}
 	}
-	return false
+	return func(conn net.Conn) bool {
+		from, to := conn.RemoteAddr().(*net.TCPAddr), conn.LocalAddr().(*net.TCPAddr)
+		return ports[fmt.Sprintf("%04X%04X", from.Port, to.Port)]
+	}
 }

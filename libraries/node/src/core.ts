@@ -53,13 +53,16 @@ export class Core {
     });
   }
 
-  /** Without running writes it has closed when it returns. */
+  /** Without running writes, no check passes once it has returned its promise. */
   async close(): Promise<void> {
     const running = this.writer.close();
     if (running.length > 0) await Promise.allSettled(running);
     this.closed = true;
     this.outage.waits = false;
-    this.nodes.close();
     this.checker.begin();
+    this.nodes.close();
+    const { released } = this.checker.lease;
+    if (released) await released;
+    this.transport.close?.();
   }
 }

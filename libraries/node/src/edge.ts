@@ -7,11 +7,11 @@ import { type Options, settingsOf } from './settings.js';
 import { type Cancel, sleep, timer } from './timers.js';
 import { MAX_ANSWER, type Post, type Reply, type Transport } from './transport.js';
 import { type Address, type NodeUrl, parseUrl } from './url.js';
-import { messageOf, NO_URL, type Verdict } from './verdict.js';
+import { ACTIVE, messageOf, NO_URL, type Verdict } from './verdict.js';
 
 export * from './api.js';
 
-/** A watched token is checked so often. Most of these checks are answered from memory. */
+/** A watched token is looked at so often, mostly in memory. */
 const WATCH_MS = 250;
 
 /** How long a request stays open for the repeat of a lost write, which the runtime would cancel with it. */
@@ -33,7 +33,7 @@ export interface RevokdOptions extends Options {
 }
 
 /**
- * Asks a node once about each token. It has no follower, so a revocation may take maxLagMs.
+ * Asks a node at each check, unless you state `maxLagMs`: it has no follower, and so no lease.
  *
  * The node needs a publicly trusted certificate, unless you pass your own `fetch`. If you run a single node, list only
  * one address in `url`: with several, the client expects a cluster. `onRevoked` polls: stop it when the connection
@@ -61,7 +61,7 @@ export class Revokd extends Client {
     let cancel: Cancel | undefined;
     let stopped = false;
     const look = async (): Promise<void> => {
-      const { verdict } = await this.judge(question, '');
+      const { verdict } = this.real.checker.isStillActive(question) ? ACTIVE : await this.judge(question, '');
       if (stopped || this.real.closed) return;
       if (verdict === 'revoked' || verdict === 'expired') await callback();
       else cancel = timer(WATCH_MS, () => void look());

@@ -49,10 +49,15 @@ export class Filter {
     return this.loader.more;
   }
 
-  /** Forgets what the former state's node has said. */
-  begin(): void {
+  /** Forgets what the former state's node has said. The result undoes that. */
+  begin(): () => void {
+    const { loader, stencils } = this;
     this.loader = new Loader();
     this.stencils = new Stencils();
+    return () => {
+      this.loader = loader;
+      this.stencils = stencils;
+    };
   }
 
   /** Reports whether a token is active. `entry` is what the state has about it. */

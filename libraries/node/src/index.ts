@@ -19,7 +19,7 @@ export interface RevokdOptions extends Options {
   urlFile?: string | undefined;
   /** `ca` replaces the authority of the URL. `cert` and `key` are a client certificate. All are contents, not paths. */
   tls?: SecureContextOptions | undefined;
-  /** With false only checks and watchers call a node, and a revocation may take maxLagMs. Default: true. */
+  /** With false the process holds no lease, so each check asks a node, unless you state `maxLagMs`. Default: true. */
   follower?: boolean | undefined;
 }
 
@@ -61,6 +61,6 @@ export class Revokd extends Client {
   }
 
   protected used(): void {
-    if (this.follows) this.follower.start();
+    if (this.follows) this.follower.hold();
   }
 }

@@ -66,7 +66,7 @@ export class Nodes {
   clustered = false;
   private lanes: readonly Address[] | undefined;
   private readonly clocks = new WeakMap<Address, { readonly ms: number; readonly arrived: number }>();
-  private current = 0;
+  private index = 0;
   private reached = false;
   private closed = false;
 
@@ -89,8 +89,9 @@ export class Nodes {
     return this.clustered && this.addresses().length === 1;
   }
 
-  isCurrent(address: Address): boolean {
-    return this.all()[this.current] === address;
+  /** Returns the address at which calls begin. It throws if the URL cannot be had. */
+  current(): Address | undefined {
+    return this.all()[this.index];
   }
 
   moveTo(address: Address): void {
@@ -105,11 +106,11 @@ export class Nodes {
   call<T>(tour: Tour<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.closed) throw new Failure(CLOSED);
-      const only = tour.only ?? (this.hasOthers() ? undefined : this.all()[this.current]);
+      const only = tour.only ?? (this.hasOthers() ? undefined : this.current());
       const addresses = only ? [only] : this.all();
       const { waitMs = 0, withinMs = Infinity, background } = tour;
       const timeoutMs = waitMs + tour.timeoutMs;
-      const first = only ? 0 : this.current;
+      const first = only ? 0 : this.index;
       const stated = withKeylessHeader(tour.body);
       const began = now();
       const running = new Map<Address, Cancel>();
@@ -124,7 +125,7 @@ export class Nodes {
         for (const cancel of running.values()) cancel();
         running.clear();
         // A call from before a move must not undo it.
-        if (!only && this.current === first) this.move(nextIndex % addresses.length);
+        if (!only && this.index === first) this.move(nextIndex % addresses.length);
       };
       const fail = (): void => {
         for (const { text } of running.keys()) failures.add(`${text}: no answer within ${timeoutMs} ms`);
@@ -192,9 +193,9 @@ export class Nodes {
     });
   }
 
+  /** Refuses further calls. */
   close(): void {
     this.closed = true;
-    this.transport.close?.();
   }
 
   /** The only address of a cluster may be a load balancer. It counts as several, each with connections of its own. */
@@ -213,8 +214,8 @@ export class Nodes {
   }
 
   private move(index: number): void {
-    if (index === this.current) return;
-    this.current = index;
+    if (index === this.index) return;
+    this.index = index;
     this.onMove?.();
   }
 }

@@ -17,12 +17,15 @@ const endOfTurn: (then: () => void) => unknown =
 
 interface Waiting {
   readonly question: Question;
-  readonly resolve: (verdict: Verdict) => void;
+  /** One for each check that shares the question. */
+  readonly resolvers: ((verdict: Verdict) => void)[];
+  sent: boolean;
 }
 
 /** Queue joins concurrent checks, so that a failover or a new policy causes no storm of calls and connections. */
 export class Queue {
-  private readonly asked = new Map<string, Promise<Verdict>>();
+  /** The latest question about each token that has no answer yet. */
+  private readonly asked = new Map<string, Waiting>();
   private readonly waiting: Waiting[] = [];
   private running = 0;
   private planned = false;
@@ -30,33 +33,32 @@ export class Queue {
   constructor(private readonly checker: Checker) {}
 
   async ask(question: Question): Promise<Verdict> {
-    const { text } = question;
-    const earlier = this.asked.get(text);
-    if (earlier) {
+    const { checker } = this;
+    const earlier = this.asked.get(question.text);
+    if (earlier?.sent && checker.isCurrent(now())) {
       // That call was sent before this check began. So its answer counts only as a remembered one does.
-      await earlier;
-      const verdict = this.checker.recall(this.checker.state.entries.get(text), now());
-      return verdict ?? this.enqueue(question);
+      await new Promise((resolve) => earlier.resolvers.push(resolve));
+      const verdict = checker.recall(checker.state.entries.get(question.text), now());
+      if (verdict) return verdict;
     }
-    const call = this.enqueue(question);
-    this.asked.set(text, call);
-    const verdict = await call;
-    this.asked.delete(text);
-    return verdict;
+    return new Promise((resolve) => this.enqueue(question).resolvers.push(resolve));
   }
 
-  private enqueue(question: Question): Promise<Verdict> {
-    return new Promise((resolve) => {
-      this.waiting.push({ question, resolve });
-      if (this.planned) return;
+  private enqueue(question: Question): Waiting {
+    const earlier = this.asked.get(question.text);
+    if (earlier && !earlier.sent && earlier.question.watched === question.watched) return earlier;
+    const waiting: Waiting = { question, resolvers: [], sent: false };
+    this.asked.set(question.text, waiting);
+    this.waiting.push(waiting);
+    if (this.planned) return waiting;
 
-      // A call costs many times as much as one more token in it, so the checks of one turn of the event loop share it.
-      this.planned = true;
-      endOfTurn(() => {
-        this.planned = false;
-        while (this.waiting.length > 0 && this.running < MAX_CALLS) void this.work();
-      });
+    // A call costs many times as much as one more token in it, so the checks of one turn of the event loop share it.
+    this.planned = true;
+    endOfTurn(() => {
+      this.planned = false;
+      while (this.waiting.length > 0 && this.running < MAX_CALLS) void this.work();
     });
+    return waiting;
   }
 
   private async work(): Promise<void> {
@@ -66,6 +68,7 @@ export class Queue {
   }
 
   private async send(batch: readonly Waiting[]): Promise<void> {
+    for (const waiting of batch) waiting.sent = true;
     const questions = batch.map(({ question }) => question);
     const verdicts = await this.checker.ask(questions, '');
     if (verdicts.length === 0 && batch.length > 1) {
@@ -75,8 +78,10 @@ export class Queue {
       return;
     }
 
-    batch.forEach(({ resolve }, i) => {
-      resolve(verdicts[i] ?? unknown('unanswered', ''));
+    batch.forEach((waiting, i) => {
+      const { text } = waiting.question;
+      if (this.asked.get(text) === waiting) this.asked.delete(text);
+      for (const resolve of waiting.resolvers) resolve(verdicts[i] ?? unknown('unanswered', ''));
     });
   }
 

@@ -9,7 +9,7 @@ import { statement, unwrap } from './statement.js';
 import type { Reply } from './transport.js';
 import type { Address } from './url.js';
 import { ACTIVE, EXPIRED, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
-import { type Link, WRITE_MS } from './writes.js';
+import { type Link, SILENT_MS, WRITE_MS } from './writes.js';
 
 export interface NowOptions {
   /** With claims: `kid` of the token's header. */
@@ -80,6 +80,8 @@ async function ask(link: Link, method: string, request: object, timeoutMs: numbe
   const { nodes, outage } = link;
   const { shortMs } = outage;
   const allMs = Math.min(Math.max(WRITE_MS, timeoutMs), mostMs, shortMs);
+  // After a reuse, a rotation is a write that ends the session.
+  const patienceMs = Math.min(method === 'Rotate' ? Math.max(SILENT_MS, timeoutMs) : timeoutMs, allMs / 3);
   const began = now();
   return outage.within(allMs, async (patience) => {
     for (let spentMs = 0; ; ) {
@@ -89,7 +91,7 @@ async function ask(link: Link, method: string, request: object, timeoutMs: numbe
           body: JSON.stringify(request),
           deadline: method === 'Rotate' ? 0 : undefined,
           timeoutMs: allMs - spentMs,
-          patienceMs: Math.min(timeoutMs, allMs / 3),
+          patienceMs,
           withinMs: mostMs - spentMs,
           read: (reply, _, address) => read(reply, method === 'Rotate' ? 'outcome' : 'verdict', address),
         });

@@ -1,7 +1,10 @@
 export interface Options {
   /** The nodes, their authority and a bearer token. Default: REVOKD_URL, or a node on this machine. */
   url?: string | undefined;
-  /** How long after the last answer of a node remembered verdicts count. 0 asks every time. Default: 2500. */
+  /**
+   * Lets remembered verdicts count for so long after a node's last answer, so a check may miss a write of that age. 0
+   * asks every time. Default: they count only under the follower's lease, so a check misses no write.
+   */
   maxLagMs?: number | undefined;
   /**
    * How much longer remembered Active verdicts count while no node answers. Revocations are missed meanwhile. It has
@@ -10,13 +13,11 @@ export interface Options {
   outageGraceMs?: number | undefined;
   /** How long a check may take in all. Default: 1000 for each attempt, and up to 5 s while a node restarts. */
   timeoutMs?: number | undefined;
-  /** How long a write waits before it returns, so that other workers learn of it. Default: 20. */
-  settleMs?: number | undefined;
   /** The most bytes for remembered verdicts. Default: 16 MiB. */
   memory?: number | undefined;
   /**
-   * Loads a Bloom filter of the revocations, so that most new tokens need no call, also in an outage. A new token then
-   * lags like a remembered one. It needs the follower, which edge runtimes lack. Default: false.
+   * Loads a Bloom filter of the revocations, so that most new tokens need no call, also in an outage. It needs the
+   * follower, which edge runtimes lack. Default: false.
    */
   filter?: boolean | undefined;
   /** Gets the notes of the node, and why tokens cannot be judged: each kind once a minute. Default: console.warn. */
@@ -25,11 +26,12 @@ export interface Options {
 
 export interface Settings {
   readonly maxLagMs: number;
+  /** The application has not stated `maxLagMs`, so memory counts only under a lease or in an outage. */
+  readonly needsLease: boolean;
   readonly outageGraceMs: number;
   readonly timeoutMs: number;
   /** `timeoutMs`, if the application has set it. */
   readonly deadlineMs: number | undefined;
-  readonly settleMs: number;
   readonly memory: number;
   readonly filter: boolean;
   readonly log: (message: string) => void;
@@ -40,7 +42,7 @@ export interface Settings {
 export const DAY = 86_400_000;
 
 export function settingsOf(options: Options, more: readonly string[]): Settings {
-  const names = ['url', 'maxLagMs', 'outageGraceMs', 'timeoutMs', 'settleMs', 'memory', 'filter', 'log', ...more];
+  const names = ['url', 'maxLagMs', 'outageGraceMs', 'timeoutMs', 'memory', 'filter', 'log', ...more];
   refuseOthers(options, names);
   // The text "false" of an environment variable must not turn it on.
   const filter: unknown = options.filter ?? false;
@@ -57,10 +59,10 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
   const logged = new Map<string, number>();
   return {
     maxLagMs: inRange('maxLagMs', options.maxLagMs ?? 2500, 0, DAY),
+    needsLease: typeof options.maxLagMs !== 'number',
     outageGraceMs: inRange('outageGraceMs', options.outageGraceMs ?? 0, 0, DAY),
     timeoutMs: inRange('timeoutMs', options.timeoutMs ?? 1000, 1, DAY),
     deadlineMs: options.timeoutMs ?? undefined,
-    settleMs: inRange('settleMs', options.settleMs ?? 20, 0, DAY),
     memory: inRange('memory', options.memory ?? 16 << 20, 0, 2 ** 32),
     filter,
     log,

@@ -47,6 +47,8 @@ class Connection {
 export class Sockets implements Transport {
   private readonly idle = new Map<Address, Connection[]>();
   private readonly open = new Set<Socket>();
+  /** The connection of the follower's running poll. */
+  private polling: Socket | undefined;
   private context: SecureContext | undefined;
   private current: NodeUrl | undefined;
   private closed = false;
@@ -69,7 +71,7 @@ export class Sockets implements Transport {
   }
 
   post(address: Address, post: Post, done: (reply: Reply | Error) => void): () => void {
-    const { path, body, limitMs, cluster, deadline, filter, ifKeyless } = post;
+    const { path, body, limitMs, cluster, deadline, filter, ifKeyless, lease, release } = post;
     const token = this.current?.token;
     const request =
       `POST ${path} HTTP/1.1\r\nHost: ${address.text}\r\nContent-Type: application/json\r\n` +
@@ -79,7 +81,11 @@ export class Sockets implements Transport {
       (cluster ? 'Revokd-Cluster: 1\r\n' : '') +
       (filter ? `Revokd-Filter: ${filter}\r\n` : '') +
       (ifKeyless ? `Revokd-Verified-If-Keyless: ${ifKeyless}\r\n` : '') +
+      (lease ? `Revokd-Lease: ${lease}\r\n` : '') +
+      (release ? `Revokd-Release: ${release}\r\n` : '') +
       `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
+    // The poll may have the only open connection. The node reads this request when it has answered that.
+    if (post.exiting && this.polling?.writable) this.polling.end(request);
     let active: Connection | undefined;
 
     const cancel = (): void => {
@@ -89,6 +95,7 @@ export class Sockets implements Transport {
     };
     const send = (reused: Connection | undefined): void => {
       const connection = (active = reused ?? this.connect(address));
+      if (lease) this.polling = connection.socket;
       connection.listener = (bytes, end) => {
         let response;
         try {
@@ -103,6 +110,7 @@ export class Sockets implements Transport {
         }
         if (!response) return;
         active = undefined;
+        if (this.polling === connection.socket) this.polling = undefined;
         connection.release();
         const hangUp = (): void => void connection.socket.destroy();
         if (response.reusable) this.keep(address, connection);
@@ -131,7 +139,7 @@ export class Sockets implements Transport {
   private take(address: Address): Connection | undefined {
     const idle = this.idle.get(address);
     for (let connection = idle?.pop(); connection; connection = idle?.pop()) {
-      if (!connection.socket.destroyed && Math.abs(Date.now() - connection.idleSince) < IDLE_MS) return connection;
+      if (connection.socket.writable && Math.abs(Date.now() - connection.idleSince) < IDLE_MS) return connection;
       connection.socket.destroy();
     }
     return undefined;

@@ -48,7 +48,7 @@ export class Survey {
     if (this.planned !== planned) return;
     this.pauseMs = Math.min(2 * this.pauseMs, LONGEST_MS);
     this.plan();
-    if (best && !this.core.nodes.isCurrent(best)) this.core.checker.moveTo(best);
+    if (best && best !== this.core.nodes.current()) this.core.checker.moveTo(best);
   }
 
   private plan(): void {

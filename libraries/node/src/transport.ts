@@ -33,6 +33,12 @@ export interface Post {
   readonly filter?: string | undefined;
   /** The header Revokd-Verified-If-Keyless. */
   readonly ifKeyless?: string;
+  /** The header Revokd-Lease. */
+  readonly lease?: string | undefined;
+  /** The header Revokd-Release. */
+  readonly release?: string;
+  /** The process may end before a new connection is open. */
+  readonly exiting?: boolean;
   /** The call does not keep the process alive. */
   readonly background?: boolean;
 }

@@ -38,7 +38,7 @@ export class Writer {
     return this.track(async () => {
       if (method === 'Unblock') await this.retireBlocks(body);
       const receipt = await this.send(method, body);
-      await this.settle();
+      await this.checker.seeWrites();
       return receipt;
     });
   }
@@ -54,7 +54,7 @@ export class Writer {
       const body = typeof end.token === 'string' ? JSON.stringify(end) : undefined;
       this.checker.moveTo(address);
       if (after) await this.checker.wrote(after, 'Revoke', body);
-      await this.settle();
+      await this.checker.seeWrites();
       return judged;
     });
   }
@@ -98,12 +98,6 @@ export class Writer {
     checker.moveTo(address);
     if (receipt.after) await checker.wrote(receipt.after, method, kept);
     return receipt;
-  }
-
-  /** Lets this process see a write, and gives the others a moment to hear of it. */
-  private async settle(): Promise<void> {
-    const { settleMs } = this.settings;
-    await Promise.all([this.checker.seeWrites(), settleMs > 0 && sleep(settleMs)]);
   }
 
   /** Keeps a repeat of a pending Block from undoing this Unblock. */

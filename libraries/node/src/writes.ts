@@ -68,7 +68,7 @@ export interface Note {
 export interface Receipt {
   /** `revoked`, `covered`, `already_expired` or `unblocked`. */
   readonly outcome: string;
-  /** The text for the header Revokd-After. A check that gets it does not miss this write. */
+  /** The text for the header Revokd-After. A check that gets it sees this write even with `maxLagMs`. */
   readonly after: string;
   /** After "log out everywhere": new tokens are accepted from this time on. */
   readonly usableAfter: Date | undefined;
@@ -94,6 +94,9 @@ const START_ROUNDS = 14;
 
 /** How long a call may take that waits for disks or for other nodes. */
 export const WRITE_MS = 10_000;
+
+/** A write can wait 2.6 s for the lease of a dead process, so its node counts as silent only after this time. */
+export const SILENT_MS = 3500;
 
 /** Returns the members that all writes have. `more` names the other options of this one. */
 export function common<R extends string>(options: WriteOptions<R>, ...more: string[]): object {
@@ -150,7 +153,7 @@ export async function write(
   // Beside a second node's later cutoff, the first node's answer would not mean that a new login works.
   const alone = method === 'Logout';
   const { shortMs } = outage;
-  const patienceMs = Math.min(alone ? LOGOUT_WAIT_MS + 3 * checkMs : checkMs, shortMs / 2);
+  const patienceMs = Math.min(Math.max(SILENT_MS, alone ? LOGOUT_WAIT_MS + 3 * checkMs : checkMs), shortMs / 2);
   const timeoutMs = Math.min(Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs), shortMs);
   const short = shortMs < Infinity;
   // A node that would have to wait longer says so at once, and the logout is not repeated.

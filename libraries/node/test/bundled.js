@@ -6,7 +6,7 @@ import { Revokd } from 'revokd';
 import { protect } from 'revokd/fastify';
 
 async function main() {
-  const revokd = new Revokd({ timeoutMs: 60_000, settleMs: 0 });
+  const revokd = new Revokd({ timeoutMs: 60_000 });
   const app = fastify();
   const secret = process.env.SECRET;
 

@@ -121,7 +121,7 @@ for (const [version, send] of Object.entries(authVersions)) {
 
 test("an adapter leaves the failures of the application's functions to the framework", async (t) => {
   const node = await singleNode();
-  const revokd = new Revokd({ url: node.url, timeoutMs: 60_000, settleMs: 0, log() {} });
+  const revokd = new Revokd({ url: node.url, timeoutMs: 60_000, log() {} });
   t.after(() => Promise.all([revokd.close(), stop(node.child)]));
   const token = login();
 

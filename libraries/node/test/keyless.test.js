@@ -40,7 +40,7 @@ const ago = (seconds) => Math.floor(Date.now() / 1000) - seconds;
 /** One test's client and tokens. Each token is of a session of its own, so a logout must get both. */
 function userOf(t, url, Class = Revokd) {
   const log = [];
-  const revokd = new Class({ url, timeoutMs: 60_000, settleMs: 0, maxLagMs: 0, log: (line) => log.push(line) });
+  const revokd = new Class({ url, timeoutMs: 60_000, maxLagMs: 0, log: (line) => log.push(line) });
   t.after(() => revokd.close());
   const sub = randomUUID();
   const issue = (claims, secret) => sign({ sub, sid: randomUUID(), ...claims }, secret);

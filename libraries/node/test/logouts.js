@@ -158,7 +158,7 @@ const logoutBoth = (revokd) => async (request, response) =>
 const listed = [];
 for (const [adapter, make] of Object.entries(adapters)) {
   for (const ignoreExpiration of [false, true]) {
-    const revokd = new Revokd({ maxLagMs: 0, settleMs: 0, timeoutMs: 60_000, follower: false });
+    const revokd = new Revokd({ maxLagMs: 0, timeoutMs: 60_000, follower: false });
     const name = adapter + (ignoreExpiration ? '-ignoring-exp' : '');
     front.post(`/${name}/renew`, renew(revokd)).use(`/${name}`, await make(revokd, { ignoreExpiration }));
     const routes = [...(logouts[adapter] ?? ['logout']), ...(ignoreExpiration ? [] : ['renew', 'public'])];

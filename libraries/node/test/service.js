@@ -16,6 +16,9 @@ const bugs = {
   slots: [['state.js', 'of entry.slots)', 'of [])']],
   slot_zero: [['state.js', 'return this.changedAt(0)', 'return 0']],
   max_lag: [['checker.js', '(this.state.heard, at) <= maxLagMs', '(at, at) <= maxLagMs']],
+  lease: [['checker.js', '!this.settings.needsLease', 'true']],
+  join: [['queue.js', 'earlier && !earlier.sent &&', 'earlier &&']],
+  no_quorum: [['protocol.js', 'body.no_quorum === true', 'false']],
   fresh: [['state.js', '(this.fresh, at) < graceMs', '(at, at) === 0']],
   end: [
     ['state.js', '(entry.end, at) >= graceMs', '(at, at) > 0'],
@@ -107,7 +110,6 @@ const commands = {
       timeoutMs: c.timeout_ms,
       maxLagMs: c.max_lag_ms,
       outageGraceMs: c.grace_ms,
-      settleMs: c.settle_ms,
       memory: c.memory,
       filter: c.filter,
       log() {},

@@ -97,7 +97,7 @@ const withFunction = {
 async function clientOf(t, Class, flags, files, credential) {
   const node = await singleNode(flags, files);
   const url = credential ? node.url.replace('//', `//${credential}@`) : node.url;
-  const revokd = new Class({ url, timeoutMs: 60_000, settleMs: 0, maxLagMs: 0, log() {} });
+  const revokd = new Class({ url, timeoutMs: 60_000, maxLagMs: 0, log() {} });
   t.after(() => Promise.all([revokd.close(), stop(node.child)]));
   const isActive = async (token) => ({ active: true, revoked: false })[(await revokd.check(token)).verdict];
   const active = (...tokens) => Promise.all(tokens.map(isActive));
@@ -196,7 +196,7 @@ for (const [title, Class] of [
       const seen = [];
       const own = new (class extends Class {
         logout = (token) => (seen.push(token), super.logout(token));
-      })({ url, timeoutMs: 60_000, settleMs: 0, log() {} });
+      })({ url, timeoutMs: 60_000, log() {} });
       t.after(() => own.close());
       const exp = Math.floor(Date.now() / 1000) - 7200;
       const [token, revoked] = tokensOf(2);

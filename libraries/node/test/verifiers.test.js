@@ -30,7 +30,7 @@ import { bearer, fromBody, inExpress, inFastify, inPassport, listen, login, ways
 
 test('verifiers', async (t) => {
   const [node, log] = [await singleNode(), []];
-  const revokd = new Revokd({ url: node.url, timeoutMs: 60_000, settleMs: 0, log: (line) => log.push(line) });
+  const revokd = new Revokd({ url: node.url, timeoutMs: 60_000, log: (line) => log.push(line) });
   t.after(() => Promise.all([revokd.close(), stop(node.child)]));
   const revoked = async (token = login()) => (await revokd.logout(token), token);
 

@@ -36,7 +36,7 @@ async function setUp(t, refuse = () => undefined) {
   await once(server, 'listening');
   t.after(() => server.close().closeAllConnections());
   const url = `http://127.0.0.1:${server.address().port}`;
-  const revokd = new Revokd({ url, follower: false, timeoutMs: 600_000, settleMs: 0, log: (line) => log.push(line) });
+  const revokd = new Revokd({ url, follower: false, maxLagMs: 2500, timeoutMs: 600_000, log: (l) => log.push(l) });
   return { revokd, calls, log, server, url };
 }
 
@@ -204,7 +204,7 @@ test('with a pending write, each silent call begins at another node', async () =
   const ports = [];
   const done = () => Response.json({ outcome: 'OUTCOME_REVOKED' }, { headers: { 'Revokd-After': 'w' } });
   const fetch = async (to) => (to.endsWith('/sync') ? new Promise(() => ports.push(new URL(to).port)) : done());
-  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, settleMs: 0 });
+  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100 });
   await edge.revoke('a.b.c');
   const firsts = [];
   for (let i = 0; i < 3; i++) {

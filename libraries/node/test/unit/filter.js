@@ -79,7 +79,8 @@ async function setUp(t, { edit = () => {}, ...options } = {}) {
 
   const url = `http://127.0.0.1:${server.address().port}`;
   const log = (line) => node.log.push(line);
-  const revokd = withoutWaiting(new Revokd({ url, filter: true, timeoutMs: 600_000, settleMs: 0, log, ...options }));
+  const settings = { url, filter: true, maxLagMs: 2500, timeoutMs: 600_000, log };
+  const revokd = withoutWaiting(new Revokd({ ...settings, ...options }));
   t.after(() => (server.close().closeAllConnections(), revokd.close()));
   node.pass = (ms) => ((clock += ms), revokd.ready(0));
   return { revokd, node, url };

@@ -25,7 +25,7 @@ test('a process that logs tokens out and has never checked one warns once', asyn
     usage.checks = false;
     await before(new Edge({ url, fetch, log() {} }));
     const log = [];
-    const revokd = new Edge({ url, fetch, settleMs: 0, log: (line) => log.push(line) });
+    const revokd = new Edge({ url, fetch, log: (line) => log.push(line) });
     await revokd.logout(token);
     await revokd.revoke(token);
     assert.equal(log.filter((line) => /never checked one/.test(line)).length, warnings, String(before));

@@ -21,7 +21,7 @@ function setUp(refused) {
     return Response.json({ outcome: writes === 1 ? 'OUTCOME_REVOKED' : 'OUTCOME_COVERED' });
   }
   const save = async () => (await tick(), steps.push('save'));
-  return { revokd: new Revokd({ url: 'http://127.0.0.1:1', fetch, settleMs: 0, log() {} }), steps, save };
+  return { revokd: new Revokd({ url: 'http://127.0.0.1:1', fetch, log() {} }), steps, save };
 }
 
 const calls = {

@@ -22,7 +22,7 @@ function setUp(answer = () => undefined) {
     const next = { sid: 's', gen: 1, auth_time: 1 };
     return answer(calls.at(-1)) ?? Response.json({ outcome, verdict: 'VERDICT_ACTIVE', next });
   };
-  const options = { url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, settleMs: 0, timeoutMs: 600_000 };
+  const options = { url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 600_000 };
   return { revokd: new Revokd({ ...options, log: (line) => log.push(line) }), calls, log };
 }
 

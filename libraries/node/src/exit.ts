@@ -1,0 +1,44 @@
+// Releases the leases when the process ends. Otherwise all writes of the cluster would wait until they have run out.
+
+/** With `exiting`, the event loop may never run again. */
+type Release = (exiting: boolean) => void;
+
+const releases = new Set<Release>();
+
+/** Calls `release` once if the process is about to end. The result cancels that. */
+export function atExit(release: Release): () => void {
+  if (releases.size === 0) {
+    process.on('beforeExit', onIdle).on('exit', onExit);
+    // It runs first and removes itself, so a listener that counts the others decides as it would without this one.
+    process.prependListener('SIGTERM', onSignal);
+  }
+  releases.add(release);
+  return () => {
+    releases.delete(release);
+    if (releases.size === 0) unlisten();
+  };
+}
+
+function onIdle(): void {
+  releaseAll(false);
+}
+
+function onExit(): void {
+  releaseAll(true);
+}
+
+function onSignal(): void {
+  releaseAll(true);
+  // Any listener turns off the default action, which is to end the process.
+  if (process.listenerCount('SIGTERM') === 0) process.kill(process.pid, 'SIGTERM');
+}
+
+function releaseAll(exiting: boolean): void {
+  for (const release of releases) release(exiting);
+  releases.clear();
+  unlisten();
+}
+
+function unlisten(): void {
+  process.off('beforeExit', onIdle).off('exit', onExit).off('SIGTERM', onSignal);
+}

@@ -40,14 +40,14 @@ export class Lease {
     }
   }
 
-  /** Ends the lease, so that no write waits for it. The next poll asks for another. */
-  release(exiting = false): void {
+  /** Ends the lease, so that no write waits for it. `next` is the address to which the library is moving. */
+  release({ exiting = false, next }: { exiting?: boolean; next?: Address | undefined } = {}): void {
     const { id, granter } = this;
     this.until = NEVER;
     this.id = this.granter = undefined;
     if (!id || !granter) return;
     // The granter may be out of reach, and another node passes the release on.
-    for (const address of new Set([granter, this.nodes.current() ?? granter])) this.send(id, address, exiting);
+    for (const address of new Set([granter, next ?? this.nodes.current() ?? granter])) this.send(id, address, exiting);
   }
 
   private send(release: string, only: Address, exiting: boolean): void {

@@ -17,7 +17,10 @@ const bugs = {
   slot_zero: [['state.js', 'return this.changedAt(0)', 'return 0']],
   max_lag: [['checker.js', '(this.state.heard, at) <= maxLagMs', '(at, at) <= maxLagMs']],
   lease: [['checker.js', '!this.settings.needsLease', 'true']],
-  join: [['queue.js', 'earlier && !earlier.sent &&', 'earlier &&']],
+  join: [
+    ['queue.js', 'earlier && !earlier.sent &&', 'earlier &&'],
+    ['edge.js', 'super.ask(question, after)', '((this.calls ??= {})[question.text] ??= super.ask(question, after))'],
+  ],
   no_quorum: [['protocol.js', 'body.no_quorum === true', 'false']],
   fresh: [['state.js', '(this.fresh, at) < graceMs', '(at, at) === 0']],
   end: [

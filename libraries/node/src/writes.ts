@@ -98,6 +98,9 @@ export const WRITE_MS = 10_000;
 /** A write can wait 2.6 s for the lease of a dead process, so its node counts as silent only after this time. */
 export const SILENT_MS = 3500;
 
+/** A logout may wait for a new login as well. */
+const LOGOUT_SILENT_MS = 4000;
+
 /** Returns the members that all writes have. `more` names the other options of this one. */
 export function common<R extends string>(options: WriteOptions<R>, ...more: string[]): object {
   refuseOthers(options, ['reason', 'comment', 'ack', 'confirmation', ...more]);
@@ -153,7 +156,8 @@ export async function write(
   // Beside a second node's later cutoff, the first node's answer would not mean that a new login works.
   const alone = method === 'Logout';
   const { shortMs } = outage;
-  const patienceMs = Math.min(Math.max(SILENT_MS, alone ? LOGOUT_WAIT_MS + 3 * checkMs : checkMs), shortMs / 2);
+  const silentMs = alone ? Math.max(LOGOUT_SILENT_MS, LOGOUT_WAIT_MS + 3 * checkMs) : Math.max(SILENT_MS, checkMs);
+  const patienceMs = Math.min(silentMs, shortMs / 2);
   const timeoutMs = Math.min(Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs), shortMs);
   const short = shortMs < Infinity;
   // A node that would have to wait longer says so at once, and the logout is not repeated.

@@ -40,7 +40,7 @@ var scenarios = []scenario{
 	{"outage", measureOutage, 38, false},
 	{"propagation", measurePropagation, 47, false},
 	{"loss", measureLoss, 175, false},
-	{"release", measureRelease, 62, true},
+	{"release", measureRelease, 90, true},
 	{"stress", measureStress, 15, false},
 	{"replicas", measureReplicas, 160, false},
 	{"recovery", measureRecovery, 200, true},

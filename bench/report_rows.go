@@ -142,6 +142,8 @@ func pageRows(all results) []row {
 	return withLosses(slices.Concat([]row{
 		cached,
 		{goApplication.table(true), p50, revokdName, cached.other},
+		{stalenessTable, accepted, revokdName, redisName},
+		{stalenessTable, accepted, revokdName, cached.other},
 	}, libraryRows(all), []row{
 		remoteRow,
 		rotationRow,

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
@@ -102,7 +103,11 @@ func (r *rig) growCluster(ctx context.Context, nodes []*node, count int, flags .
 		}
 		nodes = append(nodes, n)
 	}
-	return nodes, awaitVoters(ctx, nodes)
+	if err := awaitVoters(ctx, nodes); err != nil || count == 1 {
+		return nodes, err
+	}
+	rest(ctx, replication.LeaseWait) // after a change of the voters, writes wait that long
+	return nodes, nil
 }
 
 // startClusterOn is startCluster beyond loopback, where --dev is not allowed and gossip needs a key.

@@ -18,6 +18,7 @@ type credential struct {
 	scheme, token string
 	addrs         []string
 	http          *http.Client
+	lease         string // the id of the lease that its calls ask for, if any
 }
 
 // anonymous is for nodes without a cluster secret.
@@ -29,7 +30,8 @@ func newCredential(url string) (credential, error) {
 		return credential{}, err
 	}
 	transport := &http.Transport{TLSClientConfig: trusting(u.Authorities)}
-	return credential{url, u.Scheme(), u.Token, u.Addrs, &http.Client{Transport: transport, Timeout: patience}}, nil
+	client := &http.Client{Transport: transport, Timeout: patience}
+	return credential{url: url, scheme: u.Scheme(), token: u.Token, addrs: u.Addrs, http: client}, nil
 }
 
 // trusting returns the settings of a client that trusts only these certificates, which are in PEM.
@@ -52,6 +54,9 @@ func (c credential) post(addr, path string, request, response any) error {
 	req.Header.Set("Content-Type", "application/json")
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	if c.lease != "" {
+		req.Header.Set("Revokd-Lease", c.lease)
 	}
 
 	res, err := c.http.Do(req)

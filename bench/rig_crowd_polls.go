@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,6 +59,7 @@ func (p *polls) open(url string, i int, failure *firstError) error {
 }
 
 func (p *polls) follow(c credential, addr string, last syncAnswer) error {
+	c.lease = fmt.Sprintf("%016x", rand.Uint64())
 	seen := map[string]bool{} // two ids can share a slot
 	for {
 		request := syncRequest{Run: last.Run, Position: last.Position, Wait: 1000}

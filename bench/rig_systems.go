@@ -31,6 +31,8 @@ type system struct {
 	revoke func(ctx context.Context, turn int, id string) error
 	// expect tells the subscribers of an id that will be revoked. It is nil if they report all ids.
 	expect func(id string) error
+	// logOut logs a token out at the first node. Only revokd has it.
+	logOut func(ctx context.Context, token string) error
 	// timeout bounds the wait for the subscribers after the last write. Default: 30 s.
 	timeout time.Duration
 }
@@ -61,6 +63,10 @@ func (r *rig) revokdSystem(ctx context.Context, nodes []*node) (*system, error) 
 	}
 	s.revoke = func(ctx context.Context, turn int, id string) error {
 		return revokeByID(ctx, clients[turn%len(clients)], id)
+	}
+	s.logOut = func(ctx context.Context, token string) error {
+		_, err := clients[0].Logout(ctx, token)
+		return err
 	}
 	s.expect = func(id string) error {
 		claims, err := revocation.ParseClaims(login{id, id, id}.payload())

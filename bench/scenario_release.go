@@ -15,6 +15,10 @@ const (
 	fastRelease  = fastPropagation + " spread over all nodes"
 )
 
+func logoutsTable(callers int) string {
+	return "Logouts with 3 nodes and 3 replicas, " + counted(callers, "caller")
+}
+
 // buildPrevious builds the commit that .ci/promised names, and returns the path of the program.
 func buildPrevious(ctx context.Context, root, tmp string) (string, error) {
 	if err := installed("git", "tar"); err != nil {
@@ -50,6 +54,16 @@ func measureRelease(ctx context.Context, r *rig) error {
 		}
 		previous.name = previousName
 		systems := []*system{today, previous}
+		for _, callers := range []int{1, manyCallers} {
+			var list []contender
+			for _, s := range systems {
+				logOut := func(int) error { return s.logOut(ctx, newToken()) }
+				list = append(list, contender{s.name, closedLoop(callers, logOut)})
+			}
+			if err := r.takeTurns(ctx, logoutsTable(callers), 15, 350*time.Millisecond, list...); err != nil {
+				return err
+			}
+		}
 		if err := r.takeTurns(ctx, slowRelease, 7, time.Second, atRate(ctx, systems, 20)...); err != nil {
 			return err
 		}

@@ -207,7 +207,8 @@ func (r *Replica) HoldPoll(l Library) time.Duration {
 // that answer afterwards. If recalled is true, the library must return its lease.
 func (r *Replica) Grant(now Now, l Library) (d time.Duration, recalled bool) {
 	r.now = now
-	if d = r.libraryLease(l); d > 0 {
+	d = r.libraryLease(l)
+	if d > 0 {
 		r.grant(below, l.ID, d).library = l
 		r.grants.hasLibraries = true
 	}

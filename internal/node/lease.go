@@ -28,15 +28,16 @@ type leases struct {
 	tickedAt time.Duration
 	resigned chan struct{} // not nil while Resign waits
 
-	quietUntil time.Duration // on the monotonic clock; 0 if the last run has left no lease behind
+	quietUntil time.Duration // on the monotonic clock; past if the last run has left no lease behind
 	fileOnce   sync.Once
 }
 
 // initLeases finds out whether the last run may have left leases behind. The directory must be locked.
 func (r *replicator) initLeases() {
+	r.leases.quietUntil = r.n.cfg.Clock.Mono()
 	if path := r.n.cfg.LeaseFile; path != "" {
 		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-			r.leases.quietUntil = r.n.cfg.Clock.Mono() + replication.LeaseWait
+			r.leases.quietUntil += replication.LeaseWait
 		}
 	}
 

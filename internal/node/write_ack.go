@@ -115,7 +115,8 @@ func (r *replicator) confirm(
 	if len(r.voters.Names) == 0 {
 		err = fmt.Errorf("%w: %w", err, ErrNoVoters)
 	}
-	if receipt, ok = r.receipt(w); ok {
+	receipt, stored := r.receipt(w)
+	if stored {
 		err = fmt.Errorf("%w: the write is stored, but a replica may not have it yet", err)
 	}
 	return receipt, err

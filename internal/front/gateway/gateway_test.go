@@ -111,6 +111,8 @@ func (*fixture) Clears(revocation.Summary, service.Freshness) (v revocation.Verd
 
 func (*fixture) Summarize(_ *revocation.Claims, s revocation.Summary) revocation.Summary { return s }
 
+func (*fixture) Current(context.Context) bool { return true }
+
 func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wall.Equal(f.filtered) }
 func (f *fixture) Now() int64                 { return f.filtered.UnixMilli() }
 func (f *fixture) Policy() *revocation.Policy { return &f.policy }

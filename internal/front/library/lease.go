@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/shared/view"
@@ -19,7 +18,7 @@ const (
 // lease is the part of a call that concerns the library's lease. Its zero value is that of a call that asks for none.
 type lease struct {
 	granter *view.Granter
-	library replication.Library
+	library view.Library
 	began   time.Time
 
 	hold    time.Duration   // how long the poll may be held
@@ -61,7 +60,7 @@ func (f *Front) readLease(req *server.Request, q *syncRequest) (l lease, err err
 		return l, nil
 	}
 
-	l = lease{granter: feed.Granter(), library: replication.Library{ID: id, Address: req.From}, began: time.Now()}
+	l = lease{granter: feed.Granter(), library: view.Library{ID: id, Address: req.From}, began: time.Now()}
 	if req.Caller != nil {
 		l.library.Credential = req.Caller.Name
 	}
@@ -77,7 +76,8 @@ func (l *lease) grant() {
 		return
 	}
 	held := time.Since(l.began)
-	if l.lasts, l.recalled = l.granter.Grant(l.library); l.lasts > 0 {
+	l.lasts, l.recalled = l.granter.Grant(l.library)
+	if l.lasts > 0 {
 		l.lasts += held
 	}
 }

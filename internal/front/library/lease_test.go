@@ -103,7 +103,7 @@ func TestResignRecallsLibrary(t *testing.T) {
 	}
 	poll(f, t, syncResponse{}, "Revokd-Release", leaseID)
 	<-done
-	if s = poll(f, t, s, "Revokd-Lease", "00000000000000cd"); s.LeaseMS != 0 || s.NoQuorum {
+	if s := poll(f, t, s, "Revokd-Lease", "00000000000000cd"); s.LeaseMS != 0 || s.NoQuorum {
 		t.Errorf("answer = %+v, want one that counts, but no lease", s)
 	}
 }

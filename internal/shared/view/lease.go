@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/clock"
 )
 
 // The limits of a check's wait for a fresh read, which it makes when its replica holds no lease. The wait usually ends
@@ -18,12 +19,11 @@ const (
 // ReadContext returns the context for such a wait. It leaves the caller half of its time, because the check goes on
 // from memory afterwards. For that reason, too, the holder of a token cannot skip the read by hanging up.
 func ReadContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	limit := maxReadWait
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, max(time.Until(deadline)/2, minReadWait))
-	}
-	return context.WithTimeout(context.Background(), limit)
+	return context.WithTimeout(context.Background(), max(clock.Half(ctx, maxReadWait), minReadWait))
 }
+
+// Library is the holder of a lease that a [Granter] grants.
+type Library = replication.Library
 
 // Granter grants the leases of libraries, for the host of a state machine. A nil Granter grants none.
 type Granter struct {
@@ -40,7 +40,7 @@ type Granter struct {
 
 // Poll notes that a library has taken the changes up to position. It returns how long its poll may be held, unless
 // changed is closed first.
-func (g *Granter) Poll(l replication.Library, position uint64) (hold time.Duration, changed <-chan struct{}) {
+func (g *Granter) Poll(l Library, position uint64) (hold time.Duration, changed <-chan struct{}) {
 	if g == nil {
 		return replication.RenewEvery, nil
 	}
@@ -58,7 +58,7 @@ func (g *Granter) Poll(l replication.Library, position uint64) (hold time.Durati
 }
 
 // Grant is [replication.Replica.Grant].
-func (g *Granter) Grant(l replication.Library) (d time.Duration, recalled bool) {
+func (g *Granter) Grant(l Library) (d time.Duration, recalled bool) {
 	if g == nil {
 		return 0, false
 	}

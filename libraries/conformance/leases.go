@@ -195,7 +195,8 @@ func (l *leaseLab) rollingRestart() (slowest time.Duration, err error) {
 	go func() { restarted <- l.restartEach() }()
 	for ; err == nil && len(restarted) == 0; time.Sleep(100 * time.Millisecond) { // only to limit the load
 		var took time.Duration
-		if took, err = l.play(r, nil, l.writer); err == nil {
+		took, err = l.play(r, nil, l.writer)
+		if err == nil {
 			r, err = l.prepare()
 		}
 		slowest = max(slowest, took)

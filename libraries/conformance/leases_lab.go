@@ -186,7 +186,8 @@ func (l *leaseLab) play(r round, resume func() error, writers ...*service) (time
 		wg.Go(func() {
 			begin := time.Now()
 			_, err := writers[i%len(writers)].do("write", t.write)
-			if took[i] = time.Since(begin); err == nil {
+			took[i] = time.Since(begin)
+			if err == nil {
 				err = l.judge(t, r.good, resume)
 			}
 			if err != nil {
@@ -218,7 +219,7 @@ func (l *leaseLab) judge(t trial, good *oracle.Token, resume func() error) (err 
 			want = "active"
 		}
 		r, failure := l.services()[service].await(answer)
-		if failure = cmp.Or(failure, expect(r, want, "")); failure != nil {
+		if failure := cmp.Or(failure, expect(r, want, "")); failure != nil {
 			err = errors.Join(err, fmt.Errorf("service %d, token %d, in %v: %w, want %s",
 				service, token, r.at.Sub(begin).Round(time.Millisecond), failure, want))
 		}

@@ -97,7 +97,8 @@ func (s *stage) awaitConfirmation(nodes []*scriptedNode) (l *lease, err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, n := range nodes {
-			if l = n.holder; l != nil && n.confirmed == n.first+len(n.ring) {
+			if n.holder != nil && n.confirmed == n.first+len(n.ring) {
+				l = n.holder
 				return nil
 			}
 		}

@@ -167,7 +167,7 @@ func TestOutageHardlyDelaysChecks(t *testing.T) {
 						began := time.Now()
 						v := c.CheckContext(ctx, rig.AliceClaims(t, "good"))
 						if v.Status != revocation.Active || ctx.Err() != nil {
-							t.Fatalf("CheckContext = %s (%s) after %s, want active", v.Status, v.Cause, time.Since(began))
+							t.Fatalf("CheckContext = %+v after %s, want active", v, time.Since(began))
 						}
 						cancel()
 						waited += time.Since(began)
@@ -257,7 +257,7 @@ func TestWriteThatWaitsForLeaseIsNotHedged(t *testing.T) {
 		close(hosts)
 		for host := range hosts {
 			if took := time.Since(began); host != writer.Status().Node || took < 2*time.Second {
-				t.Errorf("a write of %s has called %s, want one of over 2 s at %s only", took, host, writer.Status().Node)
+				t.Errorf("a write of %s has called %s, want over 2 s and only the own node", took, host)
 			}
 		}
 	})

@@ -14,8 +14,8 @@ const (
 	// round trips. It is the interval at which nodes renew their own leases.
 	renewalSlack = 250 * time.Millisecond
 
-	// The search begins when the renewal is minPatience overdue. The clients of a busy node wait longer and at different
-	// times, because their handshakes could overload the other nodes too.
+	// The search begins when the renewal is minPatience overdue. The clients of a busy node wait longer and at
+	// different times, because their handshakes could overload the other nodes too.
 	minPatience       = 300 * time.Millisecond
 	patiencePerClient = 3 * time.Millisecond
 	maxPatience       = 3 * time.Second

@@ -24,6 +24,7 @@
 //	replication  replicator.go (drives the state machine), replicator_session.go, replicator_send.go (the fan-out),
 //	             replicator_gossip.go (datagrams), replicator_filter.go (for client replicas),
 //	             replicator_load.go (overload)
+//	leases       lease.go (checks without one, restarts and stops)
 //	membership   cluster.go, cluster_dial.go, cluster_voters*.go, cluster_first.go (the first voters),
 //	             cluster_siblings.go (data under another name)
 //	keys         keyring*.go (fingerprint keys)
@@ -48,6 +49,7 @@
 // # What it promises
 //
 //   - If a write returns no error, every later check on this node applies it, and it has the durability in its receipt.
+//     Unless it has asked for [AckLocal], so does each check at a replica that is current: see [Node.Current].
 //     A revocation is applied and replicated while it is fsynced. A block, unblock or withdrawal is fsynced first.
 //   - If a write returns an error of the disk or of a context, it may or may not be in force.
 //     Repeating the call makes it durable. A retry with the same idempotency key does not move a cutoff.

@@ -61,7 +61,7 @@ func (r *replicator) createLeaseFile() {
 	})
 }
 
-// removeLeaseFile spares the next run its wait, if nobody has held a lease to the end. The state machine must have stopped.
+// removeLeaseFile spares the next run its wait, if it needs none. The state machine must have stopped.
 func (r *replicator) removeLeaseFile() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -35,7 +35,7 @@ func TestFreshForRunsDownWithoutAMajority(t *testing.T) {
 	m.waitUntil("a is fresh again", func() bool { return a.FreshFor() > 25*time.Second })
 }
 
-// Libraries cache verdicts, each under the numbered slots in its lease, and follow a feed of the slots that have
+// Libraries cache verdicts, each under the numbered slots in its validity, and follow a feed of the slots that have
 // changed. By the time that a node holds a write, its feed names the slot of the revoked token. That is so whether the
 // node took the write itself or got it from another one.
 func TestWriteIsInChangeFeedOnceNodeHoldsIt(t *testing.T) {
@@ -44,22 +44,22 @@ func TestWriteIsInChangeFeedOnceNodeHoldsIt(t *testing.T) {
 	m.waitCaughtUp()
 	now := time.Now()
 	for name, n := range m.nodes {
-		// A lease has a slot only for shapes that are in use, so first revoke some other jti. Then note the position in
-		// the feed, and take a lease for a token whose jti is the name of the node.
+		// A validity has a slot only for shapes that are in use, so first revoke some other jti. Then note the position
+		// in the feed, and take a validity for a token whose jti is the name of the node.
 		first := revokeLocally(t, m.nodes["a"], "first", now)
 		m.waitUntil("the shape is known", func() bool { return n.Holds(t.Context(), []string{first}) })
 		changes := n.table.Changes()
 		position, _ := changes.Since("", 0)
-		lease := n.table.Lease(claimsAt(t, now, name), revocation.Active, n.Now(), n.Now())
+		validity := n.table.Validity(claimsAt(t, now, name), revocation.Active, n.Now(), n.Now())
 
-		// Revoke the leased token. The feed must name its slot, or slot 0, which stands for all verdicts.
+		// Revoke the cached token. The feed must name its slot, or slot 0, which stands for all verdicts.
 		after := revokeLocally(t, m.nodes["a"], name, now)
 		m.waitUntil("the write is there", func() bool { return n.Holds(t.Context(), []string{after}) })
 		_, changed := changes.Since(changes.Run(), position)
-		if len(lease.Slots) != 1 {
-			t.Errorf("Lease on %s = %+v, want one slot", name, lease)
-		} else if !slices.Contains(changed, lease.Slots[0]) && !slices.Contains(changed, 0) {
-			t.Errorf("changed slots on %s = %v, want %v or 0 among them", name, changed, lease.Slots[0])
+		if len(validity.Slots) != 1 {
+			t.Errorf("Validity on %s = %+v, want one slot", name, validity)
+		} else if !slices.Contains(changed, validity.Slots[0]) && !slices.Contains(changed, 0) {
+			t.Errorf("changed slots on %s = %v, want %v or 0 among them", name, changed, validity.Slots[0])
 		}
 	}
 }

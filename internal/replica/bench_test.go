@@ -63,7 +63,7 @@ func offlineReplica(b *testing.B, mode Mode, n int) (c *Replica, heap, mapped in
 		if err != nil {
 			b.Fatalf("view.Filter: %v", err)
 		}
-		if h, err = newFilterData(c.tableConfig, f); err != nil {
+		if h, err = c.newFilterData(c.tableConfig, f); err != nil {
 			b.Fatalf("newFilterData: %v", err)
 		}
 		if err := table.Close(); err != nil {

@@ -54,6 +54,7 @@ type ask struct {
 type filterState struct {
 	bloom  *bloom.Filter                   // nil if there is only the header of a filter
 	covers map[replication.OriginID]uint64 // the version vector of the records in the filter
+	since  time.Duration                   // when it arrived, on mirror.elapsed
 
 	mu      sync.Mutex
 	answers map[revocation.Fingerprint]answer  // the cache; at most maxAnswers entries
@@ -77,9 +78,9 @@ type flight struct {
 	answer
 }
 
-func newFilterState(f *view.Filtered) *filterState {
+func newFilterState(f *view.Filtered, now time.Duration) *filterState {
 	p := &filterState{
-		bloom: f.Filter, covers: make(map[replication.OriginID]uint64, len(f.Origins)),
+		bloom: f.Filter, since: now, covers: make(map[replication.OriginID]uint64, len(f.Origins)),
 		answers: make(map[revocation.Fingerprint]answer), flights: make(map[revocation.Fingerprint]*flight),
 	}
 	for _, o := range f.Origins {
@@ -238,7 +239,7 @@ func (m *mirror) lookUpMissing(q *filterQuery) bool {
 		if flights[f] == nil {
 			if len(p.flights) >= maxFlights {
 				p.mu.Unlock()
-				p.finishFlights(mine, nil)
+				p.finishFlights(mine, nil, false)
 				return false
 			}
 			flights[f] = &flight{done: make(chan struct{})}
@@ -256,7 +257,7 @@ func (m *mirror) lookUpMissing(q *filterQuery) bool {
 		} else if q.filter.bloom == nil {
 			m.lookups.resumeAt.Store(0)
 		}
-		p.finishFlights(mine, answers)
+		p.finishFlights(mine, answers, m.mayCache(p))
 	}
 
 	// Wait for all answers, both the own and the shared ones.
@@ -274,22 +275,30 @@ func (m *mirror) lookUpMissing(q *filterQuery) bool {
 	return true
 }
 
-// finishFlights ends the flights for the fingerprints in list and caches their answers. With nil answers they fail.
-func (p *filterState) finishFlights(list []revocation.Fingerprint, answers map[revocation.Fingerprint]answer) {
+// mayCache reports whether answers may be cached. A new filter can have a write that has not returned yet, which the
+// mirror then confirms without ever seeing its record. Behind a load balancer, the node of a lookup may lack it.
+func (m *mirror) mayCache(p *filterState) bool {
+	return m.elapsed.Mono() >= p.since+replication.LeaseWait || !m.balanced()
+}
+
+// finishFlights ends the flights for the fingerprints in list. With nil answers they fail.
+func (p *filterState) finishFlights(
+	list []revocation.Fingerprint, answers map[revocation.Fingerprint]answer, cache bool,
+) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, f := range list {
 		fl := p.flights[f]
 		delete(p.flights, f)
-		if a, ok := answers[f]; ok {
-			fl.ok, fl.answer = true, a
+		fl.answer, fl.ok = answers[f]
+		if fl.ok && cache {
 			if len(p.answers) >= maxAnswers {
 				for old := range p.answers { // evict an arbitrary entry
 					delete(p.answers, old)
 					break
 				}
 			}
-			p.answers[f] = a
+			p.answers[f] = fl.answer
 		}
 		close(fl.done)
 	}
@@ -308,7 +317,8 @@ func (m *mirror) lookup(
 	}
 
 	s := m.snap.Load()
-	req := &revokdv1.LookupRequest{KeyId: uint64(s.cluster.ringID), After: after, Current: m.readsFirst(s, view.CheckOptions{})}
+	req := &revokdv1.LookupRequest{KeyId: uint64(s.cluster.ringID), After: after}
+	req.Current = m.readsFirst(s, view.CheckOptions{})
 	for _, f := range list {
 		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
 	}

@@ -45,7 +45,7 @@ func (m *mirror) firstFilter(ctx context.Context, cfg revocation.TableConfig) (*
 		f.Filter = nil
 	}
 
-	d, err := newFilterData(cfg, f)
+	d, err := m.newFilterData(cfg, f)
 	if errors.Is(err, errUnknownKey) { // the keys have just changed, or one node is ahead of another
 		return nil, nil, fmt.Errorf("%w: %w", nodepool.ErrUnavailable, err)
 	} else if err != nil {
@@ -145,7 +145,7 @@ func (m *mirror) fetchFilterFrom(ctx context.Context, n nodepool.Node, maxAge ti
 
 // newFilterData pairs a new filter with an empty table for recent records. The table is small, so it is on the Go heap,
 // and the garbage collector frees it after the last check that reads it.
-func newFilterData(cfg revocation.TableConfig, f *view.Filtered) (*data, error) {
+func (m *mirror) newFilterData(cfg revocation.TableConfig, f *view.Filtered) (*data, error) {
 	for _, k := range f.Keys {
 		if !cfg.Ring.Has(k.Number, k.ID) && !cfg.Ring.Had(k.Number) { // all records under a retired key have expired
 			return nil, errUnknownKey
@@ -169,7 +169,7 @@ func newFilterData(cfg revocation.TableConfig, f *view.Filtered) (*data, error) 
 			return nil, fmt.Errorf("%w: %w", nodepool.ErrUnavailable, err)
 		}
 	}
-	return &data{table: table, filter: newFilterState(f)}, nil
+	return &data{table: table, filter: newFilterState(f, m.elapsed.Mono())}, nil
 }
 
 // replaceFilter switches to a new filter, with a table of the records that the filter does not cover. Replication
@@ -178,7 +178,7 @@ func (m *mirror) replaceFilter(f *view.Filtered) error {
 	m.mu.Lock()
 	cfg := m.tableConfig
 	m.mu.Unlock()
-	next, err := newFilterData(cfg, f)
+	next, err := m.newFilterData(cfg, f)
 	if err != nil {
 		return err
 	}

@@ -77,10 +77,10 @@ func (f Feed) FreshFor() time.Duration {
 // MaxStaleness returns the limit of FreshFor.
 func (f Feed) MaxStaleness() time.Duration { return f.r.cfg.MaxStaleness }
 
-// Lease returns how long a library may cache a verdict.
-func (f Feed) Lease(claims *revocation.Claims, verdict revocation.Status) revocation.Lease {
+// Validity returns how long a library may cache a verdict.
+func (f Feed) Validity(claims *revocation.Claims, verdict revocation.Status) revocation.Validity {
 	defer runtime.KeepAlive(f.data)
-	return f.data.table.Lease(claims, verdict, f.r.clock.Now().UnixMilli(), f.r.now.Load())
+	return f.data.table.Validity(claims, verdict, f.r.clock.Now().UnixMilli(), f.r.now.Load())
 }
 
 // Summarize returns a compact summary of verified claims, for a cache of tokens. sum is their previous one, or zero.

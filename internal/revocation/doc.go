@@ -84,6 +84,6 @@
 //	plan*         the write path: from a request to the revocations that it stores; dry runs
 //	parts*        auxiliary records: exemptions, the wildcard index, withdrawals
 //	attachment*   the values of Redis keys
-//	lease*        how long libraries may cache a verdict, the invalidation log, and the source of their filter
+//	cache*        how long libraries may cache a verdict, the invalidation log, and the source of their filter
 //	rotation.go   refresh token rotation
 package revocation

@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"claims", "identity", "policy", "match", "note", "errors", "doc"},
 	{"record", "fingerprint"},
 	{"tokenstats"},
-	{"table", "plan", "check", "parts", "attachment", "lease", "rotation"},
+	{"table", "plan", "check", "parts", "attachment", "cache", "rotation"},
 }
 
 // A file uses only names of its own layer and of lower ones, so that the package can be read in one direction.

@@ -373,11 +373,11 @@ func TestWithdrawalOfDenyInvalidatesCachedVerdicts(t *testing.T) {
 
 	for _, action := range []Action{Withdraw, Revoke} {
 		position, _ := n.Changes().Since("", 0)
-		lease := n.Lease(c, n.Check(c, t0).Status, t0, t0)
+		validity := n.Validity(c, n.Check(c, t0).Status, t0, t0)
 		n.mustWrite(t, Request{Action: action, Match: m}, t0+1000)
 		_, changed := n.Changes().Since(n.Changes().Run(), position)
-		if len(changed) != 1 || len(lease.Slots) != 1 || changed[0] != lease.Slots[0] {
-			t.Errorf("Since(before action %d) = %v, want the lease's single slot, %v", action, changed, lease.Slots)
+		if len(changed) != 1 || len(validity.Slots) != 1 || changed[0] != validity.Slots[0] {
+			t.Errorf("Since(before action %d) = %v, want the token's single slot, %v", action, changed, validity.Slots)
 		}
 	}
 }

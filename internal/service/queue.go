@@ -176,7 +176,8 @@ func (w *Writer) writeShared(ctx context.Context, batch []*queuedJob, handOff fu
 		if err == nil && len(j.receipt.Confirmed)+len(j.receipt.Unconfirmed) > 1 { // there are other nodes
 			handOff()
 		}
-		// After this function, w.runAudited writes the audit log. If that or a replica is slow, let the next write begin.
+		// After this function, w.runAudited writes the audit log. If that or a replica is slow, let the next write
+		// begin.
 		slowAuditTimer = time.AfterFunc(auditWaitBeforeHandOff, handOff)
 		if err == nil {
 			j.receipt, err = w.node.Confirm(ctx, j.receipt.Positions, node.AckDefault, 0)

@@ -17,7 +17,7 @@ import (
 const syncNow = 1_800_000_000_000
 
 // racingReplica is a replica at which a revocation arrives at a chosen moment during a Sync. The moments are just
-// before and just after each call of Holds, FreshFor, CheckAfter and Lease. Only after the arrival does the replica
+// before and just after each call of Holds, FreshFor, CheckAfter and Validity. Only after the arrival does the replica
 // report that it is fresh and has the write that the caller waits for.
 type racingReplica struct {
 	*testing.T
@@ -95,9 +95,9 @@ func (r *racingReplica) CheckAfter(
 	return r.table.Check(c, syncNow)
 }
 
-func (r *racingReplica) Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease {
+func (r *racingReplica) Validity(c *revocation.Claims, verdict revocation.Status) revocation.Validity {
 	defer r.around()()
-	return r.table.Lease(c, verdict, syncNow, syncNow)
+	return r.table.Validity(c, verdict, syncNow, syncNow)
 }
 
 // A revocation that arrives at any moment during Sync must not leave the caller with a cached Active verdict. Either
@@ -117,15 +117,15 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = table.Close() })
 
-		// The first Sync gives the caller an Active verdict to cache. Revoke another jti before it: a lease has slots
-		// only for the combinations of claim names that are in use, here {iss, jti}.
+		// The first Sync gives the caller an Active verdict to cache. Revoke another jti before it: a validity has
+		// slots only for the combinations of claim names that are in use, here {iss, jti}.
 		r := &racingReplica{T: t, table: table, momentsLeft: -1}
 		r.revoke("other")
 		c := NewChecker(r, nil, hclog.NewNullLogger())
 		before := c.Sync(t.Context(), Cursor{}, nil, tokens)
-		// invalidates reports whether a result names the slots of that verdict's lease, so that the caller drops it.
+		// invalidates reports whether a result names the slots of that verdict's validity, so that the caller drops it.
 		invalidates := func(got SyncResult) bool {
-			return slices.Equal(got.ChangedSlots, before.Results[0].Lease.Slots)
+			return slices.Equal(got.ChangedSlots, before.Results[0].Validity.Slots)
 		}
 
 		// The token is revoked during the second Sync. The replica is fresh, and has the awaited write, only once the
@@ -136,12 +136,12 @@ func TestSyncNeverHidesConcurrentRevocation(t *testing.T) {
 			t.Errorf("moment %d: Sync = %+v, want ChangedSlots to invalidate the cached verdict", moment, got)
 		}
 
-		// If that Sync has leased an Active verdict, the third must invalidate it.
+		// If that Sync has cached an Active verdict, the third must invalidate it.
 		result := got.Results[0]
 		next := c.Sync(t.Context(), got.Cursor, nil, nil)
 		arrivedDuringSync = r.arrived
-		leasedActive := result.Status == Active && result.Lease.For > 0
-		if arrivedDuringSync && leasedActive && !invalidates(next) {
+		cachedActive := result.Status == Active && result.Validity.For > 0
+		if arrivedDuringSync && cachedActive && !invalidates(next) {
 			t.Errorf("moment %d: next Sync = %+v, want it to invalidate the Active verdict of position %d",
 				moment, next, got.Position)
 		}

@@ -5,50 +5,50 @@ import (
 	"time"
 )
 
-// Limits of a [Lease].
+// Limits of a [Validity].
 const (
-	longestLease = 5 * time.Minute // longest time for which a verdict may be cached
-	maxSlots     = 64              // most slots ([Slot]) computed for one token; with more, it gets no lease
+	longestValidity = 5 * time.Minute // longest time for which a verdict may be cached
+	maxSlots        = 64              // most slots ([Slot]) computed for one token; with more, it gets no validity
 )
 
-// Lease says how long a client library may cache a verdict. The library must drop it earlier if [Changes] reports
-// [Everything] or one of the Slots. The zero Lease forbids caching.
-type Lease struct {
+// Validity says how long a client library may cache a verdict. The library must drop it earlier if [Changes] reports
+// [Everything] or one of the Slots. The zero Validity forbids caching.
+type Validity struct {
 	For   time.Duration // how long the verdict may be cached
 	Slots []Slot        // the buckets of all records that could change the verdict
 }
 
-// Lease returns how long a verdict may be cached. The caller must have read the position of [Table.Changes] before the
-// check, so that no later write goes unnoticed. wall is the wall clock and now the jump-filtered clock, in Unix
+// Validity returns how long a verdict may be cached. The caller must have read the position of [Table.Changes] before
+// the check, so that no later write goes unnoticed. wall is the wall clock and now the jump-filtered clock, in Unix
 // milliseconds.
-func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
-	left := longestLease.Milliseconds()
+func (t *Table) Validity(c *Claims, verdict Status, wall, now int64) Validity {
+	left := longestValidity.Milliseconds()
 	if c.hasExp {
 		left = min(left, c.exp-max(wall, now))
 	}
 	if left <= 0 || verdict == Unknown {
-		return Lease{}
+		return Validity{}
 	}
 
-	// Time alone changes a verdict in two ways. First, expiring records can flip it back and forth, so the lease ends
-	// when the first of them expires.
+	// Time alone changes a verdict in two ways. First, expiring records can flip it back and forth, so the validity
+	// ends when the first of them expires.
 	observer := expiryObserver{table: t, now: now, firstExpiry: now + left}
 	if t.CheckWith(c, now, &observer).Status != verdict {
-		return Lease{}
+		return Validity{}
 	}
 	left = observer.firstExpiry - now
 
 	// Second, the token can exceed the longest allowed age. That is final, so it is enough to check the last moment of
-	// the lease, and to halve the lease until the verdict holds there.
+	// the validity, and to halve the validity until the verdict holds there.
 	for left > 0 && t.Check(c, now+left-1).Status != verdict {
 		left /= 2
 	}
 
 	slots, ok := t.slots(c)
 	if !ok || left <= 0 {
-		return Lease{}
+		return Validity{}
 	}
-	return Lease{time.Duration(left) * time.Millisecond, slots}
+	return Validity{time.Duration(left) * time.Millisecond, slots}
 }
 
 // expiryObserver is a [Rest] that has no records and only observes a check, to learn when the first of the records that
@@ -56,7 +56,7 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 type expiryObserver struct {
 	table       *Table
 	now         int64 // time of the check, in Unix milliseconds
-	firstExpiry int64 // the earliest expiry so far, in Unix milliseconds; starts as the end of the lease
+	firstExpiry int64 // the earliest expiry so far, in Unix milliseconds; starts as the end of the validity
 }
 
 // Held notes when the table's record for f stops having an effect. It always reports the record as Absent.

@@ -134,14 +134,14 @@ func TestSlotsOfATokenDifferBetweenTables(t *testing.T) {
 		}
 
 		c := token(t, t0, map[string]any{"iss": "i", "jti": "j", "sid": "s", "sub": "u"})
-		slots = append(slots, table.Lease(c, Active, t0, t0).Slots)
+		slots = append(slots, table.Validity(c, Active, t0, t0).Slots)
 	}
 
 	if len(slots[0]) < 2 {
-		t.Errorf("Lease().Slots = %v, want at least 2", slots[0])
+		t.Errorf("Validity().Slots = %v, want at least 2", slots[0])
 	}
 	if slices.Equal(slots[0], slots[1]) {
-		t.Errorf("Lease().Slots = %v in both runs, want different ones", slots[0])
+		t.Errorf("Validity().Slots = %v in both runs, want different ones", slots[0])
 	}
 }
 
@@ -163,7 +163,7 @@ func TestNewFingerprintKeyInvalidatesEverything(t *testing.T) {
 	}
 }
 
-// BenchmarkChanges measures a merge without and with an invalidation log, and the computation of a lease.
+// BenchmarkChanges measures a merge without and with an invalidation log, and the computation of a validity.
 func BenchmarkChanges(b *testing.B) {
 	table := newTable(b, Policy{})
 	var records []Record
@@ -186,9 +186,9 @@ func BenchmarkChanges(b *testing.B) {
 	write(b, table, Request{Match: match(b, "iss=i,sid=x")}, t0)
 	write(b, table, Request{Match: match(b, "iss=i,sub=x")}, t0)
 	c := token(b, t0, map[string]any{"iss": "i", "jti": "j", "sid": "s", "sub": "u"})
-	b.Run("lease", func(b *testing.B) {
+	b.Run("validity", func(b *testing.B) {
 		for b.Loop() {
-			table.Lease(c, Active, t0, t0)
+			table.Validity(c, Active, t0, t0)
 		}
 	})
 }

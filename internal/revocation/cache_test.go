@@ -22,7 +22,7 @@ type cachingLibrary struct {
 type cachedVerdict struct {
 	status   Status
 	position uint64 // of the invalidation log, before the check
-	end      int64  // of the lease, in Unix milliseconds
+	end      int64  // of the validity, in Unix milliseconds
 	slots    []Slot
 }
 
@@ -50,14 +50,14 @@ func (l *cachingLibrary) check(c *Claims, now int64) (status Status, hit bool) {
 	}
 
 	status = l.table.Check(c, now).Status
-	lease := l.table.Lease(c, status, now, now)
-	l.verdicts[c] = cachedVerdict{status, l.position, now + ms(lease.For), append(lease.Slots, Everything)}
+	validity := l.table.Validity(c, status, now, now)
+	l.verdicts[c] = cachedVerdict{status, l.position, now + ms(validity.For), append(validity.Slots, Everything)}
 	return status, false
 }
 
-// leaseSimulation is a table with random tokens and writes. It uses few values and short lifetimes, so that writes
+// cacheSimulation is a table with random tokens and writes. It uses few values and short lifetimes, so that writes
 // often hit tokens and records often expire.
-type leaseSimulation struct {
+type cacheSimulation struct {
 	*testing.T
 	*rand.Rand
 	table  *Table
@@ -68,13 +68,13 @@ type leaseSimulation struct {
 }
 
 // oneOf returns a random element of list.
-func (w *leaseSimulation) oneOf(list ...string) string { return list[w.IntN(len(list))] }
+func (w *cacheSimulation) oneOf(list ...string) string { return list[w.IntN(len(list))] }
 
 // id returns one of three ids with the given prefix.
-func (w *leaseSimulation) id(prefix string) string { return fmt.Sprint(prefix, w.IntN(3)) }
+func (w *cacheSimulation) id(prefix string) string { return fmt.Sprint(prefix, w.IntN(3)) }
 
 // policy returns a random policy with lifetimes of a few minutes.
-func (w *leaseSimulation) policy() Policy {
+func (w *cacheSimulation) policy() Policy {
 	return Policy{Default: Settings{
 		MaxTokenLifetime: time.Duration(4+8*w.IntN(2)) * time.Minute, MaxSessionLifetime: 12 * time.Minute,
 		AgesOut: w.IntN(2) == 0,
@@ -82,8 +82,8 @@ func (w *leaseSimulation) policy() Policy {
 }
 
 // newToken returns a random recent token. Some have no exp, actors, a claim that cannot be compared, or more array
-// elements than a lease has slots.
-func (w *leaseSimulation) newToken() *Claims {
+// elements than a validity has slots.
+func (w *cacheSimulation) newToken() *Claims {
 	iat := w.now - w.Int64N(90)*second
 	payload := map[string]any{
 		"iss": "i", "sub": w.id("u"), "sid": w.id("s"), "jti": w.id(w.id("j")), "ver": w.IntN(3), "org": w.id("o"),
@@ -110,11 +110,11 @@ func (w *leaseSimulation) newToken() *Claims {
 	return c
 }
 
-// writeKinds is the number of kinds of writes that [leaseSimulation.request] can make.
+// writeKinds is the number of kinds of writes that [cacheSimulation.request] can make.
 const writeKinds = 7
 
 // request returns a random request of one of w.kinds.
-func (w *leaseSimulation) request() (r Request) {
+func (w *cacheSimulation) request() (r Request) {
 	named := func(text string) Match { return match(w, "iss=i,"+text) }
 
 	switch w.kinds[w.IntN(len(w.kinds))] {
@@ -144,7 +144,7 @@ func (w *leaseSimulation) request() (r Request) {
 }
 
 // write plans a random request and queues its records, which deliverRecord merges one by one and in any order.
-func (w *leaseSimulation) write() {
+func (w *cacheSimulation) write() {
 	plan, err := w.table.Plan(w.request(), bothClocks(w.now))
 	if err != nil || plan.AlreadyExpired { // such as a withdrawal of nothing
 		return
@@ -164,7 +164,7 @@ func (w *leaseSimulation) write() {
 }
 
 // deliverRecord merges a random one of the queued records.
-func (w *leaseSimulation) deliverRecord() {
+func (w *cacheSimulation) deliverRecord() {
 	i := w.IntN(len(w.queued))
 	r := w.queued[i]
 	w.queued = slices.Delete(w.queued, i, i+1)
@@ -178,7 +178,7 @@ func (w *leaseSimulation) deliverRecord() {
 
 // rotate takes the next step in a rotation of the fingerprint key: it adds a second key, makes the other one primary,
 // or drops it once it has no records.
-func (w *leaseSimulation) rotate() {
+func (w *cacheSimulation) rotate() {
 	ring := w.table.Ring()
 	next, err := ring.Add(Key{7, ring.lastNumber})
 	if other := ring.keys[1-ring.primary&1]; err != nil {
@@ -196,7 +196,7 @@ func (w *leaseSimulation) rotate() {
 }
 
 // step makes one random change: to the records, the tokens, the time, the policy or the fingerprint keys.
-func (w *leaseSimulation) step() {
+func (w *cacheSimulation) step() {
 	switch n := w.IntN(100); {
 	case len(w.queued) > 0 && w.IntN(10) < 8:
 		w.deliverRecord()
@@ -219,13 +219,13 @@ func (w *leaseSimulation) step() {
 	}
 }
 
-// A library that obeys leases and the invalidation log always returns the verdict that the table would give. The test
-// compares the two after every merged record and every step of time in random simulations.
+// A library that obeys validities and the invalidation log always returns the verdict that the table would give. The
+// test compares the two after every merged record and every step of time in random simulations.
 func TestCachedVerdictsAlwaysMatchTheTable(t *testing.T) {
 	hits := map[Status]int{}       // cache hits, by verdict
-	flipped := map[[2]Status]int{} // verdicts that changed during their lease, by old and new status
+	flipped := map[[2]Status]int{} // verdicts that changed during their validity, by old and new status
 	for seed := range uint64(30) {
-		w := &leaseSimulation{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
+		w := &cacheSimulation{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
 		w.table = newTable(t, w.policy())
 		w.kinds = w.Perm(writeKinds)[:1+w.IntN(3)]
 		for range 10 {
@@ -254,7 +254,7 @@ func TestCachedVerdictsAlwaysMatchTheTable(t *testing.T) {
 		}
 	}
 
-	t.Logf("cache hits: %v; verdicts that changed during their lease: %v", hits, flipped)
+	t.Logf("cache hits: %v; verdicts that changed during their validity: %v", hits, flipped)
 	if hits[Unknown] > 0 {
 		t.Errorf("%d cache hits were Unknown, want none", hits[Unknown])
 	}
@@ -274,9 +274,9 @@ func TestCachedVerdictsAlwaysMatchTheTable(t *testing.T) {
 	}
 }
 
-// A lease ends after five minutes, at the token's exp, or when a record that decides the verdict expires, whichever
-// comes first. An Unknown or outdated verdict gets no lease.
-func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
+// A validity ends after five minutes, at the token's exp, or when a record that decides the verdict expires, whichever
+// comes first. An Unknown or outdated verdict gets no validity.
+func TestValidityEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 	table := newTable(t, Policy{})
 	user := func(name string, exp int64) *Claims {
 		return token(t, t0-minute, map[string]any{"iss": "i", "sub": name, "sid": "s", "exp": exp / 1000})
@@ -304,10 +304,10 @@ func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 		token   *Claims
 		verdict Status
 		wall    int64 // the wall clock; the jump-filtered clock is always t0
-		want    int64 // length of the lease, in milliseconds
+		want    int64 // length of the validity, in milliseconds
 	}{
 		{
-			name:    "nothing expires soon: the longest lease",
+			name:    "nothing expires soon: the longest validity",
 			token:   user("u", t0+hour/2),
 			verdict: Active,
 			wall:    t0,
@@ -345,8 +345,8 @@ func TestLeaseEndsBeforeTimeCanChangeTheVerdict(t *testing.T) {
 			want:    61 * second,
 		},
 	} {
-		if got := table.Lease(c.token, c.verdict, c.wall, t0); ms(got.For) != c.want {
-			t.Errorf("%s: Lease().For = %s, want %d ms", c.name, got.For, c.want)
+		if got := table.Validity(c.token, c.verdict, c.wall, t0); ms(got.For) != c.want {
+			t.Errorf("%s: Validity().For = %s, want %d ms", c.name, got.For, c.want)
 		}
 	}
 }

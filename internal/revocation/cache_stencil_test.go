@@ -248,7 +248,7 @@ func TestStencilHashesOnlyWhatVaries(t *testing.T) {
 	if want := tagOf(t, testKey, "iss=i,sub=u"); len(s.Hashes) != 1 || s.Hashes[0].Tag != want {
 		t.Fatalf("Stencil() has the hashes %+v, want one with the tag %d", s.Hashes, want)
 	}
-	if want := longestLease.Milliseconds(); s.KeepMS != want {
+	if want := longestValidity.Milliseconds(); s.KeepMS != want {
 		t.Errorf("Stencil() has KeepMS %d, want %d", s.KeepMS, want)
 	}
 }
@@ -542,7 +542,7 @@ func TestNoStencilForLongTokens(t *testing.T) {
 }
 
 // newPayload returns the payload of a random recent token, which the writes of the simulation may hit.
-func (w *leaseSimulation) newPayload() string {
+func (w *cacheSimulation) newPayload() string {
 	iat := w.now - w.Int64N(90*second)
 	return fmt.Sprintf(`{"iss":"i","sub":%q,"sid":%q,"jti":%q,"ver":%d,"org":%q,"groups":[%q,%q],"iat":%.3f,"exp":%d}`,
 		w.id("u"), w.id("s"), w.id(w.id("j")), w.IntN(3), w.id("o"), w.id("g"), w.id("g"),
@@ -554,7 +554,7 @@ func (w *leaseSimulation) newPayload() string {
 func TestListingsAndStencilsClearOnlyActiveTokens(t *testing.T) {
 	cleared, revoked := 0, 0
 	for seed := range uint64(20) {
-		w := &leaseSimulation{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
+		w := &cacheSimulation{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
 		w.table, w.tokens = newTable(t, w.policy()), make([]*Claims, 1)
 		w.kinds = w.Perm(writeKinds)[:1+w.IntN(3)]
 		for range w.IntN(100) {

@@ -68,7 +68,7 @@ func (s filterSource) Stencil(payload string, claims any, wall, now int64) (*tag
 	if m.Pattern, err = m.template.Pattern(); err != nil {
 		return nil, err
 	}
-	m.Issued, m.End, m.KeepMS = issued.Group(), end.Group(), longestLease.Milliseconds()
+	m.Issued, m.End, m.KeepMS = issued.Group(), end.Group(), longestValidity.Milliseconds()
 	return &m.Stencil, nil
 }
 

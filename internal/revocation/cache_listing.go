@@ -3,7 +3,7 @@ package revocation
 import "github.com/revokd/revokd/internal/shared/tagfilter"
 
 // A library with a filter answers Active for a token that it has never seen if none of the token's tags is listed. This
-// file lists the records, and lease_stencil.go tells the library how to compute the tags.
+// file lists the records, and cache_stencil.go tells the library how to compute the tags.
 
 func init() {
 	tagfilter.SourceOf = func(changes any) tagfilter.Source {

@@ -103,7 +103,11 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
         else:
             await _fly(process, driver, flight, deadline)
         if flight.verdicts:
-            return flight.verdicts[seat]
+            answered = flight.verdicts[seat]
+            # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
+            outage = answered.cause in OUTAGE and process.settings.max_lag is None
+            verdict = process.recall_unanswered(key) if outage else None
+            return answered if verdict is None else verdict
         if not seat:
             break
     verdict = process.recall_unanswered(key)

@@ -16,7 +16,7 @@ from ._process import Process
 from ._protocol import claims_key
 from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict
 from ._statement import stated
-from ._writes import TIMEOUTS, Attempts, Body, after_of, call, refusal_of, repeater, token_text, under_way
+from ._writes import SILENT, TIMEOUTS, Attempts, Body, after_of, call, refusal_of, repeater, token_text, under_way
 
 Subject = str | bytes | Mapping[str, Any]
 
@@ -115,7 +115,8 @@ async def _ask_each(
         if errors and (time.monotonic() > latest or driver.clock.now() >= retries.end):
             break
         left, last = retries.deadline - driver.clock.now(), node == tour[-1]
-        timeout, first = retries.timeouts(left if last else left / 3, left if rotates else 0, last)
+        least = SILENT if rotates and left > SILENT else 0  # Only a reuse waits for leases.
+        timeout, first = retries.timeouts(left if last else max(left / 3, least), last)
         try:
             response = await call(driver, node, method, body, timeout, first)
             verdict = _verdict(response, "outcome" if rotates else "verdict")

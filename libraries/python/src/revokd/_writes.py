@@ -44,7 +44,7 @@ _ATTEMPTS = 5  # unless there are more nodes
 _START_ATTEMPTS = 20  # once a node has said that it is not ready, because that passes
 TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
 _LOGOUT_WAIT = 2.0  # seconds more for each node, which answers a logout only when a new login works
-_SILENT = 3.5  # seconds. A healthy node can wait 2.6 s for the lease of a process that has died.
+SILENT = 4.0  # seconds that a node has at least, because it can wait 2.6 s for the lease of a process that has died
 _RETRY = {"unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded"}
 
 
@@ -68,13 +68,8 @@ class Attempts(Retries):
         self._seconds = process.settings.timeout + _LOGOUT_WAIT if self.short else math.inf
         self.end = driver.clock.now() + self._seconds
 
-    def timeouts(self, usual: float, left: float, last: bool) -> tuple[float, float]:
-        """Returns the seconds for a node, and for its first answer. A slow node keeps its time on an event loop.
-
-        left is all the time that a write has, and 0 for a check.
-        """
-        if left >= _SILENT:
-            usual = max(usual, _SILENT)
+    def timeouts(self, usual: float, last: bool) -> tuple[float, float]:
+        """Returns the seconds for a node, and for its first answer. A slow node keeps its time on an event loop."""
         first = min(usual, self.end - self._driver.clock.now(), self._seconds if last else self._seconds / 2)
         return first if self.old else usual, first
 
@@ -280,17 +275,16 @@ async def _try_nodes(
         node = tour[attempt % len(tour)]
         attempt += 1
         last, busy = attempt >= len(tour), False
-        usual = wait + (left if last else left * 0.3)
-        if body.get("scope") == "LOGOUT_SCOPE_SESSION" and not last:  # It stores no cutoff to wait for.
-            usual = min(usual, max(usual - wait, _SILENT))
-        timeout, first = retries.timeouts(usual, wait + left, last)
+        share, began = left if last else left * 0.3, driver.clock.now()
+        waits = last or body.get("scope") != "LOGOUT_SCOPE_SESSION"  # That logout stores no cutoff to wait for.
+        timeout, first = retries.timeouts(max(share + wait if waits else share, SILENT), last)
         try:
             response = await call(driver, node, method, body, timeout, first)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             permanent &= is_permanent(error)
             nodes.leave(node)
-            deadline += wait  # A silent node must not use up the time of the next one.
+            deadline += max(wait, driver.clock.now() - began - share)  # A silent node leaves the next one its time.
         else:
             answer = response.json()
             if response.status == 200 and isinstance(answer.get("outcome"), str):

@@ -9,13 +9,14 @@ import freezegun
 import pytest
 import time_machine
 
-from revokd import Revokd, Unavailable, _clock
+from revokd import Revokd, Unavailable, _clock, _writes
 
 PATIENCE = 120  # seconds
 FUTURE = datetime(2040, 1, 1, tzinfo=timezone.utc)
 
 
 def scenario(library, answering, silent):
+    _writes.SILENT = 0.2
     freeze = freezegun.freeze_time(FUTURE) if library == "freezegun" else time_machine.travel(FUTURE, tick=False)
     with freeze:
         for style in "threads", "asyncio":

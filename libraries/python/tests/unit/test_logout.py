@@ -47,9 +47,9 @@ def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):
 
 @pytest.mark.parametrize(
     ("method", "timeout", "seconds"),
-    [("logout", 1, 3.5), ("revoke", 1, 3.5), ("rotate", 1, 3.5), ("logout_everywhere", 1, 5), ("revoke", 0.1, 0.3)],
+    [("logout", 1, 4), ("revoke", 1, 4), ("rotate", 1, 4), ("logout_everywhere", 1, 5), ("revoke", 0.1, 4)],
 )
-def test_a_node_may_wait_for_a_lease_if_the_write_has_the_time(fake, second, monkeypatch, method, timeout, seconds):
+def test_a_node_may_wait_for_a_lease_whatever_the_timeout(fake, second, monkeypatch, method, timeout, seconds):
     times = []
 
     async def write(driver, node, request, timeout, first):

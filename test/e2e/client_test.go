@@ -75,6 +75,7 @@ func TestClientReceipts(t *testing.T) {
 type relay struct {
 	ln   net.Listener
 	mute atomic.Bool
+	lag  atomic.Int64 // a Duration by which it delays what the node sends
 	to   string
 	mu   sync.Mutex // guards open
 	open []net.Conn
@@ -121,6 +122,9 @@ func (r *relay) pipe(to, from net.Conn, answers bool) {
 	b := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(b)
+		if answers {
+			time.Sleep(time.Duration(r.lag.Load())) // the latency of the link
+		}
 		if n > 0 && !(answers && r.mute.Load()) {
 			if _, err := to.Write(b[:n]); err != nil {
 				return

@@ -5,7 +5,7 @@ from ._driver import Driver, Flight
 from ._memory import length
 from ._outage import Retries
 from ._process import Process
-from ._protocol import MAX_AFTER, MAX_TOKENS, Key
+from ._protocol import MAX_AFTER, MAX_TOKENS, Answer, Key
 from ._results import OUTAGE, Unavailable, Verdict
 
 _MAX_TOKEN = 64 << 10
@@ -87,6 +87,22 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
         await _wait(process, driver, flight, deadline - driver.clock.now())
         if (verdict := process.recall(key)) is not None:
             return verdict
+    quorums = process.quorums
+    answer, seat = await _call(process, driver, key, deadline)
+    failed = answer is None or answer.no_quorum or not answer.fresh
+    if failed and process.contradicts(quorums) and not process.settings.given_timeout and not driver.blocks_loop():
+        answer, seat = await _call(process, driver, key, driver.clock.now() + process.settings.timeout)
+
+    verdict = answer.verdicts[seat] if answer else _unanswered(process)
+    # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
+    if answer is None or (verdict.cause in OUTAGE and process.settings.max_lag is None):
+        remembered = process.recall_unanswered(key)
+        return verdict if remembered is None else remembered
+    return verdict
+
+
+async def _call(process: Process, driver: Driver, key: Key, deadline: float) -> tuple[Answer | None, int]:
+    """Makes a call, or joins one that has not been sent. Returns the answer, and the index of the token in it."""
     while _clock.now() >= process.rest_until and driver.clock.now() < deadline:
         with process.lock:
             flight = driver.boarding
@@ -102,16 +118,9 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
             await _wait(process, driver, flight, deadline - driver.clock.now())
         else:
             await _fly(process, driver, flight, deadline)
-        if flight.verdicts:
-            answered = flight.verdicts[seat]
-            # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
-            outage = answered.cause in OUTAGE and process.settings.max_lag is None
-            verdict = process.recall_unanswered(key) if outage else None
-            return answered if verdict is None else verdict
-        if not seat:
-            break
-    verdict = process.recall_unanswered(key)
-    return _unanswered(process) if verdict is None else verdict
+        if flight.answer or not seat:
+            return flight.answer, seat
+    return None, 0
 
 
 async def _fly(process: Process, driver: Driver, flight: Flight, deadline: float) -> None:
@@ -123,8 +132,7 @@ async def _fly(process: Process, driver: Driver, flight: Flight, deadline: float
             if driver.boarding is flight:
                 driver.boarding = None
             driver.flying.append(flight)
-        if answer := await process.sync(driver, flight.keys, deadline):
-            flight.verdicts = answer.verdicts
+        flight.answer = await process.sync(driver, flight.keys, deadline)
     finally:
         with process.lock:
             if driver.boarding is flight:

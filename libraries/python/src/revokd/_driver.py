@@ -10,8 +10,8 @@ from typing import Any, Protocol
 from ._cluster import MISDIRECTED, is_absent
 from ._http import Response, refusal, with_header
 from ._nodes import Nodes
-from ._protocol import Key
-from ._results import Receipt, Verdict
+from ._protocol import Answer, Key
+from ._results import Receipt
 from ._running import SLICE, RunningClock
 
 _MAX_IDLE = 16  # connections to each node
@@ -35,11 +35,11 @@ class Connection(Protocol):
 class Flight:
     """A call for tokens, which other checks of the same driver can wait for."""
 
-    __slots__ = ("done", "keys", "signal", "verdicts")
+    __slots__ = ("answer", "done", "keys", "signal")
 
     def __init__(self, key: Key) -> None:
         self.keys = [key]
-        self.verdicts: list[Verdict] = []  # stays empty if the caller was cancelled
+        self.answer: Answer | None = None  # stays None if the call has failed, or its caller was cancelled
         self.done = False
         self.signal: Signal | None = None  # made by the first that waits
 

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 from rig import PATIENCE, until
 
-from revokd import Revokd, _follower
+from revokd import Revokd, _follower, _nodes
 
 
 class Granter(ThreadingHTTPServer):
@@ -215,6 +215,25 @@ def test_a_process_that_wakes_up_does_not_trust_an_old_lack_of_quorum(node, othe
         client.allow("a.1.s")
         other.says, other.revoked = {}, ["a.1"]
         clock[0] += 3
+        assert client.check("a.1.s").kind == "revoked"
+
+
+@pytest.mark.parametrize("failure", ["no_quorum", "down"])
+def test_a_failed_check_asks_again_if_another_call_has_reached_a_quorum_meanwhile(node, clock, monkeypatch, failure):
+    async def post_and_recover(*args):
+        monkeypatch.setattr(driver, "post", post)
+        node.says, node.down = {failure: True}, failure == "down"
+        response = await post(*args)
+        node.says, node.down, node.revoked = {}, False, ["a.1"]
+        client._follower().process.quorums += 1
+        return response
+
+    monkeypatch.setattr(_nodes, "_TIMEOUT", PATIENCE)  # A stated timeout would leave no time for it.
+    with Revokd(node.url, follow=False) as client:
+        client.allow("a.1.s")
+        driver = client._follower().process.threads
+        post = driver.post
+        monkeypatch.setattr(driver, "post", post_and_recover)
         assert client.check("a.1.s").kind == "revoked"
 
 

@@ -127,7 +127,8 @@ func (s *suite) exit() error {
 	}
 
 	l, err := nodes.awaitLease(nodes.nodes)
-	if err = errors.Join(err, s.library.stop()); err == nil {
+	err = errors.Join(err, s.library.stop())
+	if err == nil {
 		err = until(func() error { return nodes.expectReleased(l, true) })
 	}
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 )
 
 // leaveWithin is the time in which a library must leave a partitioned node. It is far below the 30 s for which that
-// node stays fresh. The node reports that it lags after 4 s, a library without a follower notices that within max_lag,
-// and the rest allows for a slow machine.
-const leaveWithin = 12 * time.Second
+// node stays fresh. The node reports that it lags after 4 s, and the rest allows for a slow machine. Until
+// then every new connection reaches that node, so the library finds no quorum.
+const leaveWithin = 9 * time.Second
 
 // balancer tests a cluster behind one address. The library cannot choose a node there, so a partitioned node must make
 // it reconnect. New connections go to the first node that passes the health check.
@@ -52,8 +52,8 @@ func (s *suite) balancer() (string, error) {
 	if _, err := c.write(c.nodes[1], oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
 		return "", err
 	}
-	if err := s.expect(revoked, "active", ""); err != nil {
-		return "", fmt.Errorf("the library is not on the partitioned node: %w", err)
+	if err := c.expect(c.nodes[0], revoked, "", "active"); err != nil {
+		return "", fmt.Errorf("the partition has failed: %w", err)
 	}
 
 	// Check until 2 s after the library has left the node, to cover the node's next rounds of closing connections.

@@ -501,8 +501,8 @@ public final class Revokd implements AutoCloseable {
         }
 
         /**
-         * Sets how long a check waits for the nodes. A write waits ten times as long. The default is 1 second, but up
-         * to 5 for a check at the start of an outage, so that a restart fails none.
+         * Sets how long a check waits for the nodes. The default is 1 second, but up to 5 at the start of an
+         * outage, so that a restart fails no check. A write waits ten times as long, and always outlasts a lease.
          */
         public Builder timeout(Duration time) {
             timeout = millis("timeout", time, 1, 300);

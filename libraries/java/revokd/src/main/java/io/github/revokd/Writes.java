@@ -21,6 +21,8 @@ final class Writes {
     static final long LOGOUT_WAIT = 2000; // more for each node, which answers only when a new login works
 
     private static final int ATTEMPTS = 5; // unless there are more nodes
+    private static final int SURE_ATTEMPTS = 3; // at different nodes, even if silent ones have used up the time
+    private static final long LEAST_TIME = 4000; // for a node, because a short timeout must outlast a lease too
     private static final int START_ATTEMPTS = 20; // once a node has said that it is not ready, because that passes
     private static final Set<String> RETRY = Set.of(
             "unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded");
@@ -153,13 +155,14 @@ final class Writes {
         int attempts = state.settings.standIn() == null ? Math.max(tour.size(), ATTEMPTS) : 1;
         Attempts limit = new Attempts(state, deadline);
         boolean permanent = true;
-        for (int attempt = 1; attempt <= attempts && !deadline.passed(); attempt++) {
+        int sure = Math.min(tour.size(), SURE_ATTEMPTS);
+        for (int attempt = 1; attempt <= attempts && (attempt <= sure || !deadline.passed()); attempt++) {
             boolean cleared = revokes && Thread.interrupted();
             interrupted.compareAndSet(false, cleared);
             Nodes.Node node = tour.get((attempt - 1) % tour.size());
             boolean last = attempt >= tour.size();
             boolean busy = false;
-            Deadline whole = deadline.plus(wait);
+            Deadline whole = deadline.within(Math.max(deadline.plus(wait).left(), LEAST_TIME));
             Deadline usual = last ? whole : Attempts.outlastLease(deadline.share(0.3).plus(wait), whole);
             Deadline silent = deadline.within(Attempts.SILENT);
             // A node that the follower or a check has left meanwhile gets no more time than a lease can need.

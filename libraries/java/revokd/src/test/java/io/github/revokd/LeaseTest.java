@@ -22,6 +22,8 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** The rules of leases. A verdict that changes without a slot shows whether a check has asked. */
 @Timeout(value = 100, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
@@ -209,9 +211,10 @@ class LeaseTest {
 
     @Test
     void aNodeThatIsGoneHasItsLeaseReleasedAtAnother() {
-        leased(first, second);
+        Revokd revokd = leased(first, second);
         first.close();
         until(() -> second.released.contains(first.polls.get(0)));
+        awaitLease(revokd, second);
     }
 
     @Test
@@ -271,6 +274,43 @@ class LeaseTest {
     }
 
     @Test
+    void theFormerCacheServesAnOutageButForWhatTheProcessHasLearned() {
+        Revokd revokd = build(settings(first, second).follow(false));
+        List.of(TOKEN, "a.revoked.c").forEach(revokd::allow);
+        first.lagging = true; // as a node that stops
+        second.says.put("answers", List.of(Map.of("verdict", "revoked")));
+        assertEquals(Verdict.REVOKED, revokd.check("a.revoked.c"));
+        List.of(first, second).forEach(FakeNode::close);
+        assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+        assertEquals(Verdict.Kind.UNKNOWN, revokd.check("a.revoked.c").kind());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void theFormerCacheEndsWithAWriteOrWhenTheNewNodeHasLasted(boolean writes) {
+        Revokd revokd = build(settings(first, second).follow(false));
+        revokd.allow(TOKEN);
+        first.close();
+        revokd.allow("a.other.c");
+        if (writes) {
+            revokd.revokeUser("ann");
+        } else {
+            time.set(2500);
+        }
+        revokd.allow("a.other.c");
+        second.close();
+        assertEquals(Verdict.Kind.UNKNOWN, revokd.check(TOKEN).kind());
+    }
+
+    @Test
+    void aWriteOutlastsALeaseDespiteAShortTimeout() {
+        Revokd revokd = build(settings(first, second).follow(false).timeout(Duration.ofMillis(10)));
+        first.writeGate = gate.completeOnTimeout(null, 500, TimeUnit.MILLISECONDS); // five times its usual time
+        revokd.revokeUser("ann");
+        assertEquals(List.of(1, 0), List.of(first.writes.size(), second.writes.size()));
+    }
+
+    @Test
     void aRecentVerdictServesBesideANodeThatIsNotReady() {
         Revokd revokd = build(settings(first).follow(false));
         revokd.allow(TOKEN);
@@ -281,7 +321,7 @@ class LeaseTest {
     }
 
     @Test
-    void aNodeHasTheTimeToWaitOutALeaseIfTheWriteHasIt() {
+    void aNodeHasTheTimeToWaitOutALeaseIfTheCallHasIt() {
         Deadline usual = Deadline.in(10_000);
         assertEquals(3500, Attempts.outlastLease(usual.share(0.3), usual).left());
         assertEquals(5000, Attempts.outlastLease(usual.share(0.5), usual).left());

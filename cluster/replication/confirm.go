@@ -50,6 +50,12 @@ func (p *peer) progressOf(o *origin) *progress {
 	return p.progress[o]
 }
 
+// hasConfirmed reports whether the peer has confirmed the records of o up to number, in this session.
+func (p *peer) hasConfirmed(o *origin, number uint64) bool {
+	s := p.progress[o]
+	return s != nil && s.confirm.received >= number
+}
+
 // wantConfirmed has the holders of a tier confirm the records of o up to number, once these are here.
 func (r *Replica) wantConfirmed(o *origin, t tier, number uint64) {
 	o.confirms[t].wanted = max(o.confirms[t].wanted, number)
@@ -62,7 +68,7 @@ func (r *Replica) wantConfirmed(o *origin, t tier, number uint64) {
 // runConfirmations begins and ends the waits for holders, and wakes the peers that this concerns.
 func (r *Replica) runConfirmations() {
 	r.awaited = slices.DeleteFunc(r.awaited, func(o *origin) bool {
-		return r.now.Mono > o.awaitedAt+awaitedFor || r.origins.get(o.Index) != o
+		return r.now.Mono > o.awaitedAt+awaitedFor && !r.isAskedFor(o) || r.origins.get(o.Index) != o
 	})
 	for _, o := range r.awaited {
 		for t := range tiers {
@@ -77,6 +83,14 @@ func (r *Replica) runConfirmations() {
 		}
 	}
 	r.sweepHolders()
+}
+
+// isAskedFor reports whether a node still waits for a confirmation or release of o. It does not ask twice.
+func (r *Replica) isAskedFor(o *origin) bool {
+	return slices.ContainsFunc(r.nodePeers, func(p *peer) bool {
+		s := p.progress[o]
+		return s != nil && (s.confirm.sent < s.confirm.wanted || s.release.sent < s.release.wanted)
+	})
 }
 
 // beginWait begins a wait for the wanted records of o that have arrived since the last one.
@@ -113,8 +127,11 @@ func (r *Replica) isBlocked(o *origin, w *wait) bool {
 	for ; len(w.holders) > 0; w.holders = w.holders[:len(w.holders)-1] {
 		h := w.holders[len(w.holders)-1]
 		confirmed := h.returned || h.peer == nil && h.position >= w.position ||
-			h.peer != nil && h.peer.progress[o] != nil && h.peer.progress[o].confirm.received >= w.number
+			h.peer != nil && h.peer.hasConfirmed(o, w.number)
 		end := min(h.until, w.began+LeaseWait) // a renewal since then has named the record
+		if r.without("wait-for-renewals") {
+			end = h.until
+		}
 		if !confirmed && now < end {
 			w.blocker = h
 			r.dueAt(end)
@@ -152,8 +169,11 @@ func (r *Replica) dueAt(at time.Duration) { r.leaseDue = min(r.leaseDue, at-r.st
 
 // confirmed returns the number up to which this replica confirms the records of o.
 func (r *Replica) confirmed(o *origin) uint64 {
-	if r.without("confirm-without-holders") {
+	switch {
+	case r.without("confirm-without-holders"):
 		return o.confirms[below].begun
+	case r.without("confirm-after-nodes"):
+		return min(o.confirms[below].done, o.confirms[beside].done)
 	}
 	return o.confirms[below].done
 }

@@ -33,7 +33,7 @@ var leaseExamples = []frameExample{
 	{
 		name: "recall", kind: frameRecall, route: nodeToClient,
 		write: func(s *sessionEnd) {
-			s.grant(below, exampleLeaseID, LeaseTime).peer = s.peer
+			s.grant(holderID{id: exampleLeaseID}, LeaseTime).peer = s.peer
 			s.recallHolders()
 		},
 		read: func(s *sessionEnd, name string) {
@@ -49,7 +49,7 @@ var leaseExamples = []frameExample{
 			s.runLease()
 		},
 		read: func(s *sessionEnd, name string) {
-			h := s.grant(below, exampleLeaseID, LeaseTime)
+			h := s.grant(holderID{id: exampleLeaseID}, LeaseTime)
 			s.hear(name)
 			s.want("returned", h.returned, true)
 		},
@@ -78,12 +78,12 @@ var leaseExamples = []frameExample{
 		name: "holders", kind: frameHolders,
 		write: func(s *sessionEnd) {
 			s.peer.hasLeases, s.peer.boot, s.quietUntil = true, exampleBoot, s.now.Mono+LeaseWait
-			s.grant(beside, exampleBoot, LeaseTime).peer = s.peer
+			s.grant(s.nodeID(s.peer), LeaseTime).peer = s.peer
 		},
 		read: func(s *sessionEnd, name string) {
 			s.hear(name)
 			s.want("quiet", s.peer.quiet, true)
-			s.want("the holders", s.peer.holders, []uint64{exampleBoot})
+			s.want("the holders", s.peer.holders, []holderID{{"receiver", exampleBoot}})
 		},
 	},
 	{

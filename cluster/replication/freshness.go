@@ -206,6 +206,9 @@ func (r *Replica) updateFreshness(p *peer) {
 		r.advanceFreshAsOf(p.name, q.sentAt)
 		if slices.Contains(r.voters.Names, p.name) {
 			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.lastRead)
+			if r.without("read-joined-late") {
+				r.reads.answered[p.name] = r.reads.begun
+			}
 		}
 	}
 

@@ -68,7 +68,7 @@ func sampleMessages() [][]byte {
 		one(frameConfirm, func(w *writer) { w.uint(1); w.uint(2) }),
 		one(frameWantRelease, func(w *writer) { w.uint(1); w.uint(2) }),
 		one(frameRelease, func(w *writer) { w.uint(1); w.uint(2) }),
-		one(frameHolders, func(w *writer) { w.flag(false); w.uint(1); w.fixed64(7) }),
+		one(frameHolders, func(w *writer) { w.flag(false); w.uint(1); w.string("c"); w.fixed64(7) }),
 		one(frameHeld, func(*writer) {}),
 		buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) }),
 	}

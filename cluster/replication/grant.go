@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -23,7 +24,7 @@ const (
 const (
 	// minLease is the shortest lease that is worth a message.
 	minLease = 50 * time.Millisecond
-	// maxHolders limits the holders, present and recent, beyond which a new library gets no lease.
+	// maxHolders limits the present and recent holders of a tier, beyond which a new one gets no lease.
 	maxHolders      = 1 << 14
 	maxEarlyReturns = 256
 	// A holder is remembered for forgetHolder after its lease, or for forgetSlowHolder if it has delayed a write.
@@ -59,16 +60,39 @@ func (Returned) event() {}
 type grants struct {
 	// list is only appended to or replaced, so that a wait can keep the holders of its beginning without a copy.
 	list     [tiers][]*holder
-	byID     [tiers]map[uint64]*holder
+	byID     map[holderID]*holder
 	recalled []*holder // those that endLease waits for
 	sweepAt  time.Duration
 	// early has the latest ids that were returned without a grant from here. Their request may have been overtaken.
-	early []uint64
+	early      [maxEarlyReturns]holderID
+	earlyCount uint
 
 	hasRecalled  bool
 	hasLibraries bool
 	position     uint64             // of the feed, when the latest wait began
 	misses       map[string]*misses // by credential
+}
+
+// holderID identifies a lease. That of a client or library is a secret number. That of a node is its name and its
+// Config.Boot, which other nodes know, so that only the authenticated name keeps them from using it.
+type holderID struct {
+	node string
+	id   uint64
+}
+
+func (id holderID) tier() tier {
+	if id.node == "" {
+		return below
+	}
+	return beside
+}
+
+// nodeID returns the id of the lease that the node p holds in its present run.
+func (r *Replica) nodeID(p *peer) holderID {
+	if r.without("lease-outlives-run") {
+		return holderID{node: p.name}
+	}
+	return holderID{p.name, p.boot}
 }
 
 // holder is a node, client or library that this replica has granted a lease.
@@ -112,10 +136,13 @@ func (m *misses) reach(limit int, now time.Duration) bool {
 // holds reports whether the holder may still use its lease.
 func (h *holder) holds(now time.Duration) bool { return !h.returned && now < h.until }
 
-// grantable returns the lease that a holder can get now, or 0. h is nil if it is new.
-func (r *Replica) grantable(t tier, h *holder) time.Duration {
-	switch {
-	case r.lease.resigned, h != nil && (h.returned || h.recalled), r.without("leases"):
+// grantable returns the lease that a holder can get now, or 0.
+func (r *Replica) grantable(id holderID) time.Duration {
+	g, t := &r.grants, id.tier()
+	switch h := g.byID[id]; {
+	case r.lease.resigned, h != nil && (h.returned || h.recalled):
+		return 0
+	case h == nil && (len(g.list[t]) >= maxHolders || slices.Contains(g.early[:], id)):
 		return 0
 	case t == beside && (!r.isVoter || r.reissuingFenced):
 		return 0
@@ -130,12 +157,12 @@ func (r *Replica) grantable(t tier, h *holder) time.Duration {
 }
 
 // grant makes writes wait for a holder for the time d.
-func (r *Replica) grant(t tier, id uint64, d time.Duration) *holder {
-	g, now := &r.grants, r.steady()
-	h := g.byID[t][id]
+func (r *Replica) grant(id holderID, d time.Duration) *holder {
+	g, t, now := &r.grants, id.tier(), r.steady()
+	h := g.byID[id]
 	if h == nil {
 		h = &holder{since: now}
-		g.byID[t][id], g.list[t] = h, append(g.list[t], h)
+		g.byID[id], g.list[t] = h, append(g.list[t], h)
 	}
 	if !r.without("lease-without-margin") {
 		d += leaseMargin
@@ -158,18 +185,16 @@ type leaseRequest struct{ probeID, id uint64 }
 // grantWithAnswer grants a lease with the answer to a probe. That answer is written later, so it names every record
 // whose wait has begun without this holder.
 func (r *Replica) grantWithAnswer(p *peer, q leaseRequest) {
-	id, t := q.id, below
+	id := holderID{id: q.id}
 	if !p.client {
-		id, t = p.boot, beside
-	}
-	// A client has one lease at a time, so it cannot fill the list.
-	if p.client && p.holder != nil && p.holder != r.grants.byID[t][id] {
+		id = r.nodeID(p)
+	} else if p.holder != r.grants.byID[id] { // it has one lease in a session, and cannot take over another's
 		return
 	}
 
-	d := r.grantable(t, r.grants.byID[t][id])
+	d := r.grantable(id)
 	if d > 0 {
-		p.holder = r.grant(t, id, d)
+		p.holder = r.grant(id, d)
 		p.holder.peer = p
 	}
 	r.queueUintFrame(p, frameLease, q.probeID, uint64(d.Milliseconds()), uint64(len(r.clientPeers.list)))
@@ -177,19 +202,17 @@ func (r *Replica) grantWithAnswer(p *peer, q leaseRequest) {
 
 // libraryLease returns the lease that a library can get now, or 0.
 func (r *Replica) libraryLease(l Library) time.Duration {
-	g := &r.grants
-	h := g.byID[below][l.ID]
-	if h == nil && (len(g.list[below]) >= maxHolders || slices.Contains(g.early, l.ID) ||
-		g.misses[l.Credential].reach(credentialMisses, r.steady())) {
+	g, id := &r.grants, holderID{id: l.ID}
+	if g.byID[id] == nil && g.misses[l.Credential].reach(credentialMisses, r.steady()) {
 		return 0
 	}
-	return r.grantable(below, h)
+	return r.grantable(id)
 }
 
 // HoldPoll returns how long the host may hold the poll of a library, after its [Polled] event. [Outputs.Libraries] ends
 // that time early.
 func (r *Replica) HoldPoll(l Library) time.Duration {
-	if h := r.grants.byID[below][l.ID]; h != nil && h.holds(r.steady()) {
+	if h := r.grants.byID[holderID{id: l.ID}]; h != nil && h.holds(r.steady()) {
 		if h.recalled || h.position < r.grants.position {
 			return 0
 		}
@@ -207,12 +230,13 @@ func (r *Replica) HoldPoll(l Library) time.Duration {
 // that answer afterwards. If recalled is true, the library must return its lease.
 func (r *Replica) Grant(now Now, l Library) (d time.Duration, recalled bool) {
 	r.now = now
+	id := holderID{id: l.ID}
 	d = r.libraryLease(l)
 	if d > 0 {
-		r.grant(below, l.ID, d).library = l
+		r.grant(id, d).library = l
 		r.grants.hasLibraries = true
 	}
-	h := r.grants.byID[below][l.ID]
+	h := r.grants.byID[id]
 	return d, h != nil && h.recalled && !h.returned
 }
 
@@ -221,32 +245,35 @@ func (r *Replica) receiveReturn(p *peer, f *reader) {
 	switch id := f.uint(); {
 	case f.err != nil:
 	case !p.client && id == p.boot:
-		r.endGrant(beside, id)
+		r.endGrant(r.nodeID(p))
 	case p.client:
 		r.returnBelow(id)
 	default:
-		r.endGrant(below, id)
+		r.endGrant(holderID{id: id})
 	}
 }
 
 // returnBelow ends the lease of a client or library, or tells the nodes if it is not from here.
 func (r *Replica) returnBelow(id uint64) {
-	if r.endGrant(below, id) {
+	if r.endGrant(holderID{id: id}) {
 		return
 	}
 	for _, p := range r.nodePeers {
-		r.queueUintFrame(p, frameReturn, id)
+		if p.queuedBytes() < maxQueuedBytes/8 { // a flood of them must leave room for the probes
+			r.queueUintFrame(p, frameReturn, id)
+		}
 	}
 }
 
 // endGrant reports whether this replica has granted the lease. The holder stays, so that a late request renews nothing.
-func (r *Replica) endGrant(t tier, id uint64) bool {
-	h := r.grants.byID[t][id]
+func (r *Replica) endGrant(id holderID) bool {
+	h := r.grants.byID[id]
 	if h != nil {
 		h.returned = true
 	} else {
 		g := &r.grants
-		g.early = append(g.early[max(0, len(g.early)-maxEarlyReturns):], id)
+		g.early[g.earlyCount%maxEarlyReturns] = id
+		g.earlyCount++
 	}
 	return h != nil
 }
@@ -313,16 +340,17 @@ func (r *Replica) sweepHolders() {
 	}
 	for t := range tiers {
 		g.list[t] = slices.DeleteFunc(slices.Clone(g.list[t]), isOver)
-		for id, h := range g.byID[t] {
-			if !isOver(h) {
-				continue
-			}
-			delete(g.byID[t], id)
-			if h.peer != nil && h.peer.holder == h {
-				h.peer.holder = nil
-			}
+	}
+	for id, h := range g.byID {
+		if !isOver(h) {
+			continue
+		}
+		delete(g.byID, id)
+		if h.peer != nil && h.peer.holder == h {
+			h.peer.holder = nil
 		}
 	}
+	maps.DeleteFunc(g.misses, func(_ string, m *misses) bool { return now-m.last >= banTime })
 }
 
 // HasLibraries reports whether a library has ever held a lease of this replica.

@@ -100,6 +100,9 @@ func (r *Replica) receiveLease(p *peer, f *reader) {
 	id, millis, clients := f.uint(), f.uintUpTo(uint64(LeaseTime.Milliseconds())), f.uintUpTo(1<<30)
 	if i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id }); i >= 0 && f.err == nil {
 		p.probes[i].lease, p.clients = time.Duration(millis)*time.Millisecond, int(clients)
+		if r.without("lease-without-records") {
+			r.takeLease(p, &p.probes[i])
+		}
 	}
 }
 
@@ -107,6 +110,9 @@ func (r *Replica) receiveLease(p *peer, f *reader) {
 func (r *Replica) takeLease(p *peer, q *probe) {
 	l := &r.lease
 	granted := q.lease > 0 && (q.leaseID == l.id && l.id != 0 || r.without("lease-after-return"))
+	if r.without("lease-from-answer") {
+		q.lease += p.rtt
+	}
 	if r.cfg.Client {
 		r.takeClientLease(q, granted)
 		return
@@ -148,7 +154,7 @@ func (r *Replica) takeClientLease(q *probe, granted bool) {
 func (r *Replica) countGrants() {
 	l := &r.lease
 	l.provedAt = max(l.provedAt, r.ofMajority(l.answeredAt))
-	if l.id != 0 && !r.without("leases") {
+	if l.id != 0 {
 		l.until = max(l.until, r.ofMajority(l.grantedUntil))
 	}
 	r.out.Views = true
@@ -192,7 +198,7 @@ func (r *Replica) changeLeaseVoters(changed bool) {
 // endLease stops using the lease, and has it returned. The leases that rest on it must end first.
 func (r *Replica) endLease() {
 	l := &r.lease
-	if l.asked {
+	if l.asked && !r.without("no-return") {
 		l.returning = append(l.returning, l.id)
 	}
 	l.id, l.asked, l.until = 0, false, never

@@ -409,6 +409,7 @@ func (r *Replica) dropOrigin(o *origin) {
 		if int(o.Index) < len(p.sentOrigins) {
 			p.sentOrigins[o.Index] = originSummary{}
 		}
+		delete(p.progress, o)
 		p.pushQueue = slices.DeleteFunc(p.pushQueue, func(i uint32) bool { return i == o.Index })
 		p.pulls = slices.DeleteFunc(p.pulls, func(q pullRequest) bool { return q.index == o.Index })
 	}

@@ -14,12 +14,14 @@ type followers struct {
 	received int // messages to the node
 }
 
+// newFollowers returns the only voter with n clients, which hold its leases.
 func newFollowers(t *testing.T, n int) *followers {
-	f := &followers{pair: newPair(t, nil), clients: map[PeerID]*Replica{}}
+	f := &followers{pair: newPair(t, func(_ int, c *Config) { c.Boot = 1 }), clients: map[PeerID]*Replica{}}
 	f.step(nodeA, Disconnected{Peer: pairSession})
+	f.step(nodeA, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: []string{"a"}}, Self: true})
 	for i := range n {
 		cfg := testConfig("client")
-		cfg.Client = true
+		cfg.Client, cfg.Random = true, func() uint64 { return uint64(i+1) << 1 } // the id of its lease
 		client, err := New(cfg, newMapStore(), nil, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -98,6 +100,30 @@ func TestStepCostsTheSameWithManyClients(t *testing.T) {
 			if got := client.store.Size(); got != records {
 				t.Fatalf("client %d has %d records, want %d", id, got, records)
 			}
+		}
+	}
+}
+
+// A write that waits for leases is one message to each client and one from it, and their confirmations loop over none.
+func TestConfirmationCostsTheSameWithManyClients(t *testing.T) {
+	for _, n := range []int{1, 1000} {
+		f := newFollowers(t, n)
+		node, dot := f.replicas[nodeA], MakeDot(f.originIndex[nodeA], 1)
+		f.run(100 * time.Millisecond) // past the probes that are due
+		f.sent = 0
+		f.stepNode(Written{Index: dot.Index(), First: 1, Records: []Record{testRecord(1, 1)}, Release: true})
+		f.stepNode(Journaled{node.lastJournalSeq})
+
+		node.clientPeers.visits = 0
+		for id, client := range f.clients {
+			if node.Released(dot) {
+				t.Fatalf("before client %d has confirmed, Released() = true, want false", id)
+			}
+			f.stepNode(Received{id, client.Fill(f.now, id, nil)})
+		}
+		if !node.Released(dot) || f.sent != n || node.clientPeers.visits != 0 {
+			t.Errorf("with %d clients, Released() = %v after %d messages and %d visits; want true, %d and 0",
+				n, node.Released(dot), f.sent, node.clientPeers.visits, n)
 		}
 	}
 }

@@ -165,7 +165,7 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	p.gotHello = true
 	p.name = h.name
 	p.incarnation, p.boot = h.incarnation, h.boot
-	p.hasLeases = h.version >= leaseVersion && !r.without("leases")
+	p.hasLeases = h.version >= leaseVersion
 	if r.cfg.Client { // the former node can no longer get its confirmations
 		r.endLease()
 	}

@@ -20,6 +20,7 @@ const releaseDelay = 10 * time.Millisecond
 type releases struct {
 	done    uint64 // this replica has released them up to here
 	awaited uint64 // a write of this node waits until a majority has released them up to here
+	seen    uint64 // a majority was last seen to have released them up to here
 	asked   uint64 // the voters are asked to release them up to here
 	// If the number timed is not released by timedUntil, the voters are asked.
 	timed      uint64
@@ -76,9 +77,10 @@ func (r *Replica) runRelease(o *origin) {
 	} else if s.timed != 0 && r.steady() >= s.timedUntil {
 		s.timed, s.asked = 0, s.awaited
 	}
-	if s.timed == 0 && s.asked < s.awaited {
+	// A majority can be lost again, with a session, while the write still waits for something else.
+	if s.timed == 0 && s.asked < s.awaited && (s.seen < s.awaited || r.out.Acks) {
 		if r.Released(MakeDot(o.Index, s.awaited)) {
-			s.awaited = s.asked
+			s.seen = s.awaited
 		} else {
 			s.timed, s.timedUntil = s.awaited, r.steady()+releaseDelay
 		}
@@ -108,29 +110,34 @@ func (r *Replica) fillHolders(w *writer, p *peer, confirms bool) {
 	if r.cfg.Client || p.client || !confirms && p.sentQuiet == r.Quiet() {
 		return
 	}
-	var room [8]uint64
-	boots := room[:0]
+	var room [8]holderID
+	ids := room[:0]
 	for _, h := range r.grants.list[beside] {
 		if h.holds(r.steady()) {
-			boots = append(boots, h.peer.boot)
+			ids = append(ids, r.nodeID(h.peer))
 		}
 	}
-	if p.sentQuiet == r.Quiet() && slices.Equal(boots, p.sentHolders) {
+	if p.sentQuiet == r.Quiet() && slices.Equal(ids, p.sentHolders) {
 		return
 	}
 
-	p.sentQuiet, p.sentHolders = r.Quiet(), append(p.sentHolders[:0], boots...)
+	p.sentQuiet, p.sentHolders = r.Quiet(), append(p.sentHolders[:0], ids...)
 	w.beginFrame(frameHolders)
 	w.flag(p.sentQuiet)
-	w.uint(uint64(len(boots)))
-	w.hashes(boots)
+	w.uint(uint64(len(ids)))
+	for _, id := range ids {
+		w.string(id.node)
+		w.fixed64(id.id)
+	}
 	w.endFrame()
 }
 
 func (r *Replica) receiveHolders(p *peer, f *reader) {
-	p.quiet, p.holders = f.flag(), p.holders[:0]
-	for range f.count(8) {
-		p.holders = append(p.holders, f.fixed64())
+	p.quiet = f.flag()
+	n := f.count(9)
+	p.holders = slices.Grow(p.holders[:0], n)
+	for range n {
+		p.holders = append(p.holders, holderID{f.string(maxNameBytes), f.fixed64()})
 	}
 	r.out.Acks = true
 }
@@ -159,20 +166,19 @@ func (r *Replica) hasReleased(p *peer, o *origin, number uint64) bool {
 		return durable
 	}
 	s := p.progress[o]
-	if s == nil || p.quiet {
+	if s == nil || p.quiet && !r.without("release-of-quiet-voter") {
 		return false
 	}
 
-	lacks := func(boot uint64) bool {
-		if boot == r.cfg.Boot {
+	lacks := func(id holderID) bool {
+		if id == (holderID{r.cfg.Name, r.cfg.Boot}) {
 			return r.confirmed(o) < number
 		}
-		return !slices.ContainsFunc(r.nodePeers, func(q *peer) bool {
-			return q.boot == boot && q.progress[o] != nil && q.progress[o].confirm.received >= number
-		})
+		confirms := func(q *peer) bool { return r.nodeID(q) == id && q.hasConfirmed(o, number) }
+		return !slices.ContainsFunc(r.nodePeers, confirms) && !r.without("release-unlisted")
 	}
 	return s.release.received >= number ||
-		durable && s.confirm.received >= number && (!slices.ContainsFunc(p.holders, lacks) || r.without("release-unlisted"))
+		durable && s.confirm.received >= number && !slices.ContainsFunc(p.holders, lacks)
 }
 
 // A node of 0.9 knows no releases, and lets a write return when a majority has fsynced it. So a voter reports to such a
@@ -182,7 +188,15 @@ func (p *peer) isOldNode() bool { return p.gotHello && !p.hasLeases && !p.client
 
 // hidesUnreleased reports whether the peer is such a node, and this replica a voter.
 func (r *Replica) hidesUnreleased(p *peer) bool {
-	return p.isOldNode() && r.isVoter && !r.without("leases") && !r.without("old-node-ack")
+	return p.isOldNode() && r.isVoter && !r.without("old-node-ack")
+}
+
+// durableFor returns the number up to which o is reported to the peer as durable.
+func (r *Replica) durableFor(p *peer, o *origin) uint64 {
+	if r.hidesUnreleased(p) {
+		return min(o.durable, o.release.done)
+	}
+	return o.durable
 }
 
 // releaseForOldPeers wants all new records released if a node of 0.9 is connected.

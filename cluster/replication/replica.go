@@ -154,7 +154,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		priorFreshness:   priorFreshness{never, never},
 		reads:            quorumReads{answered: make(map[string]uint64)},
 		lease:            newLease(&cfg),
-		grants:           grants{byID: [tiers]map[uint64]*holder{{}, {}}, misses: make(map[string]*misses)},
+		grants:           grants{byID: make(map[holderID]*holder), misses: make(map[string]*misses)},
 		quietUntil:       cfg.QuietUntil,
 		heldAt:           never,
 	}
@@ -256,7 +256,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 			r.awaitRelease(r.origins.get(e.Dot.Index()), e.Dot.Number())
 		}
 	case Polled:
-		if h := r.grants.byID[below][e.ID]; h != nil {
+		if h := r.grants.byID[holderID{id: e.ID}]; h != nil {
 			h.position = max(h.position, e.Position)
 		}
 	case Returned:

@@ -18,11 +18,7 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	// Nothing else is sent until both sides have introduced themselves.
 	if !p.helloSent {
 		p.helloSent = true
-		version := uint64(protocolVersion)
-		if r.without("leases") {
-			version = minProtocolVersion
-		}
-		w.hello(hello{version, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client})
+		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client})
 	}
 	if !p.gotHello {
 		p.fillPending = len(w.b) > len(b)
@@ -146,11 +142,7 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 		for _, o := range moved {
 			w.uint(uint64(o.Index))
 			w.uint(o.applied)
-			if r.hidesUnreleased(p) {
-				w.uint(min(o.durable, o.release.done))
-			} else {
-				w.uint(o.durable)
-			}
+			w.uint(r.durableFor(p, o))
 		}
 		w.endFrame()
 		moved = moved[:0]

@@ -142,7 +142,10 @@ func (h *host) checkFresh() {
 		return
 	case math.MaxInt64:
 	default:
-		at = quorum + h.monoBase
+		at = h.clock.virtual(quorum)
+	}
+	if h.w.opts.drifts { // a peer has measured a part of the age
+		at -= (h.w.now - at) * 3 * maxDrift / 1000
 	}
 
 	for h.ackedChecked < len(h.w.acked) && h.w.acked[h.ackedChecked].ackedAt < at {
@@ -167,7 +170,7 @@ func (h *host) describeViews(wr *write) string {
 	for _, name := range h.voters.Names {
 		p := h.w.byName[name]
 		fmt.Fprintf(&b, "%s (run %d, votes %v, has it %v, on disk %v) as of %v; ",
-			name, p.startCount, p.isVoter, p.store.covers(r), p.disk.covers(r), h.replica.View(name)+h.monoBase)
+			name, p.startCount, p.isVoter, p.store.covers(r), p.disk.covers(r), h.clock.virtual(h.replica.View(name)))
 	}
 	return b.String()
 }
@@ -190,9 +193,7 @@ func (w *World) healAndCheck(limit time.Duration) {
 		h.diskFailsUntil = 0
 		h.diskHangsUntil = 0
 		h.crashHook = nil
-		if !h.up {
-			h.start()
-		}
+		h.startIfDown()
 	}
 
 	if !w.await(limit, "not level", w.describeDivergence) {
@@ -332,7 +333,8 @@ func (w *World) describeDivergence() string {
 			return h.name + " writes to its disk"
 		}
 		// A node that refuses the rogue's records cannot catch up and vote, so it is not required to.
-		if !w.large && !h.isVoter && (w.rogue == nil || h.replica.Stats().Refused == 0) {
+		removed := w.changesVoters && !slices.Contains(h.voters.Names, h.name)
+		if !w.large && !h.isVoter && !removed && (w.rogue == nil || h.replica.Stats().Refused == 0) {
 			return h.name + " does not vote"
 		}
 	}
@@ -527,7 +529,7 @@ func (s *store) describe(r *replication.Record) string {
 	return describe(r) + "; nothing is held"
 }
 
-// Describe returns the statistics, version vector and peers of every replica, for debugging.
+// Describe returns the statistics, version vector, peers and leases of every replica, for debugging.
 func (w *World) Describe() string {
 	var b strings.Builder
 	for _, h := range w.hosts {
@@ -538,6 +540,10 @@ func (w *World) Describe() string {
 		}
 		for _, p := range h.replica.Peers() {
 			fmt.Fprintf(&b, "  peer %s behind %d ahead %d\n", p.Name, p.Behind, p.Ahead)
+		}
+		fmt.Fprintf(&b, "  votes %v, quiet %v, has a lease %v\n", h.isVoter, h.replica.Quiet(), h.leased())
+		for _, holder := range h.replica.Holders() {
+			fmt.Fprintf(&b, "  holder %+v\n", holder)
 		}
 	}
 	return b.String()

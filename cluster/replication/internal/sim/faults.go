@@ -302,11 +302,7 @@ func (w *World) crash(h *host, wipe bool, d time.Duration) {
 	if wipe && !h.client && w.canWipe(h) {
 		h.wipe()
 	}
-	w.after(d, func() {
-		if !h.up {
-			h.start()
-		}
-	})
+	w.after(d, h.startIfDown)
 }
 
 // switchVersion restarts a host with the other protocol version, as in a rolling upgrade or rollback.
@@ -319,6 +315,9 @@ func (w *World) switchVersion(h *host, d time.Duration) {
 // canWipe reports whether the disk of h may be wiped while a majority stays intact. A wiped node counts as lost until
 // it votes again.
 func (w *World) canWipe(h *host) bool {
+	if w.changesVoters {
+		return false
+	}
 	n := 1
 	for _, x := range w.nodes {
 		if x != h && (x.wiped || !x.up || !x.isVoter) {

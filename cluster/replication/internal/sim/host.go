@@ -16,6 +16,9 @@ import (
 // epoch is the wall time at which every simulation starts, in Unix milliseconds.
 const epoch = int64(1_800_000_000_000)
 
+// oldVersion is the last protocol version without leases, and helloVersionAt its offset in a session's first message.
+const oldVersion, helloVersionAt = 2, 5
+
 // host is a simulated machine. It drives one replica, as package node does in production.
 type host struct {
 	w             *World
@@ -28,8 +31,8 @@ type host struct {
 	rogue         *rogue // nil for an honest host
 
 	up          bool
-	startCount  int           // counts starts; callbacks from an earlier run are dropped
-	monoBase    time.Duration // virtual time at which the host's monotonic clock was zero
+	startCount  int // counts starts; callbacks from an earlier run are dropped
+	clock       clock
 	wallSkew    int64         // error of the wall clock, in milliseconds
 	expirySkew  int64         // error of the clock that decides expiry, in milliseconds
 	pausedUntil time.Duration // the host is frozen until this time
@@ -52,6 +55,8 @@ type host struct {
 	diskHangsUntil time.Duration           // no commit ends before this time
 	failNextCommit bool                    // the next commit reports failure but reaches the disk
 	nextVersion    bool                    // the host imitates a future release: see package next
+	old            bool                    // the host imitates a release without leases: see sendMessages
+	hasLeaseFile   bool                    // the next run must start quiet, as in node/lease.go
 	clonedOrigins  [2]replication.OriginID // by lane: origin ids to use again, as a copy of a node would
 
 	lastDots       [2]replication.Dot              // by lane: dot of this run's last write; 0: none
@@ -66,6 +71,11 @@ type host struct {
 
 	checkedUpTo  map[replication.OriginID]uint64 // by origin: last sequence number that checkVector has checked
 	ackedChecked int                             // how many of World.acked checkFresh has checked
+
+	feed            []replication.Record // the changes of this run, which libraries poll
+	polls           []*poll              // those that are held
+	reads           []quorumRead         // those that are not complete
+	releasedChecked int                  // how many of World.released the store is known to have
 }
 
 func (h *host) newIncarnation() (inc replication.Incarnation) {
@@ -77,7 +87,15 @@ func (h *host) newIncarnation() (inc replication.Incarnation) {
 
 func (h *host) now() replication.Now {
 	ms := epoch + int64(h.w.now/time.Millisecond)
-	return replication.Now{Mono: h.w.now - h.monoBase, Wall: ms + h.wallSkew, Guarded: ms + h.expirySkew}
+	return replication.Now{
+		Mono: h.clock.read(h.w.now), Skipped: h.clock.skipped, Wall: ms + h.wallSkew, Guarded: ms + h.expirySkew,
+	}
+}
+
+func (h *host) startIfDown() {
+	if !h.up {
+		h.start()
+	}
 }
 
 // start boots the host from its disk.
@@ -85,7 +103,7 @@ func (h *host) start() {
 	w := h.w
 	h.up = true
 	h.startCount = h.startCount + 1
-	h.monoBase = w.now - w.randomDuration(time.Second, time.Hour)
+	h.clock.zero, h.clock.skipped = w.now-w.randomDuration(time.Second, time.Hour), 0
 
 	// Nothing in memory survives a restart.
 	h.store = newStore(w.mutant)
@@ -102,6 +120,7 @@ func (h *host) start() {
 	h.crashHook = nil
 	h.checkedUpTo = make(map[replication.OriginID]uint64)
 	h.ackedChecked = 0
+	h.feed, h.polls, h.reads, h.releasedChecked = nil, nil, nil, 0
 	h.tickAt = 0
 	h.pausedUntil = 0
 	h.voters = replication.Voters{}
@@ -111,6 +130,14 @@ func (h *host) start() {
 		Name: h.name, Incarnation: h.incarnationID, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
 		Digest: digest, Deadline: deadline, DefinitionID: definitionID, Random: h.rng.Uint64,
 		ProbeEvery: 20 * time.Millisecond, AuditEvery: -1,
+	}
+	if w.opts.Leases {
+		cfg.ProbeEvery = 0
+		cfg.Feed = func() uint64 { return uint64(len(h.feed)) }
+		h.store.onChange = func(r *replication.Record) { h.feed = append(h.feed, *r) }
+	}
+	if h.hasLeaseFile && w.opts.Leases && !h.client && !h.old {
+		cfg.QuietUntil = h.now().Mono + replication.LeaseWait
 	}
 	if w.opts.Gossip && !h.client {
 		h.signingKey = h.newSigningKey()
@@ -204,7 +231,7 @@ func (h *host) wipe() {
 	h.wipedDisk = h.disk
 	h.wipedAt = h.w.now
 	h.disk = newDisk()
-	h.wiped = true
+	h.wiped, h.hasLeaseFile = true, false
 	if h.w.mutant != "incarnation-kept" {
 		h.incarnationID = h.newIncarnation()
 	}
@@ -233,7 +260,7 @@ func (h *host) schedule(d time.Duration, do func()) {
 }
 
 func (h *host) openSession(s *session) {
-	s.open = true
+	s.open, h.hasLeaseFile = true, true
 	h.sessions[s.id] = s
 	h.step(replication.Connected{Peer: s.id, Name: s.remote.name, Client: s.remote.client})
 }
@@ -298,6 +325,7 @@ func (h *host) step(e replication.Event) {
 	// Copy the remaining outputs, because a nested step reuses out.
 	acks := out.Acks
 	views := out.Views
+	h.wakePolls(out.Libraries)
 	closing := slices.Clone(out.Close)
 	if acks || views {
 		h.ackWaiters()
@@ -311,6 +339,8 @@ func (h *host) step(e replication.Event) {
 		if views {
 			h.checkFresh()
 		}
+		h.checkLease()
+		h.checkReads()
 	}
 
 	for _, c := range closing {
@@ -330,7 +360,7 @@ func (h *host) step(e replication.Event) {
 
 // scheduleTick arranges a Tick at the replica's next deadline.
 func (h *host) scheduleTick() {
-	next := h.replica.Deadline() + h.monoBase
+	next := h.clock.virtual(h.replica.Deadline())
 	next = max(next, h.w.now+50*time.Microsecond)
 	if h.tickAt > h.w.now && h.tickAt <= next {
 		return
@@ -356,6 +386,10 @@ func (h *host) sendMessages(s *session) {
 		return
 	}
 
+	// A session with an old host has no leases, because each end takes the other for old.
+	if (h.old || s.remote.old) && !s.sent {
+		b[helloVersionAt] = oldVersion
+	}
 	if h.nextVersion {
 		b = next.Message(b)
 	}
@@ -397,7 +431,7 @@ func (h *host) votersTick(run int) {
 	if h.w.bootstrapping && h.votersMachine.Config().IsZero() && len(seen) == len(h.w.nodes) {
 		h.stepVoters(voters.Bootstrap{Expect: len(seen), Seen: seen})
 	}
-	h.stepVoters(voters.Tick{Now: (h.w.now - h.monoBase).Milliseconds()})
+	h.stepVoters(voters.Tick{Now: h.now().Mono.Milliseconds()})
 	h.schedule(h.w.randomDuration(20*time.Millisecond, 30*time.Millisecond), func() { h.votersTick(run) })
 }
 
@@ -432,6 +466,9 @@ func (h *host) applyVoters() {
 	v := replication.Voters{Number: st.Config.Number, Hash: st.Hash}
 	for _, voter := range st.Config.Voters {
 		v.Names = append(v.Names, voter.Name)
+	}
+	if h.voters.Hash != 0 && !slices.Equal(h.voters.Names, v.Names) {
+		h.w.result.Changes++
 	}
 	h.voters = v
 	h.isVoter = votes

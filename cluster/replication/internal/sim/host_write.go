@@ -17,6 +17,7 @@ type write struct {
 	wait replication.Wait
 
 	dot        replication.Dot                      // dot of the record, or of a stored one that makes it redundant
+	covered    bool                                 // it is such a one
 	origin     replication.OriginID                 // id of the origin that dot refers to
 	journalSeq uint64                               // sequence number of the journal write that it waits for
 	barriers   map[string][]replication.VectorEntry // by voter: its version vector when it acknowledged
@@ -25,6 +26,7 @@ type write struct {
 	ackedQuorum bool          // acknowledged by a majority
 	ackedAt     time.Duration // when a majority acknowledged it
 	ackedAll    bool          // acknowledged by all voters
+	releasedAt  time.Duration // when no lease kept it from returning any longer; 0: not yet
 }
 
 // isBlockOrUnblock reports whether r is a block or an unblock, of which the later one wins.
@@ -45,6 +47,9 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 		r = encodeRecord(p)
 	}
 	wr := &write{node: h.name, record: r, began: w.now, wait: replication.WaitSelf + replication.Wait(len(w.writes)%3)}
+	if w.opts.Leases { // a write for all voters would wait for any that has failed
+		wr.wait = replication.WaitMajority
+	}
 	w.writes = append(w.writes, wr)
 	w.result.Writes++
 
@@ -52,6 +57,7 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	apply := func() { h.awaitDisk(wr, h.applyRecords(records, lane, wr.wait, false)) }
 	switch {
 	case ok && dot != 0 && join(&held, &r) == held && h.inVector(dot): // a stored record makes the write redundant
+		wr.covered = true
 		h.awaitDisk(wr, dot)
 	case h.diskFails():
 		w.result.Refused++
@@ -96,6 +102,7 @@ func (h *host) applyRecords(
 	dot := h.lastDots[lane]
 	now := h.now()
 	e := replication.Written{Index: dot.Index(), First: dot.Number() + 1, Records: records, Wait: wait}
+	e.Release = h.awaitsRelease() && !isReissue
 
 	full := h.store.full
 	h.store.full = false // a real node checks for room before it commits
@@ -178,7 +185,7 @@ func (h *host) ackLocal(wr *write) {
 	h.checkLocalAck(wr)
 	if !h.tryAck(wr) {
 		h.waiters = append(h.waiters, wr)
-		h.step(replication.Await{Dot: wr.dot, For: wr.wait})
+		h.step(replication.Await{Dot: wr.dot, For: wr.wait, Release: h.awaitsRelease()})
 	}
 }
 
@@ -218,7 +225,11 @@ func (h *host) tryAck(wr *write) bool {
 		wr.ackedAll = true
 		h.checkQuorumAck(wr, voting)
 	}
-	return wr.ackedAll || wr.ackedQuorum && wr.wait != replication.WaitAll
+	if !h.isReleased(wr) || !wr.ackedAll && (!wr.ackedQuorum || wr.wait == replication.WaitAll) {
+		return false
+	}
+	h.w.noteReleased(wr)
+	return true
 }
 
 // reachedBarrier reports whether h holds every record that the named node held when it acknowledged wr.

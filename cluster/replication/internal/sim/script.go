@@ -42,6 +42,23 @@ import (
 //	skip 3h                            let it pass at once, with all machines suspended
 //	repaired                           assert that anti-entropy has repaired a record
 //	level                              heal all faults, assert convergence, and retry writes; implied at the end
+//
+// After the line "leases", which belongs to the setup, writes wait for leases, and there are more commands:
+//
+//	library c1                         start the next library (l1, l2, ...) at a node or client
+//	pause, crash, resign, follow       these also take a library
+//	stick l1 yes, no                   have a library poll without taking the changes
+//	leased c1 yes, no                  assert whether a node, client or library holds a lease
+//	waits n1 yes, no                   assert whether a write of the node has yet to return
+//	repeat n2                          make the last write again
+//	read c1                            begin a quorum read
+//	resign c1 1s                       return the lease, and stop this much later
+//	close n1 c1 3s                     close a connection at n1; the other end notices this much later
+//	old n1                             restart the host as a release without leases
+//	drift c1 -10                       make the clock run fast or slow, in thousandths
+//	jump n1 3s                         move the wall clock forward, which the host takes for a pause
+//	add n1 n2, remove n1 n2            have n1 propose a change of voters
+//	voters n1 2                        assert how many voters the node knows
 type Script struct {
 	Mutants []string
 	text    string
@@ -85,6 +102,8 @@ func (s Script) Run(mutant string) (Result, error) {
 			o.Clients, err = strconv.Atoi(f[1])
 		case "seed":
 			o.Seed, err = strconv.ParseUint(f[1], 10, 64)
+		case "leases":
+			o.Leases = true
 		case "set":
 			var fn func(*replication.Config)
 			fn, err = parseSettings(f[1:])
@@ -93,6 +112,7 @@ func (s Script) Run(mutant string) (Result, error) {
 			if w == nil {
 				w = New(o)
 				w.settleVoters()
+				w.changesVoters = o.Leases
 			}
 			if len(w.result.Failures) > 0 {
 				return w.Result(), nil
@@ -203,7 +223,10 @@ func (w *World) runCommand(f []string) error {
 		return nil
 	}
 
-	// The remaining commands act on one host.
+	// The remaining commands act on one library or host.
+	if i := slices.IndexFunc(w.libraries, func(l *library) bool { return l.name == arg(1) }); i >= 0 {
+		return w.libraries[i].runCommand(f[0], arg(2), d)
+	}
 	if h == nil {
 		return fmt.Errorf("no host %q", arg(1))
 	}
@@ -333,7 +356,7 @@ func (w *World) runCommand(f []string) error {
 			c.close(true)
 		}
 	default:
-		return fmt.Errorf("what is %q?", f[0])
+		return h.runLeaseCommand(f[0], arg(2), d)
 	}
 	return nil
 }

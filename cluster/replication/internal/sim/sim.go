@@ -35,12 +35,15 @@ type Options struct {
 	Rogue   bool          // add a Byzantine host: see rogue
 	Gossip  bool          // nodes send records by gossip datagrams as well as over sessions
 	Calm    bool          // no faults and no random writes
+	Leases  bool          // writes wait for the holders of leases, and replicas probe at their default interval
 	Mutant  string        // name of a bug to plant: see Mutants
 	Config  func(*replication.Config)
 
 	// large makes a run cheaper: it has no voters, no disk faults and no invariant checks. A run with more than
 	// voters.MaxVoters nodes is always large.
 	large bool
+	// drifts makes clocks run at different rates.
+	drifts bool
 }
 
 // Result holds the counters and failures of a run.
@@ -74,6 +77,12 @@ type Result struct {
 	Gossiped uint64 // records that a datagram delivered first
 	Forged   int    // forged datagrams sent
 	Checked  uint64 // acknowledged writes looked up on replicas that claimed to be fresh
+	Released int    // writes that no lease kept from returning any longer
+	Delayed  int    // those of them that had waited for more than half a lease
+	Current  uint64 // released writes looked up at the holder of a lease, or after a quorum read
+	Reads    int    // quorum reads
+	Resigns  int    // graceful stops
+	Changes  int    // times that a node adopted other voters
 	Failures []string
 }
 
@@ -108,6 +117,12 @@ type World struct {
 	reusedOrigins map[replication.OriginID]bool // origins whose dots a clone or a rogue may have reused
 	forgotten     map[replication.OriginID]bool // origins that some replica has dropped after ForgetAfter
 	bootstrapping bool                          // the first voters are still being agreed on
+
+	libraries     []*library
+	released      []*write      // oldest first: see leases.go
+	maxWait       time.Duration // the limit of a write's wait; 0: none
+	checksOff     bool          // startChecks has ended
+	changesVoters bool          // an operator adds and removes voters
 
 	keyCount   uint64 // number of distinct keys that the workload writes
 	shortLived bool   // half of the workload's records expire within seconds
@@ -292,6 +307,7 @@ func (w *World) addHost(name string, id uint64, client bool) *host {
 		rng: rand.New(rand.NewPCG(w.opts.Seed, id+99)),
 	}
 	h.incarnationID = h.newIncarnation()
+	h.clock.drift = w.randomDrift()
 	w.hosts = append(w.hosts, h)
 	w.byName[name] = h
 	return h
@@ -423,6 +439,12 @@ func (c *conn) close(hard bool) {
 		w.scheduleAt(max(c.lastArrival[1-first], w.now)+w.randomDuration(0, w.latency[1]), other.closeEnd)
 	}
 	c.link.dial(w.randomDuration(1*time.Millisecond, 30*time.Millisecond))
+}
+
+// closeUnnoticed closes one end, as a proxy may. The other end notices only after d.
+func (c *conn) closeUnnoticed(side int, d time.Duration) {
+	c.ends[side].closeEnd()
+	c.link.w.after(d, func() { c.close(true) })
 }
 
 // closeEnd closes this end and tells its replica.

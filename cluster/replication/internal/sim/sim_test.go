@@ -67,6 +67,35 @@ func TestGuaranteesHoldUnderRandomFaults(t *testing.T) {
 	wantAtLeast(t, "Forged", total.Forged, n)
 }
 
+// Whoever holds a lease has every write that has returned, and leases delay writes no longer than they must.
+func TestLeasesHoldUnderRandomFaults(t *testing.T) {
+	t.Parallel()
+	n := seedCount(t)
+	var total Result
+	for seed := uint64(1); seed <= n; seed++ {
+		r := RunLeases(seed, "")
+		total.Add(&r)
+		if len(r.Failures) > 0 {
+			t.Fatalf("RunLeases(seed %d) failed with %q, want no failures\n"+
+				"again with: go run ./cluster/replication/internal/simrun -seed %d", seed, r.Failures, seed)
+		}
+	}
+	t.Log(total)
+
+	// The runs prove something only if writes have waited for leases, and each kind of fault has occurred.
+	wantAtLeast(t, "Released", total.Released, 100*n)
+	wantAtLeast(t, "Delayed", total.Delayed, 10*n)
+	wantAtLeast(t, "Current", total.Current, 1000*n)
+	wantAtLeast(t, "Reads", total.Reads, n)
+	wantAtLeast(t, "Resigns", total.Resigns, n)
+	wantAtLeast(t, "Changes", total.Changes, n)
+	wantAtLeast(t, "Rolls", total.Rolls, 1)
+	wantAtLeast(t, "Crashes", total.Crashes, n)
+	wantAtLeast(t, "Cuts", total.Cuts, n)
+	wantAtLeast(t, "Pauses", total.Pauses, n)
+	wantAtLeast(t, "Steps", total.Steps, 1)
+}
+
 func wantAtLeast[T int | uint64](t *testing.T, counter string, got T, want uint64) {
 	t.Helper()
 	if uint64(got) < want {
@@ -106,6 +135,9 @@ func TestSameSeedSameTrace(t *testing.T) {
 			Run(Seeded(seed, Options{Clients: 2, For: 600 * time.Millisecond}))
 		if a.Trace != b.Trace || a.Events != b.Events || a.Bytes != b.Bytes {
 			t.Fatalf("the second Run(seed %d) = %v, want %v", seed, b, a)
+		}
+		if a, b := RunLeases(seed, ""), RunLeases(seed, ""); a.Trace != b.Trace {
+			t.Fatalf("the second RunLeases(seed %d) = %v, want %v", seed, b, a)
 		}
 		if other := Run(Seeded(seed+100, Options{Clients: 2, For: 600 * time.Millisecond})); other.Trace == a.Trace {
 			t.Fatalf("Run(seed %d) has the trace %x of seed %d, want another", seed+100, other.Trace, seed)

@@ -18,6 +18,7 @@ type store struct {
 	full         bool        // if true, records with new keys are refused
 	clockTrusted func() bool // if it is set and returns true, Merge rejects records with implausible times
 	onNewKey     func(replication.Key)
+	onChange     func(*replication.Record) // sees each record that has changed the store; may be nil
 	onMerge      func(*replication.Record) // sees each record that is about to be merged; may be nil
 }
 
@@ -103,7 +104,11 @@ func (s *store) Merge(
 	if s.onMerge != nil {
 		s.onMerge(r)
 	}
-	return s.merge(r, d, now.Guarded), nil
+	m := s.merge(r, d, now.Guarded)
+	if m.Changed && s.onChange != nil {
+		s.onChange(r)
+	}
+	return m, nil
 }
 
 var errFull = errors.New("full")

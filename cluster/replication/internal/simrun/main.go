@@ -38,6 +38,10 @@ func main() {
 	lastReport := began
 	for s := *seed; s < *seed+*seeds; s++ {
 		r := sim.Run(sim.Seeded(s, o))
+		if len(r.Failures) == 0 && !o.Rogue {
+			total.Add(&r)
+			r = sim.RunLeases(s, o.Mutant)
+		}
 		total.Add(&r)
 		if len(r.Failures) > 0 {
 			failed++

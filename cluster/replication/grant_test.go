@@ -269,7 +269,7 @@ func TestOthersCannotEndLeaseOfNode(t *testing.T) {
 	g.wantReleased("after the holder's return", d, true)
 }
 
-// A lease may be returned at any node, even before its request has arrived. A flood of returns displaces no other frame.
+// A lease may be returned at any node, even before its request has arrived. A flood of returns displaces nothing.
 func TestReturnsArePassedOn(t *testing.T) {
 	g := newGranter(t)
 	node, client := g.join(hello{name: "b", boot: 2}), g.joinClient()

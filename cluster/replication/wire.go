@@ -55,7 +55,7 @@ const (
 	frameConfirm     frameType = 37 // ref, sequence number
 	frameWantRelease frameType = 38 // ref, sequence number
 	frameRelease     frameType = 39 // ref, sequence number
-	frameHolders     frameType = 40 // quiet (1), n, then n × (name, Config.Boot (8)) of the nodes with the sender's lease
+	frameHolders     frameType = 40 // quiet (1), n, then n × (name, boot (8)) of the nodes with the sender's lease
 	frameHeld        frameType = 41 // no fields; tells a client that writes are waiting for a lease
 
 	frameUnknown frameType = 42 // this type and all higher ones belong to later versions and are skipped

@@ -12,7 +12,7 @@ import (
 // The limits of a write's wait.
 const (
 	promptWrite  = 150 * time.Millisecond              // while all holders confirm
-	restartWrite = 600 * time.Millisecond              // it may have to pull the last records of a node that has stopped
+	restartWrite = 600 * time.Millisecond              // it may pull the last records of a stopped node
 	slowWrite    = replication.LeaseWait + promptWrite // while a quorum is connected
 )
 

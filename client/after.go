@@ -20,7 +20,8 @@ type afterKey struct{}
 // that they name. The tokens come from [Receipt.After], or from the header [HeaderAfter] of a request. The middleware
 // of packages revokdhttp and revokdgrpc calls WithAfter for each request that has the header.
 //
-// The replica of another service may be a few milliseconds behind. To call that service right after a logout:
+// Other services see a write without that, unless they reach no quorum or use [Any], or the write has [AckLocal]. To
+// cover those cases too:
 //
 //	receipt, err := revokdauth.Logout(ctx)
 //	...
@@ -56,7 +57,7 @@ func After(ctx context.Context) string {
 }
 
 // CheckContext is for a caller that needs the verdict itself instead of the error of [Client.AllowContext]. It is
-// [Client.Check] with read-your-writes consistency. If ctx carries consistency tokens (see [WithAfter]), the verdict
+// [Client.Check] with a deadline for its waits. If ctx carries consistency tokens (see [WithAfter]), the verdict
 // reflects the writes that they name, including unblocks and exemptions.
 //
 // CheckContext waits for those writes to arrive: half a second, or half of the time that ctx has left if that is less.
@@ -79,8 +80,8 @@ func (c *Client) AllowContext(ctx context.Context, claims *revocation.Claims) er
 
 // CheckNow is for a caller that needs the verdict itself instead of the error of [Client.AllowNow]. It is
 // [Client.Check] with a fresh read. The verdict reflects every write that a majority of the voters had confirmed before
-// the call. That takes a round trip to the node, and one from there to the voters. Concurrent calls share these round
-// trips.
+// the call, so in an outage it does not go on from memory. That takes a round trip to the node, and one from there to
+// the voters. Concurrent calls share these round trips.
 //
 // CheckNow waits 2.5 s, or half of the time that ctx has left if that is less. After that a token that would be Active
 // is Unknown with the cause [revocation.CauseStale].

@@ -108,7 +108,8 @@ func (c *Client) Ready(ctx context.Context) error { return c.r.Ready(ctx) }
 // Close ends the replica. It returns when all goroutines that Open has started have ended. Checks may still be under
 // way, because services close while requests run. After Close a check answers Unknown.
 //
-// Close first waits up to 15 s for the logouts, revocations and blocks that have begun.
+// Close first waits up to 15 s for the logouts, revocations and blocks that have begun. It then returns the client's
+// lease. If a process exits without that, all writes of the next 2.6 s wait for it.
 func (c *Client) Close() error {
 	c.detached.drain()
 	return c.r.Close()

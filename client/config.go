@@ -37,7 +37,9 @@ type Freshness uint8
 const (
 	Quorum Freshness = iota // a majority of the voters
 	All
-	Any // no limit on staleness
+	// Any sets no limit on staleness. As [Config.Freshness] it also takes no lease: no write waits for the client, and
+	// its checks may miss writes that have returned.
+	Any
 )
 
 // Mode says which records a replica holds.
@@ -45,8 +47,8 @@ type Mode uint8
 
 // The modes. The zero Mode is Full.
 const (
-	// Full holds every record, so after the first sync no check leaves the process. The package comment compares the
-	// memory of both modes.
+	// Full holds every record, so no check leaves the process while the client has a lease. The package comment
+	// compares the memory of both modes.
 	Full Mode = iota
 	// Filter holds a Bloom filter of about 2 bytes per record, and the records received since the filter was built. A
 	// check that hits the filter asks a node. That is one check in a thousand by chance, and every check for which
@@ -88,7 +90,8 @@ type Config struct {
 	// UserClaim is the nodes' --user-claim, or "sub" if they have none. It counts only until a node has answered, so
 	// only with [Allow]. Without it, revokdauth.User is meanwhile empty if several claims may be the user.
 	UserClaim string
-	// ProbeEvery is how often the client probes the node for freshness; default 1 s, at most 2 s and MaxStaleness/3.
+	// ProbeEvery is how often the client probes the node, which renews its lease; default 1 s, at most 2 s and
+	// MaxStaleness/3.
 	ProbeEvery time.Duration
 
 	// Store limits the replica's memory.

@@ -53,8 +53,9 @@
 //	_, err = revoked.Logout(ctx, refresh, client.Verified(refresh))
 //	rotation, err := revoked.Rotate(ctx, refresh, client.Verified(refresh))
 //
-// Give a logout a deadline of about 10 s. It takes up to a second, or about 5 s if one node of three hangs. If all
-// nodes hang, a logout without a deadline blocks for about 30 s.
+// Give a logout a deadline of about 10 s. It takes up to a second, or up to about 5 s if a node or another replica has
+// just died. If all nodes hang, a logout without a deadline blocks for about 30 s. Call [Client.Close] when the process
+// exits, or the writes of the next 2.6 s wait for it.
 //
 // # Errors
 //
@@ -95,24 +96,30 @@
 // their changes. When that node goes down or is partitioned from the majority, the client fails over to another one. It
 // keeps its records and receives only the difference. Among healthy nodes it prefers a near one.
 //
-// It fails over when its staleness reaches 4 s or half of MaxStaleness. If its node is healthy and only slow, or after
-// recent timeouts, it waits up to 15 s longer, because new connections would add to an overload. It
-// retries failed writes on the next node. A retried logout gets a later cutoff, unless the caller sets the time.
+// It leaves a silent node after about 1.6 s. If that node has many replicas or is only slow, or after recent timeouts,
+// it waits up to 15 s longer, because new connections would add to an overload. It retries failed writes on the next
+// node. A retried logout gets a later cutoff, unless the caller sets the time.
 //
 // During a long first sync, each token costs a call to a node every 5 s, and the nodes list the service twice. If that
 // node is too busy to answer within 5 s, the token is rejected even if the client fails open: see [Open].
 //
 // # What it promises
 //
-//   - [Client.Check] reads memory: no network, no lock, no allocation. In [Filter] mode the replica does not have all
-//     records, and a check that the filter cannot answer asks a node. So does every check during a long first sync.
-//   - Once a majority of the voters holds a revocation, the client stops answering Active for its tokens within
+//   - A check that begins after a write has returned, in any process, sees that write. The client holds a lease for
+//     that, and writes wait for its holders. The exception is an outage, in which the client reaches no quorum at any
+//     address. [AckLocal] and [Any] give this promise up.
+//   - With a lease, [Client.Check] reads memory: no network, no lock, no allocation. In [Filter] mode the replica does
+//     not have all records, and a check that the filter cannot answer asks a node. So does every check during a long
+//     first sync.
+//   - Without a lease, as after a pause, a check first makes a fresh read. When an outage begins, checks wait for that
+//     in vain, usually for under a second. They wait at most 5 s, or half of the time that their context has left, and
+//     then answer from memory.
+//   - Even in an outage, the client stops answering Active for tokens that a majority of the voters has revoked, within
 //     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one that loses
 //     all nodes during its first sync. [Config.OnUnknown] says what Unknown means for a request. The default is to
 //     refuse it.
 //   - Staleness depends on the client's own clock only: it counts from the moment when the client probed the node.
-//   - When a write through the client returns, checks of the same client see it. Checks in other services do if they
-//     get the receipt's consistency token: see [WithAfter] and [Client.AllowContext].
+//   - Checks of the client that has made a write see it at any level. For other services, see [WithAfter].
 //
 // # Cancellation
 //

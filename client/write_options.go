@@ -42,7 +42,8 @@ func Comment(text string) Option { return func(w *writeOptions) { w.comment = te
 // Ack says which voters must hold a write durably before the call returns.
 type Ack uint8
 
-// The levels. AckDefault means a majority of the voters or, if there is only one, the node that takes the write.
+// The levels. AckDefault means a majority of the voters. AckLocal means the node that takes the write, and is the only
+// level at which the call may return before the checks of other processes see the write.
 const (
 	AckDefault Ack = iota
 	AckLocal
@@ -51,6 +52,7 @@ const (
 )
 
 // Acknowledged sets the [Ack] level of a write and the timeout for reaching it. A limit of 0 is the node's default.
+// One below 3 s fails while the write waits for the lease of a process that has died.
 func Acknowledged(level Ack, limit time.Duration) Option {
 	return func(w *writeOptions) { w.ack, w.ackTimeout = level, limit }
 }

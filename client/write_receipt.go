@@ -23,8 +23,8 @@ type Receipt struct {
 	// Notes are advice and warnings from the node, for example that no known token has the named claim.
 	Notes []Note
 	// After is the consistency token for [WithAfter], and for the header [HeaderAfter] of calls to other services.
-	// Checks that get it do not miss this write. It is empty if nothing was written, or if the call was already covered
-	// by revocations from more than 64 origins (runs of a node process).
+	// Checks that get it do not miss this write, even in an outage. It is empty if nothing was written, or if the call
+	// was already covered by revocations from more than 64 origins (runs of a node process).
 	After string
 
 	positions []*revokdv1.Position // the write's records, as the last record number of each origin

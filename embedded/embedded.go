@@ -180,7 +180,8 @@ func (n *Node) Err() error {
 }
 
 // Close shuts down the client and the node, and returns the node's failure, if any. Checks answer Unknown afterwards.
-// The node stays a member of the cluster, and continues with its data at the next Start.
+// The node stays a member of the cluster, and continues with its data at the next Start. If a process exits without
+// Close, the other instances' writes wait up to 2.6 s for its lease.
 func (n *Node) Close() error {
 	err := n.Client.Close()
 	n.stop()

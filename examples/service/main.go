@@ -16,6 +16,8 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -34,6 +36,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer revoked.Close() // or other instances' logouts wait for this one
 	secret, err := os.ReadFile(os.Args[1])
 	if err != nil {
 		log.Fatal(err)
@@ -44,7 +47,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Fatal(http.ListenAndServe("127.0.0.1:8080", service))
+	go func() { log.Fatal(http.ListenAndServe("127.0.0.1:8080", service)) }()
+
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, os.Interrupt, syscall.SIGTERM)
+	<-stop
 }
 
 func newService(revoked *client.Client, secret []byte) (http.Handler, error) {

@@ -107,14 +107,6 @@ func TestWebapp(t *testing.T) {
 		}
 		return &browser{t, sites[site], &http.Client{Jar: jar, Timeout: 30 * time.Second}}
 	}
-	until := func(what string, ok func() bool) {
-		t.Helper()
-		for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
-			if time.Now().After(deadline) {
-				t.Fatalf("timed out waiting until %s", what)
-			}
-		}
-	}
 	wantClosed := func(closed <-chan websocket.StatusCode) {
 		t.Helper()
 		if code := <-closed; code != revoked {
@@ -149,9 +141,8 @@ func TestWebapp(t *testing.T) {
 		t.Fatalf("POST /logout-all = %d, want 204", code)
 	}
 	wantClosed(page)
-	until("the laptop is logged out", func() bool { return laptop.me() == http.StatusUnauthorized })
-	if code := phone.me(); code != http.StatusUnauthorized {
-		t.Fatalf("GET /me on the phone after /logout-all = %d, want 401", code)
+	if phone.me() != http.StatusUnauthorized || laptop.me() != http.StatusUnauthorized {
+		t.Fatalf("GET /me after /logout-all: phone %d, laptop %d, want 401 for both", phone.me(), laptop.me())
 	}
 	phone.login("alice", "wonderland")
 	laptop.login("alice", "wonderland")

@@ -170,7 +170,8 @@ func (Reason) EnumDescriptor() ([]byte, []int) {
 	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{1}
 }
 
-// AckLevel says which nodes must hold a revocation durably before the call returns.
+// AckLevel says which nodes must hold a revocation durably before the call returns. Unless it asks for
+// ACK_LEVEL_LOCAL, the call also waits until every check that reaches a quorum sees the write.
 type AckLevel int32
 
 const (
@@ -228,7 +229,7 @@ type Freshness int32
 
 const (
 	Freshness_FRESHNESS_UNSPECIFIED Freshness = 0 // the node's default
-	Freshness_FRESHNESS_ANY         Freshness = 1
+	Freshness_FRESHNESS_ANY         Freshness = 1 // never waits, and may miss writes that have returned
 	Freshness_FRESHNESS_QUORUM      Freshness = 2
 	Freshness_FRESHNESS_ALL         Freshness = 3
 	Freshness_FRESHNESS_NOW         Freshness = 4 // the node asks the voters first: it sees every write that a majority had confirmed before the call
@@ -1440,7 +1441,7 @@ func (x *Attachment) GetProvisional() bool {
 type WriteOptions struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Ack        AckLevel               `protobuf:"varint,1,opt,name=ack,proto3,enum=revokd.v1.AckLevel" json:"ack,omitempty"`
-	AckTimeout *durationpb.Duration   `protobuf:"bytes,2,opt,name=ack_timeout,json=ackTimeout,proto3" json:"ack_timeout,omitempty"`
+	AckTimeout *durationpb.Duration   `protobuf:"bytes,2,opt,name=ack_timeout,json=ackTimeout,proto3" json:"ack_timeout,omitempty"` // keep it above 3 s, because a write can wait 2.6 s for a dead replica
 	// Fixed by the caller once per logical call, at most 64 bytes: a retry with the same key
 	// within ten minutes answers as the first call did and moves no cutoff.
 	IdempotencyKey string `protobuf:"bytes,3,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`

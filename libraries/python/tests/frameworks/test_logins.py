@@ -52,7 +52,7 @@ def test_life_of_a_login(framework, tmp_path):
         assert b"127.0.0.1" not in app.call("GET", "/me", phone.access).body
         assert app.call("GET", "/me").status == 401
         with node:
-            until(lambda: phone.me() == 200)
+            until(lambda: (syncs(node), phone.me()) == (syncs(node), 200), "a check under a lease")
             before = syncs(node)
             assert [phone.me() for _ in range(20)] == [200] * 20
             assert syncs(node) - before < 10

@@ -116,6 +116,7 @@ func (r *Replica) endWaits(o *origin, t tier) {
 	c, n := &o.confirms[t], 0
 	for ; n < len(c.waits) && !r.isBlocked(o, &c.waits[n]); n++ {
 		c.done, r.out.Acks = c.waits[n].number, true
+		r.grants.waits[t].add(r.steady() - c.waits[n].began)
 	}
 	c.waits = slices.Delete(c.waits, 0, n)
 }

@@ -535,15 +535,18 @@ func (r *Replica) finishLagSample(p *peer, o *origin) {
 		return
 	}
 
-	d := r.now.Mono - p.lagSample.at
+	p.lag.add(r.now.Mono - p.lagSample.at)
 	p.lagSample = lagSample{}
-	p.lag.Count++
-	p.lag.Sum += d
-	p.lag.Last = d
+}
+
+func (l *Lag) add(d time.Duration) {
+	l.Count++
+	l.Sum += d
+	l.Last = d
 
 	i := 0
 	for i < len(LagBounds) && d > LagBounds[i] {
 		i++
 	}
-	p.lag.Buckets[i]++
+	l.Buckets[i]++
 }

@@ -67,6 +67,9 @@ type grants struct {
 	early      [maxEarlyReturns]holderID
 	earlyCount uint
 
+	waits       [tiers]Lag
+	lastExpired Holder
+
 	hasRecalled  bool
 	hasLibraries bool
 	position     uint64             // of the feed, when the latest wait began
@@ -105,6 +108,7 @@ type holder struct {
 	recalled, returned bool
 	misses             misses
 	delays             Delays
+	delayedAt          time.Duration
 }
 
 // Delays says how a holder has delayed writes by [SlowConfirmation] or more.
@@ -309,7 +313,7 @@ func (r *Replica) recalledAreGone() bool {
 func (r *Replica) noteDelay(h *holder, by time.Duration, expired bool) {
 	if by >= SlowConfirmation {
 		h.delays.Count++
-		h.delays.Longest = max(h.delays.Longest, by)
+		h.delays.Longest, h.delayedAt = max(h.delays.Longest, by), r.steady()
 	}
 	if by < SlowConfirmation || !expired {
 		return
@@ -319,6 +323,7 @@ func (r *Replica) noteDelay(h *holder, by time.Duration, expired bool) {
 	r.stats.ExpiredLeases++
 	now := r.steady()
 	h.misses.add(now)
+	r.grants.lastExpired = h.describe(now)
 	if name := h.library.Credential; h.peer == nil && now-h.since < banTime {
 		if r.grants.misses[name] == nil {
 			r.grants.misses[name] = new(misses)
@@ -372,22 +377,41 @@ type Holder struct {
 	Left    time.Duration // of its lease; 0 if that has ended
 	Banned  bool          // it has missed its lease too often, and gets none for now
 	Delays  Delays
+	// SinceDelay is the time since the last of Delays, if there is one.
+	SinceDelay time.Duration
+}
+
+// Kind returns "node", "replica" or "library".
+func (h Holder) Kind() string {
+	switch {
+	case h.Node:
+		return "node"
+	case h.Peer != 0:
+		return "replica"
+	}
+	return "library"
 }
 
 // Holders describes the holders, as of the last step.
 func (r *Replica) Holders() (list []Holder) {
-	now := r.steady()
 	for _, h := range slices.Concat(r.grants.list[:]...) {
-		s := Holder{Library: h.library, Delays: h.delays}
-		s.Library.ID = 0
-		if h.peer != nil {
-			s.Peer, s.Name, s.Node = h.peer.id, h.peer.name, !h.peer.client
-		}
-		if h.holds(now) {
-			s.Left = h.until - now
-		}
-		s.Banned = !s.Node && h.misses.reach(holderMisses, now)
-		list = append(list, s)
+		list = append(list, h.describe(r.steady()))
 	}
 	return list
+}
+
+// LastExpired returns the holder whose lease a write has last waited out, and [Stats.ExpiredLeases].
+func (r *Replica) LastExpired() (Holder, uint64) { return r.grants.lastExpired, r.stats.ExpiredLeases }
+
+func (h *holder) describe(now time.Duration) Holder {
+	s := Holder{Library: h.library, Delays: h.delays, SinceDelay: now - h.delayedAt}
+	s.Library.ID = 0
+	if h.peer != nil {
+		s.Peer, s.Name, s.Node = h.peer.id, h.peer.name, !h.peer.client
+	}
+	if h.holds(now) {
+		s.Left = h.until - now
+	}
+	s.Banned = !s.Node && h.misses.reach(holderMisses, now)
+	return s
 }

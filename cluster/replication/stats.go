@@ -21,6 +21,9 @@ type Stats struct {
 	Impostors      uint64 // peers' claims of records or origins that the named writer never wrote
 	Unasked        uint64 // records dropped because a peer relayed them without a request
 	ExpiredLeases  uint64 // times that writes have waited until a lease ran out
+	// How long writes have waited for the confirmations of the clients and libraries of this replica, and for those of
+	// the nodes that hold its lease. The writes that wait together count once.
+	ReplicaWaits, NodeWaits Lag
 
 	AuditsEqual      uint64 // anti-entropy comparisons that found no difference
 	AuditDifferences uint64 // anti-entropy comparisons that found one
@@ -61,6 +64,7 @@ func (r *Replica) Stats() Stats {
 	s.Origins = len(r.origins.byID)
 	s.LogBytes = r.log.bytes
 	s.Behind = len(r.laggingOrigins)
+	s.ReplicaWaits, s.NodeWaits = r.grants.waits[below], r.grants.waits[beside]
 
 	// A buffered datagram also shows that records are missing, even if no version vector has said so.
 	for _, from := range r.gossipPeers {

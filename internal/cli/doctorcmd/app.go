@@ -28,6 +28,9 @@ Each URL must accept the token first, and reject it within --timeout of the logo
 reject spellings of it that lenient verifiers accept. The other tokens must stay valid, or with
 --everywhere be rejected too, at each URL and at the node. Each URL is called 40 times or more.
 
+To test two instances, give --url and --logout-url of one, and --second-url of the other. That route
+gets the token as soon as the logout returns, and must reject it at once.
+
 A route is "[METHOD] URL [BODY]", where the body is JSON or a form. In a route or a header, {token}
 and {refresh} stand for the tokens. No redirect is followed, and no proxy is used.
 
@@ -46,6 +49,7 @@ For CI there is --json, with the lists problems, notes and notShown. Only proble
 	appExamples = `
   revokd doctor "$T" --url http://127.0.0.1:8080/me
   revokd doctor "$LAPTOP" "$PHONE" --url "$APP/me" --logout-url "DELETE $APP/session" --cookie session
+  revokd doctor "$T" --url "$APP1/me" --logout-url "$APP1/logout" --second-url "$APP2/me"
   revokd doctor "$T" --refresh-token "$REFRESH" --url "$APP/me" --refresh-url "$APP/token refresh_token={refresh}"`
 )
 
@@ -69,6 +73,7 @@ const (
 type appTest struct {
 	urlFlags, headers, cookieNames []string
 	logoutFlag, refreshFlag        string
+	secondFlag                     string
 	everywhere                     bool
 
 	env                          *cmdutil.Env
@@ -77,6 +82,7 @@ type appTest struct {
 	protectedRoutes              []*route
 	refusingRoutes               []*route      // the protectedRoutes that refuse the revoked token
 	logoutRoute, refreshRoute    *route        // from --logout-url and --refresh-url; nil if not given
+	secondRoute                  *route        // from --second-url, and the last of protectedRoutes; nil if not given
 	initialTokens, currentTokens sessionTokens // tokens of the session under test: as given, and after renewals
 	siblingToken                 string        // a second access token of that session, if it was renewed
 	otherTokens                  []string      // the access tokens of other devices
@@ -112,6 +118,8 @@ type reportStep struct {
 func (a *appTest) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVar(&a.urlFlags, "url", nil, "a `route` of your application that needs a login (GET); repeatable")
+	f.StringVar(&a.secondFlag, "second-url", "",
+		"such a `route` of another instance, which must reject the token as soon as the logout returns")
 	f.StringVar(&a.logoutFlag, "logout-url", "", "log out through this `route` (POST) instead of at the node")
 	f.StringVar(&a.refreshFlag, "refresh-url", "",
 		"the `route` that renews tokens (POST); without {refresh}, the refresh token takes the access token's place")
@@ -126,7 +134,8 @@ func (a *appTest) addFlags(cmd *cobra.Command) {
 func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error) {
 	access := r.rawTokens(false)
 	switch {
-	case len(a.urlFlags)+len(a.headers)+len(a.cookieNames) == 0 && a.logoutFlag+a.refreshFlag == "" && !a.everywhere:
+	case len(a.urlFlags)+len(a.headers)+len(a.cookieNames) == 0 && a.logoutFlag+a.refreshFlag+a.secondFlag == "" &&
+		!a.everywhere:
 		return nil
 	case len(a.urlFlags) == 0:
 		return cmdutil.Usagef("missing argument: --url, a route of the application that needs a login")
@@ -265,6 +274,9 @@ func (a *appTest) logOutAndCheck(ctx context.Context) error {
 	through := cmp.Or(a.logoutRoute, &route{name: "revokd logout"})
 	fmt.Fprintf(a.env.Stderr, "Revoking %s with %s.\n", what, through.name)
 	a.report.App.LogoutSent = true
+	if a.secondRoute != nil {
+		defer a.keepConnection(ctx, a.secondRoute)()
+	}
 
 	began := time.Now()
 	var got response
@@ -295,13 +307,14 @@ func (a *appTest) logOutAndCheck(ctx context.Context) error {
 // checkAfterLogout tests the node and all routes after the logout. logoutAt is the time at which the logout returned.
 func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) error {
 	// Call every URL once before polling any of them, so that the delay reported for one URL does not include the time
-	// spent on polling the others.
+	// spent on polling the others. The second instance comes first.
+	atOnce := make([]response, len(a.protectedRoutes))
+	for i, u := range slices.Backward(a.protectedRoutes) {
+		atOnce[i] = a.call(ctx, u, a.currentTokens)
+	}
 	answers := make([]response, len(a.protectedRoutes))
 	for i, u := range a.protectedRoutes {
-		answers[i] = a.call(ctx, u, a.currentTokens)
-	}
-	for i, u := range a.protectedRoutes {
-		answers[i] = a.awaitRefusal(ctx, u, a.currentTokens, answers[i], logoutAt)
+		answers[i] = a.awaitRefusal(ctx, u, a.currentTokens, atOnce[i], logoutAt)
 		a.addStep(u, a.logoutTokenName(), answers[i], answers[i].at.Sub(logoutAt))
 	}
 
@@ -315,6 +328,7 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 		if a.expect(refused, answers[i], u, "the revoked token", "still_accepted",
 			"check tokens with revokd on this route, in every instance, against these nodes, and before any cache") {
 			a.refusingRoutes = append(a.refusingRoutes, u)
+			a.checkRefusedAtOnce(u, atOnce[i], answers[i])
 			a.checkOtherDevices(ctx, u, logoutAt)
 		}
 	}
@@ -353,6 +367,23 @@ func (a *appTest) awaitRefusal(
 		case <-ctx.Done():
 		}
 		got = a.call(ctx, u, l)
+	}
+}
+
+// checkRefusedAtOnce reports a route that has begun to refuse the token only after its first response. That is a
+// problem for the second instance, and a note for the others, which may have been given a cache on purpose.
+func (a *appTest) checkRefusedAtOnce(u *route, first, refusal response) {
+	const fix = "wait for revokd's logout before the logout route responds, use a current client or library without " +
+		"max_lag, and cache no verdict"
+	late := problem{"accepted_late", u.name + " rejects the token only some time after the logout has returned", fix}
+	switch {
+	case refusal == first:
+	case u != a.secondRoute:
+		a.report.Notes = append(a.report.Notes, late)
+	case first.result == unclear:
+		a.expect(refused, first, u, "the revoked token", late.Kind, fix)
+	default:
+		a.report.addProblem(late.Kind, late.Message, fix)
 	}
 }
 

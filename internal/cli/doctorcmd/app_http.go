@@ -40,7 +40,8 @@ var (
 type route struct {
 	name              string // how the report shows the route, which omits the password, query and body
 	method, url, body string
-	forgedResponse    response // how the route answered a forged token
+	forgedResponse    response        // how the route answered a forged token
+	transport         *http.Transport // nil means directTransport
 }
 
 // The values of response.result: whether the application has accepted the token.
@@ -59,8 +60,8 @@ type response struct {
 
 func (a response) String() string { return cmp.Or(a.failure, fmt.Sprint("status ", a.status)) }
 
-// parseRoutes parses the route flags --url, --logout-url and --refresh-url, and validates --header. Its errors never
-// quote a flag's value, which may hold a token.
+// parseRoutes parses the route flags and validates --header. Its errors never quote a flag's value, which may hold a
+// token.
 func (a *appTest) parseRoutes() (err error) {
 	parse := func(flag, method, text string) *route {
 		if m := routeSyntax.FindStringSubmatch(text); m != nil {
@@ -78,6 +79,10 @@ func (a *appTest) parseRoutes() (err error) {
 
 	for _, text := range a.urlFlags {
 		a.protectedRoutes = append(a.protectedRoutes, parse("url", http.MethodGet, text))
+	}
+	if a.secondFlag != "" {
+		a.secondRoute = parse("second-url", http.MethodGet, a.secondFlag)
+		a.protectedRoutes = append(a.protectedRoutes, a.secondRoute)
 	}
 	a.logoutRoute = parse("logout-url", http.MethodPost, a.logoutFlag)
 	a.refreshRoute = parse("refresh-url", http.MethodPost, a.refreshFlag)
@@ -152,7 +157,7 @@ func (a *appTest) call(ctx context.Context, u *route, l sessionTokens) response 
 	var res *http.Response
 	req, err := a.newRequest(ctx, u, l)
 	if err == nil {
-		res, err = directTransport.RoundTrip(req)
+		res, err = cmp.Or(u.transport, directTransport).RoundTrip(req)
 	}
 	if err != nil {
 		failure := fmt.Sprintf("no answer (%v)", printableCause(ctx, err))
@@ -179,6 +184,22 @@ func (a *appTest) call(ctx context.Context, u *route, l sessionTokens) response 
 		got.result = refused
 	}
 	return got
+}
+
+// keepConnection opens the connection for the next call of u, whose handshakes would otherwise give a lagging instance
+// the time to catch up. Its request also puts the token into that instance's caches. If it fails, the next call dials.
+func (a *appTest) keepConnection(ctx context.Context, u *route) (release func()) {
+	ctx, cancel := context.WithTimeout(ctx, a.env.Timeout)
+	defer cancel()
+
+	u.transport = &http.Transport{MaxResponseHeaderBytes: maxResponseBytes}
+	if req, err := a.newRequest(ctx, u, a.currentTokens); err == nil {
+		if res, err := u.transport.RoundTrip(req); err == nil {
+			_, _ = io.CopyN(io.Discard, res.Body, maxResponseBytes)
+			_ = res.Body.Close()
+		}
+	}
+	return u.transport.CloseIdleConnections
 }
 
 // printableCause returns a cause of err that is safe to print. Most errors of net/http quote the URL or the response,

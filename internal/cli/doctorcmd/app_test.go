@@ -380,29 +380,29 @@ func TestReportListsWhatWasNotTested(t *testing.T) {
 		wantProblems, wantNotShown string // the expected kinds in Problems and in NotShown
 	}{
 		{wantNotShown: "application"},
-		{args: "--url=@/me", wantNotShown: "logout_route renewal everywhere"},
-		{args: "--url=@/me|--everywhere" + withRenewal, wantNotShown: "logout_route outage"},
-		{args: "--url=@/me" + withLogout + withRenewal, wantNotShown: "everywhere"},
-		{args: "--url=@/visitors" + withLogout + withRenewal, wantNotShown: "spellings everywhere"},
-		{args: "--url=@/strict" + withLogout + withRenewal, wantNotShown: "everywhere"},
-		{args: "--url=@/limited-later", wantNotShown: "spellings logout_route renewal everywhere"},
+		{args: "--url=@/me", wantNotShown: "logout_route renewal second_instance everywhere"},
+		{args: "--url=@/me|--everywhere" + withRenewal, wantNotShown: "logout_route second_instance outage"},
+		{args: "--url=@/me" + withLogout + withRenewal, wantNotShown: "second_instance everywhere"},
+		{args: "--url=@/visitors" + withLogout + withRenewal, wantNotShown: "spellings second_instance everywhere"},
+		{args: "--url=@/strict" + withLogout + withRenewal, wantNotShown: "second_instance everywhere"},
+		{args: "--url=@/limited-later", wantNotShown: "spellings logout_route renewal second_instance everywhere"},
 		{
 			args: "--url=@/public" + withLogout + withRenewal, wantProblems: "unprotected",
-			wantNotShown: "application everywhere",
+			wantNotShown: "application second_instance everywhere",
 		},
 
 		// A refresh token that the node cannot verify is tested only if both the logout and refresh routes are given.
 		{opaque: true, wantNotShown: "application refresh_token"},
-		{args: "--url=@/me", opaque: true, wantNotShown: "logout_route refresh_token everywhere"},
+		{args: "--url=@/me", opaque: true, wantNotShown: "logout_route refresh_token second_instance everywhere"},
 		{
 			args: "--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}", opaque: true,
-			wantNotShown: "logout_route refresh_token everywhere",
+			wantNotShown: "logout_route refresh_token second_instance everywhere",
 		},
-		{args: "--url=@/me" + withLogout, opaque: true, wantNotShown: "refresh_token everywhere"},
-		{args: "--url=@/me" + withLogout + withRenewal, opaque: true, wantNotShown: "everywhere"},
+		{args: "--url=@/me" + withLogout, opaque: true, wantNotShown: "refresh_token second_instance everywhere"},
+		{args: "--url=@/me" + withLogout + withRenewal, opaque: true, wantNotShown: "second_instance everywhere"},
 		{
 			args: "--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}" + withLogout, opaque: true,
-			wantProblems: "refresh_accepted", wantNotShown: "everywhere",
+			wantProblems: "refresh_accepted", wantNotShown: "second_instance everywhere",
 		},
 	} {
 		s := newFakeApp()
@@ -417,7 +417,7 @@ func TestReportListsWhatWasNotTested(t *testing.T) {
 	s := newFakeApp()
 	s.laptop = "laptop.canary.signature"
 	r, err := s.runDoctor(t, "--url=@/me"+withLogout+withRenewal)
-	if want := "everywhere spellings"; err != nil || kinds(r.NotShown) != want {
+	if want := "second_instance everywhere spellings"; err != nil || kinds(r.NotShown) != want {
 		t.Errorf("doctor with a signature without - and _: not shown %v, error %v; want %s", r.NotShown, err, want)
 	}
 }

@@ -51,6 +51,10 @@ func (a *appTest) addNotShown(r *report) {
 			app && a.refreshRoute == nil && !r.hasOpaqueRefresh(), "renewal",
 			"that a logout stops renewals", "add --refresh-url",
 		},
+		{
+			app && a.secondRoute == nil, "second_instance",
+			"that another instance rejects the token as soon as the logout returns", "add --second-url",
+		},
 		{app && !a.everywhere, "everywhere", "that your application can log out all devices", "add --everywhere"},
 		{
 			app && (a.everywhere || len(a.otherTokens) == 0), "outage",

@@ -11,17 +11,19 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/cli/agentcmd"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// faultyNode counts the writes that reach it. Its fault is "down", "frozen", "starting", the kind of error with which
-// it refuses writes, or "" for a healthy node.
+// faultyNode counts the writes that reach it. Its fault is "down", "frozen", "starting", "slow", the kind of error
+// with which it refuses writes, or "" for a healthy node.
 type faultyNode struct {
 	revokdv1connect.UnimplementedRevocationServiceHandler
 	fault  string
@@ -58,7 +60,10 @@ func (n *faultyNode) Block(
 	context.Context, *connect.Request[revokdv1.BlockRequest],
 ) (*connect.Response[revokdv1.RevokeResponse], error) {
 	n.writes.Add(1)
-	if n.fault == "" {
+	if n.fault == "slow" {
+		time.Sleep(replication.LeaseWait) // as for a replica that was killed
+	}
+	if n.fault == "" || n.fault == "slow" {
 		return connect.NewResponse(&revokdv1.RevokeResponse{}), nil
 	}
 	refused := connect.NewError(connect.CodeUnavailable, errors.New(n.fault))
@@ -99,6 +104,16 @@ func TestPossiblyExecutedWriteIsRetriedOnSameNode(t *testing.T) {
 	if code != cmdutil.ExitError || !retried || usedBothNodes {
 		t.Errorf("revokd block: exit code %d, %d and %d writes; want 1, and retries on one node only: %s",
 			code, one, other, out)
+	}
+}
+
+// A write that waits out a lease is not sent again, because another node would pick a later cutoff.
+func TestWriteThatWaitsForLeaseIsSentOnce(t *testing.T) {
+	t.Parallel()
+	a, b := newFaultyNode(t, "slow"), newFaultyNode(t, "slow")
+	code, out := runCombined([]string{"REVOKD_URL=http://" + a.addr + "," + b.addr}, "block", "--user", "1")
+	if writes := a.writes.Load() + b.writes.Load(); code != cmdutil.ExitOK || writes != 1 {
+		t.Errorf("revokd block: exit code %d, %d writes; want 0 and 1: %s", code, writes, out)
 	}
 }
 

@@ -6,8 +6,8 @@
 //
 // # Goroutines
 //
-// Each node runs in a goroutine that ends before the command does. The step that measures propagation polls each
-// node from a goroutine, and waits for them.
+// Each node runs in a goroutine that ends before the command does. The steps that measure propagation write and
+// poll in goroutines, and wait for them.
 package democmd
 
 import (

@@ -84,7 +84,7 @@ func (d *demo) loadRevocations(ctx context.Context) error {
 	}
 	took := time.Since(began)
 
-	// The writes were acknowledged by a quorum, which may have been nodes 2 and 3. Wait for node 1 to catch up.
+	// The writes have not waited for node 1 if it has lost its lease under the load.
 	err = poll(ctx, "node 1 to hold all entries", 20*time.Millisecond, waitTimeout, func() (bool, error) {
 		s, err = d.nodes[0].status(ctx)
 		return s.GetRecords() >= want, err

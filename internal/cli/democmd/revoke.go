@@ -102,6 +102,34 @@ func (d *demo) awaitVerdictEverywhere(
 	return at, err
 }
 
+// wantRejected checks that no node and not the client accepts a token whose revocation has returned.
+func (d *demo) wantRejected(ctx context.Context, jwt string) error {
+	claims, err := token.ParseUnverified(jwt)
+	if err != nil {
+		return err
+	}
+	if d.client.Check(claims).Status == revocation.Active {
+		return errors.New("the client has accepted a revoked token")
+	}
+	for _, n := range d.nodes {
+		if err := n.awaitRejection(ctx, jwt); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitRejection polls a node until it rejects a token whose revocation has returned. It must never accept it.
+func (n *node) awaitRejection(ctx context.Context, jwt string) error {
+	return awaitVerdict(ctx, n.name, verdictRevoked, func() (pb.Verdict, error) {
+		got, err := n.check(ctx, jwt)
+		if got == verdictActive {
+			return got, fmt.Errorf("%s has accepted a revoked token", n.name)
+		}
+		return got, err
+	})
+}
+
 // mintAcceptedToken returns a new token of the user, which all nodes and the client have accepted.
 func (d *demo) mintAcceptedToken(ctx context.Context, user string) (string, error) {
 	jwt, err := d.nodes[0].mintToken(ctx, user)
@@ -123,7 +151,12 @@ func (d *demo) revokeToken(ctx context.Context) error {
 	// Poll during the write, because a node may reject the token before the write returns.
 	g, ctx := errgroup.WithContext(ctx)
 	began := d.elapsed()
-	g.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
+	g.Go(func() error {
+		if err := d.nodes[0].revoke(ctx, jwt); err != nil {
+			return err
+		}
+		return d.wantRejected(ctx, jwt)
+	})
 	var at [4]time.Duration
 	g.Go(func() (err error) {
 		at, err = d.awaitVerdictEverywhere(ctx, jwt, verdictRevoked)
@@ -156,7 +189,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 	}
 
 	for _, jwt := range devices {
-		if _, err := d.awaitVerdictEverywhere(ctx, jwt, verdictRevoked); err != nil {
+		if err := d.wantRejected(ctx, jwt); err != nil {
 			return err
 		}
 	}
@@ -168,7 +201,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 }
 
 // deliverByGossip is the step that blocks the streams of node 3, and shows that gossip delivers a revocation.
-func (d *demo) deliverByGossip(ctx context.Context) error {
+func (d *demo) deliverByGossip(ctx context.Context) (err error) {
 	jwt, err := d.mintAcceptedToken(ctx, "carol")
 	if err != nil {
 		return err
@@ -179,13 +212,15 @@ func (d *demo) deliverByGossip(ctx context.Context) error {
 		return err
 	}
 
+	var write errgroup.Group
+	defer func() { err = errors.Join(err, write.Wait()) }()
 	d.streamGate.Lock()
 	defer d.streamGate.Unlock()
 	d.printResult("node 3's TCP streams are blocked, and node 1 revokes carol's token")
+
+	// Node 3 cannot confirm the write, so that returns only when its lease has run out, or the streams are open again.
 	began := d.elapsed()
-	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
-		return err
-	}
+	write.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
 	err = awaitVerdict(ctx, third.name, verdictRevoked, func() (pb.Verdict, error) { return third.check(ctx, jwt) })
 	if err != nil {
 		return err
@@ -221,14 +256,7 @@ func (d *demo) showCatchUp(ctx context.Context) error {
 	if err := d.startNode(ctx, 2); err != nil {
 		return err
 	}
-	err = awaitVerdict(ctx, "node 3", verdictRevoked, func() (pb.Verdict, error) {
-		got, err := d.nodes[2].check(ctx, jwt)
-		if got == verdictActive {
-			return got, errors.New("node 3 has accepted a revoked token")
-		}
-		return got, err
-	})
-	if err != nil {
+	if err := d.nodes[2].awaitRejection(ctx, jwt); err != nil {
 		return err
 	}
 	d.printResult("node 3 restarts, never accepts the token, and rejects it after %s", formatMillis(d.elapsed()-began))

@@ -44,9 +44,10 @@ func benchCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "bench",
 		Short: "Put a small load on a node and measure its answers",
 		Long: `Check and then revoke invented token ids for a few seconds each, and print the number and the speed
-of the answers, including the network. The ids name the issuer ` + benchIssuer + `, so no real token
-is affected. The node evicts each revocation when its TTL of one minute has ended. The command ends
-early at an error that would also affect the next call.`,
+of the answers, including the network and, for a revocation, the wait until every replica has it.
+The ids name the issuer ` + benchIssuer + `, so no real token is affected. The node
+evicts each revocation when its TTL of one minute has ended. The command ends early at an error that
+would also affect the next call.`,
 		Example: `  revokd bench
   revokd bench --time 10s --workers 32 --output json`,
 		Args: cmdutil.NoArguments,

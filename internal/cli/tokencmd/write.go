@@ -58,7 +58,8 @@ func (f *writeFlags) addReasonAndAckFlags(cmd *cobra.Command) {
 func (f *writeFlags) addAck(cmd *cobra.Command) {
 	f.ack.Allowed = enumNames(revokdv1.AckLevel_name, "ACK_LEVEL_")
 	cmdutil.ChoiceVar(cmd, &f.ack, "ack", "who must have stored the change before the command returns: "+
-		"local (the node), quorum (a majority of the voters) or all (default quorum with several voters)")
+		"local (the node), quorum (a majority of the voters) or all; only local does not also wait until every "+
+		"replica has it (default quorum with several voters)")
 	cmd.Flags().Var(&f.ackTimeout, "ack-timeout", "how long the node waits for these confirmations, at most 30s. After that the command fails and lists them. Nothing is undone (default 5s)")
 	cmd.Flags().StringVar(&f.comment, "comment", "", "free text for the audit log of the node, at most 256 bytes")
 }

@@ -107,6 +107,18 @@ tests:
           - exp_labels: {severity: page, instance: n1}
             exp_annotations: {summary: "the disk of n1 refuses writes or hangs; checks continue", runbook_url: &alerts "https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts"}
       - {eval_time: 190s, alertname: RevokdJournalFailed}
+  - name: leases that keep running out raise a ticket, and one killed replica does not
+    interval: 1m
+    input_series:
+      - {series: 'revokd_lease_expired_total{instance="n1"}', values: "0+1x60"}
+      - {series: 'revokd_lease_expired_total{instance="n2"}', values: "0x5 90x55"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: RevokdLeasesExpire}
+      - eval_time: 40m
+        alertname: RevokdLeasesExpire
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n1}
+            exp_annotations: {runbook_url: *alerts, summary: "writes keep waiting until a lease of n1 runs out"}
   - name: nothing is scraped
     alert_rule_test:
       - eval_time: 6m

@@ -260,7 +260,10 @@ func (f *follower) status() metrics.Replica {
 		return metrics.Replica{QuorumAge: math.MaxInt64, AllAge: math.MaxInt64}
 	}
 	st := r.Status()
-	return metrics.Replica{Records: st.Records, Bytes: st.Bytes, QuorumAge: st.QuorumAge, AllAge: st.AllAge}
+	return metrics.Replica{
+		Records: st.Records, Bytes: st.Bytes, QuorumAge: st.QuorumAge, AllAge: st.AllAge,
+		Leased: st.Leased, Replication: st.Replication,
+	}
 }
 
 func (f *follower) loadIssuers(bool) (applyFunc, error) {

@@ -19,7 +19,7 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// mixedCluster reports a node with two replicas, and an unreachable one.
+// mixedCluster reports a node with two replicas and a library, and an unreachable one.
 type mixedCluster struct {
 	revokdv1connect.UnimplementedClusterServiceHandler
 }
@@ -27,11 +27,18 @@ type mixedCluster struct {
 func (mixedCluster) Nodes(
 	context.Context, *connect.Request[revokdv1.NodesRequest],
 ) (*connect.Response[revokdv1.NodesResponse], error) {
-	minute := durationpb.New(time.Minute)
+	second, minute := durationpb.New(time.Second), durationpb.New(time.Minute)
 	return connect.NewResponse(&revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
 		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: []*revokdv1.Follower{
-			{Name: "shop", Version: "v1", ViewAge: durationpb.New(time.Second), Connected: minute, Address: "a:1"},
-			{Name: "new", Version: "v2", Connected: minute, Address: "b:1", Credential: "web"},
+			{Name: "shop", Version: "v1", ViewAge: second, Connected: minute, Address: "a:1"},
+			{Name: "new", Version: "v2", Connected: minute, Address: "b:1", Credential: "web", Leased: true},
+			{Address: "c:1", Library: true, Leased: true},
+		}, NodeLacksLease: true, Slow: []*revokdv1.SlowHolder{
+			{Kind: "node", Name: "n2", Delays: 1, Longest: second, SinceLast: minute, Lease: "held"},
+			{
+				Kind: "library", Address: "d:1", Delays: 3, Expired: 2, Longest: second, SinceLast: second,
+				Lease: "ended",
+			},
 		}}},
 		{Name: "n2", Error: "it cannot be reached"},
 	}}), nil
@@ -60,11 +67,18 @@ func TestFollowersReportsIncompleteList(t *testing.T) {
 	addr := serveCluster(t)
 	for format, parts := range map[string][]string{
 		"text": {
-			"new v2 - n1 1m0s b:1 web shop v1 1s n1 1m0s a:1 -",
+			"(library) - - n1 - c:1 - yes new v2 - n1 1m0s b:1 web yes shop v1 1s n1 1m0s a:1 - no",
+			"- library n1 3 2 1s 1s ago d:1 - ended n2 node n1 1 0 1s 1m0s ago - - held",
+			"n1 holds no lease",
 			"n2 are missing: it cannot be reached",
 		},
 		"json": {
-			`{"name":"shop","version":"v1","viewAgeSeconds":1,"node":"n1","connectedSeconds":60,"address":"a:1"}`,
+			`{"name":"shop","version":"v1","viewAgeSeconds":1,"node":"n1","connectedSeconds":60,"address":"a:1",` +
+				`"leased":false}`,
+			`"address":"c:1","library":true,"leased":true}`,
+			`"slow":[{"kind":"library","node":"n1","delays":3,"expired":2,"longestSeconds":1,"sinceLastSeconds":1,` +
+				`"lease":"ended","address":"d:1"},{"kind":"node","name":"n2",`,
+			`"nodesWithoutLease":["n1"]`,
 			`"missing":[{"node":"n2","reason":"it cannot be reached"}]`,
 		},
 	} {

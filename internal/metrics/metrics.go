@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
@@ -89,6 +90,8 @@ type Replica struct {
 	Records           int
 	Bytes             int64
 	QuorumAge, AllAge time.Duration
+	Leased            bool
+	Replication       replication.Stats
 }
 
 // Follower returns the collector for a client's local copy of the revocations. It uses the same metric names as a node.
@@ -102,6 +105,17 @@ func (m emitter) emitReplica(r Replica) {
 	const help = "Staleness relative to a quorum, and to all voters; +Inf before the first contact."
 	gauge(m, "view_age_seconds", help, ageSeconds(r.QuorumAge), "freshness", "quorum")
 	gauge(m, "view_age_seconds", help, ageSeconds(r.AllAge), "freshness", "all")
+
+	gauge(m, "lease_held",
+		"1 if checks are answered from memory under a lease. At 0, each makes a fresh read while a quorum answers.",
+		boolToInt(r.Leased))
+	m.counter("lease_expired_total",
+		"Times that writes have waited until a lease of this process ran out. The log names its holder.",
+		r.Replication.ExpiredLeases)
+	const waitHelp = "How long writes wait for the holders of this process's leases: its replicas and libraries, or " +
+		"other nodes. Writes that wait together count once."
+	m.lagHistogram("lease_wait_seconds", waitHelp, r.Replication.ReplicaWaits, "holders", "replicas")
+	m.lagHistogram("lease_wait_seconds", waitHelp, r.Replication.NodeWaits, "holders", "nodes")
 }
 
 // collector is a [meter.Collector] whose metrics get the prefix revokd_.
@@ -121,6 +135,17 @@ func gauge[T int | int64 | uint64 | float64](m emitter, name, help string, v T, 
 
 func (m emitter) counter(name, help string, v uint64, labels ...string) {
 	m.page.Counter(namePrefix+name, help, float64(v), labels...)
+}
+
+func (m emitter) lagHistogram(name, help string, l replication.Lag, labels ...string) {
+	// Prometheus expects cumulative bucket counts.
+	buckets := map[float64]uint64{}
+	sum := uint64(0)
+	for i, bound := range replication.LagBounds {
+		sum += l.Buckets[i]
+		buckets[bound.Seconds()] = sum
+	}
+	m.page.Histogram(namePrefix+name, help, l.Count, l.Sum.Seconds(), buckets, labels...)
 }
 
 // countsByLabel maps label values to counter values.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/journal"
@@ -66,7 +65,7 @@ func Node(n *node.Node) meter.Collector {
 		gauge(m, "clock_offset_seconds",
 			"Clock skew: the median of the peers' clocks minus this node's.", n.ClockOffset().Seconds())
 
-		m.emitReplica(Replica{st.Table.Items, st.Table.Bytes, st.QuorumAge, st.AllAge})
+		m.emitReplica(Replica{st.Table.Items, st.Table.Bytes, st.QuorumAge, st.AllAge, n.Leased(), st.Replication})
 		m.emitTable(&st)
 		m.emitReplication(&st)
 		m.emitPeers(n.Peers())
@@ -205,17 +204,8 @@ func (m emitter) emitPeers(peers []node.Peer) {
 			gauge(m, "peer_rtt_seconds", "Round-trip time to a peer.", p.RTT.Seconds(), peer...)
 			gauge(m, "peer_clock_offset_seconds", "How far a peer's clock is ahead.", p.Offset.Seconds(), peer...)
 		}
-
-		// Prometheus expects cumulative bucket counts.
-		buckets := map[float64]uint64{}
-		sum := uint64(0)
-		for i, bound := range replication.LagBounds {
-			sum += p.Lag.Buckets[i]
-			buckets[bound.Seconds()] = sum
-		}
-		m.page.Histogram(namePrefix+"peer_lag_seconds",
-			"Replication lag, from the local commit to the peer's acknowledgement.",
-			p.Lag.Count, p.Lag.Sum.Seconds(), buckets, peer...)
+		m.lagHistogram("peer_lag_seconds",
+			"Replication lag, from the local commit to the peer's acknowledgement.", p.Lag, peer...)
 	}
 
 	for kind, n := range sessions {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/node"
 )
 
@@ -28,7 +29,10 @@ func TestEveryStatisticIsShown(t *testing.T) {
 
 	var st node.Status
 	setDistinctValues(t, &st.Replication)
-	wantEveryValue(t, st.Replication, scrape(t, func(m emitter) { m.emitReplication(&st) }))
+	wantEveryValue(t, st.Replication, scrape(t, func(m emitter) {
+		m.emitReplication(&st)
+		m.emitReplica(Replica{Replication: st.Replication})
+	}))
 }
 
 // setDistinctValues sets field i of the struct that stats points to, to 1000+i.
@@ -38,6 +42,8 @@ func setDistinctValues(t *testing.T, stats any) {
 	for i := range v.NumField() {
 		switch field := v.Field(i); {
 		case nonNumericFields[v.Type().Field(i).Name]:
+		case field.Type() == reflect.TypeFor[replication.Lag]():
+			field.Set(reflect.ValueOf(replication.Lag{Count: uint64(1000 + i)}))
 		case field.CanInt():
 			field.SetInt(int64(1000 + i))
 		case field.CanUint():

@@ -1,12 +1,10 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -242,45 +240,3 @@ func (r *replicator) closeSilentSessions() {
 // it gossips no records with them until they authenticate again. Call it after closing the connections whose
 // credentials are no longer trusted.
 func (n *Node) Reauthenticate() { n.replicator.step(replication.ForgetSigners{}) }
-
-// Follower is a client replica that has a session with this node.
-type Follower struct {
-	SessionPeer
-	Connected time.Duration // the age of the session
-	// ViewAge is the staleness, relative to a quorum, that the follower last reported, plus the time since that report.
-	// It is the largest Duration if the follower has never synced or does not report it.
-	ViewAge time.Duration
-}
-
-// AgedStream is a [Stream] whose other end reports its staleness.
-type AgedStream interface {
-	Stream
-	// ViewAge returns the staleness in the peer's last message, if there was one. Any goroutine may call it.
-	ViewAge() (age time.Duration, ok bool)
-}
-
-// Followers lists the client replicas by name.
-func (n *Node) Followers() []Follower {
-	var list []Follower
-	r := n.replicator
-	r.mu.Lock()
-	now := n.cfg.Clock.Mono()
-	for _, s := range r.sessions {
-		if !s.peer.Client {
-			continue
-		}
-		f := Follower{SessionPeer: s.peer, Connected: now - s.began, ViewAge: view.Oldest}
-		if stream, ok := s.stream.(AgedStream); ok {
-			if age, ok := stream.ViewAge(); ok {
-				f.ViewAge = age + now - s.lastHeard
-			}
-		}
-		list = append(list, f)
-	}
-	r.mu.Unlock()
-
-	slices.SortFunc(list, func(a, b Follower) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Address, b.Address))
-	})
-	return list
-}

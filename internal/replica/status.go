@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/follow"
 	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/shared/view"
@@ -32,6 +33,10 @@ type Status struct {
 	Voters                 []VoterStatus
 	LastError              error
 	Filter                 *FilterStatus
+
+	// These are for the metrics of a sidecar or gateway.
+	Leased      bool
+	Replication replication.Stats
 }
 
 // FilterStatus has the counters of Filter mode.
@@ -58,6 +63,7 @@ func (r *Replica) Status() Status {
 	st := Status{
 		Ready: r.complete(), Sessions: r.sessions, BytesIn: r.bytesIn, LastError: r.lastError,
 		QuorumAge: s.fresh.Age(now, false), AllAge: s.fresh.Age(now, true),
+		Leased: s.fresh.Leased(r.elapsed), Replication: r.core.Stats(),
 	}
 	st.Records, st.Bytes = s.table.Size()
 

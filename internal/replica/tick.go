@@ -73,6 +73,7 @@ func (m *mirror) tick(ctx context.Context) {
 		m.mu.Unlock()
 
 		m.logStatus()
+		m.granter.LogExpired(m.log)
 		if mono >= nextSweep {
 			nextSweep = mono + sweepInterval
 			m.snap.Load().table.Sweep(m.now.Load())

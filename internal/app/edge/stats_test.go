@@ -110,7 +110,7 @@ func sectionOfMetric(name string) string {
 		return "Requests"
 	case "audit", "backup", "journal":
 		return "Disk"
-	case "gossip", "peer", "replication", "view", "voters", "votes":
+	case "gossip", "lease", "peer", "replication", "view", "voters", "votes":
 		return "Cluster"
 	}
 	return "Node"
@@ -118,7 +118,7 @@ func sectionOfMetric(name string) string {
 
 // fixedValueLabel matches the labels that have all their values from the start. Most others depend on the traffic.
 var fixedValueLabel = regexp.MustCompile(
-	`\{(by|direction|freshness|outcome|reason|remembered|result|status|verdict|what)\}|` +
+	`\{(by|direction|freshness|holders|outcome|reason|remembered|result|status|verdict|what)\}|` +
 		`(logouts_failing|sync_resets_total|journal_files|replication_sessions)\{`)
 
 // labelsOf lists the labels of a metric, and the values of those that fixedValueLabel matches.

@@ -121,14 +121,32 @@ func (f *Front) listNodes(ctx context.Context, _ *server.Request, req *pb.NodesR
 	return m, nil
 }
 
-// followers lists the client replicas that are connected to this node.
+// followers lists the client replicas and libraries that follow this node, and who has delayed its writes.
 func (f *Front) followers() *pb.Followers {
-	all := new(pb.Followers)
+	all := &pb.Followers{NodeLacksLease: !f.node.Leased()}
 	for _, one := range f.node.Followers() {
-		all.List = append(all.List, &pb.Follower{
+		m := &pb.Follower{
 			Name: replaceUnprintable(one.Name), Version: replaceUnprintable(one.Version),
 			Address: one.Address, Credential: one.Credential,
-			Connected: durationpb.New(one.Connected), ViewAge: ageProto(one.ViewAge),
+			ViewAge: ageProto(one.ViewAge), Library: one.Library, Leased: one.Leased,
+		}
+		if !one.Library {
+			m.Connected = durationpb.New(one.Connected)
+		}
+		all.List = append(all.List, m)
+	}
+
+	for _, h := range f.node.SlowHolders() {
+		lease := "ended"
+		if h.Left > 0 {
+			lease = "held"
+		} else if h.Banned {
+			lease = "withheld"
+		}
+		all.Slow = append(all.Slow, &pb.SlowHolder{
+			Kind: h.Kind(), Name: replaceUnprintable(h.Name), Address: h.Address, Credential: h.Credential,
+			Delays: h.Delays.Count, Expired: h.Delays.Expired, Lease: lease,
+			Longest: durationpb.New(h.Delays.Longest), SinceLast: durationpb.New(h.SinceDelay),
 		})
 	}
 	return all

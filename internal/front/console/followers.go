@@ -17,18 +17,25 @@ const maxFollowerRows = 500
 // the revocations by streaming them from that node.
 type followersPage struct {
 	Rows    []followerRow
-	More    int      // number of followers omitted because of maxFollowerRows
-	Missing []string // a sentence for each node whose followers are not known
-	Every   int      // refresh interval in seconds
+	More    int       // number of followers omitted because of maxFollowerRows
+	Slow    []slowRow // the latest first, and at most maxFollowerRows
+	Notices []string  // a sentence for each node whose followers are not known, or that holds no lease
+	Every   int       // refresh interval in seconds
 }
 
 // followerRow is a row in the table of replicas, formatted for display.
 type followerRow struct {
-	Name, Version, View, Node, Connected, Address, Credential string
+	Name, Version, View, Node, Connected, Address, Credential, Lease string
 
 	// staleness is how far the replica lags behind, for sorting. Values below healthyStaleness are raised to it, so
 	// that healthy rows keep their order from one refresh to the next.
 	staleness time.Duration
+}
+
+// slowRow is a node, replica or library that has delayed the writes of Node.
+type slowRow struct {
+	*revokdv1.SlowHolder
+	Node, LongestText, Ago string
 }
 
 // healthyStaleness is the highest staleness that is normal for a replica.
@@ -46,22 +53,40 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 	p := followersPage{Every: int(peerCacheTTL / time.Second)}
 	for _, n := range nodes.GetNodes() {
 		if n.GetFollowers() == nil {
-			p.Missing = append(p.Missing, fmt.Sprintf("The replicas of %s are missing: %s.", n.GetName(), n.GetError()))
+			p.Notices = append(p.Notices, fmt.Sprintf("The replicas of %s are missing: %s.", n.GetName(), n.GetError()))
+		}
+		if n.GetFollowers().GetNodeLacksLease() {
+			p.Notices = append(p.Notices, n.GetName()+" holds no lease, so each of its checks makes a fresh read.")
 		}
 
 		for _, f := range n.GetFollowers().GetList() {
 			r := followerRow{
 				Name: f.GetName(), Version: f.GetVersion(), View: "none yet", Node: n.GetName(),
 				Connected: formatDuration(f.GetConnected().AsDuration()), Address: f.GetAddress(),
-				Credential: cmp.Or(f.GetCredential(), "-"), staleness: math.MaxInt64,
+				Credential: cmp.Or(f.GetCredential(), "-"), Lease: "no", staleness: math.MaxInt64,
 			}
 			if age := f.GetViewAge(); age != nil {
 				r.View = formatDuration(age.AsDuration())
 				r.staleness = max(age.AsDuration(), healthyStaleness)
 			}
+			if f.GetLibrary() {
+				r.Name, r.Version, r.View, r.Connected, r.staleness = "(library)", "-", "-", "-", 0
+			}
+			if f.GetLeased() {
+				r.Lease = "yes"
+			}
 			p.Rows = append(p.Rows, r)
 		}
+		for _, h := range n.GetFollowers().GetSlow() {
+			longest, ago := h.GetLongest().AsDuration(), h.GetSinceLast().AsDuration()
+			p.Slow = append(p.Slow, slowRow{h, n.GetName(), formatDuration(longest), formatDuration(ago)})
+		}
 	}
+
+	slices.SortStableFunc(p.Slow, func(a, b slowRow) int {
+		return cmp.Compare(a.GetSinceLast().AsDuration(), b.GetSinceLast().AsDuration())
+	})
+	p.Slow = p.Slow[:min(len(p.Slow), maxFollowerRows)]
 
 	// Put the stalest replicas first, so that they survive the limit on rows.
 	slices.SortStableFunc(p.Rows, func(a, b followerRow) int {

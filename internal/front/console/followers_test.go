@@ -43,3 +43,24 @@ func TestReplicasPageListsStalestFirst(t *testing.T) {
 		t.Errorf("GET /followers = %d %.3000s, want 200 and a match for %s", status, text, want)
 	}
 }
+
+// The Replicas page shows who holds a lease, and who has delayed writes, the latest first.
+func TestReplicasPageShowsLeases(t *testing.T) {
+	second, minute := durationpb.New(time.Second), durationpb.New(time.Minute)
+	a := &fakeAPI{nodes: &revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{{
+		Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{
+			List: []*revokdv1.Follower{{Library: true, Leased: true, Address: "10.0.0.7"}}, NodeLacksLease: true,
+			Slow: []*revokdv1.SlowHolder{
+				{Kind: "node", Name: "n2", Delays: 1, Longest: second, SinceLast: minute, Lease: "held"},
+				{Kind: "replica", Name: "<shop>", Delays: 3, Expired: 2, Longest: second, SinceLast: second},
+			},
+		},
+	}}}}
+
+	status, text, _ := a.startConsole(t)(Path+"/followers", nil)
+	want := regexp.MustCompile(`(?s)n1 holds no lease.*&lt;shop&gt; \(replica\).*"Delays">3<.*"Expired">2<.*` +
+		`"Last">1 s ago<.*n2 \(node\).*"Lease">held<.*\(library\).*"Address">10.0.0.7<.*"Lease">yes<`)
+	if status != http.StatusOK || !want.MatchString(text) {
+		t.Errorf("GET /followers = %d %s, want 200 and a match for %s", status, text, want)
+	}
+}

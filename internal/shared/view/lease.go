@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
 )
@@ -36,6 +38,9 @@ type Granter struct {
 	Prepare func()
 
 	changed chan struct{}
+	// LogExpired has logged this many expired leases, and logs no more before logAt.
+	logged uint64
+	logAt  time.Duration
 }
 
 // Poll notes that a library has taken the changes up to position. It returns how long its poll may be held, unless
@@ -83,6 +88,28 @@ func (g *Granter) Return(id uint64) {
 	if g.Core() != nil {
 		g.Step(replication.Returned{ID: id})
 	}
+}
+
+// LogExpired logs that a write has waited out a lease, at most once a minute. The host calls it regularly, without Mu.
+func (g *Granter) LogExpired(log hclog.Logger) {
+	if h, ok := g.unloggedExpiry(); ok {
+		log.Warn("a write has waited until a lease ran out: its holder was killed, paused or partitioned",
+			"kind", h.Kind(), "name", h.Name, "address", h.Library.Address, "credential", h.Library.Credential)
+	}
+}
+
+func (g *Granter) unloggedExpiry() (h replication.Holder, ok bool) {
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	if g.Core() == nil {
+		return h, false
+	}
+	h, count := g.Core().LastExpired()
+	if count == 0 || count == g.logged || g.Now().Mono < g.logAt {
+		return h, false
+	}
+	g.logged, g.logAt = count, g.Now().Mono+time.Minute
+	return h, true
 }
 
 // WakeLocked ends the polls that are held. The host calls it for [replication.Outputs.Libraries].

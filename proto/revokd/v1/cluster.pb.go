@@ -1898,10 +1898,12 @@ func (x *NodeStatus) GetFollowers() *Followers {
 }
 
 type Followers struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	List          []*Follower            `protobuf:"bytes,1,rep,name=list,proto3" json:"list,omitempty"` // by name
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	List           []*Follower            `protobuf:"bytes,1,rep,name=list,proto3" json:"list,omitempty"` // by name
+	Slow           []*SlowHolder          `protobuf:"bytes,2,rep,name=slow,proto3" json:"slow,omitempty"`
+	NodeLacksLease bool                   `protobuf:"varint,3,opt,name=node_lacks_lease,json=nodeLacksLease,proto3" json:"node_lacks_lease,omitempty"` // the node itself holds no lease, so each of its checks makes a fresh read
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Followers) Reset() {
@@ -1941,8 +1943,22 @@ func (x *Followers) GetList() []*Follower {
 	return nil
 }
 
+func (x *Followers) GetSlow() []*SlowHolder {
+	if x != nil {
+		return x.Slow
+	}
+	return nil
+}
+
+func (x *Followers) GetNodeLacksLease() bool {
+	if x != nil {
+		return x.NodeLacksLease
+	}
+	return false
+}
+
 // Follower is a Go client, a gateway or a sidecar that has a session with a node. It states its name, its version and
-// the age of its view itself.
+// the age of its view itself. Or it is a library that holds a lease, of which only address and credential are known.
 type Follower struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1952,6 +1968,8 @@ type Follower struct {
 	Connected  *durationpb.Duration   `protobuf:"bytes,5,opt,name=connected,proto3" json:"connected,omitempty"`   // age of the session
 	// Age of its view of a majority at its last message, plus the time since. Absent: it has no view, or does not say.
 	ViewAge       *durationpb.Duration `protobuf:"bytes,6,opt,name=view_age,json=viewAge,proto3" json:"view_age,omitempty"`
+	Library       bool                 `protobuf:"varint,7,opt,name=library,proto3" json:"library,omitempty"`
+	Leased        bool                 `protobuf:"varint,8,opt,name=leased,proto3" json:"leased,omitempty"` // it holds a lease, so it answers checks from memory, and writes wait for it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2028,6 +2046,129 @@ func (x *Follower) GetViewAge() *durationpb.Duration {
 	return nil
 }
 
+func (x *Follower) GetLibrary() bool {
+	if x != nil {
+		return x.Library
+	}
+	return false
+}
+
+func (x *Follower) GetLeased() bool {
+	if x != nil {
+		return x.Leased
+	}
+	return false
+}
+
+// SlowHolder has held a lease of the node within ten minutes, and has delayed a write by 100 ms or more.
+type SlowHolder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`             // node, replica or library
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`             // empty for a library
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`       // empty for a node, and for a replica whose session has ended
+	Credential    string                 `protobuf:"bytes,4,opt,name=credential,proto3" json:"credential,omitempty"` // likewise
+	Delays        uint64                 `protobuf:"varint,5,opt,name=delays,proto3" json:"delays,omitempty"`        // how often; writes that wait together count once
+	Expired       uint64                 `protobuf:"varint,6,opt,name=expired,proto3" json:"expired,omitempty"`      // of them: the write has waited until the lease ran out
+	Longest       *durationpb.Duration   `protobuf:"bytes,7,opt,name=longest,proto3" json:"longest,omitempty"`
+	SinceLast     *durationpb.Duration   `protobuf:"bytes,8,opt,name=since_last,json=sinceLast,proto3" json:"since_last,omitempty"` // time since the last delay
+	Lease         string                 `protobuf:"bytes,9,opt,name=lease,proto3" json:"lease,omitempty"`                          // held; ended; or withheld, for 30 s after its lease has run out twice
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlowHolder) Reset() {
+	*x = SlowHolder{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlowHolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlowHolder) ProtoMessage() {}
+
+func (x *SlowHolder) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlowHolder.ProtoReflect.Descriptor instead.
+func (*SlowHolder) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *SlowHolder) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *SlowHolder) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SlowHolder) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *SlowHolder) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *SlowHolder) GetDelays() uint64 {
+	if x != nil {
+		return x.Delays
+	}
+	return 0
+}
+
+func (x *SlowHolder) GetExpired() uint64 {
+	if x != nil {
+		return x.Expired
+	}
+	return 0
+}
+
+func (x *SlowHolder) GetLongest() *durationpb.Duration {
+	if x != nil {
+		return x.Longest
+	}
+	return nil
+}
+
+func (x *SlowHolder) GetSinceLast() *durationpb.Duration {
+	if x != nil {
+		return x.SinceLast
+	}
+	return nil
+}
+
+func (x *SlowHolder) GetLease() string {
+	if x != nil {
+		return x.Lease
+	}
+	return ""
+}
+
 type LoadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the name of a member; empty: this node
@@ -2037,7 +2178,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2190,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2203,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LoadRequest) GetNode() string {
@@ -2082,7 +2223,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +2235,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +2248,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LoadResponse) GetNode() string {
@@ -2147,7 +2288,7 @@ type LoadSample struct {
 
 func (x *LoadSample) Reset() {
 	*x = LoadSample{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2300,7 @@ func (x *LoadSample) String() string {
 func (*LoadSample) ProtoMessage() {}
 
 func (x *LoadSample) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2313,7 @@ func (x *LoadSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadSample.ProtoReflect.Descriptor instead.
 func (*LoadSample) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LoadSample) GetUntil() *timestamppb.Timestamp {
@@ -2279,7 +2420,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2432,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2445,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AuditRequest) GetFrom() *timestamppb.Timestamp {
@@ -2389,7 +2530,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2542,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2555,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuditResponse) GetLines() []*AuditLine {
@@ -2457,7 +2598,7 @@ type AuditLine struct {
 
 func (x *AuditLine) Reset() {
 	*x = AuditLine{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2610,7 @@ func (x *AuditLine) String() string {
 func (*AuditLine) ProtoMessage() {}
 
 func (x *AuditLine) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2623,7 @@ func (x *AuditLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditLine.ProtoReflect.Descriptor instead.
 func (*AuditLine) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AuditLine) GetNode() string {
@@ -2525,7 +2666,7 @@ type BlocksRequest struct {
 
 func (x *BlocksRequest) Reset() {
 	*x = BlocksRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2678,7 @@ func (x *BlocksRequest) String() string {
 func (*BlocksRequest) ProtoMessage() {}
 
 func (x *BlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2691,7 @@ func (x *BlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlocksRequest.ProtoReflect.Descriptor instead.
 func (*BlocksRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlocksRequest) GetKind() RuleKind {
@@ -2594,7 +2735,7 @@ type BlocksResponse struct {
 
 func (x *BlocksResponse) Reset() {
 	*x = BlocksResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2606,7 +2747,7 @@ func (x *BlocksResponse) String() string {
 func (*BlocksResponse) ProtoMessage() {}
 
 func (x *BlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2619,7 +2760,7 @@ func (x *BlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlocksResponse.ProtoReflect.Descriptor instead.
 func (*BlocksResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlocksResponse) GetEntries() []*BlockEntry {
@@ -2674,7 +2815,7 @@ type BlockEntry struct {
 
 func (x *BlockEntry) Reset() {
 	*x = BlockEntry{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2827,7 @@ func (x *BlockEntry) String() string {
 func (*BlockEntry) ProtoMessage() {}
 
 func (x *BlockEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2840,7 @@ func (x *BlockEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
 func (*BlockEntry) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlockEntry) GetId() string {
@@ -2762,7 +2903,7 @@ type GossipKeysResponse_NodeKeys struct {
 
 func (x *GossipKeysResponse_NodeKeys) Reset() {
 	*x = GossipKeysResponse_NodeKeys{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2915,7 @@ func (x *GossipKeysResponse_NodeKeys) String() string {
 func (*GossipKeysResponse_NodeKeys) ProtoMessage() {}
 
 func (x *GossipKeysResponse_NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2958,9 +3099,11 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x06status\x18\x02 \x01(\v2\x19.revokd.v1.StatusResponseR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x122\n" +
-	"\tfollowers\x18\x04 \x01(\v2\x14.revokd.v1.FollowersR\tfollowers\"4\n" +
+	"\tfollowers\x18\x04 \x01(\v2\x14.revokd.v1.FollowersR\tfollowers\"\x89\x01\n" +
 	"\tFollowers\x12'\n" +
-	"\x04list\x18\x01 \x03(\v2\x13.revokd.v1.FollowerR\x04list\"\xe1\x01\n" +
+	"\x04list\x18\x01 \x03(\v2\x13.revokd.v1.FollowerR\x04list\x12)\n" +
+	"\x04slow\x18\x02 \x03(\v2\x15.revokd.v1.SlowHolderR\x04slow\x12(\n" +
+	"\x10node_lacks_lease\x18\x03 \x01(\bR\x0enodeLacksLease\"\x93\x02\n" +
 	"\bFollower\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x18\n" +
@@ -2969,7 +3112,23 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"credential\x18\x04 \x01(\tR\n" +
 	"credential\x127\n" +
 	"\tconnected\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tconnected\x124\n" +
-	"\bview_age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aviewAge\"!\n" +
+	"\bview_age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aviewAge\x12\x18\n" +
+	"\alibrary\x18\a \x01(\bR\alibrary\x12\x16\n" +
+	"\x06leased\x18\b \x01(\bR\x06leased\"\xa5\x02\n" +
+	"\n" +
+	"SlowHolder\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x04 \x01(\tR\n" +
+	"credential\x12\x16\n" +
+	"\x06delays\x18\x05 \x01(\x04R\x06delays\x12\x18\n" +
+	"\aexpired\x18\x06 \x01(\x04R\aexpired\x123\n" +
+	"\alongest\x18\a \x01(\v2\x19.google.protobuf.DurationR\alongest\x128\n" +
+	"\n" +
+	"since_last\x18\b \x01(\v2\x19.google.protobuf.DurationR\tsinceLast\x12\x14\n" +
+	"\x05lease\x18\t \x01(\tR\x05lease\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"S\n" +
 	"\fLoadResponse\x12\x12\n" +
@@ -3065,7 +3224,7 @@ func file_revokd_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_cluster_proto_rawDescData
 }
 
-var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_revokd_v1_cluster_proto_goTypes = []any{
 	(*ReportRequest)(nil),               // 0: revokd.v1.ReportRequest
 	(*ReportResponse)(nil),              // 1: revokd.v1.ReportResponse
@@ -3097,108 +3256,112 @@ var file_revokd_v1_cluster_proto_goTypes = []any{
 	(*NodeStatus)(nil),                  // 27: revokd.v1.NodeStatus
 	(*Followers)(nil),                   // 28: revokd.v1.Followers
 	(*Follower)(nil),                    // 29: revokd.v1.Follower
-	(*LoadRequest)(nil),                 // 30: revokd.v1.LoadRequest
-	(*LoadResponse)(nil),                // 31: revokd.v1.LoadResponse
-	(*LoadSample)(nil),                  // 32: revokd.v1.LoadSample
-	(*AuditRequest)(nil),                // 33: revokd.v1.AuditRequest
-	(*AuditResponse)(nil),               // 34: revokd.v1.AuditResponse
-	(*AuditLine)(nil),                   // 35: revokd.v1.AuditLine
-	(*BlocksRequest)(nil),               // 36: revokd.v1.BlocksRequest
-	(*BlocksResponse)(nil),              // 37: revokd.v1.BlocksResponse
-	(*BlockEntry)(nil),                  // 38: revokd.v1.BlockEntry
-	(*GossipKeysResponse_NodeKeys)(nil), // 39: revokd.v1.GossipKeysResponse.NodeKeys
-	nil,                                 // 40: revokd.v1.IdentityResponse.DigestsEntry
-	(*durationpb.Duration)(nil),         // 41: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 42: google.protobuf.Timestamp
-	(*StatusResponse)(nil),              // 43: revokd.v1.StatusResponse
-	(*Match)(nil),                       // 44: revokd.v1.Match
-	(*Who)(nil),                         // 45: revokd.v1.Who
-	(RuleKind)(0),                       // 46: revokd.v1.RuleKind
-	(*Rule)(nil),                        // 47: revokd.v1.Rule
+	(*SlowHolder)(nil),                  // 30: revokd.v1.SlowHolder
+	(*LoadRequest)(nil),                 // 31: revokd.v1.LoadRequest
+	(*LoadResponse)(nil),                // 32: revokd.v1.LoadResponse
+	(*LoadSample)(nil),                  // 33: revokd.v1.LoadSample
+	(*AuditRequest)(nil),                // 34: revokd.v1.AuditRequest
+	(*AuditResponse)(nil),               // 35: revokd.v1.AuditResponse
+	(*AuditLine)(nil),                   // 36: revokd.v1.AuditLine
+	(*BlocksRequest)(nil),               // 37: revokd.v1.BlocksRequest
+	(*BlocksResponse)(nil),              // 38: revokd.v1.BlocksResponse
+	(*BlockEntry)(nil),                  // 39: revokd.v1.BlockEntry
+	(*GossipKeysResponse_NodeKeys)(nil), // 40: revokd.v1.GossipKeysResponse.NodeKeys
+	nil,                                 // 41: revokd.v1.IdentityResponse.DigestsEntry
+	(*durationpb.Duration)(nil),         // 42: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 43: google.protobuf.Timestamp
+	(*StatusResponse)(nil),              // 44: revokd.v1.StatusResponse
+	(*Match)(nil),                       // 45: revokd.v1.Match
+	(*Who)(nil),                         // 46: revokd.v1.Who
+	(RuleKind)(0),                       // 47: revokd.v1.RuleKind
+	(*Rule)(nil),                        // 48: revokd.v1.Rule
 }
 var file_revokd_v1_cluster_proto_depIdxs = []int32{
-	41, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
-	41, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
+	42, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
+	42, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
 	8,  // 2: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
 	7,  // 3: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
-	42, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
-	41, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
-	41, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	41, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
-	41, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
+	43, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
+	42, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
+	42, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	42, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
+	42, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
 	9,  // 9: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
-	41, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
-	41, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
-	41, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
-	41, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
+	42, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
+	42, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
+	42, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
+	42, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
 	7,  // 14: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
-	39, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
-	41, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
+	40, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
+	42, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
 	22, // 17: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
-	42, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
-	41, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
-	40, // 20: revokd.v1.IdentityResponse.digests:type_name -> revokd.v1.IdentityResponse.DigestsEntry
+	43, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
+	42, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
+	41, // 20: revokd.v1.IdentityResponse.digests:type_name -> revokd.v1.IdentityResponse.DigestsEntry
 	27, // 21: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
-	43, // 22: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
+	44, // 22: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
 	28, // 23: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
 	29, // 24: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
-	41, // 25: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
-	41, // 26: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
-	32, // 27: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
-	42, // 28: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
-	41, // 29: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
-	41, // 30: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
-	41, // 31: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
-	41, // 32: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
-	41, // 33: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
-	42, // 34: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
-	42, // 35: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
-	44, // 36: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
-	45, // 37: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
-	35, // 38: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
-	42, // 39: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
-	27, // 40: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
-	42, // 41: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
-	46, // 42: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
-	38, // 43: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
-	27, // 44: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
-	47, // 45: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
-	44, // 46: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
-	2,  // 47: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
-	3,  // 48: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
-	0,  // 49: revokd.v1.ReplicationService.Report:input_type -> revokd.v1.ReportRequest
-	5,  // 50: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
-	10, // 51: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
-	12, // 52: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
-	14, // 53: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
-	16, // 54: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
-	18, // 55: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
-	20, // 56: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
-	23, // 57: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
-	25, // 58: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
-	30, // 59: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
-	33, // 60: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
-	36, // 61: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
-	2,  // 62: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
-	4,  // 63: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
-	1,  // 64: revokd.v1.ReplicationService.Report:output_type -> revokd.v1.ReportResponse
-	6,  // 65: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
-	11, // 66: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
-	13, // 67: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
-	15, // 68: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
-	17, // 69: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
-	19, // 70: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
-	21, // 71: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
-	24, // 72: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
-	26, // 73: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
-	31, // 74: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
-	34, // 75: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
-	37, // 76: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
-	62, // [62:77] is the sub-list for method output_type
-	47, // [47:62] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	30, // 25: revokd.v1.Followers.slow:type_name -> revokd.v1.SlowHolder
+	42, // 26: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
+	42, // 27: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
+	42, // 28: revokd.v1.SlowHolder.longest:type_name -> google.protobuf.Duration
+	42, // 29: revokd.v1.SlowHolder.since_last:type_name -> google.protobuf.Duration
+	33, // 30: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
+	43, // 31: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
+	42, // 32: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
+	42, // 33: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
+	42, // 34: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
+	42, // 35: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
+	42, // 36: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
+	43, // 37: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
+	43, // 38: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
+	45, // 39: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
+	46, // 40: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
+	36, // 41: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
+	43, // 42: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
+	27, // 43: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
+	43, // 44: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
+	47, // 45: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
+	39, // 46: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
+	27, // 47: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
+	48, // 48: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
+	45, // 49: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
+	2,  // 50: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
+	3,  // 51: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
+	0,  // 52: revokd.v1.ReplicationService.Report:input_type -> revokd.v1.ReportRequest
+	5,  // 53: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
+	10, // 54: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
+	12, // 55: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
+	14, // 56: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
+	16, // 57: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
+	18, // 58: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
+	20, // 59: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
+	23, // 60: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
+	25, // 61: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
+	31, // 62: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
+	34, // 63: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
+	37, // 64: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
+	2,  // 65: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
+	4,  // 66: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
+	1,  // 67: revokd.v1.ReplicationService.Report:output_type -> revokd.v1.ReportResponse
+	6,  // 68: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
+	11, // 69: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
+	13, // 70: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
+	15, // 71: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
+	17, // 72: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
+	19, // 73: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
+	21, // 74: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
+	24, // 75: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
+	26, // 76: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
+	32, // 77: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
+	35, // 78: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
+	38, // 79: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
+	65, // [65:80] is the sub-list for method output_type
+	50, // [50:65] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_cluster_proto_init() }
@@ -3230,7 +3393,7 @@ func file_revokd_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_cluster_proto_rawDesc), len(file_revokd_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

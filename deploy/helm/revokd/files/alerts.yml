@@ -225,6 +225,15 @@ groups:
         annotations:
           summary: "a revocation on {{ $labels.instance }} takes {{ $value }} s until {{ $labels.peer }} has it"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
+      - alert: RevokdLeasesExpire
+        # For half an hour, writes have kept waiting up to 2.6 s for a replica that was killed, paused or partitioned.
+        # Remedy: `revokd followers` or the log names it. Close clients at exit, and give them enough CPU.
+        expr: increase(revokd_lease_expired_total[10m]) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "writes keep waiting until a lease of {{ $labels.instance }} runs out"
+          runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdDiskSlow
         # Commit latency is 0.5 s or more.
         # Remedy: Look for I/O contention or a failing disk.

@@ -1,0 +1,190 @@
+//go:build unix
+
+package cli
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/wait"
+)
+
+const (
+	siteSecret  = "a secret of an application, 32 bytes and more"
+	siteLeaseID = "5ec2e75ec2e75ec2"
+)
+
+// site is a node with two sidecars, each a process.
+type site struct {
+	*testing.T
+	node, first, second *agentproc.Process
+}
+
+func startSite(t *testing.T) *site {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "secret"), []byte(siteSecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	start := func(command string) *agentproc.Process {
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		defer cancel()
+		p, err := agentproc.Start(ctx, agentproc.Config{
+			Args: strings.Fields("revokd " + command + " --api-addr 127.0.0.1:0 --jwt-secret-file secret"), Dir: dir,
+			Env: []string{"HOME=" + dir, noRaceExitSleep},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(p.Kill)
+		return p
+	}
+
+	s := &site{T: t, node: start("agent --data-dir data")}
+	sidecar := "sidecar --follow " + strings.TrimPrefix(s.node.URL, "http://")
+	s.first, s.second = start(sidecar), start(sidecar)
+	s.await(s.followers, `(?s) yes\n.* yes\n`)
+	return s
+}
+
+// run runs a command against the node, which must succeed.
+func (s *site) run(args ...string) string {
+	s.Helper()
+	code, out := runCombined([]string{"REVOKD_ADDR=" + s.node.URL}, args...)
+	if code != cmdutil.ExitOK {
+		s.Fatalf("revokd %s: exit code %d, want 0: %s", args[0], code, out)
+	}
+	return out
+}
+
+func (s *site) followers() string { return s.run("followers") + s.run("followers", "--output", "json") }
+
+func (s *site) metrics(p *agentproc.Process) func() string {
+	return func() string { return s.send(http.MethodGet, p.URL+"/metrics", "") }
+}
+
+// send makes a request with siteLeaseID, and returns the body of the response.
+func (s *site) send(method, url, body string) string {
+	req, err := http.NewRequestWithContext(s.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		s.Fatal(err)
+	}
+	req.Header = http.Header{"Content-Type": {"application/json"}, "Revokd-Lease": {siteLeaseID}}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	if err != nil {
+		s.Fatal(err)
+	}
+	return string(b)
+}
+
+// takeLease acts as a library that takes a lease of p, and never polls again.
+func (s *site) takeLease(p *agentproc.Process) {
+	cursor := "{}"
+	s.await(func() string {
+		answer := s.send(http.MethodPost, p.URL+"/v1/sync", cursor)
+		var at struct {
+			Run      string
+			Position json.RawMessage
+		}
+		if err := json.Unmarshal([]byte(answer), &at); err != nil {
+			s.Fatalf("POST /v1/sync = %s, want JSON", answer)
+		}
+		cursor = fmt.Sprintf(`{"run":%q,"position":%s}`, at.Run, at.Position)
+		return answer
+	}, `"lease_ms":\d{4}`)
+}
+
+// await waits until the result of get matches pattern. It must never have the id of the lease, in hex or in decimal.
+func (s *site) await(get func() string, pattern string) {
+	s.Helper()
+	wait.ForSuccess(s.T, waitTimeout, pattern, func() error {
+		text := get()
+		if strings.Contains(text, siteLeaseID) || strings.Contains(text, fmt.Sprint(uint64(0x5ec2e75ec2e75ec2))) {
+			s.Fatalf("the id of a lease is in %s, want it secret", text)
+		}
+		if !regexp.MustCompile(pattern).MatchString(text) {
+			return fmt.Errorf("no match in %s", text)
+		}
+		return nil
+	})
+}
+
+// siteToken returns the token of a new login.
+func siteToken() string {
+	encode, now := base64.RawURLEncoding.EncodeToString, time.Now().Unix()
+	claims := fmt.Appendf(nil, `{"sub":"ann","sid":%q,"jti":%q,"iat":%d,"exp":%d}`,
+		rand.Text(), rand.Text(), now, now+900)
+	signed := encode([]byte(`{"alg":"HS256"}`)) + "." + encode(claims)
+	mac := hmac.New(sha256.New, []byte(siteSecret))
+	mac.Write([]byte(signed))
+	return signed + "." + encode(mac.Sum(nil))
+}
+
+// The forward auth of two sidecars stands in for two instances of an application.
+func TestDoctorPassesTwoRealInstances(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	out := s.run("doctor", siteToken(), siteToken(), "--url", s.first.URL+"/gateway/require",
+		"--logout-url", s.first.URL+`/revokd.v1.RevocationService/Logout {"token":"{token}"}`,
+		"--second-url", s.second.URL+"/gateway/require")
+	want := regexp.MustCompile(strings.TrimPrefix(s.second.URL, "http://") + `/gateway/require +first token +refused`)
+	if !want.MatchString(out) || strings.Contains(out, "accepted_late") {
+		t.Errorf("revokd doctor prints %s, want a match for %s, and no accepted_late", out, want)
+	}
+}
+
+// A killed replica is named after it is gone. A bulk load waits for its lease too.
+func TestKilledReplicaIsNamed(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	list := filepath.Join(t.TempDir(), "users.csv")
+	if err := os.WriteFile(list, []byte("user\nann\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.second.Kill()
+	s.run("revoke", "--from-file", list)
+
+	s.await(s.followers, `(?m)^\S+ +replica +\S+ +\d+ +[1-9]\d* .* ago .* ended$`)
+	s.await(s.node.Stderr, `until a lease ran out.*kind=replica name=\S`)
+	s.await(s.metrics(s.node), `(?s)revokd_lease_expired_total [1-9].*revokd_lease_held 1\n.*`+
+		`revokd_lease_wait_seconds_count{holders="replicas"} [1-9]`)
+
+	s.await(s.metrics(s.first), `revokd_lease_held 1\n`)
+	s.node.Kill()
+	s.await(s.metrics(s.first), `revokd_lease_held 0\n`)
+}
+
+// A library is a follower while it holds a lease. If a write waits that out, its node or sidecar names it.
+func TestSilentLibraryIsNamed(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	s.takeLease(s.node)
+	s.await(s.followers, `(?m)^\(library\) .* 127\.0\.0\.1:\d+ .* yes$`)
+
+	for _, p := range []*agentproc.Process{s.node, s.first} {
+		s.takeLease(p)
+		s.run("revoke", "--token", siteToken())
+		s.await(p.Stderr, `until a lease ran out.*kind=library .*address=127\.0\.0\.1:`)
+		s.await(s.metrics(p), `revokd_lease_expired_total [1-9]`)
+	}
+	s.await(s.followers, `(?m)^- +library +\S+ +\d+ +[1-9]\d* .* ago +127\.0\.0\.1:\d+ .* ended$`)
+}

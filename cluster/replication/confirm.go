@@ -15,6 +15,8 @@ const (
 	// Once a holder has delayed a write for heldAfter, the clients hear of it every heldEvery. See [Replica.HeldAt].
 	heldAfter = 250 * time.Millisecond
 	heldEvery = 500 * time.Millisecond
+	// More clients than this hear of it only with their next message. It may be their load that holds the write.
+	maxWokenClients = 128
 )
 
 // confirmations tracks for one origin what the holders of one tier have confirmed. done <= begun.
@@ -154,15 +156,22 @@ func (r *Replica) announceHold(since time.Duration) {
 	}
 	r.announceAt = r.steady() + heldEvery
 	r.dueAt(r.announceAt)
-	for _, p := range r.clientPeers.visit() {
-		if p.hasLeases {
-			r.queueUintFrame(p, frameHeld)
-		}
+	if len(r.clientPeers.list) <= maxWokenClients {
+		r.wakeClients()
+	}
+}
+
+// fillHeld writes that announcement.
+func (r *Replica) fillHeld(w *writer, p *peer) {
+	if p.client && p.announcedUntil < r.announceAt && r.steady() < r.announceAt {
+		p.announcedUntil = r.announceAt
+		w.beginFrame(frameHeld)
+		w.endFrame()
 	}
 }
 
 // HeldAt returns when the node of a client last said that writes are waiting for a lease, or the smallest Duration. It
-// says so twice a second. The client's own write is then probably slow for that reason, and need not be repeated.
+// says so about every second. The client's own write is then probably slow for that reason, and need not be repeated.
 func (r *Replica) HeldAt() time.Duration { return r.heldAt }
 
 // dueAt has a step take place no later than at the given time of [Replica.steady].
@@ -208,6 +217,7 @@ func (r *Replica) fillProgress(w *writer, p *peer) {
 	if !p.hasLeases {
 		return
 	}
+	r.fillHeld(w, p)
 	confirms := false
 	for _, o := range r.awaited {
 		write := func(t frameType, sent *uint64, number uint64) {
@@ -223,6 +233,7 @@ func (r *Replica) fillProgress(w *writer, p *peer) {
 		confirm, release := r.wantedOf(p, o)
 		if s.confirm.owesRequest(confirm) {
 			write(frameWantConfirm, &s.confirm.asked, confirm)
+			r.setAsked(p, p.client)
 			p.vectorDue = p.vectorDue || !p.client && !o.own // so that the peer can pull the record
 		}
 		if s.release.owesRequest(release) {
@@ -239,6 +250,24 @@ func (r *Replica) fillProgress(w *writer, p *peer) {
 	r.fillHolders(w, p, confirms)
 }
 
+func (r *Replica) setAsked(p *peer, asked bool) {
+	r.askedClients += int(boolByte(asked)) - int(boolByte(p.asked))
+	p.asked = asked
+}
+
+// Confirming returns the number of clients that have been asked for a confirmation, and have sent none since.
+func (r *Replica) Confirming() int { return r.askedClients }
+
+// OnlyConfirms reports whether a message has confirmations and nothing else, so that it needs no answer.
+func OnlyConfirms(message []byte) bool {
+	for in := (reader{b: message}); len(in.b) > 0; {
+		if t, _, ok := in.next(); !ok || t != frameConfirm {
+			return false
+		}
+	}
+	return len(message) > 0
+}
+
 // receiveProgress handles the four frames of fillProgress.
 func (r *Replica) receiveProgress(p *peer, t frameType, f *reader) {
 	o, number := p.origin(r, f.uint()), f.uintUpTo(MaxNumber)
@@ -249,6 +278,7 @@ func (r *Replica) receiveProgress(p *peer, t frameType, f *reader) {
 	switch s := p.progressOf(o); {
 	case t == frameConfirm:
 		s.confirm.received = max(s.confirm.received, number)
+		r.setAsked(p, false)
 		r.out.Acks = r.out.Acks || !p.client
 	case t == frameWantConfirm:
 		s.confirm.wanted = max(s.confirm.wanted, number)

@@ -144,7 +144,7 @@ func (r *Replica) takeClientLease(q *probe, granted bool) {
 		l.provedAt = max(l.provedAt, l.until-LeaseTime)
 		r.out.Views = true
 	}
-	if q.lease < LeaseTime-2*RenewEvery && l.read == 0 && !r.cfg.NoLease {
+	if q.lease < LeaseTime/2 && l.read == 0 && !r.cfg.NoLease {
 		r.reads.begun++
 		l.read, l.readAt = r.reads.begun, r.now.Mono
 	}

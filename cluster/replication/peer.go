@@ -64,11 +64,13 @@ type peer struct {
 	leaseRequest     leaseRequest // the peer's latest
 	holder           *holder      // the lease that we have granted in this session, or nil
 	progress         map[*origin]*progress
-	quiet, sentQuiet bool       // the peer, and this node as last sent, releases nothing: see [Replica.Quiet]
-	holders          []holderID // the nodes that hold the peer's lease
-	sentHolders      []holderID // those that hold ours, as last sent
-	clients          int        // how many the peer has
-	returnProbe      uint64     // id of the probe that follows the return of our lease
+	quiet, sentQuiet bool          // the peer, and this node as last sent, releases nothing: see [Replica.Quiet]
+	holders          []holderID    // the nodes that hold the peer's lease
+	sentHolders      []holderID    // those that hold ours, as last sent
+	clients          int           // how many the peer has
+	returnProbe      uint64        // id of the probe that follows the return of our lease
+	asked            bool          // it counts in Replica.askedClients
+	announcedUntil   time.Duration // Replica.announceAt at the last frameHeld
 
 	hasMore bool // the last message from the peer was full, so more is likely to follow
 	// drainedAt is a time at which the peer had nothing more to send us. It is when we sent the latest probe that the
@@ -147,6 +149,7 @@ func (r *Replica) disconnect(id PeerID) {
 		r.endServedScan(p)
 	}
 	r.forgetClientRead(p)
+	r.setAsked(p, false)
 	if p.holder != nil && r.without("close-ends-lease") {
 		p.holder.returned = true
 	}

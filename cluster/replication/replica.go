@@ -106,6 +106,7 @@ type Replica struct {
 	lease           lease
 	grants          grants
 	awaited         []*origin     // those of which a confirmation has recently been wanted
+	askedClients    int           // see [Replica.Confirming]
 	leaseDue        time.Duration // when leases next need a step
 	quietUntil      time.Duration // see [Replica.Quiet]
 	wasQuiet        bool          // in the last step

@@ -28,6 +28,7 @@ type pace struct {
 	freshAt      time.Duration // the last tick at which the replica was not stale
 	tickedAt     time.Duration
 	starvedUntil time.Duration // a tick was late shortly before
+	slowUntil    time.Duration // so was an answer
 	rtt, minRTT  time.Duration // of the session
 }
 
@@ -61,6 +62,9 @@ func (l *Link) tickPace(e Tick) {
 	if peer.Timed && peer.RTT != p.rtt {
 		p.rtt, p.minRTT = peer.RTT, min(p.minRTT, peer.RTT)
 		l.delayed(p.rtt - p.minRTT)
+		if p.rtt-p.minRTT > minDelay {
+			p.slowUntil = l.now.Mono + halfLife
+		}
 	}
 	if late := l.now.Mono - p.tickedAt - e.Waited; late > minDelay && p.tickedAt != 0 {
 		p.starvedUntil = l.now.Mono + IdleTimeout

@@ -23,6 +23,8 @@ const (
 	// searchTime is how long it lasts.
 	searchTime      = 1500 * time.Millisecond
 	minComebackTime = 2300 * time.Millisecond
+	// largeCrowd is the number of a node's clients from which their search would keep overloaded nodes down.
+	largeCrowd = 256
 	// maxQuorumAge is the staleness up to which a node is taken to have a quorum.
 	maxQuorumAge = time.Second
 )
@@ -93,7 +95,7 @@ func (l *Link) tickRenewal(e Tick) {
 	switch {
 	case !r.overdue || r.waited < r.patience:
 	case l.CutOff(): // a health check will take the probes over, and so save its dials
-	case isNew, l.now.Behind && l.Responsive(l.now.Mono):
+	case isNew, l.mayBeOverloaded(), l.now.Behind && l.Responsive(l.now.Mono):
 	case r.found != "":
 		addr := r.found
 		l.endSearch()
@@ -106,6 +108,11 @@ func (l *Link) tickRenewal(e Tick) {
 	case l.now.Mono >= r.askAt:
 		l.askOthers()
 	}
+}
+
+// mayBeOverloaded reports whether the nodes have many clients, and have just been slow or are getting new sessions.
+func (l *Link) mayBeOverloaded() bool {
+	return l.crowd >= largeCrowd && (!l.now.Peer.Timed || l.now.Mono < l.pace.slowUntil)
 }
 
 // askOthers asks the other nodes whether they have a quorum.

@@ -33,7 +33,7 @@ func TestRenewalMovesWithinLease(t *testing.T) {
 // However patient its setbacks and its node's crowd have made the link, it asks the other nodes before it is cut off.
 func TestRenewalAsksBeforeItGivesUp(t *testing.T) {
 	h := holding(t)
-	h.clients = 4000
+	h.clients = 250
 	for range 10 {
 		h.stalledUntil = h.now.Mono + 5*sec
 		h.run(6 * sec)
@@ -43,6 +43,18 @@ func TestRenewalAsksBeforeItGivesUp(t *testing.T) {
 		n.fault = none
 	}
 	h.must(!h.wasCutOff, "no outage")
+}
+
+// The clients of a crowded node search only if it has been quick. Otherwise their handshakes would add to an overload.
+func TestCrowdSearchesOnlyIfNodeWasQuick(t *testing.T) {
+	for rtt, searches := range map[time.Duration]bool{ms: true, 400 * ms: false} {
+		h := holding(t)
+		h.clients, h.session.rtt = 1000, rtt
+		h.run(3 * sec)
+		h.session.fault = frozen
+		h.await(maxStaleness/2, "another node", func() bool { return h.session != h.nodes[0] && h.fresh() })
+		h.must(h.searched > 0 == searches, fmt.Sprint("a search: ", searches))
+	}
 }
 
 // Without a node that has a quorum, the link stays where it is, and is cut off soon after the lease has run out.

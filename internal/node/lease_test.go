@@ -55,8 +55,9 @@ func TestResignedNodeDelaysNoWrite(t *testing.T) {
 
 		m.cutLink["ac"]()
 		m.cutLink["bc"]()
-		if _, err := m.revoke("a", "j", AckDefault, 100*time.Millisecond); err != nil {
-			t.Errorf("Write: %v", err)
+		began := time.Now()
+		if _, err := m.revoke("a", "j", AckDefault, 0); err != nil || time.Since(began) > time.Second {
+			t.Errorf("Write = %v after %s, want no wait", err, time.Since(began))
 		}
 		if m.nodes["c"].Current(t.Context()) {
 			t.Error("Current = true without a lease or a quorum")
@@ -73,9 +74,10 @@ func TestLocalWriteDoesNotWaitForLease(t *testing.T) {
 		if _, err := m.revoke("a", "j", AckLocal, time.Millisecond); err != nil {
 			t.Errorf("Write(AckLocal): %v", err)
 		}
-		// This one is covered, and has a quorum at once.
-		if _, err := m.revoke("a", "j", AckDefault, time.Second); err == nil {
-			t.Error("Write = nil while c holds a lease and lacks the record, want an error")
+		// This one is covered, and has a quorum at once. Its timeout is only for that.
+		began := time.Now()
+		if _, err := m.revoke("a", "j", AckDefault, time.Second); err != nil || time.Since(began) < 2*time.Second {
+			t.Errorf("Write = %v after %s, want it to wait out the lease of c", err, time.Since(began))
 		}
 	})
 }

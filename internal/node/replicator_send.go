@@ -22,6 +22,11 @@ const (
 	fanOutBurst    = 20 * time.Millisecond
 	fanOutShare    = 2
 	maxFanOutPause = 100 * time.Millisecond
+
+	// The clients' confirmations cost as much again. If they take longer than promptRound, somebody is short of CPU
+	// time, and the fan-out pauses for twice the excess. It waits for them, and then pauses, for at most maxRoundWait.
+	promptRound  = 100 * time.Millisecond
+	maxRoundWait = 500 * time.Millisecond
 )
 
 // directStream is a [Stream] that can send without waiting for the network.
@@ -93,7 +98,23 @@ func (r *replicator) fanOutLoop(ctx context.Context) error {
 		credit := fanOutShare * fanOutBurst
 		paidAt = min(max(paidAt, began)+fanOutShare*(now-began), now+credit+maxFanOutPause)
 		time.Sleep(paidAt - now - credit)
+		r.awaitConfirmations(len(round), began)
 	}
+}
+
+// awaitConfirmations keeps the rounds to many clients from piling up. It does not wait for the slowest of them.
+func (r *replicator) awaitConfirmations(clients int, began time.Duration) {
+	const step = 5 * time.Millisecond
+	mostHaveConfirmed := func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.core.Confirming() <= clients/4
+	}
+
+	for waited := time.Duration(0); waited < maxRoundWait && !mostHaveConfirmed(); waited += step {
+		time.Sleep(step)
+	}
+	time.Sleep(min(2*(r.n.cfg.Clock.Mono()-began-promptRound), maxRoundWait))
 }
 
 // sendNow sends a client its next message, and leaves to sendLoop whatever could take long. It never blocks.

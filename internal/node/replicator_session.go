@@ -198,14 +198,15 @@ func (r *replicator) receiveLoop(s *session) {
 			r.diskRoomFreed.Wait()
 		}
 		s.lastHeard = r.n.cfg.Clock.Mono()
-		s.scheduled = s.peer.Client
+		awaitsAnswer := s.peer.Client && !replication.OnlyConfirms(message)
+		s.scheduled = s.scheduled || awaitsAnswer
 		if r.sessions[s.id] == s {
 			r.stepLocked(replication.Received{Peer: s.id, Message: message})
 		}
 		r.mu.Unlock()
 
 		// A client that speaks is served out of turn: it may wait for the answer to a probe, or for its own write.
-		if s.peer.Client {
+		if awaitsAnswer {
 			r.sendNow(s)
 		}
 	}

@@ -90,16 +90,7 @@ func (r *replicator) confirm(
 	}
 	r.mu.Unlock()
 
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	var err error
-	select {
-	case <-w.done:
-	case <-timer.C:
-		err = fmt.Errorf("%w: %s", ErrAck, limit)
-	case <-ctx.Done():
-		err = fmt.Errorf("%w: %w", ErrAck, ctx.Err())
-	}
+	err := r.awaitOutcome(ctx, w, limit)
 
 	// The wait has ended. Look once more under the lock, and unregister the waiter if its level is still not reached.
 	r.mu.Lock()
@@ -120,6 +111,30 @@ func (r *replicator) confirm(
 		err = fmt.Errorf("%w: the write is stored, but a replica may not have it yet", err)
 	}
 	return receipt, err
+}
+
+// awaitOutcome waits for w.done. limit is for the voters' disks. A write that they have stored gets the time that any
+// lease needs to run out, because it would fail only for another's fault.
+func (r *replicator) awaitOutcome(ctx context.Context, w *ackWaiter, limit time.Duration) error {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	for extend := w.awaitsLeases; ; extend = false {
+		select {
+		case <-w.done:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", ErrAck, ctx.Err())
+		case <-timer.C:
+		}
+
+		r.mu.Lock()
+		_, stored := r.receipt(w)
+		r.mu.Unlock()
+		if !stored || !extend {
+			return fmt.Errorf("%w: %s", ErrAck, limit)
+		}
+		timer.Reset(2 * replication.LeaseWait) // a busy voter may begin its wait late
+	}
 }
 
 // outcome returns the receipt of a write whose wait is over. r.mu must be held.

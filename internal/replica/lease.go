@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// heldFor is how long a node's word counts that writes are waiting for a lease. It repeats that twice a second.
-const heldFor = 750 * time.Millisecond
+// heldFor is how long a node's word counts that writes are waiting for a lease. It repeats that with its answers.
+const heldFor = 1200 * time.Millisecond
 
 // readsFirst reports whether a check without a lease makes a fresh read. Otherwise it goes on from memory, because its
 // caller accepts any staleness or the read would be in vain.

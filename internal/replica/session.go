@@ -34,7 +34,12 @@ type session struct {
 	wake    wake.Chan   // tells writeLoop that there is something to send
 	reading atomic.Bool // a part of the next message has arrived since the last tick
 
+	sending sync.Mutex // held while messages are made and sent, so that they keep their order; guards buffer
+	buffer  []byte
+
 	// These are guarded by mirror.mu.
+	receiving     bool               // the reader will send what its message makes due, so writeLoop need not be woken
+	due           bool               // there is such a message
 	id            replication.PeerID // the number of the session; 0 until the node has accepted it
 	openedAt      time.Time
 	takesRequests bool   // the node takes reports, and requests for the policy, in the stream
@@ -119,8 +124,13 @@ func (m *mirror) runSession(ctx context.Context, s *session) error {
 	})
 	for {
 		msg, err := stream.Receive()
+		due := false
 		if err == nil {
-			err = m.receive(s, msg)
+			due, err = m.receive(s, msg)
+		}
+		// A write may wait for the answer, and waking writeLoop takes longer than sending it.
+		if due && m.sendAll(s, stream) != nil {
+			cancel()
 		}
 		if err == nil && !m.snap.Load().caughtUp {
 			err = m.wait(ctx, m.copyGoesOnLocked)
@@ -154,8 +164,9 @@ func (m *mirror) openStream(ctx context.Context, s *session) (_ exchange.Stream,
 	return stream, first.GetTakesRequests(), err
 }
 
-// receive hands a message from the node to both state machines. An error means that the session must end.
-func (m *mirror) receive(s *session, msg *revokdv1.ExchangeMessage) error {
+// receive hands a message from the node to both state machines. If due is true, the caller must send the answer. An
+// error means that the session must end.
+func (m *mirror) receive(s *session, msg *revokdv1.ExchangeMessage) (due bool, _ error) {
 	if len(msg.GetPolicy()) > 0 {
 		m.mu.Lock()
 		request := s.policyRequest
@@ -166,37 +177,57 @@ func (m *mirror) receive(s *session, msg *revokdv1.ExchangeMessage) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.session != s {
-		return context.Canceled
+		return false, context.Canceled
 	}
 	m.bytesIn += uint64(len(msg.GetFrames()))
-	if err := m.replicateLocked(replication.Received{Peer: s.id, Message: msg.GetFrames()}); err != nil {
-		return err
+	s.receiving, s.due = true, false
+	err := m.replicateLocked(replication.Received{Peer: s.id, Message: msg.GetFrames()})
+	s.receiving = false
+	if err != nil {
+		return false, err
 	}
 	s.reading.Store(false)
 	m.tellLocked(follow.Heard{})
-	return nil
+	return s.due, nil
 }
 
-// writeLoop sends the messages that core has for the node, until ctx ends or a send fails.
+// wakeLocked has the messages of core sent.
+func (s *session) wakeLocked() {
+	if s.receiving {
+		s.due = true
+	} else {
+		s.wake.Signal()
+	}
+}
+
+// writeLoop sends messages when it is woken, until ctx ends or a send fails.
 func (m *mirror) writeLoop(ctx context.Context, s *session, stream exchange.Stream) {
-	var b []byte
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.wake:
 		}
-
-		for msg := m.nextMessage(s, b[:0]); msg != nil; msg = m.nextMessage(s, b[:0]) {
-			b = msg.GetFrames()
-			if s.takesRequests && m.reports != nil {
-				msg.Seen = m.reports.due(s.id)
-			}
-			if stream.Send(msg) != nil {
-				return
-			}
+		if m.sendAll(s, stream) != nil {
+			return
 		}
 	}
+}
+
+// sendAll sends the messages that core has for the node.
+func (m *mirror) sendAll(s *session, stream exchange.Stream) error {
+	s.sending.Lock()
+	defer s.sending.Unlock()
+	for msg := m.nextMessage(s, s.buffer[:0]); msg != nil; msg = m.nextMessage(s, s.buffer[:0]) {
+		s.buffer = msg.GetFrames()
+		if s.takesRequests && m.reports != nil {
+			msg.Seen = m.reports.due(s.id)
+		}
+		if err := stream.Send(msg); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // nextMessage returns the next message of a session, with its frames appended to b, or nil if there is none.

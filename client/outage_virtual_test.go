@@ -120,8 +120,8 @@ func TestOutageFollowsPolicy(t *testing.T) {
 					n.Down.Store(addr, true)
 				}
 				n.Cut(rig.ThreeNodes...)
-				s.Revoke(t, rig.DenyOldTokens(t, 1, 1)...)
-				keepsAccepting(t, c, 29*time.Second)
+				took := timedWrite(t, s, rig.DenyOldTokens(t, 1, 1)[0])
+				keepsAccepting(t, c, 29*time.Second-took)
 				time.Sleep(11 * time.Second) // the outage lasts
 				for i, want := range []error{tt.early, tt.late} {
 					if err := c.Allow(rig.AliceClaims(t, "good")); !errors.Is(err, want) {

@@ -222,7 +222,10 @@ func TestClientsHearOfHeldWrites(t *testing.T) {
 	for _, tt := range []struct {
 		d    time.Duration
 		want int
-	}{{heldAfter - time.Millisecond, 0}, {time.Millisecond, 1}, {LeaseWait - heldAfter, 4}, {time.Second, 0}} {
+	}{
+		{heldAfter - time.Millisecond, 0}, {time.Millisecond, 1}, {heldEvery, 1}, {heldEvery, 1}, {heldEvery, 1},
+		{heldEvery, 1}, {time.Second, 0},
+	} {
 		g.pass(tt.d)
 		if got := len(g.sent(client, frameHeld)); got != tt.want {
 			t.Errorf("in the next %v, the client is sent %d frameHeld, want %d", tt.d, got, tt.want)

@@ -108,7 +108,7 @@ func (c *socketClient) Close()                   {}
 
 // newSocketClient returns a client that has a session with the node "a" of m. The test takes the place of the session's
 // own goroutines, so that it can let them be late.
-func newSocketClient(t *testing.T, m *mesh) *socketClient {
+func newSocketClient(t *testing.T, m *mesh, takesLease bool) *socketClient {
 	m.waitCaughtUp()
 	c, r, key := &socketClient{t: t, m: m}, m.nodes["a"].replicator, revocation.Key{1}
 
@@ -119,7 +119,7 @@ func newSocketClient(t *testing.T, m *mesh) *socketClient {
 	t.Cleanup(func() { _ = c.table.Close() })
 	c.replica, err = replication.New(replication.Config{
 		Name: "x", Boot: 1, KeyID: uint64(key.ID()), Client: true, Random: rand.Uint64, Deadline: view.RetainUntil,
-		NoLease:      true, // writes must not wait for it
+		NoLease:      !takesLease,
 		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
 	}, &view.Store{Table: c.table}, nil, nil)
 	if err != nil {
@@ -197,7 +197,7 @@ func (c *socketClient) wantRecords(n int) {
 func TestFanOutLeavesFullSocketAlone(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		c := newSocketClient(t, newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a"))
+		c := newSocketClient(t, newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a"), false)
 		for c.listen(); c.speak(); {
 			c.listen()
 		}
@@ -246,7 +246,7 @@ func TestFanOutGoesOnAfterSecondMessage(t *testing.T) {
 		// After a restart the node has no log of its records, so a client copies its table.
 		m.stops["a"]()
 		m.start("a", cfg)
-		c := newSocketClient(t, m)
+		c := newSocketClient(t, m, false)
 		for began := time.Now(); c.records() == 0 && time.Since(began) < time.Second; c.listen() {
 			if !c.speak() {
 				time.Sleep(10 * time.Millisecond) // the replica asks for the copy in a tick
@@ -255,5 +255,46 @@ func TestFanOutGoesOnAfterSecondMessage(t *testing.T) {
 		}
 		want, _ := m.nodes["a"].Table().Size()
 		c.wantRecords(want)
+	})
+}
+
+// While many clients have yet to confirm a round, the fan-out begins no other one. Then it sends all in one message.
+func TestFanOutWaitsForConfirmationsOfCrowd(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a")
+		var crowd []*socketClient
+		exchange := func() {
+			for _, c := range crowd {
+				for c.listen(); c.speak(); {
+					c.listen()
+				}
+			}
+		}
+		for range yieldEvery {
+			crowd = append(crowd, newSocketClient(t, m, true))
+		}
+		exchange()
+		time.Sleep(time.Second) // the fan-out comes to rest
+
+		var writes sync.WaitGroup
+		before := crowd[0].direct
+		for i := range 10 {
+			writes.Go(func() {
+				if _, err := m.revoke("a", fmt.Sprint(i), AckDefault, 0); err != nil {
+					t.Errorf("Write: %v", err)
+				}
+			})
+			time.Sleep(10 * time.Millisecond) // the rate of the writes
+		}
+		if n := crowd[0].direct - before; n != 1 {
+			t.Errorf("a client that has not confirmed has got %d messages, want 1", n)
+		}
+
+		exchange()
+		time.Sleep(maxRoundWait) // the pause after a slow round
+		exchange()
+		crowd[0].wantRecords(10)
+		writes.Wait()
 	})
 }

@@ -23,7 +23,10 @@ export interface RevokdOptions extends Options {
   follower?: boolean | undefined;
 }
 
-/** Asks a node once about each token, and remembers the verdict until the node voids it. Make one for a process. */
+/**
+ * Asks a node once about each token, and remembers the verdict until the node voids it. A check sees every write that
+ * has returned, unless no address has a quorum. Make one for a process.
+ */
 export class Revokd extends Client {
   private readonly queue: Queue;
   private readonly follower: Follower;

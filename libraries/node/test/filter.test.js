@@ -11,7 +11,7 @@ import { bearer, listen } from './ways.js';
 
 test('Express accepts a new token without a call, and rejects a revoked one', async (t) => {
   const { url, child } = await singleNode();
-  // On a slow machine the latest answer may be older than the default of maxLagMs.
+  // On a slow machine the lease may have gaps.
   const revokd = new Revokd({ url, filter: true, timeoutMs: 60_000, maxLagMs: 60_000 });
   const other = new Revokd({ url, timeoutMs: 60_000, log() {} });
   t.after(() => Promise.all([revokd.close(), other.close(), stop(child)]));

@@ -21,7 +21,7 @@ function host(t, file, url = node.url, timeout = 60_000) {
   return child;
 }
 
-test("every worker of Node's cluster remembers, and learns of a revocation", async (t) => {
+test("every worker of Node's cluster remembers, and rejects a token once its revocation has returned", async (t) => {
   const url = `http://127.0.0.1:${await host(t, 'cluster.js').line()}`;
   await other.revoke(sign({ sub: 'first' })); // a new shape voids everything, which would prove less
   const token = sign({ sub: 'ann' });
@@ -35,7 +35,7 @@ test("every worker of Node's cluster remembers, and learns of a revocation", asy
   };
   await everyWorker('hits', ({ verdict, hits }) => (assert.equal(verdict, 'active'), hits > 0));
   await other.revoke(token);
-  await everyWorker('refusals', ({ verdict }) => verdict === 'revoked');
+  await everyWorker('refusals', ({ verdict }) => (assert.equal(verdict, 'revoked'), true));
 });
 
 test('a process that was stopped for 40 s trusts nothing from before', async (t) => {
@@ -107,11 +107,11 @@ test('workerd runs the edge variant, without the compatibility for Node.js', asy
 
   const all = await Promise.all(Array.from({ length: 20 }, () => get('/me', bob)));
   assert.deepEqual(new Set(all.map(({ status }) => status)), new Set([200]), runtime.log);
-  await until('a hit', async () => (await (await get('/me', ann)).json()).hits > 0);
+  await until('a hit', async () => (await (await get('/lagging', ann)).json()).hits > 0);
   assert.equal((await get('/logout', ann)).status, 200);
   assert.equal((await get('/me', ann)).status, 401);
   await new Revokd({ url }).revokeUser('bob');
-  await until('the refusal', async () => (await get('/me', bob)).status === 401);
+  assert.equal((await get('/me', bob)).status, 401);
   await stop(child);
   const waiting = await Promise.all([1, 2, 3].map(() => get('/me', sign({ sub: 'carol' }))));
   assert.deepEqual(waiting.map(({ status }) => status), [503, 503, 503]);

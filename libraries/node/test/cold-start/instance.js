@@ -5,7 +5,7 @@ import 'node:http'; // A function's runtime has loaded it already.
 const { REDIS_URL, REDIS_CA, TOKEN } = process.env;
 
 async function revokd({ Revokd }) {
-  const client = new Revokd({ follower: false, maxLagMs: 0, timeoutMs: 60_000 });
+  const client = new Revokd({ follower: false, timeoutMs: 60_000 });
   return () => client.allow(TOKEN);
 }
 

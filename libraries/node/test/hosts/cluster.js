@@ -3,7 +3,7 @@ import cluster from 'node:cluster';
 import { createServer } from 'node:http';
 import { Revokd } from 'revokd';
 
-const revokd = new Revokd({ timeoutMs: 60_000, maxLagMs: 86_400_000 }); // only the follower can void a verdict
+const revokd = new Revokd({ timeoutMs: 60_000 });
 await revokd.allow(process.env.TOKEN);
 
 if (cluster.isPrimary) {

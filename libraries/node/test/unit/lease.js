@@ -38,6 +38,12 @@ test('memory counts until the lease ends, and the answer to a check does not ren
   assert.equal(await check(), 'revoked');
 });
 
+test('with maxLagMs 0 the follower takes no lease, for which writes would wait in vain', async (t) => {
+  const { revokd, node } = await setUp(t, 1, { maxLagMs: 0 });
+  await until('two polls', () => revokd.status().calls >= 3);
+  assert.deepEqual(node.polls, []);
+});
+
 test('a cached check reads each clock once', async (t) => {
   const { revokd, node } = await setUp(t);
   await node.leased();

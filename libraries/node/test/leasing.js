@@ -18,7 +18,7 @@ export async function leasingNode(t, run = 'r') {
     connections: 0,
     polls: [],
     released: [],
-    /** Awaited before the answer to a check or a write. */
+    /** Awaited before the answer to a check or a write. With 'fail', a check gets status 502. */
     gate: undefined,
     /** Changes a slot of no token, which ends the polls. */
     change() {
@@ -47,7 +47,7 @@ export async function leasingNode(t, run = 'r') {
 
     const answers = body.tokens?.map(() => ({ verdict: node.verdict, keep_ms: 300_000, slots: [1] }));
     if (answers) node.checks++;
-    if (answers) await node.gate;
+    if (answers && (await node.gate) === 'fail') return response.writeHead(502).end();
     const asks = id !== undefined && body.run === node.run;
     if (asks) {
       const renews = node.polls.some((poll) => poll.id === id);

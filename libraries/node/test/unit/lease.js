@@ -99,6 +99,19 @@ test('without a lease, a check shares only a call that is sent after it began', 
   assert.deepEqual([await first, ...(await Promise.all(later)), node.checks], ['active', 'revoked', 'revoked', 3]);
 });
 
+test('a failed check asks again if another call has reached a quorum meanwhile', async (t) => {
+  const { revokd, check, node } = await setUp(t, 1, { follower: false });
+  let open;
+  node.gate = new Promise((resolve) => (open = resolve));
+  const failing = check();
+  await until('the call', () => node.checks === 2);
+  await revokd.ready(0);
+  node.verdict = 'revoked';
+  open('fail');
+  node.gate = undefined;
+  assert.equal(await failing, 'revoked');
+});
+
 test('each client of a process confirms a change while a write and many checks wait', async (t) => {
   const { revokd, check, node } = await setUp(t);
   const second = new Revokd({ url: `http://${node.address}`, timeoutMs: 600_000 });

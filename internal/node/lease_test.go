@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -82,7 +83,7 @@ func TestLocalWriteDoesNotWaitForLease(t *testing.T) {
 	})
 }
 
-// A node is not ready, and lets no write return, for as long as a lease of its last run may be in force.
+// A node lets no write return for as long as a lease of its last run may be in force. A single one is ready meanwhile.
 func TestRestartWaitsForLeasesOfLastRun(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cfg := Config{
@@ -110,8 +111,8 @@ func TestRestartWaitsForLeasesOfLastRun(t *testing.T) {
 
 			unready, began := len(n.Ready()) > 0, time.Now()
 			_, _, err = n.Write(ctx, []revocation.Request{{Match: match(t, "iss=i,jti=j")}}, WriteOptions{})
-			if waited := time.Since(began) > time.Second; err != nil || unready != run.waits || waited != run.waits {
-				t.Errorf("run %d: unready: %t, Write = %v after %s; want a wait: %t",
+			if waited := time.Since(began) > time.Second; err != nil || unready || waited != run.waits {
+				t.Errorf("run %d: unready: %t, Write = %v after %s; want it ready, and a wait: %t",
 					i, unready, err, time.Since(began), run.waits)
 			}
 
@@ -121,6 +122,28 @@ func TestRestartWaitsForLeasesOfLastRun(t *testing.T) {
 			if err := n.Close(); err != nil {
 				t.Fatalf("Close: %v", err)
 			}
+		}
+	})
+}
+
+// A restarted voter is not ready until it releases writes, so that a rolling restart waits for that.
+func TestRestartedVoterIsNotReadyWhileQuiet(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		m := newLeasedMesh(t)
+		m.stops["c"]()
+		path := filepath.Join(t.TempDir(), "leases")
+		if err := os.WriteFile(path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		began := time.Now()
+		m.start("c", Config{
+			Name: "c", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}, LeaseFile: path,
+		})
+		m.link("a", "c")
+		m.waitUntil("c is ready", func() bool { return len(m.nodes["c"].Ready()) == 0 })
+		if took := time.Since(began); took < replication.LeaseWait {
+			t.Errorf("the node is ready after %s, want %s", took, replication.LeaseWait)
 		}
 	})
 }

@@ -100,25 +100,12 @@ func loseNode(s *applab.LibrarySite, victims []*harness.Member) bool {
 	heal := cut(faultlab.Partition(s.Sides(victims)))
 	_, err := s.Revoke(s.T.Context(), s.Nodes[1], id, nil)
 	s.Must(err)
-	revoked := time.Now()
 
-	// A check that begins after the bound must reject the token.
 	var running sync.WaitGroup
 	for _, a := range s.Apps {
 		running.Go(func() {
-			for began := revoked; ; began = time.Now() {
-				v, err := s.Verdict(a, id)
-				if v == revocation.Revoked {
-					took := time.Since(revoked).Round(time.Millisecond)
-					s.T.Logf("one address: %s has rejected the token after %s", a.Name, took)
-					return
-				}
-				if began.Sub(revoked) > applab.LibraryBound {
-					s.T.Errorf("%s: check %s after the revocation = %s, %v, want revoked",
-						a.Name, applab.LibraryBound, v, err)
-					return
-				}
-				time.Sleep(applab.LibraryPause) // the rate of the load
+			if v, err := s.Verdict(a, id); v != revocation.Revoked {
+				s.T.Errorf("%s: check after the revocation = %s, %v, want revoked", a.Name, v, err)
 			}
 		})
 	}

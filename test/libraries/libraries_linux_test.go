@@ -17,8 +17,7 @@ import (
 
 // TestNightlyLibraries is TestApplications for the libraries, with its faults and variables. It adds stalls of the
 // applications and the restore of a backup. While a majority is healthy and reachable, no check of a good token fails,
-// no logout fails, and no revoked token passes later than [applab.LibraryBound], unless a restore has discarded its
-// revocation.
+// no logout fails, and no revoked token passes after its logout has returned, unless a restore has discarded that.
 func TestNightlyLibraries(t *testing.T) {
 	var s *applab.LibrarySite
 	p := applab.NewPlan(t, append(slices.Clone(applab.Disruptions),

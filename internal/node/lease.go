@@ -14,9 +14,14 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// A node without a lease has been cut off from the voters if it has run for outageAfter since its renewal was due. That
-// is about when the lease runs out, so the checks of a node that has not stood still hardly wait.
-const outageAfter = replication.LeaseTime - 2*replication.RenewEvery
+const (
+	// A renewal is overdue renewalDue after the last one. A node is cut off once it has run for outageAfter since then.
+	// That is before its lease runs out, so its checks do not wait, and a library has its time for other nodes.
+	renewalDue  = 2 * replication.RenewEvery
+	outageAfter = 1500 * time.Millisecond
+	// A node that has stood still for longer than this gets as much extra time, because it may need new sessions.
+	resumeTime = time.Second
+)
 
 // leases is what a node keeps beside the leases of its state machine.
 type leases struct {
@@ -105,10 +110,14 @@ func (n *Node) Current(ctx context.Context) bool {
 // has run.
 func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
 	l := &r.leases
-	if _, provedAt := r.core.Lease(); provedAt > now-2*replication.RenewEvery {
+	switch _, provedAt := r.core.Lease(); {
+	case provedAt > now-renewalDue:
 		l.overdue = 0
-	} else if isTick {
-		l.overdue += min(now-l.tickedAt, 2*replication.RenewEvery)
+	case !isTick:
+	case now-l.tickedAt > resumeTime && !l.cutOff.Load():
+		l.overdue = min(l.overdue, -resumeTime)
+	default:
+		l.overdue += min(now-l.tickedAt, renewalDue)
 	}
 	if isTick {
 		l.tickedAt = now

@@ -33,7 +33,7 @@ func TestPartitionedNodeIsCurrentWhileWritesWait(t *testing.T) {
 		}
 
 		began := time.Now()
-		if m.nodes["c"].Current(t.Context()) || time.Since(began) > replication.RenewEvery {
+		if m.nodes["c"].Current(t.Context()) || time.Since(began) > 0 {
 			t.Errorf("Current = true, or takes %s, after a write that the node lacks", time.Since(began))
 		}
 

@@ -13,8 +13,11 @@ type clock struct {
 }
 
 // read returns what the clock shows at a virtual time.
-func (c *clock) read(at time.Duration) time.Duration {
-	return (at-c.zero)*(1000+c.drift)/1000 + c.skipped
+func (c *clock) read(at time.Duration) time.Duration { return c.steady(at) + c.skipped }
+
+// steady is read without the jumps of the wall clock.
+func (c *clock) steady(at time.Duration) time.Duration {
+	return (at - c.zero) * (1000 + c.drift) / 1000
 }
 
 // virtual is the inverse of read.

@@ -36,7 +36,7 @@ type poll struct {
 	id            uint64
 	run, position int
 	sentAt        time.Duration // on the library's clock
-	arrivedAt     time.Duration // on the host's clock
+	arrivedAt     time.Duration // on the host's steady clock
 
 	changes  []replication.Record
 	lease    time.Duration
@@ -142,7 +142,7 @@ func (l *library) receiveAnswer(q *poll) {
 
 // receivePoll handles a poll as internal/front/library does.
 func (h *host) receivePoll(q *poll) {
-	q.arrivedAt = h.clock.read(h.w.now)
+	q.arrivedAt = h.clock.steady(h.w.now)
 	if q.run != h.startCount || h.old {
 		q.id = 0
 	}
@@ -191,7 +191,7 @@ func (h *host) answerPoll(q *poll) {
 		q.lease, q.recalled = h.replica.Grant(h.now(), replication.Library{ID: q.id, Credential: l.name})
 	}
 	if q.lease > 0 {
-		q.lease += h.clock.read(w.now) - q.arrivedAt
+		q.lease += h.clock.steady(w.now) - q.arrivedAt
 		h.hasLeaseFile = true
 	}
 	q.changes = h.feed[q.position:]

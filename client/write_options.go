@@ -52,7 +52,7 @@ const (
 )
 
 // Acknowledged sets the [Ack] level of a write and the timeout for reaching it. A limit of 0 is the node's default.
-// One below 3 s fails while the write waits for the lease of a process that has died.
+// It does not limit the wait for leases.
 func Acknowledged(level Ack, limit time.Duration) Option {
 	return func(w *writeOptions) { w.ack, w.ackTimeout = level, limit }
 }

@@ -1441,7 +1441,7 @@ func (x *Attachment) GetProvisional() bool {
 type WriteOptions struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Ack        AckLevel               `protobuf:"varint,1,opt,name=ack,proto3,enum=revokd.v1.AckLevel" json:"ack,omitempty"`
-	AckTimeout *durationpb.Duration   `protobuf:"bytes,2,opt,name=ack_timeout,json=ackTimeout,proto3" json:"ack_timeout,omitempty"` // keep it above 3 s, because a write can wait 2.6 s for a dead replica
+	AckTimeout *durationpb.Duration   `protobuf:"bytes,2,opt,name=ack_timeout,json=ackTimeout,proto3" json:"ack_timeout,omitempty"` // limits the wait for that level, but not for leases
 	// Fixed by the caller once per logical call, at most 64 bytes: a retry with the same key
 	// within ten minutes answers as the first call did and moves no cutoff.
 	IdempotencyKey string `protobuf:"bytes,3,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`

@@ -37,7 +37,7 @@ func newSite(t *testing.T, nodes int, seed uint64) *applab.Site {
 
 // TestApplications: applications survive what the cluster survives. Thirty followers and a sidecar check tokens
 // and log users out, while one fault after another strikes a minority of the nodes. No check of a good token fails, no
-// logout fails, and no revoked token passes late.
+// logout fails, and no token passes after its logout has returned, except at an application that reaches no quorum.
 //
 // A round has each fault once. REVOKD_NEMESIS_ROUNDS is the number of rounds (default 1), and REVOKD_NEMESIS_NODES that
 // of the nodes (3). REVOKD_NEMESIS_SEED repeats the order of the faults, and REVOKD_NEMESIS_ONLY picks some of them.
@@ -55,7 +55,9 @@ func TestApplications(t *testing.T) {
 
 	// A run with too few calls proves nothing.
 	faults := int64(p.Rounds * len(p.Disruptions))
-	gate := history.Gate{Acknowledged: 10 * faults, Checks: 500 * faults, Judged: 200 * (faults - 1)}
+	gate := history.Gate{
+		Acknowledged: 10 * faults, Checks: 500 * faults, Judged: 200 * (faults - 1), Strict: 100 * faults,
+	}
 	if err := errors.Join(c.Valid(gate), calls.Valid()); err != nil {
 		t.Error(err)
 	}

@@ -108,6 +108,7 @@ func TestNemesis(t *testing.T) {
 		c.Acknowledged, c.Unsure, c.Refused, c.Checks, c.Unknown, c.Judged, faultlab.FormatCounts(c.Faults))
 	t.Logf("what a majority had acknowledged was still called active for p50 %s, p95 %s, p99 %s, p99.9 %s, "+
 		"at most %s, while nodes and links failed", c.Delay.P50, c.Delay.P95, c.Delay.P99, c.Delay.P999, c.Delay.Max)
+	t.Log(c.Strictness)
 	harness.SaveReport(t, history.Report{
 		Seed: seed, Nodes: nodes, Rounds: rounds, Seconds: int(tr.Judge.Now().Seconds()), Counts: c,
 	})
@@ -116,6 +117,7 @@ func TestNemesis(t *testing.T) {
 	// A run with too little load or too few effective faults proves nothing.
 	gate := history.Gate{
 		Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds),
+		Strict: 10_000 * int64(rounds),
 	}
 	if rounds >= 8 && only == "" {
 		gate.Faults = map[string]int{

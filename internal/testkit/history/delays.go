@@ -42,8 +42,8 @@ func (d *delayHistogram) observe(by time.Duration) {
 }
 
 // Delay has percentiles of how long after its acknowledgement by a quorum a revocation was still answered with Active.
-// The percentiles are accurate to 25%, and Max is exact. Without faults this is the replication lag; in a partition
-// MaxStaleness bounds it.
+// The percentiles are accurate to 25%, and Max is exact. It is 0 except in an outage, where MaxStaleness
+// bounds it.
 type Delay struct{ P50, P95, P99, P999, Max time.Duration }
 
 func (d *delayHistogram) percentiles() (q Delay) {

@@ -5,6 +5,7 @@
 // It reports these violations:
 //
 //   - [Lost]: acknowledged by a quorum, but not enforced at the end, after all faults were healed
+//   - [Stale]: Active after the revocation had returned, at a replica that could reach a quorum; see [Reach]
 //   - [Late]: Active more than MaxStaleness after a quorum acknowledged the revocation
 //   - [Flap]: Active after the same process had answered Revoked
 //   - [Early]: like Late or Flap, but between the revocation's ExpiresAt and the end of its retention
@@ -14,7 +15,7 @@
 //
 // [Calls] adds the view of applications: an [Outage] is a call that fails while a majority is healthy.
 //
-// A write with an [Unsure] outcome may take effect at any time after it began, or never, so it cannot be Lost or Late.
+// A write with an [Unsure] outcome may take effect at any time after it began, or never, so it is never due.
 //
 // Checks are judged as they are recorded, which takes only 16 bytes for each pair of revocation and replica. A [Judge]
 // is safe for concurrent use; a [Replica] is not.
@@ -40,6 +41,7 @@ type Kind string
 // The kinds; see the package comment.
 const (
 	Lost        Kind = "lost"
+	Stale       Kind = "stale"
 	Late        Kind = "late"
 	Flap        Kind = "flap"
 	Early       Kind = "expired early"
@@ -62,6 +64,7 @@ const (
 // Config configures a [Judge].
 type Config struct {
 	MaxStaleness time.Duration // the replicas' staleness bound
+	Reconnect    time.Duration // how long after an outage a replica may still answer from memory
 	Slack        time.Duration // retention: a record must be enforced for this long after ExpiresAt
 	Overdue      time.Duration // it must be evicted this long after the retention; 0 means no limit
 	Behind       time.Duration // how far a replica's clock may lag; an evicted record may reappear for this long
@@ -112,10 +115,14 @@ type Judge struct {
 	judged  atomic.Int64                         // checks that began more than MaxStaleness after a quorum acknowledged
 	delays  delayHistogram
 
+	strict, excused atomic.Int64 // see Strictness
+
 	mu              sync.Mutex // guards the fields below
 	violations      []Violation
 	violationCounts map[Kind]int
 	faults          map[string]int
+	missed          int64
+	comeback        time.Duration
 }
 
 // New returns a judge whose clock begins now.
@@ -175,12 +182,16 @@ const chunkSize = 1 << 12
 type Replica struct {
 	j        *Judge
 	name     string
+	reach    *Reach
 	restarts uint32          // counts restarts
 	seen     [][]observation // indexed by Revocation.number, in chunks that are allocated on demand
 }
 
-// Replica returns a new recorder for the answers of the named node or client.
-func (j *Judge) Replica(name string) *Replica { return &Replica{j: j, name: name} }
+// Replica returns a new recorder for the answers of the named node or client. With a nil reach it has a weaker
+// level, and may always lag by MaxStaleness.
+func (j *Judge) Replica(name string, reach *Reach) *Replica {
+	return &Replica{j: j, name: name, reach: reach}
+}
 
 // Restarted notes that checks from now on are answered by a new process.
 func (r *Replica) Restarted() { r.restarts++ }
@@ -221,6 +232,9 @@ func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.
 			j.delays.observe(0)
 		} else {
 			j.delays.observe(began - at)
+		}
+		if began <= at+j.cfg.MaxStaleness && ended < retentionEnd {
+			r.judgeStrictly(rev, at, span{began, ended}, v == revocation.Active)
 		}
 	}
 
@@ -288,6 +302,7 @@ type Counts struct {
 	Acknowledged, Unsure, Refused int64
 	Checks, Unknown               int64
 	Judged                        int64 // checks that could have shown that an acknowledged revocation is not enforced
+	Strictness                    Strictness
 	Delay                         Delay
 	Faults                        map[string]int
 	Broken                        map[Kind]int
@@ -301,6 +316,7 @@ func (j *Judge) Counts() Counts {
 		Acknowledged: j.ended[Quorum].Load(), Unsure: j.ended[Unsure].Load(), Refused: j.ended[Refused].Load(),
 		Unknown: j.checks[revocation.Unknown].Load(), Judged: j.judged.Load(), Delay: j.delays.percentiles(),
 		Faults: maps.Clone(j.faults), Broken: maps.Clone(j.violationCounts),
+		Strictness: Strictness{j.strict.Load(), j.excused.Load(), j.missed, j.comeback},
 	}
 	for i := range j.checks {
 		c.Checks += j.checks[i].Load()
@@ -320,8 +336,8 @@ var ErrInvalid = errors.New("history: invalid run")
 
 // Gate has the minimum counts of a valid run.
 type Gate struct {
-	Acknowledged, Checks, Judged int64
-	Faults                       map[string]int
+	Acknowledged, Checks, Judged, Strict int64
+	Faults                               map[string]int
 }
 
 // Valid returns an error that matches [ErrInvalid] and lists the counts that are below the gate, or nil.
@@ -336,6 +352,7 @@ func (c Counts) Valid(g Gate) error {
 	need("acknowledged revocations", c.Acknowledged, g.Acknowledged)
 	need("checks", c.Checks, g.Checks)
 	need("checks that could show a loss", c.Judged, g.Judged)
+	need("checks that had to see a recent write", c.Strictness.Strict, g.Strict)
 	need("checks that were not answered Unknown", c.Checks-c.Unknown, c.Checks/2)
 	for _, kind := range slices.Sorted(maps.Keys(g.Faults)) {
 		need("faults "+kind, int64(c.Faults[kind]), int64(g.Faults[kind]))

@@ -126,7 +126,7 @@ func TestJudgeFindsViolations(t *testing.T) {
 			now = test.ended
 			j.End(rev, test.outcome)
 
-			r := j.Replica("r")
+			r := j.Replica("r", nil)
 			for _, c := range test.checks {
 				if c.restart {
 					r.Restarted()
@@ -153,7 +153,7 @@ func TestJudgeFindsViolations(t *testing.T) {
 // For a token that nobody has revoked, Revoked is a violation, and Active and Unknown are not.
 func TestRevokedWithoutRevocationIsViolation(t *testing.T) {
 	j := New(Config{})
-	r := j.Replica("r")
+	r := j.Replica("r", nil)
 	for _, v := range []revocation.Status{active, unknown, revoked} {
 		r.Innocent("id", v)
 	}
@@ -169,7 +169,7 @@ func TestDelayPercentiles(t *testing.T) {
 	rev := j.Invoke("id", time.Hour)
 	j.End(rev, Quorum)
 	_, at := rev.Outcome()
-	r := j.Replica("r")
+	r := j.Replica("r", nil)
 
 	// There is a check every millisecond for a second. Those of the first 100 ms still answer Active.
 	for i := range 1000 {
@@ -217,7 +217,7 @@ func TestRunBelowGateIsInvalid(t *testing.T) {
 // The judge counts all violations, but keeps the details of only maxViolations.
 func TestManyViolations(t *testing.T) {
 	j := New(Config{})
-	r := j.Replica("r")
+	r := j.Replica("r", nil)
 	for range maxViolations + 1 {
 		r.Innocent("id", revoked)
 	}
@@ -228,7 +228,7 @@ func TestManyViolations(t *testing.T) {
 
 func BenchmarkSaw(b *testing.B) {
 	j := New(Config{MaxStaleness: s, Slack: s})
-	r := j.Replica("r")
+	r := j.Replica("r", nil)
 	rev := j.Invoke("id", time.Hour)
 	j.End(rev, Quorum)
 	b.ReportAllocs()

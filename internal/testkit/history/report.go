@@ -96,6 +96,7 @@ var quantities = []struct {
 	{"revocations of which nobody knows", Least{}, Least{}, func(c Counts) int64 { return c.Unsure }},
 	{"checks", Least{5_000_000, 0}, Least{200_000_000, 0}, func(c Counts) int64 { return c.Checks }},
 	{"checks that could have shown a loss", Least{}, Least{}, func(c Counts) int64 { return c.Judged }},
+	{"checks that had to see a recent write", Least{}, Least{}, func(c Counts) int64 { return c.Strictness.Strict }},
 	{
 		"kill -9 and start",
 		Least{60, 0},

@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -33,12 +34,16 @@ const (
 	// AppStaleness is the MaxStaleness of nodes and followers. The default would leave a follower more time to find
 	// another node, but each fault would have to last for half a minute.
 	AppStaleness = 6 * time.Second
-	// CallDeadline is how long a check or a logout may take.
+	// CallDeadline is how long a check may take.
 	CallDeadline = 3 * time.Second
+	// logoutDeadline is how long a logout may take. It may have to wait out the lease of a node that has failed.
+	logoutDeadline = 5 * time.Second
 	// RequestPause is the time between the checks of one application.
 	RequestPause = 50 * time.Millisecond
 	// logoutPause is the average time between its logouts.
 	logoutPause = 2 * time.Second
+	// witnesses is how many applications check a token as soon as its logout has returned.
+	witnesses = 4
 )
 
 // FirstLogin is the time of issue of all tokens, so a logout of a user catches them however late they are checked.
@@ -92,10 +97,15 @@ func (f GoFollower) EndSession(ctx context.Context, id string, everywhere bool) 
 type Caller struct {
 	Endpoint
 	Name string
+	// Lags is set for a release without leases, which may accept a revoked token until it is stale.
+	Lags bool
 	// remote: the application is cut off together with a minority. Its calls may fail, but it must not accept a revoked
 	// token either.
 	remote  bool
 	unknown atomic.Int64 // checks of good tokens without an answer
+
+	mu   sync.Mutex       // guards seen
+	seen *history.Replica // nil before the first check
 }
 
 // Site is a cluster with applications.
@@ -127,7 +137,7 @@ func FormSite(w *faultlab.Network, seed uint64, maxStaleness time.Duration) *Sit
 	s.Trial = &faultlab.Trial{
 		Network: w, Seed: seed, Starts: map[*harness.Member]*faultlab.Generation{},
 		Judge: history.New(history.Config{
-			MaxStaleness: maxStaleness, Slack: faultlab.Slack, Behind: faultlab.LagAfterStart,
+			MaxStaleness: maxStaleness, Reconnect: faultlab.Reconnect, Slack: faultlab.Slack, Behind: faultlab.LagAfterStart,
 		}),
 	}
 	s.Faults.Init(s.Trial)
@@ -226,7 +236,11 @@ func (s *Site) watchDisk(ctx context.Context) {
 
 // recordCall records the result of a call, unless the application is remote. A late success counts as a failure.
 func (s *Site) recordCall(call history.Call, a *Caller, began time.Duration, err error) {
-	if took := s.Judge.Now() - began; err == nil && took > CallDeadline {
+	deadline := CallDeadline
+	if call == history.Logout {
+		deadline = logoutDeadline
+	}
+	if took := s.Judge.Now() - began; err == nil && took > deadline {
 		err = fmt.Errorf("it has succeeded only after %s", took)
 	}
 	if !a.remote {
@@ -241,33 +255,55 @@ func (s *Site) Verdict(a *Caller, id string) (revocation.Status, error) {
 	return a.CheckToken(ctx, id)
 }
 
+// record lets do record an answer of an application.
+func (s *Site) record(a *Caller, do func(seen *history.Replica)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case a.seen != nil:
+	case a.Lags:
+		a.seen = s.Judge.Replica(a.Name, nil)
+	case a.remote:
+		a.seen = s.Topology.Recorder(a.Name, s.Remote)
+	default:
+		a.seen = s.Topology.Recorder(a.Name, s.Near)
+	}
+	do(a.seen)
+}
+
+// CheckMark checks the token of a logout, and has the answer judged.
+func (s *Site) CheckMark(a *Caller, mk faultlab.Mark) {
+	began := s.Judge.Now()
+	v, _ := s.Verdict(a, mk.ID) // Unknown refuses the token too
+	ended := s.Judge.Now()
+	s.record(a, func(seen *history.Replica) { seen.Saw(mk.Revocation, began, ended, v) })
+}
+
 // checks checks a good token and a revoked one in turn, until ctx ends.
 func (s *Site) checks(ctx context.Context, a *Caller, rng *rand.Rand) {
-	seen := s.Judge.Replica(a.Name)
 	for ; ctx.Err() == nil; time.Sleep(RequestPause) { // the rate of the load
 		id, began := faultlab.Innocent(rng), s.Judge.Now()
 		v, err := s.Verdict(a, id)
-		seen.Innocent(id, v)
+		s.record(a, func(seen *history.Replica) { seen.Innocent(id, v) })
 		s.recordCall(history.GoodCheck, a, began, err)
 		if err != nil {
 			a.unknown.Add(1)
 		}
 
 		if mk, ok := s.Pick(rng); ok {
-			began := s.Judge.Now()
-			v, _ := s.Verdict(a, mk.ID) // Unknown refuses the token too
-			seen.Saw(mk.Revocation, began, s.Judge.Now(), v)
+			s.CheckMark(a, mk)
 		}
 	}
 }
 
-// logouts logs users out until ctx ends. The application must refuse the token from then on.
+// logouts logs users out until ctx ends. The application must refuse the token from then on, and some others are
+// asked at once.
 func (s *Site) logouts(ctx context.Context, a *Caller) {
 	for i := 0; ctx.Err() == nil; i++ {
 		time.Sleep(rand.N(2 * logoutPause)) // the rate of the load
 		mk := s.Attempt("", fmt.Sprint(a.Name, "-", i), s.Judge.Now()+12*time.Hour)
 		began := s.Judge.Now()
-		call, cancel := context.WithTimeout(s.T.Context(), CallDeadline)
+		call, cancel := context.WithTimeout(s.T.Context(), logoutDeadline)
 		err := a.EndSession(call, mk.ID, i%2 == 0)
 		cancel()
 		s.recordCall(history.Logout, a, began, err)
@@ -276,6 +312,10 @@ func (s *Site) logouts(ctx context.Context, a *Caller) {
 			continue
 		}
 		s.Judge.End(mk.Revocation, history.Quorum)
+		for range witnesses {
+			other := s.Apps[rand.N(len(s.Apps))]
+			s.Working.Go(func() { s.CheckMark(other, mk) })
+		}
 		if v, _ := s.Verdict(a, mk.ID); v == revocation.Active {
 			s.T.Errorf("%s: %s accepts %s after its own logout", s.Judge.Now(), a.Name, mk.ID)
 		}
@@ -404,6 +444,7 @@ func (s *Site) RunPlan(
 		calls.Healthy, calls.Lasted, calls.Excused)
 	t.Logf("applications: %d checks could have shown a revoked token that passes late; broken promises: %v; faults: %s",
 		c.Judged, c.Broken, faultlab.FormatCounts(c.Faults))
+	t.Log("applications:", c.Strictness)
 	harness.SaveReport(t, history.Report{
 		Seed: p.Seed, Nodes: p.Nodes, Rounds: p.Rounds, Seconds: int(calls.Lasted.Seconds()), Counts: c, Calls: calls,
 	})

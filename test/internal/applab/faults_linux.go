@@ -115,6 +115,7 @@ func (s *Site) killSome(victims []*harness.Member) bool {
 
 func (s *Site) freezeSome(victims []*harness.Member) bool {
 	for _, m := range victims {
+		defer s.Topology.Frozen(m)()
 		harness.Freeze(s.T, m.Proc)
 	}
 	time.Sleep(s.FaultDuration) // for which they stand still

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/test/internal/harness"
 )
@@ -21,18 +22,18 @@ import (
 // repeats it.
 const recovery = 10 * time.Second
 
-// Stall freezes the applications three times: for longer than their timeout, than max_lag, and than MaxStaleness. It
+// Stall freezes the applications three times: for longer than their timeout, than a lease, and than MaxStaleness. It
 // reports whether all were seen frozen.
 func (s *LibrarySite) Stall() bool {
 	stopped := true
-	for _, length := range []time.Duration{1300 * time.Millisecond, maxLag + time.Second, s.FaultDuration} {
+	for _, length := range []time.Duration{1300 * time.Millisecond, replication.LeaseWait, s.FaultDuration} {
 		stopped = s.stallFor(length) && stopped
 	}
 	return stopped
 }
 
 // stallFor stops each application while it has calls under way, and revokes a token that all have in their caches. A
-// check that waits for them when they resume must not get a verdict that is older than max_lag.
+// check that waits for them when they resume must reject it.
 func (s *LibrarySite) stallFor(length time.Duration) bool {
 	t := s.T
 	t.Helper()
@@ -76,7 +77,7 @@ func (s *LibrarySite) stallFor(length time.Duration) bool {
 		if v, err := good[i](); v != revocation.Active {
 			t.Errorf("%s after a stall of %s: check of a good token = %s, %v, want active", p.Name, length, v, err)
 		}
-		if v, err := revoked[i](); length > maxLag && v != revocation.Revoked {
+		if v, err := revoked[i](); v != revocation.Revoked {
 			t.Errorf("%s after a stall of %s: check of a token revoked meanwhile = %s, %v, want revoked",
 				p.Name, length, v, err)
 		}

@@ -23,13 +23,11 @@ import (
 )
 
 const (
-	// LibraryStaleness is the MaxStaleness of the nodes. It is well above LibraryBound, so a library that stays with
-	// its node until that is stale fails the test.
+	// LibraryStaleness is the MaxStaleness of the nodes. A library that stays with its node until that is stale
+	// fails the test.
 	LibraryStaleness = 12 * time.Second
-	maxLag           = 2500 * time.Millisecond // the default of the libraries
-	// LibraryBound is how long a library that reaches a majority may accept a revoked token. A node that is cut off
-	// says so after 4 s. The library hears that within max_lag, and has its timeout to find another node.
-	LibraryBound = 4*time.Second + maxLag + time.Second
+	// LibraryBound is how long an application may take to leave a node that has lost its peers.
+	LibraryBound = 7500 * time.Millisecond
 	// LibraryPause is the time between two pairs of checks of a process.
 	LibraryPause = 100 * time.Millisecond
 )
@@ -221,7 +219,7 @@ func (s *LibrarySite) inForce(mk faultlab.Mark) (time.Duration, bool) {
 }
 
 // pickRecent returns a token, most of the time one whose logout is imminent or recent. So libraries have it in their
-// caches when it is revoked, and are asked again around the end of the bound.
+// caches when it is revoked.
 func (s *LibrarySite) pickRecent(rng *rand.Rand) (faultlab.Mark, bool) {
 	s.Mu.RLock()
 	defer s.Mu.RUnlock()
@@ -234,40 +232,36 @@ func (s *LibrarySite) pickRecent(rng *rand.Rand) (faultlab.Mark, bool) {
 
 // CheckLoop checks a good token and one that is logged out sooner or later, until ctx ends.
 func (s *LibrarySite) CheckLoop(ctx context.Context, a *Caller, rng *rand.Rand) {
-	seen := s.Judge.Replica(a.Name)
-	late := sync.OnceFunc(func() { s.T.Errorf("%s accepts revoked tokens for more than %s", a.Name, LibraryBound) })
 	for ; ctx.Err() == nil; time.Sleep(LibraryPause) { // the rate of the load
 		id, began := fmt.Sprint("regular-", rng.IntN(10)), s.Judge.Now()
 		if rng.IntN(2) == 0 {
 			id = faultlab.Innocent(rng) // not in the cache
 		}
 		v, err := s.Verdict(a, id)
-		seen.Innocent(id, v)
+		s.record(a, func(seen *history.Replica) { seen.Innocent(id, v) })
 		s.recordCall(history.GoodCheck, a, began, err)
 		if err != nil {
 			a.unknown.Add(1)
 		}
 
-		mk, ok := s.pickRecent(rng)
-		if !ok {
-			continue
-		}
-		began = s.Judge.Now()
-		v, _ = s.Verdict(a, mk.ID) // Unknown refuses the token too
-		at, inForce := s.inForce(mk)
-		if !inForce && s.overlaps(&s.discarded, at, at) {
-			continue
-		}
-
-		// A library holds no records. Within the bound, its next node may lack one that the last had.
-		seen.Restarted()
-		seen.Saw(mk.Revocation, began, s.Judge.Now(), v)
-		overdue := inForce && began > at+LibraryBound
-		if v == revocation.Active && overdue && !a.remote && !s.overlaps(&s.outages, at, began) {
-			s.T.Logf("%s: %s accepts %s, which was revoked at %s", began, a.Name, mk.ID, at)
-			late()
+		if mk, ok := s.pickRecent(rng); ok {
+			s.checkMark(a, mk)
 		}
 	}
+}
+
+// checkMark is like [Site.CheckMark], but leaves out the logouts that a restore has discarded.
+func (s *LibrarySite) checkMark(a *Caller, mk faultlab.Mark) {
+	began := s.Judge.Now()
+	v, _ := s.Verdict(a, mk.ID) // Unknown refuses the token too
+	ended := s.Judge.Now()
+	if at, inForce := s.inForce(mk); !inForce && s.overlaps(&s.discarded, at, at) {
+		return
+	}
+	s.record(a, func(seen *history.Replica) {
+		seen.Restarted() // a library holds no records, so its next node may lack one whose write has not returned
+		seen.Saw(mk.Revocation, began, ended, v)
+	})
 }
 
 // logouts logs users in and out until ctx ends. The application must refuse the token from then on.
@@ -285,6 +279,10 @@ func (s *LibrarySite) logouts(ctx context.Context, a *Caller) {
 			continue
 		}
 		s.Judge.End(mk.Revocation, history.Quorum)
+		for range witnesses {
+			other := s.Apps[rand.N(len(s.Apps))]
+			s.Working.Go(func() { s.checkMark(other, mk) })
+		}
 
 		v, _ := s.Verdict(a, mk.ID)
 		if _, inForce := s.inForce(mk); v == revocation.Active && inForce {

@@ -30,9 +30,15 @@ type SidecarApp struct {
 
 // StartSidecar starts "revokd sidecar" on the host of the applications.
 func (s *Site) StartSidecar() SidecarApp {
+	s.T.Helper()
+	return s.StartSidecarOf(s.Program)
+}
+
+// StartSidecarOf is like [Site.StartSidecar], with another program than that of the nodes.
+func (s *Site) StartSidecarOf(program string) SidecarApp {
 	t := s.T
 	t.Helper()
-	args := append(s.Near.Command(), s.Program, "sidecar", "--api-addr", "127.0.0.1:0",
+	args := append(s.Near.Command(), program, "sidecar", "--api-addr", "127.0.0.1:0",
 		"--issuers", s.Path("issuers.json"),
 		"--tls-cert", s.Path("tls/sub.crt"), "--tls-key", s.Path("tls/sub.key"), "--tls-ca", s.Path("tls/ca.crt"),
 		"--max-staleness", s.maxStaleness.String(), "--follow", strings.Join(s.addresses(s.Near), ","))

@@ -44,6 +44,9 @@ func (f *Faults) clock(rng *rand.Rand, hold time.Duration) bool {
 	defer f.release(m)
 
 	shift := ClockShifts[rng.IntN(len(ClockShifts))]
+	if shift < -30*time.Minute { // the certificates are not valid yet
+		defer f.Topology.sever(linksOf(f.tr.Hosts[m]))()
+	}
 	f.tr.Fault(m, "clock="+shift.String())
 	time.Sleep(hold / 2) // with a wrong clock
 	stepped := f.clockIsOffBy(m, shift)

@@ -231,6 +231,7 @@ func (f *Faults) damage(rng *rand.Rand, hold time.Duration) bool {
 	if err == nil { // the bit was not in use
 		f.tr.T.Cleanup(p.Kill)
 		m.Proc = p
+		f.Topology.started(m)
 		return false
 	}
 	if !strings.Contains(err.Error(), "damage") && !strings.Contains(err.Error(), "corrupt") {

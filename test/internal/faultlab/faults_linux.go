@@ -58,8 +58,9 @@ var Deck = []struct {
 
 // Faults injects faults into a trial. Several faults may run concurrently.
 type Faults struct {
-	tr   *Trial
-	Next string // the program of a later version
+	tr       *Trial
+	Next     string // the program of a later version
+	Topology *Topology
 
 	Mu          sync.Mutex                        // guards what follows
 	busy        map[*harness.Member]bool          // nodes that a fault has reserved
@@ -75,7 +76,7 @@ type Faults struct {
 func (f *Faults) Init(tr *Trial) {
 	*f = Faults{
 		tr: tr, busy: map[*harness.Member]bool{}, links: map[*netlab.Host]bool{},
-		cuts: map[int]map[*netlab.Host][]string{},
+		cuts: map[int]map[*netlab.Host][]string{}, Topology: newTopology(tr),
 	}
 	for _, h := range tr.Lab.Hosts {
 		h.Drop()

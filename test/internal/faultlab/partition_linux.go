@@ -14,6 +14,7 @@ import (
 
 // CutOff adds drop rules to those of other faults for the time hold. It reports whether packets were dropped.
 func (f *Faults) CutOff(rules map[*netlab.Host][]string, hold time.Duration) bool {
+	defer f.Topology.sever(droppedBy(rules))()
 	f.Mu.Lock()
 	f.lastCut++
 	id := f.lastCut
@@ -128,7 +129,11 @@ func (f *Faults) loss(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
 	rules := map[*netlab.Host][]string{}
 	for _, h := range slices.Concat(nodes, clients) {
-		rules[h] = []string{fmt.Sprintf("numgen random mod 100 < %d", []int{5, 20}[rng.IntN(2)])}
+		percent := []int{5, 20}[rng.IntN(2)]
+		rules[h] = []string{fmt.Sprintf("numgen random mod 100 < %d", percent)}
+		if percent > 5 { // TCP then stalls for longer than a lease lasts
+			defer f.Topology.sever(linksOf(h))()
+		}
 	}
 	return f.CutOff(rules, hold)
 }
@@ -137,6 +142,9 @@ func (f *Faults) loss(rng *rand.Rand, hold time.Duration) bool {
 func (f *Faults) impairLink(rng *rand.Rand, w netlab.Impairment, hold time.Duration) *netlab.RelayStats {
 	nodes, _ := f.shuffled(rng)
 	h := nodes[0]
+	if w.Rate > 0 { // the load queues for seconds
+		defer f.Topology.sever(linksOf(h))()
+	}
 	f.Mu.Lock()
 	taken := f.links[h]
 	f.links[h] = true

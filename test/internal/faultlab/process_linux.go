@@ -16,14 +16,14 @@ import (
 
 // Crash ends a process as kill -9 does.
 func (f *Faults) Crash(m *harness.Member) {
-	f.tr.Starts[m].Add(1)
+	f.Topology.ending(m)
 	m.Proc.Kill()
 	f.tr.Starts[m].Add(1)
 }
 
 // terminate sends SIGTERM to a node, and fails the test unless it exits cleanly.
 func (f *Faults) terminate(m *harness.Member) {
-	f.tr.Starts[m].Add(1)
+	f.Topology.ending(m)
 	err := m.Proc.Signal(syscall.SIGTERM)
 	ctx, cancel := context.WithTimeout(f.tr.T.Context(), harness.Patience)
 	code, waited := m.Proc.Wait(ctx)
@@ -37,7 +37,10 @@ func (f *Faults) terminate(m *harness.Member) {
 }
 
 // Restart starts a node that has ended, and fails the test if it does not listen again.
-func (f *Faults) Restart(m *harness.Member) { f.tr.StartNode(m, true) }
+func (f *Faults) Restart(m *harness.Member) {
+	f.tr.StartNode(m, true)
+	f.Topology.started(m)
+}
 
 func (f *Faults) kill(rng *rand.Rand, hold time.Duration) bool {
 	m := f.reserve(rng)
@@ -90,6 +93,7 @@ func (f *Faults) pause(rng *rand.Rand, hold time.Duration) bool {
 	}
 	defer f.release(m)
 
+	defer f.Topology.Frozen(m)()
 	if m.Proc.Signal(syscall.SIGSTOP) != nil {
 		return false
 	}

@@ -76,6 +76,8 @@ func (f *Faults) changeSecret(rng *rand.Rand, hold time.Duration) bool {
 			if m := f.reserveAmong(rng, f.tr.Nodes[i:i+1]); m != nil {
 				_ = m.Proc.Signal(syscall.SIGHUP) // a node that has ended reads the file at its start
 				f.release(m)
+			} else {
+				defer f.Topology.sever(linksOf(f.tr.Hosts[f.tr.Nodes[i]]))()
 			}
 		}
 

@@ -13,7 +13,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,11 +42,11 @@ const (
 	nodeBatch    = 100
 	clientPause  = 10 * time.Millisecond // between bursts of checks of an embedded client
 	clientBurst  = 1000
-	askingBurst  = 20  // for a client in Filter mode, which must ask a node about each revoked token
-	bulkMessage  = 500 // revocations in one message of a stream
-	bulkStreams  = 2   // concurrent streams
-	bulkWindow   = 8   // unacknowledged messages of one stream
-	writeTimeout = 2 * time.Second
+	askingBurst  = 20              // for a client in Filter mode, which must ask a node about each revoked token
+	bulkMessage  = 500             // revocations in one message of a stream
+	bulkStreams  = 2               // concurrent streams
+	bulkWindow   = 8               // unacknowledged messages of one stream
+	writeTimeout = 5 * time.Second // a write may have to wait out a lease
 )
 
 // Mark is one attempt to revoke a token. The token has the attempt's id in every claim; see [TokenNamed].
@@ -75,7 +74,8 @@ type Trial struct {
 	Marks  []Mark       // all attempts so far
 	judged int          // how many of Marks have been checked by Settle
 
-	bulkAttempts atomic.Int64 // the number of attempts that streams have made
+	latest       atomic.Pointer[Mark] // the attempt that has returned last
+	bulkAttempts atomic.Int64         // the number of attempts that streams have made
 
 	Faults
 }
@@ -85,7 +85,6 @@ type embedded struct {
 	*replica.Client
 	name string
 	host *netlab.Host
-	seen *history.Replica // used only by the goroutine of checkClient
 }
 
 // NewTrial starts a cluster of n nodes, two full replicas and one client in Filter mode. The program must have the
@@ -98,7 +97,7 @@ func NewTrial(t *testing.T, n int, program string, seed uint64, behind time.Dura
 
 	tr := &Trial{
 		Network: w, Seed: seed, Starts: map[*harness.Member]*Generation{},
-		Judge: history.New(history.Config{MaxStaleness: Staleness, Slack: Slack, Behind: behind}),
+		Judge: history.New(history.Config{MaxStaleness: Staleness, Reconnect: Reconnect, Slack: Slack, Behind: behind}),
 	}
 	for _, m := range w.Nodes {
 		tr.Starts[m] = &Generation{}
@@ -135,7 +134,7 @@ func (w *Network) Config(h *netlab.Host, name string, mode replica.Mode) replica
 
 func (tr *Trial) embed(name string, mode replica.Mode) *embedded {
 	tr.T.Helper()
-	e := &embedded{name: name, host: tr.Lab.Add(), seen: tr.Judge.Replica(name)}
+	e := &embedded{name: name, host: tr.Lab.Add()}
 	e.Client = harness.OpenReplica(tr.T, tr.Config(e.host, name, mode))
 	return e
 }
@@ -179,6 +178,7 @@ func (tr *Trial) recordOutcome(m Mark, err error) {
 	switch {
 	case err == nil:
 		tr.Judge.End(m.Revocation, history.Quorum)
+		tr.latest.Store(&m)
 	case connect.CodeOf(err) == connect.CodeInvalidArgument:
 		tr.Judge.End(m.Revocation, history.Refused)
 	default:
@@ -252,7 +252,7 @@ func (tr *Trial) bulk(ctx context.Context, first, rate int) {
 
 // stream writes one stream, a message for each tick of pace, and records the outcome of each revocation.
 func (tr *Trial) stream(ctx context.Context, m *harness.Member, pace <-chan time.Time, messages int) {
-	call, cancel := context.WithTimeout(tr.T.Context(), 10*time.Second)
+	call, cancel := context.WithTimeout(tr.T.Context(), 10*time.Second+writeTimeout)
 	defer cancel()
 	s := m.API.RevokeStream(call)
 
@@ -328,140 +328,6 @@ func (tr *Trial) stream(ctx context.Context, m *harness.Member, pace <-chan time
 	}
 }
 
-// Pick returns an attempt, half of the time a recent one.
-func (tr *Trial) Pick(rng *rand.Rand) (Mark, bool) {
-	tr.Mu.RLock()
-	defer tr.Mu.RUnlock()
-	n := len(tr.Marks)
-	if n == 0 {
-		return Mark{}, false
-	}
-	if rng.IntN(2) == 0 {
-		return tr.Marks[n-1-rng.IntN(min(n, 2000))], true
-	}
-	return tr.Marks[rng.IntN(n)], true
-}
-
-// checkRequest returns a check of a token that has the id in every claim.
-func checkRequest(id string, now time.Time) *revokdv1.CheckRequest {
-	payload := fmt.Appendf(nil, `{"iss":%q,"jti":%q,"sub":%q,"sid":%q,"client_id":%q,"iat":%d,"exp":%d}`,
-		harness.Issuer, id, id, id, id, now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix())
-	return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: payload}}
-}
-
-// Verdicts maps the verdicts of the API to statuses. All others map to the zero value, Unknown.
-var Verdicts = map[revokdv1.Verdict]revocation.Status{
-	revokdv1.Verdict_VERDICT_ACTIVE: revocation.Active, revokdv1.Verdict_VERDICT_REVOKED: revocation.Revoked,
-}
-
-// Innocent returns an id that is never revoked, but resembles those that are.
-func Innocent(rng *rand.Rand) string {
-	prefixes := []string{"BULK-1", "bulk-01", "bulk-1 ", "bulk-", "nobody", "n1-0-"}
-	return prefixes[rng.IntN(len(prefixes))] + strconv.Itoa(-1-rng.IntN(1_000_000))
-}
-
-// ask checks tokens at a node and records the verdicts, unless the node's [Generation] is no longer process.
-func (tr *Trial) ask(
-	ctx context.Context, m *harness.Member, process uint32, seen *history.Replica,
-	marks []Mark, innocents []string, final bool,
-) error {
-	req := &revokdv1.CheckBatchRequest{}
-	now := time.Now()
-	for _, mk := range marks {
-		req.Items = append(req.Items, checkRequest(mk.ID, now))
-	}
-	for _, id := range innocents {
-		req.Items = append(req.Items, checkRequest(id, now))
-	}
-
-	began := tr.Judge.Now()
-	res, err := m.API.CheckBatch(ctx, connect.NewRequest(req))
-	ended := tr.Judge.Now()
-	if err != nil {
-		return err
-	}
-	if len(res.Msg.GetResults()) != len(req.GetItems()) {
-		return fmt.Errorf("%d answers to %d questions", len(res.Msg.GetResults()), len(req.GetItems()))
-	}
-	if tr.Starts[m].Load() != process {
-		return nil // nobody knows which process has answered
-	}
-
-	for i, r := range res.Msg.GetResults() {
-		if r.GetError() != nil {
-			return fmt.Errorf("%v", r.GetError())
-		}
-		v := Verdicts[r.GetResponse().GetVerdict()]
-		switch {
-		case i >= len(marks):
-			seen.Innocent(innocents[i-len(marks)], v)
-		case final:
-			seen.Final(marks[i].Revocation, v)
-		default:
-			seen.Saw(marks[i].Revocation, began, ended, v)
-		}
-	}
-	return nil
-}
-
-func (tr *Trial) checkNode(ctx context.Context, m *harness.Member, rng *rand.Rand) {
-	seen := tr.Judge.Replica(m.Name)
-	process := tr.Starts[m].Load()
-	for ; ctx.Err() == nil; time.Sleep(nodePause) { // the rate of the load
-		if now := tr.Starts[m].Load(); now != process {
-			process = now
-			seen.Restarted()
-		}
-
-		var marks []Mark
-		for range nodeBatch {
-			if mk, ok := tr.Pick(rng); ok {
-				marks = append(marks, mk)
-			}
-		}
-		call, cancel := context.WithTimeout(ctx, 3*time.Second)
-		// A node that is away answers nothing.
-		_ = tr.ask(call, m, process, seen, marks, []string{Innocent(rng), Innocent(rng)}, false)
-		cancel()
-	}
-}
-
-// TokenNamed fills in the claims of a token that has the id in every claim.
-func TokenNamed(c *revocation.Claims, id string) *revocation.Claims {
-	for _, name := range []string{"jti", "sub", "sid", "client_id"} {
-		if err := c.Set(name, revocation.String(id)); err != nil {
-			panic(err) // the ids of these tests are strings
-		}
-	}
-	return c
-}
-
-func (tr *Trial) checkClient(ctx context.Context, e *embedded, rng *rand.Rand) {
-	c := harness.ClaimsOf("", time.Now().Add(-30*time.Minute))
-	burst := clientBurst
-	if e == tr.clients[2] {
-		burst = askingBurst
-	}
-
-	for ; ctx.Err() == nil; time.Sleep(clientPause) { // the rate of the load
-		for i := range burst {
-			if i%20 == 0 {
-				id := Innocent(rng)
-				e.seen.Innocent(id, e.Check(TokenNamed(c, id)).Status)
-				continue
-			}
-			mk, ok := tr.Pick(rng)
-			if !ok {
-				continue
-			}
-			TokenNamed(c, mk.ID)
-			began := tr.Judge.Now()
-			v := e.Check(c).Status
-			e.seen.Saw(mk.Revocation, began, tr.Judge.Now(), v)
-		}
-	}
-}
-
 // Settle pauses the writers and waits until all nodes are connected, acknowledge writes, and have the same number of
 // records. It then calls [Trial.CheckFinal] with the attempts since the last call and a sample of all attempts.
 func (tr *Trial) Settle(round string, rng *rand.Rand) {
@@ -519,7 +385,7 @@ func (tr *Trial) CheckFinal(marks []Mark) {
 	t := tr.T
 	t.Helper()
 	for _, m := range tr.Nodes {
-		seen := tr.Judge.Replica(m.Name)
+		seen := tr.Topology.Recorder(m.Name, tr.Hosts[m])
 		for batch := range slices.Chunk(marks, 1000) {
 			if err := tr.ask(t.Context(), m, tr.Starts[m].Load(), seen, batch, nil, true); err != nil {
 				t.Fatalf("CheckBatch on %s: %v", m.Name, err)
@@ -539,7 +405,7 @@ func (tr *Trial) CheckFinal(marks []Mark) {
 		if e == tr.clients[2] {
 			some = marks[max(0, len(marks)-500):]
 		}
-		seen := tr.Judge.Replica(e.name)
+		seen := tr.Topology.Recorder(e.name, e.host)
 		c := harness.ClaimsOf("", time.Now().Add(-30*time.Minute))
 		for _, mk := range some {
 			// A client in Filter mode answers Unknown for a while after a node has timed out. The judge gets the last

@@ -89,7 +89,7 @@ func (tr *Trial) revokeByNewClaim(ctx context.Context, m *harness.Member, id str
 func (tr *Trial) CheckNewClass(when string, ids []string) {
 	tr.T.Helper()
 	now := time.Now()
-	for i, id := range ids {
+	for _, id := range ids {
 		payload := fmt.Appendf(nil, `{"iss":%q,"jti":%q,%q:%q,"iat":%d,"exp":%d}`,
 			harness.Issuer, id, newClaim, id, now.Add(-time.Hour).Unix(), now.Add(time.Hour).Unix())
 		for _, m := range tr.Nodes {
@@ -122,8 +122,7 @@ func (tr *Trial) CheckNewClass(when string, ids []string) {
 			}
 			tr.Until(fmt.Sprintf("%s: %s does not know the rule of %s", when, e.name, id), func() error {
 				v := e.Check(c)
-				// The last id was revoked just now, so a client may still accept it for up to Staleness.
-				if v.Status == revocation.Active && (i < len(ids)-1 || time.Since(now) > Staleness) {
+				if v.Status == revocation.Active {
 					tr.T.Fatalf("%s: Check(%s) in %s = active, want unknown", when, id, e.name)
 				}
 				if v.Status != revocation.Unknown || v.Cause != revocation.CauseClass {
@@ -178,11 +177,13 @@ func (tr *Trial) JudgeUpgrades(rounds int) {
 	t.Logf("%d rolling upgrades and roll-backs, %d revocations acknowledged by a majority, %d unsure; %d checks, "+
 		"%d unknown, %d could have shown a loss",
 		c.Faults["upgrade/rolling"], c.Acknowledged, c.Unsure, c.Checks, c.Unknown, c.Judged)
+	t.Log(c.Strictness)
 	if len(c.Broken) > 0 {
 		t.Errorf("broken promises: %v, want none", c.Broken)
 	}
 	gate := history.Gate{
 		Acknowledged: 1000 * int64(rounds), Checks: 100_000 * int64(rounds), Judged: 10_000 * int64(rounds),
+		Strict: 1000 * int64(rounds),
 	}
 	if err := c.Valid(gate); err != nil {
 		t.Error(err)

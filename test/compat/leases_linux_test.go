@@ -17,8 +17,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// TestPromisedApplications: a rolling upgrade of the nodes fails no call of an application, whether it uses the promised
-// release or today's. Today's see each write that has returned throughout, whichever node has taken it.
+// TestPromisedApplications: a rolling upgrade of the nodes fails no call of an application, whether it uses the
+// promised release or today's. Today's see each write that has returned throughout, whichever node has taken it.
 func TestPromisedApplications(t *testing.T) {
 	old, today := harness.PromisedProgram(t, ""), harness.Program(t, "")
 	s := applab.FormSite(faultlab.NewNetworkOf(t, 3, old, false), 1, applab.AppStaleness)

@@ -43,7 +43,8 @@ func TestJudgeExcusesOnlyOutages(t *testing.T) {
 
 		j.Replica("n1", reach).Saw(rev, test.check.from, test.check.to, test.verdict)
 		if c := j.Counts(); c.Strictness != test.want || c.Broken[Stale] != test.stale {
-			t.Errorf("%s: Counts() has %v and %v; want %v and %d stale", name, c.Strictness, c.Broken, test.want, test.stale)
+			t.Errorf("%s: Counts() has %v and %v; want %v and %d stale",
+				name, c.Strictness, c.Broken, test.want, test.stale)
 		}
 	}
 }

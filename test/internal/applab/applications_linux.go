@@ -137,7 +137,8 @@ func FormSite(w *faultlab.Network, seed uint64, maxStaleness time.Duration) *Sit
 	s.Trial = &faultlab.Trial{
 		Network: w, Seed: seed, Starts: map[*harness.Member]*faultlab.Generation{},
 		Judge: history.New(history.Config{
-			MaxStaleness: maxStaleness, Reconnect: faultlab.Reconnect, Slack: faultlab.Slack, Behind: faultlab.LagAfterStart,
+			MaxStaleness: maxStaleness, Reconnect: faultlab.Reconnect,
+			Slack: faultlab.Slack, Behind: faultlab.LagAfterStart,
 		}),
 	}
 	s.Faults.Init(s.Trial)

@@ -26,8 +26,6 @@ const (
 	// LibraryStaleness is the MaxStaleness of the nodes. A library that stays with its node until that is stale
 	// fails the test.
 	LibraryStaleness = 12 * time.Second
-	// LibraryBound is how long an application may take to leave a node that has lost its peers.
-	LibraryBound = 7500 * time.Millisecond
 	// LibraryPause is the time between two pairs of checks of a process.
 	LibraryPause = 100 * time.Millisecond
 )

@@ -62,7 +62,7 @@ func TestLeaseDelaysLogoutsBriefly(t *testing.T) {
 					when, others := fmt.Sprint(p.name, " is ", signal), s.except(p)
 					slowest := s.slowestDuring(when, s.writersAmong(others), others, func() {
 						s.signal(p, signal)
-						time.Sleep(replication.LeaseWait + time.Second) // for which it is away
+						time.Sleep(slowestLogout + time.Second) // so that its return helps no logout to keep the limit
 						if signal == syscall.SIGSTOP {
 							s.signal(p, syscall.SIGCONT)
 						} else {

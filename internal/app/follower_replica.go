@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"time"
 
 	"github.com/revokd/revokd/internal/front/relay"
 	"github.com/revokd/revokd/internal/node"
@@ -49,9 +50,9 @@ func (f *follower) ReadNow(ctx context.Context) error {
 	return node.ErrNotReady
 }
 
-func (f *follower) Current(ctx context.Context) bool {
+func (f *follower) Current(ctx context.Context, limit time.Duration) bool {
 	r := f.replica.Load()
-	return r != nil && r.Current(ctx)
+	return r != nil && r.Current(ctx, limit)
 }
 
 func (f *follower) Holds(ctx context.Context, after []string) bool {

@@ -45,7 +45,7 @@ type renewal struct {
 // CutOff reports whether the replica has failed to reach a quorum through any of its addresses.
 func (l *Link) CutOff() bool {
 	r := &l.renewal
-	return r.overdue && (r.waited >= r.patience+searchTime || l.Refused())
+	return r.found == "" && (r.overdue && r.waited >= r.patience+searchTime || l.now.Unproven > 0 && l.Refused())
 }
 
 // Searching reports whether a renewal is overdue, and the link has not given up. It then needs frequent ticks.
@@ -87,15 +87,15 @@ func (l *Link) tickRenewal(e Tick) {
 		r.waited += e.Waited
 	} else if l.isOverdue() {
 		crowd := l.cfg.Jitter(time.Duration(l.crowd) * patiencePerClient)
-		*r = renewal{overdue: true, patience: min(minPatience+crowd+l.pace.wait, maxPatience)}
+		*r = renewal{overdue: true, patience: min(minPatience+crowd, maxPatience)}
 	}
 
-	// Each session gets the same time, after its handshakes. A replica that lacks records would lack them at any node.
+	// A new session gets the time for its handshakes. A replica that lacks records would lack them at any node.
 	isNew := l.session.Active() && l.session.waited < r.patience+4*l.roundTrip()
 	switch {
 	case !r.overdue || r.waited < r.patience:
 	case l.CutOff(): // a health check will take the probes over, and so save its dials
-	case isNew, l.mayBeOverloaded(), l.now.Behind && l.Responsive(l.now.Mono):
+	case r.found != "" && isNew:
 	case r.found != "":
 		addr := r.found
 		l.endSearch()
@@ -103,8 +103,11 @@ func (l *Link) tickRenewal(e Tick) {
 			r.extended, r.waited = true, r.patience
 		}
 		l.move(addr)
+	case l.mayBeOverloaded(), l.now.Behind && l.Responsive(l.now.Mono):
 	case l.now.Balanced && l.session.Active(): // only a new session can tell where the balancer leads
-		l.move(l.session.Addr)
+		if !isNew {
+			l.move(l.session.Addr)
+		}
 	case l.now.Mono >= r.askAt:
 		l.askOthers()
 	}
@@ -133,7 +136,8 @@ func (l *Link) asked(e Probed) {
 	r := &l.renewal
 	r.asking = slices.DeleteFunc(r.asking, func(addr string) bool { return addr == e.Addr })
 	_, outdated := l.order.outdated[e.Addr]
-	if e.Staleness <= maxQuorumAge && !outdated && (r.found == "" || l.compare(e.Addr, r.found) < 0) {
+	if e.Staleness <= maxQuorumAge && !outdated && !l.CutOff() &&
+		(r.found == "" || l.compare(e.Addr, r.found) < 0) {
 		r.found = e.Addr
 	}
 	if c := l.health.check; c != nil && c.find(e.Addr) != nil && c.find(e.Addr).shared {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	. "github.com/revokd/revokd/internal/follow"
 )
 
 const leaseTime = 2500 * ms
@@ -43,6 +45,39 @@ func TestRenewalAsksBeforeItGivesUp(t *testing.T) {
 		n.fault = none
 	}
 	h.must(!h.wasCutOff, "no outage")
+}
+
+// A dial that hangs does not keep the link from asking the other nodes.
+func TestRenewalAsksWhileItDials(t *testing.T) {
+	for late := time.Duration(0); late < 2*sec; late += 100 * ms {
+		h := holding(t)
+		h.clients = 250
+		h.run(2 * sec)
+		h.session.fault, h.nodes[1].fault = frozen, blackholed
+		h.run(late)
+		h.step(Move{Addr: h.nodes[1].addr})
+		h.await(5*sec, "the healthy node", func() bool { return h.session == h.nodes[2] && h.fresh() })
+		h.must(!h.wasCutOff, "no outage")
+	}
+}
+
+// A replica that every node refuses is cut off at once, because a stopping node has recalled its lease.
+func TestRefusedReplicaIsCutOffAtOnce(t *testing.T) {
+	h := holding(t)
+	h.setAll(refusing)
+	h.await(750*ms, "an outage", h.CutOff)
+}
+
+// Earlier setbacks do not prolong the wait of checks at the beginning of an outage.
+func TestRepeatedOutageBeginsAsSoon(t *testing.T) {
+	h := holding(t)
+	for range 5 {
+		h.setAll(frozen)
+		h.await(2*leaseTime, "an outage", h.CutOff)
+		h.must(h.staleness() < leaseTime+750*ms, "an outage soon after the lease's end")
+		h.setAll(none)
+		h.run(5 * sec)
+	}
 }
 
 // The clients of a crowded node search only if it has been quick. Otherwise their handshakes would add to an overload.

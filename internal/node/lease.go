@@ -79,8 +79,8 @@ func (r *replicator) removeLeaseFile() {
 func (n *Node) Granter() *view.Granter { return &n.replicator.leases.granter }
 
 // Current reports whether the node has every write that returned before the call. If it holds no lease, that takes a
-// quorum read. It returns false at once if the node is not ready or reaches no quorum.
-func (n *Node) Current(ctx context.Context) bool {
+// quorum read, of at most limit. It returns false at once if the node is not ready or reaches no quorum.
+func (n *Node) Current(ctx context.Context, limit time.Duration) bool {
 	f, r := n.freshness.Load(), n.replicator
 	switch {
 	case !n.caughtUp.Load():
@@ -91,7 +91,7 @@ func (n *Node) Current(ctx context.Context) bool {
 		return false
 	}
 
-	ctx, cancel := view.ReadContext(ctx)
+	ctx, cancel := view.ReadContext(ctx, limit)
 	defer cancel()
 	for read, next := r.beginRead(); next != nil; next = r.readProgressSignal(read) {
 		if r.leases.cutOff.Load() {

@@ -25,7 +25,7 @@ func TestPartitionedNodeIsCurrentWhileWritesWait(t *testing.T) {
 		m := newLeasedMesh(t)
 		m.cutLink["ac"]()
 		m.cutLink["bc"]()
-		if !m.nodes["c"].Current(t.Context()) {
+		if !m.nodes["c"].Current(t.Context(), time.Minute) {
 			t.Error("Current = false at the beginning of the partition, want true")
 		}
 		if _, err := m.revoke("a", "j", AckDefault, 0); err != nil {
@@ -33,12 +33,12 @@ func TestPartitionedNodeIsCurrentWhileWritesWait(t *testing.T) {
 		}
 
 		began := time.Now()
-		if m.nodes["c"].Current(t.Context()) || time.Since(began) > 0 {
+		if m.nodes["c"].Current(t.Context(), time.Minute) || time.Since(began) > 0 {
 			t.Errorf("Current = true, or takes %s, after a write that the node lacks", time.Since(began))
 		}
 
 		m.link("b", "c")
-		m.waitUntil("c is current again", func() bool { return m.nodes["c"].Current(t.Context()) })
+		m.waitUntil("c is current again", func() bool { return m.nodes["c"].Current(t.Context(), time.Minute) })
 		if v := m.nodes["c"].Check(claimsAt(t, time.Now(), "j")); v.Status != revocation.Revoked {
 			t.Errorf("Check = %s, want revoked", v.Status)
 		}
@@ -50,7 +50,7 @@ func TestResignedNodeDelaysNoWrite(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := newLeasedMesh(t)
 		m.nodes["c"].Resign(t.Context())
-		if !m.nodes["c"].Current(t.Context()) {
+		if !m.nodes["c"].Current(t.Context(), time.Minute) {
 			t.Error("Current = false, want a quorum read")
 		}
 
@@ -60,7 +60,7 @@ func TestResignedNodeDelaysNoWrite(t *testing.T) {
 		if _, err := m.revoke("a", "j", AckDefault, 0); err != nil || time.Since(began) > time.Second {
 			t.Errorf("Write = %v after %s, want no wait", err, time.Since(began))
 		}
-		if m.nodes["c"].Current(t.Context()) {
+		if m.nodes["c"].Current(t.Context(), time.Minute) {
 			t.Error("Current = true without a lease or a quorum")
 		}
 	})

@@ -24,12 +24,12 @@ func (r *Replica) Check(ctx context.Context, claims *revocation.Claims, o view.C
 		})
 		return
 	case s.filter != nil:
-		r.catchUp(ctx, o)
+		r.catchUp(ctx, o, view.MaxReadWait)
 		*v = r.check(claims, o, ask{})
 	default:
 		s.table.CheckInto(claims, r.now.Load(), v)
 		if !r.judge(s, o, v) && r.readsFirst(s, o) { // asking afterwards saves a reading of the clock
-			r.catchUp(ctx, o)
+			r.catchUp(ctx, o, view.MaxReadWait)
 			*v = r.check(claims, o, ask{})
 		}
 	}
@@ -46,7 +46,7 @@ func (r *Replica) route(
 	}
 	r.sample(claims, o)
 	checkCurrent := func(m *mirror, askUntil time.Duration) revocation.Verdict {
-		m.catchUp(ctx, o)
+		m.catchUp(ctx, o, view.MaxReadWait)
 		return check(m, askUntil)
 	}
 	if v, done := r.checkDuringStart(ctx, checkCurrent); done {
@@ -136,7 +136,7 @@ const prefetchBatch = 16
 // CheckBatch appends the verdict on each token to dst. It prefetches the Bloom filter for several tokens at once.
 func (r *Replica) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Claims) []revocation.Verdict {
 	r.wakeUp()
-	r.catchUp(context.Background(), r.Options())
+	r.catchUp(context.Background(), r.Options(), view.MaxReadWait)
 	var pending [prefetchBatch]revocation.Pending
 	for o := r.Options(); len(tokens) > 0; {
 		s := r.snap.Load()

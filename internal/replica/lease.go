@@ -18,8 +18,8 @@ func (m *mirror) readsFirst(s *snapshot, o view.CheckOptions) bool {
 }
 
 // catchUp reports whether the mirror has every write that returned before the call. Without a lease, it makes a fresh
-// read for that.
-func (m *mirror) catchUp(ctx context.Context, o view.CheckOptions) bool {
+// read for that, of at most limit.
+func (m *mirror) catchUp(ctx context.Context, o view.CheckOptions, limit time.Duration) bool {
 	s := m.snap.Load()
 	if s.fresh.Leased(m.elapsed) {
 		return true
@@ -29,7 +29,7 @@ func (m *mirror) catchUp(ctx context.Context, o view.CheckOptions) bool {
 	}
 
 	m.wakeUp()
-	ctx, cancel := view.ReadContext(ctx)
+	ctx, cancel := view.ReadContext(ctx, limit)
 	defer cancel()
 	read, ok := m.beginRead()
 	current := false
@@ -41,7 +41,9 @@ func (m *mirror) catchUp(ctx context.Context, o view.CheckOptions) bool {
 }
 
 // Current is for a sidecar. It reports whether the replica has every write that returned before the call.
-func (r *Replica) Current(ctx context.Context) bool { return r.catchUp(ctx, r.Options()) }
+func (r *Replica) Current(ctx context.Context, limit time.Duration) bool {
+	return r.catchUp(ctx, r.Options(), limit)
+}
 
 // unprovenLocked returns how long ago the mirror was last known to reach a quorum, or 0 if that does not matter.
 func (m *mirror) unprovenLocked() time.Duration {

@@ -21,7 +21,7 @@ type CheckRequest struct {
 	Freshness  Freshness  // how stale the replica may be
 	SharedRead *FreshRead // lets the checks of one call share a fresh read; may be nil
 	After      []string   // consistency tokens from Revokd-After: the writes that the check must see
-	NoWait     bool       // do not wait for After: the caller has done so with [Checker.AwaitWrites]
+	NoWait     bool       // do not wait for After, nor with Text for a lease: the caller has done so, or must not
 	NeedsToken bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
 }
 

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
@@ -15,6 +16,10 @@ type FreshRead struct {
 	awaited  bool // awaitCurrent has run
 }
 
+// proxyReadWait limits the wait of a proxy's check. Proxies commonly give up after a second, and then refuse a good
+// token, or on a route that fails open accept any.
+const proxyReadWait = 750 * time.Millisecond
+
 // awaitCurrent waits until the replica has every write that returned before the call, unless req asks for less or for
 // a fresh read. With a lease that takes no time. In an outage the check goes on with what the replica has.
 func (c *Checker) awaitCurrent(ctx context.Context, req *CheckRequest) {
@@ -22,7 +27,13 @@ func (c *Checker) awaitCurrent(ctx context.Context, req *CheckRequest) {
 	if level == view.Any || level == view.Now && req.IDs == nil || shared != nil && shared.awaited {
 		return
 	}
-	c.replica.Current(ctx)
+
+	switch {
+	case req.Text.Value == "":
+		c.replica.Current(ctx, view.MaxReadWait)
+	case !req.NoWait:
+		c.replica.Current(ctx, proxyReadWait)
+	}
 	if shared != nil {
 		shared.awaited = true
 	}

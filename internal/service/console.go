@@ -8,6 +8,7 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // The methods of this file are for the web console. They work only with the Checker of a node, not of a sidecar or
@@ -58,7 +59,7 @@ func (c *Checker) SignedOut(id string) bool {
 	_ = claims.Set("iss", revocation.String(consoleSessionIssuer)) // the names are valid
 	_ = claims.Set("jti", revocation.String(id))
 
-	c.node.Current(context.Background())
+	c.node.Current(context.Background(), view.MaxReadWait)
 	_, steps := c.node.Explain(&claims)
 	for _, s := range steps {
 		if s.Found != nil && s.Found.Class == revocation.ClassDeny && slices.Contains(s.Shape.Names, "jti") {

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
@@ -27,8 +28,8 @@ type Replica interface {
 
 	// Policy returns the settings of the issuers.
 	Policy() *revocation.Policy
-	// Current reports whether the replica has every write that returned before the call. It may wait for that.
-	Current(ctx context.Context) bool
+	// Current reports whether the replica has every write that returned before the call. It may wait until limit.
+	Current(ctx context.Context, limit time.Duration) bool
 	// ReadNow waits until the replica has every write that a majority of the nodes has acknowledged.
 	ReadNow(ctx context.Context) error
 	// Holds waits briefly for the writes that the consistency tokens in after name, and reports whether it has them.

@@ -70,7 +70,7 @@ func (r *racingReplica) MaxStaleness() time.Duration  { return time.Minute }
 
 func (r *racingReplica) Granter() *view.Granter { return nil }
 
-func (r *racingReplica) Current(context.Context) bool {
+func (r *racingReplica) Current(context.Context, time.Duration) bool {
 	defer r.around()()
 	return r.arrived
 }
@@ -223,4 +223,4 @@ func TestSyncReportsLaggingReplica(t *testing.T) {
 	}
 }
 
-func (feedOnlyReplica) Current(context.Context) bool { return false }
+func (feedOnlyReplica) Current(context.Context, time.Duration) bool { return false }

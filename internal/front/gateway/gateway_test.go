@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -43,8 +44,9 @@ type fixture struct {
 	server         *server.Server
 	policy         revocation.Policy
 	issuer         *devissuer.Issuer
-	wall, filtered time.Time // the system clock, and the replica's clock that ignores sudden jumps
-	stale          bool      // no token is active
+	wall, filtered time.Time    // the system clock, and the replica's clock that ignores sudden jumps
+	stale          bool         // no token is active
+	leaseWait      atomic.Int64 // how long the checks would have waited without a lease
 	log            bytes.Buffer
 }
 
@@ -111,7 +113,10 @@ func (*fixture) Clears(revocation.Summary, service.Freshness) (v revocation.Verd
 
 func (*fixture) Summarize(_ *revocation.Claims, s revocation.Summary) revocation.Summary { return s }
 
-func (*fixture) Current(context.Context) bool { return true }
+func (f *fixture) Current(_ context.Context, limit time.Duration) bool {
+	f.leaseWait.Add(int64(limit))
+	return true
+}
 
 func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wall.Equal(f.filtered) }
 func (f *fixture) Now() int64                 { return f.filtered.UnixMilli() }
@@ -495,5 +500,19 @@ func TestAfterHeadersReachTheCheck(t *testing.T) {
 	res, err := f.checkEnvoy(context.WithValue(t.Context(), untrustedKey{}, false), asked)
 	if err != nil || res.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable {
 		t.Errorf("checkEnvoy = %v, %v, want a denial with 503", res, err)
+	}
+}
+
+// Without a lease, a check ends before a proxy gives up on it, and at once on a route that fails open.
+func TestWaitForLeaseIsShorterThanProxyTimeout(t *testing.T) {
+	f := start(t, Settings{})
+	bearer := "Bearer " + f.mint("alice")
+	f.ask(OpenPath, "Authorization", bearer)
+	if wait := time.Duration(f.leaseWait.Load()); wait != 0 {
+		t.Errorf("%s may wait for %s, want 0", OpenPath, wait)
+	}
+	f.ask(CheckPath, "Authorization", bearer, "Authorization", "Bearer "+f.mint("bob"))
+	if wait := time.Duration(f.leaseWait.Load()); wait <= 0 || wait >= time.Second {
+		t.Errorf("%s with two tokens may wait for %s, want less than a second", CheckPath, wait)
 	}
 }

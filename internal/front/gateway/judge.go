@@ -228,7 +228,7 @@ func (e *evaluation) check(ctx context.Context, text service.Text) service.Check
 	// Never wait in this mode. A proxy that fails open lets a request pass on a timeout, which a client could provoke
 	// by making the check wait.
 	if e.request.mode == modeOpen {
-		q.After = nil
+		q.After, q.NoWait = nil, true
 		ctx = canceledCtx
 	}
 	return e.checker.Check(ctx, q)

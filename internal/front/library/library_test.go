@@ -91,5 +91,5 @@ func TestLongPollEndsEarly(t *testing.T) {
 // idleReplica is a replica in which nothing ever changes.
 type idleReplica struct{ service.Replica }
 
-func (idleReplica) Current(context.Context) bool { return true }
-func (idleReplica) Feed() service.Feed           { return service.NoFeed{} }
+func (idleReplica) Current(context.Context, time.Duration) bool { return true }
+func (idleReplica) Feed() service.Feed                          { return service.NoFeed{} }

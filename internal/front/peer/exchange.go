@@ -139,7 +139,10 @@ func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits d
 	var shed <-chan struct{}
 	stopping := f.server.Draining()
 	if peer.Client {
-		shed, stopping = server.Shed(ctx), f.server.Stopping()
+		shed = server.Shed(ctx)
+	}
+	if peer.Client && !f.node.Alone() { // a single node takes writes until the end, and its clients have no other
+		stopping = f.server.Stopping()
 	}
 	go func() { cancel(s.awaitCloseReason(ctx, stopping, shed)) }() // exits at the deferred cancel
 

@@ -70,7 +70,7 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, req *pb.LookupReq
 	}
 
 	// Wait for the writes that the request names before the lookup, so that the result includes them.
-	noQuorum := req.GetCurrent() && !f.node.Current(ctx)
+	noQuorum := req.GetCurrent() && !f.node.Current(ctx, view.MaxReadWait)
 	holds := f.node.Holds(ctx, req.GetAfter())
 	records, quorum, all, err := f.node.Lookup(list)
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/golang-jwt/jwt/v5"
+
 	. "github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/node"
@@ -259,6 +261,28 @@ func TestWriteThatWaitsForLeaseIsNotHedged(t *testing.T) {
 			if took := time.Since(began); host != writer.Status().Node || took < 2*time.Second {
 				t.Errorf("a write of %s has called %s, want over 2 s and only the own node", took, host)
 			}
+		}
+	})
+}
+
+// Beside a frozen node, the logout at the next one waits for that node's lease. A third attempt that was never sent
+// must not make the caller wait for its cutoff.
+func TestLogoutBesideFrozenNodeWaitsOnlyForItsLease(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		for phase := time.Duration(0); phase < time.Second; phase += 210 * time.Millisecond {
+			cluster, n := settledCluster(t)
+			c := OpenReady(t, Config{Addrs: cluster.Addrs, Dial: n.Dial})
+			time.Sleep(time.Second + phase) // the fault comes at any time between two renewals
+			n.Frozen.Store(c.Status().Node, true)
+			cluster.Isolate(c.Status().Node)
+
+			began := time.Now()
+			_, err := c.Logout(t.Context(), rig.SignToken(t, rig.IssuerSecret, jwt.MapClaims{"jti": "j"}))
+			if took := time.Since(began); err != nil || took > 3*time.Second {
+				t.Errorf("Logout = %v after %s, want nil within 3 s", err, took)
+			}
+			_ = c.Close()
 		}
 	})
 }

@@ -52,8 +52,9 @@ func (r *Replica) Nodes(ctx context.Context) (all []nodepool.Node) {
 // node, which would move the cutoff, is delayed by that long.
 func (r *Replica) Logout(ctx context.Context, call nodepool.Attempt[any]) nodepool.Outcome[any] {
 	wait := r.loginDelay()
-	turn := make(chan struct{}, 1) // held by the attempt that is calling its node
-	var overlapped atomic.Bool     // whether an attempt was sent without its turn
+	turn := make(chan struct{}, 1)    // held by the attempt that is calling its node
+	var overlapped atomic.Bool        // whether an attempt was sent without its turn
+	var sent, succeeded atomic.Uint64 // how many were sent, and a bit for each that has succeeded
 	o := r.Call(ctx, nodepool.Write, func(ctx context.Context, n nodepool.Node, _ func()) (_ any, err error) {
 		// Wait until the previous attempt has failed, or has had the time to answer.
 		select {
@@ -69,7 +70,12 @@ func (r *Replica) Logout(ctx context.Context, call nodepool.Attempt[any]) nodepo
 			return nil, ctx.Err()
 		}
 
-		return call(ctx, n, func() {})
+		number := sent.Add(1)
+		value, err := call(ctx, n, func() {})
+		if err == nil {
+			succeeded.Or(1 << number)
+		}
+		return value, err
 	})
 
 	// A part of a failed logout may be stored and confirmed. The caller gets the node's error in any case.
@@ -79,7 +85,8 @@ func (r *Replica) Logout(ctx context.Context, call nodepool.Attempt[any]) nodepo
 		_ = r.Await(ctx, o.Node, nil, refused.Meta().Values(HeaderAfter))
 	}
 
-	if o.Later > 0 && overlapped.Load() { // the other node may have set a later cutoff, or may still do so
+	// A node that was sent the logout later may have set a later cutoff, or may still do so.
+	if o.Later > 0 && overlapped.Load() && succeeded.Load() != 1<<sent.Load() {
 		if o.Err == nil && !sleep(ctx, transport.WriteWindow+wait) {
 			o.Err = errors.Join(errors.New("the logout is done, but a new login may not work yet"), ctx.Err())
 		}

@@ -511,8 +511,8 @@ func TestWaitForLeaseIsShorterThanProxyTimeout(t *testing.T) {
 	if wait := time.Duration(f.leaseWait.Load()); wait != 0 {
 		t.Errorf("%s may wait for %s, want 0", OpenPath, wait)
 	}
-	f.ask(CheckPath, "Authorization", bearer, "Authorization", "Bearer "+f.mint("bob"))
+	f.ask(CheckPath, "Authorization", bearer)
 	if wait := time.Duration(f.leaseWait.Load()); wait <= 0 || wait >= time.Second {
-		t.Errorf("%s with two tokens may wait for %s, want less than a second", CheckPath, wait)
+		t.Errorf("%s may wait for %s, want less than a second", CheckPath, wait)
 	}
 }

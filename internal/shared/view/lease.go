@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
 )
@@ -91,7 +89,7 @@ func (g *Granter) Return(id uint64) {
 }
 
 // LogExpired logs that a write has waited out a lease, at most once a minute. The host calls it regularly, without Mu.
-func (g *Granter) LogExpired(log hclog.Logger) {
+func (g *Granter) LogExpired(log warner) {
 	if h, ok := g.unloggedExpiry(); ok {
 		log.Warn("a write has waited until a lease ran out: its holder was killed, paused or partitioned",
 			"kind", h.Kind(), "name", h.Name, "address", h.Library.Address, "credential", h.Library.Credential)

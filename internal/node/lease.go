@@ -19,7 +19,9 @@ const (
 	// That is before its lease runs out, so its checks do not wait, and a library has its time for other nodes.
 	renewalDue  = 2 * replication.RenewEvery
 	outageAfter = 1500 * time.Millisecond
-	// A node that has stood still for longer than this gets as much extra time, because it may need new sessions.
+	// closedAfter takes its place if the sessions with too many voters have ended, as when these have stopped.
+	closedAfter = replication.RenewEvery
+	// A node that has stood still for longer than resumeTime gets extra time, because it may need new sessions.
 	resumeTime = time.Second
 )
 
@@ -33,17 +35,16 @@ type leases struct {
 	tickedAt time.Duration
 	resigned chan struct{} // not nil while Resign waits
 
-	quietUntil time.Duration // on the monotonic clock; past if the last run has left no lease behind
-	fileOnce   sync.Once
+	startsQuiet bool         // the last run has left the LeaseFile
+	quietUntil  atomic.Int64 // the end of the quiet start, on the monotonic clock
+	fileOnce    sync.Once
 }
 
 // initLeases finds out whether the last run may have left leases behind. The directory must be locked.
 func (r *replicator) initLeases() {
-	r.leases.quietUntil = r.n.cfg.Clock.Mono()
 	if path := r.n.cfg.LeaseFile; path != "" {
-		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-			r.leases.quietUntil += replication.LeaseWait
-		}
+		_, err := os.Stat(path)
+		r.leases.startsQuiet = !errors.Is(err, fs.ErrNotExist)
 	}
 
 	core := func() *replication.Replica {
@@ -53,6 +54,22 @@ func (r *replicator) initLeases() {
 		return r.core
 	}
 	r.leases.granter = view.Granter{Mu: &r.mu, Core: core, Step: r.stepLocked, Now: r.now, Prepare: r.createLeaseFile}
+}
+
+// beginQuietStart returns when writes may return. It is called once the journal has been read, so that the holders of
+// the last run also have that time to reconnect.
+func (r *replicator) beginQuietStart() (until time.Duration) {
+	until = r.n.cfg.Clock.Mono()
+	if r.leases.startsQuiet {
+		until += replication.LeaseWait
+		r.leases.quietUntil.Store(int64(until))
+	}
+	return until
+}
+
+// inQuietStart reports whether that time has yet to come.
+func (r *replicator) inQuietStart() bool {
+	return r.leases.startsQuiet && r.n.cfg.Clock.Mono() < time.Duration(r.leases.quietUntil.Load())
 }
 
 // createLeaseFile must be called before a lease is granted.
@@ -115,7 +132,7 @@ func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
 		l.overdue = 0
 	case !isTick:
 	case now-l.tickedAt > resumeTime && !l.cutOff.Load():
-		l.overdue = min(l.overdue, -resumeTime)
+		l.overdue = min(l.overdue, -outageAfter)
 	default:
 		l.overdue += min(now-l.tickedAt, renewalDue)
 	}
@@ -123,10 +140,22 @@ func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
 		l.tickedAt = now
 	}
 
-	if cutOff := l.overdue >= outageAfter; cutOff != l.cutOff.Load() {
+	cutOff := l.overdue >= outageAfter || l.overdue >= closedAfter && !r.hasQuorumOfSessionsLocked()
+	if cutOff != l.cutOff.Load() {
 		l.cutOff.Store(cutOff)
 		r.wakeReadersLocked()
 	}
+}
+
+// hasQuorumOfSessionsLocked reports whether this node and those that it has sessions with are a majority of the voters.
+func (r *replicator) hasQuorumOfSessionsLocked() bool {
+	count := 0
+	for _, name := range r.voters.Names {
+		if name == r.n.cfg.Name || r.nodeSessions[name] != nil {
+			count++
+		}
+	}
+	return count >= r.voters.Majority()
 }
 
 // Resign prepares the node for its stop, so that no write has to wait for a lease afterwards. It takes back those that

@@ -66,6 +66,21 @@ func TestResignedNodeDelaysNoWrite(t *testing.T) {
 	})
 }
 
+// A node whose only peer has stopped granting leases, and then exits, keeps its checks waiting for under a second.
+func TestNodeWithoutSessionsIsCutOffSoon(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b")
+		m.nodes["b"].Resign(t.Context())
+		time.Sleep(replication.LeaseWait) // the lease of a runs out
+		m.cutLink["ab"]()
+
+		began := time.Now()
+		if m.nodes["a"].Current(t.Context(), time.Minute) || time.Since(began) >= time.Second {
+			t.Errorf("Current = true, or takes %s; want false within a second", time.Since(began))
+		}
+	})
+}
+
 // Only a write that asks for AckLocal does not wait for a lease.
 func TestLocalWriteDoesNotWaitForLease(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {

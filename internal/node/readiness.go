@@ -27,7 +27,7 @@ func (n *Node) readiness(l *health.List) {
 	l.AddIf(blocked != "", health.NewNodeClaimNames.New(blocked))
 	l.Add(n.replicator.pauseConditions()...)
 	// Without another voter to turn to, callers are better off if their writes wait here.
-	quiet := n.cfg.Clock.Mono() < n.replicator.leases.quietUntil && n.members != nil && !n.replicator.isOnlyVoter()
+	quiet := n.replicator.inQuietStart() && n.members != nil && !n.replicator.isOnlyVoter()
 	l.AddIf(quiet, health.NotReady.New("the leases of its last run have yet to run out"))
 
 	if err := n.diskError(); errors.Is(err, stall.ErrOverdue) {

@@ -108,7 +108,7 @@ func (r *replicator) initStateMachine(
 		AuditEvery:   r.n.cfg.AuditEvery,
 		NodeRecords:  r.n.cfg.NodeRecords,
 		NodeRate:     r.n.cfg.NodeRate,
-		QuietUntil:   r.leases.quietUntil,
+		QuietUntil:   r.beginQuietStart(),
 		Feed:         func() uint64 { return r.n.table.Changes().Position() },
 	}, &view.Store{Table: r.n.table, Trusted: r.n.trustsClock, Mends: true}, origins, vector)
 	if err != nil {

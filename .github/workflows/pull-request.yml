@@ -40,7 +40,7 @@ jobs:
           - refresh oracle operations
           - partition secret clients propagation issuers crash
           - overload nemesis applications
-          - lostwrites nemesis-disk
+          - lostwrites nemesis-disk leases
           - proxied balancer
           - bench
     steps:

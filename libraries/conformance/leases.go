@@ -228,7 +228,13 @@ func (l *leaseLab) outage() (_ time.Duration, err error) {
 	}()
 
 	err = errors.Join(l.nodes[1].signal("STOP"), l.nodes[2].signal("STOP"))
-	for end := time.Now().Add(leaseTime + 500*time.Millisecond); err == nil && time.Now().Before(end); {
+	// After that time, a library that has used a frozen node begins an empty state with its next answer. Only the answer
+	// after that is sure to be cached.
+	end := time.Now().Add(leaseTime + 500*time.Millisecond)
+	for late := 0; err == nil && late < 2; {
+		if time.Now().After(end) {
+			late++
+		}
 		_, unseen := l.login(1)
 		err = l.judge(trial{tokens: unseen, want: "active"}, r.good, nil)
 		time.Sleep(50 * time.Millisecond) // only to limit the load

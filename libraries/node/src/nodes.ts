@@ -2,7 +2,7 @@ import { now, since, type Time } from './clock.js';
 import type { Cluster } from './cluster.js';
 import { isObject, text, withKeylessHeader } from './protocol.js';
 import { isNotImitated } from './stand-in.js';
-import { type Cancel, timeout } from './timers.js';
+import { type Cancel, timeout, timer } from './timers.js';
 import type { Post, Reply, Transport } from './transport.js';
 import type { Address } from './url.js';
 import { CLOSED, messageOf, NO_URL } from './verdict.js';
@@ -16,6 +16,8 @@ export interface Tour<T> extends Post {
   readonly waitMs?: number;
   /** The call of a silent node ends before the next one begins. */
   readonly alone?: boolean;
+  /** The first node loses its patience when another becomes the current one, once its request can no longer begin. */
+  readonly follows?: boolean;
   /** No node is called later than this after the first, stalls included. */
   readonly withinMs?: number;
   /** Calls this node only, and leaves the current one as it is. */
@@ -34,6 +36,9 @@ const CLOCK_LIFE_MS = 60_000;
 
 /** The time for a write to begin, at first: a proxy may give up on a frozen node before the timeout. */
 const WINDOW_MS = 1000;
+
+/** After that time, a write looks so often whether the library has left its node. */
+const FOLLOW_MS = 100;
 
 /** The codes of OpenSSL and Node.js for a certificate that fails verification. */
 const CERTIFICATE_CODE = /CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE|PATH_LENGTH/;
@@ -118,9 +123,11 @@ export class Nodes {
       let begun = 0;
       let denials = 0;
       let patience: Cancel | undefined;
+      let following: Cancel | undefined;
 
       const end = (nextIndex: number): void => {
         patience?.();
+        following?.();
         deadline();
         for (const cancel of running.values()) cancel();
         running.clear();
@@ -146,12 +153,14 @@ export class Nodes {
         const cancel = this.cluster.post(address, request, note, (reply) => {
           if (!running.delete(address)) return;
           if (!(reply instanceof Error) && tour.deadline === 0 && !wasLate && Number(reply.time) > 0) {
+            following?.(); // The second request may begin until the patience ends.
             this.noteTime(address, Number(reply.time));
             post(address, index, sent, true);
             return;
           }
           if (reply instanceof Error && since(sent, now()) > timeoutMs && mayCall(now())) {
             // Only a stall lets a call outlive its timeout. A node closes a connection on which nothing comes.
+            following?.();
             post(address, index, now());
             return;
           }
@@ -171,6 +180,7 @@ export class Nodes {
       };
       const next = (at = now()): void => {
         patience?.();
+        following?.();
         const index = (first + begun) % addresses.length;
         const address = addresses[index];
         if (begun === addresses.length || !address || !mayCall(at)) {
@@ -185,7 +195,12 @@ export class Nodes {
         const patienceMs = tour.patienceMs + (begun === 0 ? waitMs : 0);
         begun++;
         if (begun < addresses.length) patience = timeout(patienceMs, next, background);
+        if (tour.follows && begun === 1 && addresses.length > 1) following = timeout(WINDOW_MS, follow);
         post(address, index, at);
+      };
+      const follow = (): void => {
+        if (this.index === first) following = timer(FOLLOW_MS, follow);
+        else next();
       };
 
       const deadline = timeout(timeoutMs, fail, background);

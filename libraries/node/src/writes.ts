@@ -156,13 +156,14 @@ export async function write(
   // Beside a second node's later cutoff, the first node's answer would not mean that a new login works.
   const alone = method === 'Logout';
   const { shortMs } = outage;
-  const silentMs = alone ? Math.max(LOGOUT_SILENT_MS, LOGOUT_WAIT_MS + 3 * checkMs) : Math.max(SILENT_MS, checkMs);
+  const loginMs = alone && readObject(body).scope !== 'LOGOUT_SCOPE_SESSION' ? LOGOUT_WAIT_MS : 0; // after a cutoff
+  const silentMs = alone ? Math.max(LOGOUT_SILENT_MS, loginMs + 3 * checkMs) : Math.max(SILENT_MS, checkMs);
   const patienceMs = Math.min(silentMs, shortMs / 2);
   const timeoutMs = Math.min(Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs), shortMs);
   const short = shortMs < Infinity;
   // A node that would have to wait longer says so at once, and the logout is not repeated.
   const limitMs = alone ? Math.ceil(patienceMs) : undefined;
-  const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs, deadline: 0 };
+  const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs, deadline: 0, follows: true };
   let held = false; // a node has the write, so this is no outage
   let rounds = ROUNDS;
   let kind = 'unanswered';

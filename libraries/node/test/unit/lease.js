@@ -228,6 +228,22 @@ test('a write or a rotation that waits for a lease is not sent to another node',
   for (const ns of await Promise.all(waits.map(second))) assert.ok(ns >= 3e9); // a slow machine only makes it later
 });
 
+test('a logout leaves a frozen node with the follower', async (t) => {
+  const { revokd, nodes } = await setUp(t, 2);
+  await nodes[0].leased(); // It holds the next poll for good.
+  nodes[0].gate = new Promise(() => {});
+  await revokd.logoutEverywhere(TOKEN);
+  assert.deepEqual([nodes[0].writes, nodes[1].writes], [1, 1]);
+});
+
+test('the first call to a balancer looks for a quorum', async (t) => {
+  const node = await leasingNode(t);
+  const answers = [{ no_quorum: true }, { answers: [{ verdict: 'revoked' }] }];
+  Object.defineProperty(node, 'members', { get: () => ({ cluster: true, ...answers[node.checks - 1] }) });
+  const revokd = new Edge({ url: `http://${node.address}`, timeoutMs: 600_000, log() {} });
+  assert.equal((await revokd.check(TOKEN)).verdict, 'revoked');
+});
+
 test('settleMs is refused', () => {
   for (const Variant of [Revokd, Edge]) assert.throws(() => new Variant({ settleMs: 0 }), /no option settleMs/);
 });

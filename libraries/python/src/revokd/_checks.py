@@ -87,6 +87,7 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
         await _wait(process, driver, flight, deadline - driver.clock.now())
         if (verdict := process.recall(key)) is not None:
             return verdict
+        deadline = max(deadline, driver.clock.now() + process.overtime())
     quorums = process.quorums
     answer, seat = await _call(process, driver, key, deadline)
     failed = answer is None or answer.no_quorum or not answer.fresh
@@ -115,7 +116,7 @@ async def _call(process: Process, driver: Driver, key: Key, deadline: float) -> 
                     driver.boarding = flight
             driver.flights[key] = flight
         if seat:
-            await _wait(process, driver, flight, deadline - driver.clock.now())
+            await _wait(process, driver, flight, deadline + process.overtime() - driver.clock.now())
         else:
             await _fly(process, driver, flight, deadline)
         if flight.answer or not seat:

@@ -4,7 +4,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
 
 from ._cluster import MISDIRECTED, is_absent
@@ -12,7 +12,7 @@ from ._http import Response, refusal, with_header
 from ._nodes import Nodes
 from ._protocol import Answer, Key
 from ._results import Receipt
-from ._running import SLICE, RunningClock
+from ._running import SLICE, RunningClock, giving_up
 
 _MAX_IDLE = 16  # connections to each node
 _IDLE = 30.0  # seconds after which a connection is not used again, because a firewall may have forgotten it
@@ -101,16 +101,20 @@ class Driver(ABC):
                 raise ConnectionError(refusal(response))
             cluster.trust(node)
 
-    async def write(self, node: int, request: bytes, timeout: float, first: float) -> Response:
+    async def write(
+        self, node: int, request: bytes, timeout: float, first: float, moved: Callable[[], bool] | None = None
+    ) -> Response:
         """Is post for a write, which the node must not begin after the timeout. Its first answer has less time.
 
         A late cutoff would end the user's next login. The deadline is in the node's time, which it reports with each
-        check, and when it refuses a write as late.
+        check, and when it refuses a write as late. Once the first request can no longer begin, moved ends the wait.
         """
         end, header = self.clock.now() + timeout, b"Revokd-Deadline: %d"
         # On an event loop, only the quick refusal of the deadline 0 tells a slow node from a silent one.
         deadline = 0 if first < timeout else self.nodes.deadline(node, min(timeout, _WINDOW))
-        response = await self.post(node, with_header(request, header % deadline), first)
+        late = self.clock.now() + _WINDOW
+        with giving_up(lambda: moved is not None and self.clock.now() >= late and moved()):
+            response = await self.post(node, with_header(request, header % deadline), first)
         node_time = response.header(b"revokd-time")
         if not node_time.isdigit():
             return response

@@ -1,10 +1,29 @@
 """The clock of timeouts, which leaves out the time in which the process or its event loop did not run."""
 
+import contextlib
 import time
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 
 SLICE = 0.1  # seconds for which a waiter may go without reading the clock
 _STALL = 0.25  # A longer gap between two readings is a stall, or nobody was waiting.
 _STALL_COUNTS = 0.02  # so that timeouts also end in a loop that stalls in every turn
+
+_give_up: ContextVar[Callable[[], bool]] = ContextVar("give_up", default=lambda: False)
+
+
+@contextlib.contextmanager
+def giving_up(when: Callable[[], bool]) -> Iterator[None]:
+    """Lets the I/O of this thread or task time out early, in the first slice in which the condition holds."""
+    token = _give_up.set(when)
+    try:
+        yield
+    finally:
+        _give_up.reset(token)
+
+
+def gives_up() -> bool:
+    return _give_up.get()()
 
 
 class RunningClock:
@@ -29,6 +48,6 @@ class RunningClock:
     def left(self, deadline: float) -> float:
         """Returns the seconds until a deadline, or raises TimeoutError."""
         seconds = deadline - self.now()
-        if seconds <= 0:
+        if seconds <= 0 or gives_up():
             raise TimeoutError("timed out")
         return seconds

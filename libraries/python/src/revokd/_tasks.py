@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import ipaddress
 import socket
 import threading
@@ -14,7 +15,7 @@ from ._driver import Driver
 from ._http import Response
 from ._nodes import Nodes
 from ._results import Receipt, log
-from ._running import SLICE, RunningClock
+from ._running import SLICE, RunningClock, gives_up
 
 _MAX_SHIELDED = 4096  # writes of a loop. Further ones end with their callers.
 
@@ -38,7 +39,7 @@ class _Alarm:
         if isinstance(time.monotonic, BuiltinFunctionType):
             self._timer = self._loop.call_later(seconds, self._tick)
         else:  # freezegun has stopped the loop's clock, and its timers with it.
-            self._timer = threading.Timer(seconds, self._wake, [now + seconds])
+            self._timer = threading.Timer(seconds, contextvars.copy_context().run, [self._wake, now + seconds])
             self._timer.daemon = True
             self._timer.start()
 
@@ -51,7 +52,7 @@ class _Alarm:
         if self._timer is None:
             return
         now = self._clock.now()
-        if now < self._deadline:
+        if now < self._deadline and not gives_up():
             self._set(now)
         else:
             self._ring()

@@ -9,6 +9,7 @@ import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timezone
+from functools import partial
 from typing import Any, Literal, TypedDict, get_args
 
 from . import _unchecked
@@ -279,7 +280,8 @@ async def _try_nodes(
         waits = last or body.get("scope") != "LOGOUT_SCOPE_SESSION"  # That logout stores no cutoff to wait for.
         timeout, first = retries.timeouts(max(share + wait if waits else share, SILENT), last)
         try:
-            response = await call(driver, node, method, body, timeout, first)
+            moved = partial(process.has_left, node) if attempt == 1 and not last else None
+            response = await call(driver, node, method, body, timeout, first, moved)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             permanent &= is_permanent(error)
@@ -320,7 +322,15 @@ async def _try_nodes(
     raise failed
 
 
-async def call(driver: Driver, node: int, method: str, body: Body, timeout: float, first: float) -> Response:
+async def call(
+    driver: Driver,
+    node: int,
+    method: str,
+    body: Body,
+    timeout: float,
+    first: float,
+    moved: Callable[[], bool] | None = None,
+) -> Response:
     """Is one attempt at one node, with the times of Driver.write. A check has only the time for the first answer."""
     # A node that would have to wait longer says so at once, and the logout is not repeated.
     patience = timeout if method == "Logout" else 0
@@ -329,7 +339,7 @@ async def call(driver: Driver, node: int, method: str, body: Body, timeout: floa
         request = with_header(request, header)
     if method == "Check":
         return await driver.post(node, request, first)
-    return await driver.write(node, request, timeout, first)
+    return await driver.write(node, request, timeout, first, moved)
 
 
 def after_of(response: Response) -> str:

@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
@@ -30,6 +31,7 @@ class Granter(ThreadingHTTPServer):
         self.polls = 0
         self.says = {}  # further members of its answers
         self.down = False
+        self.gate = lambda: None  # is called before each answer
 
     def handle_error(self, *_):
         """Clients go away on purpose."""
@@ -73,6 +75,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         node, question = self.server, json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        node.gate()
         with node.changes:
             if self.path == "/v1/sync":
                 answer = node.sync(question, self.headers["Revokd-Lease"], self.headers["Revokd-Release"])
@@ -234,6 +237,42 @@ def test_a_failed_check_asks_again_if_another_call_has_reached_a_quorum_meanwhil
         driver = client._follower().process.threads
         post = driver.post
         monkeypatch.setattr(driver, "post", post_and_recover)
+        assert client.check("a.1.s").kind == "revoked"
+
+
+@pytest.mark.parametrize("writer", ["thread", "task"])
+def test_a_write_leaves_a_frozen_node_with_the_follower(node, other, writer):
+    thaw = threading.Event()
+    with Revokd(f"{node.url},{other.address}", timeout=300) as client:  # Its share of that outlasts the test.
+        until(lambda: cached(client))
+        node.gate = thaw.wait
+        writing = threading.Thread(target=WRITERS[writer], args=[client], daemon=True)
+        writing.start()
+        writing.join(PATIENCE)
+        revoked = list(other.revoked)
+        thaw.set()
+        assert revoked == ["a.1"]
+
+
+def test_each_address_gets_a_fair_attempt_before_the_cache_counts(node, other, monkeypatch):
+    thaw = threading.Event()
+    monkeypatch.setattr(_nodes, "_TIMEOUT", 4)  # for a busy machine
+    with Revokd(f"{node.url},{other.address},127.0.0.1:1", follow=False) as client:
+        client.allow("a.1.s")
+        node.gate, other.revoked = thaw.wait, ["a.1"]
+        other.gate = lambda: time.sleep(1.1)  # more than its share of what the first leaves, which is 0.96 s
+        verdict = client.check("a.1.s")
+        thaw.set()
+        assert verdict.kind == "revoked"
+
+
+def test_the_first_call_to_a_balancer_looks_for_a_quorum(node):
+    def pick():
+        node.says, node.revoked = answers.pop(0)
+
+    answers = [({"cluster": True, "no_quorum": True}, []), ({"cluster": True}, ["a.1"])]
+    node.gate = pick
+    with Revokd(node.url, timeout=PATIENCE, follow=False) as client:
         assert client.check("a.1.s").kind == "revoked"
 
 

@@ -52,7 +52,7 @@ def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):
 def test_a_node_may_wait_for_a_lease_whatever_the_timeout(fake, second, monkeypatch, method, timeout, seconds):
     times = []
 
-    async def write(driver, node, request, timeout, first):
+    async def write(driver, node, request, timeout, *_):
         times.append(timeout)
         raise KeyboardInterrupt
 

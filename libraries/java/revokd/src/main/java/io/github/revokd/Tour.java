@@ -23,7 +23,7 @@ final class Tour {
 
     Tour(State state) {
         this.state = state;
-        nodes = state.nodes.tour();
+        nodes = new ArrayList<>(state.nodes.tour());
     }
 
     /** Returns the part of a deadline for one of these nodes. */
@@ -35,12 +35,17 @@ final class Tour {
     Answer run(State.Question first, Deadline until) {
         State.Question question = first;
         Deadline deadline = until;
-        for (Nodes.Node node : nodes) {
-            if (deadline.passed()) {
+        long overtime = overtime(first);
+        for (int i = 0; i < nodes.size(); i++) { // The list can grow.
+            Nodes.Node node = nodes.get(i);
+            // What a silent node leaves may be too short for a handshake.
+            long fair = Math.min(overtime / 2, deadline.plus(overtime).left());
+            long time = Math.max(share(deadline, node, nodes).left(), fair);
+            if (time == 0) {
                 break;
             }
             long began = deadline.waited();
-            Deadline share = share(deadline, node, nodes).plus(question.waitFor());
+            Deadline share = deadline.within(time + question.waitFor());
             boolean watched = question.polls() && node == nodes.get(0);
             if (isolated != null) {
                 node.redial();
@@ -74,6 +79,14 @@ final class Tour {
             return serve(isolated);
         }
         return lagging == null ? giveUp(first) : serve(lagging);
+    }
+
+    /** Returns the time that a call may add to the default timeout, before its failure lets the memory count. */
+    private long overtime(State.Question question) {
+        Settings settings = state.settings;
+        boolean byDefault = settings.leased() && settings.patience() > settings.timeout();
+        boolean decides = question.polls() || !question.keys().isEmpty();
+        return byDefault && decides && !state.outage.lasts() && !state.search.inVain() ? settings.timeout() : 0;
     }
 
     /** Lets a poll end when the process turns to another node, and looks for one as soon as the poll is overdue. */
@@ -117,6 +130,9 @@ final class Tour {
         if (answer.noQuorum()) {
             isolated = isolated == null ? answer : isolated;
             errors.add(node + ": the node reaches no quorum");
+            if (nodes.size() == 1) { // Only this answer may have shown that the address can be a balancer.
+                state.nodes.tour().stream().filter(other -> other != node).forEach(nodes::add);
+            }
             boolean serves = lagging == null && (question.keys().isEmpty() || state.search.inVain());
             if (serves) {
                 state.search.start();

@@ -127,7 +127,7 @@ final class Writes {
         List<String> unconfirmed = new ArrayList<>();
         AtomicBoolean interrupted = new AtomicBoolean();
         try {
-            Response response = attempt(method, Json.write(request), unconfirmed, interrupted);
+            Response response = attempt(method, request, unconfirmed, interrupted);
             state.wrote(response.receiptAfter(), method, request);
             return response;
         } catch (RevokdException error) {
@@ -145,12 +145,15 @@ final class Writes {
      * An interrupt ends only an Unblock. Other writes clear it, because it would close each socket of a virtual thread,
      * and note it in interrupted.
      */
-    private Response attempt(String method, String body, List<String> unconfirmed, AtomicBoolean interrupted) {
+    private Response attempt(
+            String method, Map<String, ?> request, List<String> unconfirmed, AtomicBoolean interrupted) {
+        String body = Json.write(request);
         boolean revokes = !method.equals("Unblock");
         List<Nodes.Node> tour = state.nodes.tour();
         Map<Nodes.Node, String> errors = new LinkedHashMap<>();
         boolean logout = method.equals("Logout");
         long wait = logout ? LOGOUT_WAIT : 0;
+        long loginWait = "LOGOUT_SCOPE_SESSION".equals(request.get("scope")) ? 0 : wait; // That one stores no cutoff.
         Deadline deadline = Deadline.in(TIMEOUTS * state.settings.timeout());
         int attempts = state.settings.standIn() == null ? Math.max(tour.size(), ATTEMPTS) : 1;
         Attempts limit = new Attempts(state, deadline);
@@ -163,7 +166,7 @@ final class Writes {
             boolean last = attempt >= tour.size();
             boolean busy = false;
             Deadline whole = deadline.within(Math.max(deadline.plus(wait).left(), LEAST_TIME));
-            Deadline usual = last ? whole : Attempts.outlastLease(deadline.share(0.3).plus(wait), whole);
+            Deadline usual = last ? whole : Attempts.outlastLease(deadline.share(0.3).plus(loginWait), whole);
             Deadline silent = deadline.within(Attempts.SILENT);
             // A node that the follower or a check has left meanwhile gets no more time than a lease can need.
             Deadline first =

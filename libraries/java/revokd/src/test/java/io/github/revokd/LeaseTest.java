@@ -311,6 +311,31 @@ class LeaseTest {
     }
 
     @Test
+    void eachAddressGetsAFairAttemptBeforeTheCacheCounts() {
+        Clock clock = new Clock(time::get, time::get);
+        Url url = Url.parse(FaultsTest.url(first, second) + ",127.0.0.1:1", null);
+        // These are the defaults, but four times as long for a busy machine.
+        Settings settings = new Settings(url, null, 2500, true, 0, 1 << 20, 4000, 20_000, false, false, clock, null);
+        State state = new State(settings, lost -> { });
+        first.onSync = gate::join;
+        second.onSync = () -> Clock.sleep(1100); // more than its share of what the first leaves, which is 960 ms
+        second.verdict = "revoked";
+        assertEquals(Verdict.REVOKED, state.sync(List.of(Key.ofToken(TOKEN))).verdict(0));
+    }
+
+    @Test
+    void theFirstCallToABalancerLooksForAQuorum() {
+        first.says.putAll(Map.of("cluster", true, "no_quorum", true));
+        first.onSync = () -> {
+            if (first.judged.get() > 0) {
+                first.says.remove("no_quorum");
+                first.verdict = "revoked";
+            }
+        };
+        assertEquals(Verdict.REVOKED, build(settings(first).follow(false)).check(TOKEN));
+    }
+
+    @Test
     void aRecentVerdictServesBesideANodeThatIsNotReady() {
         Revokd revokd = build(settings(first).follow(false));
         revokd.allow(TOKEN);

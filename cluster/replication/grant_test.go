@@ -223,8 +223,13 @@ func TestClientsHearOfHeldWrites(t *testing.T) {
 		d    time.Duration
 		want int
 	}{
-		{heldAfter - time.Millisecond, 0}, {time.Millisecond, 1}, {heldEvery, 1}, {heldEvery, 1}, {heldEvery, 1},
-		{heldEvery, 1}, {time.Second, 0},
+		{heldAfter - time.Millisecond, 0},
+		{time.Millisecond, 1},
+		{heldEvery, 1},
+		{heldEvery, 1},
+		{heldEvery, 1},
+		{heldEvery, 1},
+		{time.Second, 0},
 	} {
 		g.pass(tt.d)
 		if got := len(g.sent(client, frameHeld)); got != tt.want {

@@ -32,7 +32,8 @@ func (s *site) storiesOf(p *instance) []story {
 			}, want}
 		}
 		return []story{
-			{call("/logout", "revoked")}, {call("/revoke", "revoked")},
+			{call("/logout", "revoked")},
+			{call("/revoke", "revoked")},
 			{call("/block", "revoked"), call("/unblock", "active")},
 		}
 	}
@@ -62,8 +63,11 @@ func (s *site) storiesOf(p *instance) []story {
 		return err
 	}, "revoked"}
 	return []story{
-		{revoke(revokdv1.Scope_SCOPE_SESSION)}, {revoke(revokdv1.Scope_SCOPE_TOKEN)},
-		{revoke(revokdv1.Scope_SCOPE_SUBJECT)}, {block, unblock}, {setex},
+		{revoke(revokdv1.Scope_SCOPE_SESSION)},
+		{revoke(revokdv1.Scope_SCOPE_TOKEN)},
+		{revoke(revokdv1.Scope_SCOPE_SUBJECT)},
+		{block, unblock},
+		{setex},
 	}
 }
 

@@ -278,6 +278,7 @@ func TestFanOutWaitsForConfirmationsOfCrowd(t *testing.T) {
 		time.Sleep(time.Second) // the fan-out comes to rest
 
 		var writes sync.WaitGroup
+		synctest.Wait()
 		before := crowd[0].direct
 		for i := range 10 {
 			writes.Go(func() {
@@ -287,6 +288,7 @@ func TestFanOutWaitsForConfirmationsOfCrowd(t *testing.T) {
 			})
 			time.Sleep(10 * time.Millisecond) // the rate of the writes
 		}
+		synctest.Wait()
 		if n := crowd[0].direct - before; n != 1 {
 			t.Errorf("a client that has not confirmed has got %d messages, want 1", n)
 		}

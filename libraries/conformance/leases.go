@@ -228,8 +228,8 @@ func (l *leaseLab) outage() (_ time.Duration, err error) {
 	}()
 
 	err = errors.Join(l.nodes[1].signal("STOP"), l.nodes[2].signal("STOP"))
-	// After that time, a library that has used a frozen node begins an empty state with its next answer. Only the answer
-	// after that is sure to be cached.
+	// After that time, a library that has used a frozen node begins an empty state with its next answer. Only the
+	// answer after that is sure to be cached.
 	end := time.Now().Add(leaseTime + 500*time.Millisecond)
 	for late := 0; err == nil && late < 2; {
 		if time.Now().After(end) {

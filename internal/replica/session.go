@@ -33,11 +33,10 @@ type session struct {
 	cancel  context.CancelFunc
 	wake    wake.Chan   // tells writeLoop that there is something to send
 	reading atomic.Bool // a part of the next message has arrived since the last tick
-
-	sending sync.Mutex // held while messages are made and sent, so that they keep their order; guards buffer
-	buffer  []byte
+	buffer  []byte      // belongs to the goroutine that is sending
 
 	// These are guarded by mirror.mu.
+	sending       bool               // a goroutine is in sendAll, and stays there until nothing is due
 	receiving     bool               // the reader will send what its message makes due, so writeLoop need not be woken
 	due           bool               // there is such a message
 	id            replication.PeerID // the number of the session; 0 until the node has accepted it
@@ -214,11 +213,9 @@ func (m *mirror) writeLoop(ctx context.Context, s *session, stream exchange.Stre
 	}
 }
 
-// sendAll sends the messages that core has for the node.
+// sendAll sends the messages that core has for the node, or leaves them to the goroutine that is doing so.
 func (m *mirror) sendAll(s *session, stream exchange.Stream) error {
-	s.sending.Lock()
-	defer s.sending.Unlock()
-	for msg := m.nextMessage(s, s.buffer[:0]); msg != nil; msg = m.nextMessage(s, s.buffer[:0]) {
+	for msg := m.nextMessage(s, false); msg != nil; msg = m.nextMessage(s, true) {
 		s.buffer = msg.GetFrames()
 		if s.takesRequests && m.reports != nil {
 			msg.Seen = m.reports.due(s.id)
@@ -230,15 +227,16 @@ func (m *mirror) sendAll(s *session, stream exchange.Stream) error {
 	return nil
 }
 
-// nextMessage returns the next message of a session, with its frames appended to b, or nil if there is none.
-func (m *mirror) nextMessage(s *session, b []byte) *revokdv1.ExchangeMessage {
+// nextMessage returns the next message of a session, or nil if there is none for the caller, who may have sent the last.
+func (m *mirror) nextMessage(s *session, sentLast bool) *revokdv1.ExchangeMessage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.session != s {
+	if m.session != s || s.sending && !sentLast {
 		return nil
 	}
-	b = m.core.Fill(m.coreNow(), s.id, b)
-	if len(b) == 0 && !s.prompt {
+	b := m.core.Fill(m.coreNow(), s.id, s.buffer[:0])
+	s.sending = len(b) > 0 || s.prompt
+	if !s.sending {
 		return nil
 	}
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -284,5 +285,60 @@ func TestLogoutBesideFrozenNodeWaitsOnlyForItsLease(t *testing.T) {
 			}
 			_ = c.Close()
 		}
+	})
+}
+
+// cloggedConn takes no more bytes once clogged is set, like a socket whose buffer is full.
+type cloggedConn struct {
+	net.Conn
+	clogged *atomic.Bool
+	closed  context.Context
+	close   context.CancelFunc
+}
+
+func (c cloggedConn) Write(b []byte) (int, error) {
+	if c.clogged.Load() {
+		<-c.closed.Done()
+	}
+	return c.Conn.Write(b)
+}
+
+func (c cloggedConn) Close() error {
+	c.close()
+	return c.Conn.Close()
+}
+
+// A replica that cannot send its confirmations goes on reading, and then moves to another node.
+func TestCheckSeesWritesThatItCannotConfirm(t *testing.T) {
+	forEachMode(t, func(t *testing.T, mode Mode) {
+		cluster, n := settledCluster(t)
+		clogged := map[string]*atomic.Bool{}
+		for _, addr := range cluster.Addrs {
+			clogged[addr] = new(atomic.Bool)
+		}
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := n.Dial(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			closed, cancel := context.WithCancel(t.Context())
+			return cloggedConn{conn, clogged[addr], closed, cancel}, nil
+		}
+		c := OpenReady(t, Config{Addrs: cluster.Addrs, Dial: dial, Mode: mode})
+		time.Sleep(1300 * time.Millisecond) // it has a lease, and its next probe is not due
+
+		own := c.Status().Node
+		other := cluster.Servers[othersThan(own, cluster.Addrs)[0]]
+		clogged[own].Store(true)
+		var writes sync.WaitGroup
+		for _, jti := range []string{"a", "b"} {
+			writes.Go(func() { other.Revoke(t, revocation.Request{Match: rig.ParseMatch(t, "iss=i,jti="+jti)}) })
+			time.Sleep(100 * time.Millisecond) // the record arrives, but the write waits
+			if v := c.Check(rig.AliceClaims(t, jti)); v.Status != revocation.Revoked {
+				t.Errorf("Check of %s = %s (%s), want revoked", jti, v.Status, v.Cause)
+			}
+		}
+		writes.Wait()
+		wantSeen(t, c, other, "c")
 	})
 }

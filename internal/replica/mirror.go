@@ -187,7 +187,7 @@ func (m *mirror) replicateLocked(e replication.Event) (err error) {
 
 	if s := m.session; s != nil {
 		if len(out.Wake) > 0 {
-			s.wakeLocked()
+			s.wake.Signal()
 		}
 		for _, closing := range out.Close {
 			if closing.Peer == s.id {

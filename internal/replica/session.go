@@ -33,12 +33,8 @@ type session struct {
 	cancel  context.CancelFunc
 	wake    wake.Chan   // tells writeLoop that there is something to send
 	reading atomic.Bool // a part of the next message has arrived since the last tick
-	buffer  []byte      // belongs to the goroutine that is sending
 
 	// These are guarded by mirror.mu.
-	sending       bool               // a goroutine is in sendAll, and stays there until nothing is due
-	receiving     bool               // the reader will send what its message makes due, so writeLoop need not be woken
-	due           bool               // there is such a message
 	id            replication.PeerID // the number of the session; 0 until the node has accepted it
 	openedAt      time.Time
 	takesRequests bool   // the node takes reports, and requests for the policy, in the stream
@@ -123,13 +119,8 @@ func (m *mirror) runSession(ctx context.Context, s *session) error {
 	})
 	for {
 		msg, err := stream.Receive()
-		due := false
 		if err == nil {
-			due, err = m.receive(s, msg)
-		}
-		// A write may wait for the answer, and waking writeLoop takes longer than sending it.
-		if due && m.sendAll(s, stream) != nil {
-			cancel()
+			err = m.receive(s, msg)
 		}
 		if err == nil && !m.snap.Load().caughtUp {
 			err = m.wait(ctx, m.copyGoesOnLocked)
@@ -163,9 +154,8 @@ func (m *mirror) openStream(ctx context.Context, s *session) (_ exchange.Stream,
 	return stream, first.GetTakesRequests(), err
 }
 
-// receive hands a message from the node to both state machines. If due is true, the caller must send the answer. An
-// error means that the session must end.
-func (m *mirror) receive(s *session, msg *revokdv1.ExchangeMessage) (due bool, _ error) {
+// receive hands a message from the node to both state machines. An error means that the session must end.
+func (m *mirror) receive(s *session, msg *revokdv1.ExchangeMessage) error {
 	if len(msg.GetPolicy()) > 0 {
 		m.mu.Lock()
 		request := s.policyRequest
@@ -176,67 +166,48 @@ func (m *mirror) receive(s *session, msg *revokdv1.ExchangeMessage) (due bool, _
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.session != s {
-		return false, context.Canceled
+		return context.Canceled
 	}
 	m.bytesIn += uint64(len(msg.GetFrames()))
-	s.receiving, s.due = true, false
-	err := m.replicateLocked(replication.Received{Peer: s.id, Message: msg.GetFrames()})
-	s.receiving = false
-	if err != nil {
-		return false, err
+	if err := m.replicateLocked(replication.Received{Peer: s.id, Message: msg.GetFrames()}); err != nil {
+		return err
 	}
 	s.reading.Store(false)
 	m.tellLocked(follow.Heard{})
-	return s.due, nil
+	return nil
 }
 
-// wakeLocked has the messages of core sent.
-func (s *session) wakeLocked() {
-	if s.receiving {
-		s.due = true
-	} else {
-		s.wake.Signal()
-	}
-}
-
-// writeLoop sends messages when it is woken, until ctx ends or a send fails.
+// writeLoop sends the messages that core has for the node, until ctx ends or a send fails.
 func (m *mirror) writeLoop(ctx context.Context, s *session, stream exchange.Stream) {
+	var b []byte
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.wake:
 		}
-		if m.sendAll(s, stream) != nil {
-			return
+
+		for msg := m.nextMessage(s, b[:0]); msg != nil; msg = m.nextMessage(s, b[:0]) {
+			b = msg.GetFrames()
+			if s.takesRequests && m.reports != nil {
+				msg.Seen = m.reports.due(s.id)
+			}
+			if stream.Send(msg) != nil {
+				return
+			}
 		}
 	}
 }
 
-// sendAll sends the messages that core has for the node, or leaves them to the goroutine that is doing so.
-func (m *mirror) sendAll(s *session, stream exchange.Stream) error {
-	for msg := m.nextMessage(s, false); msg != nil; msg = m.nextMessage(s, true) {
-		s.buffer = msg.GetFrames()
-		if s.takesRequests && m.reports != nil {
-			msg.Seen = m.reports.due(s.id)
-		}
-		if err := stream.Send(msg); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// nextMessage returns the next message of a session, or nil if there is none for the caller, who may have sent the last.
-func (m *mirror) nextMessage(s *session, sentLast bool) *revokdv1.ExchangeMessage {
+// nextMessage returns the next message of a session, with its frames appended to b, or nil if there is none.
+func (m *mirror) nextMessage(s *session, b []byte) *revokdv1.ExchangeMessage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.session != s || s.sending && !sentLast {
+	if m.session != s {
 		return nil
 	}
-	b := m.core.Fill(m.coreNow(), s.id, s.buffer[:0])
-	s.sending = len(b) > 0 || s.prompt
-	if !s.sending {
+	b = m.core.Fill(m.coreNow(), s.id, b)
+	if len(b) == 0 && !s.prompt {
 		return nil
 	}
 

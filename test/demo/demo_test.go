@@ -110,14 +110,14 @@ func TestDemo(t *testing.T) {
 func TestDemoStalled(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, harness.Program(t, ""))
-	d.readUntil("5. ")
+	d.readUntil("6. ")
 	time.Sleep(500 * time.Millisecond) // some revocations are stored, and others are under way
 	d.signal(syscall.SIGSTOP)
 	time.Sleep(15 * time.Second) // the length of the stall
 	d.signal(syscall.SIGCONT)
 
 	out := d.readUntil("Done in")
-	for _, want := range []string{"holds 200,006 entries", "evicted 200,000 by itself, and holds 6 entries"} {
+	for _, want := range []string{"holds 200,007 entries", "evicted 200,000 by itself, and holds 7 entries"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output lacks %q:\n%s", want, out)
 		}

@@ -84,8 +84,15 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		if late := srv.Shutdown(drain) != nil; fast.drain(drain) || late {
 			s.Logger.Warn("some calls were interrupted at the end", "drain", s.Drain.String())
 		}
+		if ended := s.beside.Load(); ended != nil {
+			select {
+			case <-*ended:
+			case <-drain.Done():
+			}
+		}
 		<-failed
 	}
+	close(s.drained)
 
 	// Close the remaining connections. With a canceled context, drain interrupts those on the fast path at once.
 	err = errors.Join(err, srv.Close())

@@ -155,6 +155,9 @@ type Server struct {
 	detachedCtx    context.Context
 	cancelDetached context.CancelFunc
 
+	beside atomic.Pointer[chan struct{}] // see [Server.Beside]
+
+	drained         chan struct{} // closed when the running calls have ended too
 	draining        chan struct{} // closed when it no longer accepts requests
 	stopping        chan struct{} // closed when the context of Serve has ended
 	mu              sync.RWMutex  // guards ended; held for reading during runningHandlers.Add
@@ -169,7 +172,7 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	s := &Server{Config: cfg, routes: map[string]*Route{}, errorWriter: connect.NewErrorWriter()}
-	s.stopping, s.draining = make(chan struct{}), make(chan struct{})
+	s.stopping, s.draining, s.drained = make(chan struct{}), make(chan struct{}), make(chan struct{})
 	s.runID = rand.Text()[:8]
 	s.reconnectSignal.Store(new(make(chan struct{})))
 	s.detachedSlots = make(Slots, cfg.Limits.Connections)
@@ -188,6 +191,17 @@ func (s *Server) Stopping() <-chan struct{} { return s.stopping }
 
 // Draining returns a channel that is closed [Config.Linger] after that of Stopping.
 func (s *Server) Draining() <-chan struct{} { return s.draining }
+
+// Drained returns a channel that is closed after that of Draining, when the running calls have ended. Only an upgraded
+// connection may wait for it, because any other stream counts as such a call.
+func (s *Server) Drained() <-chan struct{} { return s.drained }
+
+// Beside makes another port count as a running call, until done is called.
+func (s *Server) Beside() (done func()) {
+	ended := make(chan struct{})
+	s.beside.Store(&ended)
+	return func() { close(ended) }
+}
 
 // isAllowedHost reports whether a Host header names this server.
 func (s *Server) isAllowedHost(host string) bool {

@@ -4,8 +4,10 @@ package e2e_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -121,5 +123,43 @@ func TestLeaseEndsInOutage(t *testing.T) {
 				t.Logf("a round of checks took %s", harness.Quantiles(took))
 			})
 		}
+	}
+}
+
+// A node that stops keeps its sessions for the writes that are under way, also those that the other nodes have opened.
+func TestLeaseIsConfirmedToStoppingWriter(t *testing.T) {
+	for name, story := range map[string]int{"API": 0, "Redis port": 4} {
+		t.Run(name, func(t *testing.T) {
+			s, l := newSite(t), newLogin()
+			frozen, other, writer := s.nodes[0], s.nodes[1], s.nodes[2]
+			for _, p := range []*instance{frozen, other} { // so that these have dialed the writer
+				s.stop(p)
+				s.start(p)
+			}
+
+			s.signal(frozen, syscall.SIGSTOP)
+			written := make(chan error)
+			go func() { written <- s.storiesOf(writer)[story][0].do(l) }()
+			harness.WaitFor(t, "the write is stored", func() error {
+				if got := s.checksOf(writer)[0].ask(l); !strings.HasPrefix(got, "revoked") {
+					return fmt.Errorf("the token is %s", got)
+				}
+				return nil
+			})
+			s.signal(writer, syscall.SIGTERM)
+			harness.WaitFor(t, "the writer takes no more calls", func() error {
+				if _, _, err := s.get(writer, "/healthz", l); err == nil {
+					return errors.New("it does")
+				}
+				return nil
+			})
+			s.signal(frozen, syscall.SIGCONT)
+
+			resumed := time.Now()
+			if err := <-written; err != nil || time.Since(resumed) >= shortestLeaseWait {
+				t.Fatalf("the write = %v after %s, want success within %s", err, time.Since(resumed), shortestLeaseWait)
+			}
+			s.expect("after the write", l, "revoked", []*instance{frozen, other})
+		})
 	}
 }

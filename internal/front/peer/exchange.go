@@ -132,12 +132,16 @@ func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits d
 	}
 
 	// Cancel the session when the server stops. A client's session is also canceled (shed) when this node lags, so that
-	// the client moves to another node. Sessions with nodes stay while it serves checks, which need them.
+	// the client moves to another node. Sessions with nodes stay for the running calls, which need them.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s := &session{front: f, call: call, stream: stream, deadlines: limits}
 	var shed <-chan struct{}
 	stopping := f.server.Draining()
+	upgraded, isUpgraded := stream.(upgradedStream)
+	if isUpgraded {
+		stopping = f.server.Drained()
+	}
 	if peer.Client {
 		shed = server.Shed(ctx)
 	}
@@ -155,7 +159,7 @@ func (f *Front) runSession(ctx context.Context, stream exchange.Stream, limits d
 	}
 
 	var nodeStream node.Stream = s
-	if upgraded, ok := stream.(upgradedStream); ok && upgraded.queue != nil {
+	if upgraded.queue != nil {
 		nodeStream = directSession{s, upgraded}
 	}
 	err := f.node.Session(ctx, nodeStream, peer)

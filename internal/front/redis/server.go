@@ -119,6 +119,7 @@ const acceptBackoff = 100 * time.Millisecond
 // Then it closes ln, executes the commands that have already arrived, and returns nil when all connections are closed.
 // Serve may be called only once.
 func (s *Server) Serve(until context.Context, ln net.Listener) error {
+	defer s.cfg.Server.Beside()()
 	commands, stop := context.WithCancel(context.WithoutCancel(until))
 	defer stop()
 	ctx, stopAccepting := context.WithCancel(commands)

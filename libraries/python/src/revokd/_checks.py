@@ -97,7 +97,7 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
     verdict = answer.verdicts[seat] if answer else _unanswered(process)
     # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
     if answer is None or (verdict.cause in OUTAGE and process.settings.max_lag is None):
-        remembered = process.recall_unanswered(key)
+        remembered = process.recall_without_lease(key, silent=answer is None)
         return verdict if remembered is None else remembered
     return verdict
 

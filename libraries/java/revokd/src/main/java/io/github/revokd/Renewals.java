@@ -95,7 +95,8 @@ final class Renewals {
                 boolean last = node == tour.get(tour.size() - 1);
                 boolean rotates = method.equals("Rotate");
                 Deadline share = last ? deadline : deadline.share(1.0 / 3);
-                Deadline usual = rotates ? Attempts.outlastLease(share, deadline) : share; // A reuse revokes.
+                // A reuse revokes, and so waits for leases. The other nodes must keep half of the time.
+                Deadline usual = rotates ? Attempts.outlastLease(share, deadline.share(0.5)) : share;
                 Deadline first = limit.first(usual, last);
                 String path = Writes.SERVICE + method;
                 Response response = rotates ? node.write(path, "", body, first, limit.old ? first : usual)

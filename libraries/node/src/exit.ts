@@ -1,4 +1,5 @@
 // Releases the leases when the process ends. Otherwise all writes of the cluster would wait until they have run out.
+// There is no listener for SIGTERM, because it would change when and how the process ends.
 
 /** With `exiting`, the event loop may never run again. */
 type Release = (exiting: boolean) => void;
@@ -7,11 +8,7 @@ const releases = new Set<Release>();
 
 /** Calls `release` once if the process is about to end. The result cancels that. */
 export function atExit(release: Release): () => void {
-  if (releases.size === 0) {
-    process.on('beforeExit', onIdle).on('exit', onExit);
-    // It runs first and removes itself, so a listener that counts the others decides as it would without this one.
-    process.prependListener('SIGTERM', onSignal);
-  }
+  if (releases.size === 0) process.on('beforeExit', onIdle).on('exit', onExit);
   releases.add(release);
   return () => {
     releases.delete(release);
@@ -27,12 +24,6 @@ function onExit(): void {
   releaseAll(true);
 }
 
-function onSignal(): void {
-  releaseAll(true);
-  // Any listener turns off the default action, which is to end the process.
-  if (process.listenerCount('SIGTERM') === 0) process.kill(process.pid, 'SIGTERM');
-}
-
 function releaseAll(exiting: boolean): void {
   for (const release of releases) release(exiting);
   releases.clear();
@@ -40,5 +31,5 @@ function releaseAll(exiting: boolean): void {
 }
 
 function unlisten(): void {
-  process.off('beforeExit', onIdle).off('exit', onExit).off('SIGTERM', onSignal);
+  process.off('beforeExit', onIdle).off('exit', onExit);
 }

@@ -162,7 +162,7 @@ export async function write(
   const timeoutMs = Math.min(Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs), shortMs);
   const short = shortMs < Infinity;
   // A node that would have to wait longer says so at once, and the logout is not repeated.
-  const limitMs = alone ? Math.ceil(patienceMs) : undefined;
+  const limitMs = alone ? Math.ceil(short && !nodes.hasOthers() ? timeoutMs : patienceMs) : undefined;
   const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs, deadline: 0, follows: true };
   let held = false; // a node has the write, so this is no outage
   let rounds = ROUNDS;

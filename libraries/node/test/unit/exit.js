@@ -31,7 +31,6 @@ for (const [name, code, end, want] of [
   ['has nothing left to do', '', endInput, [0, null]],
   ['calls process.exit', `process.stdin.on('end', () => process.exit(3))`, endInput, [3, null]],
   ['has an uncaught error', `process.stdin.on('end', () => missing())`, endInput, [1, null]],
-  ['gets SIGTERM', '', terminate, [null, 'SIGTERM']],
   ['handles SIGTERM once', `process.once('SIGTERM', () => process.stdin.destroy())`, terminate, [0, null]],
   ['counts the listeners of SIGTERM', LAST_LISTENER, terminate, [5, null]],
 ]) {
@@ -43,10 +42,8 @@ for (const [name, code, end, want] of [
   });
 }
 
-test('a process that goes on after SIGTERM takes new leases with its next check', async (t) => {
-  const { child, nodes, released } = await setUp(t, `process.on('SIGTERM', check)`);
-  terminate(child);
-  await released();
-  for (const node of nodes) node.change();
-  await Promise.all(nodes.map((node) => node.leased()));
+test('SIGTERM ends a process whose event loop is blocked', async (t) => {
+  const { child } = await setUp(t, `process.stdin.on('end', () => { process.kill(process.pid); process.exit(3); })`);
+  endInput(child);
+  assert.deepEqual(await child.ended, [null, 'SIGTERM'], child.log);
 });

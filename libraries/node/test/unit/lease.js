@@ -13,7 +13,7 @@ performance.now = () => clock;
 Date.now = () => began + clock;
 
 const TOKEN = 'a.b.signature';
-const listeners = process.listenerCount('SIGTERM');
+const listeners = process.listenerCount('exit');
 
 /** Starts nodes, and a client that has asked the first about TOKEN. */
 async function setUp(t, count = 1, options = {}, Variant = Revokd) {
@@ -150,7 +150,7 @@ test('close, and a follower that ends, release the lease', async (t) => {
   const second = await node.leased();
   await revokd.close();
   await released(node, second);
-  assert.equal(process.listenerCount('SIGTERM'), listeners);
+  assert.equal(process.listenerCount('exit'), listeners);
 });
 
 for (const [name, fault] of Object.entries({
@@ -226,6 +226,20 @@ test('a write or a rotation that waits for a lease is not sent to another node',
       write(new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, log() {} })).catch(() => {});
     });
   for (const ns of await Promise.all(waits.map(second))) assert.ok(ns >= 3e9); // a slow machine only makes it later
+});
+
+test('in an old outage, a logout gives the only node the time to end its quiet start', async () => {
+  let limit;
+  const fetch = async (to, { headers }) => {
+    if (!to.endsWith('/Logout')) return Response.json({ code: 'unavailable' }, { status: 503 });
+    limit = Number(headers['Connect-Timeout-Ms']);
+    return Response.json({ outcome: 'OUTCOME_REVOKED' });
+  };
+  const revokd = new Edge({ url: 'http://127.0.0.1:1', fetch, timeoutMs: 700, log() {} });
+  await revokd.check(TOKEN);
+  clock += 6000;
+  await revokd.logout(TOKEN);
+  assert.equal(limit, 2700);
 });
 
 test('a logout leaves a frozen node with the follower', async (t) => {

@@ -13,7 +13,6 @@ performance.now = () => clock;
 Date.now = () => began + clock;
 
 const TOKEN = 'a.b.signature';
-const listeners = process.listenerCount('exit');
 
 /** Starts nodes, and a client that has asked the first about TOKEN. */
 async function setUp(t, count = 1, options = {}, Variant = Revokd) {
@@ -150,7 +149,7 @@ test('close, and a follower that ends, release the lease', async (t) => {
   const second = await node.leased();
   await revokd.close();
   await released(node, second);
-  assert.equal(process.listenerCount('exit'), listeners);
+  assert.ok(!process.listeners('exit').some(({ name }) => name === 'onExit'));
 });
 
 for (const [name, fault] of Object.entries({

@@ -179,7 +179,8 @@ func TestLeaseIsNotAwaitedBeyondTimeoutOfLibrary(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	body := fmt.Sprintf(`{"tokens":[{"signed":%q}]}`, l.token[:strings.LastIndex(l.token, ".")])
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+sidecar.addr+"/v1/sync", strings.NewReader(body))
+	url := "http://" + sidecar.addr + "/v1/sync"
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}

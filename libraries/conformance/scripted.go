@@ -258,7 +258,7 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 	n.calls++
 	if len(call.Tokens) > 0 {
 		n.questions++
-		n.asked, n.sent = n, "timeout:"+r.Header.Get("Connect-Timeout-Ms")+"; "+string(body)
+		n.asked, n.sent = n, string(body)
 		hold, n.hold = n.hold, nil
 	}
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -162,36 +161,5 @@ func TestLeaseIsConfirmedToStoppingWriter(t *testing.T) {
 			}
 			s.expect("after the write", l, "revoked", []*instance{frozen, other})
 		})
-	}
-}
-
-// A sidecar that cannot tell yet whether its nodes are gone answers a library within the timeout that this states.
-func TestLeaseIsNotAwaitedBeyondTimeoutOfLibrary(t *testing.T) {
-	s, l := newSite(t), newLogin()
-	sidecar := s.followers[2]
-	for _, p := range append([]*instance{sidecar}, s.nodes...) {
-		s.signal(p, syscall.SIGSTOP)
-	}
-	time.Sleep(replication.LeaseWait) // its lease runs out
-	s.signal(sidecar, syscall.SIGCONT)
-
-	const timeout = 1200 * time.Millisecond // it would wait for about 2 s
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
-	body := fmt.Sprintf(`{"tokens":[{"signed":%q}]}`, l.token[:strings.LastIndex(l.token, ".")])
-	url := "http://" + sidecar.addr + "/v1/sync"
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header.Set("Connect-Timeout-Ms", fmt.Sprint(timeout.Milliseconds()))
-	res, err := s.web.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	answer, err := harness.ReadBody(res)
-	if !strings.Contains(answer, `"no_quorum":true`) || !strings.Contains(answer, `"verdict":"active"`) {
-		t.Errorf("answer = %s, %v, want no_quorum and active", answer, err)
 	}
 }

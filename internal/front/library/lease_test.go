@@ -127,10 +127,10 @@ func TestNodeThatIsNotReadyMarksItsAnswers(t *testing.T) {
 	}
 }
 
-func TestMalformedHeaderIsRefused(t *testing.T) {
+func TestMalformedLeaseIDIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
-	for _, header := range []string{"Revokd-Lease", "Revokd-Release", "Connect-Timeout-Ms"} {
+	for _, header := range []string{"Revokd-Lease", "Revokd-Release"} {
 		for _, id := range []string{"ab", leaseID + "0", "000000000000000g"} {
 			res, text := f.Send(http.MethodPost, library.Path, "application/json", "{}", header, id)
 			if res.StatusCode != http.StatusBadRequest || !strings.Contains(text, header) {

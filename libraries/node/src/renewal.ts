@@ -80,8 +80,9 @@ async function ask(link: Link, method: string, request: object, timeoutMs: numbe
   const { nodes, outage } = link;
   const { shortMs } = outage;
   const allMs = Math.min(Math.max(WRITE_MS, timeoutMs), mostMs, shortMs);
-  // After a reuse, a rotation is a write that ends the session.
-  const patienceMs = Math.min(method === 'Rotate' ? Math.max(SILENT_MS, timeoutMs) : timeoutMs, allMs / 3);
+  // A reuse revokes, and so waits for leases. But another node needs time too.
+  const leastMs = method === 'Rotate' ? Math.min(SILENT_MS, 0.6 * allMs) : 0;
+  const patienceMs = Math.max(leastMs, Math.min(timeoutMs, allMs / 3));
   const began = now();
   return outage.within(allMs, async (patience) => {
     for (let spentMs = 0; ; ) {

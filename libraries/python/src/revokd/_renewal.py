@@ -115,7 +115,7 @@ async def _ask_each(
         if errors and (time.monotonic() > latest or driver.clock.now() >= retries.end):
             break
         left, last = retries.deadline - driver.clock.now(), node == tour[-1]
-        least = SILENT if rotates and left >= 2 * SILENT else 0  # Only a reuse waits for leases.
+        least = min(SILENT, 0.6 * left) if rotates else 0  # A reuse waits for leases, but others need time too.
         timeout, first = retries.timeouts(left if last else max(left / 3, least), last)
         try:
             response = await call(driver, node, method, body, timeout, first)

@@ -63,7 +63,7 @@ def test_a_node_may_wait_for_a_lease_whatever_the_timeout(fake, second, monkeypa
     assert times == [pytest.approx(seconds)]
 
 
-def test_a_silent_node_leaves_the_others_most_of_a_short_rotation(fake, second, monkeypatch):
+def test_a_short_rotation_outlasts_a_lease_and_leaves_time_for_other_nodes(fake, second, monkeypatch):
     times = []
 
     async def write(driver, node, request, timeout, *_):
@@ -74,7 +74,7 @@ def test_a_silent_node_leaves_the_others_most_of_a_short_rotation(fake, second, 
     monkeypatch.setattr(_running.RunningClock, "now", lambda _: 0)
     with pytest.raises(KeyboardInterrupt):
         client(fake, second, timeout=0.5).rotate("a.b.c")
-    assert times == [pytest.approx(5 / 3)]
+    assert times == [pytest.approx(3)]
 
 
 def test_a_void_revocation_returns_and_warns(fake, caplog):

@@ -95,8 +95,9 @@ final class Renewals {
                 boolean last = node == tour.get(tour.size() - 1);
                 boolean rotates = method.equals("Rotate");
                 Deadline share = last ? deadline : deadline.share(1.0 / 3);
-                // A reuse revokes, and so waits for leases. The other nodes must keep half of the time.
-                Deadline usual = rotates ? Attempts.outlastLease(share, deadline.share(0.5)) : share;
+                // A reuse revokes, and so waits for leases. But the other nodes need time too.
+                long least = rotates ? Math.min(Attempts.SILENT, deadline.share(0.6).left()) : 0;
+                Deadline usual = share.left() < least ? deadline.within(least) : share;
                 Deadline first = limit.first(usual, last);
                 String path = Writes.SERVICE + method;
                 Response response = rotates ? node.write(path, "", body, first, limit.old ? first : usual)

@@ -17,10 +17,6 @@ record Settings(
         long patience, boolean follow, boolean filter, Clock clock, StandIn standIn) {
     static final long DEFAULT_LAG = 2500; // for how long the latest news of a node, good or bad, counts as recent
 
-    boolean statesTimeout() {
-        return patience <= timeout;
-    }
-
     static Settings of(StandIn standIn) {
         Url url = new Url(false, List.of(new Url.Address("test-double", 0)), "", List.of(), null);
         Clock clock = new Clock(standIn::millis, standIn::millis);

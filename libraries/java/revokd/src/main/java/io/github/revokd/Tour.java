@@ -84,7 +84,7 @@ final class Tour {
     /** Returns the time that a call may add to the default timeout, before its failure lets the memory count. */
     private long overtime(State.Question question) {
         Settings settings = state.settings;
-        boolean byDefault = settings.leased() && !settings.statesTimeout();
+        boolean byDefault = settings.leased() && settings.patience() > settings.timeout();
         boolean decides = question.polls() || !question.keys().isEmpty();
         return byDefault && decides && !state.outage.lasts() && !state.search.inVain() ? settings.timeout() : 0;
     }

@@ -347,13 +347,12 @@ func TestClientCrowd(t *testing.T) {
 	})
 
 	took := time.Since(began)
+	_, _, after := census(old)
+	// Writes wait until the killed node's lease has run out, which usually takes longer than the move.
+	wait.For(t, harness.Patience, "a write has returned", func() bool { return len(l.olderThan(0, 1)) > 0 })
 	stop()
 	work.Wait()
-	_, _, after := census(old)
 	t.Logf("all fresh on other nodes after %v, %d bytes each; meanwhile %d writes acknowledged by a majority, %d not: %s",
 		took.Round(time.Millisecond), (after-before)/uint64(crowd), len(l.ids), l.refused, harness.Quantiles(l.took))
-	if len(l.ids) == 0 {
-		t.Error("no write was acknowledged meanwhile")
-	}
 	f.AwaitRevoked(l.ids[max(0, len(l.ids)-5):])
 }

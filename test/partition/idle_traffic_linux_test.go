@@ -9,8 +9,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// Five nodes that nobody uses send each other at most a kilobyte a second, sessions and gossip, TLS and all headers
-// included. REVOKD_IDLE_SECONDS is for how long they are watched.
+// Five nodes that nobody uses send each other at most 2 KiB a second: leases, sessions and gossip, with TLS and all
+// headers. REVOKD_IDLE_SECONDS is for how long they are watched.
 func TestIdleTraffic(t *testing.T) {
 	seconds := harness.FromEnv(t, "REVOKD_IDLE_SECONDS", 15)
 	w := newNetwork(t, 5, "--max-staleness", "30s") // the default
@@ -30,8 +30,8 @@ func TestIdleTraffic(t *testing.T) {
 		if rate < 50 {
 			t.Errorf("%s sends %.0f bytes a second to each of its peers, want at least 50", m.Name, rate)
 		}
-		if rate > 1024 {
-			t.Errorf("%s sends %.0f bytes a second to each of its peers, want at most 1024", m.Name, rate)
+		if rate > 2048 {
+			t.Errorf("%s sends %.0f bytes a second to each of its peers, want at most 2048", m.Name, rate)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/testkit/history"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/test/internal/faultlab"
@@ -443,9 +444,13 @@ func (s *workload) judge(m *harness.Member, minority, lossy bool, cut, healing, 
 		case a.err == nil:
 			ok++
 			took = append(took, a.ended.Sub(a.began))
-			if !lossy && took[len(took)-1] >= s.timeout {
+			limit := s.timeout
+			if a.began.Sub(cut) < replication.LeaseWait { // the minority may still hold leases
+				limit += replication.LeaseWait
+			}
+			if !lossy && took[len(took)-1] >= limit {
 				t.Errorf("%s: the quorum write of %s took %s, want less than %s: %v",
-					m.Name, a.key, took[len(took)-1], s.timeout, a.receipt)
+					m.Name, a.key, took[len(took)-1], limit, a.receipt)
 			}
 		default:
 			failed, example = failed+1, a

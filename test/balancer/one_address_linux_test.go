@@ -68,8 +68,8 @@ func gatherAt(s *applab.LibrarySite, m *harness.Member) {
 
 	heal()
 	time.Sleep(2 * time.Second) // in which the balancer finds the other nodes
-	if got := s.Followers()[m.Name]; got != 3 {
-		s.T.Fatalf("%s has %d followers, want all 3", m.Name, got)
+	if got := s.Followers()[m.Name]; got != len(s.Apps) {
+		s.T.Fatalf("%s has %d followers, want all %d", m.Name, got, len(s.Apps))
 	}
 }
 

@@ -96,7 +96,7 @@ func TestCheckSeesWriteBehindBalancer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			forEachMode(t, func(t *testing.T, mode Mode) {
 				cluster, n := settledCluster(t)
-				// The balancer picks the bad node until it has failed, and once more.
+				// The balancer picks the bad node until it has failed, and some more times.
 				var left atomic.Int32
 				left.Store(1 << 20)
 				dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -108,9 +108,10 @@ func TestCheckSeesWriteBehindBalancer(t *testing.T) {
 				c := OpenReady(t, Config{Addrs: rig.OneAddress, Dial: dial, Mode: mode})
 				time.Sleep(time.Second) // it has a lease
 
-				left.Store(1)
+				left.Store(7) // a partitioned node answers, so the replica need not wait for its next attempt
 				cluster.Isolate(cluster.Addrs[0])
 				if frozen {
+					left.Store(1)
 					n.Frozen.Store(cluster.Addrs[0], true)
 				}
 				wantSeen(t, c, cluster.Servers[cluster.Addrs[2]], "a")

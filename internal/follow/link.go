@@ -97,6 +97,9 @@ type Link struct {
 
 	renewal renewal
 	crowd   int // how many clients the node had when it last said so
+
+	quickLeft  int // quick redials until quickUntil
+	quickUntil time.Duration
 }
 
 // New returns an Idle link.

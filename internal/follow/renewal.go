@@ -23,6 +23,10 @@ const (
 	// searchTime is how long it lasts.
 	searchTime      = 1500 * time.Millisecond
 	minComebackTime = 2300 * time.Millisecond
+	// A balancer may pick a node without a quorum several times in a row. The link leaves such a node at once, up to
+	// quickRedials times in quickRedialsEvery.
+	quickRedials      = 6
+	quickRedialsEvery = 30 * time.Second
 	// largeCrowd is the number of a node's clients from which their search would keep overloaded nodes down.
 	largeCrowd = 256
 	// maxQuorumAge is the staleness up to which a node is taken to have a quorum.
@@ -105,12 +109,24 @@ func (l *Link) tickRenewal(e Tick) {
 		l.move(addr)
 	case l.mayBeOverloaded(), l.now.Behind && l.Responsive(l.now.Mono):
 	case l.now.Balanced && l.session.Active(): // only a new session can tell where the balancer leads
-		if !isNew {
+		if !isNew || l.redialsQuickly() {
 			l.move(l.session.Addr)
 		}
 	case l.now.Mono >= r.askAt:
 		l.askOthers()
 	}
+}
+
+// redialsQuickly reports whether the node has shown that it has no quorum, and the link may leave it at once.
+func (l *Link) redialsQuickly() bool {
+	if !l.now.Peer.Timed || l.now.Peer.Lag <= maxQuorumAge {
+		return false
+	}
+	if l.now.Mono >= l.quickUntil {
+		l.quickLeft, l.quickUntil = quickRedials, l.now.Mono+quickRedialsEvery
+	}
+	l.quickLeft--
+	return l.quickLeft >= 0
 }
 
 // mayBeOverloaded reports whether the nodes have many clients, and have just been slow or are getting new sessions.

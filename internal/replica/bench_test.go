@@ -216,7 +216,7 @@ func (s *fakeNode) pump(b testing.TB) {
 		s.buf = s.core.Fill(s.c.coreNow(), 1, s.buf[:0])
 		if len(s.buf) > 0 {
 			more = true
-			if _, err := s.c.receive(s.c.session, &revokdv1.ExchangeMessage{Frames: s.buf}); err != nil {
+			if err := s.c.receive(s.c.session, &revokdv1.ExchangeMessage{Frames: s.buf}); err != nil {
 				b.Errorf("receive: %v", err)
 			}
 		}

@@ -22,7 +22,7 @@ import (
 )
 
 // Voters change, a disk is replaced, and nodes freeze and restart, one at a time. No check of a good token fails, and no
-// logout with a deadline of 3 s.
+// logout with a deadline of 5 s, which the manual asks for.
 func TestClientRoutine(t *testing.T) {
 	f := harness.NewFleet(t, 3)
 	ctx, stop := context.WithCancel(t.Context())
@@ -51,7 +51,7 @@ func TestClientRoutine(t *testing.T) {
 			for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) { // as above
 				user := fmt.Sprint("user-", i, "-", logouts[i].Add(1))
 				token := harness.ClaimsOfUser(user, time.Now().Add(-time.Minute))
-				call, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+				call, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				_, err := c.Revoke(call, replica.Match{"iss": harness.Issuer, "sub": user})
 				cancel()
 				if v := c.Check(token); err != nil || v.Status != revocation.Revoked {

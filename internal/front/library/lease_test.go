@@ -127,6 +127,19 @@ func TestNodeThatIsNotReadyMarksItsAnswers(t *testing.T) {
 	}
 }
 
+func TestNodeWithoutQuorumClosesConnectionOnRequest(t *testing.T) {
+	t.Parallel()
+	for _, noQuorum := range []bool{false, true} {
+		f := apitest.Start(t, func(s *apitest.Setup) { s.NoRun = noQuorum })
+		for _, header := range []string{"Revokd-Reconnect", "Other"} {
+			res, _ := f.Send(http.MethodPost, library.Path, "application/json", "{}", header, "1")
+			if want := noQuorum && header != "Other"; res.Close != want {
+				t.Errorf("no quorum: %t, header %s: Close = %t, want %t", noQuorum, header, res.Close, want)
+			}
+		}
+	}
+}
+
 func TestMalformedLeaseIDIsRefused(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)

@@ -107,7 +107,7 @@ class Fetcher implements Transport {
   }
 
   private async send(address: Address, post: Post, signal: AbortSignal): Promise<Reply> {
-    const { path, body, limitMs, cluster, deadline, ifKeyless } = post;
+    const { path, body, limitMs, cluster, deadline, ifKeyless, reconnects } = post;
     const { url } = this;
     const { fetch = globalThis.fetch } = this.options;
     const headers = {
@@ -116,6 +116,7 @@ class Fetcher implements Transport {
       ...(limitMs && { 'Connect-Timeout-Ms': String(limitMs) }),
       ...(deadline !== undefined && { 'Revokd-Deadline': String(deadline) }),
       ...(cluster && { 'Revokd-Cluster': '1' }),
+      ...(reconnects && { 'Revokd-Reconnect': '1' }),
       ...(ifKeyless && { 'Revokd-Verified-If-Keyless': ifKeyless }),
     };
     const to = `${url?.tls ? 'https' : 'http'}://${address.text}${path}`;

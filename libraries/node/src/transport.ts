@@ -33,6 +33,8 @@ export interface Post {
   readonly filter?: string | undefined;
   /** The header Revokd-Verified-If-Keyless. */
   readonly ifKeyless?: string;
+  /** A transport that cannot hang up asks a node without a quorum to do so. */
+  readonly reconnects?: boolean;
   /** The header Revokd-Lease. */
   readonly lease?: string | undefined;
   /** The header Revokd-Release. */

@@ -74,7 +74,7 @@ func offlineReplica(b *testing.B, mode Mode, n int) (c *Replica, heap, mapped in
 		b.Cleanup(func() { _ = table.Close() })
 	}
 
-	// Install the data, and mark the replica as ready and fresh.
+	// Install the data, and mark the replica as ready, fresh and leased.
 	c.store.Store = view.Store{Table: h.table}
 	c.core, err = replication.New(c.coreConfig(benchKey.ID(), revocation.DefaultSlack), &c.store, nil, nil)
 	if err != nil {
@@ -85,6 +85,7 @@ func offlineReplica(b *testing.B, mode Mode, n int) (c *Replica, heap, mapped in
 	c.publishLocked(func(s *snapshot) {
 		s.data, s.cluster = h, &cluster{ringID: benchKey.ID()}
 		s.fresh, s.caughtUp = *view.NewFreshness(mono, mono), true
+		s.fresh.LeasedUntil = mono + c.cfg.MaxStaleness
 	})
 	heap = heapBytes() - before
 	return c, heap, mapped

@@ -24,8 +24,16 @@ func (r *Replica) Check(ctx context.Context, claims *revocation.Claims, o view.C
 		})
 		return
 	case s.filter != nil:
-		r.catchUp(ctx, o, view.MaxReadWait)
-		*v = r.check(claims, o, ask{})
+		*v = s.table.CheckWith(claims, r.now.Load(), s.filter)
+		if v.Cause != revocation.CauseUnanswered && r.judge(s, o, v) { // one reading of the clock, as below
+			break
+		}
+		if !s.fresh.Leased(r.elapsed) && r.readsFirst(s, o) {
+			r.catchUp(ctx, o, view.MaxReadWait)
+			*v = r.check(claims, o, ask{})
+		} else {
+			*v = r.finishFilterCheck(s, claims, o, ask{}, *v)
+		}
 	default:
 		s.table.CheckInto(claims, r.now.Load(), v)
 		if !r.judge(s, o, v) && r.readsFirst(s, o) { // asking afterwards saves a reading of the clock
@@ -68,7 +76,7 @@ func (m *mirror) check(claims *revocation.Claims, o view.CheckOptions, a ask) (v
 	case s.phase == empty:
 		v.Cause = revocation.CauseNotReady
 	case s.filter != nil:
-		v = m.checkFilter(s, claims, o, a)
+		v = m.finishFilterCheck(s, claims, o, a, s.table.CheckWith(claims, m.now.Load(), s.filter))
 	default:
 		s.table.CheckInto(claims, m.now.Load(), &v)
 		m.judge(s, o, &v)
@@ -94,10 +102,12 @@ func (m *mirror) limit(o view.CheckOptions) time.Duration {
 	return m.cfg.MaxStaleness
 }
 
-// checkFilter checks a token against a filter. If it has to ask a node, the staleness of the verdict is that of this
-// mirror or that of the node, whichever is greater.
-func (m *mirror) checkFilter(s *snapshot, claims *revocation.Claims, o view.CheckOptions, a ask) revocation.Verdict {
-	v, age := s.table.CheckWith(claims, m.now.Load(), s.filter), time.Duration(0)
+// finishFilterCheck goes on from v, the verdict of the filter. If it has to ask a node, the staleness of the result is
+// that of this mirror or that of the node, whichever is greater.
+func (m *mirror) finishFilterCheck(
+	s *snapshot, claims *revocation.Claims, o view.CheckOptions, a ask, v revocation.Verdict,
+) revocation.Verdict {
+	var age time.Duration
 	if s.caughtUp && v.Cause == revocation.CauseUnanswered { // a hit, which only a node can decide
 		var asOf time.Duration
 		v, asOf = m.askNode(s.data, claims, o.Freshness, min(answerTTL, m.limit(o)/2), a)

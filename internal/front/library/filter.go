@@ -25,10 +25,12 @@ var errMalformedFilter = refusal.Bad(headerFilter, "malformed", "", "a URL query
 
 // filterRequest is the decoded header. A field is nil if its parameter is missing.
 type filterRequest struct {
-	allowed  bool    // the caller may have the filter
+	refusal  string  // why the caller may not have the filter, if so
 	position *uint64 // that of the caller's filter
 	offset   *uint64 // where the wanted page begins
 	id       *uint64 // the filter that is being loaded
+	calls    *uint64 // the new tokens that a library with an automatic filter has counted
+	room     *uint64 // the most bytes that it takes
 	stencil  *uint64 // the index of the token whose stencil is wanted
 	hasTurn  bool    // the call holds the turn of [pages]
 }
@@ -43,14 +45,17 @@ type filterAnswer struct {
 	To    *uint64  `json:"to,omitzero"`
 	Added []uint32 `json:"added,omitzero"`
 	Page  *page    `json:"page,omitzero"`
+	Needs uint64   `json:"needs,omitzero"`
 	More  bool     `json:"more,omitzero"`
 }
 
-var forbiddenFilter = filterAnswer{
-	Unavailable: "role", RetryMS: time.Minute.Milliseconds(),
-	Message: "the filter needs a credential that may subscribe, such as one with the role subscriber,writer. " +
-		"A sidecar, or a node that is called from an --app-network, needs the flag --app-filter",
-}
+// Why a caller gets no filter.
+const (
+	lacksRole = "the filter needs a credential that may subscribe, such as one with the role subscriber,writer. " +
+		"A sidecar, or a node that is called from an --app-network, needs the flag --app-filter"
+	hasGrants = "a credential with grants loads the filter only with the setting filter, " +
+		"because that has the revocations of all tenants"
+)
 
 // readFilterRequest decodes the header. It returns nil if there is none.
 func (f *Front) readFilterRequest(req *server.Request) (*filterRequest, error) {
@@ -63,8 +68,11 @@ func (f *Front) readFilterRequest(req *server.Request) (*filterRequest, error) {
 		return nil, errMalformedFilter
 	}
 
-	q := &filterRequest{allowed: f.server.Guard.AllowsFilter(req.Sender, req.Caller)}
-	fields := map[string]**uint64{"position": &q.position, "offset": &q.offset, "id": &q.id, "stencil": &q.stencil}
+	q := new(filterRequest)
+	fields := map[string]**uint64{
+		"position": &q.position, "offset": &q.offset, "id": &q.id, "calls": &q.calls, "room": &q.room,
+		"stencil": &q.stencil,
+	}
 	for name, field := range fields {
 		if !query.Has(name) {
 			continue
@@ -75,22 +83,29 @@ func (f *Front) readFilterRequest(req *server.Request) (*filterRequest, error) {
 		}
 		*field = &n
 	}
+
+	switch {
+	case !f.server.Guard.AllowsFilter(req.Sender, req.Caller):
+		q.refusal = lacksRole
+	case q.calls != nil && req.Caller != nil && req.Caller.Grants != nil:
+		q.refusal = hasGrants
+	}
 	return q, nil
 }
 
 // wantsPage reports whether the call should compete for the turn of [pages].
-func (q *filterRequest) wantsPage() bool { return q != nil && q.allowed && q.offset != nil }
+func (q *filterRequest) wantsPage() bool { return q != nil && q.refusal == "" && q.offset != nil }
 
 // hasNews reports whether the answer is of use even if nothing has changed since the caller's position.
 func (q *filterRequest) hasNews(position uint64) bool {
-	return q != nil && (!q.allowed || q.hasTurn || q.position != nil && *q.position < position)
+	return q != nil && (q.refusal != "" || q.hasTurn || q.position != nil && *q.position < position)
 }
 
 // answerFilter returns the member "filter" for the result s, and adds the wanted stencil to s.
 func (f *Front) answerFilter(q *syncRequest, s *service.SyncResult) (a filterAnswer) {
 	want := q.filter
-	if !want.allowed {
-		return forbiddenFilter
+	if want.refusal != "" {
+		return filterAnswer{Unavailable: "role", Message: want.refusal, RetryMS: time.Minute.Milliseconds()}
 	}
 	if want.stencil != nil && *want.stencil < uint64(len(q.tokens)) {
 		f.checker.AddStencil(s, int(*want.stencil), &q.tokens[*want.stencil])

@@ -43,6 +43,30 @@ func TestFilterNeedsTheRightToSubscribe(t *testing.T) {
 	}
 }
 
+// The filter has the revocations of all tenants, so a credential with grants gets it only if its user asks for it.
+func TestAutomaticFilterNeedsACredentialWithoutGrants(t *testing.T) {
+	t.Parallel()
+	const automatic, stated = "offset=0&calls=1000&room=1000000", "offset=0"
+	for _, c := range []struct{ limits, header, want string }{
+		{"", automatic, `"more":true`},
+		{", grants: [{tenant_id: acme}]", automatic, `"unavailable":"role"`},
+		{", grants: [{tenant_id: acme}]", stated, `"more":true`},
+	} {
+		f := apitest.Start(t, func(s *apitest.Setup) {
+			s.API.Dev, s.API.Now = nil, func() time.Time { return apitest.Noon }
+			s.API.Credentials = apitest.ParseCredentials(t,
+				`tokens: [{name: till, sha256: $WRITER, role: "subscriber,writer", expires: 2026-12-01T00:00:00Z`+
+					c.limits+"}]")
+		})
+		f.UseToken(apitest.TokenOf("writer"))
+		body := `{"run":"` + callSync(f, t, syncResponse{}, "").Run + `"}`
+		_, got := f.Send(http.MethodPost, library.Path, "application/json", body, "Revokd-Filter", c.header)
+		if !strings.Contains(got, c.want) {
+			t.Errorf("with the limits %q, %s gets %s, want %s", c.limits, c.header, got, c.want)
+		}
+	}
+}
+
 // The header takes only numbers. Those beyond the request's tokens or the node's position, and parameters of a later
 // release, do no harm.
 func TestFilterHeader(t *testing.T) {

@@ -1,6 +1,7 @@
 package library
 
 import (
+	"fmt"
 	"sync"
 	"time"
 
@@ -23,6 +24,15 @@ const (
 	tooLargeRetry = 5 * time.Minute
 )
 
+// A download takes a library and its node about as much CPU time as minCalls calls, and one more for each
+// bytesPerCall. The node tells automatic filters so by the size of its last build, for up to maxSizeAge. So libraries
+// that load nothing cause few builds.
+const (
+	minCalls     = 256
+	bytesPerCall = 8 << 10
+	maxSizeAge   = time.Hour
+)
+
 // page is a part of a filter.
 type page struct {
 	ID       uint64 `json:"id"`
@@ -43,6 +53,7 @@ type pages struct {
 	builder *tagfilter.Builder
 	builds  uint64    // the number of finished builds, which is the id of latest
 	builtAt time.Time // when the last has finished
+	size    uint64    // the bytes that it has needed
 	latest  *tagfilter.Filter
 	former  *tagfilter.Filter // for the downloads that had begun when latest was built
 	err     error             // why there is no latest
@@ -80,9 +91,16 @@ func (p *pages) serve(table tagfilter.Source, at service.Cursor, q *filterReques
 	}
 
 	age := time.Since(p.builtAt)
+	automatic := q.calls != nil && q.room != nil && age < maxSizeAge
+	needs := minCalls + p.size/bytesPerCall
 	switch {
+	case automatic && p.size > *q.room:
+		return tooLarge(fmt.Sprintf("the filter needs more than the %d KiB that a library takes by itself: "+
+			"raise its setting memory, or turn filter on", *q.room>>10))
+	case automatic && *q.calls < needs:
+		return filterAnswer{Needs: needs, More: true}
 	case p.err != nil && age < tooLargeRetry:
-		return filterAnswer{Unavailable: "too_large", Message: p.err.Error(), RetryMS: tooLargeRetry.Milliseconds()}
+		return tooLarge(p.err.Error())
 	case p.latest != nil && age < maxFilterAge && at.Position < p.latest.Position+tagfilter.MaxAdded/2:
 		return pageOf(p.latest, p.builds, 0)
 	case p.latest != nil && age < minFilterAge:
@@ -94,9 +112,16 @@ func (p *pages) serve(table tagfilter.Source, at service.Cursor, q *filterReques
 	}
 	if filter, err := p.builder.Step(table); filter != nil || err != nil {
 		p.builder, p.former, p.latest, p.err, p.builtAt = nil, p.latest, filter, err, time.Now()
-		p.builds++
+		p.builds, p.size = p.builds+1, tagfilter.MaxBytes+1
+		if err == nil {
+			p.size = uint64(len(filter.Data))
+		}
 	}
 	return filterAnswer{More: true}
+}
+
+func tooLarge(message string) filterAnswer {
+	return filterAnswer{Unavailable: "too_large", Message: message, RetryMS: tooLargeRetry.Milliseconds()}
 }
 
 // freeWhenIdle restarts the timer. The caller holds p.mu.

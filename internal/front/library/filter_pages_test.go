@@ -48,6 +48,47 @@ func (f *fakeTable) firstPage(p *pages, run string) filterAnswer {
 	}
 }
 
+// A library with an automatic filter gets a page only if its calls have paid for the download and it has the room.
+// Those that get none cause one build an hour.
+func TestPagesAdviseAutomaticFilters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pages
+		table := &fakeTable{cutoffs: 1 << 17} // 1 MiB and the empty Bloom filter
+		ask := func(calls, room uint64) (a filterAnswer) {
+			for a.More = true; a.More && a.Page == nil && a.Needs == 0; {
+				q := &filterRequest{offset: new(uint64), calls: &calls, room: &room}
+				a = p.serve(table, service.Cursor{FeedID: "run"}, q)
+			}
+			return a
+		}
+
+		for range 11 {
+			if a := ask(383, 32<<20); a.Needs != 384 || a.Page != nil {
+				t.Fatalf("383 calls get %+v, want no page before 384", a)
+			}
+			if a := ask(5000, 1<<20); a.Unavailable != "too_large" || a.Page != nil {
+				t.Fatalf("a room of 1 MiB gets %+v, want too_large", a)
+			}
+			time.Sleep(tooLargeRetry) // until the library asks again
+		}
+		if table.builds != 1 {
+			t.Errorf("libraries that load nothing have caused %d builds in 55 minutes, want 1", table.builds)
+		}
+
+		table.cutoffs /= 2
+		time.Sleep(tooLargeRetry) // which ends the hour
+		if a := ask(320, 1<<20); a.Page == nil {
+			t.Errorf("after evictions, 320 calls and a room of 1 MiB get %+v, want a page", a)
+		}
+
+		table.cutoffs *= 4
+		time.Sleep(maxFilterAge) // so that the next download gets a new filter
+		if a := ask(320, 1<<20); a.Unavailable != "too_large" {
+			t.Errorf("after the table has grown, they get %+v, want too_large", a)
+		}
+	})
+}
+
 // Downloads share one filter. A later one is built anew, and is smaller after evictions, while a download of the
 // former goes on.
 func TestPagesShareAndRenewTheFilter(t *testing.T) {

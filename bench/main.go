@@ -43,6 +43,7 @@ var scenarios = []scenario{
 	{"release", measureRelease, 90, true},
 	{"stress", measureStress, 15, false},
 	{"replicas", measureReplicas, 160, false},
+	{"scale", measureScale, 150, true},
 	{"recovery", measureRecovery, 200, true},
 	{"deployment", measureDeployment, 120, true},
 	{"writes", measureWrites, 30, false},
@@ -62,7 +63,8 @@ type options struct {
 	program string // revokd
 	command string // what was built for the scenario: programs in other languages, or the previous release
 
-	replicas int // if not 0, the only number of replicas in the scenarios that have many
+	replicas int    // if not 0, the only number of replicas in the scenarios that have many
+	crowd    string // a regular expression for the contenders of those in which many replicas follow
 }
 
 func main() {
@@ -80,13 +82,15 @@ func run() error {
 	flag.StringVar(&o.out, "out", "", "directory of the results, from the root of the repository; those of other "+
 		"scenarios stay (default: "+published+" for a whole benchmark, else a temporary one)")
 	flag.StringVar(&o.program, "program", "", "measure this revokd, instead of building one")
-	flag.IntVar(&o.replicas, "replicas", 0, "only this number of replicas in replicas, recovery and deployment")
+	flag.IntVar(&o.replicas, "replicas", 0, "only this number of replicas in replicas, scale, recovery and deployment")
+	flag.StringVar(&o.crowd, "crowd", "", "only the contenders of replicas and scale that match this regular "+
+		"expression, of go, polls, redis and floor, each with /tls or /plain")
 	publish := flag.Bool("publish", false, "measure nothing: write the report and the manual's figures from "+published)
 	child := flag.Bool("child", false, "internal: run one scenario in this process, and write its result to -out")
 	flag.StringVar(&o.command, "command", "", "internal: what was built for that scenario")
 	serve := flag.Bool("serve", false, "internal: be the Go application")
 	follow := flag.Bool("follow", false, "internal: be a process of a crowd")
-	echo := flag.String("echo", "", "internal: be the bare server, on this address")
+	floor := flag.String("floor", "", "internal: be the bare server, on this address")
 	flag.Parse()
 
 	switch {
@@ -94,8 +98,8 @@ func run() error {
 		return serveApplications(flag.Args())
 	case *follow:
 		return obeyOrders(os.Stdin, os.Stdout)
-	case *echo != "":
-		return serveEcho(*echo)
+	case *floor != "":
+		return serveFloor(*floor)
 	}
 	if flag.NArg() > 0 || o.runs < 1 || o.replicas < 0 {
 		flag.Usage()
@@ -122,7 +126,7 @@ func run() error {
 	if o.quick {
 		o.runs = 1
 	}
-	if o.out, err = resultsDir(o, *only == "" && !o.quick && o.replicas == 0); err != nil {
+	if o.out, err = resultsDir(o, *only == "" && !o.quick && o.replicas == 0 && o.crowd == ""); err != nil {
 		return err
 	}
 	return runAll(ctx, chosen, o)

@@ -112,7 +112,7 @@ func runProcess(ctx context.Context, s scenario, o options, tmp string) (r resul
 	file := filepath.Join(dir, "result.json")
 	cmd := exec.CommandContext(ctx, self, "-child", "-scenario", s.name, "-out", file,
 		"-program", o.program, "-command", o.command, "-quick="+strconv.FormatBool(o.quick),
-		"-replicas", strconv.Itoa(o.replicas))
+		"-replicas", strconv.Itoa(o.replicas), "-crowd", o.crowd)
 	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), "TMPDIR="+dir)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second

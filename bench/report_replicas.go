@@ -8,18 +8,18 @@ const (
 )
 
 var (
-	replicasCPURow     = besideRedis(replicasTable(manyReplicas, calmRate), serversCPU)
-	replicasLatencyRow = besideRedis(replicasTable(manyReplicas, calmRate), p50)
-	idleReplicaRow     = row{idleTable(manyReplicas), serversCPU, revokdName, echoName}
-	firstRevocationRow = besideRedis(firstRevocationTable(manyReplicas), lastReplica)
+	replicasCPURow     = besideRedis(withTLS.replicasTable(manyReplicas, calmRate), serversCPU)
+	replicasLatencyRow = besideRedis(withTLS.replicasTable(manyReplicas, calmRate), p50)
+	idleReplicaRow     = row{withTLS.idleTable(manyReplicas), serversCPU, revokdName, floorName}
+	firstRevocationRow = besideRedis(withTLS.firstRevocationTable(manyReplicas), lastReplica)
 )
 
 // replicaRows are those of the performance page.
 var replicaRows = []row{
 	replicasCPURow,
 	replicasLatencyRow,
-	besideRedis(replicasTable(mostReplicas, calmRate), p50),
-	{replicasTable(manyReplicas, calmRate), serversCPU, pollsName, redisName},
+	besideRedis(withTLS.replicasTable(mostReplicas, calmRate), p50),
+	{withTLS.replicasTable(manyReplicas, calmRate), serversCPU, pollsName, redisName},
 	idleReplicaRow,
 	firstRevocationRow,
 }
@@ -31,6 +31,6 @@ var replicaGoals = []goal{
 	{{idleReplicaRow, 3, 1.5}},
 	{{firstRevocationRow, 10, 2}},
 	{{row{recoveryTable(manyReplicas), dialsOfEach, afterPause, oneDialName}, 5, 2}},
-	{{row{idleTable(manyReplicas), replicaMemory, revokdName, memoryLimitName}, none, 1}},
+	{{row{withTLS.idleTable(manyReplicas), replicaMemory, revokdName, memoryLimitName}, none, 1}},
 	{{row{deploymentTable(fewReplicas), slowest, duringStart, oneSecondName}, 1, none}},
 }

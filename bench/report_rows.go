@@ -24,9 +24,9 @@ var caveats = map[string]string{
 	goApplication.table(true):  cachedSignatures,
 	stressPropagation:          saturatedCores,
 
-	replicasTable(manyReplicas, busyRate): saturatedCores,
-	replicasTable(mostReplicas, calmRate): saturatedCores,
-	replicasTable(mostReplicas, busyRate): saturatedCores,
+	withTLS.replicasTable(manyReplicas, busyRate): saturatedCores,
+	withTLS.replicasTable(mostReplicas, calmRate): saturatedCores,
+	withTLS.replicasTable(mostReplicas, busyRate): saturatedCores,
 }
 
 const (

@@ -141,6 +141,13 @@ func (r *rig) startClusterOn(ctx context.Context, hosts []host) (nodes []*node, 
 	return nodes, awaitVoters(ctx, nodes)
 }
 
+func pidsOf(nodes []*node) (pids []int) {
+	for _, n := range nodes {
+		pids = append(pids, n.proc.Pid())
+	}
+	return pids
+}
+
 func joining(nodes []*node) (flags []string) {
 	for _, n := range nodes {
 		flags = append(flags, "--join", n.addr)

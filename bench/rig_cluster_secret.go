@@ -96,13 +96,6 @@ func (c *secureCluster) start(ctx context.Context, n *node) error {
 	return nil
 }
 
-func (c *secureCluster) pids() (pids []int) {
-	for _, n := range c.nodes {
-		pids = append(pids, n.proc.Pid())
-	}
-	return pids
-}
-
 // printWarnings prints the beginning of each log, which has nothing but warnings and errors.
 func (c *secureCluster) printWarnings() {
 	const most = 12
@@ -122,15 +115,29 @@ func applicationConfig(url string) client.Config {
 	return client.Config{URL: url, Slog: slog.New(slog.DiscardHandler)}
 }
 
-// openWriter returns the revocations of an application's client in this process.
-func (r *rig) openWriter(ctx context.Context, c *secureCluster) (revoke func(id string) error, err error) {
+// writer is an application's client in this process.
+type writer struct {
+	ctx    context.Context
+	client *client.Client
+}
+
+func (r *rig) openWriter(ctx context.Context, url string) (writer, error) {
 	opening, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	writer, err := r.openClientWith(opening, applicationConfig(c.url))
+	c, err := r.openClientWith(opening, applicationConfig(url))
+	return writer{ctx, c}, err
+}
 
-	return func(id string) error {
-		ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-		defer cancel()
-		return revokeByID(ctx, writer, id)
-	}, err
+func (w writer) revoke(id string) error {
+	ctx, cancel := context.WithTimeout(w.ctx, writeTimeout)
+	defer cancel()
+	return revokeByID(ctx, w.client, id)
+}
+
+// logout ends the session of a new token.
+func (w writer) logout() error {
+	ctx, cancel := context.WithTimeout(w.ctx, writeTimeout)
+	defer cancel()
+	_, err := w.client.Logout(ctx, newToken())
+	return err
 }

@@ -32,7 +32,7 @@ type order struct {
 type target struct {
 	Name        string // of the contender
 	Addr        string // for nodes, their URL
-	Certificate []byte // of any other server
+	Certificate []byte // of any other server with TLS
 }
 
 type reply struct {
@@ -118,8 +118,8 @@ func (f *followers) openOne(t target, i int) error {
 		return f.polls.open(t.Addr, i, &f.failure)
 	case redisName:
 		return f.subscribe(t)
-	case echoName:
-		return f.probe(t, time.Duration(i)*time.Second/time.Duration(f.count))
+	case floorName:
+		return f.followFloor(t, time.Duration(i)*time.Second/time.Duration(f.count))
 	}
 	return fmt.Errorf("no followers of %q", t.Name)
 }

@@ -40,7 +40,7 @@ func measureDeployment(ctx context.Context, r *rig) error {
 	if out, err := pin.CombinedOutput(); err != nil {
 		return fmt.Errorf("taskset: %w: %s", err, lastLines(string(out)))
 	}
-	revoke, err := r.openWriter(ctx, cluster)
+	w, err := r.openWriter(ctx, cluster.url)
 	if err != nil {
 		return err
 	}
@@ -51,11 +51,11 @@ func measureDeployment(ctx context.Context, r *rig) error {
 
 	table := deploymentTable(c.size)
 	fmt.Println("   " + table)
-	stop := steadyWrites(calmRate, revoke)
+	stop := steadyWrites(calmRate, w.revoke)
 	rest(ctx, r.shortened(5*time.Second)) // for the calls without a deployment
 	r.addCalls(table, beforeStart, stop())
 
-	stop, began := steadyWrites(calmRate, revoke), time.Now()
+	stop, began := steadyWrites(calmRate, w.revoke), time.Now()
 	counts, err := c.tell(ctx, order{Verb: rushVerb, Target: target{Addr: cluster.url}})
 	took := time.Since(began)
 	r.addCalls(table, duringStart, stop())

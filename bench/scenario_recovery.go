@@ -38,7 +38,7 @@ func (r *rig) measureRecoveryOf(ctx context.Context, count int) error {
 	if err != nil {
 		return err
 	}
-	revoke, err := r.openWriter(ctx, cluster)
+	w, err := r.openWriter(ctx, cluster.url)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (r *rig) measureRecoveryOf(ctx context.Context, count int) error {
 		{name: afterRestarts, cause: func() error { return cluster.restartInTurn(ctx) }},
 	} {
 		fmt.Printf("   %s: %s\n", recoveryTable(count), u.name)
-		if err := r.measureUpset(ctx, c, revoke, u); err != nil {
+		if err := r.measureUpset(ctx, c, w.revoke, u); err != nil {
 			return fmt.Errorf("%s: %w", u.name, err)
 		}
 	}

@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
 )
 
 const (
@@ -16,16 +20,36 @@ const (
 	firstRebalance = 20 * time.Second
 )
 
-func replicasTable(count, perSecond int) string {
-	return fmt.Sprintf("A revocation to %s replicas, %d revocations/s", grouped(count), perSecond)
+// transport is how followers and writers reach their servers.
+type transport string
+
+const (
+	withTLS    transport = "tls"
+	withoutTLS transport = "plain"
+)
+
+// suffix ends the titles of tables.
+func (t transport) suffix() string {
+	if t == withoutTLS {
+		return ", without TLS"
+	}
+	return ""
 }
 
-func idleTable(count int) string {
-	return fmt.Sprintf("One of %s idle replicas, for a second", grouped(count))
+func (t transport) replicasTable(count, perSecond int) string {
+	return fmt.Sprintf("A revocation to %s replicas, %d revocations/s%s", grouped(count), perSecond, t.suffix())
 }
 
-func firstRevocationTable(count int) string {
-	return fmt.Sprintf("The first revocation after the first checks of %s replicas", grouped(count))
+func (t transport) logoutTable(count int) string {
+	return fmt.Sprintf("A logout that waits for %s replicas%s", grouped(count), t.suffix())
+}
+
+func (t transport) idleTable(count int) string {
+	return fmt.Sprintf("One of %s idle replicas, for a second%s", grouped(count), t.suffix())
+}
+
+func (t transport) firstRevocationTable(count int) string {
+	return fmt.Sprintf("The first revocation after the first checks of %s replicas%s", grouped(count), t.suffix())
 }
 
 // crowdSizes returns the usual numbers of replicas, unless the options ask for another.
@@ -47,53 +71,92 @@ func (r *rig) shortened(d time.Duration) time.Duration {
 	return d
 }
 
-// followed are servers that a crowd can follow.
+// followed are servers that a crowd can follow. They lack a kind of write if its function is nil.
 type followed struct {
 	target
 	pids   []int
-	revoke func(id string) error // nil if they take no revocations
+	revoke func(id string) error
+	logout func() error // returns when all followers have it
 }
 
-// measureReplicas runs one contender after the other, because even idle followers take CPU time.
-func measureReplicas(ctx context.Context, r *rig) error {
-	sizes := r.crowdSizes(fewReplicas, manyReplicas, mostReplicas)
-	for i, count := range sizes {
-		names := []string{revokdName, redisName}
-		if i == len(sizes)/2 {
-			names = append(names, pollsName, echoName)
-		}
+// crowdKeys are the names of the contenders in the flag -crowd.
+var crowdKeys = map[string]string{revokdName: "go", pollsName: "polls", redisName: "redis", floorName: "floor"}
 
-		for _, name := range names {
-			fmt.Printf("   %d followers: %s\n", count, name)
-			if err := r.scope(func(r *rig) error { return r.measureCrowd(ctx, name, count) }); err != nil {
-				return fmt.Errorf("%d followers: %s: %w", count, name, err)
-			}
+func measureReplicas(ctx context.Context, r *rig) error {
+	count := r.crowdSizes(manyReplicas)[0]
+	for _, over := range []transport{withoutTLS, withTLS} {
+		if err := r.compareCrowds(ctx, count, over, revokdName, floorName, redisName, pollsName); err != nil {
+			return err
 		}
-		r.add(idleTable(count), memoryLimitName, replicaMemory, 50<<10)
+		r.add(over.idleTable(count), memoryLimitName, replicaMemory, 50<<10)
 	}
 	return nil
 }
 
-func (r *rig) startFollowed(ctx context.Context, name string) (followed, error) {
-	switch name {
-	case redisName:
-		return r.startPublisher(ctx)
-	case echoName:
-		return r.startEcho(ctx)
+func measureScale(ctx context.Context, r *rig) error {
+	for _, count := range r.crowdSizes(fewReplicas, mostReplicas) {
+		if err := r.compareCrowds(ctx, count, withTLS, revokdName, floorName, redisName); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareCrowds runs one contender after the other, because even idle followers take CPU time.
+func (r *rig) compareCrowds(ctx context.Context, count int, over transport, names ...string) error {
+	chosen, err := regexp.Compile(r.crowd)
+	if err != nil {
+		return err
 	}
 
-	c, err := r.startSecureCluster(ctx)
+	for _, name := range names {
+		key := crowdKeys[name] + "/" + string(over)
+		if !chosen.MatchString(key) {
+			continue
+		}
+		fmt.Printf("   %d followers: %s\n", count, key)
+		if err := r.scope(func(r *rig) error { return r.measureCrowd(ctx, name, over, count) }); err != nil {
+			return fmt.Errorf("%d followers: %s: %w", count, key, err)
+		}
+	}
+	return nil
+}
+
+func (r *rig) startFollowed(ctx context.Context, name string, over transport) (followed, error) {
+	switch name {
+	case redisName:
+		return r.startPublisher(ctx, over)
+	case floorName:
+		return r.startFloor(ctx, over)
+	}
+
+	nodes, url, err := r.startThreeNodes(ctx, over)
 	if err != nil {
 		return followed{}, err
 	}
-	revoke, err := r.openWriter(ctx, c)
-	return followed{target{Name: name, Addr: c.url}, c.pids(), revoke}, err
+	w, err := r.openWriter(ctx, url)
+	return followed{target{Name: name, Addr: url}, pidsOf(nodes), w.revoke, w.logout}, err
+}
+
+func (r *rig) startThreeNodes(ctx context.Context, over transport) (nodes []*node, url string, err error) {
+	if over == withTLS {
+		c, err := r.startSecureCluster(ctx)
+		if err != nil {
+			return nil, "", err
+		}
+		rest(ctx, replication.LeaseWait) // after a change of the voters, writes wait that long
+		return c.nodes, c.url, nil
+	}
+
+	nodes, err = r.startCluster(ctx, 3)
+	return nodes, "http://" + strings.Join(distinct(nodes, func(n *node) string { return n.addr }), ","), err
 }
 
 // audience is a crowd with its servers.
 type audience struct {
 	*crowd
 	servers followed
+	over    transport
 	idle    usage // of a second
 }
 
@@ -112,8 +175,8 @@ func (a *audience) meter() func() (usage, float64) {
 	}
 }
 
-func (r *rig) measureCrowd(ctx context.Context, name string, count int) error {
-	servers, err := r.startFollowed(ctx, name)
+func (r *rig) measureCrowd(ctx context.Context, name string, over transport, count int) error {
+	servers, err := r.startFollowed(ctx, name, over)
 	if err != nil {
 		return err
 	}
@@ -125,7 +188,7 @@ func (r *rig) measureCrowd(ctx context.Context, name string, count int) error {
 	if err != nil {
 		return err
 	}
-	a, opened := &audience{crowd: c, servers: servers}, time.Now()
+	a, opened := &audience{crowd: c, servers: servers, over: over}, time.Now()
 
 	if servers.revoke != nil {
 		if err := r.measureFirstRevocation(ctx, a); err != nil {
@@ -138,15 +201,26 @@ func (r *rig) measureCrowd(ctx context.Context, name string, count int) error {
 	if name == revokdName {
 		rest(ctx, r.shortened(firstRebalance)-time.Since(opened))
 	}
-	if err := r.measureIdle(ctx, a, empty); err != nil || servers.revoke == nil {
+	if err := r.measureIdle(ctx, a, empty); err != nil {
 		return err
 	}
+	return r.measureCrowdWrites(ctx, a)
+}
 
-	if err := r.takeTurns(ctx, replicasTable(count, calmRate), 3, time.Second, a.atRate(ctx, calmRate)); err != nil {
+func (r *rig) measureCrowdWrites(ctx context.Context, a *audience) error {
+	if a.servers.logout != nil {
+		err := r.takeTurns(ctx, a.over.logoutTable(a.size), 3, time.Second, contender{a.servers.Name, a.logOut})
+		if err != nil || a.servers.revoke == nil {
+			return err
+		}
+	}
+
+	calm, busy := a.over.replicasTable(a.size, calmRate), a.over.replicasTable(a.size, busyRate)
+	if err := r.takeTurns(ctx, calm, 3, time.Second, a.atRate(ctx, calmRate)); err != nil {
 		return err
 	}
 	// One short round, because either side may fall far behind.
-	return r.takeTurns(ctx, replicasTable(count, busyRate), 1, time.Second, a.atRate(ctx, busyRate))
+	return r.takeTurns(ctx, busy, 1, time.Second, a.atRate(ctx, busyRate))
 }
 
 func residentSum(pids []int) (sum int, err error) {
@@ -171,15 +245,15 @@ func (r *rig) measureFirstRevocation(ctx context.Context, a *audience) error {
 	}
 
 	if a.servers.Name != pollsName { // they make no checks
-		r.add(firstRevocationTable(a.size), a.servers.Name, lastReplica, s.latencies[0].Seconds())
-		r.add(firstRevocationTable(a.size), a.servers.Name, ack, s.values[ack])
+		r.add(a.over.firstRevocationTable(a.size), a.servers.Name, lastReplica, s.latencies[0].Seconds())
+		r.add(a.over.firstRevocationTable(a.size), a.servers.Name, ack, s.values[ack])
 	}
 	return nil
 }
 
 // measureIdle also sets a.idle. empty is the servers' memory without followers.
 func (r *rig) measureIdle(ctx context.Context, a *audience, empty int) error {
-	table, name, count := idleTable(a.size), a.servers.Name, float64(a.size)
+	table, name, count := a.over.idleTable(a.size), a.servers.Name, float64(a.size)
 	fmt.Println("   " + table)
 	before, err := a.tell(ctx, order{Verb: countVerb})
 	if err != nil {
@@ -205,6 +279,26 @@ func (r *rig) measureIdle(ctx context.Context, a *audience, empty int) error {
 		r.add(table, name, dialsOfEach, float64(after.Dials-before.Dials)/took/count)
 	}
 	return nil
+}
+
+// logOut times the calls of logouts at the calm rate.
+func (a *audience) logOut(span time.Duration) (sample, error) {
+	count, read := max(1, int(calmRate*span.Seconds())), a.meter()
+	returned := make([]time.Time, count)
+	due, err := openLoop(count, calmRate, func(i int) error {
+		err := a.servers.logout()
+		returned[i] = time.Now()
+		return err
+	})
+
+	used, _ := read()
+	s := sample{values: map[metric]float64{
+		serversCPU: used.servers / float64(count), clientsCPU: used.clients / float64(count),
+	}}
+	for i := range due {
+		s.latencies = append(s.latencies, returned[i].Sub(due[i]))
+	}
+	return s, err
 }
 
 func (a *audience) atRate(ctx context.Context, perSecond int) contender {

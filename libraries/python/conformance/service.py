@@ -17,7 +17,9 @@ BUGS = {
         "_memory",
         {" and changed[0] <= position:": ":"},
         "_stencils",
-        {"self._changed[0] > stencil.position or ": ""},
+        {"self._changed[0] > terms.position or ": ""},
+        "_filter",
+        {"or self._changed[0] > known.terms.position": ""},
     ),
     "lease": ("_memory", {"if now >= self.lease.until:": "if False:"}),
     "join": (
@@ -27,7 +29,7 @@ BUGS = {
     "no_quorum": ("_protocol", {'body.get("no_quorum") is True': "False"}),
     "max_lag": ("_memory", {"if now - self.heard > max_lag:": "if False:"}),
     "fresh": ("_memory", {"if then >= fresh:": "if False:"}),
-    "end": ("_memory", {"if then < end and": "if"}, "_stencils", {" or now >= stencil.until": ""}),
+    "end": ("_memory", {"if then < end and": "if"}, "_reading", {'sent + number(said["keep_ms"]) / 1000': "math.inf"}),
     "only_grow": ("_memory", {"max(changed[slot], position)": "position"}),
     "from_sending": (
         "_process",
@@ -49,12 +51,14 @@ BUGS = {
     "filter_floor": ("_tags", {"] > issued:": "] > issued + 1:"}, "_filter", {"] > issued:": "] > issued + 1:"}),
     "filter_tags": ("_stencil", {" + self._tags)": ")"}),
     "filter_context": ("_stencils", {"stencil.context == context and ": ""}),
-    "filter_life": ("_filter", {"not 0 <= end - issued <= stencil.life or ": ""}),
-    "filter_earliest": ("_filter", {" or end < stencil.earliest + age": ""}),
-    "filter_latest": ("_filter", {" or end > stencil.latest": ""}),
-    "filter_position": ("_filter", {"if passed.tags.position < position:": "if False:"}),
+    "filter_life": ("_filter", {"not 0 <= end - issued <= terms.life or ": ""}),
+    "filter_earliest": ("_filter", {"terms.sent + (reading.end - terms.earliest)": "-NEVER"}),
+    "filter_latest": ("_filter", {" or end > terms.latest": ""}),
+    "filter_position": ("_filter", {"if tags.position < position:": "if False:"}),
     "filter_revoked": ("_filter", {"if key not in self.entries:": "if False:"}),
     "filter_example": ("_stencil", {" or list(reading.tags[: len(tags)]) != tags": ""}),
+    "auto_lease": ("_filter", {"if not leased and self._automatic and": "if False and"}),
+    "auto_seen": ("_filter", {" and not (known and now - grace < known.leased + _IN_USE):": ":"}),
 }
 SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "outage_grace"}
 

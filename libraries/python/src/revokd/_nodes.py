@@ -34,7 +34,7 @@ class Settings:
     memory: int
     given_timeout: float | None
     follow: bool
-    filter: bool = False
+    filter: bool | None = None
 
     def __post_init__(self) -> None:
         for name, most in (("max_lag", 300), ("outage_grace", 86400), ("timeout", 300)):
@@ -44,8 +44,8 @@ class Settings:
             raise ValueError("timeout: out of range: a node needs some time to answer")
         if self.memory < 0:
             raise ValueError("memory: out of range: want a number of bytes")
-        if self.filter not in (True, False):  # The text "false" from an environment must not turn it on.
-            raise ValueError("filter: malformed: want True or False")
+        if self.filter not in (True, False, None):  # The text "false" from an environment must not turn it on.
+            raise ValueError("filter: malformed: want True, False or None")
         if not self.url.tls and (self.ca_file or self.cert_file):
             raise ValueError("conflict: http has no TLS, so it takes no ca_file and no cert_file")
         if self.key_file and not self.cert_file:

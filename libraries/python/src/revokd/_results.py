@@ -160,11 +160,12 @@ class Status:
     calls: int
     """Calls of /v1/sync, with those of the follower."""
     remembered: int
+    """Tokens that have a verdict of a node, or that the filter has cleared."""
     memory: int
-    """Bytes that the remembered verdicts take, and the remembered hashes of the filter."""
+    """Bytes that the remembered tokens take."""
     age: float | None
     """Seconds since the latest answered call was sent."""
     last_error: str | None
     following: bool
     filter: FilterStatus | None = None
-    """None without the setting filter."""
+    """None with filter=False, and by default until a node sends a filter or refuses one."""

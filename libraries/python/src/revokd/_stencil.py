@@ -1,14 +1,13 @@
 """A node's description of all tokens that differ from one example only in their values."""
 
-import itertools
-import math
 import re
 from binascii import a2b_base64, b2a_base64
 from hashlib import sha256
-from typing import Any, NamedTuple
+from typing import Any
 
-from ._memory import MAX_KEY, NEVER, length
-from ._protocol import Key, number
+from ._memory import MAX_KEY, length
+from ._protocol import Key, integer, number
+from ._reading import Reading, Terms
 from ._siphash import Hashes
 
 _MAX_PATTERN = 64 << 10  # characters
@@ -18,25 +17,14 @@ _TO_STANDARD = bytes.maketrans(b"-_+/=", b"+/!!!")  # What base64url lacks must 
 # The header's text, or the key id in a tuple.
 Context = str | tuple[str | None]
 
-_numbers = itertools.count()
-
-
-class Reading(NamedTuple):
-    """What a stencil finds in a token. Times are in seconds."""
-
-    issued: int
-    end: int
-    tags: tuple[int, ...]
-
 
 class Stencil:
     """One that is malformed, or does not give the tags of its example, raises ValueError."""
 
     def __init__(self, said: Any, example: Key, position: int, sent: float) -> None:
-        self.number, self.position, self.sent = next(_numbers), position, sent
-        self.used = NEVER  # when it has last cleared a token
         self.context, payload = split(example)
         try:
+            self.terms = Terms(said, position, sent)
             self._parse(said)
             tags = [recipe["tag"] for recipe in said["hashes"]]
         except (KeyError, TypeError, OverflowError, RecursionError, re.error):
@@ -52,10 +40,6 @@ class Stencil:
         if type(pattern) is not str or len(pattern) > _MAX_PATTERN or len(hashes) + len(said["tags"]) > _MAX_TAGS:
             raise ValueError
         self.pattern = re.compile(pattern.encode("latin-1"))
-        self.until = self.sent + number(said["keep_ms"]) / 1000
-        self.life, self.earliest, self.latest = (_integer(said[name]) for name in ("life", "earliest", "latest"))
-        self.newest = _integer(said["newest_ms"]) / 1000 if "newest_ms" in said else math.inf
-
         self._issued, self._end = self._group(said["issued"], 0), self._group(said["end"], 1)
         self._tags = [number(tag, 32) for tag in said["tags"]]
         self._hashes = Hashes([(bytes.fromhex(recipe["state"]), number(recipe["size"])) for recipe in hashes])
@@ -65,7 +49,7 @@ class Stencil:
         return bytes.fromhex(part) if type(part) is str else self._group(part, -self.pattern.groups)
 
     def _group(self, value: object, least: int) -> int:
-        if not least <= (group := _integer(value)) <= self.pattern.groups:
+        if not least <= (group := integer(value)) <= self.pattern.groups:
             raise ValueError
         return group
 
@@ -76,7 +60,7 @@ class Stencil:
             issued, end = self._issued and int(groups[self._issued]), int(groups[self._end])
         except (ValueError, TypeError, OverflowError):
             return None
-        return Reading(issued, end, tuple(self._hashes.tags(messages) + self._tags))
+        return Reading(self.terms, issued, end, tuple(self._hashes.tags(messages) + self._tags))
 
 
 def split(key: Key) -> tuple[Context, bytes]:
@@ -112,9 +96,3 @@ def _digest(key: Key) -> bytes:
     if not isinstance(key, str):
         raise ValueError
     return sha256(key.encode()).hexdigest().encode()
-
-
-def _integer(value: object) -> int:
-    if type(value) is not int or abs(value) >= 1 << 63:
-        raise ValueError
-    return value

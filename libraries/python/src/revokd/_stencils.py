@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from ._memory import NEVER
 from ._protocol import Key
+from ._reading import Terms
 from ._stencil import Stencil, split
 from ._tally import UNMATCHED
 
@@ -29,7 +30,7 @@ class Stencils:
     """Checks take no lock, so writers replace what they change. changed is the table of the slots."""
 
     def __init__(self, changed: Sequence[int]) -> None:
-        self.by_number: dict[int, Stencil] = {}  # oldest first
+        self.kept: tuple[Stencil, ...] = ()  # newest first
         self.remark: str | None = None  # about the latest token without a stencil
         self.renew_at = NEVER
         self._changed = changed
@@ -38,15 +39,15 @@ class Stencils:
         self._misses = 0  # since then
         self._patience = 1  # the misses that a trial lasts
 
-    def is_void(self, stencil: Stencil, now: float) -> bool:
-        return self._changed[0] > stencil.position or now >= stencil.until
+    def is_void(self, terms: Terms, now: float) -> bool:
+        return self._changed[0] > terms.position or now >= terms.until
 
     def fit(self, key: Key, now: float) -> Fit | None:
         """Returns the match of the newest stencil. An older one may fit too, and be due."""
         context, payload = split(key)
-        for stencil in reversed(self.by_number.values()):
+        for stencil in self.kept:
             groups = stencil.context == context and payload and stencil.pattern.fullmatch(payload)
-            if groups and not self.is_void(stencil, now):
+            if groups and not self.is_void(stencil.terms, now):
                 return Fit(stencil, groups)
         return None
 
@@ -58,10 +59,10 @@ class Stencils:
     def choose_example(self, keys: list[Key], now: float) -> int | None:
         """Renewals have turns of their own, so that a flood of odd tokens cannot make a useful stencil end."""
         learns = now >= self._learn_at and not self._is_on_trial(now)
-        renews = now >= self.renew_at and any(one.sent + RENEW <= now < one.until for one in self.by_number.values())
+        renews = now >= self.renew_at and any(one.terms.sent + RENEW <= now < one.terms.until for one in self.kept)
         for index, key in enumerate(keys if learns or renews else ()):
             fit = self.fit(key, now)
-            if fit and renews and now - fit.stencil.sent >= RENEW:
+            if fit and renews and now - fit.stencil.terms.sent >= RENEW:
                 self.renew_at = now + _GAP
                 return index
             if not fit and learns and split(key)[1]:
@@ -71,9 +72,9 @@ class Stencils:
 
     def _is_on_trial(self, now: float) -> bool:
         trial = self._trial
-        if trial is None or trial.used != NEVER:
+        if trial is None or trial.terms.used != NEVER:
             return False
-        return self._misses < self._patience and now < trial.sent + _TRIAL
+        return self._misses < self._patience and now < trial.terms.sent + _TRIAL
 
     def take(self, said: dict[str, Any], example: Key, position: int, sent: float) -> None:
         """Takes the answer about a token for which a stencil was wanted."""
@@ -86,21 +87,21 @@ class Stencils:
                 self.remark = _MALFORMED
 
     def _keep(self, new: Stencil) -> None:
-        kept = [*self.by_number.values()]
+        kept = [*reversed(self.kept)]
         same = next((old for old in kept if (old.context, old.pattern) == (new.context, new.pattern)), None)
         if same:
-            new.used = same.used
+            new.terms.used = same.terms.used
             kept.remove(same)
         else:
             kept = self._make_room(kept, new)
         if not same or self.remark is UNMATCHED:
             self.remark = _CROWDED if self._trial else None
-        self.by_number = {one.number: one for one in (*kept, new)}
+        self.kept = (new, *reversed(kept))
 
     def _make_room(self, kept: list[Stencil], new: Stencil) -> list[Stencil]:
         """Tokens with odd layouts replace each other's stencils, and not those that clear tokens."""
-        valid = [old for old in kept if not self.is_void(old, new.sent)]
-        useful = [old for old in kept if old.used != NEVER]
+        valid = [old for old in kept if not self.is_void(old.terms, new.terms.sent)]
+        useful = [old for old in kept if old.terms.used != NEVER]
         failed = self._trial in valid and self._trial not in useful
         crowded = failed or len(valid) >= _MAX or (len(kept) >= _MAX and len(useful) < _MAX / 2)
         self._patience = min(2 * self._patience, _TRIAL_MISSES) if failed else max(self._patience // 2, 1)
@@ -108,6 +109,6 @@ class Stencils:
         if crowded:  # Each of the others would slow every search down.
             kept = useful
 
-        if len(kept) >= _MAX:
-            kept.remove(min(kept, key=lambda old: (old in valid, old.used)))  # Among equals, the first is the oldest.
+        if len(kept) >= _MAX:  # Among equals, the first is the oldest.
+            kept.remove(min(kept, key=lambda old: (old in valid, old.terms.used)))
         return kept

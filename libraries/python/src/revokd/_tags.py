@@ -1,5 +1,6 @@
 """The tags of a node's records: those of a download, and those that have been added since."""
 
+import itertools
 import sys
 from array import array
 from base64 import b64decode
@@ -14,6 +15,8 @@ MANY_ADDED = 1 << 16  # With so many, a new download is due. With twice as many,
 
 _ADDED_BYTES = 120  # that CPython needs for an added tag
 
+_numbers = itertools.count()
+
 
 class Tags:
     """A malformed page or addition raises ValueError, KeyError or TypeError.
@@ -26,9 +29,11 @@ class Tags:
         if not 0 < bloom <= size <= MAX_BYTES or (size - bloom) % 8:
             raise ValueError
         self.id = page["id"]
+        self.number = next(_numbers)  # Readings name it by this. A reference would keep an old one in memory.
         self.position = number(page["position"])
         self.filled = 0
         self.added: dict[int, int] = {}  # the highest floor of each tag
+        self.listed = self.added.keys()
         self._reload_at = sent + number(page["reload_ms"]) / 1000
         self._data, self._bloom = bytearray(size), bloom
         self._cutoffs: Sequence[int] = ()  # their tags, and then their floors

@@ -27,7 +27,8 @@ _SEARCH = 0.002  # seconds between two searches for an example at such a time
 class Tally:
     """What outlasts the run of a node. Threads that race here lose a count at worst."""
 
-    def __init__(self) -> None:
+    def __init__(self, logs: bool) -> None:
+        self.logs = logs  # A filter that nobody has asked for is quiet.
         self.cleared = self.unmatched = 0
         self.warned = False  # that the filter is unavailable
         self.streak = 0  # of new tokens that were not cleared
@@ -59,7 +60,7 @@ class Tally:
         self.cause = cause
         self.streak += 1
         self._misses += 1
-        if self._misses % _MANY or len(self._recent) - self._recent.copy().count(None) < _MANY:
+        if not self.logs or self._misses % _MANY or len(self._recent) - self._recent.copy().count(None) < _MANY:
             return
 
         reason = self.reason(remark)

@@ -1,5 +1,6 @@
 """The filter with a real node."""
 
+import functools
 import os
 import threading
 
@@ -54,6 +55,21 @@ def test_new_tokens_pass_in_both_forms_after_an_own_write_and_the_loss_of_the_no
         client._follower().process.outage.window = 0
         verdicts = [client.check(verified(sign())), client.check_claims(claims(sign())), client.check(revoked)]
         assert [verdict.kind for verdict in verdicts] == ["active", "active", "unknown"]
+
+
+def test_by_default_a_busy_process_loads_the_filter_and_an_outage_admits_only_tokens_in_use(node):
+    with Revokd(node.url) as client:
+        for _ in range(255):
+            client.allow(sign())
+        assert client.status().filter is None
+        until(lambda: client.allow(sign()) or client.status().filter, "the first page")
+        used = until(lambda: is_cleared(client, functools.partial(client.allow, token := sign())) and token)
+        node.kill()
+
+        process = client._follower().process
+        process.outage.window = 0
+        until(lambda: not process.recalls(), "the end of the lease")
+        assert [client.check(token).kind for token in (used, sign(), used)] == ["active", "unknown", "active"]
 
 
 def test_a_watcher_does_not_rely_on_the_filter(node):

@@ -188,7 +188,7 @@ def test_the_memory_keeps_to_its_limit(key):
     tracemalloc.start()
     memory = Memory(1 << 20)
     for number in range(1000, 7000):
-        memory.remember(key(number), (ACTIVE, number + 1, number / 2, (number + 2, number + 3, number + 4)))
+        memory.remember(key(number), (ACTIVE, number + 1, number / 2, (number + 2, number + 3, number + 4), None))
     used, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert 0.7 * (1 << 20) < used < 1 << 20

@@ -53,8 +53,8 @@ def logged(caplog):
 class State:
     """A memory, with the steps that a process takes for a call."""
 
-    def __init__(self, limit=1 << 20):
-        self.memory = FilteredMemory(limit, "r", Tally(), Outage(5))
+    def __init__(self, limit=1 << 20, automatic=False):
+        self.memory = FilteredMemory(limit, "r", Tally(logs=not automatic), Outage(5), threading.Lock(), automatic)
         self.now, self.position = 0.0, 1
 
     def call(self, said, key=None, changed=(), **about):
@@ -64,8 +64,8 @@ class State:
         wish = self.memory.wish(keys, not keys, self.now)
         body = {"run": "r", "position": self.position, "changed": [*changed], "fresh_ms": 30000, "filter": said}
         answer = Answer({**body, "answers": [{"verdict": "active", **about} for _ in keys]}, len(keys))
-        if wish:
-            self.memory.take(answer, self.now)
+        self.memory.take(wish, answer, self.now)
+        self.more = answer.more
         self.memory.apply(answer, self.now)
         if wish:
             self.memory.finish(wish, answer, keys, self.now)
@@ -130,7 +130,7 @@ def test_a_filter_with_a_gap_clears_nothing(state):
 
 
 def test_a_verdict_that_is_not_active_wins_even_if_it_is_void(state):
-    state.memory.remember(token("ann"), (REVOKED, 1, 0.0, ()))
+    state.memory.remember(token("ann"), (REVOKED, 1, 0.0, (), None))
     assert state.memory.recall(token("ann"), state.now, 2.5) is None
 
 
@@ -204,7 +204,7 @@ def test_layouts_that_clear_tokens_replace_the_least_recently_used(state):
     for number in range(100):
         state.learn(f"realm{number}")
         assert state.clears(token("bob", f"realm{number}"))
-    assert (state.clears(token("bob", "realm67")), state.clears(token("bob", "realm68"))) == (False, True)
+    assert (state.clears(token("eve", "realm67")), state.clears(token("eve", "realm68"))) == (False, True)
     assert (state.status().stencils, "more than 32 layouts" in state.status().reason) == (32, True)
 
 
@@ -314,12 +314,14 @@ def test_behind_a_proxy_that_drops_the_header_checks_ask_and_the_status_says_why
     assert [head["Revokd-Filter"] for head, question in fake.requests if question["tokens"]] == ["stencil=0", None]
 
 
-@pytest.mark.parametrize("settings", [{}, {"filter": True, "follow": False}, {"filter": True, "max_lag": 0}])
-def test_without_the_setting_or_the_follower_nothing_is_asked_for(fake, settings):
+@pytest.mark.parametrize(
+    "settings", [{"filter": False}, {"filter": True, "follow": False}, {"filter": True, "max_lag": 0}]
+)
+def test_with_false_or_without_the_follower_nothing_is_asked_for(fake, settings):
     with Revokd(fake.url, timeout=60, **settings) as client:
         client.allow("a.e30.s")
         status = client.status().filter
-        assert (status.state == "loading" and "follower" in status.reason) if settings else status is None
+        assert (status.state == "loading" and "follower" in status.reason) if settings["filter"] else status is None
     assert [head for head, _ in fake.requests if head["Revokd-Filter"]] == []
 
 

@@ -2,6 +2,8 @@
 
 import base64
 import json
+import math
+import threading
 from pathlib import Path
 
 import pytest
@@ -76,21 +78,26 @@ def test_a_stencil_reads_the_times_and_the_tags_of_the_tokens_that_fit(layout, c
     context, payload = split(key)
     groups = stencil.pattern.fullmatch(payload) if context == stencil.context else None
     wanted = case.get("reading")
-    assert (groups and stencil.read(key, groups)) == (wanted and (wanted["issued"], wanted["end"], (*wanted["tags"],)))
+    reading = groups and stencil.read(key, groups)
+    assert (reading and {"issued": reading.issued, "end": reading.end, "tags": [*reading.tags]}) == wanted
 
 
 @each_token
 def test_a_token_is_cleared_only_if_it_fits_and_passes(layout, case):
     outage = Outage(5)
-    memory = FilteredMemory(1 << 20, "r", Tally(), outage)
+    memory = FilteredMemory(1 << 20, "r", Tally(logs=True), outage, threading.Lock(), automatic=False)
     for said in VECTORS["filter"]:
-        memory.take(answer_with(said), 0.0)
+        memory.take(Wish(b"", None), answer_with(said), 0.0)
     taught = answer_with({}, {"verdict": "active", "stencil": layout["stencil"]})
     memory.apply(taught, 0.0)
     memory.finish(Wish(b"", 0), taught, [key_of(layout["example"])], 0.0)
 
+    def clears():
+        return memory.recall(key_of(case["token"]), case["age"], math.inf) is not None
+
+    memory.fresh = math.inf
     for _ in range(2):  # The second check uses the hashes of the first.
-        assert memory.clears(key_of(case["token"]), case["age"], 0) == (case["outcome"] == "cleared")
+        assert clears() == (case["outcome"] == "cleared")
     assert (memory.status().unmatched > 0) == (case["outcome"] == "unfit")
     outage.fail(False)
-    assert memory.clears(key_of(case["token"]), case["age"], 0) == (case["outcome"] in ("cleared", "ahead"))
+    assert clears() == (case["outcome"] in ("cleared", "ahead"))

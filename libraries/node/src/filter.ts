@@ -2,12 +2,15 @@
 
 import { now, type Time } from './clock.js';
 import { Loader } from './filter/loader.js';
+import { Seen } from './filter/seen.js';
+import { specimenOf } from './filter/specimen.js';
 import { type FilterStatus, warningOf } from './filter/status.js';
-import { type Fit, specimenOf } from './filter/stencil.js';
+import type { Fit } from './filter/stencil.js';
 import { isOld, Stencils } from './filter/stencils.js';
 import type { Table } from './filter/table.js';
 import { AHEAD, BEHIND, LIMITED, LISTED, Tally, UNMATCHED, UNREADABLE } from './filter/tally.js';
 import { list, type Question, type Subject, type Sync } from './protocol.js';
+import type { Settings } from './settings.js';
 import type { Entry, State } from './state.js';
 
 /** What a call asks of the filter. */
@@ -22,6 +25,7 @@ export interface Request {
 export interface Terms {
   readonly graceMs: number;
   readonly outage: boolean;
+  readonly leased: boolean;
   /** The check has not yet tried a node. */
   readonly first: boolean;
 }
@@ -30,15 +34,19 @@ export interface Terms {
 export class Filter {
   cleared = 0;
   private unmatched = 0;
-  private loader = new Loader();
+  private readonly automatic: boolean;
+  private loader: Loader;
   private stencils = new Stencils();
+  private seen: Seen | undefined;
   private readonly tally: Tally;
   private warned = false;
-  /** A mark for each token that was cleared lately. */
-  private readonly marks = new Int32Array(1 << 15);
+  private readonly log: (message: string) => void;
 
-  constructor(private readonly log: (message: string) => void) {
-    this.tally = new Tally(log);
+  constructor(private readonly settings: Pick<Settings, 'filter' | 'memory' | 'log'>) {
+    this.automatic = settings.filter === undefined;
+    this.log = this.automatic ? () => undefined : settings.log;
+    this.loader = this.newLoader();
+    this.tally = new Tally(this.log);
   }
 
   get loaded(): boolean {
@@ -51,13 +59,20 @@ export class Filter {
 
   /** Forgets what the former state's node has said. The result undoes that. */
   begin(): () => void {
-    const { loader, stencils } = this;
-    this.loader = new Loader();
+    const { loader, stencils, seen } = this;
+    this.loader = this.newLoader();
     this.stencils = new Stencils();
+    this.seen = undefined;
     return () => {
       this.loader = loader;
       this.stencils = stencils;
+      this.seen = seen;
     };
+  }
+
+  /** Counts the tokens that the state's node has been asked about. */
+  asked(tokens: number): void {
+    if (!this.loaded) this.loader.calls += tokens;
   }
 
   /** Reports whether a token is active. `entry` is what the state has about it. */
@@ -81,21 +96,28 @@ export class Filter {
 
     if (!stencil.allows(fit, at)) return this.miss(LIMITED, terms);
     if (!passes(table, fit)) return this.miss(LISTED, terms);
+    // An outage admits only the tokens that would have a cached verdict without the filter.
+    const admitsNew = terms.leased || !this.automatic;
+    const seen = (this.seen ??= new Seen(this.settings.memory));
+    if (!admitsNew && !seen.has(fit.digest, at, terms.graceMs)) return false;
     if (canAsk && stencil.isAhead(fit, at)) return this.miss(AHEAD, terms);
     if (canAsk && stencils.samples(stencil, at)) return false;
 
     stencil.used = at.mono;
     if (!entry?.fit) this.tally.hit();
-    if (fit.stencil !== entry?.fit?.stencil && this.repeats(fit)) state.rememberFit(subject.text, fit);
+    if (!admitsNew) return true;
+    if (seen.add(fit.digest, at)) this.loader.calls++;
+    else if (fit.stencil !== entry?.fit?.stencil) state.rememberFit(subject.text, fit);
     return true;
   }
 
   /** Returns nothing if the call needs no header. With `loads` it may bring a page. */
-  request(state: State, questions: readonly Question[], loads: boolean): Request | undefined {
-    const at = now();
-    if (this.loader.rests(at)) return undefined;
-    const parameters = this.loader.parameters(loads, at);
-    const searches = questions.length > 0 && this.tally.searches(at);
+  request(state: State, questions: readonly Question[], loads: boolean, leased: boolean, at: Time): Request | undefined {
+    const { loader } = this;
+    if (questions.length === 0) loader.more = false;
+    if (loader.rests(at)) return undefined;
+    const parameters = loader.parameters(loads, at, leased);
+    const searches = questions.length > 0 && !loader.dormant && this.tally.searches(at);
     const stencil = searches ? this.stencils.want(questions, state.voided, at) : -1;
     if (stencil >= 0) parameters.push(`stencil=${stencil}`);
     return parameters.length > 0 ? { header: parameters.join('&'), stencil } : undefined;
@@ -119,8 +141,9 @@ export class Filter {
     this.tally.streak = 0;
   }
 
-  status(): FilterStatus {
-    const { table, refusal } = this.loader;
+  status(): FilterStatus | undefined {
+    const { table, refusal, dormant } = this.loader;
+    if (dormant && !refusal) return undefined;
     const missed = this.tally.reason(this.stencils.remark);
     return {
       state: refusal?.state ?? (table ? 'on' : 'loading'),
@@ -132,22 +155,16 @@ export class Filter {
     };
   }
 
+  private newLoader(): Loader {
+    return new Loader(this.automatic ? Math.floor(2 * this.settings.memory) : undefined);
+  }
+
   private miss(cause: string, { first }: Terms): false {
     if (!first) return false;
     if (cause === UNMATCHED || cause === UNREADABLE) this.unmatched++;
     if (cause === UNMATCHED) this.stencils.miss();
     this.tally.miss(cause, this.stencils.remark);
     return false;
-  }
-
-  /** Guesses whether a token has been here before. To remember one costs more than to clear it. */
-  private repeats({ tags, end }: Fit): boolean {
-    let mark = end | 0;
-    for (const tag of tags) mark ^= tag;
-    const place = mark & (this.marks.length - 1);
-    const seen = this.marks[place] === mark;
-    this.marks[place] = mark;
-    return seen;
   }
 }
 

@@ -38,7 +38,7 @@ export class Revokd extends Client {
     super(new Sockets(findUrl(options.url, options.urlFile), options.tls), settings);
     this.follows = options.follower ?? true;
     const { checker } = this.real;
-    if (settings.filter && this.follows) checker.filter = new Filter(settings.log);
+    if (settings.filter !== false && this.follows) checker.filter = new Filter(settings);
     const survey = new Survey(this.real, settings.timeoutMs);
     this.queue = new Queue(checker);
     this.follower = new Follower(checker, settings, survey, (question) => this.queue.ask(question));

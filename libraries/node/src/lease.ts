@@ -1,4 +1,4 @@
-import { add, later, NEVER, now, type Time } from './clock.js';
+import { add, later, NEVER, now, since, type Time } from './clock.js';
 import type { Nodes } from './nodes.js';
 import type { Sync } from './protocol.js';
 import type { Address } from './url.js';
@@ -18,6 +18,10 @@ export class Lease {
   private granter: Address | undefined;
 
   constructor(private readonly nodes: Nodes) {}
+
+  holds(at: Time): boolean {
+    return since(this.until, at) < 0;
+  }
 
   /** Returns the id for a poll. */
   ask(): string | undefined {

@@ -13,11 +13,12 @@ export interface Options {
   outageGraceMs?: number | undefined;
   /** How long a check may take in all. Default: 1000 for each attempt, and up to 5 s while a node restarts. */
   timeoutMs?: number | undefined;
-  /** The most bytes for remembered verdicts. Default: 16 MiB. */
+  /** The most bytes for remembered verdicts. The automatic filter may take twice as many. Default: 16 MiB. */
   memory?: number | undefined;
   /**
-   * Loads a Bloom filter of the revocations, so that most new tokens need no call, also in an outage. It needs the
-   * follower, which edge runtimes lack. Default: false.
+   * A Bloom filter of the revocations spares most new tokens their call. By default the client loads it once it has
+   * seen enough new tokens, and an outage admits no new token. With true it loads at once, and new tokens also pass
+   * early in an outage. With false it never loads. It needs the follower, which edge runtimes lack.
    */
   filter?: boolean | undefined;
   /** Gets the notes of the node, and why tokens cannot be judged: each kind once a minute. Default: console.warn. */
@@ -33,7 +34,8 @@ export interface Settings {
   /** `timeoutMs`, if the application has set it. */
   readonly deadlineMs: number | undefined;
   readonly memory: number;
-  readonly filter: boolean;
+  /** Undefined means automatic. */
+  readonly filter: boolean | undefined;
   readonly log: (message: string) => void;
   /** Logs each kind once a minute. */
   readonly warn: (kind: string, message: string) => void;
@@ -45,8 +47,8 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
   const names = ['url', 'maxLagMs', 'outageGraceMs', 'timeoutMs', 'memory', 'filter', 'log', ...more];
   refuseOthers(options, names);
   // The text "false" of an environment variable must not turn it on.
-  const filter: unknown = options.filter ?? false;
-  if (typeof filter !== 'boolean') throw new TypeError('revokd: filter must be true or false');
+  const filter: unknown = options.filter ?? undefined;
+  if (filter !== undefined && typeof filter !== 'boolean') throw new TypeError('revokd: filter must be true or false');
 
   const write = options.log ?? console.warn;
   const log = (message: string): void => {

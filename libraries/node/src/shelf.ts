@@ -2,7 +2,7 @@
 const MAX_TEXT = 8 << 10;
 
 /** What an entry takes beside its text: the objects and its place in the map. */
-const OVERHEAD = 400;
+export const OVERHEAD = 400;
 
 const PLACES = 1 << 15;
 

@@ -42,8 +42,8 @@ const bugs = {
   short_attempt: [['outage.js', 'this.old &&', 'false &&']],
   after_header: [
     ['client.js', 'after ? undefined : checker.recall(', 'checker.recall('],
-    ['client.js', 'checker.filter && !after ?', 'checker.filter ?'],
-    ['client.js', 'checker.filter && !after)', 'checker.filter)'],
+    ['client.js', '.loaded && !after ?', '.loaded ?'],
+    ['client.js', '.loaded && !after)', '.loaded)'],
   ],
   filter_added: [['table.js', 'this.added.get(tag) ?? 0, this.cutoff(', 'this.cutoff(']],
   filter_bloom: [['table.js', '!this.inBloom(tag)', 'true']],
@@ -60,6 +60,8 @@ const bugs = {
   filter_position: [['filter.js', 'table.position < state.position', 'false']],
   filter_revoked: [['checker.js', 'this.state.suspect(text)', 'void 0']],
   filter_example: [['stencil.js', 'hash.example !== tags[i]', 'false']],
+  auto_lease: [['filter.js', 'terms.leased || !this.automatic', 'true']],
+  auto_seen: [['filter.js', '!seen.has(fit.digest, at, terms.graceMs)', 'true']],
 };
 
 /** Loads the package, or a copy of it with a bug. */

@@ -3,9 +3,13 @@ import { count, isObject, malformed, text } from '../protocol.js';
 import { MAX_BYTES, Table } from './table.js';
 
 const NO_FILTER = 'the answer has no filter: let the proxy before the node pass the header Revokd-Filter on';
+const NO_ROOM = 'the filter needs more than twice the option memory: raise that, or set the option filter to true';
 
 /** The pause after a node has sent no filter, or a malformed one. */
 const RETRY_MS = 60_000;
+
+/** An automatic filter first asks for a download at this count. */
+const FIRST_NEEDS = 256;
 
 export interface Refusal {
   readonly state: 'role' | 'too_large' | 'unsupported';
@@ -20,7 +24,18 @@ export class Loader {
   refusal: Refusal | undefined;
   /** The node has more to send at once. */
   more = false;
+  /** The new tokens since the latest first page. Each has needed a call, or would have without the table. */
+  calls = 0;
+  private needs = FIRST_NEEDS;
   private next: Table | undefined;
+
+  /** Only an automatic filter has `room`: the most bytes that it takes. */
+  constructor(private readonly room?: number) {}
+
+  /** Whether an automatic filter has yet to get its first page. */
+  get dormant(): boolean {
+    return this.room !== undefined && !this.table && !this.next;
+  }
 
   /** Reports whether calls go without the header. */
   rests(at: Time): boolean {
@@ -28,11 +43,14 @@ export class Loader {
   }
 
   /** Returns its parameters of the header. With `loads` the call may bring a page. */
-  parameters(loads: boolean, at: Time): string[] {
-    const { table, next } = this;
+  parameters(loads: boolean, at: Time, leased: boolean): string[] {
+    const { table, next, calls, room } = this;
     const parameters = table ? [`position=${table.position}`] : [];
-    if (loads && next) parameters.push(`offset=${next.offset}`, `id=${next.id}`);
-    else if (loads && (!table || table.isDue(at))) parameters.push('offset=0');
+    if (!loads) return parameters;
+    if (next) return [...parameters, `offset=${next.offset}`, `id=${next.id}`];
+    if (table && !table.isDue(at)) return parameters;
+    if (room === undefined) parameters.push('offset=0');
+    else if (leased && calls >= this.needs) parameters.push('offset=0', `calls=${calls}`, `room=${room}`);
     return parameters;
   }
 
@@ -44,7 +62,8 @@ export class Loader {
       this.refusal = refusal('unsupported', 'the node has sent a malformed filter', sent);
     }
     if (this.refusal) this.table = this.next = undefined;
-    this.more = !this.refusal && isObject(json) && json.more === true;
+    // Nobody has asked for an automatic filter, so its refusal must not make the follower pause, and writes with it.
+    this.more = this.refusal ? this.room !== undefined : isObject(json) && json.more === true;
   }
 
   private read(json: unknown, sent: Time): Refusal | undefined {
@@ -57,9 +76,11 @@ export class Loader {
     }
 
     if (json.from !== undefined) this.readChanges(json);
+    if (json.needs !== undefined) this.needs = count(json.needs);
     if (page === undefined) return undefined;
     if (!isObject(page)) malformed();
     if (count(page.size) > MAX_BYTES) return refusal('too_large', 'a filter has at most 64 MiB', sent);
+    if (count(page.size) > (this.room ?? Infinity)) return refusal('too_large', NO_ROOM, sent);
     this.readPage(page, sent);
     return undefined;
   }
@@ -72,7 +93,10 @@ export class Loader {
   }
 
   private readPage(page: Record<string, unknown>, sent: Time): void {
-    const next = count(page.offset) === 0 ? new Table(page, sent) : this.next;
+    const first = count(page.offset) === 0;
+    if (first) this.calls = 0;
+    if (first && this.table && this.table.bytes + count(page.size) > (this.room ?? Infinity)) this.table = undefined;
+    const next = first ? new Table(page, sent) : this.next;
     this.next = undefined;
     if (!next?.append(page)) return;
     if (next.complete) this.table = next;

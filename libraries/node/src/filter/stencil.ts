@@ -1,50 +1,25 @@
 import { since, type Time } from '../clock.js';
-import { count, isObject, list, malformed, type Subject } from '../protocol.js';
+import { count, isObject, list, malformed } from '../protocol.js';
 import { Hash } from './hash.js';
-
-const MAX_TEXT = 8 << 10;
+import type { Specimen } from './specimen.js';
 
 /** A longer pattern would hold up the event loop while it compiles. */
 const MAX_PATTERN = 32 << 10;
 
 const MAX_TAGS = 64;
 
-const decoded = Buffer.alloc(MAX_TEXT);
 let ids = 0;
-
-/** A token as stencils read it. */
-export interface Specimen {
-  /** The header's text, or for claims their key id in brackets. */
-  readonly context: string;
-  /** Its bytes as Latin-1. */
-  readonly payload: string;
-  readonly signed: string | undefined;
-}
 
 /** What a stencil has read from a token. */
 export interface Fit {
   /** The stencil's id. A reference would keep an evicted pattern in memory. */
   readonly stencil: number;
+  readonly digest: number;
   readonly issued: number;
   readonly end: number;
   readonly tags: readonly number[];
   /** The version of the table that the tags have passed last. */
   passed: number;
-}
-
-/** Returns nothing for a token that can fit no stencil. */
-export function specimenOf({ text, claims }: Subject): Specimen | undefined {
-  if (text.length > MAX_TEXT) return undefined;
-  if (claims) {
-    const context = JSON.stringify(claims.keyId === undefined ? [] : [claims.keyId]);
-    return { context, payload: Buffer.from(claims.payload).toString('latin1'), signed: undefined };
-  }
-
-  const dot = text.indexOf('.');
-  const encoded = text.slice(dot + 1);
-  const length = decoded.write(encoded, 'base64url');
-  if (decoded.toString('base64url', 0, length) !== encoded) return undefined;
-  return { context: text.slice(0, dot), payload: decoded.toString('latin1', 0, length), signed: text };
 }
 
 /** Stencil describes the tokens that differ from an example only in their values. */
@@ -98,7 +73,7 @@ export class Stencil {
     return context === this.context && this.pattern.test(payload);
   }
 
-  fit({ context, payload, signed }: Specimen): Fit | undefined {
+  fit({ context, payload, signed, digest }: Specimen): Fit | undefined {
     if (context !== this.context) return undefined;
     const groups = this.pattern.exec(payload);
     if (!groups) return undefined;
@@ -113,7 +88,7 @@ export class Stencil {
       tags.push(tag);
     }
     for (const tag of this.tags) tags.push(tag);
-    return { stencil: this.id, issued, end, tags, passed: -1 };
+    return { stencil: this.id, digest, issued, end, tags, passed: -1 };
   }
 
   /** Reports whether the node would have no objection to the times of a token. */

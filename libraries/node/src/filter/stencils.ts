@@ -1,6 +1,7 @@
 import { NEVER, since, type Time } from '../clock.js';
 import { isObject, type Question, type Subject, text } from '../protocol.js';
-import { type Fit, specimenOf, Stencil } from './stencil.js';
+import { specimenOf } from './specimen.js';
+import { type Fit, Stencil } from './stencil.js';
 import { UNMATCHED } from './tally.js';
 
 const MAX_STENCILS = 32;

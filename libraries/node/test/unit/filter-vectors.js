@@ -7,7 +7,8 @@ import { test } from 'node:test';
 const part = (name) => import(new URL(name, import.meta.resolve('revokd')));
 const { Filter } = await part('filter.js');
 const { Loader } = await part('filter/loader.js');
-const { specimenOf, Stencil } = await part('filter/stencil.js');
+const { specimenOf } = await part('filter/specimen.js');
+const { Stencil } = await part('filter/stencil.js');
 const { State } = await part('state.js');
 
 const vectors = JSON.parse(readFileSync(join(process.env.REVOKD_GUIDE, '../../../libraries/conformance/filter.json')));
@@ -66,7 +67,7 @@ for (const layout of vectors.stencils) {
   });
 
   test(`vectors: a token is cleared only if it fits and passes: ${layout.name}`, () => {
-    const [filter, state] = [new Filter(() => {}), new State(1 << 20)];
+    const [filter, state] = [new Filter({ filter: true, memory: 1 << 20, log() {} }), new State(1 << 20)];
     const take = (body, question) => filter.take(state, { position: 0, body }, after(0), { stencil: 0 }, question);
     for (const said of vectors.filter) take({ filter: said });
     take({ filter: {}, answers: [{ stencil: layout.stencil }] }, example);

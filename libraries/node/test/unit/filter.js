@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Revokd, verified } from 'revokd';
 import { Revokd as Edge } from 'revokd/edge';
 import { fakeRevokd } from 'revokd/testing';
@@ -13,7 +14,8 @@ import { sign, until, withoutWaiting } from '../cluster.js';
 const part = (name) => import(new URL(name, import.meta.resolve('revokd')));
 const { Hash } = await part('filter/hash.js');
 const { Loader } = await part('filter/loader.js');
-const { specimenOf } = await part('filter/stencil.js');
+const { Seen } = await part('filter/seen.js');
+const { specimenOf } = await part('filter/specimen.js');
 
 // The clocks move only when a test says so.
 let clock = 0;
@@ -45,8 +47,8 @@ function loaded(data = Buffer.alloc(8), more = {}) {
 }
 
 /** Starts a node whose records are `revoked` ids, and a client. `edit` may change each answer. */
-async function setUp(t, { edit = () => {}, ...options } = {}) {
-  const node = { revoked: [], asked: [], headers: [], log: [], down: false, edit };
+async function setUp(t, { edit = () => {}, leases = false, ...options } = {}) {
+  const node = { revoked: [], asked: [], headers: [], log: [], down: false, edit, leases };
   const answerOf = ({ signed, payload }, wantsStencil) => {
     const { jti } = JSON.parse(payload ?? Buffer.from(signed.split('.')[1], 'base64url'));
     node.asked.push(jti);
@@ -60,6 +62,8 @@ async function setUp(t, { edit = () => {}, ...options } = {}) {
   };
   const server = createServer(async (request, response) => {
     const [body, header] = [await json(request), request.headers['revokd-filter']];
+    const leased = node.leases && request.headers['revokd-lease'];
+    if (leased) await sleep(2);
     if (node.down) return response.writeHead(502).end();
     node.headers.push(header);
     const [query, to] = [new URLSearchParams(header), node.revoked.length];
@@ -72,7 +76,8 @@ async function setUp(t, { edit = () => {}, ...options } = {}) {
     const answers = body.tokens?.map((token, i) => answerOf(token, query.get('stencil') === String(i)));
     const changed = body.position < to ? [1] : [];
     const answer = { run: 'r', position: to, changed, fresh_ms: 30_000, holds: true, filter, answers };
-    node.edit(answer);
+    if (leased) answer.lease_ms = 2500;
+    node.edit(answer, query);
     response.writeHead(200, { 'Revokd-After': 'a' }).end(JSON.stringify(answer));
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -115,6 +120,18 @@ test('only a short token in canonical base64url can fit a stencil', () => {
   for (const payload of ['+_8', '-/8', '-_8=', '-_9', 'QQ==', 'QR', 'QUFBQ', 'QQ=Q', 'Q=QQQQ', 'Q'.repeat(8192)]) {
     assert.equal(specimenOf({ text: `h.${payload}` }), undefined, payload.slice(0, 8));
   }
+});
+
+test('payloads of every length are decoded, and each text has its own digest', () => {
+  const digests = new Set();
+  for (let i = 0; i < 20_000; i++) {
+    const payload = createHash('sha512').update(`${i}`).digest().subarray(0, 8 + (i % 57));
+    const specimen = specimenOf({ text: `h.${encode(payload)}` });
+    assert.equal(specimen.payload, payload.toString('latin1'));
+    digests.add(specimen.digest).add(specimenOf({ text: `h.${encode(`{"jti":${i}}`)}` }).digest);
+  }
+  assert.equal(digests.size, 40_000);
+  for (const payload of ['QUF\u0142', 'QU\xc2']) assert.equal(specimenOf({ text: `h.${payload}` }), undefined);
 });
 
 test('new tokens and claims need no call, unless they are revoked or name a write', async (t) => {
@@ -312,11 +329,13 @@ test('cutoffs are found however their tags are spread, also twice', () => {
   }
 });
 
-test('without the setting, a follower or Node.js, no call has the header', async (t) => {
+test('with the setting false, or without a follower or Node.js, no call has the header', async (t) => {
   const { node, url } = await setUp(t);
   const options = { url, timeoutMs: 600_000, log: (line) => node.log.push(line) };
   for (const [revokd, state, reason] of [
-    [new Revokd(options), undefined, /^$/],
+    [new Revokd({ ...options, filter: false }), undefined, /^$/],
+    [new Revokd({ ...options, follower: false }), undefined, /^$/],
+    [new Edge(options), undefined, /^$/],
     [new Revokd({ ...options, filter: true, follower: false }), 'loading', /follower/],
     [new Edge({ ...options, filter: true }), 'unsupported', /edge/],
   ]) {
@@ -337,4 +356,190 @@ test('the test double takes the setting in silence', async (t) => {
   await revokd.revoke(token);
   assert.equal((await revokd.check(token)).verdict, 'revoked');
   assert.deepEqual([node.log, node.asked, revokd.status().filter.state], [[], [], 'unsupported']);
+  assert.equal(new Revokd().status().filter, undefined);
+});
+
+let serial = 0;
+const newToken = () => tokenOf(`n${++serial}`);
+const allowNew = (revokd, count) => Promise.all(Array.from({ length: count }, () => revokd.allow(newToken())));
+const downloads = (node) => node.headers.filter((header) => /offset=0/.test(header));
+
+/** Is `setUp` without the setting, and with leases. `node.polls` resolves when the follower has seen the present. */
+async function setUpAutomatic(t, options) {
+  const { revokd, node } = await setUp(t, { filter: undefined, maxLagMs: undefined, leases: true, ...options });
+  node.polls = (count = node.headers.length + 3) => until('polls', () => node.headers.length >= count);
+  return { revokd, node };
+}
+
+/** Is `warm` for an automatic filter. */
+async function warmAutomatic(t, options) {
+  const { revokd, node } = await setUpAutomatic(t, options);
+  await allowNew(revokd, 256);
+  await until('the filter', () => revokd.status().filter?.state === 'on');
+  await allowNew(revokd, 1);
+  await node.polls();
+  node.asked.length = node.headers.length = 0;
+  return { revokd, node };
+}
+
+test('an automatic filter sends nothing and shows nothing until it has asked about 256 tokens', async (t) => {
+  const { revokd, node } = await setUpAutomatic(t, { memory: 1 << 20 });
+  await allowNew(revokd, 254);
+  for (let i = 0; i < 5; i++) await revokd.allow(tokenOf('same')).then(() => node.polls());
+  assert.deepEqual([node.headers.filter(Boolean), 'filter' in revokd.status()], [[], false]);
+
+  await allowNew(revokd, 1);
+  await until('the filter', () => revokd.status().filter?.state === 'on');
+  assert.deepEqual(downloads(node), ['offset=0&calls=256&room=2097152']);
+  await allowNew(revokd, 1);
+  await allowNew(revokd, 10);
+  assert.deepEqual([node.asked.length, revokd.status().filter.cleared], [257, 10]);
+});
+
+test('an automatic filter asks for a download only under a lease, and when it has what the node needs', async (t) => {
+  const edit = (answer, query) => answer.filter && query.get('calls') < 300 && (answer.filter = { needs: 300 });
+  const { revokd, node } = await setUpAutomatic(t, { edit, leases: false });
+  await allowNew(revokd, 256);
+  await node.polls();
+  assert.deepEqual(downloads(node), []);
+
+  node.leases = true;
+  await until('the request', () => downloads(node).length > 0);
+  await allowNew(revokd, 43);
+  await node.polls();
+  assert.deepEqual([node.headers.filter(Boolean).length, revokd.status().filter], [1, undefined]);
+  await allowNew(revokd, 1);
+  await until('the filter', () => revokd.status().filter?.state === 'on');
+  assert.match(downloads(node).join(' '), /^offset=0&calls=256&\S+ offset=0&calls=300&\S+$/);
+});
+
+test('an automatic filter is reloaded only when it has cleared enough new tokens', async (t) => {
+  const { revokd, node } = await warmAutomatic(t);
+  clock += 300_000;
+  await allowNew(revokd, 1); // It renews the stencil.
+  await node.polls();
+  for (let i = 0; i < 300; i++) await revokd.allow(tokenOf(`t${i % 255}`));
+  await node.polls();
+  assert.deepEqual([downloads(node), node.asked.length], [[], 1]);
+
+  await allowNew(revokd, 1);
+  await node.polls();
+  assert.match(downloads(node).join(' '), /^position=0&offset=0&calls=256&room=\d+$/);
+});
+
+test('an automatic filter counts anew in an empty state', async (t) => {
+  const { revokd, node } = await warmAutomatic(t);
+  await allowNew(revokd, 300);
+  node.edit = (answer) => (answer.run = 'restarted');
+  clock += 2500;
+  await until('the new state', () => !revokd.status().filter);
+  await node.polls();
+  await allowNew(revokd, 255);
+  await node.polls();
+  assert.deepEqual(downloads(node), []);
+});
+
+for (const [state, filter, reason] of [
+  ['unsupported', undefined, /Revokd-Filter/],
+  ['role', { unavailable: 'role', message: 'be an app', retry_ms: 60_000 }, /be an app/],
+  ['too_large', { page: pageOf(Buffer.alloc(8), { size: (32 << 20) + 8 }) }, /option memory/],
+]) {
+  test(`an automatic filter takes the state ${state} in silence, and without a pause`, async (t) => {
+    const edit = (answer) => answer.filter && (answer.filter = filter);
+    const { revokd, node } = await setUpAutomatic(t, { edit });
+    await allowNew(revokd, 256);
+    await until('the refusal', () => revokd.status().filter?.state === state);
+    await allowNew(revokd, 10);
+    await node.polls();
+    assert.match(revokd.status().filter.reason, reason);
+    assert.deepEqual([node.log, node.headers.filter(Boolean).length], [[], 1]);
+    // Only the refusal itself spares the follower its pause.
+    const loader = new Loader(32 << 20);
+    loader.take(filter, AT);
+    assert.deepEqual([loader.more, revokd.real.checker.filter.more], [true, false]);
+  });
+}
+
+test('an automatic filter that clears few tokens says why only in its status', async (t) => {
+  const { revokd, node } = await warmAutomatic(t);
+  const long = (jti) => `h.${encode(JSON.stringify({ ...claimsOf(jti), iat: 1 }))}.signature`;
+  for (let i = 0; i < 150; i++) await revokd.allow(long(`a${i}`));
+  assert.deepEqual([/lifetime/.test(revokd.status().filter.reason), node.log], [true, []]);
+});
+
+test('an automatic filter keeps the old table during a reload only if both fit its room', () => {
+  for (const [size, bytes] of [
+    [36, 64],
+    [37, undefined],
+  ]) {
+    const loader = new Loader(100);
+    loader.take({ page: pageOf(Buffer.alloc(64)) }, AT);
+    loader.take({ page: pageOf(Buffer.alloc(4), { id: 2, size, bloom: size }) }, AT);
+    assert.deepEqual([loader.table?.bytes, loader.parameters(true, AT, false).at(-1)], [bytes, 'id=2']);
+  }
+});
+
+/** Lets the lease end while no node answers, and returns the verdicts about some tokens. */
+async function inOutage(revokd, node, ms, tokens) {
+  node.down = true;
+  await until('the outage', () => revokd.real.outage.active);
+  clock += ms;
+  const verdicts = [];
+  for (const token of tokens) verdicts.push((await revokd.check(token)).verdict);
+  return verdicts;
+}
+
+for (const maxLagMs of [undefined, 20_000]) {
+  test(`without a lease an automatic filter clears only tokens that it has seen, maxLagMs ${maxLagMs}`, async (t) => {
+    const { revokd, node } = await warmAutomatic(t, { maxLagMs });
+    const [once, often, revoked, fresh] = ['once', 'often', 'revoked', 'fresh'].map((jti) => tokenOf(jti));
+    for (const token of [once, often, often, often, revoked]) await revokd.allow(token);
+    node.revoked.push('revoked');
+    await node.polls();
+    assert.deepEqual(node.asked, []);
+
+    // The last one has the tags of the first.
+    const alike = `h.${encode(JSON.stringify({ ...claimsOf('once'), exp: 1999 }))}.signature`;
+    const tokens = [once, often, revoked, fresh, fresh, alike];
+    assert.deepEqual(await inOutage(revokd, node, 2500, tokens), ['active', 'active', ...Array(4).fill('unknown')]);
+    assert.deepEqual(await inOutage(revokd, node, 27_500, [once, often]), ['unknown', 'unknown']);
+  });
+}
+
+test('an automatic filter has seen a token for five minutes, across stencils and reloads', async (t) => {
+  const { revokd, node } = await warmAutomatic(t);
+  const [idle, busy] = [tokenOf('idle'), tokenOf('busy')];
+  for (const token of [idle, busy]) await revokd.allow(token);
+  await allowNew(revokd, 256);
+  node.edit = ({ filter }) => filter?.from === 0 && !filter.page && (delete filter.to, (node.edit = () => {}));
+  await until('the reload', () => downloads(node).length > 0);
+  for (let i = 0; i < 5; i++) {
+    clock += 58_000;
+    await node.polls();
+    await allowNew(revokd, 1);
+    await revokd.allow(busy);
+  }
+  await node.polls();
+  assert.ok(node.headers.some((header) => /stencil/.test(header)));
+  assert.ok(!node.asked.includes('idle') && !node.asked.includes('busy'));
+
+  assert.deepEqual(await inOutage(revokd, node, 9999, [idle, busy]), ['active', 'active']);
+  assert.deepEqual(await inOutage(revokd, node, 1, [idle, busy]), ['unknown', 'active']);
+});
+
+test('the outage grace extends the time of a seen token', async (t) => {
+  const { revokd, node } = await warmAutomatic(t, { outageGraceMs: 400_000 });
+  await revokd.allow(tokenOf('a'));
+  assert.deepEqual(await inOutage(revokd, node, 400_000, [tokenOf('a'), tokenOf('b')]), ['active', 'unknown']);
+});
+
+test('seen tokens outlast as many others as the cache would hold, and then the oldest go', () => {
+  const seen = new Seen(40_000);
+  const digestOf = (i) => specimenOf({ text: `h.${encode(`${i}`)}` }).digest;
+  for (let i = 0; i < 1000; i++) {
+    assert.deepEqual([seen.add(digestOf(i), AT), seen.add(digestOf(i), AT)], [true, false]);
+    assert.ok(seen.has(digestOf(Math.max(i - 99, 0)), AT, 0), `${i}`);
+    assert.ok(!seen.has(digestOf(i - 202), AT, 0), `${i}`);
+  }
+  for (const at of [{ ...AT, mono: 300_000 }, { ...AT, wall: 300_000 }]) assert.ok(!seen.has(digestOf(999), at, 0));
 });

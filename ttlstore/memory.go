@@ -171,9 +171,12 @@ func (m *memory) allocateMapped(lines uint64, isolate bool) (unsafe.Pointer, err
 		}
 	}
 
-	p := unsafe.Pointer(unsafe.SliceData(m.regionTail))
-	m.regionTail = m.regionTail[lines*lineWords:]
-	return p, nil
+	words := m.regionTail[:lines*lineWords]
+	m.regionTail = m.regionTail[len(words):]
+	if n < hugePageBytes { // a new page that is read before it is written faults twice, and interrupts the other cores
+		clear(words)
+	}
+	return unsafe.Pointer(unsafe.SliceData(words)), nil
 }
 
 // takeFromFreeList allocates from the smallest piece on the free list that is large enough, or returns nil if there is

@@ -48,10 +48,12 @@ type merkleTree struct {
 	maxSeqs       []uint64 // by origin index: the last sequence number that is included
 	cursor        Key      // key at which hashing continues
 	done          bool     // the whole store has been hashed
-	needsClear    bool     // leaves still holds an earlier comparison and must be cleared
 	startedAt     time.Duration
 	lastMessageAt time.Duration // time of the peer's last message; set only if the peer initiated the comparison
-	leaves        [treeLeaves]uint64
+
+	top [treeFanout]uint64 // the hashes of the tree nodes above the leaves
+	// leaves take half a MiB, so a client has none. It hashes those of a tree node again if that differs.
+	leaves []uint64
 }
 
 // comparison is an anti-entropy comparison that this replica has initiated.
@@ -81,28 +83,31 @@ func (s *merkleTree) hashNextBatch(r *Replica) {
 		return
 	}
 
-	if s.needsClear {
-		clear(s.leaves[:])
+	if s.cursor == (Key{}) {
+		clear(s.top[:])
+		if !r.cfg.Client {
+			s.leaves = append(s.leaves[:0], make([]uint64, treeLeaves)...)
+		}
 	}
-	s.needsClear = false
 
-	next, more := r.store.Each(s.cursor, compareBatch, r.now, func(rec *Record, d Dot) {
-		if s.covers(d, r.cfg.Deadline(rec)) {
-			s.leaves[leafOf(rec.Key())] += r.cfg.Digest(rec)
+	next, more := s.hashFrom(r, s.cursor, func(leaf int, hash uint64) {
+		// Each leaf has its own weight, so that differences in two leaves are less likely to cancel out.
+		s.top[leaf/treeFanout] += hash * (2*uint64(leaf) + 1)
+		if s.leaves != nil {
+			s.leaves[leaf] += hash
 		}
 	})
 	s.cursor = next
 	s.done = !more
 }
 
-// topLevel returns the hashes of the 256 tree nodes above the leaves.
-func (s *merkleTree) topLevel() []uint64 {
-	t := make([]uint64, treeFanout)
-	for i, v := range s.leaves[:] { // ranging over the array itself would copy half a MiB onto the stack
-		// Each leaf has its own weight, so that differences in two leaves are less likely to cancel out.
-		t[i/treeFanout] += v * (2*uint64(i) + 1)
-	}
-	return t
+// hashFrom calls add for a batch of the records that the tree includes, as Store.Each does.
+func (s *merkleTree) hashFrom(r *Replica, from Key, add func(leaf int, hash uint64)) (next Key, more bool) {
+	return r.store.Each(from, compareBatch, r.now, func(rec *Record, d Dot) {
+		if s.covers(d, r.cfg.Deadline(rec)) {
+			add(leafOf(rec.Key()), r.cfg.Digest(rec))
+		}
+	})
 }
 
 // runComparison drives anti-entropy: it starts a comparison if one is due, and continues those in progress.
@@ -125,7 +130,7 @@ func (r *Replica) runComparison() {
 			tree.lastMessageAt = r.now.Mono
 		}
 		if tree.done && !wasDone {
-			r.sendHashes(tree.peer, tree.id, 0, tree.topLevel())
+			r.sendHashes(tree.peer, tree.id, 0, tree.top[:])
 		}
 		if r.now.Mono > tree.startedAt+compareTotalTimeout {
 			r.endServedComparison()
@@ -267,7 +272,6 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 	tree.maxSeqs = bounds
 	tree.cursor = Key{}
 	tree.done = false
-	tree.needsClear = true
 	tree.startedAt = r.now.Mono
 	tree.lastMessageAt = r.now.Mono
 	r.servedTree = tree
@@ -328,7 +332,7 @@ func (r *Replica) receiveHashes(p *peer, f *reader) {
 // compareTopLevel finds the Merkle tree nodes whose hashes differ from the peer's, and starts to repair the first.
 func (r *Replica) compareTopLevel(a *comparison) {
 	a.compared = true
-	for i, v := range a.topLevel() {
+	for i, v := range a.top {
 		if v != a.peerHashes[i] {
 			a.differingNodes = append(a.differingNodes, byte(i))
 		}

@@ -26,10 +26,9 @@ type clientRounds struct {
 	nextPeriodic time.Duration // time of the next round for all clients
 }
 
-// resetTree resets the Merkle tree for a new round and returns it. The tree is reused, because it takes half a MiB.
+// resetTree resets the Merkle tree for a new round and returns it. It reuses the memory of the leaves.
 func (rs *clientRounds) resetTree(id uint64, horizon uint32, now time.Duration) *merkleTree {
-	used := rs.tree != nil
-	if !used {
+	if rs.tree == nil {
 		rs.tree = new(merkleTree)
 	}
 
@@ -39,7 +38,6 @@ func (rs *clientRounds) resetTree(id uint64, horizon uint32, now time.Duration) 
 	s.maxSeqs = nil
 	s.cursor = Key{}
 	s.done = false
-	s.needsClear = used
 	s.startedAt = now
 	return s
 }
@@ -72,10 +70,9 @@ func (r *Replica) runClientRound() {
 			return
 		}
 
-		top := s.topLevel()
 		for _, p := range r.clientPeers.visit() {
 			if p.round.id == s.id {
-				r.sendHashes(p, s.id, 0, top)
+				r.sendHashes(p, s.id, 0, s.top[:])
 			}
 		}
 		// The wait between two rounds also gives the clients time to request the leaves that differ.
@@ -164,9 +161,8 @@ func (r *Replica) runClientComparison() {
 		// Start at a random subtree. Only maxBranches are repaired per round, and with a fixed start, subtrees that
 		// always differ could crowd out all others.
 		start := byte(r.cfg.Random())
-		top := c.topLevel()
 		for i := range treeFanout {
-			if node := start + byte(i); top[node] != c.peerHashes[node] && len(c.differingNodes) < maxBranches {
+			if node := start + byte(i); c.top[node] != c.peerHashes[node] && len(c.differingNodes) < maxBranches {
 				c.differingNodes = append(c.differingNodes, node)
 			}
 		}
@@ -212,10 +208,19 @@ func (r *Replica) requestRepair(a *comparison) {
 	node := int(a.differingNodes[0])
 	a.differingNodes = a.differingNodes[1:]
 	a.progressAt = r.now.Mono
+
+	var leaves [treeFanout]uint64
+	for from, more := (Key{Hi: uint64(node) << 56}), true; more && leafOf(from)/treeFanout == node; {
+		from, more = a.hashFrom(r, from, func(leaf int, hash uint64) {
+			if leaf/treeFanout == node {
+				leaves[leaf%treeFanout] += hash
+			}
+		})
+	}
 	r.queueFrame(a.peer, frameBranch, func(w *writer) {
 		w.uint(a.id)
 		w.uint(uint64(node))
-		w.hashes(a.leaves[node*treeFanout : (node+1)*treeFanout])
+		w.hashes(leaves[:])
 	})
 }
 

@@ -384,7 +384,7 @@ var antiEntropyExamples = []frameExample{
 			s.hold(recordA, recordB)
 			c := s.compare()
 			s.hear(name)
-			s.want("peerHashes", c.peerHashes, c.topLevel())
+			s.want("peerHashes", c.peerHashes, c.top[:])
 		},
 	},
 	{

@@ -340,7 +340,11 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 		if merged.Changed {
 			usage.records++
 		}
-		if r.mustJournal(merged) {
+		switch {
+		case !r.mustJournal(merged):
+		case r.cfg.Client: // its journal is this output, whose memory it reuses
+			r.out.Changed = append(r.out.Changed, *rec)
+		default:
 			if records == nil {
 				n := len(b) / RecordSize
 				records = make([]Record, 0, n)
@@ -349,7 +353,7 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 			records = append(records, *rec)
 			dots = append(dots, MakeDot(o.Index, number))
 		}
-		if merged.Unnamed {
+		if merged.Unnamed && !r.cfg.Client {
 			r.queueReissue(rec)
 		}
 		o.maxDeadline = max(o.maxDeadline, r.cfg.Deadline(rec))
@@ -366,7 +370,9 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 
 	// Raise the version vector. The records also enter the log, from which clients and pulls are served.
 	if lastMerged >= first {
-		if !gap {
+		if r.cfg.Client { // it serves nobody
+			o.logFloor = lastMerged
+		} else if !gap {
 			r.log.append(o, first, encoded[:(lastMerged+1-first)*RecordSize])
 		}
 		o.applied = lastMerged

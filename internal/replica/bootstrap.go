@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -163,6 +164,7 @@ func (m *mirror) build(ctx context.Context, identity *revokdv1.IdentityResponse)
 		return fmt.Errorf("%w: %w: %w", nodepool.ErrUnavailable, errUnusable, err)
 	}
 	cfg.Store, cfg.Wall = m.cfg.Store, func() int64 { return m.clock.Now().UnixMilli() }
+	cfg.Store.Shards = cmp.Or(cfg.Store.Shards, tableShards)
 	coreCfg := m.coreConfig(cfg.Ring.Name(), cfg.Slack)
 
 	// With a filter, replication starts at the version vector that it covers. Otherwise it starts from nothing.

@@ -25,7 +25,6 @@ const (
 	// node that built the filter may have lacked records, and anti-entropy cannot repair a filter.
 	maxRefreshIntervals = 100
 
-	recentShards   = 64 // shards of the table of recent records; each takes a kilobyte
 	maxFilterBytes = 4 << 30
 	filterTimeout  = 2 * time.Minute
 )
@@ -153,9 +152,6 @@ func (m *mirror) newFilterData(cfg revocation.TableConfig, f *view.Filtered) (*d
 	}
 
 	cfg.Store.Heap = true
-	if cfg.Store.Shards == 0 {
-		cfg.Store.Shards = recentShards
-	}
 	table, err := revocation.NewTable(cfg)
 	if err != nil {
 		return nil, err

@@ -23,8 +23,13 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// forceGCBytes is the table size above which Close forces a garbage collection.
-const forceGCBytes = 8 << 20
+const (
+	// tableShards is far below a node's default, because a replica has one writer. Each shard takes kilobytes, and in a
+	// small table each new record would touch a page of memory for the first time.
+	tableShards = 64
+	// forceGCBytes is the table size above which Close forces a garbage collection.
+	forceGCBytes = 8 << 20
+)
 
 // mirror is a table with the session that fills it. It is the host of two state machines: core replicates the records,
 // and link chooses the node.

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -30,7 +31,8 @@ type reporter struct {
 	sampler revocation.Sampler
 	m       *mirror
 	stats   *revocation.TokenStats
-	wake    wake.Chan // signaled by tick, at most once in sampleInterval
+	version atomic.Uint64 // of stats, which takes long to compute
+	wake    wake.Chan     // signaled by tick, at most once in sampleInterval
 
 	mu       sync.Mutex
 	called   reportID // the last report that a call has delivered to the current node
@@ -53,6 +55,9 @@ func newReporter(m *mirror) *reporter {
 func (r *reporter) drainSamples() {
 	if r.m.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
 		r.sampler.Drain(r.stats, r.m.Policy(), r.m.clock.Now().UnixMilli())
+		r.mu.Lock() // so that the version never falls
+		defer r.mu.Unlock()
+		r.version.Store(r.stats.Version())
 	}
 }
 
@@ -60,7 +65,7 @@ func (r *reporter) encode() []byte { return r.stats.ReportAt(r.m.clock.Now().Uni
 
 // due returns the report for the next message of a session, or nil if the node has it.
 func (r *reporter) due(session replication.PeerID) []byte {
-	id, now := reportID{session, r.stats.Version()}, r.m.elapsed.Mono()
+	id, now := reportID{session, r.version.Load()}, r.m.elapsed.Mono()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if id.version == 0 || id == r.streamed && now < r.resendAt {
@@ -82,7 +87,7 @@ func (r *reporter) send(ctx context.Context, n nodepool.Node, force bool) (done 
 	r.drainSamples()
 
 	// Find out whether the node already has this version.
-	id := reportID{version: r.stats.Version()}
+	id := reportID{version: r.version.Load()}
 	if id.version == 0 {
 		return true
 	}
@@ -151,7 +156,7 @@ func (r *reporter) run(ctx context.Context) {
 // node takes none in the stream, it returns the address to call.
 func (r *reporter) promptOrChoose() (addr string) {
 	r.mu.Lock()
-	hasNews := r.stats.Version() != r.streamed.version
+	hasNews := r.version.Load() != r.streamed.version
 	r.mu.Unlock()
 
 	m := r.m

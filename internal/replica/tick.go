@@ -17,8 +17,6 @@ const (
 	// checks tokens, [follow.IdleTick] takes its place, because each tick wakes several threads of the runtime.
 	tickInterval = 100 * time.Millisecond
 	minTick      = 5 * time.Millisecond
-	// busyTime is how long a check keeps the mirror from being idle.
-	busyTime = time.Second
 	// sweepInterval is the time between two evictions of expired records.
 	sweepInterval = 10 * time.Second
 )
@@ -26,7 +24,8 @@ const (
 // timekeeper has the times of a mirror. Records expire by the node's time, never by the clock of this machine.
 type timekeeper struct {
 	now     atomic.Int64   // the node's jump-filtered time, in Unix milliseconds; 0 until a node has sent it
-	idle    atomic.Bool    // the next check must call leaveIdle
+	idle    atomic.Bool    // no check has come since the tokens were sampled, so the next must call leaveIdle
+	asleep  atomic.Bool    // the next tick may be further away than tickInterval
 	elapsed *clock.Elapsed // measures staleness and all times of core, including machine suspends
 	clock   clock.Clock
 
@@ -43,7 +42,7 @@ type timekeeper struct {
 func (m *mirror) tick(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
-	var busyUntil, nextSample, pause time.Duration
+	var nextSample, pause time.Duration
 	last := m.clock.Mono()
 	nextSweep := last + sweepInterval
 	for {
@@ -51,7 +50,6 @@ func (m *mirror) tick(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-m.tickNow:
-			busyUntil = m.clock.Mono() + busyTime
 		case <-t.C:
 		}
 
@@ -60,9 +58,7 @@ func (m *mirror) tick(ctx context.Context) {
 		m.tickLocked(min(mono-last, pause))
 		if mono >= nextSample {
 			// Become idle only here. A verifier's cache of tokens bypasses leaveIdle until the samples are drained.
-			if mono >= busyUntil {
-				m.idle.Store(true)
-			}
+			m.asleep.Store(m.idle.Swap(true))
 			nextSample = mono + sampleInterval
 			if m.reports != nil {
 				m.reports.wake.Signal()
@@ -84,9 +80,12 @@ func (m *mirror) tick(ctx context.Context) {
 // tickLocked runs the timers. waited is that of [follow.Tick].
 func (m *mirror) tickLocked(waited time.Duration) {
 	m.nextTick = 0 // the next one is planned afterwards, so nothing has to signal tickNow
-	_ = m.replicateLocked(replication.Tick{})
+	if m.elapsed.Mono() >= m.core.Deadline() {
+		_ = m.replicateLocked(replication.Tick{})
+		m.readPeerLocked()
+	}
 	m.adoptRingLocked()
-	m.readPeerLocked()
+	m.setNow()
 
 	m.gateLeft -= waited
 	if m.nodeIsStarting() || m.copy == paused {
@@ -101,7 +100,8 @@ func (m *mirror) tickLocked(waited time.Duration) {
 // planTickLocked sets nextTick, and returns the time until then.
 func (m *mirror) planTickLocked(mono time.Duration) time.Duration {
 	now, longest := m.elapsed.Mono(), tickInterval
-	if m.idle.Load() && m.link.Responsive(mono) && !m.link.Searching() {
+	// A check that races with this has either reset idle by now, or will see asleep.
+	if m.asleep.Load() && m.idle.Load() && m.link.Responsive(mono) && !m.link.Searching() {
 		longest = min(max(m.snap.Load().fresh.Left(now, m.failoverAge), tickInterval), follow.IdleTick)
 	}
 	if m.gateLeft > 0 && m.snap.Load().gate != nil {
@@ -112,7 +112,7 @@ func (m *mirror) planTickLocked(mono time.Duration) time.Duration {
 	return pause
 }
 
-// wakeUp runs before a check. About once a second at most it brings the time up to date, and ends the long pause
+// wakeUp runs before a check. Once in a sampleInterval at most it brings the time up to date, and ends the long pause
 // between ticks.
 func (t *timekeeper) wakeUp() {
 	if t.idle.Load() {
@@ -123,7 +123,9 @@ func (t *timekeeper) wakeUp() {
 func (t *timekeeper) leaveIdle() {
 	t.setNow()
 	t.idle.Store(false)
-	t.tickNow.Signal()
+	if t.asleep.Load() {
+		t.tickNow.Signal()
+	}
 }
 
 // noteNodeTimeLocked takes the time that the node has last reported.

@@ -17,24 +17,35 @@ final class Filter {
             "the answer has no filter: let the proxy before the node pass the header Revokd-Filter on";
     private static final long RETRY = 60_000; // milliseconds without a header, unless the node says how many
     private static final long MAX_RETRY = 86_400_000;
+    private static final long FIRST_NEEDS = 256;
 
     private final Memory memory;
     private final Shared shared;
     private final Stencils stencils;
     private volatile Tags tags;
     private volatile Refusal refusal;
-    private Tags download;
+    private volatile Tags download;
+    private final LongAdder calls = new LongAdder(); // for new tokens, made or spared, since a download has last begun
+    private volatile long needs = FIRST_NEEDS; // the calls from which an automatic download pays
 
-    /** What outlasts the run of a node. The lock of {@link State} guards warned. */
+    /** When the filter is loaded: never, at once, or once that pays. */
+    enum Mode { OFF, ON, AUTOMATIC }
+
+    /** What outlasts the run of a node. Writers of its variables hold the lock of {@link State}. */
     static final class Shared {
         final LongAdder cleared = new LongAdder();
         final LongAdder unmatched = new LongAdder();
         final Tally tally = new Tally();
         final State state;
+        final boolean automatic;
+        final long room;
+        volatile int refusals;
         boolean warned;
 
         Shared(State state) {
             this.state = state;
+            automatic = state.settings.filter() == Mode.AUTOMATIC;
+            room = room(state.settings, Runtime.getRuntime().maxMemory());
         }
     }
 
@@ -49,8 +60,26 @@ final class Filter {
         stencils = new Stencils(memory);
     }
 
+    /** Returns the most bytes of a filter. The application needs its heap too, and may never have heard of this one. */
+    static long room(Settings settings, long heap) {
+        long room = settings.filter() == Mode.AUTOMATIC ? 2 * Math.min(settings.memory(), heap / 16) : heap / 4;
+        return Math.min(room, Tags.MAX_BYTES);
+    }
+
     boolean loaded() {
         return tags != null;
+    }
+
+    /** Reports whether a token needs a lease to be cleared for the first time. */
+    boolean needsLease() {
+        return shared.automatic;
+    }
+
+    /** Counts tokens that the node has answered about. */
+    void countAsked(int tokens) {
+        if (tokens > 0 && tags == null) {
+            calls.add(tokens);
+        }
     }
 
     /**
@@ -70,34 +99,31 @@ final class Filter {
             return miss(shared.tally.latest, false);
         }
 
-        Stencil.Fit fit = known;
-        Stencil stencil = stencils.of(fit, time);
-        if (stencil == null || Stencils.isOld(stencil, now)) { // A newer one may fit too.
-            fit = stencils.fit(key, time);
-            stencil = stencils.of(fit, time);
-        }
-        if (stencil == null) {
+        Stencil.Fit fit = fit(key, known, now, time, unanswered);
+        if (fit == null) {
             return miss(key.payload() == null ? Tally.UNREADABLE : Tally.UNMATCHED, unanswered);
         }
 
-        if (!stencil.admits(fit, now)) {
+        Terms terms = fit.terms();
+        if (!terms.admits(fit, now)) {
             return miss(Tally.LIMITED, unanswered);
         }
         if (!listed.pass(fit)) {
             return miss(Tally.LISTED, unanswered);
         }
-        if (stencil.isAhead(fit, now) && canAsk(unanswered)) {
+        if (terms.isAhead(fit, now) && canAsk(unanswered)) {
             return miss(Tally.AHEAD, unanswered);
         }
-        if (Stencils.isOld(stencil, now) && canAsk(unanswered) && stencils.takeSample(key, now)) {
+        if (Stencils.isOld(terms, now) && canAsk(unanswered) && stencils.takeSample(key, now)) {
             return null;
         }
 
         if (known == null) {
             shared.tally.hit();
+            calls.increment();
         }
-        if (stencil.used != now) { // Threads that all wrote here would slow each other down.
-            stencil.used = now;
+        if (terms.used != now) { // Threads that all wrote here would slow each other down.
+            terms.used = now;
         }
         shared.cleared.increment();
         if (unanswered) { // The usual way of a hit counts it itself.
@@ -118,11 +144,14 @@ final class Filter {
             query.add("position=" + listed.position);
         }
         // On a slow link, a page that times out would prolong the outage.
-        if (question.waitFor() > 0 && !shared.state.outage.lasts() && (listed == null || listed.isDue(now))) {
-            query.add(nextPage());
+        boolean loads = question.waitFor() > 0 && !shared.state.outage.lasts() && (listed == null || listed.isDue(now));
+        String page = loads ? nextPage(now) : null;
+        if (page != null) {
+            query.add(page);
         }
         // A call with a request's Revokd-After does not show that the node has the latest write of this process.
-        boolean learns = question.after().isEmpty() && !question.keys().isEmpty() && shared.tally.searches(now);
+        boolean learns = question.after().isEmpty() && !question.keys().isEmpty() && !isDormant()
+                && shared.tally.searches(now);
         int example = learns ? stencils.wanted(question.keys(), now) : -1;
         if (example >= 0) {
             query.add("stencil=" + example);
@@ -142,6 +171,7 @@ final class Filter {
             } else if (said.get("unavailable") != null) {
                 takeRefusal(said, now);
             } else {
+                takeNeeds(said.get("needs"));
                 takePage(said.get("page"), now);
                 takeAdded(said);
             }
@@ -158,17 +188,37 @@ final class Filter {
         }
     }
 
-    FilterStatus status(long now) {
+    Optional<FilterStatus> status(long now) {
         Tags listed = tags;
         Refusal refused = refusal;
+        if (refused == null && isDormant()) {
+            return Optional.empty();
+        }
+
         FilterStatus.State state = FilterStatus.State.ON;
         String reason = shared.tally.reason(stencils.remark);
         if (listed == null) {
             state = refused == null ? FilterStatus.State.LOADING : refused.state;
             reason = refused == null ? "the filter has not been loaded yet" : refused.reason;
         }
-        return new FilterStatus(state, Optional.ofNullable(reason), shared.cleared.sum(), shared.unmatched.sum(),
-                stencils.count(now), listed == null ? 0 : listed.bytes());
+        return Optional.of(new FilterStatus(state, Optional.ofNullable(reason), shared.cleared.sum(),
+                shared.unmatched.sum(), stencils.count(now), listed == null ? 0 : listed.bytes()));
+    }
+
+    /** Reports whether an automatic filter waits for its first page. A writer sets tags before it clears download. */
+    private boolean isDormant() {
+        return shared.automatic && download == null && tags == null;
+    }
+
+    /** Returns what a stencil that counts has read from a token, or null. */
+    private Stencil.Fit fit(Key key, Stencil.Fit known, long now, long time, boolean unanswered) {
+        boolean counts = known != null && stencils.counts(known.terms(), time);
+        if (counts && !Stencils.isOld(known.terms(), now)) {
+            return known;
+        }
+        Stencil.Fit fit = stencils.fit(key, time); // A newer stencil may fit too.
+        // The token's own may have made way for other layouts.
+        return counts && fit == null && !canAsk(unanswered) ? known : fit;
     }
 
     /** A call that the filter could spare a token must not lock its user out. */
@@ -187,7 +237,7 @@ final class Filter {
         }
 
         String reason = shared.tally.miss(cause, stencils.remark);
-        if (reason != null) {
+        if (reason != null && !shared.automatic) {
             shared.state.log.warn("the filter clears few new tokens: " + reason);
         }
         return null;
@@ -198,8 +248,23 @@ final class Filter {
         return refused != null && now < refused.until;
     }
 
-    private synchronized String nextPage() {
-        return download == null ? "offset=0" : "offset=" + download.offset() + "&id=" + download.id;
+    /** Returns the parameters that ask for a page, or null while an automatic download has to wait. */
+    private synchronized String nextPage(long now) {
+        if (download != null) {
+            return "offset=" + download.offset() + "&id=" + download.id;
+        }
+        if (!shared.automatic) {
+            return "offset=0";
+        }
+        long count = calls.sum();
+        return count >= needs && memory.isLeased(now) ? "offset=0&calls=" + count + "&room=" + shared.room : null;
+    }
+
+    private void takeNeeds(Object said) {
+        if (said != null) {
+            needs = Json.number(said, 0, Long.MAX_VALUE);
+            refusal = null;
+        }
     }
 
     private void takeRefusal(Map<?, ?> said, long now) {
@@ -218,16 +283,21 @@ final class Filter {
         }
         Map<?, ?> page = Json.map(said);
         if (Json.number(page.get("offset"), 0, Tags.MAX_BYTES) == 0) {
-            // During a reload there are two filters, and the application needs its heap too.
-            long limit = Math.min(Tags.MAX_BYTES, Runtime.getRuntime().maxMemory() / 4);
             long size = Json.number(page.get("size"), 1, Long.MAX_VALUE);
-            if (size > limit) {
-                refuse(FilterStatus.State.TOO_LARGE, "the filter has " + size
-                        + " bytes, which is more than 64 MiB or a quarter of the heap", now + RETRY);
+            if (size > shared.room) {
+                String limit = shared.automatic
+                        ? ", twice the setting memory, or an eighth of the heap" : " or a quarter of the heap";
+                refuse(FilterStatus.State.TOO_LARGE,
+                        "the filter has " + size + " bytes, which is more than 64 MiB" + limit, now + RETRY);
                 return;
+            }
+            download = null; // What is dropped must be garbage before the new bytes are needed.
+            if (shared.automatic && tags != null && tags.bytes() + size > shared.room) {
+                tags = null;
             }
             download = new Tags(page, now);
             refusal = null;
+            calls.reset();
         }
 
         if (download == null || !download.append(page)) {
@@ -261,7 +331,8 @@ final class Filter {
         tags = null;
         download = null;
         stencils.clear();
-        if (!shared.warned) {
+        shared.refusals++;
+        if (!shared.warned && !shared.automatic) {
             shared.warned = true;
             shared.state.log.warn("the filter is off, so each new token needs a call: " + reason);
         }

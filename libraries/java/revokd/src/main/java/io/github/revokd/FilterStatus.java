@@ -3,7 +3,7 @@ package io.github.revokd;
 import java.util.Optional;
 
 /**
- * What the filter of {@link Revokd.Builder#filter} has done in this process.
+ * What the {@linkplain Revokd.Builder#filter filter} has done in this process.
  *
  * @param state whether it is in use
  * @param reason why it is not, or else why some of the latest new tokens have needed a call

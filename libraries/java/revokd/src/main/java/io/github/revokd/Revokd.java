@@ -12,7 +12,8 @@ import java.util.function.Supplier;
 import javax.net.ssl.KeyManager;
 
 /**
- * A client for all threads of a process. It asks a node once about each token, and connects with its first call.
+ * A client for all threads of a process. It asks a node once about each token, until it has loaded the
+ * {@linkplain Builder#filter filter}. It connects with its first call.
  *
  * <p>A check sees every write that had returned before it began, in any process, unless no address has a quorum.
  *
@@ -41,9 +42,9 @@ public final class Revokd implements AutoCloseable {
         void close();
     }
 
-    private Revokd(Settings settings, boolean wantsFilter) {
+    private Revokd(Settings settings, Filter.Mode filter) {
         own = new Core(settings);
-        this.wantsFilter = wantsFilter;
+        wantsFilter = filter == Filter.Mode.ON;
     }
 
     public static Builder builder() {
@@ -348,10 +349,17 @@ public final class Revokd implements AutoCloseable {
                 state.pending.count, core.writes.lost.sum());
     }
 
-    /** Returns the state of the filter. It is empty without the setting {@link Builder#filter}. */
+    /**
+     * Returns the state of the filter. It is empty if {@link Builder#filter} is false, and while a node has neither
+     * sent nor refused an automatic filter.
+     */
     public Optional<FilterStatus> filterStatus() {
         Core core = core();
-        return wantsFilter ? Optional.of(filterStatus(core.settings, core.state.memory)) : Optional.empty();
+        Filter filter = core.state.memory.filter;
+        if (filter != null) {
+            return filter.status(core.settings.clock().now());
+        }
+        return wantsFilter ? Optional.of(whyNoFilter(core.settings)) : Optional.empty();
     }
 
     /** Waits for running writes and rotations. Then it releases the lease, and ends watchers and connections. */
@@ -369,11 +377,11 @@ public final class Revokd implements AutoCloseable {
         return standIn == null ? own : coreFor(standIn);
     }
 
-    private static FilterStatus filterStatus(Settings settings, Memory memory) {
+    private static FilterStatus whyNoFilter(Settings settings) {
         if (settings.standIn() != null) {
             return FilterStatus.idle(FilterStatus.State.UNSUPPORTED, "the test double has no filter");
         }
-        return memory.filter != null ? memory.filter.status(settings.clock().now()) : FilterStatus.idle(
+        return FilterStatus.idle(
                 FilterStatus.State.LOADING, "the filter needs the follower: follow is false, or maxLag is 0");
     }
 
@@ -445,7 +453,7 @@ public final class Revokd implements AutoCloseable {
         private long timeout = 1000;
         private long patience = Outage.YOUNG;
         private boolean follow = true;
-        private boolean filter;
+        private Filter.Mode filter = Filter.Mode.AUTOMATIC;
 
         private Builder() { }
 
@@ -493,7 +501,7 @@ public final class Revokd implements AutoCloseable {
             return this;
         }
 
-        /** Sets the bytes for remembered verdicts. */
+        /** Sets the bytes for remembered verdicts. An automatic {@link #filter} may take twice as many on top. */
         public Builder memory(long bytes) {
             Settings.require(bytes >= 0, "memory: out of range: want a number of bytes");
             memory = bytes;
@@ -520,11 +528,12 @@ public final class Revokd implements AutoCloseable {
         }
 
         /**
-         * Sets whether the follower loads a filter of all revocations, so that most new tokens need no call, and pass
-         * in an outage. The default is false.
+         * Sets whether the follower loads a filter of all revocations at once, or never. With it most new tokens need
+         * no call, and pass in an outage. Without this setting the filter is automatic: it is loaded once calls for new
+         * tokens have cost more than its download, and lets no new token pass in an outage.
          */
         public Builder filter(boolean load) {
-            filter = load;
+            filter = load ? Filter.Mode.ON : Filter.Mode.OFF;
             return this;
         }
 
@@ -563,7 +572,7 @@ public final class Revokd implements AutoCloseable {
             String file = given ? urlFile : System.getenv(name + "_FILE");
             Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
             return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, leased, outageGrace, memory, timeout,
-                    waits ? patience : 0, follow, filter && follow && maxLag > 0, clock, null);
+                    waits ? patience : 0, follow, follow && maxLag > 0 ? filter : Filter.Mode.OFF, clock, null);
         }
 
         static long millis(String name, Duration time, long leastMillis, long mostSeconds) {

@@ -10,17 +10,17 @@ import javax.net.ssl.SSLSocketFactory;
  * @param leased whether the lease takes the place of maxLag for checks, because the application has not stated that
  * @param timeout for one attempt of a check
  * @param patience after which a check starts no attempt. With 0, no call waits for the end of an outage
- * @param filter whether the filter is wanted, and has a follower to load it
+ * @param filter when the filter is loaded, which is never without a follower
  */
 record Settings(
         Url url, SSLSocketFactory tls, long maxLag, boolean leased, long grace, long memory, long timeout,
-        long patience, boolean follow, boolean filter, Clock clock, StandIn standIn) {
+        long patience, boolean follow, Filter.Mode filter, Clock clock, StandIn standIn) {
     static final long DEFAULT_LAG = 2500; // for how long the latest news of a node, good or bad, counts as recent
 
     static Settings of(StandIn standIn) {
         Url url = new Url(false, List.of(new Url.Address("test-double", 0)), "", List.of(), null);
         Clock clock = new Clock(standIn::millis, standIn::millis);
-        return new Settings(url, null, 0, false, 0, 0, 300_000, 0, false, false, clock, standIn);
+        return new Settings(url, null, 0, false, 0, 0, 300_000, 0, false, Filter.Mode.OFF, clock, standIn);
     }
 
     /** Returns the settings of a client that a test built without a usable URL, for the time after the test. */

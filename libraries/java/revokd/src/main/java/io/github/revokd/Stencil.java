@@ -16,7 +16,6 @@ import java.util.stream.IntStream;
 final class Stencil {
     private static final int MAX_PATTERN = 256 << 10; // characters
     private static final int MAX_TAGS = 64;
-    private static final long MAX_NUMBER = 1L << 53; // Sums of such numbers do not overflow.
     // The JDK looks listed characters up in a table, but tests ranges one by one, which takes several times as long.
     private static final String PLAIN = "[ !#-\\[\\]-~]";
     private static final String PLAIN_LISTED = IntStream.rangeClosed(' ', '~').filter(c -> c != '"' && c != '\\')
@@ -25,39 +24,29 @@ final class Stencil {
     // character back, because none is a quote.
     private static final Pattern CHARACTERS = Pattern.compile("\\)\\{1,[0-9]+}(?=\\)\")");
 
-    final Object mark = new Object();
-    final long position;
-    final long sent;
-    final long end;
-    final long latest; // of the end of a token. It does not advance, so a newer stencil may admit more.
-    volatile long used = Clock.NEVER; // when it has last cleared a token
+    final Terms terms;
 
     private final boolean claims;
     private final String context;
     private final Pattern pattern;
     private final int issuedGroup;
     private final int endGroup;
-    private final long life;
-    private final long earliest;
-    private final long newest; // in milliseconds
     private final int[] common;
     private final Hash[] hashes;
 
     /**
      * What a stencil has read from a token, and the mark of the pages that it has passed, or null. Times are in
-     * seconds. With marks in place of their owners, the cache keeps no former pattern or filter in the heap.
+     * seconds. With terms and a mark in place of their owners, the cache keeps no former pattern or filter in the heap.
      */
-    record Fit(Object stencil, long issued, long end, int[] tags, Object pages) {
+    record Fit(Terms terms, long issued, long end, int[] tags, Object pages) {
         Fit passed(Object mark) {
-            return mark == pages ? this : new Fit(stencil, issued, end, tags, mark);
+            return mark == pages ? this : new Fit(terms, issued, end, tags, mark);
         }
     }
 
     /** Reads a stencil. One that is malformed, or does not give the tags of its example, is an illegal argument. */
     Stencil(Map<?, ?> said, Key example, long position, long sent) {
-        this.position = position;
-        this.sent = sent;
-        end = sent + Json.number(said.get("keep_ms"), 0, MAX_NUMBER);
+        terms = new Terms(said, position, sent);
         claims = example.claims();
         context = claims ? example.keyId() : example.text().substring(0, example.text().indexOf('.') + 1);
 
@@ -67,10 +56,6 @@ final class Stencil {
         int groups = pattern.matcher("").groupCount();
         issuedGroup = (int) Json.number(said.get("issued"), 0, groups);
         endGroup = (int) Json.number(said.get("end"), 1, groups);
-        life = Json.number(said.get("life"), -MAX_NUMBER, MAX_NUMBER);
-        earliest = Json.number(said.get("earliest"), -MAX_NUMBER, MAX_NUMBER);
-        latest = Json.number(said.get("latest"), -MAX_NUMBER, Tags.MAX_UNSIGNED - 1); // Later, no floor would hold.
-        newest = said.get("newest_ms") == null ? MAX_NUMBER : Json.number(said.get("newest_ms"), 0, MAX_NUMBER);
 
         List<?> tags = list(said.get("tags"));
         List<?> begun = list(said.get("hashes"));
@@ -108,24 +93,12 @@ final class Stencil {
             }
             System.arraycopy(common, 0, tags, hashes.length, common.length);
             long issued = issuedGroup == 0 ? 0 : Long.parseLong(groups.group(issuedGroup));
-            return new Fit(mark, issued, Long.parseLong(groups.group(endGroup)), tags, null);
+            return new Fit(terms, issued, Long.parseLong(groups.group(endGroup)), tags, null);
         } catch (StackOverflowError tooDeep) { // The JDK recurses for each repetition of a group. The node does not.
             return null;
         } catch (IllegalArgumentException | IndexOutOfBoundsException unusable) { // A group is unset, or no number.
             return null;
         }
-    }
-
-    /** Reports whether the times of a token are within the limits. */
-    boolean admits(Fit fit, long now) {
-        long age = (now - sent + 999) / 1000;
-        return fit.issued >= 0 && fit.end >= fit.issued && fit.end - fit.issued <= life
-                && fit.end >= earliest + age && fit.end <= latest;
-    }
-
-    /** Reports whether a token that the stencil admits is dated in the future. */
-    boolean isAhead(Fit fit, long now) {
-        return 1000 * (fit.issued > 0 ? fit.issued : fit.end) > newest + now - sent;
     }
 
     /** A list that is missing could hide a revocation, so it does not count as empty. */

@@ -36,7 +36,7 @@ final class Stencils {
     Stencil.Fit fit(Key key, long time) {
         byte[] payload = null;
         for (Stencil stencil : all) {
-            if (counts(stencil, time) && stencil.hasContext(key)) {
+            if (counts(stencil.terms, time) && stencil.hasContext(key)) {
                 payload = payload == null ? key.payload() : payload;
                 Stencil.Fit fit = payload == null ? null : stencil.fit(key, payload);
                 if (fit != null || payload == null) {
@@ -47,18 +47,12 @@ final class Stencils {
         return null;
     }
 
-    /** Returns the stencil of a fit if it counts at this time, and otherwise null. The fit may be null. */
-    Stencil of(Stencil.Fit fit, long time) {
-        for (Stencil stencil : all) {
-            if (fit != null && stencil.mark == fit.stencil()) {
-                return counts(stencil, time) ? stencil : null;
-            }
-        }
-        return null;
+    boolean counts(Terms terms, long time) {
+        return memory.stands(terms.position, terms.end, time);
     }
 
-    static boolean isOld(Stencil stencil, long now) {
-        return now - stencil.sent >= RENEW;
+    static boolean isOld(Terms terms, long now) {
+        return now - terms.sent >= RENEW;
     }
 
     /** Counts a token that has fitted none. */
@@ -86,11 +80,11 @@ final class Stencils {
             return index;
         }
 
-        boolean onTrial = trial != null && isUnused(trial) && misses < patience && now - trial.sent < TRIAL;
+        boolean onTrial = trial != null && isUnused(trial) && misses < patience && now - trial.terms.sent < TRIAL;
         for (int i = 0; i < keys.size() && now - asked >= PAUSE && !onTrial; i++) {
             Stencil.Fit fit = fit(keys.get(i), now);
-            Stencil stencil = of(fit, now);
-            if (stencil == null ? keys.get(i).payload() != null : isOld(stencil, now) || fit.end() > stencil.latest) {
+            if (fit == null ? keys.get(i).payload() != null
+                    : isOld(fit.terms(), now) || fit.end() > fit.terms().latest) {
                 asked = now;
                 return i;
             }
@@ -116,14 +110,14 @@ final class Stencils {
     }
 
     int count(long now) {
-        return (int) List.of(all).stream().filter(stencil -> counts(stencil, now)).count();
+        return (int) List.of(all).stream().filter(stencil -> counts(stencil.terms, now)).count();
     }
 
     private synchronized void add(Stencil stencil) {
         List<Stencil> kept = new ArrayList<>(List.of(all));
         Stencil same = kept.stream().filter(stencil::sameAs).findFirst().orElse(null);
         if (same != null) {
-            stencil.used = same.used;
+            stencil.terms.used = same.terms.used;
             kept.remove(same);
         } else {
             makeRoom(kept, stencil);
@@ -138,8 +132,8 @@ final class Stencils {
 
     /** Tokens with odd layouts replace each other's stencils, and not those that clear tokens. */
     private void makeRoom(List<Stencil> kept, Stencil stencil) {
-        long now = stencil.sent;
-        boolean failed = kept.contains(trial) && counts(trial, now) && isUnused(trial);
+        long now = stencil.terms.sent;
+        boolean failed = kept.contains(trial) && counts(trial.terms, now) && isUnused(trial);
         boolean wasted = kept.size() == MAX && kept.stream().filter(Stencils::isUnused).count() > MAX / 2;
         boolean crowded = failed || wasted || count(now) >= MAX;
         patience = failed ? Math.min(2 * patience, TRIAL_MISSES) : Math.max(patience / 2, 1);
@@ -148,17 +142,13 @@ final class Stencils {
         kept.removeIf(old -> crowded && isUnused(old)); // Each would slow every search down.
 
         if (kept.size() == MAX) {
-            Comparator<Stencil> voidFirst = Comparator.comparing(one -> counts(one, now));
+            Comparator<Stencil> voidFirst = Comparator.comparing(one -> counts(one.terms, now));
             kept.remove(Collections.min(
-                    kept, voidFirst.thenComparingLong(one -> one.used).thenComparingLong(one -> one.sent)));
+                    kept, voidFirst.thenComparingLong(one -> one.terms.used).thenComparingLong(one -> one.terms.sent)));
         }
     }
 
     private static boolean isUnused(Stencil stencil) {
-        return stencil.used == Clock.NEVER;
-    }
-
-    private boolean counts(Stencil stencil, long time) {
-        return memory.stands(stencil.position, stencil.end, time);
+        return stencil.terms.used == Clock.NEVER;
     }
 }

@@ -267,8 +267,8 @@ class FaultsTest {
     }
 
     private static Settings settings(Clock clock, FakeNode... nodes) {
-        return new Settings(
-                Url.parse(url(nodes), null), null, 2500, false, 0, 1 << 20, 120_000, 0, false, false, clock, null);
+        return new Settings(Url.parse(url(nodes), null), null, 2500, false, 0, 1 << 20, 120_000, 0, false,
+                Filter.Mode.OFF, clock, null);
     }
 
     static String url(FakeNode... nodes) {

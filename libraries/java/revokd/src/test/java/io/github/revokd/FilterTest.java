@@ -26,9 +26,10 @@ import org.junit.jupiter.api.Test;
 
 /** The filter against scripted answers. A payload is a user, the time of issue and the end, as in "ann 1000 2000". */
 class FilterTest {
-    private static final String PATTERN = "([a-z]+) ([0-9]+) ([0-9]+)";
-    private static final int ANN_TAG = 0x26fa6a6a;
-    private static final long NO_CUTOFF = 0xffff_ffffL;
+    static final String PATTERN = "([a-z]+) ([0-9]+) ([0-9]+)";
+    static final int ANN_TAG = 0x26fa6a6a;
+    static final long NO_CUTOFF = 0xffff_ffffL;
+
     private static final Key ANN = token("ann 1000 2000");
     private static final Key BOB = token("bob 1000 2000");
 
@@ -49,7 +50,7 @@ class FilterTest {
         }
     };
     private final State state = new State(new Settings(Settings.of(node).url(), null, 2500, false, 0, 1 << 20, 1000,
-            0, true, true, new Clock(node::millis, node::millis), node), write -> { });
+            0, true, Filter.Mode.ON, new Clock(node::millis, node::millis), node), write -> { });
 
     @BeforeEach
     void start() {
@@ -328,7 +329,7 @@ class FilterTest {
     }
 
     private FilterStatus status() {
-        return state.memory.filter.status(now);
+        return state.memory.filter.status(now).orElseThrow();
     }
 
     /** Returns the parameters of a call about these tokens, or else of the follower's. */
@@ -369,7 +370,7 @@ class FilterTest {
         poll(Map.of("from", from, "to", from + 1, "added", pairs));
     }
 
-    private static Map<String, ?> page(int offset, byte[] data, int bloom) {
+    static Map<String, ?> page(int offset, byte[] data, int bloom) {
         return Map.of("id", 1, "position", 0, "size", data.length, "bloom", bloom, "reload_ms", 600_000,
                 "offset", offset, "data", Base64.getEncoder().encodeToString(data));
     }
@@ -385,7 +386,7 @@ class FilterTest {
         return new Stencil.Fit(null, issued, issued, new int[] {tag}, null);
     }
 
-    private static Map<String, ?> stencil(String pattern) {
+    static Map<String, ?> stencil(String pattern) {
         return Map.of("pattern", pattern, "issued", 2, "end", 3, "life", 1000, "earliest", 1000, "latest", 3000,
                 "keep_ms", 300_000, "tags", List.of(), "hashes", List.of(hash()));
     }
@@ -394,7 +395,7 @@ class FilterTest {
         return Map.of("state", HashTest.STATE, "size", 0, "parts", List.of(1), "tag", ANN_TAG);
     }
 
-    private static Map<String, ?> with(Map<String, ?> object, String name, Object value) {
+    static Map<String, ?> with(Map<String, ?> object, String name, Object value) {
         Map<String, Object> copy = new HashMap<>(object);
         copy.put(name, value);
         return copy;

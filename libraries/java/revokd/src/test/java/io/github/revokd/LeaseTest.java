@@ -315,7 +315,8 @@ class LeaseTest {
         Clock clock = new Clock(time::get, time::get);
         Url url = Url.parse(FaultsTest.url(first, second) + ",127.0.0.1:1", null);
         // These are the defaults, but four times as long for a busy machine.
-        Settings settings = new Settings(url, null, 2500, true, 0, 1 << 20, 4000, 20_000, false, false, clock, null);
+        Settings settings = new Settings(
+                url, null, 2500, true, 0, 1 << 20, 4000, 20_000, false, Filter.Mode.OFF, clock, null);
         State state = new State(settings, lost -> { });
         first.onSync = gate::join;
         second.onSync = () -> Clock.sleep(1100); // more than its share of what the first leaves, which is 960 ms

@@ -30,7 +30,7 @@ class MemoryTest {
                 model.remove(key);
             } else {
                 memory.remember(key, entry);
-                if (model.getOrDefault(key, entry).position() <= entry.position()) {
+                if (model.getOrDefault(key, entry).position <= entry.position) {
                     model.remove(key);
                     model.put(key, entry);
                 }
@@ -40,7 +40,7 @@ class MemoryTest {
             }
             assertEquals((long) ENTRY * model.size(), memory.size);
             for (Key each : keys) {
-                assertEquals(model.containsKey(each) ? model.get(each).verdict() : null,
+                assertEquals(model.containsKey(each) ? model.get(each).verdict : null,
                         memory.recall(each, 0, 0, Memory.Use.CHECK));
             }
         }

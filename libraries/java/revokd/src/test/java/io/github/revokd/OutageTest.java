@@ -124,7 +124,7 @@ class OutageTest {
     @Test
     void onAnEventLoopTheFirstAnswerToAWriteHasLittleTime() {
         Settings settings = new Settings(Url.parse("http://" + node.address(), null), null, 0, false, 0, 0, 1000, 5000,
-                false, false, new Clock(), null);
+                false, Filter.Mode.OFF, new Clock(), null);
         runOn("reactor", () -> {
             Deadline usual = Deadline.in(12_000);
             Attempts limit = new Attempts(new State(settings, lost -> { }), usual);

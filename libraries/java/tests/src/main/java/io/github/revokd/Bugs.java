@@ -18,7 +18,7 @@ final class Bugs {
             bug("slots", "Memory", "changed.get(slot) > entry.position", "false"),
             bug("slot_zero", "Memory", "changed.get(0) <= since", "true"),
             bug("max_lag", "State", "now - known.heard <= settings.maxLag()", "true"),
-            bug("lease", "State", "now < known.leasedUntil", "true"),
+            bug("lease", "State", "known.isLeased(now)", "true"),
             bug("join", "Checks", "|| !cacheCounts", "", "state.recall(key,", "state.recallRecent(key,"),
             bug("no_quorum", "Answer", "body.get(\"no_quorum\")", "false"),
             bug("fresh", "Memory", "time >= freshUntil", "false"),
@@ -40,12 +40,14 @@ final class Bugs {
             bug("filter_floor", "Tags", "floor > fit.issued()", "floor > fit.issued() + 1"),
             bug("filter_tags", "Stencil", "tags.stream().mapToInt(Tags::tag).toArray()", "new int[0]"),
             bug("filter_context", "Stencils", "&& stencil.hasContext(key)", ""),
-            bug("filter_life", "Stencil", "&& fit.end >= fit.issued && fit.end - fit.issued <= life", ""),
-            bug("filter_earliest", "Stencil", "fit.end >= earliest + age", "true"),
-            bug("filter_latest", "Stencil", "fit.end <= latest", "true"),
+            bug("filter_life", "Terms", "&& fit.end() >= fit.issued() && fit.end() - fit.issued() <= life", ""),
+            bug("filter_earliest", "Terms", "fit.end() >= earliest + age", "true"),
+            bug("filter_latest", "Terms", "fit.end() <= latest", "true"),
             bug("filter_position", "Filter", "listed.position < position", "false"),
             bug("filter_revoked", "Memory", "filter != null && !entries.containsKey(key)", "false"),
-            bug("filter_example", "Stencil", "require(Arrays.equals(", "require(true || Arrays.equals("));
+            bug("filter_example", "Stencil", "require(Arrays.equals(", "require(true || Arrays.equals("),
+            bug("auto_lease", "Memory", "filter.needsLease() && time >= end", "false"),
+            bug("auto_seen", "Memory", "known == null ? Clock.NEVER : entry.end", "Clock.NEVER"));
 
     private Bugs() { }
 

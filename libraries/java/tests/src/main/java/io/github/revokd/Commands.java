@@ -57,7 +57,9 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
     private void create(Map<?, ?> command) {
         Revokd.Builder builder = Revokd.builder().url((String) command.get("url"));
         builder.follow(Boolean.TRUE.equals(command.get("follower")));
-        builder.filter(Boolean.TRUE.equals(command.get("filter")));
+        if (command.get("filter") instanceof Boolean filter) {
+            builder.filter(filter);
+        }
         time(command, "timeout_ms", builder::timeout);
         time(command, "max_lag_ms", builder::maxLag);
         time(command, "grace_ms", builder::outageGrace);

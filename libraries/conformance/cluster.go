@@ -53,6 +53,21 @@ var started struct {
 // secretOf returns the bearer token of a writer.
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
 
+// subscriber is the credential of an application that may have the filter.
+var subscriber = oracle.Writer{Name: "subscriber"}
+
+// credentialOf returns the entry of a writer in a file of credentials.
+func credentialOf(w oracle.Writer, role string, now time.Time) object {
+	entry := object{
+		"name": w.Name, "role": role, "sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(secretOf(w)))),
+		"expires": now.Add(24 * time.Hour).UTC().Format(time.RFC3339),
+	}
+	if w.Grant != nil {
+		entry["grants"] = []oracle.Claims{w.Grant}
+	}
+	return entry
+}
+
 // newCluster writes the files that the nodes of a history share. The caller must close it, even after an error.
 func newCluster(h *oracle.History, flags ...string) (c *cluster, err error) {
 	c = &cluster{model: h.Model, flags: flags}
@@ -133,19 +148,14 @@ func (c *cluster) close() {
 // configure writes the CA, the keys, the issuers and the writers' credentials into c.home, and sets up c.web.
 func (c *cluster) configure(writers []oracle.Writer) error {
 	var credentials []object
-	for _, w := range writers {
-		entry := object{
-			"name": w.Name, "role": "writer", "sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(secretOf(w)))),
-			"expires": time.Now().Add(24 * time.Hour).UTC().Format(time.RFC3339),
+	for _, w := range append(writers, subscriber) {
+		role := "writer"
+		if w.Name == oracle.Admin.Name {
+			role = "admin"
+		} else if *withFilter && w.Grant == nil || w.Name == subscriber.Name {
+			role = "subscriber,writer"
 		}
-		if w.Grant != nil {
-			entry["grants"] = []oracle.Claims{w.Grant}
-		} else if w.Name == oracle.Admin.Name {
-			entry["role"] = "admin"
-		} else if *withFilter || w.Name == subscriber.Name {
-			entry["role"] = "subscriber,writer"
-		}
-		credentials = append(credentials, entry)
+		credentials = append(credentials, credentialOf(w, role, time.Now()))
 	}
 
 	if c.model.Issuers == nil {
@@ -327,8 +337,10 @@ func (c *cluster) running() (nodes []*node) {
 }
 
 // url returns the REVOKD_URL of the application.
-func (c *cluster) url(addresses []string) string {
-	return fmt.Sprintf("https://application:%s@%s?ca=%s", secretOf(oracle.Application), strings.Join(addresses, ","),
+func (c *cluster) url(addresses []string) string { return c.urlOf(oracle.Application, addresses) }
+
+func (c *cluster) urlOf(w oracle.Writer, addresses []string) string {
+	return fmt.Sprintf("https://application:%s@%s?ca=%s", secretOf(w), strings.Join(addresses, ","),
 		base64.RawURLEncoding.EncodeToString(c.ca))
 }
 
@@ -395,6 +407,33 @@ func (c *cluster) newToken(user, session string) *oracle.Token {
 		"iat": issued.Unix(), "exp": issued.Add(oracle.Lifetime).Unix(),
 	}
 	return &oracle.Token{Name: user, Claims: claims, Issued: oracle.At(issued), Text: oracle.Sign("JWT", claims)}
+}
+
+// keepBusy has s check new tokens until its filter clears one. An automatic filter needs some hundred for that. None
+// may be rejected, but a fault may leave one unknown. between is called before each batch.
+func (c *cluster) keepBusy(s *service, between func() error) error {
+	var wrong error
+	batch := 1
+	err := until(func() error {
+		before, err := s.do("status", nil)
+		wrong = cmp.Or(err, between())
+		var answers []<-chan reply
+		for range batch {
+			answers = append(answers, s.send("check", object{"token": c.newToken("busy", "s").Text}))
+		}
+		for _, answer := range answers {
+			r, err := s.await(answer)
+			wrong = cmp.Or(wrong, err, expect(r, "active|unknown", ""))
+		}
+
+		batch = min(2*batch, 32)
+		after, err := s.do("status", nil)
+		if wrong = cmp.Or(wrong, err); wrong == nil && after.clearedSince(before) <= 0 {
+			return fmt.Errorf("the filter clears no new token: its state is %q: %s", after.Filter, after.Reason)
+		}
+		return nil
+	})
+	return cmp.Or(wrong, err)
 }
 
 // issuer returns the iss of the tokens from newToken.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/revokd/revokd/internal/revocation"
@@ -37,13 +39,16 @@ func (s *suite) filter() (string, error) {
 		return "", fmt.Errorf("too few verdicts could have been wrong: %s", result)
 	}
 
-	bugs, err := s.playFilterCases()
-	return fmt.Sprintf("%s; %d cases, %d bugs found", result, len(filterCases), bugs), err
+	cases := slices.DeleteFunc(slices.Concat(filterCases, automaticCases), func(c filterCase) bool {
+		return !strings.Contains(c.name, *only)
+	})
+	bugs, err := s.playFilterCases(cases)
+	return fmt.Sprintf("%s; %d cases, %d bugs found", result, len(cases), bugs), err
 }
 
 // playFilterCases plays each case, and again with each bug that it must find. A crash does not count as finding one.
-func (s *suite) playFilterCases() (bugs int, err error) {
-	for _, c := range filterCases {
+func (s *suite) playFilterCases(cases []filterCase) (bugs int, err error) {
+	for _, c := range cases {
 		play := func(l *filterLab) error { return cmp.Or(l.prepare(), c.play(l)) }
 		if failure := s.inFilterLab("", play); failure != nil {
 			err = errors.Join(err, fmt.Errorf("filter: %s: %w", c.name, failure))

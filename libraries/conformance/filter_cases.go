@@ -13,13 +13,15 @@ import (
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
 )
 
-// filterCases has a case for each rule of the filter. Each begins after [filterLab.prepare], and uses tokens that
-// have no cached verdict.
-var filterCases = []struct {
+// filterCase begins after [filterLab.prepare], and uses tokens that have no cached verdict.
+type filterCase struct {
 	name  string
 	finds []string // the rules without which the case fails
 	play  func(l *filterLab) error
-}{
+}
+
+// filterCases has a case for each rule of the filter.
+var filterCases = []filterCase{
 	{"a deny in the pages", []string{"filter_bloom"}, func(l *filterLab) error {
 		return cmp.Or(l.start(nil), l.refuses(l.token(claims{jti: "old"})))
 	}},
@@ -205,7 +207,7 @@ func (l *filterLab) expectCleared(check func() error) error {
 	err = cmp.Or(err, check())
 	after, failure := l.library.do("status", nil)
 	err = cmp.Or(err, failure)
-	if err == nil && after.Cleared != before.Cleared+1 {
+	if err == nil && after.clearedSince(before) != 1 {
 		return errors.New("the filter does not clear a good token")
 	}
 	return err

@@ -12,18 +12,20 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge/edgetest"
 	revokd "github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/oracle"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
 )
 
 // filterLab is a node in this process, a proxy before it, and a client with the filter. The clocks of node and client
 // move together, and only when the lab says so. A write would wait for good for a follower whose polls are held back.
-// So the proxy passes no lease on, and the client states max_lag.
+// So the proxy passes no lease on, and the client states max_lag, except in the cases of the automatic filter.
 type filterLab struct {
 	library *service
 	off     string // the rule that is switched off
@@ -34,6 +36,13 @@ type filterLab struct {
 	after   string          // the consistency token of the latest write
 	serial  int             // the number of ids made so far
 	created bool            // there is a client
+
+	guarded *httptest.Server // if not nil, the proxy calls the node through it, with a credential
+	leases  atomic.Bool      // the proxy passes leases on
+
+	headers, polls  atomic.Int64 // the calls with Revokd-Filter, and with Revokd-Lease
+	pages, stencils atomic.Int64 // the answers that have one
+	loading         atomic.Bool  // an answer has been a step of a download
 
 	mu     sync.Mutex
 	faults proxyFaults
@@ -72,6 +81,9 @@ func (s *suite) inFilterLab(off string, play func(*filterLab) error) (err error)
 	}
 	proxy.CloseClientConnections()
 	proxy.Close()
+	if l.guarded != nil {
+		l.guarded.Close()
+	}
 	return cmp.Or(err, closing, l.node.Close())
 }
 
@@ -107,11 +119,26 @@ func (l *filterLab) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if status == 0 || faults.refuse {
 		panic(http.ErrAbortHandler)
 	}
+	l.tally(answer)
 	if faults.answer != nil {
 		answer = faults.answer(answer)
 	}
 	w.WriteHeader(status)
 	_, _ = w.Write(answer) // the library may have gone
+}
+
+// tally counts what an answer gives away.
+func (l *filterLab) tally(answer []byte) {
+	has := func(member string) bool { return bytes.Contains(answer, []byte(`"`+member+`":`)) }
+	if has("page") {
+		l.pages.Add(1)
+	}
+	if has("stencil") {
+		l.stencils.Add(1)
+	}
+	if has("more") {
+		l.loading.Store(true)
+	}
 }
 
 // forward returns the node's answer, or the status 0 if there is none.
@@ -122,9 +149,21 @@ func (l *filterLab) forward(r *http.Request, body []byte) (answer []byte, status
 		return nil, 0
 	}
 	call.Header = r.Header.Clone()
-	call.Header.Del("Revokd-Lease")
-	if text := call.Header.Get("Revokd-Filter"); text != "" && faults.header != nil {
-		call.Header["Revokd-Filter"] = strings.Fields(faults.header(text))
+	if l.guarded != nil {
+		call.URL.Host = l.guarded.Listener.Addr().String()
+		call.Header.Set("Authorization", "Bearer "+secretOf(oracle.Application))
+	}
+	if call.Header.Get("Revokd-Lease") != "" {
+		l.polls.Add(1)
+	}
+	if !l.leases.Load() {
+		call.Header.Del("Revokd-Lease")
+	}
+	if text := call.Header["Revokd-Filter"]; text != nil {
+		l.headers.Add(1)
+		if faults.header != nil {
+			call.Header["Revokd-Filter"] = strings.Fields(faults.header(text[0]))
+		}
 	}
 
 	res, err := http.DefaultClient.Do(call)
@@ -138,8 +177,7 @@ func (l *filterLab) forward(r *http.Request, body []byte) (answer []byte, status
 	return answer, res.StatusCode
 }
 
-// create makes the client with further members of the command, and waits until its filter has the state want. A member
-// that is nil is left out.
+// create makes the client with further members of the command, and waits until its filter has the state want.
 func (l *filterLab) create(members object, want string) error {
 	create := object{"url": l.url, "frozen": true, "follower": true, "filter": true, "timeout_ms": 20000}
 	create["max_lag_ms"] = statedLag
@@ -147,7 +185,6 @@ func (l *filterLab) create(members object, want string) error {
 		create["off"] = l.off
 	}
 	maps.Copy(create, members)
-	maps.DeleteFunc(create, func(_ string, value any) bool { return value == nil })
 
 	if _, err := l.library.do("create", create); err != nil {
 		return err
@@ -156,14 +193,20 @@ func (l *filterLab) create(members object, want string) error {
 	if err := l.catchUp(); err != nil { // the first check starts the follower
 		return err
 	}
+	return l.awaitState(want)
+}
 
-	return until(func() error {
-		r, err := l.library.do("status", nil)
-		if err == nil && r.Filter != want {
-			return fmt.Errorf("the state of the filter is %q, want %q", r.Filter, want)
-		}
-		return err
-	})
+func (l *filterLab) awaitState(want string) error {
+	return until(func() error { return l.shows(want) })
+}
+
+// shows fails unless the status gives the filter the state want. That of no filter is "".
+func (l *filterLab) shows(want string) error {
+	r, err := l.library.do("status", nil)
+	if err == nil && r.Filter != want {
+		return fmt.Errorf("the state of the filter is %q, want %q", r.Filter, want)
+	}
+	return err
 }
 
 // catchUp makes the library call the node, about a token without times, which the filter never clears. The token is a

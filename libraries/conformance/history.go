@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	stories = 8     // per history; a story is a set of tokens with a series of writes and logins
+	stories = 4     // per client; a story is a set of tokens with a series of writes and logins
 	maxLag  = 2600  // ms, a little more than statedLag, and than a lease
 	stale   = 31000 // ms, a little more than the nodes' --max-staleness
 	retry   = 600   // ms, a little more than the library's pause after a failure
@@ -31,18 +31,43 @@ type history struct {
 	after   string   // consistency token of the latest write
 	count   *counts
 
-	follower bool      // the client has one
-	passed   time.Time // the real time to which its frozen clocks have advanced
+	client client
+	copies []*oracle.Token // see [history.judgeUnseen]
+	passed time.Time       // the real time to which its frozen clocks have advanced
 }
 
+// client is one of the clients that play a history, one after the other.
+type client struct {
+	follower  bool
+	automatic bool // it may have the filter, and is kept busy enough to load it
+	faults    faults
+}
+
+// faults has the fault of each story.
+type faults [stories]func(*history) error
+
 // counts tallies the writes, verdicts and cache hits of a run, to show that it has tested enough of each.
-type counts struct{ writes, active, revoked, hits, cleared int }
+type counts struct {
+	writes, active, revoked, hits, cleared int
+
+	copies, clearedCopies int // see [history.judgeUnseen]
+}
 
 // histories plays the histories that -seed and -seeds choose.
 func (s *suite) histories() (string, error) {
-	var count counts
+	// The automatic filter has a history of its own, because a cluster takes only one new key and one new policy. The
+	// other clients lack the role for it.
+	none := func(*history) error { return nil }
+	cut, cutNode, kill, newKey := (*history).cutConnections, (*history).cutNode, (*history).killNode, (*history).newKey
+	var count, automatic counts
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		if err := s.history(seed, &count); err != nil {
+		err := s.history(seed, &count, client{faults: faults{none, cut, kill, newKey}},
+			client{faults: faults{none, cut, cutNode, cut}, follower: s.follows()})
+		if err == nil && s.filters() {
+			err = s.history(seed, &automatic,
+				client{faults: faults{cut, kill, newKey, cutNode}, follower: true, automatic: true})
+		}
+		if err != nil {
 			return "", fmt.Errorf("-parts nodes -seed %d: %w", seed, err)
 		}
 	}
@@ -54,16 +79,21 @@ func (s *suite) histories() (string, error) {
 	if *withFilter {
 		result += fmt.Sprintf(", %d of them from the filter", count.cleared)
 	}
-	if min(count.active, count.revoked, count.hits) < all/10 || *withFilter && s.filters() && count.cleared == 0 {
+	if s.filters() {
+		result += fmt.Sprintf("; with the automatic filter %d writes, %d revoked verdicts, %d of %d copies cleared",
+			automatic.writes, automatic.revoked, automatic.clearedCopies, automatic.copies)
+	}
+	if min(count.active, count.revoked, count.hits) < all/10 || *withFilter && s.filters() && count.cleared == 0 ||
+		min(automatic.revoked, automatic.clearedCopies) < automatic.copies/10 {
 		return "", fmt.Errorf("too few verdicts could have been wrong: %s", result)
 	}
 	return result, nil
 }
 
 // history plays the history of one seed on a new cluster.
-func (s *suite) history(seed uint64, count *counts) error {
+func (s *suite) history(seed uint64, count *counts, clients ...client) error {
 	// The model's last story may revoke all tokens, which would hide later mistakes. Ask for one more, and skip it.
-	model := oracle.NewHistory(seed, stories+1)
+	model := oracle.NewHistory(seed, len(clients)*stories+1)
 	c, err := startCluster(model, nil)
 	defer c.close()
 	if err != nil {
@@ -82,11 +112,13 @@ func (s *suite) history(seed uint64, count *counts) error {
 		h.proxies, addresses = append(h.proxies, p), append(addresses, p.listener.Addr().String())
 	}
 
-	// Play the first half without a follower, and the second with one if the library has it.
-	for half, follower := range []bool{false, s.follows()} {
-		create := object{"url": c.url(addresses), "frozen": true, "follower": follower, "timeout_ms": 20000}
-		if !follower {
+	for i, client := range clients {
+		create := object{"url": c.url(addresses), "frozen": true, "follower": client.follower, "timeout_ms": 20000}
+		if !client.follower {
 			create["max_lag_ms"] = statedLag
+		}
+		if client.automatic {
+			create["url"], create["filter"] = c.urlOf(subscriber, addresses), nil
 		}
 		if *ruleOff != "" {
 			create["off"] = *ruleOff
@@ -95,57 +127,54 @@ func (s *suite) history(seed uint64, count *counts) error {
 			return err
 		}
 
-		h.follower, h.passed = follower, time.Now()
-		err := h.half(model, half)
+		h.client, h.passed = client, time.Now()
+		err := h.playClient(model, i)
+		if err == nil && i == len(clients)-1 && h.model.Issuers != nil {
+			err = h.newPolicy()
+		}
 		status, _ := s.library.do("status", nil) // close reports a service that has exited
 		count.hits += status.Hits
 		count.cleared += status.Cleared
 		if _, closing := s.library.do("close", nil); err != nil || closing != nil {
-			return fmt.Errorf("follower %v: %w", follower, cmp.Or(err, closing))
+			return fmt.Errorf("follower %v, automatic filter %v: %w", client.follower, client.automatic,
+				cmp.Or(err, closing))
 		}
 	}
 	return nil
 }
 
-// half plays half of the stories on one client. Each story has one fault, which begins once the story's tokens are
-// cached.
-func (h *history) half(model *oracle.History, half int) error {
+// playClient plays the stories of the client with this number. Each story has one fault, which begins once the story's
+// tokens are cached.
+func (h *history) playClient(model *oracle.History, number int) error {
 	var all []*oracle.Token
-	faults := []func() error{func() error { return nil }, h.cutConnections, h.killNode, h.newKey}
-	if half == 1 {
-		faults[2], faults[3] = h.cutNode, h.cutConnections
-	}
-	for i, fault := range faults {
-		tokens, err := h.play(model.Story(half*stories/2+i, time.Now()), fault)
+	for i, fault := range h.client.faults {
+		tokens, err := h.play(model.Story(number*stories+i, time.Now()), fault)
 		all = append(all, tokens...)
 		if err = cmp.Or(err, h.heal()); err != nil {
-			return fmt.Errorf("story %d: %w", half*stories/2+i, err)
+			return fmt.Errorf("story %d: %w", number*stories+i, err)
 		}
 	}
 
 	for _, part := range []func() error{
 		func() error { return h.judgeLater(all) },
-		func() error { return h.writeItself(fmt.Sprint("own-user-", half)) },
+		func() error { return h.writeItself(fmt.Sprint("own-user-", number)) },
 		h.outage,
 	} {
 		if err := part(); err != nil {
 			return err
 		}
 	}
-	if half == 1 && h.model.Issuers != nil {
-		return h.newPolicy()
-	}
 	return nil
 }
 
 // play caches a story's tokens, starts the fault, and judges all tokens after each step. It returns the tokens,
 // including those of the story's logins.
-func (h *history) play(s oracle.Story, fault func() error) ([]*oracle.Token, error) {
+func (h *history) play(s oracle.Story, fault func(*history) error) ([]*oracle.Token, error) {
 	tokens := s.Tokens
 	if err := h.judgeLater(tokens); err != nil {
 		return nil, err
 	}
-	if err := fault(); err != nil {
+	if err := fault(h); err != nil {
 		return nil, err
 	}
 
@@ -198,18 +227,23 @@ func (h *history) record(r *oracle.Request, send func() (string, error)) error {
 	return nil
 }
 
-// judgeLater advances the library's clocks, and judges the tokens. With a follower they only catch up with real time,
-// in which the nodes count its lease.
+// judgeLater advances the library's clocks, and judges the tokens.
 func (h *history) judgeLater(tokens []*oracle.Token) error {
+	if err := cmp.Or(h.advance(), h.judge(tokens)); err != nil {
+		return err
+	}
+	return h.judgeUnseen(tokens)
+}
+
+// advance advances the library's clocks. With a follower they only catch up with real time, in which the nodes count
+// its lease.
+func (h *history) advance() error {
 	ms := maxLag
-	if h.follower {
+	if h.client.follower {
 		ms = int(time.Since(h.passed).Milliseconds())
 		h.passed = h.passed.Add(time.Duration(ms) * time.Millisecond)
 	}
-	if err := h.library.pass(ms); err != nil {
-		return err
-	}
-	return h.judge(tokens)
+	return h.library.pass(ms)
 }
 
 // judge compares the library's verdicts with the model's. A wrong verdict fails at once; Unknown is retried.

@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
-// subscriber is the credential of a checker with the filter.
-var subscriber = oracle.Writer{Name: "subscriber"}
+// filterSettings has the setting filter of each checker: off, on, and not stated.
+var filterSettings = []any{false, true, nil}
 
 // leaseLab is three real nodes, and several test services with real clocks and default settings.
 type leaseLab struct {
@@ -22,20 +21,18 @@ type leaseLab struct {
 	wires    *wiring
 	follows  bool
 	writer   *service   // begins at the second node
-	checkers []*service // begin at the first node. The second one, if there is any, has the filter.
+	checkers []*service // begin at the first node. All but the first have a filter.
 	proxies  []*proxy
 }
 
 // startLeaseLab starts the nodes and the checkers. The caller must close the lab, even after an error.
 func (s *suite) startLeaseLab() (l *leaseLab, err error) {
 	l = &leaseLab{wires: &wiring{wires: map[net.Conn]*node{}}, follows: s.follows(), writer: s.library}
-	h := oracle.NewHistory(2, 0)
-	h.Writers = append(h.Writers, subscriber)
-	if l.cluster, err = startCluster(h, l.wires); err != nil {
+	if l.cluster, err = startCluster(oracle.NewHistory(2, 0), l.wires); err != nil {
 		return l, err
 	}
 
-	for len(l.checkers) == 0 || len(l.checkers) == 1 && s.filters() {
+	for len(l.checkers) == 0 || len(l.checkers) < len(filterSettings) && s.filters() {
 		checker, err := startService(s.command)
 		if err != nil {
 			return l, err
@@ -86,7 +83,7 @@ func (l *leaseLab) behind(latency time.Duration, nodes ...*node) func() ([]strin
 
 // connect gives each service a new client, so that none has moved yet. It calls addresses for each checker.
 func (l *leaseLab) connect(addresses func() ([]string, error)) error {
-	create := func(s *service, url string, filter bool) error {
+	create := func(s *service, url string, filter any) error {
 		command := object{"url": url, "frozen": false, "follower": l.follows, "wait": true, "filter": filter}
 		if *ruleOff != "" {
 			command["off"] = *ruleOff
@@ -98,10 +95,10 @@ func (l *leaseLab) connect(addresses func() ([]string, error)) error {
 	for i, checker := range l.checkers {
 		list, err := addresses()
 		url := l.url(list)
-		if i == 1 {
-			url = strings.Replace(url, secretOf(oracle.Application), secretOf(subscriber), 1)
+		if i > 0 {
+			url = l.urlOf(subscriber, list)
 		}
-		if err = cmp.Or(err, create(checker, url, i == 1)); err != nil {
+		if err = cmp.Or(err, create(checker, url, filterSettings[i])); err != nil {
 			return err
 		}
 	}
@@ -149,7 +146,11 @@ func (l *leaseLab) prepare() (r round, err error) {
 	}
 
 	for i, s := range l.services() {
-		err := cmp.Or(l.awaitMemory(s, r.good, i == 1 && s != l.writer), s.says(loggedOut[0], "active"),
+		var err error
+		if i > 0 && s != l.writer {
+			err = l.keepBusy(s, func() error { return nil })
+		}
+		err = cmp.Or(err, l.awaitMemory(s, r.good, i > 0 && s != l.writer), s.says(loggedOut[0], "active"),
 			s.says(revoked[0], "active"), s.says(blocked[0], "active"), s.says(unblocked[0], "revoked"))
 		if err != nil {
 			return r, fmt.Errorf("before the writes: %w", err)
@@ -169,7 +170,7 @@ func (l *leaseLab) awaitMemory(s *service, t *oracle.Token, filter bool) error {
 		if err = cmp.Or(err, failure); err != nil {
 			return err
 		}
-		if l.follows && after.Hits == before.Hits || filter && after.Cleared == before.Cleared {
+		if l.follows && after.Hits == before.Hits || filter && after.clearedSince(before) <= 0 {
 			return fmt.Errorf("the library answers nothing from memory; its filter is %q", after.Filter)
 		}
 		return nil

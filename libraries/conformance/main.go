@@ -32,7 +32,7 @@ var (
 	withFilter   = flag.Bool("filter", false, "turn the filter on in each client that has a follower")
 	chosenRounds = flag.Int("rounds", 0, "the samples of a measurement (default 300 for delay, 30 for failover)")
 	samplesFile  = flag.String("samples", "", "a file for the samples of a measurement: nanoseconds, as JSON")
-	only         = flag.String("script", "", "play only the scripts whose name has this text")
+	only         = flag.String("script", "", "play only the scripts and cases of the filter whose name has this text")
 )
 
 func main() {

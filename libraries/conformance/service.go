@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"sync"
@@ -31,6 +32,15 @@ type reply struct {
 	Following                      bool
 
 	at time.Time // when it was read
+}
+
+// clearedSince returns the checks that the filter has answered between two replies to status. That is unknown, and so
+// 0, if one of them shows no filter.
+func (r reply) clearedSince(before reply) int {
+	if r.Filter == "" || before.Filter == "" {
+		return 0
+	}
+	return r.Cleared - before.Cleared
 }
 
 // service is the running test service of a library.
@@ -84,7 +94,7 @@ func (s *service) read(out io.Reader) {
 	}
 }
 
-// send sends a command and does not wait for its answer.
+// send sends a command and does not wait for its answer. A member that is nil is left out.
 func (s *service) send(do string, members object) <-chan reply {
 	s.mu.Lock()
 	s.last++
@@ -95,9 +105,8 @@ func (s *service) send(do string, members object) <-chan reply {
 	if do == "create" && *withFilter && members["follower"] == true {
 		command["filter"] = true
 	}
-	for name, value := range members {
-		command[name] = value
-	}
+	maps.Copy(command, members)
+	maps.DeleteFunc(command, func(_ string, value any) bool { return value == nil })
 	_, _ = s.in.Write(append(encode(command), '\n')) // await reports a service that has exited
 	return answer
 }

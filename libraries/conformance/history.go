@@ -50,7 +50,7 @@ type faults [stories]func(*history) error
 type counts struct {
 	writes, active, revoked, hits, cleared int
 
-	copies, clearedCopies int // see [history.judgeUnseen]
+	goodCopies, clearedCopies int // see [history.judgeUnseen]
 }
 
 // histories plays the histories that -seed and -seeds choose.
@@ -80,11 +80,11 @@ func (s *suite) histories() (string, error) {
 		result += fmt.Sprintf(", %d of them from the filter", count.cleared)
 	}
 	if s.filters() {
-		result += fmt.Sprintf("; with the automatic filter %d writes, %d revoked verdicts, %d of %d copies cleared",
-			automatic.writes, automatic.revoked, automatic.clearedCopies, automatic.copies)
+		result += fmt.Sprintf("; with the automatic filter %d writes, %d revoked verdicts, %d of %d good copies cleared",
+			automatic.writes, automatic.revoked, automatic.clearedCopies, automatic.goodCopies)
 	}
 	if min(count.active, count.revoked, count.hits) < all/10 || *withFilter && s.filters() && count.cleared == 0 ||
-		min(automatic.revoked, automatic.clearedCopies) < automatic.copies/10 {
+		s.filters() && min(automatic.revoked, automatic.clearedCopies) <= automatic.goodCopies/10 {
 		return "", fmt.Errorf("too few verdicts could have been wrong: %s", result)
 	}
 	return result, nil

@@ -4,39 +4,46 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
 // judgeUnseen does nothing unless the client has the automatic filter. Cached verdicts answer for the tokens of a
-// story, so it judges copies that the library has never seen, and those of the last time again. Then the filter must
-// be on, in time for the next write.
+// story, so it judges copies: those that the filter may have cleared before the latest write, and new ones. Then the
+// filter must be on, and learns the stencils of the good tokens, in time for the next write.
 func (h *history) judgeUnseen(tokens []*oracle.Token) error {
 	if !h.client.automatic {
 		return nil
 	}
-
-	err := h.judgeCopies()
-	for i := 0; i < 3 && err == nil; i++ { // the library may learn a stencil each time
-		h.copies = nil
-		for _, t := range tokens {
-			h.copies = append(h.copies, copyOf(t))
-		}
-		err = cmp.Or(h.judgeCopies(), h.library.pass(int(learnGap.Milliseconds())))
-	}
-	if err != nil {
+	if err := cmp.Or(h.judge(h.copies), h.judgeCopies(tokens), h.keepBusy(h.library, h.advance)); err != nil {
 		return err
 	}
-	return h.keepBusy(h.library, h.advance)
+
+	good := slices.DeleteFunc(slices.Clone(tokens), func(t *oracle.Token) bool {
+		return !h.model.Ask(oracle.Question{Token: t}).Active
+	})
+	for range 3 {
+		if err := cmp.Or(h.library.pass(int(learnGap.Milliseconds())), h.judgeCopies(good)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// judgeCopies judges the latest copies, and counts those that the filter clears.
-func (h *history) judgeCopies() error {
+// judgeCopies judges new copies of the tokens, and counts the good ones and those that the filter clears.
+func (h *history) judgeCopies(tokens []*oracle.Token) error {
+	h.copies = nil
+	for _, t := range tokens {
+		h.copies = append(h.copies, copyOf(t))
+	}
+
+	active := h.count.active
 	before, err := h.library.do("status", nil)
 	err = cmp.Or(err, h.judge(h.copies))
 	after, failure := h.library.do("status", nil)
 
-	h.count.copies += len(h.copies)
+	h.count.goodCopies += h.count.active - active
 	h.count.clearedCopies += after.clearedSince(before)
 	return cmp.Or(err, failure)
 }

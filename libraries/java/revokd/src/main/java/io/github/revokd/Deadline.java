@@ -16,6 +16,7 @@ final class Deadline {
 
     private final Account account;
     private final long end;
+    private final long heldUntil; // how long a node may hold a long poll, or 0 for any other call
     private final BooleanSupplier abandoned;
 
     /** What a deadline shares with those derived from it. */
@@ -30,12 +31,13 @@ final class Deadline {
     }
 
     private Deadline(Account account, long end) {
-        this(account, end, () -> false);
+        this(account, end, 0, () -> false);
     }
 
-    private Deadline(Account account, long end, BooleanSupplier abandoned) {
+    private Deadline(Account account, long end, long heldUntil, BooleanSupplier abandoned) {
         this.account = account;
         this.end = end;
+        this.heldUntil = heldUntil;
         this.abandoned = abandoned;
     }
 
@@ -59,7 +61,19 @@ final class Deadline {
 
     /** Returns a deadline that has also passed while a condition holds. A wait asks that before each slice. */
     Deadline orWhen(BooleanSupplier condition) {
-        return new Deadline(account, end, condition);
+        return new Deadline(account, end, heldUntil, condition);
+    }
+
+    /**
+     * Returns the deadline of a poll that a node may hold for so long. That time is no part of the timeout, so it needs
+     * no slices, each of which would wake an idle process.
+     */
+    Deadline heldFor(long millis) {
+        return new Deadline(account, end, millis == 0 ? 0 : waited() + millis, abandoned);
+    }
+
+    boolean isHeld() {
+        return heldUntil > 0;
     }
 
     long left() {
@@ -82,7 +96,9 @@ final class Deadline {
     /** Repeats a wait while it throws SocketTimeoutException, and throws that itself when the time is up. */
     int await(Wait wait) throws IOException {
         while (!passed()) {
-            int slice = (int) Math.min(SLICE, (left() + 1) / 2); // One stall must not use up a short timeout.
+            long held = Math.max(heldUntil - waited(), 0);
+            // One stall must not use up a short timeout.
+            int slice = (int) Math.min(held + SLICE, (held + left() + 1) / 2);
             long began = System.nanoTime();
             try {
                 return wait.atMost(slice);

@@ -37,7 +37,7 @@ record Key(String text, boolean claims, String keyId, int hash) implements Compa
         if (length() > MAX_BYTES) {
             return Verdict.unknown("malformed", "a token has at most " + MAX_BYTES + " bytes");
         }
-        return claims || isSigned() ? null
+        return claims || secondDot() > 0 && isPlain(0, text.length()) ? null
                 : Verdict.unknown("malformed", "want a JWT with three parts; for an encrypted one, check its claims");
     }
 
@@ -48,15 +48,20 @@ record Key(String text, boolean claims, String keyId, int hash) implements Compa
 
     /** Returns the bytes that a stencil reads, or null if the token is too long, unfit or not encoded canonically. */
     byte[] payload() {
-        if (length() > Memory.MAX_KEY || unfit() != null) {
+        if (length() > Memory.MAX_KEY) {
             return null;
         }
         if (claims) {
             return text.getBytes(ISO_8859_1);
         }
+        int first = text.indexOf('.');
+        int second = secondDot();
+        if (second < 0 || !isPlain(0, first) || !isPlain(second, text.length())) { // The decoder sees to the rest.
+            return null;
+        }
 
         // The JDK's decoder accepts padding, and a last character with spare bits that are not 0.
-        String encoded = text.substring(text.indexOf('.') + 1, text.lastIndexOf('.'));
+        String encoded = text.substring(first + 1, second);
         int rest = encoded.length() % 4;
         char last = encoded.isEmpty() ? '=' : encoded.charAt(encoded.length() - 1);
         if (last == '=' || rest > 0 && (rest == 2 ? "AQgw" : "AEIMQUYcgkosw048").indexOf(last) < 0) {
@@ -100,13 +105,18 @@ record Key(String text, boolean claims, String keyId, int hash) implements Compa
         return claims ? "claims" : "a token";
     }
 
-    private boolean isSigned() {
-        for (int i = 0; i < text.length(); i++) {
+    /** Returns -1 unless the text has three parts. */
+    private int secondDot() {
+        int second = text.indexOf('.', text.indexOf('.') + 1);
+        return text.indexOf('.', second + 1) < 0 ? second : -1;
+    }
+
+    private boolean isPlain(int from, int to) {
+        for (int i = from; i < to; i++) {
             if (text.charAt(i) < ' ' || text.charAt(i) > '~') {
                 return false;
             }
         }
-        int second = text.indexOf('.', text.indexOf('.') + 1);
-        return second > 0 && second == text.lastIndexOf('.');
+        return true;
     }
 }

@@ -102,6 +102,7 @@ final class Nodes {
     final class Node {
         private final Url.Address address;
         private final Deque<Connection> idle = new ArrayDeque<>();
+        private Connection polling; // It waits for the answer to the follower's long poll.
         private long time;
         private long timeArrived = Clock.NEVER;
 
@@ -110,13 +111,16 @@ final class Nodes {
         }
 
         void use() {
-            current.set(this);
+            Node former = current.getAndSet(this);
+            if (former != this) {
+                former.endPoll();
+            }
         }
 
         /** Turns to the next node, unless another call has done so. */
         void leave() {
-            if (hasOthers()) {
-                current.compareAndSet(this, all.get((all.indexOf(this) + 1) % all.size()));
+            if (hasOthers() && current.compareAndSet(this, all.get((all.indexOf(this) + 1) % all.size()))) {
+                endPoll();
             }
         }
 
@@ -170,6 +174,7 @@ final class Nodes {
             Connection old = take();
             if (old != null) {
                 try {
+                    notePoll(old, deadline);
                     return old.call(request, deadline);
                 } catch (IOException error) { // The node may have closed the connection while it was idle.
                     if (old.reader.began() || deadline.passed()) {
@@ -181,6 +186,7 @@ final class Nodes {
             }
             Connection connection = new Connection();
             try {
+                notePoll(connection, deadline);
                 connection.open(address, settings.tls(), deadline);
                 return connection.call(request, deadline);
             } finally {
@@ -216,8 +222,20 @@ final class Nodes {
             return idle.poll();
         }
 
+        private synchronized void notePoll(Connection connection, Deadline deadline) {
+            polling = deadline.isHeld() ? connection : polling;
+        }
+
+        /** Wakes the follower, because every check asks until it has a lease of the next node. */
+        private synchronized void endPoll() {
+            if (polling != null) {
+                polling.close();
+            }
+        }
+
         private void release(Connection connection) {
             synchronized (this) {
+                polling = polling == connection ? null : polling;
                 if (connection.reader.reusable() && !closed && idle.size() < MAX_IDLE) {
                     idle.push(connection);
                     return;

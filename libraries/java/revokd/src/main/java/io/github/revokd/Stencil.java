@@ -20,6 +20,8 @@ final class Stencil {
     private static final String PLAIN = "[ !#-\\[\\]-~]";
     private static final String PLAIN_LISTED = IntStream.rangeClosed(' ', '~').filter(c -> c != '"' && c != '\\')
             .mapToObj(c -> "\\x" + Integer.toHexString(c)).collect(Collectors.joining("", "[", "]"));
+    // It also has a tight loop for a repetition without a limit. None is needed while all strings are short.
+    private static final int SHORT = 512;
     // It needs stack for each character of a string beyond ASCII, unless the repetition is possessive. No match gives a
     // character back, because none is a quote.
     private static final Pattern CHARACTERS = Pattern.compile("\\)\\{1,[0-9]+}(?=\\)\")");
@@ -29,6 +31,7 @@ final class Stencil {
     private final boolean claims;
     private final String context;
     private final Pattern pattern;
+    private final Pattern quick; // the same for a payload whose strings are short
     private final int issuedGroup;
     private final int endGroup;
     private final int[] common;
@@ -52,7 +55,10 @@ final class Stencil {
 
         String text = Json.text(said.get("pattern"));
         require(text.length() <= MAX_PATTERN, "too long a pattern");
-        pattern = Pattern.compile(CHARACTERS.matcher(text).replaceAll("$0+").replace(PLAIN, PLAIN_LISTED));
+        text = CHARACTERS.matcher(text).replaceAll("$0+");
+        pattern = Pattern.compile(text);
+        quick = Pattern.compile(
+                text.replace(PLAIN + "{1," + SHORT + "}", PLAIN + "+").replace(PLAIN, PLAIN_LISTED));
         int groups = pattern.matcher("").groupCount();
         issuedGroup = (int) Json.number(said.get("issued"), 0, groups);
         endGroup = (int) Json.number(said.get("end"), 1, groups);
@@ -82,7 +88,8 @@ final class Stencil {
     /** Returns null unless the pattern matches. */
     Fit fit(Key key, byte[] payload) {
         try {
-            Matcher groups = pattern.matcher(new String(payload, ISO_8859_1));
+            String text = new String(payload, ISO_8859_1);
+            Matcher groups = (hasShortStrings(text) ? quick : pattern).matcher(text);
             if (!groups.matches()) {
                 return null;
             }
@@ -99,6 +106,19 @@ final class Stencil {
         } catch (IllegalArgumentException | IndexOutOfBoundsException unusable) { // A group is unset, or no number.
             return null;
         }
+    }
+
+    /** Reports whether no more than SHORT characters in a row lack a quote. */
+    private static boolean hasShortStrings(String text) {
+        int quote = -1;
+        while (text.length() - quote - 1 > SHORT) {
+            int next = text.lastIndexOf('"', quote + 1 + SHORT);
+            if (next == quote) {
+                return false;
+            }
+            quote = next;
+        }
+        return true;
     }
 
     /** A list that is missing could hide a revocation, so it does not count as empty. */

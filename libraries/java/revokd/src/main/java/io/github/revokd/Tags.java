@@ -7,7 +7,6 @@ import java.nio.ByteBuffer;
 import java.util.Base64;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * The tags of a node's records up to a position: a Bloom filter and cutoffs, which come in pages, and the tags added
@@ -17,8 +16,6 @@ final class Tags {
     static final long MAX_UNSIGNED = 0xffff_ffffL; // also the floor of a record that is no cutoff
     static final int MAX_BYTES = 64 << 20;
     static final int MAX_ADDED = 1 << 16; // With so many a new filter is loaded, and with twice as many this one goes.
-
-    private static final int ADDED_BYTES = 80; // in the heap, for each
 
     final String id;
     final Object mark = new Object();
@@ -30,7 +27,7 @@ final class Tags {
     private final int shift; // leaves the top bits of a tag, which about 16 cutoffs share
     private final int[] starts; // for each value of these bits, the first cutoff that has at least that
     private final long reloadAt;
-    private final Map<Integer, Long> added = new ConcurrentHashMap<>();
+    private final Floors added = new Floors();
 
     /** Begins a download. */
     Tags(Map<?, ?> page, long now) {
@@ -77,7 +74,7 @@ final class Tags {
     void add(List<?> pairs, long to) {
         require(pairs.size() % 2 == 0, "a tag without a floor");
         for (int i = 0; i < pairs.size(); i += 2) {
-            added.merge(tag(pairs.get(i)), Json.number(pairs.get(i + 1), 0, MAX_UNSIGNED), Math::max);
+            added.raise(tag(pairs.get(i)), Json.number(pairs.get(i + 1), 0, MAX_UNSIGNED));
         }
         position = Math.max(position, to);
     }
@@ -92,14 +89,14 @@ final class Tags {
     }
 
     long bytes() {
-        return data.capacity() + (long) ADDED_BYTES * added.size();
+        return data.capacity() + (long) Floors.BYTES * added.size();
     }
 
     /** Reports whether no record can concern a token. The pages do not change, so it has to pass them only once. */
     boolean pass(Stencil.Fit fit) {
         boolean first = fit.pages() != mark;
         for (int tag : fit.tags()) {
-            long floor = Math.max(first ? floor(tag) : 0, added.getOrDefault(tag, 0L));
+            long floor = Math.max(first ? floor(tag) : 0, added.get(tag));
             if (floor > fit.issued() || first && inBloom(tag)) {
                 return false;
             }

@@ -92,7 +92,7 @@ final class Tour {
     /** Lets a poll end when the process turns to another node, and looks for one as soon as the poll is overdue. */
     private Deadline watch(Deadline share, State.Question poll) {
         Deadline due = share.within(poll.waitFor() + OVERDUE);
-        return share.orWhen(() -> {
+        return share.heldFor(poll.waitFor()).orWhen(() -> {
             boolean moved = nodes.get(0) != state.nodes.current();
             if (!moved && due.passed() && !state.outage.lasts()) { // An outage must not multiply the connections.
                 state.search.start();

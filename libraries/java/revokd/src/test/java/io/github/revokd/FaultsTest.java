@@ -58,6 +58,13 @@ class FaultsTest {
     }
 
     @Test
+    void theTimeForWhichAPollIsHeldIsOneSlice() throws IOException {
+        assertEquals(100, Deadline.in(2000).await(millis -> millis));
+        assertEquals(1100, Deadline.in(2000).heldFor(1000).await(millis -> millis));
+        assertEquals(1020, Deadline.in(1040).heldFor(1000).await(millis -> millis));
+    }
+
+    @Test
     void aStallOutsideAWaitDoesNotCount() {
         Deadline deadline = Deadline.in(10);
         Clock.sleep(20);

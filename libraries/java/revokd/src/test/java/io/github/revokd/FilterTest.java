@@ -17,6 +17,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Random;
 import java.util.concurrent.CompletableFuture;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
@@ -73,7 +74,7 @@ class FilterTest {
         add(ANN_TAG, 5);
         assertFalse(clears(ANN));
         assertTrue(clears(BOB) && clears(token("ann 1001 2000")));
-        assertEquals(new FilterStatus(FilterStatus.State.ON, Optional.empty(), 5, 0, 1, 88), status());
+        assertEquals(new FilterStatus(FilterStatus.State.ON, Optional.empty(), 5, 0, 1, 24), status());
     }
 
     @Test
@@ -99,6 +100,22 @@ class FilterTest {
         for (int tag : tags) {
             assertFalse(listed.pass(fit(tag, 6)), "tag " + tag);
             assertTrue(listed.pass(fit(tag, 7)) && listed.pass(fit(tag + 1, 6)), "tag " + tag);
+        }
+    }
+
+    /** The model is a map. Many of these tags want the same cell, and some are negative or 0. */
+    @Test
+    void addedTagsKeepTheirHighestFloors() {
+        Random random = new Random(1);
+        Floors floors = new Floors();
+        Map<Integer, Long> model = new HashMap<>();
+        for (int step = 0; step < 5000; step++) {
+            int tag = random.nextInt(64) << 26 | random.nextInt(-4, 4) & 0xffff;
+            assertEquals(model.getOrDefault(tag, 0L), floors.get(tag), "tag " + tag);
+            long floor = step % 9 == 0 ? NO_CUTOFF : random.nextLong(1, NO_CUTOFF);
+            floors.raise(tag, floor);
+            model.merge(tag, floor, Math::max);
+            assertEquals(model.size(), floors.size());
         }
     }
 
@@ -283,6 +300,18 @@ class FilterTest {
         assertEquals(Verdict.ACTIVE, state.recallUnanswered(ANN));
         now++;
         assertNull(state.recallUnanswered(ANN));
+    }
+
+    @Test
+    void aPlainStringHasAtMost512Characters() {
+        String string = "\"([ !#-\\[\\]-~]{1,512})\"";
+        learn(token("ann 1000 2000 \"a\"\"b\""), stencil(PATTERN + " " + string + string));
+        for (int first : new int[] {1, 512, 513}) {
+            for (int second : new int[] {1, 512, 513}) {
+                Key key = token("bob 1000 2000 \"" + "a".repeat(first) + "\"\"" + "b".repeat(second) + "\"");
+                assertEquals(first <= 512 && second <= 512, clears(key), first + " and " + second);
+            }
+        }
     }
 
     @Test

@@ -193,6 +193,18 @@ class LeaseTest {
         awaitLease(revokd, second);
     }
 
+    /** Otherwise this poll would outlast the test. */
+    @Test
+    void aMoveEndsAPollThatIsHeld() {
+        State state = build(settings(first, second).follow(false)).own.state;
+        first.pollGate = gate;
+        CompletableFuture<Answer> answer =
+                CompletableFuture.supplyAsync(() -> state.sync(new State.Question(List.of(), "", 600_000, true)));
+        until(() -> !first.polls.isEmpty());
+        state.moveTo(state.nodes.tour().get(1));
+        assertEquals(second.address(), answer.join().run());
+    }
+
     @Test
     void anOverduePollMovesTheLease() {
         Revokd revokd = leased(first, second);

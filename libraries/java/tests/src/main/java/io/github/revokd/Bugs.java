@@ -34,7 +34,7 @@ final class Bugs {
             bug("monotonic_clock", "Clock", BOTH_CLOCKS, "byWall"),
             bug("short_attempt", "Attempts", "outage.isOld()", "false"),
             bug("after_header", "Revokd", "after == null || after.isEmpty() ?", "true ?"),
-            bug("filter_added", "Tags", "added.getOrDefault(tag, 0L)", "0"),
+            bug("filter_added", "Tags", "added.get(tag)", "0"),
             bug("filter_bloom", "Tags", "first && inBloom(tag)", "false"),
             bug("filter_cutoffs", "Tags", "first ? floor(tag) : 0", "0"),
             bug("filter_floor", "Tags", "floor > fit.issued()", "floor > fit.issued() + 1"),

@@ -1,17 +1,21 @@
 // The filter clears tokens that the process has never seen. Its rules are in docs/contributing/sync.md#the-filter.
 
-import { now, type Time } from './clock.js';
+import { add, now, since, type Time } from './clock.js';
 import { Loader } from './filter/loader.js';
 import { Seen } from './filter/seen.js';
-import { specimenOf } from './filter/specimen.js';
+import { specimenOf, subjectOf } from './filter/specimen.js';
 import { type FilterStatus, warningOf } from './filter/status.js';
 import type { Fit } from './filter/stencil.js';
 import { isOld, Stencils } from './filter/stencils.js';
 import type { Table } from './filter/table.js';
 import { AHEAD, BEHIND, LIMITED, LISTED, Tally, UNMATCHED, UNREADABLE } from './filter/tally.js';
-import { list, type Question, type Subject, type Sync } from './protocol.js';
+import { aboutToken, list, type Question, type Subject, type Sync } from './protocol.js';
 import type { Settings } from './settings.js';
 import type { Entry, State } from './state.js';
+import type { Verdict } from './verdict.js';
+
+/** A busy token goes through all the rules so often, unless something changes. */
+const AGAIN_MS = 1000;
 
 /** What a call asks of the filter. */
 export interface Request {
@@ -75,6 +79,16 @@ export class Filter {
     if (!this.loaded) this.loader.calls += tokens;
   }
 
+  /** Returns what `clears` needs of a token, or the verdict about what is none. */
+  read(token: unknown): Subject | Verdict {
+    return (typeof token === 'string' && subjectOf(token)) || aboutToken(token);
+  }
+
+  /** Reports whether `clears` has just found a token active, and would do so again. */
+  stillClears({ position }: State, fit: Fit, at: Time): boolean {
+    return fit.position === position && since(fit.until, at) < 0;
+  }
+
   /** Reports whether a token is active. `entry` is what the state has about it. */
   clears(state: State, subject: Subject, entry: Entry | undefined, at: Time, terms: Terms): boolean {
     const { table } = this.loader;
@@ -108,6 +122,10 @@ export class Filter {
     if (!admitsNew) return true;
     if (seen.add(fit.digest, at)) this.loader.calls++;
     else if (fit.stencil !== entry?.fit?.stencil) state.rememberFit(subject.text, fit);
+    if (fit === entry?.fit) {
+      fit.position = state.position;
+      fit.until = add(at, Math.min(AGAIN_MS, stencil.leftMs(fit, at)));
+    }
     return true;
   }
 

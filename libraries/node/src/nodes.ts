@@ -192,9 +192,8 @@ export class Nodes {
           cancel();
           failures.add(`${silent.text}: no answer within ${tour.patienceMs} ms`);
         }
-        const patienceMs = tour.patienceMs + (begun === 0 ? waitMs : 0);
         begun++;
-        if (begun < addresses.length) patience = timeout(patienceMs, next, background);
+        if (begun < addresses.length) patience = timeout(tour.patienceMs, next, background, begun === 1 ? waitMs : 0);
         if (tour.follows && begun === 1 && addresses.length > 1) following = timeout(WINDOW_MS, follow);
         post(address, index, at);
       };
@@ -203,7 +202,7 @@ export class Nodes {
         else next();
       };
 
-      const deadline = timeout(timeoutMs, fail, background);
+      const deadline = timeout(tour.timeoutMs, fail, background, waitMs);
       next(began);
     });
   }

@@ -6,6 +6,11 @@ export const OVERHEAD = 400;
 
 const PLACES = 1 << 15;
 
+const SKETCH_BITS = 16;
+
+/** A sketch reads so many characters of a text. */
+const SAMPLES = 24;
+
 export interface Item {
   /** The key. It is a copy, because a part of a header would keep the whole header in memory. */
   readonly text: string;
@@ -30,6 +35,8 @@ export class Shelf<T extends Item> {
   bytes = 0;
   private readonly items = new Map<string, T>();
   private readonly index = new Array<T | undefined>(PLACES).fill(undefined);
+  /** How many items have each sketch. */
+  private readonly sketches = new Int32Array(1 << SKETCH_BITS);
 
   constructor(private readonly limit: number) {}
 
@@ -39,6 +46,11 @@ export class Shelf<T extends Item> {
 
   get(text: string): T | undefined {
     return this.items.get(text);
+  }
+
+  /** Is false for most texts that the shelf lacks, and several times as fast as `get`. */
+  mayHave(text: string): boolean {
+    return this.sketches[sketchOf(text)] !== 0;
   }
 
   suggest(token: string): T | undefined {
@@ -63,7 +75,7 @@ export class Shelf<T extends Item> {
       }
     }
     this.items.set(item.text, item);
-    this.bytes += item.bytes;
+    this.count(item, 1);
   }
 
   delete(text: string): void {
@@ -71,12 +83,26 @@ export class Shelf<T extends Item> {
     if (!item) return;
     this.items.delete(text);
     this.unpoint(item);
-    this.bytes -= item.bytes;
+    this.count(item, -1);
+  }
+
+  private count({ text, bytes }: T, items: number): void {
+    const sketch = sketchOf(text);
+    this.sketches[sketch] = (this.sketches[sketch] ?? 0) + items;
+    this.bytes += items * bytes;
   }
 
   private unpoint(item: T): void {
     if (item.place >= 0 && this.index[item.place] === item) this.index[item.place] = undefined;
   }
+}
+
+/** Hashes characters from all over a text. */
+function sketchOf(text: string): number {
+  const step = Math.ceil(text.length / SAMPLES) | 0;
+  let hash = 0;
+  for (let i = text.length - 1; i >= 0; i -= step) hash = Math.imul(hash + text.charCodeAt(i), 0x9e3779b1);
+  return hash >>> (32 - SKETCH_BITS);
 }
 
 function placeOf(token: string): number {

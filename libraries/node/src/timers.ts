@@ -56,16 +56,20 @@ function signalTimer(ms: number, then: () => void, background: boolean): Cancel 
   return cancel;
 }
 
-/** Like `timer`, but counts only time in which the event loop runs: a stall of any length uses up one slice. */
-export function timeout(ms: number, then: () => void, background = false): Cancel {
+/**
+ * Like `timer`, but counts only time in which the event loop runs: a stall of any length uses up one slice. `waitMs`
+ * comes before it, and belongs to the first slice, so that a long poll does not wake an idle process.
+ */
+export function timeout(ms: number, then: () => void, background = false, waitMs = 0): Cancel {
   const sliceMs = Math.min(SLICE_MS, Math.ceil(ms / SLICES));
   let leftMs = ms;
   let cancel: Cancel;
-  const next = (): void => {
-    cancel = leftMs > 0 ? timer(Math.min(sliceMs, leftMs), next, background) : timer(READ_MS, then, background);
+  const next = (moreMs = 0): void => {
+    const nextMs = Math.min(sliceMs, leftMs) + moreMs;
+    cancel = nextMs > 0 ? timer(nextMs, next, background) : timer(READ_MS, then, background);
     leftMs -= sliceMs;
   };
-  next();
+  next(waitMs);
   return () => {
     cancel();
   };

@@ -26,21 +26,21 @@ export class Seen {
   }
 
   has(digest: number, at: Time, graceMs: number): boolean {
-    return Math.min(ageIn(this.newer, digest, at), ageIn(this.older, digest, at)) < KEEP_MS + graceMs;
+    return [this.newer, this.older].some((table) => ageOf(table, rowOf(table, digest), at) < KEEP_MS + graceMs);
   }
 
   /** Reports whether the token is new. */
   add(digest: number, at: Time): boolean {
-    const isNew = ageIn(this.newer, digest, at) >= KEEP_MS && ageIn(this.older, digest, at) >= KEEP_MS;
-    const { newer } = this;
+    const { newer, older } = this;
     const row = rowOf(newer, digest);
+    const isNew = (newer[row] === 0 ? ageOf(older, rowOf(older, digest), at) : ageOf(newer, row, at)) >= KEEP_MS;
     if (newer[row] === 0) this.size++;
     newer[row] = digest;
     newer[row + 1] = at.mono;
     newer[row + 2] = at.wall;
 
     if (this.size === this.capacity) {
-      this.newer = this.older.length === newer.length ? this.older.fill(0) : new Float64Array(newer.length);
+      this.newer = older.length === newer.length ? older.fill(0) : new Float64Array(newer.length);
       this.older = newer;
       this.size = 0;
     }
@@ -55,7 +55,6 @@ function rowOf(table: Float64Array, digest: number): number {
   return row;
 }
 
-function ageIn(table: Float64Array, digest: number, at: Time): number {
-  const row = rowOf(table, digest);
+function ageOf(table: Float64Array, row: number, at: Time): number {
   return table[row] === 0 ? Infinity : since({ mono: table[row + 1] ?? 0, wall: table[row + 2] ?? 0 }, at);
 }

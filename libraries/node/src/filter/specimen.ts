@@ -2,9 +2,12 @@
 // takes several times as long for random characters.
 
 import { randomInt } from 'node:crypto';
+import { TextEncoder } from 'node:util';
 import type { Subject } from '../protocol.js';
 
 const MAX_TEXT = 8 << 10;
+
+const encoder = new TextEncoder();
 
 /** The text in UTF-8, and a word of padding. */
 const bytes = Buffer.alloc(3 * MAX_TEXT + 4);
@@ -29,10 +32,22 @@ export interface Specimen {
   readonly digest: number;
 }
 
+/**
+ * Is a quicker `aboutToken` for a token without "Bearer" or spaces. It checks only the form of the signature, because a
+ * text that is cached or fits a stencil has a good one.
+ */
+export function subjectOf(token: string): Subject | undefined {
+  const dot = token.indexOf('.', token.indexOf('.') + 1);
+  if (dot < 0 || token.length > MAX_TEXT || token[0] !== 'e') return undefined;
+  let all = 0;
+  for (let i = dot + 1; i < token.length; i++) all |= SEXTETS[token.charCodeAt(i)] ?? -1;
+  return all < 0 ? undefined : { text: token.slice(0, dot) };
+}
+
 /** Returns nothing for a token that can fit no stencil. */
 export function specimenOf({ text, claims }: Subject): Specimen | undefined {
   if (text.length > MAX_TEXT) return undefined;
-  const length = bytes.write(text);
+  const length = encoder.encodeInto(text, bytes).written;
   const digest = digestOf(length);
   if (claims) {
     const context = JSON.stringify(claims.keyId === undefined ? [] : [claims.keyId]);

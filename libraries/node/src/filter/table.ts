@@ -66,13 +66,14 @@ export class Table {
   append(page: Record<string, unknown>): boolean {
     if (idOf(page) !== this.id || page.offset !== this.offset || page.position !== this.position) return false;
     if (page.size !== this.data.byteLength || page.bloom !== this.bloom) return false;
-    const bytes = Buffer.from(text(page.data), 'base64');
-    if (bytes.length === 0 || bytes.toString('base64') !== page.data) malformed();
-    new Uint8Array(this.data.buffer).set(bytes, this.offset);
+    // The decoder skips a wrong character, and stops at the end of the table.
+    const data = text(page.data);
+    const length = Buffer.from(this.data.buffer).write(data, this.offset, 'base64');
+    if (length === 0 || data.length % 4 !== 0 || length !== Buffer.byteLength(data, 'base64')) malformed();
 
     // The search would miss a cutoff that is out of order.
     const first = Math.max(1, (this.offset - this.bloom) >> 2);
-    this.offset += bytes.length;
+    this.offset += length;
     const end = Math.min(this.cutoffs, (this.offset - this.bloom) >> 2);
     for (let i = first; i < end; i++) if (this.word(i - 1) > this.word(i)) malformed();
     return true;

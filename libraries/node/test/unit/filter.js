@@ -14,6 +14,7 @@ import { sign, until, withoutWaiting } from '../cluster.js';
 const part = (name) => import(new URL(name, import.meta.resolve('revokd')));
 const { Hash } = await part('filter/hash.js');
 const { Loader } = await part('filter/loader.js');
+const { Stencil } = await part('filter/stencil.js');
 const { Seen } = await part('filter/seen.js');
 const { specimenOf } = await part('filter/specimen.js');
 
@@ -150,6 +151,44 @@ test('new tokens and claims need no call, unless they are revoked or name a writ
   const { hits, filter } = revokd.status();
   const reason = 'some tokens fit no stencil';
   assert.deepEqual([hits, filter], [4, { state: 'on', reason, cleared: 4, unmatched: 2, stencils: 2, bytes: 48 }]);
+});
+
+test('a token with a usual header is cleared, unless any part of it is malformed', async (t) => {
+  const { revokd, node } = await warm(t);
+  await node.pass(250);
+  for (const jti of ['a', 'b']) await revokd.allow(tokenOf(jti, 'eyJ'));
+  const good = tokenOf('c', 'eyJ');
+  const wide = good.replace(/\.e/, `.${String.fromCharCode(0x165)}`);
+  for (const token of [`${good}!`, `${good}\u0141`, `${good}.more`, wide, good.replace('.', '. '), 'eyJ', 'eyJ..']) {
+    assert.equal((await revokd.check(token)).cause, 'malformed');
+  }
+  for (const token of [`${good}=`, `${good}\n`]) await revokd.allow(token);
+  assert.deepEqual(node.asked, ['a']);
+});
+
+test('a plain value fits up to its longest length wherever it is, and never with a backslash', () => {
+  const value = '"([ !#-\\[\\]-~]{1,512})"';
+  const json = { pattern: `x*${value},([0-9]+)`, issued: 0, end: 2, life: 0, earliest: 0, latest: 0, keep_ms: 0 };
+  const read = (payload) => specimenOf({ text: `h.${encode(payload)}` });
+  const stencil = new Stencil({ ...json, tags: [], hashes: [] }, read('"a",1'), 0, AT);
+  for (let before = 0; before < 600; before++) {
+    const fits = (text) => stencil.fit(read(`${'x'.repeat(before)}"${text}",1`)) !== undefined;
+    const texts = ['a', 'a'.repeat(512), 'a'.repeat(513), '', 'a\\n', 'a"a', '\x7f', 'é'];
+    assert.deepEqual(texts.map(fits), [true, true, ...Array(6).fill(false)], `after ${before} bytes`);
+  }
+});
+
+test('a busy token is not cleared beyond its end or that of its stencil', async (t) => {
+  for (const limit of [{ keep_ms: 500 }, { earliest: 1999 }]) {
+    const edit = ({ answers }) => answers?.[0].stencil && Object.assign(answers[0].stencil, limit);
+    const { revokd, node } = await warm(t, { edit });
+    for (const ms of [0, 0, 0, 400, 0, limit.keep_ms ? 100 : 601]) {
+      assert.deepEqual(node.asked, []);
+      clock += ms;
+      await revokd.allow(tokenOf('a'));
+    }
+    assert.deepEqual(node.asked, ['a']);
+  }
 });
 
 test('a token that repeats is remembered within the memory, and still meets each new record', async (t) => {

@@ -136,3 +136,15 @@ test('checks share a call if setImmediate is faked before or after the import, o
     assert.deepEqual(await Promise.all(['a', 'b'].map((text) => queue.ask({ text, json: text }))), [2, 2]);
   }
 });
+
+test('a shelf may have each text that it has, also after others with the same sketch have left', () => {
+  const shelf = new Shelf(1 << 20);
+  const texts = ['a', 'b', 'c'].map((letter) => `${'x'.repeat(400)}${letter}x`);
+  for (const text of [...texts, ...texts]) shelf.put(item(text, 0));
+  for (const text of texts) {
+    assert.ok(shelf.mayHave(text));
+    shelf.delete(text);
+    shelf.delete(text);
+  }
+  assert.deepEqual([shelf.mayHave(texts[0]), shelf.bytes], [false, 0]);
+});

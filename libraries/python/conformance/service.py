@@ -47,7 +47,7 @@ BUGS = {
     "fork": ("_client", {"from os import getpid": "getpid = lambda: 1"}),
     "filter_added": ("_filter", {"if tag in added and added[tag] > issued:": "if False:"}),
     "filter_bloom": ("_tags", {"if not data[bit >> 3] >> (bit & 7) & 1:": "if True:"}),
-    "filter_cutoffs": ("_tags", {"count = len(cutoffs) // 2": "count = 0"}),
+    "filter_cutoffs": ("_tags", {"count = len(self._cutoffs) // 2": "count = 0"}),
     "filter_floor": ("_tags", {"] > issued:": "] > issued + 1:"}, "_filter", {"] > issued:": "] > issued + 1:"}),
     "filter_tags": ("_stencil", {" + self._tags)": ")"}),
     "filter_context": ("_stencils", {"stencil.context == context and ": ""}),

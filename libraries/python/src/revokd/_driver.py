@@ -26,8 +26,8 @@ class Signal(Protocol):
 
 
 class Connection(Protocol):
-    async def exchange(self, request: bytes, response: Response, deadline: float) -> None:
-        """Sends a request, and feeds the whole answer to response."""
+    async def exchange(self, request: bytes, response: Response, deadline: float, held: float) -> None:
+        """Sends a request, and feeds the whole answer to response. held is that of Driver.post."""
 
     def close(self) -> None: ...
 
@@ -85,15 +85,15 @@ class Driver(ABC):
     async def sleep(self, seconds: float) -> None:
         await self.wait(self.signal(), seconds)
 
-    async def post(self, node: int, request: bytes, timeout: float) -> Response:
-        """Returns the answer, or raises OSError."""
+    async def post(self, node: int, request: bytes, timeout: float, held: float = 0.0) -> Response:
+        """Returns the answer, or raises OSError. held is the part of the timeout for which the node may hold it."""
         deadline = self.clock.now() + timeout
         addresses, cluster = self.nodes.addresses, self.nodes.cluster
         if self.nodes.single:
-            return await self._send(node, request, deadline)
+            return await self._send(node, request, deadline, held)
         while True:
             trusted = cluster.trusts(node)
-            response = await (self._send if trusted else self._demand)(node, request, deadline)
+            response = await (self._send if trusted else self._demand)(node, request, deadline, held)
             if response.status != MISDIRECTED:
                 return response
             cluster.warn(f"alone {node}", f"{addresses[node]}: {refusal(response)}")
@@ -138,18 +138,18 @@ class Driver(ABC):
                 return False
         return True
 
-    async def _demand(self, node: int, request: bytes, deadline: float) -> Response:
-        response = await self._send(node, with_header(request, b"Revokd-Cluster: 1"), deadline)
+    async def _demand(self, node: int, request: bytes, deadline: float, held: float = 0.0) -> Response:
+        response = await self._send(node, with_header(request, b"Revokd-Cluster: 1"), deadline, held)
         if response.status == 200:
             self.nodes.cluster.see()
         return response
 
-    async def _send(self, node: int, request: bytes, deadline: float) -> Response:
+    async def _send(self, node: int, request: bytes, deadline: float, held: float) -> Response:
         idle = self._take(node, time.monotonic() - _IDLE)
         while True:
             connection, response = idle or await self._connect_queued(node, deadline), Response()
             try:
-                await connection.exchange(request, response, deadline)
+                await connection.exchange(request, response, deadline, held)
             except BaseException as error:
                 connection.close()
                 if not idle or response.received or not isinstance(error, OSError) or isinstance(error, TimeoutError):

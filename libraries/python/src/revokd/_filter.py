@@ -101,9 +101,10 @@ class FilteredMemory(Memory):
             self._miss(self._tally.cause)
             return None
 
-        fit = stencils.fit(key, now - grace)
-        if fit and not (known and known.terms is fit.stencil.terms):
-            known = fit.stencil.read(key, fit.groups)
+        if fit := stencils.fit(key, now - grace):
+            stencil, groups = fit
+            if not known or known.terms is not stencil.terms:
+                known = stencil.read(key, groups)
         if known is None:
             self._miss(UNMATCHED if split(key)[1] else UNREADABLE)
         return known

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from ._memory import NEVER
 from ._protocol import Key
@@ -21,11 +21,6 @@ _CROWDED = f"tokens have more than {_MAX} layouts: each issuer, header, and set 
 _MALFORMED = "a stencil of the node is malformed, or does not give the tags of its example"
 
 
-class Fit(NamedTuple):
-    stencil: Stencil
-    groups: re.Match[bytes]
-
-
 class Stencils:
     """Checks take no lock, so writers replace what they change. changed is the table of the slots."""
 
@@ -42,13 +37,13 @@ class Stencils:
     def is_void(self, terms: Terms, now: float) -> bool:
         return self._changed[0] > terms.position or now >= terms.until
 
-    def fit(self, key: Key, now: float) -> Fit | None:
-        """Returns the match of the newest stencil. An older one may fit too, and be due."""
+    def fit(self, key: Key, now: float) -> tuple[Stencil, re.Match[bytes]] | None:
+        """Returns the newest stencil that fits, and its match. An older one may fit too, and be due."""
         context, payload = split(key)
         for stencil in self.kept:
             groups = stencil.context == context and payload and stencil.pattern.fullmatch(payload)
             if groups and not self.is_void(stencil.terms, now):
-                return Fit(stencil, groups)
+                return stencil, groups
         return None
 
     def miss(self) -> None:
@@ -62,7 +57,7 @@ class Stencils:
         renews = now >= self.renew_at and any(one.terms.sent + RENEW <= now < one.terms.until for one in self.kept)
         for index, key in enumerate(keys if learns or renews else ()):
             fit = self.fit(key, now)
-            if fit and renews and now - fit.stencil.terms.sent >= RENEW:
+            if fit and renews and now - fit[0].terms.sent >= RENEW:
                 self.renew_at = now + _GAP
                 return index
             if not fit and learns and split(key)[1]:

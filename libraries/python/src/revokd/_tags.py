@@ -14,6 +14,8 @@ MAX_BYTES = 64 << 20
 MANY_ADDED = 1 << 16  # With so many, a new download is due. With twice as many, this one is dropped.
 
 _ADDED_BYTES = 120  # that CPython needs for an added tag
+_PROBES = range(8)
+_PART = 22  # The cutoffs are searched in parts whose tags differ only in so many bits, which saves cache misses.
 
 _numbers = itertools.count()
 
@@ -37,6 +39,7 @@ class Tags:
         self._reload_at = sent + number(page["reload_ms"]) / 1000
         self._data, self._bloom = bytearray(size), bloom
         self._cutoffs: Sequence[int] = ()  # their tags, and then their floors
+        self._starts = array("I")  # the index at which each part begins, and their end
 
     def size(self) -> int:
         return len(self._data) + _ADDED_BYTES * len(self.added)
@@ -64,6 +67,8 @@ class Tags:
         if sys.byteorder == "big":
             self._cutoffs = swapped = array("I", self._cutoffs)
             swapped.byteswap()
+        count = len(self._cutoffs) // 2
+        self._starts.extend(bisect_left(self._cutoffs, tag, 0, count) for tag in range(0, (1 << 32) + 1, 1 << _PART))
         return True
 
     def add(self, pairs: list[int], position: int) -> None:
@@ -75,19 +80,23 @@ class Tags:
 
     def loaded_pass(self, tags: tuple[int, ...], issued: int) -> bool:
         """Reports whether the download has nothing against a token. That never changes."""
-        data, bits, cutoffs = self._data, 8 * self._bloom, self._cutoffs
-        count = len(cutoffs) // 2
+        data, bits, cutoffs, starts = self._data, 8 * self._bloom, self._cutoffs, self._starts
+        count = starts[-1]
         for tag in tags:
-            mixed = tag * 0x9E3779B1 & 0xFFFFFFFF
-            step = mixed << 16 | mixed >> 16 | 1
-            for probe in range(tag, tag + 8 * step, step):
-                bit = (probe & 0xFFFFFFFF) % bits
+            probe, step = tag, 0
+            for _ in _PROBES:
+                bit = probe % bits
                 if not data[bit >> 3] >> (bit & 7) & 1:
                     break
+                if not step:  # Half of the tags need none.
+                    mixed = tag * 0x9E3779B1 & 0xFFFFFFFF
+                    step = mixed << 16 | mixed >> 16 | 1
+                probe = probe + step & 0xFFFFFFFF
             else:
                 return False
 
-            at = bisect_left(cutoffs, tag, 0, count)
+            part = tag >> _PART
+            at = bisect_left(cutoffs, tag, starts[part], starts[part + 1])
             if at < count and cutoffs[at] == tag and cutoffs[count + at] > issued:
                 return False
         return True

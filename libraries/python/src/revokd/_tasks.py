@@ -88,7 +88,7 @@ class _Connection(asyncio.Protocol):
         if self._whole and not self._whole.done():
             self._whole.set_exception(error)
 
-    async def exchange(self, request: bytes, response: Response, deadline: float) -> None:
+    async def exchange(self, request: bytes, response: Response, deadline: float, held: float) -> None:
         if self._transport.is_closing():
             raise ConnectionError("the node has closed the connection")
         alarm = _Alarm(self._clock, deadline, lambda: self.fail(TimeoutError))

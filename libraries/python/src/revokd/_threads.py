@@ -27,18 +27,22 @@ class _Connection:
     def __init__(self, opened: socket.socket, clock: RunningClock) -> None:
         self._socket, self._clock = opened, clock
 
-    async def exchange(self, request: bytes, response: Response, deadline: float) -> None:
-        unsent = memoryview(request)
-        while unsent:
-            unsent = unsent[self.patiently(deadline, self._socket.send, unsent) :]
-        while not response.feed(self.patiently(deadline, self._socket.recv, 16384)):
-            pass
+    async def exchange(self, request: bytes, response: Response, deadline: float, held: float) -> None:
+        # Slices would be most of an idle process's work, and a stall while the node holds a poll does no harm.
+        first = max(held, SLICE)
+        while request:
+            request = request[self.patiently(deadline, first, self._socket.send, request) :]
+        while not response.feed(self.patiently(deadline, first, self._socket.recv, 16384)):
+            first = SLICE
 
-    def patiently(self, deadline: float, operation: Callable[..., T], *args: object) -> T:
-        """Repeats an operation of the socket in slices of time, until it succeeds or the deadline has come."""
+    def patiently(self, deadline: float, step: float, operation: Callable[..., T], *args: object) -> T:
+        """Repeats an operation of the socket in slices of time, until it succeeds or the deadline has come.
+
+        step is the length of the first slice.
+        """
         while True:
             left = self._clock.left(deadline)
-            seconds = min(left, SLICE)
+            seconds = min(left, step)
             if self._socket.gettimeout() != seconds:  # Setting it takes a system call.
                 self._socket.settimeout(seconds)
             try:
@@ -47,6 +51,7 @@ class _Connection:
                 if error.errno:  # The kernel has given up on the connection.
                     raise
                 self._clock.reach(deadline - left + seconds)
+                step = SLICE
 
     def close(self) -> None:
         self._socket.close()
@@ -87,7 +92,7 @@ class Threads(Driver):
                 return _Connection(opened, self.clock)
             opened = context.wrap_socket(opened, server_hostname=address.host, do_handshake_on_connect=False)
             connection = _Connection(opened, self.clock)
-            connection.patiently(deadline, opened.do_handshake)
+            connection.patiently(deadline, SLICE, opened.do_handshake)
             return connection
         except BaseException:
             opened.close()

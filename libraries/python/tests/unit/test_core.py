@@ -3,12 +3,14 @@
 import asyncio
 import threading
 import time
+from unittest import mock
 
 import pytest
 
 from revokd import Revokd, Unavailable, _checks, _spread
+from revokd._http import Response
 from revokd._running import RunningClock
-from revokd._threads import run
+from revokd._threads import _Connection, run
 
 
 def test_the_running_clock_leaves_out_stalls(monkeypatch):
@@ -21,6 +23,15 @@ def test_the_running_clock_leaves_out_stalls(monkeypatch):
     clock.reach(1)
     with pytest.raises(TimeoutError):
         clock.left(1)
+
+
+@pytest.mark.parametrize(("held", "slices"), [(0, [0.1] * 13 + [0.05]), (1, [1, 0.1, 0.1, 0.1, 0.05])])
+def test_only_the_time_for_which_a_poll_is_held_has_no_slices(monkeypatch, held, slices):
+    monkeypatch.setattr(time, "monotonic", lambda: 0.0)
+    silent = mock.Mock(send=len, recv=mock.Mock(side_effect=TimeoutError))
+    with pytest.raises(TimeoutError):
+        run(_Connection(silent, RunningClock()).exchange(b"poll", Response(), 1.35, held))
+    assert [call.args[0] for call in silent.settimeout.call_args_list[1:]] == pytest.approx(slices)
 
 
 @pytest.mark.parametrize("turns", range(5))

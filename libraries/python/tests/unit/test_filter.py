@@ -1,6 +1,7 @@
 """The filter, against a node that the test writes the answers of. libraries/conformance compares it with a real one."""
 
 import base64
+import itertools
 import random
 import struct
 import threading
@@ -109,6 +110,13 @@ def test_hashes_of_any_lengths_do_not_disturb_each_other():
         assert Hashes(begun).tags(messages) == alone
 
 
+def test_stray_bits_do_not_carry_into_the_next_hash():
+    ones = (1 << 64) - 1
+    words = [*itertools.product([0, 1, ones, ones >> 32, ones - (ones >> 32)], repeat=4)]
+    begun = [(struct.pack("<4Q", *state), 0) for state in words]
+    assert Hashes(begun).tags([b""] * len(begun)) == [Hashes([one]).tags([b""])[0] for one in begun]
+
+
 def test_added_tags_reach_a_token_whose_hashes_are_remembered(state):
     state.add(tag("ann"), 1000)
     assert state.clears(token("ann"))
@@ -119,6 +127,15 @@ def test_added_tags_reach_a_token_whose_hashes_are_remembered(state):
 def test_a_new_download_reaches_a_token_whose_hashes_are_remembered(state):
     state.call(page(bytes(8) + struct.pack("<2I", tag("ann"), 1001)))
     assert (state.clears(token("ann")), state.clears(token("bob"))) == (False, True)
+
+
+def test_cutoffs_are_found_at_the_ends_of_their_parts():
+    listed = [0, 2**22 - 1, 2**22, 2**22, 2**31, 2**32 - 1]
+    said = page(bytes(8) + struct.pack("<12I", *listed, *[7] * 6))["page"]
+    tags = _tags.Tags(said, 0.0)
+    assert tags.fill(said["data"])
+    near = {one + step & 2**32 - 1 for one in listed for step in (-1, 0, 1)}
+    assert {one for one in near if not tags.loaded_pass((one,), 6)} == {*listed}
 
 
 def test_a_filter_with_a_gap_clears_nothing(state):

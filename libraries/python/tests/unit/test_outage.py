@@ -188,7 +188,7 @@ def test_a_blocking_write_on_an_event_loop_is_repeated_at_a_busy_node(fake):
 def test_on_an_event_loop_only_the_first_answer_to_a_write_has_little_time(monkeypatch):
     timeouts = []
 
-    async def post(self, node, request, timeout):
+    async def post(self, node, request, timeout, held=0.0):
         timeouts.append(timeout)
         if len(timeouts) == 2:
             raise TimeoutError

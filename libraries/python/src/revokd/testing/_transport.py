@@ -27,7 +27,7 @@ class Transport(Threads):
         super().__init__(nodes)
         self._call, self._down = call, down
 
-    async def post(self, node: int, request: bytes, timeout: float) -> Response:
+    async def post(self, node: int, request: bytes, timeout: float, held: float = 0.0) -> Response:
         if self._down:
             raise ConnectionError("the test simulates an outage")
         head, _, body = request.partition(b"\r\n\r\n")

@@ -79,6 +79,9 @@ func TestAntiEntropyRepairsClient(t *testing.T) {
 		if got := p.replicas[nodeB].Stats().Repaired; got != test.repaired || p.sessionErr != nil {
 			t.Errorf("%s: Repaired = %d, session error %v; want %d, nil", test.name, got, p.sessionErr, test.repaired)
 		}
+		if c := p.replicas[nodeB]; c.Stats().LogBytes > 0 || c.clientRounds.tree.leaves != nil {
+			t.Errorf("%s: the client keeps a log or the leaves of its tree, want neither", test.name)
+		}
 	}
 }
 

@@ -111,8 +111,8 @@
 //   - One goroutine signs, sends and verifies datagrams. It must not hold the lock of the replicator meanwhile.
 //   - The dialer starts a goroutine for each session that this node begins. It must never give up on a member.
 //
-// [Node.Session] reads the stream in the goroutine of its caller, and starts one writer. Both end with the session. The
-// reader must pause while the disk is far behind.
+// [Node.Session] reads the stream in the goroutine of its caller, and has one writer while there is something to send.
+// Both end with the session. The reader must pause while the disk is far behind.
 //
 // A write at a node that is still joining stores the policy in a goroutine, which ends with that journal write.
 package node

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"runtime"
+	"sync"
 	"time"
 )
 
@@ -12,8 +13,8 @@ import (
 // much to get, is left to its own goroutine.
 
 const (
-	// maxIdleBufferBytes is the largest send buffer that an idle session keeps. There may be thousands of clients.
-	maxIdleBufferBytes = 8 << 10
+	// maxDirectBytes is the size of a message beyond which the fan-out leaves the next one to the client's goroutine.
+	maxDirectBytes = 8 << 10
 	// yieldEvery is the number of clients after which the fan-out lets other goroutines run.
 	yieldEvery = 128
 
@@ -28,6 +29,9 @@ const (
 	promptRound  = 100 * time.Millisecond
 	maxRoundWait = 500 * time.Millisecond
 )
+
+// messageBuffers is a pool of *[]byte. A buffer for each of thousands of clients would be cold, and mostly unused.
+var messageBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // directStream is a [Stream] that can send without waiting for the network.
 type directStream interface {
@@ -46,7 +50,7 @@ type fanOut struct {
 // scheduleSend has the next messages of a session sent. r.mu must be held.
 func (r *replicator) scheduleSend(s *session) {
 	if !s.peer.Client {
-		s.wakeSender()
+		r.wakeSender(s)
 		return
 	}
 	if s.scheduled {
@@ -129,20 +133,21 @@ func (r *replicator) sendNow(s *session) {
 	s.scheduled = false
 	if !direct || s.unflushed || r.ended {
 		r.mu.Unlock()
-		s.wakeSender()
+		r.wakeSender(s)
 		return
 	}
 
 	// The state machine wakes a session again only after a Fill that has added nothing. The second one usually is that.
-	now := r.now()
-	b := r.core.Fill(now, s.id, s.buffer[:0])
-	first, large := len(b), len(b) > maxIdleBufferBytes
+	buffer, now := messageBuffers.Get().(*[]byte), r.now()
+	defer messageBuffers.Put(buffer)
+	b := r.core.Fill(now, s.id, (*buffer)[:0])
+	first, large := len(b), len(b) > maxDirectBytes
 	if first > 0 && !large {
 		b = r.core.Fill(now, s.id, b)
 	}
 	r.mu.Unlock()
 
-	s.buffer = b
+	*buffer = b
 	for _, message := range [...][]byte{b[:first], b[first:]} {
 		if len(message) == 0 {
 			break
@@ -155,24 +160,51 @@ func (r *replicator) sendNow(s *session) {
 		s.unflushed = !done
 	}
 	if s.unflushed || large || len(b) > first {
-		s.wakeSender()
+		r.wakeSender(s)
 	}
 }
 
-// sendLoop sends messages when it is woken, until the session ends.
-func (r *replicator) sendLoop(s *session) {
-	for {
-		select {
-		case <-s.ended:
-			return
-		case <-s.wake:
-		}
+// wakeSender has the session's sendLoop look for messages, and starts it if need be. It never blocks.
+func (r *replicator) wakeSender(s *session) {
+	s.sender.mu.Lock()
+	defer s.sender.mu.Unlock()
+	s.sender.woken = !s.hasEnded()
+	if s.sender.woken && !s.sender.running {
+		s.sender.running = true
+		s.sender.done.Go(func() { r.sendLoop(s) })
+	}
+}
 
+// sendLoop sends messages for as long as it has been woken. It then ends, so that an idle client needs no stack for it.
+func (r *replicator) sendLoop(s *session) {
+	for s.sender.goesOn() {
 		if err := r.sendAll(s); err != nil {
 			s.fail(err)
 			return
 		}
 	}
+}
+
+// sender is the state of a session's sendLoop.
+type sender struct {
+	mu             sync.Mutex
+	woken, running bool
+	done           sync.WaitGroup
+}
+
+func (w *sender) goesOn() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.running, w.woken = w.woken, false
+	return w.running
+}
+
+// stop waits for the sendLoop of a session that has ended, and keeps another from starting.
+func (w *sender) stop() {
+	w.mu.Lock()
+	w.woken = false
+	w.mu.Unlock()
+	w.done.Wait()
 }
 
 // sendAll sends until the state machine has nothing more for the peer.
@@ -186,23 +218,20 @@ func (r *replicator) sendAll(s *session) error {
 		s.unflushed = false
 	}
 
+	buffer := messageBuffers.Get().(*[]byte)
+	defer messageBuffers.Put(buffer)
 	for {
 		r.mu.Lock()
-		s.buffer = s.buffer[:0]
+		*buffer = (*buffer)[:0]
 		if !r.ended {
-			s.buffer = r.core.Fill(r.now(), s.id, s.buffer)
+			*buffer = r.core.Fill(r.now(), s.id, *buffer)
 		}
 		r.mu.Unlock()
-		if len(s.buffer) == 0 {
-			break
+		if len(*buffer) == 0 {
+			return nil
 		}
-		if err := s.stream.Send(s.buffer); err != nil {
+		if err := s.stream.Send(*buffer); err != nil {
 			return err
 		}
 	}
-
-	if cap(s.buffer) > maxIdleBufferBytes {
-		s.buffer = nil
-	}
-	return nil
 }

@@ -129,6 +129,10 @@ func newSocketClient(t *testing.T, m *mesh, takesLease bool) *socketClient {
 		t.Fatalf("openSession: %v", err)
 	}
 	t.Cleanup(func() { r.closeSession(c.session) })
+	synctest.Wait()
+	c.session.sender.mu.Lock()
+	c.session.sender.running = true // so that no other starts
+	c.session.sender.mu.Unlock()
 
 	c.replica.Step(r.now(), replication.Connected{Peer: 1})
 	return c
@@ -148,12 +152,15 @@ func (c *socketClient) speak() bool {
 func (c *socketClient) listen() {
 	r := c.m.nodes["a"].replicator
 	synctest.Wait()
-	select {
-	case <-c.session.wake:
+	w := &c.session.sender
+	w.mu.Lock()
+	woken := w.woken
+	w.woken = false
+	w.mu.Unlock()
+	if woken {
 		if err := r.sendAll(c.session); err != nil {
 			c.t.Fatalf("sendAll: %v", err)
 		}
-	default:
 	}
 
 	c.mu.Lock()

@@ -49,7 +49,7 @@ type session struct {
 	id        replication.PeerID
 	peer      SessionPeer
 	stream    Stream
-	wake      chan struct{} // tells sendLoop that there may be something to send
+	sender    sender
 	ended     chan struct{} // closed when the session has ended
 	failOnce  sync.Once     // makes only the first call of fail count
 	err       error         // why the session has ended; set before ended is closed
@@ -59,18 +59,9 @@ type session struct {
 	scheduled bool          // sendNow is about to be called; guarded by replicator.mu
 
 	// sending is held from taking a message out of the state machine until the stream has it, so that messages keep
-	// their order. It is taken before replicator.mu, and guards the fields below.
+	// their order. It is taken before replicator.mu, and guards unflushed.
 	sending   sync.Mutex
-	buffer    []byte
 	unflushed bool // sendNow has left sendLoop the rest of a message
-}
-
-// wakeSender makes the session's sendLoop look for messages to send. It never blocks.
-func (s *session) wakeSender() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
 }
 
 // fail ends the session. Only the first error counts.
@@ -109,10 +100,8 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 		n.replicator.diskRoomFreed.Broadcast() // wake receiveLoop if it waits for the disk
 	})()
 
-	var writer sync.WaitGroup
-	writer.Go(func() { n.replicator.sendLoop(s) })
 	n.replicator.receiveLoop(s)
-	writer.Wait()
+	s.sender.stop()
 	s.sending.Lock() // for good: the fan-out may still have s in its queue, and the stream is the caller's again
 	return s.err
 }
@@ -151,7 +140,7 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 
 	r.lastSessionID++
 	s := &session{
-		id: r.lastSessionID, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}),
+		id: r.lastSessionID, peer: peer, stream: stream, ended: make(chan struct{}),
 		lastHeard: r.n.cfg.Clock.Mono(),
 	}
 	s.began = s.lastHeard

@@ -101,11 +101,10 @@ func (s *Server) switchToFastPath(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 
-	stream, buffered, err := control.Hijack()
+	stream, early, err := hijack(control)
 	if err != nil {
 		return
 	}
-	early, _ := buffered.Peek(buffered.Reader.Buffered())
 	c.stream = stream
 	if raw := rawsock.New(accepted.Conn); raw != nil {
 		accepted.socket = raw

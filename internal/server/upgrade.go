@@ -1,6 +1,8 @@
 package server
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +28,7 @@ func WantsUpgrade(r *http.Request, protocol string) bool {
 func Upgrade(ctx context.Context, protocol string) (_ net.Conn, queue *rawsock.Queue, _ error) {
 	r := RequestOf(ctx)
 	own := ctx.Value(connKey{}).(*conn)
-	stream, buffered, err := r.Control.Hijack()
+	stream, early, err := hijack(r.Control)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -41,7 +43,7 @@ func Upgrade(ctx context.Context, protocol string) (_ net.Conn, queue *rawsock.Q
 	}
 
 	_ = c.SetDeadline(time.Now().Add(r.server.Limits.Read)) // if this fails, so does the write below
-	if buffered.Reader.Buffered() > 0 {
+	if len(early) > 0 {
 		err = errors.New("data before the answer to an upgrade")
 	} else {
 		const answer = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
@@ -54,6 +56,18 @@ func Upgrade(ctx context.Context, protocol string) (_ net.Conn, queue *rawsock.Q
 
 	_ = c.SetDeadline(time.Time{})
 	return c, queue, nil
+}
+
+// hijack takes a connection from net/http, and returns the bytes that it has read ahead.
+func hijack(control *http.ResponseController) (_ net.Conn, early []byte, _ error) {
+	stream, buffered, err := control.Hijack()
+	if err != nil {
+		return nil, nil, err
+	}
+	early, _ = buffered.Peek(buffered.Reader.Buffered())
+	// net/http would keep its two buffers alive until the handler returns.
+	*buffered.Reader, *buffered.Writer = bufio.Reader{}, bufio.Writer{}
+	return stream, bytes.Clone(early), nil
 }
 
 type upgradedConn struct {

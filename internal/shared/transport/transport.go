@@ -202,8 +202,17 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.pool.Load().RoundTrip(r)
 }
 
-// CloseIdleConnections closes the unused connections, except the HTTP/1.1 ones that belong to an upgraded stream.
-func (t *Transport) CloseIdleConnections() { t.pool.Load().CloseIdleConnections() }
+// CloseIdleConnections closes the unused connections. Each takes as much of a node's memory as a replica's stream.
+func (t *Transport) CloseIdleConnections() {
+	t.pool.Load().CloseIdleConnections()
+
+	t.mu.Lock()
+	upgrades := slices.Collect(maps.Values(t.upgradeByHost))
+	t.mu.Unlock()
+	for _, u := range upgrades {
+		u.http1.CloseIdleConnections()
+	}
+}
 
 // Refused finds out whether a call to the server at addr (host:port) has failed because the server refuses our
 // certificate. It returns the TLS alert ([net.OpError] "remote error"), or nil.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -127,6 +128,36 @@ func TestUnaryCallsUseHTTP1WhileAStreamIsOpen(t *testing.T) {
 		want("a call that outlives the stream", <-done, "HTTP/1.1")
 	}
 	want("after the stream", u.call("/"), "HTTP/2.0")
+}
+
+// The HTTP/1.1 connections beside a stream count as idle too. The stream stays open.
+func TestCloseIdleConnectionsIncludesThoseOfAStream(t *testing.T) {
+	u := newUpgradeServer(t)
+	stream := u.upgrade("/upgrade")
+	defer stream.Close()
+	reuses := func() (reused bool) {
+		trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { reused = c.Reused }}
+		r, _ := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), trace), http.MethodPost, u.url, nil)
+		r.Header.Set("Content-Type", "application/proto")
+		res, err := u.client.Do(r)
+		if err != nil || res.ProtoMajor != 1 {
+			t.Fatalf("Do = %v, %v; want a response by HTTP/1.1", res, err)
+		}
+		_, _ = io.Copy(io.Discard, res.Body)
+		_ = res.Body.Close()
+		return reused
+	}
+
+	if reuses(); !reuses() {
+		t.Error("the second call has a new connection, want that of the first")
+	}
+	u.client.CloseIdleConnections()
+	if reuses() {
+		t.Error("after CloseIdleConnections a call has an old connection, want a new one")
+	}
+	if _, err := stream.(io.Writer).Write([]byte("x")); err != nil {
+		t.Errorf("the stream's Write = %v, want nil", err)
+	}
 }
 
 // countingConn counts the calls of Write.

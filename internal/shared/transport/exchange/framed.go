@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"sync"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -19,17 +20,19 @@ const (
 	kindMessage = 0 // an ExchangeMessage
 	kindEnd     = 1 // an ItemError: why the node ends the stream
 	headerBytes = 5
-	// idleBufferBytes is the size of the buffers that a stream keeps between messages. It is small because a node may
+	// idleBufferBytes is the size of the buffer that a stream keeps between messages. It is small because a node may
 	// have thousands of streams.
-	idleBufferBytes = 4 << 10
+	idleBufferBytes = 2 << 10
 )
+
+// frames is a pool of *[]byte for the frames that are sent.
+var frames = sync.Pool{New: func() any { return new([]byte) }}
 
 // Framed is a [Stream] over an upgraded connection.
 type Framed struct {
 	in *bufio.Reader
 
-	out    io.Writer
-	buffer []byte
+	out io.Writer
 	// writeErr is the first error of a write, which all later writes return too. After a partial write, the receiver
 	// would take the next frame for the rest of the truncated one.
 	writeErr error
@@ -60,13 +63,13 @@ func (f *Framed) send(kind byte, m proto.Message) error {
 		return f.writeErr
 	}
 
-	frame, err := proto.MarshalOptions{}.MarshalAppend(append(f.buffer[:0], kind, 0, 0, 0, 0), m)
+	buffer := frames.Get().(*[]byte)
+	defer frames.Put(buffer)
+	frame, err := proto.MarshalOptions{}.MarshalAppend(append((*buffer)[:0], kind, 0, 0, 0, 0), m)
 	if err != nil {
 		return err
 	}
-	if cap(frame) <= idleBufferBytes {
-		f.buffer = frame
-	}
+	*buffer = frame
 	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-headerBytes))
 	_, f.writeErr = f.out.Write(frame)
 	return f.writeErr
@@ -98,9 +101,15 @@ func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
 	return m, nil
 }
 
-// read returns the next size bytes. Its buffer grows as they arrive, so that a peer cannot cause a large allocation
-// just by announcing a large size.
+// read returns the next size bytes, which are valid until the next read. Its buffer grows as they arrive, so that a
+// peer cannot cause a large allocation just by announcing a large size.
 func (f *Framed) read(size int) ([]byte, error) {
+	if size <= f.in.Buffered() {
+		b, _ := f.in.Peek(size)
+		_, err := f.in.Discard(size)
+		return b, err
+	}
+
 	var b []byte
 	for have := 0; have < size; have = len(b) {
 		b = append(b, make([]byte, min(size-have, max(3*have, idleBufferBytes)))...)

@@ -17,6 +17,7 @@ const maxStencilTags = 16
 // Why a token has no stencil. Libraries show these texts, so they quote no value.
 var (
 	errStencilActors    = errors.New("the token has an act claim")
+	errStencilRefresh   = errors.New("the token is a refresh token, and a node must see each of those")
 	errStencilIssuer    = errors.New("the token's iss is no string of at most 512 bytes")
 	errStencilTimes     = errors.New("the token lacks iat or exp, or has one in an unusual form")
 	errStencilBackdated = errors.New("the issuer backdates its tokens, as Microsoft Entra does")
@@ -44,6 +45,7 @@ func (s filterSource) Stencil(payload string, claims any, wall, now int64) (*tag
 	// A new snapshot changes the slot Everything, which voids the stencil.
 	v := s.table.snapshot.Load()
 	settings := v.policy.settings(m.claims.Issuer())
+	m.limitKinds(settings)
 	issued, end, err := m.limitTimes(settings, min(wall, now), max(wall, now))
 	if err != nil {
 		return nil, err
@@ -76,6 +78,8 @@ func newStencilMaker(payload string, c *Claims) (m *stencilMaker, err error) {
 	switch {
 	case c.chain != nil:
 		return nil, errStencilActors
+	case IsRefresh(c): // see [TokenStats.RefreshSurvives]
+		return nil, errStencilRefresh
 	case c.known[placeIssuer].kind > KindString:
 		return nil, errStencilIssuer
 	}
@@ -104,6 +108,17 @@ func (m *stencilMaker) holeOf(v *Value) *tagfilter.Hole {
 		return m.template.NumberHole(v.n)
 	}
 	return nil
+}
+
+// limitKinds keeps the stencil from clearing tokens that the [TokenStats] must see, because they decide whether a
+// logout fails: refresh tokens, and those whose user has an id of another format.
+func (m *stencilMaker) limitKinds(s *Settings) {
+	for _, name := range typeClaims {
+		m.holeOf(new(m.marked.Lookup(name))).Narrow(tagfilter.NotRefresh)
+	}
+	for _, user := range []Value{m.marked.known[placeUser], m.marked.Find(s.roleClaims()[userRole])} {
+		m.holeOf(&user).Narrow(tagfilter.Digits, tagfilter.UUID, tagfilter.Email)
+	}
 }
 
 // limitTimes sets limits within which [Settings.checkLifetime] has no objection, and returns the holes that they apply

@@ -104,11 +104,14 @@ func integerError(field string, v Value, limit string) error {
 	return &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
 }
 
+// typeClaims are the claims in which a refresh token says what it is.
+var typeClaims = [...]string{"typ", "type", "token_type", "tokenType", "token_use"}
+
 // IsRefresh reports whether the token declares itself a refresh token, as those of common libraries and providers do: a
 // claim such as typ or token_use begins with "refresh". Claims named in except are ignored.
 func IsRefresh(c *Claims, except ...string) bool {
 	const prefix = "refresh"
-	for _, name := range [...]string{"typ", "type", "token_type", "tokenType", "token_use"} {
+	for _, name := range typeClaims {
 		i, ok := c.searchOthers(name) // not Lookup, which can call IsRefresh: that cycle makes checks allocate
 		if !ok {
 			continue

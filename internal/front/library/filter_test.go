@@ -205,6 +205,7 @@ func TestNoStencilSaysWhy(t *testing.T) {
 	backdated := question{Payload: `{"iss":"backdated","iat":1799999000,"exp":1800000100}`}
 	for want, q := range map[string]question{
 		"an act claim":        l.token(`"act":{"sub":"secret"},`),
+		"a refresh token":     l.token(`"type":"refresh",`),
 		`["iss" "sub"]`:       l.token(`"sub":"secret-é",`),
 		"more than 16":        l.token(`"aud":[` + strings.Repeat(`"secret",`, 16) + `"x"],`),
 		"too many claims":     l.token(`"list":[` + strings.Repeat(`1.5,`, 900) + `1],`),
@@ -215,6 +216,37 @@ func TestNoStencilSaysWhy(t *testing.T) {
 		if a.Verdict != "active" || a.Stencil != nil || !strings.Contains(a.NoStencil, want) ||
 			strings.Contains(a.NoStencil, "secret") {
 			t.Errorf("the answer is %+v, want active without a stencil, because of %q", a, want)
+		}
+	}
+}
+
+// A stencil leaves the node the tokens from which it learns whether a logout can work.
+func TestStencilLeavesOtherKindsToTheNode(t *testing.T) {
+	t.Parallel()
+	const uuid, another = `"sub":"0b9c3c1e-7f1a-4c56-9d2e-5a1f0e6b7c88",`, `"sub":"F47AC10B-58CC-4372-A567-0E02B2C3D479",`
+	l := startFilterLab(t)
+	l.revoke("sub", "u1")
+	l.load()
+	for _, c := range []struct {
+		example, other string
+		cleared        bool
+	}{
+		{`"type":"access",`, `"type":"id",`, true},
+		{`"type":"access",`, `"type":"refresh",`, false},
+		{`"typ":"Bearer",`, `"typ":"Refresh",`, false},
+		{uuid, another, true},
+		{uuid, `"sub":"17",`, false},
+		{`"sub":"17",`, `"sub":"4711",`, true},
+		{`"sub":"17",`, `"sub":"ann@example.com",`, false},
+		{`"sub":"ann@example.com",`, `"sub":"bob@example.org",`, true},
+		{`"sub":"ann@example.com",`, uuid, false},
+		{`"uid":"17",`, `"uid":"ann",`, false},
+		{`"sub":"ann",`, `"sub":"17",`, true}, // a name can look like anything
+	} {
+		l.stencils = nil
+		l.ask(l.token(c.example), l.clock.Now())
+		if got, _ := l.clears(l.token(c.other), l.clock.Now()); got != c.cleared {
+			t.Errorf("the stencil of %s clears %s: %v, want %v", c.example, c.other, got, c.cleared)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package tagfilter
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -79,6 +80,13 @@ var (
 		}
 		return list
 	})
+	formatPatterns = sync.OnceValue(func() map[Format]*regexp.Regexp {
+		all := map[Format]*regexp.Regexp{}
+		for _, f := range []Format{Digits, UUID, Email, NotRefresh} {
+			all[f] = regexp.MustCompile(`^"` + string(f) + `"$`)
+		}
+		return all
+	})
 )
 
 // classOf returns the class of a JSON value, or nil if it has none.
@@ -114,6 +122,7 @@ type Template struct {
 type Hole struct {
 	before, text string // the JSON since the previous hole, and the value
 	class        *class // nil once the value is fixed
+	format       Format // if not empty, it takes the place of the class's body
 	captured     bool
 	group        int // set by [Template.Pattern]
 }
@@ -162,6 +171,26 @@ func (h *Hole) Fix() { h.class = nil }
 // Fixed reports whether Fix was called.
 func (h *Hole) Fixed() bool { return h.class == nil }
 
+// Format is a pattern for some of the plain strings.
+type Format string
+
+// The formats that a node tells apart. Email has "@", and NotRefresh begins with neither "r" nor "R".
+const (
+	Digits     Format = `[0-9]{1,512}`
+	UUID       Format = hexDigit + `{8}-` + hexDigit + `{4}-` + hexDigit + `{4}-` + hexDigit + `{4}-` + hexDigit + `{12}`
+	Email      Format = `[ !#-?A-\[\]-~]{0,255}@` + plainChar + `{0,256}`
+	NotRefresh Format = `[ !#-QS-\[\]-qs-~]` + plainChar + `{0,511}`
+)
+
+// Narrow makes the pattern match only strings of the first of these formats that the example has, if any. h may be nil.
+func (h *Hole) Narrow(formats ...Format) {
+	for _, f := range formats {
+		if h != nil && h.class == plainString && h.format == "" && formatPatterns()[f].MatchString(h.text) {
+			h.format = f
+		}
+	}
+}
+
 // Capture gives the hole a group in the pattern. The group has no quotes and no fraction.
 func (h *Hole) Capture() { h.captured = true }
 
@@ -188,7 +217,7 @@ func (h *Hole) MarshalJSON() ([]byte, error) {
 }
 
 // isFree reports whether h is a plain string or an integer that no check reads.
-func (h *Hole) isFree() bool { return !h.Fixed() && h.Hashable() && !h.captured }
+func (h *Hole) isFree() bool { return !h.Fixed() && h.Hashable() && !h.captured && h.format == "" }
 
 // freeListLength returns the number of free values of one class at the start of a list, or 0 if holes begin with none.
 func freeListLength(holes []*Hole) int {
@@ -216,7 +245,9 @@ func (t *Template) Pattern() (string, error) {
 			b.WriteString(quote(h.text))
 			continue
 		}
-		b.WriteString(h.class.pattern(h.captured))
+		own := *h.class
+		own.body = cmp.Or(string(h.format), own.body)
+		b.WriteString(own.pattern(h.captured))
 		if h.captured {
 			groups++
 			h.group = groups

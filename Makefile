@@ -145,12 +145,18 @@ examples: ## the examples, a module of their own, with their tests
 	go vet -C examples ./... && go test -C examples -count=1 ./...
 
 .PHONY: bench
-bench: ## all benchmarks, beside Redis, NATS and others: about 80 minutes on an idle machine; see bench/README.md
+bench: ## all benchmarks, beside Redis, NATS and others: about 90 minutes on an idle machine; see bench/README.md
 	bench/deps
 	go run -C bench . $(ARGS)
 
+.PHONY: bench-page
+bench-page: ## measures the performance page and the README's figures anew, and writes them: 25 minutes on an idle machine
+	bench/deps
+	go run -C bench . -page
+	go run -C bench . -publish
+
 .PHONY: bench-lookup
-bench-lookup: ## lookup latency beside maps, otter, and Redis clients if Redis is installed: two minutes, with only Go
+bench-lookup: ## lookup latency beside maps, otter, and Redis clients if Redis is installed: a minute, with only Go
 	go run -C bench . -scenario lookup -runs 1 -out bin/bench-lookup
 
 .PHONY: bench-quick

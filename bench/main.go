@@ -20,20 +20,22 @@ type scenario struct {
 	name    string
 	measure func(context.Context, *rig) error
 	seconds int  // of one run on two idle cores
-	once    bool // it is not repeated, and so has no row in the manual
+	once    bool // it is not repeated
 }
 
 var scenarios = []scenario{
-	{"lookup", measureLookups, 70, false},
+	{"lookup", measureLookups(len(shapes)), 45, false},
+	{"lookup-token", measureLookups(1), 35, false},
 	{"bloom", measureBloom, 3, false},
 	{"go", goApplication.measure, 30, false},
-	{"python", pythonLibrary.measure, 60, false},
-	{"node", nodeLibrary.measure, 105, false},
-	{"java", javaLibrary.measure, 140, false},
-	{"python-filter", pythonLibrary.measureFilter, 60, false},
-	{"node-filter", nodeLibrary.measureFilter, 130, false},
-	{"java-filter", javaLibrary.measureFilter, 130, false},
-	{"herd", measureHerds, 120, true},
+	{"python", pythonLibrary.measureRequests, 25, false},
+	{"node", nodeLibrary.measureRequests, 30, false},
+	{"java", javaLibrary.measureRequests, 60, false},
+	{"python-fleet", pythonLibrary.measureFleet, 45, false},
+	{"node-fleet", nodeLibrary.measureFleet, 70, false},
+	{"java-fleet", javaLibrary.measureFleet, 70, false},
+	{"uncleared", measureUncleared, 140, true},
+	{"herd", measureHerds, 360, true},
 	{"gateway", measureGateway, 5, false},
 	{"remote", measureRemote, 12, false},
 	{"staleness", measureStaleness, 13, false},
@@ -42,16 +44,21 @@ var scenarios = []scenario{
 	{"loss", measureLoss, 175, false},
 	{"release", measureRelease, 90, true},
 	{"stress", measureStress, 15, false},
-	{"replicas", measureReplicas, 160, false},
+	{"replicas", measureReplicas, 140, false},
 	{"scale", measureScale, 150, true},
 	{"recovery", measureRecovery, 200, true},
 	{"deployment", measureDeployment, 120, true},
-	{"writes", measureWrites, 30, false},
+	{"writes", measureWrites, 25, false},
 	{"slowdisk", measureSlowDisk, 50, false},
 	{"rotate", measureRotations, 7, false},
 	{"footprint", measureFootprint, 40, false},
 	{"growth", measureGrowth, 100, true},
 	{"regions", measureRegions, 35, true},
+}
+
+// pageScenarios give all figures of the manual, and those of mainGoals. Three runs of them must fit into 25 minutes.
+var pageScenarios = []string{
+	"lookup", "python-fleet", "node-fleet", "java-fleet", "remote", "staleness", "replicas", "writes", "footprint",
 }
 
 // options of a benchmark.
@@ -78,13 +85,14 @@ func run() error {
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, "small sizes and one run: shows that everything works, not how fast it is")
 	only := flag.String("scenario", "", "only these, separated by commas: "+scenarioNames())
+	page := flag.Bool("page", false, "only the scenarios of the performance page")
 	flag.IntVar(&o.runs, "runs", wholeRuns, "how often each scenario runs")
 	flag.StringVar(&o.out, "out", "", "directory of the results, from the root of the repository; those of other "+
-		"scenarios stay (default: "+published+" for a whole benchmark, else a temporary one)")
+		"scenarios stay (default: "+published+" for a whole benchmark or -page, else a temporary one)")
 	flag.StringVar(&o.program, "program", "", "measure this revokd, instead of building one")
 	flag.IntVar(&o.replicas, "replicas", 0, "only this number of replicas in replicas, scale, recovery and deployment")
 	flag.StringVar(&o.crowd, "crowd", "", "only the contenders of replicas and scale that match this regular "+
-		"expression, of go, polls, redis and floor, each with /tls or /plain")
+		"expression, of go, redis and floor, each with /tls or /plain, and polls/tls")
 	publish := flag.Bool("publish", false, "measure nothing: write the report and the manual's figures from "+published)
 	child := flag.Bool("child", false, "internal: run one scenario in this process, and write its result to -out")
 	flag.StringVar(&o.command, "command", "", "internal: what was built for that scenario")
@@ -101,11 +109,15 @@ func run() error {
 	case *floor != "":
 		return serveFloor(*floor)
 	}
-	if flag.NArg() > 0 || o.runs < 1 || o.replicas < 0 {
+	if flag.NArg() > 0 || o.runs < 1 || o.replicas < 0 || *page && *only != "" {
 		flag.Usage()
 		return errors.New("invalid arguments")
 	}
-	chosen, err := choose(cmp.Or(*only, scenarioNames()))
+	names := cmp.Or(*only, scenarioNames())
+	if *page {
+		names = strings.Join(pageScenarios, ",")
+	}
+	chosen, err := choose(names)
 	if err != nil {
 		return err
 	}

@@ -17,13 +17,11 @@ func reportFiles(all results) map[string]string {
 	files := map[string]string{}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Benchmark report\n\n%s\n", provenance(all))
-	fmt.Fprintf(&b, "## Summary\n\n%s\n", rowsMarkdown(pageRows(all), all))
-	fmt.Fprintf(&b, "## Goals\n\n%s\n", goalsTable(goals, all).markdown())
-	if list := filterGoals(all); len(list) > 0 {
-		fmt.Fprintf(&b, "## Goals of the libraries' filter\n\n%s\n", goalsTable(list, all).markdown())
-	}
-	if t := goalsTable(replicaGoals, all); len(t.lines) > 1 {
-		fmt.Fprintf(&b, "## Goals with many replicas\n\n%s\n", t.markdown())
+	fmt.Fprintf(&b, "## Summary\n\n%s\n", pageFigures(all))
+	for _, group := range goalGroups {
+		if t := goalsTable(group.goals, all); len(t.lines) > 1 {
+			fmt.Fprintf(&b, "## %s\n\n%s\n", group.title, t.markdown())
+		}
 	}
 	b.WriteString("The sections below have all figures of each scenario. A cell lists the runs in their order.\n")
 	for _, s := range scenarios {
@@ -64,10 +62,11 @@ func summary(all results) string {
 		}
 	}
 	measured := slices.DeleteFunc(pageRows(all), func(w row) bool { return len(w.pairs(all)) == 0 })
-	for _, t := range []table{
-		rowsTable(measured, all), goalsTable(goals, all), goalsTable(filterGoals(all), all),
-		goalsTable(replicaGoals, all),
-	} {
+	tables := []table{rowsTable(measured, all)}
+	for _, group := range goalGroups {
+		tables = append(tables, goalsTable(group.goals, all))
+	}
+	for _, t := range tables {
 		if len(t.lines) > 1 {
 			parts = append(parts, t.text())
 		}
@@ -85,35 +84,22 @@ func (all results) inOrder() (runs []result) {
 	return runs
 }
 
-// provenance says where the figures come from, and warns unless that is a whole benchmark on a quiet machine.
-func provenance(all results) string { return provenanceOf(all, gaps(all, true)) }
-
-// pageFigures returns the rows below their provenance, which leaves out the scenarios that give the page no figure.
-func pageFigures(rows []row, all results) string {
-	shown := resultsOf(rows, all)
-	return provenanceOf(shown, gaps(shown, false)) + "\n" + rowsMarkdown(rows, shown)
+// source says what a run has measured, when and where.
+func (r result) source() string {
+	return fmt.Sprintf("commit %s on %s, on %s", r.Machine.Commit, r.Date, r.Machine.Hardware)
 }
 
-// resultsOf returns the scenarios that have figures for these rows.
-func resultsOf(rows []row, all results) results {
-	shown := results{}
-	for name, runs := range all {
-		if slices.ContainsFunc(rows, func(w row) bool { return len(w.pairs(results{name: runs})) > 0 }) {
-			shown[name] = runs
-		}
-	}
-	return shown
+// provenance begins the report. It warns unless that has a whole benchmark on a quiet machine.
+func provenance(all results) string {
+	return "Each scenario's section names its commit and machine. Compare times only within one scenario.\n" +
+		warning(append(doubts(all), gaps(all)...))
 }
 
-func provenanceOf(all results, gaps []string) string {
-	if len(all.inOrder()) == 0 {
-		return "Nothing was measured.\n"
+func warning(sentences []string) string {
+	if len(sentences) == 0 {
+		return ""
 	}
-	text := sourcesText(all)
-	if list := append(doubts(all), gaps...); len(list) > 0 {
-		text += "\n> **Warning.** " + strings.Join(list, " ") + "\n"
-	}
-	return text
+	return "\n> **Warning.** " + strings.Join(sentences, " ") + "\n"
 }
 
 // doubts returns a sentence for each reason not to trust the figures that there are.
@@ -145,14 +131,10 @@ func wrongDistance(r result) bool {
 	})
 }
 
-// gaps returns a sentence about the scenarios that have run less often than in a whole benchmark. Those that have
-// not run at all count only with needAll.
-func gaps(all results, needAll bool) []string {
+// gaps returns a sentence about the scenarios that have run less often than in a whole benchmark.
+func gaps(all results) []string {
 	return naming("Runs are missing", func(s scenario) bool {
-		if len(all[s.name]) == 0 {
-			return needAll
-		}
-		return !s.once && len(all[s.name]) < wholeRuns
+		return len(all[s.name]) == 0 || !s.once && len(all[s.name]) < wholeRuns
 	})
 }
 

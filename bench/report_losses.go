@@ -11,15 +11,12 @@ type lossKind struct {
 	scenarios []string
 }
 
-// lossKinds leave out the scenarios that run only once.
+// lossKinds have only pageScenarios.
 var lossKinds = []lossKind{
-	{p50, []string{"lookup"}},
-	{p50, []string{"go", "python", "node", "java", "gateway", "python-filter", "node-filter", "java-filter"}},
-	{cpu, []string{"python-filter", "node-filter", "java-filter"}}, // they also measure without the filter
-	{p50, []string{"remote"}},
-	{p50, []string{"propagation", "stress", "loss", "slowdisk"}},
+	{p50, []string{"lookup", "remote"}},
+	{cpu, []string{"python-fleet", "node-fleet", "java-fleet"}},
 	{p50, []string{"replicas"}},
-	{throughput, []string{"writes", "slowdisk", "rotate"}},
+	{throughput, []string{"writes"}},
 	{memory, []string{"footprint"}},
 	{restart, []string{"footprint"}},
 }
@@ -28,8 +25,7 @@ var lossKinds = []lossKind{
 func withLosses(rows []row, all results) []row {
 	for _, k := range lossKinds {
 		w, ok := k.worstLoss(all)
-		filtered := row{w.table, w.metric, filterName, w.other} // such a row also shows the library without its filter
-		if ok && !slices.Contains(rows, w) && !slices.Contains(rows, filtered) {
+		if ok && !slices.Contains(rows, w) {
 			rows = append(rows, w)
 		}
 	}

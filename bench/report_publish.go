@@ -16,7 +16,7 @@ const (
 // pages are those of the manual with generated figures.
 var pages = map[string]func(results) string{
 	"README.md":           readmeFigures,
-	"docs/performance.md": func(all results) string { return pageFigures(pageRows(all), all) },
+	"docs/performance.md": pageFigures,
 }
 
 // publishFigures writes the report anew from the published results, and copies its rows into the manual.
@@ -39,7 +39,7 @@ func publishFigures(root string) error {
 			return err
 		}
 	}
-	fmt.Print(provenance(all))
+	fmt.Print(pageWarning(all))
 	return nil
 }
 

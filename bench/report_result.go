@@ -19,6 +19,7 @@ type metric string
 const (
 	p50        metric = "p50"
 	p99        metric = "p99"
+	fastest    metric = "min"
 	slowest    metric = "max"
 	mean       metric = "mean"
 	lost       metric = "dropped"    // a share of the packets

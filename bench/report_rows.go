@@ -13,26 +13,14 @@ type row struct {
 	own, other string
 }
 
-// what names the figure, and which of revokd's contenders has it.
-func (w row) what() string {
-	return w.table + strings.TrimPrefix(w.own, revokdName) + ": " + string(w.metric) + caveats[w.table]
-}
+// subject names the table, and which of revokd's contenders the row is about.
+func (w row) subject() string { return w.table + strings.TrimPrefix(w.own, revokdName) }
 
-// caveats end the names of rows that would mislead without them, by table.
-var caveats = map[string]string{
-	goApplication.table(false): cachedSignatures,
-	goApplication.table(true):  cachedSignatures,
-	stressPropagation:          saturatedCores,
+// what names the figure of a goal.
+func (w row) what() string { return w.subject() + ": " + string(w.metric) + caveats[w.table] }
 
-	withTLS.replicasTable(manyReplicas, busyRate): saturatedCores,
-	withTLS.replicasTable(mostReplicas, calmRate): saturatedCores,
-	withTLS.replicasTable(mostReplicas, busyRate): saturatedCores,
-}
-
-const (
-	cachedSignatures = " (only revokd caches verified signatures)"
-	saturatedCores   = " (this measures saturated cores, which all servers and clients share)"
-)
+// caveats end the names of goals that would mislead without them, by table.
+var caveats = map[string]string{goApplication.table(false): " (only revokd caches verified signatures)"}
 
 // pair has both numbers of a row, from one run.
 type pair struct {
@@ -121,6 +109,8 @@ func requestRow(a application, far bool) row { return besideRedis(a.table(far), 
 
 func fleetRow(l library) row { return besideRedis(l.fleetTable(largeFleet), cpu) }
 
+func farRow(l library) row { return besideRedis(l.farTable(), p50) }
+
 // writesRow is of three nodes and many callers. The suffix is that of the disk.
 func writesRow(suffix string) row {
 	return row{writesTable(3, manyCallers) + suffix, throughput, revokdName, redisWaitName}
@@ -133,68 +123,5 @@ var (
 	lookupBesideOtter = lookupRow(largeStore, 3, inLoop, otterName)
 	remoteRow         = row{remoteTable(1), p50, checkByRedis, jwtAndMGet}
 	rotationRow       = row{rotationTable, cpu, rotateByClient, rotateByLua}
-	packetLossRow     = besideRedis(lossTable(5), p99)
+	logoutRow         = row{withoutTLS.logoutTable(manyReplicas), p50, revokdName, floorName}
 )
-
-// pageRows are the tables of docs/performance.md.
-func pageRows(all results) []row {
-	cached := cachedRow(all)
-	return withLosses(slices.Concat([]row{
-		cached,
-		{goApplication.table(true), p50, revokdName, cached.other},
-		{stalenessTable, accepted, revokdName, redisName},
-		{stalenessTable, accepted, revokdName, cached.other},
-	}, libraryRows(all), []row{
-		remoteRow,
-		rotationRow,
-		packetLossRow,
-		{outageTable(refused), passes, revokdName, cached.other},
-		{outageTable(refused), passes, shortName, cached.other},
-	}, replicaRows), all)
-}
-
-// bound limits the ratio of revokd's number to the other one: from below where more is better, else from above.
-type bound struct {
-	row
-	required, aim float64 // either may be none
-}
-
-// none is the absence of a limit.
-const none = 0
-
-func (b bound) within(ratio, limit float64) bool {
-	switch {
-	case limit == none:
-		return false
-	case b.metric.moreIsBetter():
-		return ratio >= limit
-	}
-	return ratio <= limit
-}
-
-// goal bounds one figure of revokd, beside one or more peers.
-type goal []bound
-
-// goals are those that are met or worked towards. Everything else is a plain figure.
-var goals = []goal{
-	{{activeRow(rueidisName), 0.4, 0.15}, {activeRow(goRedisName), 0.4, 0.15}},
-	{{lookupBesideMaps, 0.75, 0.4}, {lookupBesideOtter, 0.75, 0.4}},
-	{{lookupRow(smallStore, 3, inLoop, otterName), 1.25, 0.9}},
-	{{lookupRow(largeStore, 1, inLoop, mapName), 0.9, 0.7}, {lookupRow(largeStore, 1, inLoop, otterName), 1.1, 0.9}},
-	{{lookupRow(smallStore, 1, inLoop, mapName), none, 1}},
-	{{startRow(1_000_000), 1, none}},
-	{{startRow(10_000_000), none, 1}},
-	{{requestRow(goApplication, false), 0.9, 0.67}},
-	{{requestRow(pythonApplication, false), 0.9, 0.67}},
-	{{requestRow(nodeApplication, false), 0.9, 0.67}},
-	{{remoteRow, 0.9, 0.6}},
-	{{besideRedis(existsTable(1), p50), 1.25, 1}},
-	{{fleetRow(pythonLibrary), 1, 0.5}},
-	{{fleetRow(nodeLibrary), 1, 0.5}},
-	{{fleetRow(javaLibrary), 1, 0.5}},
-	{{besideRedis(nodeLibrary.newTokenTable(16), cpu), 2, 1}},
-	{{besideRedis(nodeLibrary.newTokenTable(1), cpu), 2.2, 1.3}},
-	{{rotationRow, 2.2, 1.3}},
-	{{writesRow(""), 0.9, 1.3}},
-	{{writesRow(slowDiskSuffix), 1.35, 2}},
-}

@@ -53,19 +53,16 @@ func (t table) text() string {
 const notMeasured = "not measured"
 
 func rowsTable(rows []row, all results) table {
-	t := table{firstNumber: 2}
-	t.add("What", "Compared with", "revokd", "Peer", "revokd is")
-	var runs []result
+	t := table{firstNumber: 3}
+	t.add("What", "Figure", "Compared with", "revokd", "Peer", "revokd is")
 	for _, w := range rows {
-		p, ok := w.shown(all)
-		runs = append(runs, p.run)
-		if !ok {
-			t.add(w.what(), w.other, "", "", notMeasured)
-			continue
+		cells := []string{"", "", notMeasured}
+		if p, ok := w.shown(all); ok {
+			cells = []string{w.metric.format(p.own), w.metric.format(p.other), verdict(w.metric, p)}
 		}
-		t.add(w.what(), w.other, w.metric.format(p.own), w.metric.format(p.other), verdict(w.metric, p))
+		t.add(append([]string{inPlainWords(w.subject()), inPlainWords(string(w.metric)), w.other}, cells...)...)
 	}
-	return t.withSources(all, runs)
+	return t
 }
 
 // tie is the factor below which neither side wins.
@@ -91,22 +88,19 @@ func verdict(m metric, p pair) string {
 func goalsTable(goals []goal, all results) table {
 	t := table{firstNumber: 2}
 	t.add("Goal: revokd divided by the peer", "Compared with", "Required", "Aim", "Median", "All runs", "Result")
-	var runs []result
 	for _, g := range goals {
-		p, ok := g[0].median(all)
-		if !ok {
+		cells := g[0].cells(all)
+		if cells == nil {
 			continue
 		}
-		cells := g[0].cells(all)
 		for _, b := range g[1:] {
 			for i, cell := range b.cells(all) {
 				cells[i] += "; " + cell
 			}
 		}
 		t.add(append([]string{g[0].what()}, cells...)...)
-		runs = append(runs, p.run)
 	}
-	return t.withSources(all, runs)
+	return t
 }
 
 // cells are those of goalsTable after the first, or none without figures.

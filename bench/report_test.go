@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -54,52 +53,85 @@ func TestPublishedFiguresAgree(t *testing.T) {
 	}
 }
 
-// Each row of the pages and goals has published figures. This catches a row with a name that no scenario reports.
-func TestEveryRowHasFigures(t *testing.T) {
-	all := publishedResults(t)
-	rows := pageRows(all)
-	for _, w := range readmeRows(all) {
-		if !slices.Contains(rows, w) {
-			t.Errorf("the README has %q, want it on the performance page too", w.what())
-		}
+// Each row of the pages and each of mainGoals has three published runs of pageScenarios, of one commit and one machine.
+func TestPageIsOfOneBenchmark(t *testing.T) {
+	all := publishedResults(t).ofPage()
+	if got := distinct(all.inOrder(), result.source); len(got) != 1 {
+		t.Errorf("the page has the sources %q, want one: run make bench-page", got)
 	}
-	for _, b := range slices.Concat(slices.Concat(goals, filterGoals(all), replicaGoals)...) {
+
+	rows := pageRows(all)
+	for _, b := range slices.Concat(mainGoals...) {
 		rows = append(rows, b.row)
 	}
 	for _, w := range rows {
-		if len(w.pairs(all)) == 0 {
-			t.Errorf("pairs of %q beside %s is empty, want figures", w.what(), w.other)
+		if got := len(w.pairs(all)); got != wholeRuns {
+			t.Errorf("%q has %d runs beside %s, want %d: run make bench-page", w.what(), got, w.other, wholeRuns)
 		}
 	}
 }
 
-// The pages show only comparisons that ran three times, and no later loss can come from a scenario with one run.
-func TestPublishedRowsHaveThreeRuns(t *testing.T) {
+// The page stays short, has the rows of the README, and takes its losses only from its own scenarios.
+func TestPageRows(t *testing.T) {
+	if got := len(pageRows(nil)) + len(lossKinds); got > 16 {
+		t.Errorf("the page can have %d rows, want at most 16", got)
+	}
+
 	all := publishedResults(t)
-	for name, rows := range rowsOfPages {
-		for _, w := range rows(all) {
-			if got := len(w.pairs(all)); got < wholeRuns {
-				t.Errorf("%s has %q from %d runs, want %d", name, w.what(), got, wholeRuns)
+	for _, w := range readmeRows(all) {
+		if !slices.Contains(pageRows(all), w) {
+			t.Errorf("the README has %q, want it on the performance page too", w.what())
+		}
+	}
+	for _, k := range lossKinds {
+		for _, name := range k.scenarios {
+			if !slices.Contains(pageScenarios, name) {
+				t.Errorf("a loss can come from %s, want only %q", name, pageScenarios)
 			}
 		}
 	}
+}
 
-	for _, k := range lossKinds {
-		chosen, err := choose(strings.Join(k.scenarios, ","))
-		if err != nil || slices.ContainsFunc(chosen, func(s scenario) bool { return s.once }) {
-			t.Errorf("choose(%q) fails (%v) or has a scenario with one run, want neither", k.scenarios, err)
+// Each further goal has published figures. This catches a goal with a name that no scenario reports.
+func TestEveryGoalHasFigures(t *testing.T) {
+	all, list := publishedResults(t), goals
+	if len(all["uncleared"]) > 0 && len(all["herd"]) > 0 {
+		list = slices.Concat(goals, filterGoals())
+	}
+	for _, b := range slices.Concat(list...) {
+		if len(b.pairs(all)) == 0 {
+			t.Errorf("pairs of %q beside %s is empty, want figures", b.what(), b.other)
 		}
 	}
 }
 
-// A row that would mislead says in itself what it measures.
-func TestRowsHaveCaveats(t *testing.T) {
-	for w, want := range map[row]string{
-		requestRow(goApplication, true):     "caches verified signatures",
-		besideRedis(stressPropagation, p50): "saturated cores",
-	} {
-		if got := rowsTable([]row{w}, runsOf(w, 1, 2)).lines[1][0]; !strings.Contains(got, want) {
-			t.Errorf("rowsTable names the row %q, want %q in it", got, want)
+// A goal that would mislead says in itself what it measures.
+func TestGoalsHaveCaveats(t *testing.T) {
+	w, want := requestRow(goApplication, false), "caches verified signatures"
+	if got := goalsTable(goals, runsOf(w, 1, 2)).lines[1][0]; !strings.Contains(got, want) {
+		t.Errorf("goalsTable names the row %q, want %q in it", got, want)
+	}
+}
+
+// The README shows a new token in the language in which it gains least.
+func TestReadmeShowsLeastGain(t *testing.T) {
+	var r result
+	for i, seconds := range []float64{1, 3, 2} {
+		r.add(libraries[i].farTable(), revokdName, p50, seconds)
+		r.add(libraries[i].farTable(), redisName, p50, 10)
+	}
+	if got, want := readmeRows(results{"node-fleet": {r}}), farRow(libraries[1]); !slices.Contains(got, want) {
+		t.Errorf("readmeRows = %v, want %v in them", got, want)
+	}
+}
+
+// The longer good tokens pass in an outage, the better.
+func TestOutageGoalIsALowerBound(t *testing.T) {
+	w := row{javaLibrary.lostNodeTable(), serves, filterName, goClientName}
+	for seconds, want := range map[float64]string{29: "reached", 0: "**missed**"} {
+		lines := goalsTable(filterGoals(), runsOf(w, seconds, 30)).lines
+		if len(lines) != 2 || lines[1][len(lines[1])-1] != want {
+			t.Errorf("goalsTable(%g s beside 30 s) = %q, want %s", seconds, lines[1:], want)
 		}
 	}
 }
@@ -154,8 +186,8 @@ func TestPlotAndTableAreOfOneRun(t *testing.T) {
 	for name, rows := range rowsOfPages {
 		var cells []string
 		for _, line := range rowsTable(rows(all), all).lines[1:] {
-			if line[4] != notMeasured {
-				cells = append(cells, line[2:4]...)
+			if line[5] != notMeasured {
+				cells = append(cells, line[3:5]...)
 			}
 		}
 		absent := func(cell string) bool { return !strings.Contains(plot, "\n"+cell+"\n") }
@@ -165,7 +197,7 @@ func TestPlotAndTableAreOfOneRun(t *testing.T) {
 	}
 }
 
-// A scenario that was measured again later is listed with its own commit, date and machine.
+// A scenario that was measured again later has its own commit, date and machine in the report.
 func TestRepeatedScenarioHasItsOwnSource(t *testing.T) {
 	all := publishedResults(t)
 	for name, runs := range all {
@@ -177,15 +209,9 @@ func TestRepeatedScenarioHasItsOwnSource(t *testing.T) {
 		}
 	}
 
-	page := pageFigures([]row{requestRow(goApplication, true), lookupBesideMaps, rotationRow}, all)
-	for text, want := range map[string]string{
-		page: `1\. commit old on Monday, on AMD: lookup, rotate\.\n2\. commit new on Friday, on Intel: go\.\n(?s:.*)` +
-			`A request.*\| 2 \|\n\| Lookup.*\| 1 \|\n\| Refresh.*\| 1 \|\n`,
-		reportFiles(all)["report.md"]: `## go\n\nSource: commit new on Friday, on Intel\. Software: Go 2\.`,
-	} {
-		if !regexp.MustCompile(want).MatchString(text) {
-			t.Errorf("the page or report is\n%s\nwant a match of %s", text, want)
-		}
+	got, want := reportFiles(all)["report.md"], "## go\n\nSource: commit new on Friday, on Intel. Software: Go 2."
+	if !strings.Contains(got, want) {
+		t.Errorf("the report is\n%s\nwant %q in it", got, want)
 	}
 }
 
@@ -220,7 +246,7 @@ func TestRowIsOfOneRun(t *testing.T) {
 		{besideRedis("outage", passes), []float64{0, 0}, []string{"0", "0", "equal"}},
 		{latency, nil, []string{"", "", notMeasured}},
 	} {
-		got := rowsTable([]row{c.row}, runsOf(c.row, c.values...)).lines[1][2:]
+		got := rowsTable([]row{c.row}, runsOf(c.row, c.values...)).lines[1][3:]
 		if !slices.Equal(got, c.want) {
 			t.Errorf("rowsTable(%s of %v) = %q, want %q", c.row.metric, c.values, got, c.want)
 		}
@@ -297,16 +323,29 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// A page warns only about the scenarios whose figures it shows.
-func TestPageWarnsOfItsOwnFigures(t *testing.T) {
-	w := writesRow("")
-	all := runsOf(w, 1, 2)
-	all["writes"][0].Quick = true
-	all["java"] = []result{{Quick: true, Machine: machine{Commit: "another"}}}
+// The pages warn if their rows are flawed or mixed, and not about the scenarios that they do not show.
+func TestPagesWarnOfTheirOwnFigures(t *testing.T) {
+	for want, spoil := range map[string]func(all results){
+		"":                          func(all results) { all["java"] = []result{{Quick: true}} },
+		"mean nothing: writes.":     func(all results) { all["writes"][0].Quick = true },
+		"Runs are missing: writes.": func(all results) { delete(all, "writes") },
+		"not of one commit": func(all results) {
+			for i := range all["writes"] {
+				all["writes"][i].Machine.Hardware = "another"
+			}
+		},
+	} {
+		all := results{}
+		for _, s := range plan(scenarios, wholeRuns) {
+			all[s.name] = append(all[s.name], result{Machine: machine{Commit: "abc"}})
+		}
 
-	got, _, _ := strings.Cut(pageFigures([]row{w}, all), "\n| What")
-	if want := "mean nothing: writes. Runs are missing: writes.\n"; !strings.HasSuffix(got, want) {
-		t.Errorf("pageFigures has %q before its table, want the suffix %q", got, want)
+		spoil(all)
+		for name, figures := range pages {
+			if got := figures(all); !strings.Contains(got, want) || strings.Contains(got, "Warning") == (want == "") {
+				t.Errorf("%s has %q, want the warning %q (none if empty)", name, got, want)
+			}
+		}
 	}
 }
 
@@ -350,10 +389,10 @@ func TestResultsSurviveABadFigure(t *testing.T) {
 // For each kind of operation, the page shows the comparison in which revokd is furthest behind a peer. A kind in
 // which revokd is never behind gets no row.
 func TestWorstLossesAreShown(t *testing.T) {
-	all := results{"writes": {{}}, "rotate": {{}}, "remote": {{}}, "lookup": {{}}}
+	all := results{"writes": {{}}, "remote": {{}}, "lookup": {{}}}
 	for scenario, figures := range map[string][]figure{
-		"writes": {{"a", revokdName, throughput, 1}, {"a", redisName, throughput, 2}},
-		"rotate": {
+		"writes": {
+			{"a", revokdName, throughput, 1}, {"a", redisName, throughput, 2},
 			{"b", rotateByRedis, throughput, 1}, {"b", rotateByClient, throughput, 9}, {"b", redisName, throughput, 3},
 		},
 		"remote": {{"c", checkByRedis, p50, 1}, {"c", checkByJSON, p50, 9}, {"c", redisName, p50, 2}},

@@ -16,17 +16,22 @@ import (
 
 // filledNode starts a single node with count revocations of so many shapes.
 func (r *rig) filledNode(ctx context.Context, count, kinds int, flags ...string) (*node, error) {
+	return r.nodeFilledWith(ctx, count, firstShapes(kinds), flags...)
+}
+
+// nodeFilledWith is filledNode for the shapes in cycle in turn.
+func (r *rig) nodeFilledWith(ctx context.Context, count int, cycle []int, flags ...string) (*node, error) {
 	n, err := r.startNode(ctx, flags...)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.fillAndStop(ctx, n, count, firstShapes(kinds)); err != nil {
+	if err := r.fillAndStop(ctx, n, count, cycle); err != nil {
 		return nil, err
 	}
 	if err := n.start(ctx); err != nil {
 		return nil, err
 	}
-	return n, n.holds(count, firstShapes(kinds))
+	return n, n.holds(count, cycle)
 }
 
 // filledCluster lets further nodes join a filled one, and returns when all are voters and have its revocations.
@@ -42,7 +47,7 @@ func (r *rig) filledCluster(ctx context.Context, voters, count, kinds int) ([]*n
 	return nodes, err
 }
 
-// recordsOf is how many records a logout stores, by shape.
+// recordsOf is how many records of a logout outlast the token that it was given, by shape.
 var recordsOf = [...]int{tokenShape: 1, sessionShape: 1, userShape: 4}
 
 // holds returns an error unless the node has the records of count revocations, of the shapes in cycle in turn.
@@ -75,6 +80,10 @@ func (r *rig) fillAndStop(ctx context.Context, n *node, count int, cycle []int) 
 				options = append(options, client.IssuedBefore(cutoff))
 			}
 			_, err = c.Revoke(ctx, client.Match{"iss": issuer, shapes[cycle[i]]: id(i)}, options...)
+			if err == nil && cycle[i] == sessionShape {
+				// A logout with a token adds a shape for lookups by jti. Few records have it at a time.
+				_, err = c.Logout(ctx, login{newID(), id(i), newID()}.token())
+			}
 		}
 		return err
 	})

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/revocation"
@@ -24,7 +25,8 @@ func withProgram(t *testing.T) options {
 	return options{program: program}
 }
 
-// A filled node has the very records that logouts through the API store, apart from their times and reasons.
+// A filled node has the very records that logouts through the API store, apart from their times and reasons. Of
+// the records for lookups by jti, which expire with the token that a logout was given, it has only some.
 func TestFillEqualsLogouts(t *testing.T) {
 	const count = 31
 	o, ctx, cycle := withProgram(t), t.Context(), firstShapes(len(shapes))
@@ -57,10 +59,12 @@ func TestFillEqualsLogouts(t *testing.T) {
 	}
 }
 
-// storedAfter returns the records in the journal of a new node, after write has filled and stopped it.
+// storedAfter returns the records in the journal of a new node, after write has filled and stopped it. It leaves out
+// those for lookups by jti, but demands one, and that none lasts much longer than a token.
 func storedAfter(t *testing.T, o options, write func(*rig, *node) error) map[revocation.Record]bool {
 	t.Helper()
 	key, records := revocation.Key([]byte(secret[:16])), map[revocation.Record]bool{}
+	jtiShape, byJTI := revocation.Shape{Names: []string{"iss", "jti", "token.given"}}, 0
 	inScope(t, o, func(r *rig) error {
 		if err := os.WriteFile(filepath.Join(r.dir, "key"), fmt.Appendf(nil, "%x", secret[:16]), 0o600); err != nil {
 			return err
@@ -87,6 +91,13 @@ func storedAfter(t *testing.T, o options, write func(*rig, *node) error) map[rev
 			if err != nil {
 				t.Errorf("ParseRecord(%x) = %v, want a record", entry, err)
 			}
+			if record.Shape == jtiShape.ID() {
+				byJTI++
+				if left := time.Unix(int64(record.ExpiresAt), 0).Sub(started); left > 2*time.Hour {
+					t.Errorf("a record for lookups by jti lasts %v, want about the hour of its token", left)
+				}
+				return
+			}
 			record.Value, record.ExpiresAt, record.Reason = 0, 0, 0
 			records[record] = true
 		})
@@ -98,5 +109,8 @@ func storedAfter(t *testing.T, o options, write func(*rig, *node) error) map[rev
 		}
 		return j.Close()
 	})
+	if byJTI == 0 {
+		t.Error("the journal has no record for lookups by jti, want one")
+	}
 	return records
 }

@@ -44,7 +44,7 @@ func prepare(ctx context.Context, root, tmp, name string, builds map[string]func
 		return "", cmp.Or(err, installed("taskset"))
 	case "release":
 		return buildPrevious(ctx, root, tmp)
-	case "herd":
+	case "herd", "uncleared":
 		var workers []string
 		for _, l := range libraries {
 			command, err := builds[l.name]()
@@ -55,7 +55,7 @@ func prepare(ctx context.Context, root, tmp, name string, builds map[string]func
 		}
 		return strings.Join(workers, "\n"), nil
 	}
-	if build, ok := builds[strings.TrimSuffix(name, filterSuffix)]; ok {
+	if build, ok := builds[strings.TrimSuffix(name, fleetSuffix)]; ok {
 		return build()
 	}
 	return "", nil

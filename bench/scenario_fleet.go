@@ -1,12 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -17,7 +14,7 @@ type library struct {
 	tools       []string // that its build needs
 	application application
 	language    string
-	inFlight    []int // of the tables about new tokens
+	inFlight    int // checks, while the CPU time of new tokens is measured
 
 	// A JIT compiler needs seconds in each process. So only the first workers of a fleet are warmed up in full, and
 	// their CPU time stands for that of all. The others get the same traffic.
@@ -29,15 +26,15 @@ type library struct {
 var (
 	pythonLibrary = library{
 		name: "python", tools: []string{"python3"}, application: pythonApplication, language: "Python",
-		inFlight: []int{1}, timed: largeFleet, warmUp: shortWarmUp,
+		inFlight: 1, timed: largeFleet, warmUp: shortWarmUp,
 	}
 	nodeLibrary = library{
 		name: "node", tools: []string{"node", "npm"}, application: nodeApplication, language: "Node.js",
-		inFlight: []int{16, 1}, timed: 3, warmUp: 8000, noJIT: []string{"--no-opt"},
+		inFlight: 16, timed: 3, warmUp: 8000, noJIT: []string{"--no-opt"},
 	}
 	javaLibrary = library{
 		name: "java", tools: []string{"java", "mvn"}, application: javaApplication, language: "Java",
-		inFlight: []int{1}, timed: 3, warmUp: 15_000, noJIT: []string{"-XX:TieredStopAtLevel=1"},
+		inFlight: 1, timed: 3, warmUp: 15_000, noJIT: []string{"-XX:TieredStopAtLevel=1"},
 	}
 	libraries = []library{pythonLibrary, nodeLibrary, javaLibrary}
 )
@@ -55,12 +52,26 @@ const (
 	checksPerLogout = 10 * requestsPerLogin
 )
 
+// fleetSuffix ends the name of a library's scenario with a fleet.
+const fleetSuffix = "-fleet"
+
 func (l library) fleetTable(processes int) string {
-	return fmt.Sprintf("A check in %s: a fleet of %d", l.language, processes)
+	return fmt.Sprintf("A check in %s, with the traffic spread over %d processes", l.language, processes)
 }
 
-func (l library) newTokenTable(inFlight int) string {
-	return fmt.Sprintf("A new token in %s: %d in flight", l.language, inFlight)
+func (l library) newTokenTable() string { return "A new token in " + l.language + l.inFlightSuffix() }
+
+func (l library) callTable() string {
+	return "An unusual token in " + l.language + " that needs a call to a node" + l.inFlightSuffix()
+}
+
+func (l library) farTable() string { return "A new token in " + l.language + farSuffix }
+
+func (l library) inFlightSuffix() string {
+	if l.inFlight == 1 {
+		return ""
+	}
+	return fmt.Sprintf(", %d checks at a time", l.inFlight)
 }
 
 // workerOf returns the worker's line of a library's command.
@@ -69,17 +80,23 @@ func workerOf(command string) string {
 	return worker
 }
 
-func (l library) measure(ctx context.Context, r *rig) error {
-	application, _, _ := strings.Cut(r.command, "\n")
-	if err := r.scope(func(r *rig) error {
-		r.command = application
-		return l.application.measure(ctx, r)
-	}); err != nil {
-		return err
+// forEachLibrary calls f in a scope whose command is the library's worker. That of r has a line for each library.
+func (r *rig) forEachLibrary(f func(*rig, library) error) error {
+	for i, command := range strings.Split(r.command, "\n") {
+		if err := r.scope(func(r *rig) error {
+			r.command = command
+			return f(r, libraries[i])
+		}); err != nil {
+			return fmt.Errorf("%s: %w", libraries[i].language, err)
+		}
 	}
+	return nil
+}
 
-	r.command = workerOf(r.command)
-	return l.measureFleets(ctx, r)
+// measureRequests measures the library in an application.
+func (l library) measureRequests(ctx context.Context, r *rig) error {
+	r.command, _, _ = strings.Cut(r.command, "\n")
+	return l.application.measure(ctx, r)
 }
 
 // fleetSize returns a number of processes, which is smaller in a quick run.
@@ -90,38 +107,66 @@ func (r *rig) fleetSize() int {
 	return largeFleet
 }
 
-func (l library) measureFleets(ctx context.Context, r *rig) error {
-	sizes := []int{largeFleet, 8, 1} // falling, so that each worker warms up only once
-	if r.quick {
-		sizes = []int{r.fleetSize(), 1}
+// measureFleet compares the library with Redis at 1 M revocations: in a fleet, and then in one process of it.
+func (l library) measureFleet(ctx context.Context, r *rig) error {
+	r.command = workerOf(r.command)
+	names := []string{redisName, revokdName} // the library starts last, because it stops following when it is idle
+	if l.name == nodeLibrary.name {
+		names = slices.Insert(names, 1, nodeRedisName)
 	}
-	n, redis, err := r.startDenylists(ctx)
+	fleets, err := r.startFleetServers(ctx, names...)
 	if err != nil {
 		return err
 	}
-	own, peer := nodeFleet(revokdName, n), redisFleet(ctx, redisName, redis)
-	if err := l.startFleets(ctx, r, peer, own); err != nil {
+	if err := l.startFleets(ctx, r, r.fleetSize(), fleets...); err != nil {
 		return err
 	}
 
-	for _, size := range sizes {
-		own.shrink(size)
-		peer.shrink(size)
-		if err := l.measureFleet(ctx, r, l.fleetTable(size), peer, own); err != nil {
-			return err
-		}
+	peer, own := fleets[0], fleets[len(fleets)-1]
+	if err := l.compareSpread(ctx, r, l.fleetTable(r.fleetSize()), peer, fleets[1:]...); err != nil {
+		return err
+	}
+	for _, f := range fleets {
+		f.shrink(1)
 	}
 
 	if err := l.growHeaps(r, peer, own); err != nil {
 		return err
 	}
-	for _, callers := range l.inFlight {
-		err := r.compareFleets(ctx, l.newTokenTable(callers), newTokenSpan, newTokens(callers), peer, own)
-		if err != nil {
-			return err
+	if err := r.compareTokens(ctx, l.newTokenTable(), newTokens(l.inFlight), 0, peer, own); err != nil {
+		return err
+	}
+	unusual := tokensFrom(futureTokens.logins, l.inFlight)
+	if err := r.compareTokens(ctx, l.callTable(), unusual, futureTokens.warmUp, peer, own); err != nil {
+		return err
+	}
+	return r.compareFar(ctx, l.farTable(), peer, own)
+}
+
+// startFleetServers returns fleets without workers. Each has a server of its own with 1 M revocations, because a
+// logout wakes all that follow a server.
+func (r *rig) startFleetServers(ctx context.Context, names ...string) (fleets []*fleet, err error) {
+	rigs, fleets := make([]*rig, len(names)), make([]*fleet, len(names))
+	for i := range rigs {
+		if rigs[i], err = r.branch(); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+
+	return fleets, allAtOnce(len(names), func(i int) error {
+		if names[i] == redisName || names[i] == nodeRedisName {
+			redis, err := rigs[i].filledRedis(ctx, r.scaled(largeStore))
+			if err == nil {
+				fleets[i] = redisFleet(ctx, names[i], redis)
+			}
+			return err
+		}
+		n, err := rigs[i].filledNode(ctx, r.scaled(largeStore), len(shapes))
+		if err == nil {
+			fleets[i] = nodeFleet(names[i], n)
+		}
+		return err
+	})
 }
 
 const newTokenSpan = 300 * time.Millisecond
@@ -130,15 +175,15 @@ const newTokenSpan = 300 * time.Millisecond
 // kernel's work for new pages would count.
 func (l library) growHeaps(r *rig, fleets ...*fleet) error {
 	for _, f := range fleets {
-		if _, err := newTokens(l.inFlight[0])(f, time.Duration(r.scaled(1500))*time.Millisecond, false); err != nil {
+		if _, err := newTokens(l.inFlight)(f, time.Duration(r.scaled(1500))*time.Millisecond, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// measureFleet compares fleets that cache with the peer, which calls Redis in each check.
-func (l library) measureFleet(ctx context.Context, r *rig, table string, peer *fleet, caching ...*fleet) error {
+// compareSpread compares fleets that cache with the peer, which calls Redis in each check.
+func (l library) compareSpread(ctx context.Context, r *rig, table string, peer *fleet, caching ...*fleet) error {
 	for _, f := range append([]*fleet{peer}, caching...) {
 		if err := f.fillCaches(ctx); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
@@ -156,7 +201,7 @@ func (l library) measureFleet(ctx context.Context, r *rig, table string, peer *f
 
 		// A filter errs for so few tokens that the timed turns often have none of them.
 		for _, f := range caching {
-			for i := 0; i < 8 && f.name == filterName; i++ {
+			for i := 0; i < 4 && loadsFilter(f.name); i++ {
 				if err := f.fillCaches(ctx); err != nil {
 					return err
 				}
@@ -164,6 +209,47 @@ func (l library) measureFleet(ctx context.Context, r *rig, table string, peer *f
 		}
 		return nil
 	})
+}
+
+// compareTokens compares the CPU time of the fleets' first workers. The libraries first get the load for a while.
+func (r *rig) compareTokens(
+	ctx context.Context, table string, run load, warmUp time.Duration, peer *fleet, own ...*fleet,
+) error {
+	for _, f := range own {
+		if _, err := run(f, r.shortened(warmUp), false); err != nil {
+			return err
+		}
+	}
+	return r.countCalls(table, peer, own, func() error {
+		return r.compareFleets(ctx, table, newTokenSpan, run, peer, own...)
+	})
+}
+
+// compareFar moves the first worker of each fleet away from its server, and times new tokens. The code stays compiled.
+func (r *rig) compareFar(ctx context.Context, table string, peer *fleet, others ...*fleet) error {
+	delay, err := r.delayFor(distance, peer.addr)
+	if err != nil {
+		return err
+	}
+
+	var list []contender
+	var far string // in the end, the address of Redis
+	for _, f := range append(others, peer) {
+		if far, err = r.fixedRelay(f.addr, delay); err != nil {
+			return err
+		}
+		if err := f.workers[0].connect(ctx, f.name, far); err != nil {
+			return fmt.Errorf("%s: %w", f.name, err)
+		}
+		list = append(list, contender{f.name, f.workers[0].timeNewTokens})
+	}
+
+	pings, err := r.pinger(far)
+	if err != nil {
+		return err
+	}
+	briefly := func(span time.Duration) (sample, error) { return pings.turn(span / 5) }
+	return r.takeTurns(ctx, table, 10, 150*time.Millisecond, append(list, contender{pings.name, briefly})...)
 }
 
 // countCalls adds the share of the checks that call a server during the traffic.
@@ -205,90 +291,4 @@ func (r *rig) compareFleets(
 		list = append(list, contender{f.name, f.turn(run, overhead)})
 	}
 	return r.takeTurns(ctx, table, 5, span, list...)
-}
-
-// fleet is a server with its workers, and the users who are logged in.
-type fleet struct {
-	name    string // of the contender
-	addr    string // of the server
-	pid     int    // of the server
-	revoke  func(login) error
-	asked   func() (float64, error) // how many tokens the server has checked
-	workers []*worker
-	timed   int
-	logins  []string
-	checks  int
-}
-
-func nodeFleet(name string, n *node) *fleet {
-	return &fleet{
-		name: name, addr: n.addr, pid: n.proc.Pid(),
-		revoke: func(l login) error {
-			return n.call("RevocationService/Revoke", map[string]string{"token": l.token()}, new(struct{}))
-		},
-		asked: func() (float64, error) { return syncVerdicts("http://" + n.addr) },
-	}
-}
-
-func redisFleet(ctx context.Context, name string, redis *redisServer) *fleet {
-	return &fleet{
-		name: name, addr: redis.addr, pid: redis.pid(),
-		revoke: func(l login) error { return redis.Set(ctx, l[tokenShape], 1, lifetime).Err() },
-		asked: func() (calls float64, err error) {
-			stats := redis.InfoMap(ctx, "commandstats")
-			_, err = fmt.Sscanf(stats.Item("Commandstats", "cmdstat_exists"), "calls=%g", &calls)
-			return calls, cmp.Or(stats.Err(), err)
-		},
-	}
-}
-
-func (l library) startFleets(ctx context.Context, r *rig, fleets ...*fleet) error {
-	for _, f := range fleets {
-		f.workers, f.timed, f.logins = make([]*worker, r.fleetSize()), l.timed, newLogins(fleetLogins)
-		r.onExit(func() { f.shrink(0) })
-		if err := inParallel(ctx, len(f.workers), func(i int) (err error) {
-			calls, flags := shortWarmUp, l.noJIT
-			if i < l.timed && !r.quick {
-				calls, flags = l.warmUp, nil
-			}
-			if f.workers[i], err = r.startWorker(flags); err != nil {
-				return err
-			}
-			if err := f.workers[i].connect(ctx, f.name, f.addr); err != nil {
-				return err
-			}
-			return f.workers[i].warmUp(calls, f.name)
-		}); err != nil {
-			return fmt.Errorf("%s: %w", f.name, err)
-		}
-	}
-	return nil
-}
-
-func (f *fleet) shrink(size int) {
-	for _, w := range f.workers[size:] {
-		if w != nil {
-			w.stop()
-		}
-	}
-	f.workers = f.workers[:size]
-}
-
-// syncVerdicts returns how many tokens a node has checked for libraries.
-func syncVerdicts(url string) (sum float64, err error) {
-	res, err := httpClient.Get(url + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer res.Body.Close()
-
-	text, err := io.ReadAll(res.Body)
-	for line := range strings.Lines(string(text)) {
-		if err == nil && strings.HasPrefix(line, "revokd_sync_verdicts_total{") {
-			var count float64
-			count, err = strconv.ParseFloat(strings.Fields(line)[1], 64)
-			sum += count
-		}
-	}
-	return sum, err
 }

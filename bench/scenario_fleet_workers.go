@@ -22,7 +22,7 @@ import (
 //	CALLERS ID TOKEN ID ...    the number of tokens that it has accepted. With 0 callers it checks nothing. Only the
 //	                           worker for Node.js can have more than one
 //	time ID TOKEN ID ...       the nanoseconds of each check that has accepted its token
-//	filter                     the state of the filter, and how many tokens it has cleared
+//	filter                     the state of the filter or "none", and how many tokens it has cleared
 type worker struct {
 	cmd *exec.Cmd
 
@@ -31,10 +31,20 @@ type worker struct {
 	out *bufio.Reader
 }
 
+// The contenders beside revokdName, which has default settings, and redisName.
+const (
+	filterName    = "revokd, `filter=True`"
+	noFilterName  = "revokd, `filter=False`"
+	nodeRedisName = "node-redis with its cache"
+)
+
 // workerSchemes tell a worker which contender to be.
 var workerSchemes = map[string]string{
-	revokdName: "http", filterName: "filter+http", redisName: "redis", nodeRedisName: "cache+redis",
+	revokdName: "http", filterName: "filter+http", noFilterName: "nofilter+http",
+	redisName: "redis", nodeRedisName: "cache+redis",
 }
+
+func loadsFilter(name string) bool { return name == revokdName || name == filterName }
 
 // words returns a login as a worker reads it.
 func (l login) words() string { return l[tokenShape] + " " + l.token() }
@@ -88,23 +98,30 @@ func (w *worker) check(callers, want int, logins ...string) error {
 	return err
 }
 
-// open makes the worker a new client of a server. A library starts to work with its first check.
+// open makes the worker a new client of a server, and checks a token, with which a library starts to work.
 func (w *worker) open(name, addr string) error {
-	_, err := w.ask("open", workerSchemes[name]+"://"+addr)
-	return err
+	if _, err := w.ask("open", workerSchemes[name]+"://"+addr); err != nil {
+		return err
+	}
+	return w.check(1, 1, newLogin().words())
 }
 
-// connect is open, and returns when the worker can be timed: it rejects revoked tokens, and a filter is at work.
+// connect opens the worker, and prepares it.
 func (w *worker) connect(ctx context.Context, name, addr string) error {
 	if err := w.open(name, addr); err != nil {
 		return err
 	}
-	if name != filterName {
+	return w.prepare(ctx, name)
+}
+
+// prepare returns when the worker can be timed: a filter is at work, and revoked tokens are rejected.
+func (w *worker) prepare(ctx context.Context, name string) error {
+	if !loadsFilter(name) {
 		return w.check(1, 0, revokedLogin(0, 1).words())
 	}
 
 	// Until the filter has cleared a token, it is the node that would reject the revoked ones.
-	if err := w.awaitFilter(ctx, 1); err != nil {
+	if err := w.awaitFilter(ctx, 1000, 1); err != nil {
 		return err
 	}
 	var revoked []string
@@ -114,20 +131,19 @@ func (w *worker) connect(ctx context.Context, name, addr string) error {
 	return w.check(1, 0, revoked...)
 }
 
-// awaitFilter returns when the filter is on and has cleared so many tokens. The first check starts its download.
-func (w *worker) awaitFilter(ctx context.Context, tokens int) error {
-	var state string
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		if state != "loading" {
-			if err := w.check(1, 1, newLogin().words()); err != nil {
-				return err
-			}
+// awaitFilter checks up to so many new tokens a second, until the filter is on and has cleared a number of them.
+func (w *worker) awaitFilter(ctx context.Context, perSecond, tokens int) error {
+	const steps = 20 // a second
+	for deadline, ticks := time.Now().Add(patience), time.Tick(time.Second/steps); ; <-ticks {
+		if err := w.check(1, perSecond/steps, newLogins(perSecond/steps)...); err != nil {
+			return err
 		}
 		answer, err := w.ask("filter")
 		if err != nil {
 			return err
 		}
 
+		var state string
 		var cleared int
 		if _, err := fmt.Sscan(answer, &state, &cleared); err != nil {
 			return fmt.Errorf("a worker says %q of its filter: %w", answer, err)
@@ -135,7 +151,8 @@ func (w *worker) awaitFilter(ctx context.Context, tokens int) error {
 		if state == "on" && cleared >= tokens {
 			return nil
 		}
-		if state != "on" && state != "loading" || ctx.Err() != nil || time.Now().After(deadline) {
+		underWay := state == "none" || state == "loading" || state == "on"
+		if !underWay || ctx.Err() != nil || time.Now().After(deadline) {
 			return fmt.Errorf("a worker's filter has the state %s, and has cleared %d tokens", state, cleared)
 		}
 	}
@@ -153,7 +170,7 @@ func (w *worker) warmUp(calls int, name string) error {
 			logins = append(logins, logins...)
 		}
 		good := len(logins)
-		if name == filterName { // only revoked tokens make calls, whose code the long polls need too
+		if loadsFilter(name) { // only revoked tokens make calls, whose code the long polls need too
 			for range perLine {
 				logins = append(logins, revokedLogin(0, 1).words())
 			}

@@ -43,16 +43,19 @@ var (
 	afterSleep   = workload{", after 1 ms of sleep", (*reader).afterSleep, 50 * time.Millisecond}
 )
 
-func measureLookups(ctx context.Context, r *rig) error {
-	for _, nominal := range []int{largeStore, smallStore} {
-		if err := r.scope(func(r *rig) error { return measureLookupsAt(ctx, r, nominal) }); err != nil {
-			return err
+// measureLookups returns the scenario with revocations of so many shapes.
+func measureLookups(kinds int) func(context.Context, *rig) error {
+	return func(ctx context.Context, r *rig) error {
+		for _, nominal := range []int{largeStore, smallStore} {
+			if err := r.scope(func(r *rig) error { return measureLookupsAt(ctx, r, nominal, kinds) }); err != nil {
+				return err
+			}
 		}
+		return nil
 	}
-	return nil
 }
 
-func measureLookupsAt(ctx context.Context, r *rig, nominal int) error {
+func measureLookupsAt(ctx context.Context, r *rig, nominal, kinds int) error {
 	count := r.scaled(nominal)
 	probes, err := newProbes(count)
 	if err != nil {
@@ -62,13 +65,7 @@ func measureLookupsAt(ctx context.Context, r *rig, nominal int) error {
 	if err != nil && !errors.Is(err, errMissing) {
 		return err
 	}
-	for _, kinds := range []int{len(shapes), 1} {
-		l := lookups{table: lookupTable(nominal, kinds), probes: probes, count: count, kinds: kinds}
-		if err := r.scope(func(r *rig) error { return l.measureOnCluster(ctx, r, redis) }); err != nil {
-			return err
-		}
-	}
-	return nil
+	return lookups{lookupTable(nominal, kinds), probes, count, kinds}.measureOnCluster(ctx, r, redis)
 }
 
 // lookups are checks of the probes in stores with count revocations of so many shapes.

@@ -84,13 +84,11 @@ var crowdKeys = map[string]string{revokdName: "go", pollsName: "polls", redisNam
 
 func measureReplicas(ctx context.Context, r *rig) error {
 	count := r.crowdSizes(manyReplicas)[0]
-	for _, over := range []transport{withoutTLS, withTLS} {
-		if err := r.compareCrowds(ctx, count, over, revokdName, floorName, redisName, pollsName); err != nil {
-			return err
-		}
-		r.add(over.idleTable(count), memoryLimitName, replicaMemory, 50<<10)
+	if err := r.compareCrowds(ctx, count, withoutTLS, revokdName, floorName, redisName); err != nil {
+		return err
 	}
-	return nil
+	r.add(withTLS.idleTable(count), memoryLimitName, replicaMemory, 50<<10)
+	return r.compareCrowds(ctx, count, withTLS, revokdName, floorName, redisName, pollsName)
 }
 
 func measureScale(ctx context.Context, r *rig) error {

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 	"time"
@@ -78,7 +80,7 @@ func (a application) measure(ctx context.Context, r *rig) error {
 			near, far = append(near, d.scheme+"://"+redis.addr), append(far, d.scheme+"://"+farRedis)
 		}
 	}
-	servers, err := a.start(ctx, r, append(near, far...)...)
+	servers, err := a.start(ctx, r, n, append(near, far...)...)
 	if err != nil {
 		return err
 	}
@@ -115,7 +117,7 @@ func (a application) compare(
 }
 
 // start returns a server for each URL, warmed up.
-func (a application) start(ctx context.Context, r *rig, urls ...string) (servers []*traffic, err error) {
+func (a application) start(ctx context.Context, r *rig, n *node, urls ...string) (servers []*traffic, err error) {
 	const conns = 16
 	command := strings.Fields(r.command)
 	if len(command) == 0 {
@@ -140,8 +142,8 @@ func (a application) start(ctx context.Context, r *rig, urls ...string) (servers
 
 	for i, url := range urls {
 		t, err := r.newTraffic(addrs[i], conns, r.scaled(a.tokens))
-		if err == nil && !strings.HasPrefix(url, "redis:") { // the denylist caches nothing
-			err = t.showAll()
+		if err == nil && strings.HasPrefix(url, "http:") {
+			err = awaitNoCalls(ctx, t, n)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("with %s: %w", url, err)
@@ -155,10 +157,40 @@ func (a application) start(ctx context.Context, r *rig, urls ...string) (servers
 	}
 	for range rounds {
 		for _, t := range servers {
-			if _, err := closedLoop(conns, t.request)(a.warmUp / 5); err != nil {
+			_, err1 := closedLoop(conns, t.request)(a.warmUp / 10)
+			_, err2 := closedLoop(conns, t.requestNew)(a.warmUp / 10)
+			if err := errors.Join(err1, err2); err != nil {
 				return nil, err
 			}
 		}
 	}
+	for i, t := range servers {
+		if strings.HasPrefix(urls[i], "redis:") { // the denylist caches nothing
+			continue
+		}
+		if err := t.showAll(); err != nil {
+			return nil, err
+		}
+	}
 	return servers, nil
+}
+
+// awaitNoCalls sends new tokens until few of them reach the node, as when a library has loaded its filter. The
+// application must still reject a revoked token then.
+func awaitNoCalls(ctx context.Context, t *traffic, n *node) error {
+	const tokens, few = 100, 5
+	if err := until(ctx, func() error {
+		before, err := syncVerdicts("http://" + n.addr)
+		for i := 0; i < tokens && err == nil; i++ {
+			err = t.requestNew(0)
+		}
+		after, err2 := syncVerdicts("http://" + n.addr)
+		if err := errors.Join(err, err2); err != nil || after-before <= few {
+			return err
+		}
+		return fmt.Errorf("%g of %d new tokens have needed a call, so the filter is not on", after-before, tokens)
+	}); err != nil {
+		return err
+	}
+	return t.send(0, revokedLogin(0, 1).token(), http.StatusUnauthorized)
 }

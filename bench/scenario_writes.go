@@ -56,7 +56,7 @@ func compareWrites(ctx context.Context, r *rig, count int, suffix string) error 
 		if count > 1 {
 			list = append(list, contender{redisWaitName, closedLoop(n, setAndWait)})
 		}
-		if err := r.takeTurns(ctx, writesTable(count, n)+suffix, 7, 350*time.Millisecond, list...); err != nil {
+		if err := r.takeTurns(ctx, writesTable(count, n)+suffix, 7, 250*time.Millisecond, list...); err != nil {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ async function open(url) {
     return [denylist, async (id) => (await denylist.exists(id)) === 0];
   }
   const { Revokd } = await import('revokd');
-  const revokd = new Revokd({ url: address, filter: setting === 'filter' });
+  const revokd = new Revokd(setting ? { url: address, filter: setting === 'filter' } : { url: address });
   return [revokd, async (_, token) => (await revokd.check(token)).verdict === 'active'];
 }
 
@@ -53,7 +53,7 @@ function answer(words) {
     case 'time':
       return timeAccepted(words);
     case 'filter': {
-      const { state, cleared } = client.status().filter;
+      const { state, cleared } = client.status().filter ?? { state: 'none', cleared: 0 };
       return `${state} ${cleared}`;
     }
     default:

@@ -22,7 +22,7 @@ def open_client(url: str) -> tuple[Any, Check]:
 
     from revokd import Revokd
 
-    revokd = Revokd(address, filter=setting == "filter")
+    revokd = Revokd(address, filter=setting == "filter") if setting else Revokd(address)
     return revokd, lambda _, token: revokd.check(token).kind == "active"
 
 
@@ -49,7 +49,7 @@ def main() -> None:
             answer = time_accepted(accepts, words)
         elif command == "filter":
             status = client.status().filter
-            answer = f"{status.state} {status.cleared}"
+            answer = f"{status.state} {status.cleared}" if status else "none 0"
         else:
             verdicts = map(accepts, words[::2], words[1::2])
             answer = 0 if command == "0" else sum(verdicts)

@@ -45,7 +45,8 @@ public final class Worker {
             return "open";
         }
 
-        Revokd revokd = Revokd.builder().url(url.replace("filter+", "")).filter(url.startsWith("filter+")).build();
+        var builder = Revokd.builder().url(url.substring(url.indexOf('+') + 1));
+        Revokd revokd = (url.contains("+") ? builder.filter(url.startsWith("filter+")) : builder).build();
         client = revokd;
         accepts = (id, token) -> revokd.check(token).kind() == Verdict.Kind.ACTIVE;
         return "open";
@@ -73,7 +74,8 @@ public final class Worker {
     }
 
     private String filterStatus() {
-        FilterStatus filter = ((Revokd) client).filterStatus().orElseThrow();
-        return filter.state().toString().toLowerCase(Locale.ROOT) + " " + filter.cleared();
+        return ((Revokd) client).filterStatus()
+                .map(filter -> filter.state().toString().toLowerCase(Locale.ROOT) + " " + filter.cleared())
+                .orElse("none 0");
     }
 }

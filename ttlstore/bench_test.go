@@ -337,3 +337,14 @@ func BenchmarkSweep(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkCopy reads all items in key order and in pieces, as a node does for a new replica.
+func BenchmarkCopy(b *testing.B) {
+	eachSize(b, func(b *testing.B, n int) {
+		s := filledStore(b, n)
+		for b.Loop() {
+			selectInPieces(s, 4096, anyItem, func(Item) {})
+		}
+		b.ReportMetric(float64(b.Elapsed())/float64(b.N*n), "ns/item")
+	})
+}

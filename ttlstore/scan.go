@@ -1,22 +1,26 @@
 package ttlstore
 
 // Select calls fn in key order, starting at from, for the items for which keep returns true. An item that exists
-// during the whole call is visited once, in the state that it had when Select reached its shard. fn may call the store.
+// during the whole call is visited once, in a state that it had during the call. fn may call the store.
 //
 // Select stops when fn returns false, or at the end of a shard once it has examined budget items. next is the key to
 // continue with, and more is false at the end. keep runs under a lock, so it must be fast and must not call the store.
 // In the items passed to keep, only the low 25 bits of Key.Lo are set.
 func (s *Store) Select(from Key, budget int, keep func(*Item) bool, fn func(Item) bool) (next Key, more bool) {
-	var list []Item
+	var w window
 	for n := s.shardOf(from); n < len(s.shards); n++ {
-		var looked int
-		list, looked = s.collect(n, from, list[:0], keep)
-		budget -= looked
-		for _, it := range list {
-			if !fn(it) {
-				return it.next()
+		end := from.Hi | (1<<s.shardShift - 1)
+		for more := true; more; from = (Key{Hi: w.last + 1}) {
+			s.collect(&w, from, end, keep)
+			for _, it := range w.items {
+				if it.Compare(from) >= 0 && !fn(it) {
+					return it.next()
+				}
 			}
+			more = w.last < end
 		}
+
+		budget -= w.shardItems
 		if budget <= 0 {
 			return s.firstKey(n + 1)
 		}

@@ -20,6 +20,7 @@ const (
 	MaxFound         = 1000      // lines in one result
 	maxSearchBytes   = 64 << 20  // bytes that one call reads
 	searchChunkBytes = 256 << 10 // bytes that are read at once
+	maxRejected      = 1024      // rejected lines that a search holds
 	// maxTimeDisorder bounds how far timestamps can be out of order in a file. A line gets its timestamp before it is
 	// queued, so a line that waits for room in the queue can be written after newer ones.
 	maxTimeDisorder = time.Minute
@@ -116,6 +117,12 @@ type search struct {
 	found        Found
 	bytesLeft    int64 // bytes that may still be read
 	done         bool
+
+	rejected [][]byte // lines that do not match and that found.Back does not cover yet, the last in the file first
+	back     string   // found.Back in timeFormat
+
+	lastCaller         string
+	lastCallerMayMatch bool
 }
 
 func newSearch(q Query) *search {
@@ -163,51 +170,43 @@ func (s *search) scanFile(ctx context.Context, l *Log, name string, number uint6
 			return err
 		}
 		s.bytesLeft -= int64(len(head))
-		if timeText(head) >= s.until {
+		if string(timeText(head)) >= s.until {
 			return nil // the whole file is newer
 		}
 	}
 
-	return eachLineBackwards(f, end, func(line []byte, at int64) (more bool, err error) {
+	defer s.settleRejected()
+	return eachLineBackwards(ctx, f, end, func(line []byte, at int64) (more bool) {
 		s.bytesLeft -= int64(len(line)) + 1
 		if s.bytesLeft < 0 {
 			s.done = true
 			s.found.Next = Mark{number, at + int64(len(line)) + 1}
-			return false, nil
+			return false
 		}
 		s.scanLine(line, Mark{number, at})
-		return !s.done, ctx.Err()
+		return !s.done
 	})
 }
 
 // scanLine adds the line b to the result if it matches the query. It sets s.done if the search is over.
 func (s *search) scanLine(b []byte, at Mark) {
-	l, ok := parseLine(b)
-	if !ok {
+	when := timeText(b)
+	if string(when) < s.stopBefore {
+		_, s.done = parseLine(b)
+		return
+	}
+	if string(when) < s.from || s.until != "" && string(when) >= s.until || !s.mayMatch(b) {
+		s.rejected = append(s.rejected, b)
+		if len(s.rejected) == maxRejected {
+			s.settleRejected()
+		}
 		return
 	}
 
-	when := timeText(l.content)
-	if s.stopBefore != "" && when < s.stopBefore {
-		s.done = true
+	l, t, ok := s.visit(b)
+	if !ok || string(l.event) == "begin" || string(l.event) == "torn" || !s.matchesExactly(l.content) {
 		return
 	}
-	t, err := time.Parse(timeFormat, when)
-	if err != nil {
-		return // the file was tampered with, which Verify reports
-	}
-	if s.found.Back.IsZero() || t.Before(s.found.Back) {
-		s.found.Back = t
-	}
-
-	if when < s.from || s.until != "" && when >= s.until || string(l.event) == "begin" || string(l.event) == "torn" ||
-		!s.mayMatch(l.content) {
-		return
-	}
-	if !s.matchesExactly(l.content) {
-		return
-	}
-
 	if len(s.found.Entries) == s.Most {
 		s.found.Next = Mark{at.File, at.Offset + int64(len(b)) + 1}
 		s.done = true
@@ -216,28 +215,56 @@ func (s *search) scanLine(b []byte, at Mark) {
 	s.found.Entries = append(s.found.Entries, Entry{Time: t, At: at, Line: string(b)})
 }
 
+// visit parses a line, and moves found.Back to its time if that is older. ok is false if the file was tampered with,
+// which Verify reports.
+func (s *search) visit(b []byte) (l line, t time.Time, ok bool) {
+	if l, ok = parseLine(b); !ok {
+		return l, t, false
+	}
+	when := string(timeText(l.content))
+	t, err := time.Parse(timeFormat, when)
+	if err == nil && (s.back == "" || when < s.back) {
+		s.found.Back, s.back = t, when
+	}
+	return l, t, err == nil
+}
+
+// settleRejected lets found.Back cover the rejected lines. Parsing a line costs several times more than rejecting it.
+// In the order of the file the oldest comes first, and then the others need no parsing.
+func (s *search) settleRejected() {
+	for _, b := range slices.Backward(s.rejected) {
+		if s.back == "" || string(timeText(b)) < s.back {
+			s.visit(b)
+		}
+	}
+	s.rejected = s.rejected[:0]
+}
+
 // mayMatch is a prefilter that rejects most non-matching lines without decoding JSON, which is slow. Quotes inside
 // strings are escaped, so searching for a quoted key cannot match inside a value. It can match a key of the nested
 // "values" object if the line has no such top-level key; matchesExactly then rejects the line.
-func (s *search) mayMatch(content []byte) bool {
-	first := func(member string) []byte {
-		_, rest, _ := bytes.Cut(content, []byte(`,"`+member+`":"`))
-		text, _, _ := bytes.Cut(rest, []byte{'"'})
-		return text
-	}
-	if s.Who != "" && !s.mayMatchCaller(first("who")) ||
-		len(s.wantedHashes) > 0 && !s.wantedHashes[string(first("match"))] && !s.matchesAbout(content) {
+func (s *search) mayMatch(b []byte) bool {
+	if s.Who != "" && !s.mayMatchCaller(firstString(b, `,"who":"`, 'w')) ||
+		len(s.wantedHashes) > 0 && !s.wantedHashes[string(firstString(b, `,"match":"`, 'm'))] && !s.matchesAbout(b) {
 		return false
 	}
-	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool {
-		return bytes.Contains(content, []byte(`,"outcome":"`+o+`"`))
-	})
+	if len(s.Outcomes) == 0 {
+		return true
+	}
+
+	const key = `,"outcome":"`
+	for rest := after(b, key, 'u'); rest != nil; rest = after(rest, key, 'u') {
+		outcome := untilQuote(rest)
+		if slices.ContainsFunc(s.Outcomes, func(o string) bool { return o == string(outcome) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // matchesAbout reports whether the line's "about" array contains one of the hashes in Query.Matches.
-func (s *search) matchesAbout(content []byte) bool {
-	_, rest, _ := bytes.Cut(content, []byte(`,"about":["`))
-	list, _, _ := bytes.Cut(rest, []byte(`"]`))
+func (s *search) matchesAbout(b []byte) bool {
+	list, _, _ := bytes.Cut(after(b, `,"about":["`, '['), []byte(`"]`))
 	for id := range bytes.SplitSeq(list, []byte(`","`)) {
 		if s.wantedHashes[string(id)] {
 			return true
@@ -248,7 +275,37 @@ func (s *search) matchesAbout(content []byte) bool {
 
 // mayMatchCaller reports whether a caller's name, still JSON-escaped, may contain Query.Who.
 func (s *search) mayMatchCaller(written []byte) bool {
-	return bytes.IndexByte(written, '\\') >= 0 || bytes.Contains(bytes.ToLower(written), []byte(s.Who))
+	if string(written) != s.lastCaller { // most lines have the caller of their neighbour
+		s.lastCaller = string(written)
+		s.lastCallerMayMatch = strings.Contains(s.lastCaller, `\`) ||
+			strings.Contains(strings.ToLower(s.lastCaller), s.Who)
+	}
+	return s.lastCallerMayMatch
+}
+
+// after returns what follows the first key in b, or nil. rare is a byte of key that a line has seldom. bytes.Index
+// would look for the first byte, and stop at each comma.
+func after(b []byte, key string, rare byte) []byte {
+	offset := strings.IndexByte(key, rare)
+	for at := 0; at+len(key) <= len(b); at++ {
+		skip := bytes.IndexByte(b[at+offset:], rare)
+		if skip < 0 {
+			break
+		}
+		at += skip
+		if end := at + len(key); end <= len(b) && string(b[at:end]) == key {
+			return b[end:]
+		}
+	}
+	return nil
+}
+
+// firstString returns the string that follows the first key in b, still JSON-escaped and only up to an escaped quote.
+func firstString(b []byte, key string, rare byte) []byte { return untilQuote(after(b, key, rare)) }
+
+func untilQuote(b []byte) []byte {
+	text, _, _ := bytes.Cut(b, []byte{'"'})
+	return text
 }
 
 // matchesExactly decodes a line and reports whether it matches the query's caller, outcomes and fingerprints.
@@ -264,22 +321,26 @@ func (s *search) matchesExactly(content []byte) bool {
 			slices.ContainsFunc(l.About, func(id string) bool { return s.wantedHashes[id] }))
 }
 
-// timeText returns the time of a line as written, or "".
-func timeText(content []byte) string {
-	_, rest, ok := bytes.Cut(content, []byte(`","time":"`))
-	if !ok || len(rest) < len(timeFormat) {
-		return ""
+// timeText returns the time of a line as written, or nil.
+func timeText(b []byte) []byte {
+	rest := after(b, `","time":"`, 'm')
+	if len(rest) < len(timeFormat) {
+		return nil
 	}
-	return string(rest[:len(timeFormat)])
+	return rest[:len(timeFormat)]
 }
 
 // eachLineBackwards calls fn for each line that ends before the offset end, last line first, until fn returns false. at
 // is the line's offset. An incomplete last line is skipped: it is still being written, or was torn by a crash.
-func eachLineBackwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) (more bool, err error)) error {
+func eachLineBackwards(ctx context.Context, f io.ReaderAt, end int64, fn func(line []byte, at int64) bool) error {
 	var b []byte // bytes from offset at that were read but not yet passed to fn
+	var starts []int
 	at := end
 	first := true
 	for at > 0 {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		n := min(at, searchChunkBytes)
 		part := make([]byte, n, n+int64(len(b)))
 		if _, err := f.ReadAt(part, at-n); err != nil && !errors.Is(err, io.EOF) {
@@ -292,13 +353,17 @@ func eachLineBackwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) 
 			first = len(b) == 0
 		}
 
-		for len(b) > 0 {
-			start := bytes.LastIndexByte(b[:len(b)-1], '\n') + 1
+		// Only a search forwards uses vector instructions.
+		starts = starts[:0]
+		for start := 0; start < len(b); start += bytes.IndexByte(b[start:], '\n') + 1 {
+			starts = append(starts, start)
+		}
+		for _, start := range slices.Backward(starts) {
 			if start == 0 && at > 0 {
 				break // the beginning of the line is still to be read
 			}
-			if more, err := fn(b[start:len(b)-1], at+int64(start)); err != nil || !more {
-				return err
+			if !fn(b[start:len(b)-1], at+int64(start)) {
+				return nil
 			}
 			b = b[:start]
 		}

@@ -222,23 +222,62 @@ func TestParseMarkAcceptsOnlyFileDashOffset(t *testing.T) {
 	}
 }
 
-// BenchmarkSearch measures the worst case, a search that finds nothing and so reads every line.
-func BenchmarkSearch(b *testing.B) {
-	l := openAndRun(b, Config{Dir: b.TempDir()})
-	defer l.shutDown(b)
+// filledLog returns a log with so many thousand events, all of one caller.
+func filledLog(t testing.TB, thousands int) *runningLog {
+	l := openAndRun(t, Config{Dir: t.TempDir()})
 	events := make([]Event, 1000)
 	for i := range events {
 		events[i] = event(i)
 	}
-	for range 50 {
-		if err := l.Append(b.Context(), events...); err != nil {
-			b.Fatal(err)
+	for range thousands {
+		if err := l.Append(t.Context(), events...); err != nil {
+			t.Fatal(err)
 		}
 	}
-	b.SetBytes(l.file.size)
-	for b.Loop() {
-		if found, err := l.Search(b.Context(), Query{Who: "nobody"}); err != nil || len(found.Entries) > 0 {
-			b.Fatalf("Search() = %+v, %v; want no entries", found, err)
+	return l
+}
+
+// fruitless has queries that find nothing in a [filledLog], and so read every line.
+var fruitless = map[string]Query{
+	"caller":      {Who: "nobody"},
+	"outcome":     {Outcomes: []string{"failed", "unconfirmed"}},
+	"fingerprint": {Matches: [][16]byte{{15: 0xff}}},
+}
+
+// A search neither parses nor copies the lines that it rejects, and still knows the time of the oldest.
+func TestSearchDoesNotParseRejectedLines(t *testing.T) {
+	l := filledLog(t, 5)
+	defer l.shutDown(t)
+	oldest, err := l.Search(t.Context(), Query{Before: Mark{File: 1, Offset: 2000}})
+	if err != nil || oldest.Back.IsZero() {
+		t.Fatalf("Search(the first lines) = %+v, %v; want their time", oldest, err)
+	}
+
+	for name, q := range fruitless {
+		allocations := testing.AllocsPerRun(1, func() {
+			found, err := l.Search(t.Context(), q)
+			if err != nil || len(found.Entries) > 0 || !found.Back.Equal(oldest.Back) {
+				t.Errorf("Search(%s) = %+v, %v; want no entries, back to %v", name, found, err, oldest.Back)
+			}
+		})
+		if allocations > 500 {
+			t.Errorf("Search(%s) of 5000 lines makes %.0f allocations, want at most 500", name, allocations)
 		}
+	}
+}
+
+// BenchmarkSearch measures the worst case, a search that finds nothing.
+func BenchmarkSearch(b *testing.B) {
+	l := filledLog(b, 50)
+	defer l.shutDown(b)
+	for name, q := range fruitless {
+		b.Run(name, func(b *testing.B) {
+			b.SetBytes(l.file.size)
+			for b.Loop() {
+				if found, err := l.Search(b.Context(), q); err != nil || len(found.Entries) > 0 {
+					b.Fatalf("Search() = %+v, %v; want no entries", found, err)
+				}
+			}
+		})
 	}
 }

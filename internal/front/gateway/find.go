@@ -82,10 +82,13 @@ func (s *tokenSearch) scan(text string, wraps int) {
 // scanWords is the lenient search. It applies the limits to each run of base64 and dots alone, so that nothing around a
 // token can hide it.
 func (s *tokenSearch) scanWords(text string, wraps int) {
-	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r != '.' && notBase64(r) }) {
+	for len(text) >= minTokenLength {
+		word := text[:wordLength(text)]
+		text = text[min(len(word)+1, len(text)):]
 		if len(word) < minTokenLength {
 			continue
 		}
+
 		var one tokenSearch
 		one.extractTokens(word, wraps > 0)
 		s.tokens = append(s.tokens, one.tokens...)
@@ -111,10 +114,7 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 
 		// A JSON object in base64 starts here. Find out whether it is the header of a token, and where the text to
 		// remove ends.
-		run := text[at:]
-		if end := strings.IndexFunc(run, func(r rune) bool { return r != '.' && notBase64(r) }); end >= 0 {
-			run = run[:end]
-		}
+		run := text[at : at+wordLength(text[at:])]
 		parts := strings.SplitN(run, ".", 5)
 		signed, encrypted := classifyJWTHeader(parts[0])
 		end := at + len(run)
@@ -152,21 +152,23 @@ func (s *tokenSearch) extractTokens(text string, inBase64 bool) (rest string) {
 // scanBase64 decodes a run of base64 characters and searches the result. It tries all four alignments, because a prefix
 // such as "base64-" hides where the encoding starts.
 func (s *tokenSearch) scanBase64(run string, wraps int) {
-	for skip := 0; skip < 4 && len(run)-skip >= minTokenLength && !s.mustReject; skip++ {
-		b := decodeBase64(run[skip:])
+	if len(run) < minTokenLength {
+		return
+	}
+
+	text := toURLAlphabet(run)
+	buf := make([]byte, 0, len(text))
+	for skip := 0; skip < 4 && len(text)-skip >= minTokenLength && !s.mustReject; skip++ {
+		b := appendDecoded(buf, text[skip:])
 		if b[0] == 0x78 { // the first byte of zlib, with which Flask and Django compress their cookies
 			b = append(b, s.inflate(b)...)
 		}
 
 		// Search only runs of valid UTF-8. Random bytes would occasionally look like an obfuscated token.
 		for len(b) >= minTokenLength && !s.mustReject {
-			end := 0
-			for end < len(b) {
-				r, size := utf8.DecodeRune(b[end:])
-				if r == utf8.RuneError && size == 1 {
-					break
-				}
-				end += size
+			end := lastStrayByte(b[:minTokenLength])
+			if end < 0 {
+				end = validLength(b)
 			}
 			if end >= minTokenLength {
 				s.scan(string(b[:end]), wraps)
@@ -174,6 +176,29 @@ func (s *tokenSearch) scanBase64(run string, wraps int) {
 			b = b[min(end+1, len(b)):]
 		}
 	}
+}
+
+// lastStrayByte returns the index of the last UTF-8 continuation byte that follows an ASCII character, or -1. No valid
+// text includes such a byte, and every eighth random byte is one. So the search skips most of a random value unread.
+func lastStrayByte(b []byte) int {
+	for i := len(b) - 1; i > 0; i-- {
+		if b[i]&0xc0|b[i-1]>>7 == 0x80 {
+			return i
+		}
+	}
+	return -1
+}
+
+// validLength returns the length of the longest prefix of b that is valid UTF-8.
+func validLength(b []byte) (n int) {
+	for n < len(b) {
+		r, size := utf8.DecodeRune(b[n:])
+		if r == utf8.RuneError && size == 1 {
+			break
+		}
+		n += size
+	}
+	return n
 }
 
 // inflate decompresses zlib data. It returns nil if b has no zlib header.
@@ -194,6 +219,22 @@ func (s *tokenSearch) inflate(b []byte) []byte {
 // notBase64 reports whether r is in neither the standard nor the URL-safe base64 alphabet.
 func notBase64(r rune) bool { return r >= utf8.RuneSelf || !isBase64URLChar(r) && r != '+' && r != '/' }
 
+// inWord holds the characters of base64, and the dot. Comparisons would be mispredicted for a random value.
+var inWord = func() (table [256]bool) {
+	for c := range table {
+		table[c] = c == '.' || !notBase64(rune(c))
+	}
+	return table
+}()
+
+// wordLength returns the length of the run of base64 and dots at the start of text.
+func wordLength(text string) (n int) {
+	for n < len(text) && inWord[text[n]] {
+		n++
+	}
+	return n
+}
+
 // onlyBase64 is a mapping for [strings.Map] that drops all characters but those of base64.
 func onlyBase64(r rune) rune {
 	if notBase64(r) {
@@ -202,14 +243,26 @@ func onlyBase64(r rune) rune {
 	return r
 }
 
-var toURLAlphabet = strings.NewReplacer("+", "-", "/", "_")
-
-// decodeBase64 decodes unpadded base64 in the standard or the URL-safe alphabet. run must have no other characters.
-func decodeBase64(run string) []byte {
-	if len(run)%4 == 1 { // a single trailing character encodes no whole byte
-		run = run[:len(run)-1]
+// toURLAlphabet converts base64 in the standard or the URL-safe alphabet to the latter.
+func toURLAlphabet(run string) []byte {
+	text := []byte(run)
+	for i, c := range text {
+		switch c {
+		case '+':
+			text[i] = '-'
+		case '/':
+			text[i] = '_'
+		}
 	}
-	b, _ := base64.RawURLEncoding.DecodeString(toURLAlphabet.Replace(run)) // the length and all characters are valid
+	return text
+}
+
+// appendDecoded decodes unpadded base64 in the URL-safe alphabet. text must have no other characters.
+func appendDecoded(b, text []byte) []byte {
+	if len(text)%4 == 1 { // a single trailing character encodes no whole byte
+		text = text[:len(text)-1]
+	}
+	b, _ = base64.RawURLEncoding.AppendDecode(b, text) // the length and all characters are valid
 	return b
 }
 
@@ -222,7 +275,7 @@ func encodesJSONObjectStart(second, third byte) bool {
 
 // classifyJWTHeader reports whether run is the base64 header of a signed token (JWS) or of an encrypted one (JWE).
 func classifyJWTHeader(run string) (signed, encrypted bool) {
-	b := decodeBase64(run)
+	b := appendDecoded(nil, toURLAlphabet(run))
 	var header struct{ Alg, Enc json.RawMessage }
 	if !bytes.Contains(b, []byte("alg")) || json.Unmarshal(b, &header) != nil || header.Alg == nil {
 		return false, false
@@ -240,8 +293,13 @@ func unescape(text string) string {
 
 	b := make([]byte, 0, len(text))
 	for text != "" {
-		size := 1
-		if c, ok := escapedNumber(text, "%", 2, 16); ok {
+		size := 0
+		for size < len(text) && text[size] != '%' && text[size] != '\\' {
+			size++
+		}
+		if size > 0 {
+			b = append(b, text[:size]...)
+		} else if c, ok := escapedNumber(text, "%", 2, 16); ok {
 			b, size = append(b, byte(c)), 3
 		} else if c, ok := escapedNumber(text, `\u`, 4, 16); ok {
 			b, size = utf8.AppendRune(b, c), 6
@@ -250,7 +308,7 @@ func unescape(text string) string {
 		} else if text[0] == '\\' && len(text) > 1 && (text[1]|0x20 < 'a' || text[1]|0x20 > 'z') {
 			b, size = append(b, text[1]), 2
 		} else {
-			b = append(b, text[0])
+			b, size = append(b, text[0]), 1
 		}
 		text = text[size:]
 	}

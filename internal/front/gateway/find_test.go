@@ -367,3 +367,39 @@ func TestSignaturesAreNotTakenForDamagedTokens(t *testing.T) {
 		}
 	}
 }
+
+// A token is found in base64 behind binary data of any length, which the search skips in long steps.
+func TestTokenIsFoundBehindBinaryData(t *testing.T) {
+	raw := foreignToken()
+	random := rand.NewChaCha8([32]byte{})
+	for size := range 300 {
+		data := make([]byte, 2*size)
+		random.Read(data)
+		text := string(data[:size]) + " é" + raw + " " + string(data[size:])
+
+		search := tokenSearch{lenient: true}
+		search.scan(stdBase64(text), 0)
+		if len(search.tokens) != 1 || search.tokens[0].raw != raw {
+			t.Fatalf("scan(a token behind %d random bytes) found %v, want the token", size, search.tokens)
+		}
+	}
+}
+
+// randomCookie returns an encrypted session, as a cookie has it.
+func randomCookie() string {
+	data := make([]byte, 180)
+	rand.NewChaCha8([32]byte{}).Read(data)
+	return "session=" + url.QueryEscape(stdBase64(string(data)))
+}
+
+// The search of a cookie without a token copies it once for its escapes, and shares its buffers among the alignments.
+func TestSearchOfRandomCookieAllocatesLittle(t *testing.T) {
+	value := randomCookie()
+	allocations := testing.AllocsPerRun(10, func() {
+		search := tokenSearch{lenient: true}
+		search.scan(value, 0)
+	})
+	if allocations > 4 {
+		t.Errorf("scan(a random cookie) makes %.0f allocations, want at most 4", allocations)
+	}
+}

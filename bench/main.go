@@ -54,6 +54,7 @@ var scenarios = []scenario{
 	{"footprint", measureFootprint, 40, false},
 	{"growth", measureGrowth, 100, true},
 	{"regions", measureRegions, 35, true},
+	{"features", measureFeatures, 60, true},
 }
 
 // pageScenarios give all figures of the manual, and those of mainGoals. Three runs of them must fit into 25 minutes.

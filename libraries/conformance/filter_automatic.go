@@ -20,8 +20,13 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
-// busy is the number of new tokens after which a library loads a small filter.
-const busy = 300
+const (
+	// busy is a number of new tokens after which a library loads a small filter.
+	busy = 300
+
+	// pastLease outlasts a lease, which also covers the time for which its poll was held.
+	pastLease = leaseTime + 1500*time.Millisecond
+)
 
 // automaticCases are those of a client whose setting filter is not stated, and which holds a lease.
 var automaticCases = []filterCase{
@@ -172,7 +177,7 @@ func (l *filterLab) fill(n int) error {
 // outage cuts every call off, for longer than a lease.
 func (l *filterLab) outage() error {
 	l.set(proxyFaults{refuse: true})
-	return l.pass(leaseTime + 1500*time.Millisecond) // a lease also covers the time for which its poll was held
+	return l.pass(pastLease)
 }
 
 // admitsNoNewToken checks a new token twice, because a check in an outage must not make it a token in use.

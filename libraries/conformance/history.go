@@ -80,7 +80,7 @@ func (s *suite) histories() (string, error) {
 		result += fmt.Sprintf(", %d of them from the filter", count.cleared)
 	}
 	if s.filters() {
-		result += fmt.Sprintf("; with the automatic filter %d writes, %d revoked verdicts, %d of %d good copies cleared",
+		result += fmt.Sprintf("; automatic filter: %d writes, %d revoked verdicts, %d of %d good copies cleared",
 			automatic.writes, automatic.revoked, automatic.clearedCopies, automatic.goodCopies)
 	}
 	if min(count.active, count.revoked, count.hits) < all/10 || *withFilter && s.filters() && count.cleared == 0 ||
@@ -378,7 +378,7 @@ func (h *history) outage() error {
 		p.cut(true)
 	}
 	err := h.carryOut(&oracle.Step{Writer: oracle.Admin, Request: &oracle.Request{Action: oracle.Revoke, Token: t}})
-	if err = cmp.Or(err, h.library.pass(stale)); err != nil {
+	if err = cmp.Or(err, h.admitsNoCopy(t), h.library.pass(stale)); err != nil {
 		return err
 	}
 

@@ -48,6 +48,17 @@ func (h *history) judgeCopies(tokens []*oracle.Token) error {
 	return cmp.Or(err, failure)
 }
 
+// admitsNoCopy fails if an automatic filter clears a new copy of t in an outage, once the lease has ended.
+func (h *history) admitsNoCopy(t *oracle.Token) error {
+	if !h.client.automatic {
+		return nil
+	}
+	if err := cmp.Or(h.library.pass(int(pastLease.Milliseconds())), h.library.says(copyOf(t), "unknown")); err != nil {
+		return fmt.Errorf("a new token in an outage: %w", err)
+	}
+	return nil
+}
+
 // copyOf returns a new token with the claims of t, and one that no write names.
 func copyOf(t *oracle.Token) *oracle.Token {
 	tokensMade++

@@ -398,9 +398,11 @@ func (w *watch) runCallbacks(ctx context.Context) {
 	defer func() {
 		LogPanic(w.replica.cfg.Advice, "the callback of OnRevoked", recover())
 		w.mu.Lock()
+		defer w.mu.Unlock()
 		w.callbackWorkers--
-		w.mu.Unlock()
-		w.wake.Signal() // another goroutine takes what is left, or has come meanwhile
+		if len(w.fired) > 0 { // another goroutine takes what is left, or has come meanwhile
+			w.wake.Signal()
+		}
 	}()
 
 	for {

@@ -130,7 +130,8 @@ export class Filter {
   }
 
   /** Returns nothing if the call needs no header. With `loads` it may bring a page. */
-  request(state: State, questions: readonly Question[], loads: boolean, leased: boolean, at: Time): Request | undefined {
+  request(state: State, questions: readonly Question[], loads: boolean, leased: boolean): Request | undefined {
+    const at = now();
     const { loader } = this;
     if (questions.length === 0) loader.more = false;
     if (loader.rests(at)) return undefined;
@@ -146,6 +147,8 @@ export class Filter {
     const { loader } = this;
     if (loader.rests(now())) return;
     loader.take(sync.body.filter, sent);
+    // The answer outlives the next call, and pages that survive collections make V8 grow its heap by 25 MB.
+    sync.body.filter = undefined;
     if (loader.table) this.warned = false;
     if (loader.refusal) {
       this.stencils = new Stencils();

@@ -24,8 +24,9 @@ export interface RevokdOptions extends Options {
 }
 
 /**
- * Asks a node once about each token, and remembers the verdict until the node voids it. A check sees every write that
- * has returned, unless no address has a quorum. Make one for a process.
+ * Asks a node once about each token, and remembers the verdict until the node voids it. A busy client loads a filter,
+ * which answers for most new tokens. A check sees every write that has returned, unless no address has a quorum. Make
+ * one for a process.
  */
 export class Revokd extends Client {
   private readonly queue: Queue;

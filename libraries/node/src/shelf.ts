@@ -9,7 +9,7 @@ const PLACES = 1 << 15;
 const SKETCH_BITS = 16;
 
 /** A sketch reads so many characters of a text. */
-const SAMPLES = 24;
+const SAMPLES = 16;
 
 export interface Item {
   /** The key. It is a copy, because a part of a header would keep the whole header in memory. */

@@ -47,7 +47,7 @@ const bugs = {
   ],
   filter_added: [['table.js', 'this.added.get(tag) ?? 0, this.cutoff(', 'this.cutoff(']],
   filter_bloom: [['table.js', '!this.inBloom(tag)', 'true']],
-  filter_cutoffs: [['table.js', 'this.cutoff(tag >>> 0)', '0']],
+  filter_cutoffs: [['table.js', 'this.cutoff(tag)', '0']],
   filter_floor: [['table.js', 'floor <= issued', 'floor <= issued + 1']],
   filter_tags: [['stencil.js', 'of this.tags)', 'of [])']],
   filter_context: [['stencil.js', 'context !== this.context', 'false']],

@@ -8,8 +8,8 @@ const MAX_MESSAGE = 16 << 10;
 const STRING = 1;
 const INTEGER = 2;
 
-const message = new Uint8Array(MAX_MESSAGE + 8);
-const words = new DataView(message.buffer);
+const message = Buffer.alloc(MAX_MESSAGE + 8);
+const words = new DataView(message.buffer, message.byteOffset, message.length);
 
 /** Hash is a SipHash that the node has begun, and that the values of a token finish. */
 export class Hash {
@@ -65,8 +65,7 @@ function putString(at: number, value: string | undefined): number {
   if (value === undefined || at + 3 + value.length > MAX_MESSAGE) return -1;
   message[at] = STRING;
   words.setUint16(at + 1, value.length);
-  for (let i = 0; i < value.length; i++) message[at + 3 + i] = value.charCodeAt(i);
-  return at + 3 + value.length;
+  return at + 3 + message.write(value, at + 3, 'latin1');
 }
 
 function putInteger(at: number, digits = ''): number {
@@ -131,5 +130,5 @@ function finish(state: DataView, length: number): number {
 
 /** Returns the carry of an unsigned sum, without a branch that the processor would mispredict. */
 function carry(a: number, b: number): number {
-  return ((a & b) | ((a | b) & ~(a + b))) >>> 31;
+  return Number((a + b) >>> 0 < a >>> 0);
 }

@@ -50,8 +50,8 @@ export class Seen {
 
 /** Returns where a table has a digest, or else where it would go. */
 function rowOf(table: Float64Array, digest: number): number {
-  let row = ROW * ((digest & 0x3fffffff) % (table.length / ROW));
-  while (table[row] !== digest && table[row] !== 0) row = (row + ROW) % table.length;
+  let row = ROW * ((digest & 0x3fffffff) % ((table.length / ROW) | 0));
+  while (table[row] !== digest && table[row] !== 0) row = row + ROW < table.length ? row + ROW : 0;
   return row;
 }
 

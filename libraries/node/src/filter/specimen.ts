@@ -39,8 +39,9 @@ export interface Specimen {
 export function subjectOf(token: string): Subject | undefined {
   const dot = token.indexOf('.', token.indexOf('.') + 1);
   if (dot < 0 || token.length > MAX_TEXT || token[0] !== 'e') return undefined;
+  const { written } = encoder.encodeInto(token.slice(dot + 1), bytes);
   let all = 0;
-  for (let i = dot + 1; i < token.length; i++) all |= SEXTETS[token.charCodeAt(i)] ?? -1;
+  for (let i = 0; i < written; i++) all |= sextet(words.getUint8(i));
   return all < 0 ? undefined : { text: token.slice(0, dot) };
 }
 

@@ -14,8 +14,8 @@ const ALWAYS = 2 ** 32 - 1;
 
 const PROBES = 8;
 
-/** How often the search for a cutoff interpolates before it halves. */
-const GUESSES = 10;
+/** Tags are spread evenly, so a bucket has at most so many cutoffs on average. */
+const BUCKET = 16;
 
 let versions = 0;
 
@@ -30,6 +30,10 @@ export class Table {
   private readonly data: DataView;
   private readonly bloom: number;
   private readonly cutoffs: number;
+  /** Where the cutoffs of each bucket begin. A search through all of them would miss the processor's cache often. */
+  private readonly starts: Int32Array;
+  /** It turns a tag into its bucket. */
+  private readonly shift: number;
   private readonly reload: Time;
   private readonly added = new Map<number, number>();
 
@@ -43,6 +47,8 @@ export class Table {
     this.reload = add(sent, count(page.reload_ms));
     if (this.bloom === 0 || !Number.isInteger(this.cutoffs)) malformed();
     this.data = new DataView(new ArrayBuffer(size));
+    this.shift = Math.clz32((this.cutoffs / BUCKET) | 1);
+    this.starts = new Int32Array(2 ** (32 - this.shift) + 1).fill(this.cutoffs);
   }
 
   get complete(): boolean {
@@ -71,11 +77,9 @@ export class Table {
     const length = Buffer.from(this.data.buffer).write(data, this.offset, 'base64');
     if (length === 0 || data.length % 4 !== 0 || length !== Buffer.byteLength(data, 'base64')) malformed();
 
-    // The search would miss a cutoff that is out of order.
-    const first = Math.max(1, (this.offset - this.bloom) >> 2);
+    const first = Math.max(0, (this.offset - this.bloom) >> 2);
     this.offset += length;
-    const end = Math.min(this.cutoffs, (this.offset - this.bloom) >> 2);
-    for (let i = first; i < end; i++) if (this.word(i - 1) > this.word(i)) malformed();
+    this.index(first, Math.min(this.cutoffs, (this.offset - this.bloom) >> 2));
     return true;
   }
 
@@ -92,39 +96,47 @@ export class Table {
 
   /** Reports whether no record with this tag concerns a token of that time of issue. */
   passes(tag: number, issued: number): boolean {
-    const floor = Math.max(this.added.get(tag) ?? 0, this.cutoff(tag >>> 0));
+    const floor = Math.max(this.added.get(tag) ?? 0, this.cutoff(tag));
     return floor <= issued && floor < ALWAYS && !this.inBloom(tag);
+  }
+
+  /** Enters the cutoffs of a page into `starts`. */
+  private index(first: number, end: number): void {
+    let last = first > 0 && first < end ? this.word(first - 1) >>> 0 : 0;
+    let bucket = first > 0 ? (last >>> this.shift) + 1 : 0;
+    for (let i = first; i < end; i++) {
+      const tag = this.word(i) >>> 0;
+      if (tag < last) malformed();
+      last = tag;
+      while (bucket <= tag >>> this.shift) this.starts[bucket++] = i;
+    }
   }
 
   private inBloom(tag: number): boolean {
     const mixed = Math.imul(tag, 0x9e3779b1);
     const step = (mixed << 16) | (mixed >>> 16) | 1;
+    // V8 divides integers only if it sees that all three numbers are unsigned.
+    const bits = (8 * this.bloom) >>> 0;
     for (let i = 0; i < PROBES; i++) {
-      const bit = ((tag + Math.imul(i, step)) >>> 0) % (8 * this.bloom);
+      const bit = (((tag + Math.imul(i, step)) >>> 0) % bits) >>> 0;
       if ((this.data.getUint8(bit >>> 3) & (1 << (bit & 7))) === 0) return false;
     }
     return true;
   }
 
-  /** Returns the floor of an unsigned tag, or 0. */
+  /** Returns the floor of a tag, or 0. */
   private cutoff(tag: number): number {
-    // Tags are spread evenly, so a guess reads far less memory than halving does. Halving bounds the worst case.
-    const density = this.cutoffs / 2 ** 32;
-    let guess = tag * density;
-    for (let low = 0, high = this.cutoffs, step = 0; low < high; step++) {
-      const middle = step < GUESSES ? Math.min(high - 1, Math.max(low, guess | 0)) : (low + high) >>> 1;
-      const found = this.word(middle);
-      if (found === tag) return this.word(this.cutoffs + middle);
-      if (found < tag) low = middle + 1;
-      else high = middle;
-      guess = middle + (tag - found) * density;
+    const bucket = tag >>> this.shift;
+    const end = this.starts[bucket + 1] ?? 0;
+    for (let i = this.starts[bucket] ?? 0; i < end; i++) {
+      if (this.word(i) === tag) return this.word(this.cutoffs + i) >>> 0;
     }
     return 0;
   }
 
   /** Reads from the tags of the cutoffs, which their floors follow. */
   private word(index: number): number {
-    return this.data.getUint32(this.bloom + 4 * index, true);
+    return this.data.getInt32(this.bloom + 4 * index, true);
   }
 }
 

@@ -358,10 +358,16 @@ test('added tags keep their highest floor, count only without a gap, and are bou
   assert.deepEqual(loader.parameters(true, AT), ['offset=0']);
 });
 
-test('cutoffs are found however their tags are spread, also twice', () => {
+test('cutoffs are found however their tags are spread over values and pages, also twice', () => {
   const dense = Array.from({ length: 100 }, (_, i) => 3 * i);
-  for (const tags of [[], [0], [ALWAYS], [1, 2, 2, 9], dense, dense.map((n) => ALWAYS - n).reverse()]) {
-    const { table } = loaded(Buffer.from(Uint32Array.of(0, ...tags, ...tags.map(() => 50)).buffer), { bloom: 4 });
+  const spread = Array.from({ length: 1000 }, (_, i) => 4_000_000 * i + 7);
+  for (const tags of [spread, [], [0], [ALWAYS], [1, 2, 2, 9], dense, dense.map((n) => ALWAYS - n).reverse()]) {
+    const data = Buffer.from(Uint32Array.of(0, ...tags, ...tags.map(() => 50)).buffer);
+    const loader = new Loader();
+    for (let offset = 0; offset < data.length; offset += 3) {
+      loader.take({ page: pageOf(data.subarray(offset, offset + 3), { size: data.length, bloom: 4, offset }) }, AT);
+    }
+    const { table } = loader;
     for (const tag of [...tags, 0, 4, 2 ** 31, ALWAYS - 1, ALWAYS]) {
       assert.deepEqual([table.passes(tag | 0, 49), table.passes(tag | 0, 50)], [!tags.includes(tag), true], `${tag}`);
     }

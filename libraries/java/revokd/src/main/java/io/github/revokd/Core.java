@@ -18,11 +18,16 @@ final class Core {
     final Renewals renewals;
     final Follower follower;
     final Running running = new Running();
-    final Map<Verdict.Kind, LongAdder> verdicts = new EnumMap<>(Verdict.Kind.class);
+    // A check is counted in one of the two, because each count is a good part of the time of a cached one.
+    final Map<Verdict.Kind, LongAdder> asked = new EnumMap<>(Verdict.Kind.class);
+    final Map<Verdict.Kind, LongAdder> recalled = new EnumMap<>(Verdict.Kind.class);
 
     Core(Settings settings) {
         this.settings = settings;
-        List.of(Verdict.Kind.values()).forEach(kind -> verdicts.put(kind, new LongAdder()));
+        for (Verdict.Kind kind : Verdict.Kind.values()) {
+            asked.put(kind, new LongAdder());
+            recalled.put(kind, new LongAdder());
+        }
         state = new State(settings, this::repeat);
         checkPool = pool("revokd-check");
         writePool = pool("revokd-write");
@@ -37,7 +42,7 @@ final class Core {
     }
 
     Verdict counted(Verdict verdict) {
-        verdicts.get(verdict.kind()).increment();
+        asked.get(verdict.kind()).increment();
         return verdict;
     }
 

@@ -126,8 +126,8 @@ final class Filter {
             terms.used = now;
         }
         shared.cleared.increment();
-        if (unanswered) { // The usual way of a hit counts it itself.
-            shared.state.hits.increment();
+        if (unanswered) {
+            shared.state.lateHits.increment();
         }
         return fit.passed(listed.mark);
     }

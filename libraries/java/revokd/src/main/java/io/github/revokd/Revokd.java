@@ -8,6 +8,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Supplier;
 import javax.net.ssl.KeyManager;
 
@@ -339,12 +340,13 @@ public final class Revokd implements AutoCloseable {
     public Status status() {
         Core core = core();
         Map<Verdict.Kind, Long> counts = new EnumMap<>(Verdict.Kind.class);
-        core.verdicts.forEach((kind, count) -> counts.put(kind, count.sum()));
+        core.asked.forEach((kind, count) -> counts.put(kind, count.sum() + core.recalled.get(kind).sum()));
         State state = core.state;
+        long hits = state.lateHits.sum() + core.recalled.values().stream().mapToLong(LongAdder::sum).sum();
         Memory memory = state.memory;
         Optional<Duration> age = Optional.of(memory.heard).filter(heard -> heard != Clock.NEVER)
                 .map(heard -> Duration.ofMillis(core.settings.clock().now() - heard));
-        return new Status(state.hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
+        return new Status(hits, state.calls.sum(), memory.count(), memory.size, age,
                 Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts),
                 state.pending.count, core.writes.lost.sum());
     }
@@ -429,8 +431,7 @@ public final class Revokd implements AutoCloseable {
         }
         Verdict verdict = after == null || after.isEmpty() ? core.state.recall(key, now, Memory.Use.CHECK) : null;
         if (verdict != null) {
-            core.state.hits.increment();
-            core.counted(verdict);
+            core.recalled.get(verdict.kind()).increment();
         }
         return verdict;
     }

@@ -115,28 +115,28 @@ final class Tags {
         }
     }
 
+    /** Here and in floor, no branch depends on a single read. So the processor waits for several at a time. */
     private boolean inBloom(int tag) {
         int step = Integer.rotateLeft(tag * 0x9e3779b1, 16) | 1;
-        for (int i = 0; i < 8; i++) {
-            int bit = Integer.remainderUnsigned(tag + i * step, 8 * bloom);
-            if ((data.get(bit >>> 3) >> (bit & 7) & 1) == 0) {
-                return false;
-            }
+        return hasFourBits(tag, step) && hasFourBits(tag + 4 * step, step);
+    }
+
+    private boolean hasFourBits(int first, int step) {
+        int all = 1;
+        for (int i = 0; i < 4; i++) {
+            int bit = Integer.remainderUnsigned(first + i * step, 8 * bloom);
+            all &= data.get(bit >>> 3) >> (bit & 7);
         }
-        return true;
+        return all != 0;
     }
 
     /** Returns the floor that the cutoffs give a tag, or 0. */
     private long floor(int tag) {
         long wanted = Integer.toUnsignedLong(tag);
         int low = starts[tag >>> shift];
-        for (int high = starts[(tag >>> shift) + 1]; low < high;) {
-            int middle = (low + high) >>> 1;
-            if (cutoff(middle) < wanted) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
+        for (int left = starts[(tag >>> shift) + 1] - low; left > 1; left -= left / 2) {
+            int beyond = (int) (wanted - cutoff(low + left / 2) >> 63); // all ones if that cutoff is above the tag
+            low += left / 2 & ~beyond;
         }
         return low < cutoffs && cutoff(low) == wanted ? cutoff(cutoffs + low) : 0;
     }

@@ -42,6 +42,13 @@ class PropertiesTest {
     }
 
     @Test
+    void theFilterIsAutomaticUnlessItIsStated() {
+        spring.run(app -> assertEquals(Filter.Mode.AUTOMATIC, app.getBean(Revokd.class).own.settings.filter()));
+        spring.withPropertyValues("revokd.filter=false")
+                .run(app -> assertEquals(Filter.Mode.OFF, app.getBean(Revokd.class).own.settings.filter()));
+    }
+
+    @Test
     void onlyAStatedMaxLagReplacesTheLease() {
         spring.run(app -> assertTrue(app.getBean(Revokd.class).own.settings.leased()));
         spring.withPropertyValues("revokd.max-lag=2500ms")

@@ -80,6 +80,7 @@ var plainWords = strings.NewReplacer(
 	lookupTable(largeStore, len(shapes)), "A check in a Go service, among 1 M revocations",
 	lookupTable(smallStore, len(shapes)), "A check in a Go service, among 10 000 revocations",
 	activeTokens.suffix, "",
+	strings.TrimPrefix(singleName, revokdName), ", with an embedded node",
 	farSuffix, ", 0.5 ms from the server",
 	remoteTable(1)+strings.TrimPrefix(checkByRedis, revokdName), "Verifying and checking a token at the server",
 	stalenessTable, "Revoked tokens that pass right after their revocation has returned",

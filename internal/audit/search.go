@@ -20,7 +20,6 @@ const (
 	MaxFound         = 1000      // lines in one result
 	maxSearchBytes   = 64 << 20  // bytes that one call reads
 	searchChunkBytes = 256 << 10 // bytes that are read at once
-	maxRejected      = 1024      // rejected lines that a search holds
 	// maxTimeDisorder bounds how far timestamps can be out of order in a file. A line gets its timestamp before it is
 	// queued, so a line that waits for room in the queue can be written after newer ones.
 	maxTimeDisorder = time.Minute
@@ -118,7 +117,8 @@ type search struct {
 	bytesLeft    int64 // bytes that may still be read
 	done         bool
 
-	rejected [][]byte // lines that do not match and that found.Back does not cover yet, the last in the file first
+	starts   []int    // of the lines of the current chunk
+	rejected [][]byte // lines of this chunk that do not match and that found.Back does not cover yet, the last first
 	back     string   // found.Back in timeFormat
 
 	lastCaller         string
@@ -175,17 +175,35 @@ func (s *search) scanFile(ctx context.Context, l *Log, name string, number uint6
 		}
 	}
 
-	defer s.settleRejected()
-	return eachLineBackwards(ctx, f, end, func(line []byte, at int64) (more bool) {
-		s.bytesLeft -= int64(len(line)) + 1
-		if s.bytesLeft < 0 {
-			s.done = true
-			s.found.Next = Mark{number, at + int64(len(line)) + 1}
-			return false
-		}
-		s.scanLine(line, Mark{number, at})
+	return eachChunkBackwards(ctx, f, end, func(lines []byte, at int64) (more bool) {
+		s.scanChunk(lines, Mark{number, at})
 		return !s.done
 	})
+}
+
+// scanChunk searches whole lines that begin at a position, the last line first.
+func (s *search) scanChunk(lines []byte, at Mark) {
+	defer s.settleRejected()
+
+	// Only a search forwards uses vector instructions.
+	s.starts = s.starts[:0]
+	for start := 0; start < len(lines); start += bytes.IndexByte(lines[start:], '\n') + 1 {
+		s.starts = append(s.starts, start)
+	}
+
+	for _, start := range slices.Backward(s.starts) {
+		s.bytesLeft -= int64(len(lines) - start)
+		if s.bytesLeft < 0 {
+			s.done = true
+			s.found.Next = Mark{at.File, at.Offset + int64(len(lines))}
+			return
+		}
+		s.scanLine(lines[start:len(lines)-1], Mark{at.File, at.Offset + int64(start)})
+		if s.done {
+			return
+		}
+		lines = lines[:start]
+	}
 }
 
 // scanLine adds the line b to the result if it matches the query. It sets s.done if the search is over.
@@ -197,9 +215,6 @@ func (s *search) scanLine(b []byte, at Mark) {
 	}
 	if string(when) < s.from || s.until != "" && string(when) >= s.until || !s.mayMatch(b) {
 		s.rejected = append(s.rejected, b)
-		if len(s.rejected) == maxRejected {
-			s.settleRejected()
-		}
 		return
 	}
 
@@ -330,46 +345,43 @@ func timeText(b []byte) []byte {
 	return rest[:len(timeFormat)]
 }
 
-// eachLineBackwards calls fn for each line that ends before the offset end, last line first, until fn returns false. at
-// is the line's offset. An incomplete last line is skipped: it is still being written, or was torn by a crash.
-func eachLineBackwards(ctx context.Context, f io.ReaderAt, end int64, fn func(line []byte, at int64) bool) error {
+// eachChunkBackwards calls fn with the lines that end before the offset end, many at a time and the last ones first,
+// until fn returns false. lines ends with a newline and is valid only during the call, and at is its offset. An
+// incomplete last line is skipped: it is still being written, or was torn by a crash.
+func eachChunkBackwards(ctx context.Context, f io.ReaderAt, end int64, fn func(lines []byte, at int64) bool) error {
 	var b []byte // bytes from offset at that were read but not yet passed to fn
-	var starts []int
 	at := end
 	first := true
 	for at > 0 {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n := min(at, searchChunkBytes)
-		part := make([]byte, n, n+int64(len(b)))
-		if _, err := f.ReadAt(part, at-n); err != nil && !errors.Is(err, io.EOF) {
+
+		n, held := int(min(at, searchChunkBytes)), len(b)
+		at -= int64(n)
+		b = slices.Grow(b, n)[:n+held]
+		copy(b[n:], b[:held])
+		read, err := f.ReadAt(b[:n], at)
+		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		b = append(part, b...)
-		at = at - n
+		clear(b[read:n]) // the file has been cut meanwhile, and the buffer has lines of the previous chunk
 		if first {
 			b = b[:bytes.LastIndexByte(b, '\n')+1]
 			first = len(b) == 0
 		}
 
-		// Only a search forwards uses vector instructions.
-		starts = starts[:0]
-		for start := 0; start < len(b); start += bytes.IndexByte(b[start:], '\n') + 1 {
-			starts = append(starts, start)
+		start := 0
+		if at > 0 { // the beginning of the first line is still to be read
+			start = bytes.IndexByte(b, '\n') + 1
 		}
-		for _, start := range slices.Backward(starts) {
-			if start == 0 && at > 0 {
-				break // the beginning of the line is still to be read
-			}
-			if !fn(b[start:len(b)-1], at+int64(start)) {
-				return nil
-			}
-			b = b[:start]
+		if !fn(b[start:], at+int64(start)) {
+			return nil
 		}
+		b = b[:start]
 		if len(b) > maxLineBytes {
 			// This is too long to be an audit line. Drop all but its newline, and go on to the lines before it.
-			b = b[len(b)-1:]
+			b = append(b[:0], '\n')
 		}
 	}
 	return nil

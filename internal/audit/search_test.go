@@ -237,6 +237,15 @@ func filledLog(t testing.TB, thousands int) *runningLog {
 	return l
 }
 
+// A search finds the lines that lie across the chunks in which it reads a file.
+func TestSearchFindsLinesAcrossChunks(t *testing.T) {
+	l := filledLog(t, 5)
+	defer l.shutDown(t)
+	if got := len(searchAll(t, l.Log, Query{})); got != 5000 || l.file.size < 4*searchChunkBytes {
+		t.Errorf("Search() found %d lines in %d bytes, want 5000 in several chunks", got, l.file.size)
+	}
+}
+
 // fruitless has queries that find nothing in a [filledLog], and so read every line.
 var fruitless = map[string]Query{
 	"caller":      {Who: "nobody"},

@@ -42,7 +42,7 @@ func TestNeverHasNoFactor(t *testing.T) {
 		{never.Seconds(), 0.004}:           {"never", "4 ms", "**worse**"},
 		{never.Seconds(), never.Seconds()}: {"never", "never", "equal"},
 	} {
-		got := rowsTable([]row{w}, runsOf(w, values[:]...)).lines[1][2:]
+		got := rowsTable([]row{w}, runsOf(w, values[:]...)).lines[1][3:]
 		if !slices.Equal(got, want) {
 			t.Errorf("rowsTable(%v) = %q, want %q", values, got, want)
 		}

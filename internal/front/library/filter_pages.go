@@ -96,7 +96,7 @@ func (p *pages) serve(table tagfilter.Source, at service.Cursor, q *filterReques
 	switch {
 	case automatic && p.size > *q.room:
 		return tooLarge(fmt.Sprintf("the filter needs more than the %d KiB that a library takes by itself: "+
-			"raise its setting memory, or turn filter on", *q.room>>10))
+			"raise its setting memory, and in Java the heap, or turn filter on", *q.room>>10))
 	case automatic && *q.calls < needs:
 		return filterAnswer{Needs: needs, More: true}
 	case p.err != nil && age < tooLargeRetry:

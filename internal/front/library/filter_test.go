@@ -223,7 +223,8 @@ func TestNoStencilSaysWhy(t *testing.T) {
 // A stencil leaves the node the tokens from which it learns whether a logout can work.
 func TestStencilLeavesOtherKindsToTheNode(t *testing.T) {
 	t.Parallel()
-	const uuid, another = `"sub":"0b9c3c1e-7f1a-4c56-9d2e-5a1f0e6b7c88",`, `"sub":"F47AC10B-58CC-4372-A567-0E02B2C3D479",`
+	const uuid = `"sub":"0b9c3c1e-7f1a-4c56-9d2e-5a1f0e6b7c88",`
+	const another = `"sub":"F47AC10B-58CC-4372-A567-0E02B2C3D479",`
 	l := startFilterLab(t)
 	l.revoke("sub", "u1")
 	l.load()

@@ -25,6 +25,7 @@ var errTooLong = errors.New("the token is too long, or has too many claims")
 const (
 	plainChar = `[ !#-\[\]-~]`
 	hexDigit  = `[0-9a-fA-F]`
+	uuidPart  = hexDigit + `{4}-`
 	trailByte = `[\x80-\xbf]`
 
 	// narrowChar has up to three bytes of UTF-8, and wideChar has four.
@@ -177,7 +178,7 @@ type Format string
 // The formats that a node tells apart. Email has "@", and NotRefresh begins with neither "r" nor "R".
 const (
 	Digits     Format = `[0-9]{1,512}`
-	UUID       Format = hexDigit + `{8}-` + hexDigit + `{4}-` + hexDigit + `{4}-` + hexDigit + `{4}-` + hexDigit + `{12}`
+	UUID       Format = hexDigit + `{8}-` + uuidPart + uuidPart + uuidPart + hexDigit + `{12}`
 	Email      Format = `[ !#-?A-\[\]-~]{0,255}@` + plainChar + `{0,256}`
 	NotRefresh Format = `[ !#-QS-\[\]-qs-~]` + plainChar + `{0,511}`
 )

@@ -26,7 +26,7 @@ const (
 
 	// The clients' confirmations cost as much again. If they take longer than promptRound, somebody is short of CPU
 	// time, and the fan-out pauses for twice the excess. It waits for them, and then pauses, for at most maxRoundWait.
-	promptRound  = 100 * time.Millisecond
+	promptRound  = 250 * time.Millisecond
 	maxRoundWait = 500 * time.Millisecond
 )
 

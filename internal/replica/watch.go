@@ -117,7 +117,7 @@ func (w *watch) add(claims *revocation.Claims, fn func(revocation.Verdict)) (sto
 	}
 	w.register(r)
 
-	w.check(r, claims) // records that arrive from here on find the registration; this covers the earlier ones
+	w.check(r, claims, false) // records that arrive from here on find the registration; this covers the earlier ones
 	w.wake.Signal()
 
 	return func() {
@@ -282,10 +282,11 @@ func (w *watch) dropLocked(r *registration) {
 }
 
 // check queues the callback of a registration if its token is revoked, or a retry if the replica cannot answer.
-func (w *watch) check(r *registration, claims *revocation.Claims) {
+// Only the first check may sample the token.
+func (w *watch) check(r *registration, claims *revocation.Claims, again bool) {
 	var v revocation.Verdict
 	o := w.replica.Options()
-	o.Repeated = true
+	o.Repeated, o.Synthetic = true, again
 	w.replica.Check(context.Background(), claims, o, &v)
 
 	w.mu.Lock()
@@ -389,7 +390,7 @@ func (w *watch) checkAll(ctx context.Context, list []*registration) {
 		if ctx.Err() != nil {
 			return
 		}
-		w.check(r, r.claims)
+		w.check(r, r.claims, true)
 	}
 }
 

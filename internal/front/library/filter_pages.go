@@ -12,9 +12,10 @@ import (
 const (
 	// pageBytes is small enough for a library's timeout on a link of 1 Mbit/s.
 	pageBytes = 48 << 10
-	// turnGap is the pause after each page or step of a build, so that a fleet that starts at once leaves the node
-	// time for logouts.
-	turnGap = 2 * time.Millisecond
+	// The pauses after a page and after a step of a build, so that a fleet that starts at once leaves the node time for
+	// logouts.
+	pageGap  = 500 * time.Microsecond
+	buildGap = 2 * time.Millisecond
 
 	// A new download gets a new filter if the last is older than maxFilterAge, so that evicted records leave it, or if
 	// it has fallen far behind. But builds are at least minFilterAge apart.
@@ -71,7 +72,15 @@ func (p *pages) takeTurn() bool {
 }
 
 // endTurn lets the next call take the turn after a pause.
-func (p *pages) endTurn() { time.AfterFunc(turnGap, func() { <-p.turn }) }
+func (p *pages) endTurn() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	gap := pageGap
+	if p.builder != nil {
+		gap = buildGap
+	}
+	time.AfterFunc(gap, func() { <-p.turn })
+}
 
 // serve returns the page that q asks for, or else the first of the latest filter. If there is none yet, it does a step
 // of the build. at is the position of table.

@@ -196,10 +196,10 @@ func TestPagesArePaced(t *testing.T) {
 			}()
 		}
 		for i := range time.Duration(fleet) {
-			if got := <-ended; got != i*turnGap {
-				t.Errorf("poll %d ends after %v, want %v", i, got, i*turnGap)
+			if got := <-ended; got != i*pageGap {
+				t.Errorf("poll %d ends after %v, want %v", i, got, i*pageGap)
 			}
 		}
-		time.Sleep(turnGap) // lets the last turn end within the bubble
+		time.Sleep(pageGap) // lets the last turn end within the bubble
 	})
 }

@@ -18,6 +18,7 @@ const maxStencilTags = 16
 var (
 	errStencilActors    = errors.New("the token has an act claim")
 	errStencilRefresh   = errors.New("the token is a refresh token, and a node must see each of those")
+	errStencilUser      = errors.New("the user's id is no integer or ASCII string without escapes")
 	errStencilIssuer    = errors.New("the token's iss is no string of at most 512 bytes")
 	errStencilTimes     = errors.New("the token lacks iat or exp, or has one in an unusual form")
 	errStencilBackdated = errors.New("the issuer backdates its tokens, as Microsoft Entra does")
@@ -45,7 +46,9 @@ func (s filterSource) Stencil(payload string, claims any, wall, now int64) (*tag
 	// A new snapshot changes the slot Everything, which voids the stencil.
 	v := s.table.snapshot.Load()
 	settings := v.policy.settings(m.claims.Issuer())
-	m.limitKinds(settings)
+	if err := m.limitKinds(settings); err != nil {
+		return nil, err
+	}
 	issued, end, err := m.limitTimes(settings, min(wall, now), max(wall, now))
 	if err != nil {
 		return nil, err
@@ -112,13 +115,18 @@ func (m *stencilMaker) holeOf(v *Value) *tagfilter.Hole {
 
 // limitKinds keeps the stencil from clearing tokens that the [TokenStats] must see, because they decide whether a
 // logout fails: refresh tokens, and those whose user has an id of another format.
-func (m *stencilMaker) limitKinds(s *Settings) {
+func (m *stencilMaker) limitKinds(s *Settings) error {
 	for _, name := range typeClaims {
 		m.holeOf(new(m.marked.Lookup(name))).Narrow(tagfilter.NotRefresh)
 	}
 	for _, user := range []Value{m.marked.known[placeUser], m.marked.Find(s.roleClaims()[userRole])} {
-		m.holeOf(&user).Narrow(tagfilter.Digits, tagfilter.UUID, tagfilter.Email)
+		h := m.holeOf(&user)
+		if h != nil && !h.Fixed() && !h.Hashable() {
+			return errStencilUser
+		}
+		h.Narrow(tagfilter.Digits, tagfilter.UUID, tagfilter.Email, tagfilter.Name)
 	}
+	return nil
 }
 
 // limitTimes sets limits within which [Settings.checkLifetime] has no objection, and returns the holes that they apply

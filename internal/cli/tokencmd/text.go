@@ -161,4 +161,5 @@ func printDryRun(w io.Writer, m *revokdv1.RehearseResponse) {
 	}
 	fmt.Fprintf(w, "checks  %d since %s: %d would have been refused, %d match and were refused anyway, %d unclear\n",
 		m.GetChecks(), cmdutil.FormatTime(m.GetChecksSince()), m.GetWouldRefuse(), m.GetAlreadyRefused(), m.GetUnclear())
+	fmt.Fprintln(w, "        these lack the checks that replicas and libraries have answered without this node")
 }

@@ -21,6 +21,9 @@ const (
 	maxAddedPerCheck = 128
 )
 
+// maxCleared is more new tokens than a process checks between two polls.
+const maxCleared = 1 << 24
+
 var errMalformedFilter = refusal.Bad(headerFilter, "malformed", "", "a URL query whose values are natural numbers")
 
 // filterRequest is the decoded header. A field is nil if its parameter is missing.
@@ -31,6 +34,7 @@ type filterRequest struct {
 	id       *uint64 // the filter that is being loaded
 	calls    *uint64 // the new tokens that a library with an automatic filter has counted
 	room     *uint64 // the most bytes that it takes
+	cleared  *uint64 // the new tokens that the filter has cleared since the last poll
 	stencil  *uint64 // the index of the token whose stencil is wanted
 	hasTurn  bool    // the call holds the turn of [pages]
 }
@@ -71,7 +75,7 @@ func (f *Front) readFilterRequest(req *server.Request) (*filterRequest, error) {
 	q := new(filterRequest)
 	fields := map[string]**uint64{
 		"position": &q.position, "offset": &q.offset, "id": &q.id, "calls": &q.calls, "room": &q.room,
-		"stencil": &q.stencil,
+		"cleared": &q.cleared, "stencil": &q.stencil,
 	}
 	for name, field := range fields {
 		if !query.Has(name) {
@@ -106,6 +110,9 @@ func (f *Front) answerFilter(q *syncRequest, s *service.SyncResult) (a filterAns
 	want := q.filter
 	if want.refusal != "" {
 		return filterAnswer{Unavailable: "role", Message: want.refusal, RetryMS: time.Minute.Milliseconds()}
+	}
+	if want.cleared != nil {
+		f.checker.CountCleared(min(*want.cleared, maxCleared))
 	}
 	if want.stencil != nil && *want.stencil < uint64(len(q.tokens)) {
 		f.checker.AddStencil(s, int(*want.stencil), &q.tokens[*want.stencil])

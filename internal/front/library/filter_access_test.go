@@ -67,6 +67,17 @@ func TestAutomaticFilterNeedsACredentialWithoutGrants(t *testing.T) {
 	}
 }
 
+// The tokens that a filter has cleared count as checks. Otherwise a few unknown verdicts would be most of a node's.
+func TestClearedTokensCountAsChecks(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	f.Send(http.MethodPost, library.Path, "application/json", "{}", "Revokd-Filter", "cleared=700")
+	const want = `revokd_checks_total{cause="",verdict="active"} 700`
+	if _, got := f.Send(http.MethodGet, "/metrics", "", ""); !strings.Contains(got, want+"\n") {
+		t.Errorf("the metrics lack %s", want)
+	}
+}
+
 // The header takes only numbers. Those beyond the request's tokens or the node's position, and parameters of a later
 // release, do no harm.
 func TestFilterHeader(t *testing.T) {

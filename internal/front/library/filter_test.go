@@ -206,7 +206,8 @@ func TestNoStencilSaysWhy(t *testing.T) {
 	for want, q := range map[string]question{
 		"an act claim":        l.token(`"act":{"sub":"secret"},`),
 		"a refresh token":     l.token(`"type":"refresh",`),
-		`["iss" "sub"]`:       l.token(`"sub":"secret-é",`),
+		"the user's id":       l.token(`"sub":"secret-é",`),
+		`["aud" "iss"]`:       l.token(`"aud":"secret-é",`),
 		"more than 16":        l.token(`"aud":[` + strings.Repeat(`"secret",`, 16) + `"x"],`),
 		"too many claims":     l.token(`"list":[` + strings.Repeat(`1.5,`, 900) + `1],`),
 		"too long":            l.token(`"text":"` + strings.Repeat("secret", 1500) + `",`),
@@ -242,7 +243,13 @@ func TestStencilLeavesOtherKindsToTheNode(t *testing.T) {
 		{`"sub":"ann@example.com",`, `"sub":"bob@example.org",`, true},
 		{`"sub":"ann@example.com",`, uuid, false},
 		{`"uid":"17",`, `"uid":"ann",`, false},
-		{`"sub":"ann",`, `"sub":"17",`, true}, // a name can look like anything
+		{`"sub":"ann",`, `"sub":"17",`, false},
+		{`"sub":"service-billing",`, `"sub":"ann@example.com",`, false},
+		{`"sub":"ann",`, uuid, false},
+		{`"sub":"ann",`, `"sub":"auth0|17",`, true},
+		{`"sub":"ann",`, `"sub":"507f1f77bcf86cd799439011",`, true},
+		{`"sub":"ann",`, `"sub":"ab-cd",`, true},
+		{`"type":"reset",`, `"type":"refresh",`, false},
 	} {
 		l.stencils = nil
 		l.ask(l.token(c.example), l.clock.Now())

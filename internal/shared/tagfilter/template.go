@@ -24,6 +24,7 @@ var errTooLong = errors.New("the token is too long, or has too many claims")
 // groups, for which Java's engine would need stack too.
 const (
 	plainChar = `[ !#-\[\]-~]`
+	notAt     = `[ !#-?A-\[\]-~]`
 	hexDigit  = `[0-9a-fA-F]`
 	uuidPart  = hexDigit + `{4}-`
 	trailByte = `[\x80-\xbf]`
@@ -83,8 +84,8 @@ var (
 	})
 	formatPatterns = sync.OnceValue(func() map[Format]*regexp.Regexp {
 		all := map[Format]*regexp.Regexp{}
-		for _, f := range []Format{Digits, UUID, Email, NotRefresh} {
-			all[f] = regexp.MustCompile(`^"` + string(f) + `"$`)
+		for _, f := range []Format{Digits, UUID, Email, Name, NotRefresh} {
+			all[f] = regexp.MustCompile(`^"(?:` + string(f) + `)"$`)
 		}
 		return all
 	})
@@ -175,12 +176,17 @@ func (h *Hole) Fixed() bool { return h.class == nil }
 // Format is a pattern for some of the plain strings.
 type Format string
 
-// The formats that a node tells apart. Email has "@", and NotRefresh begins with neither "r" nor "R".
+// The formats that a node tells apart.
 const (
-	Digits     Format = `[0-9]{1,512}`
-	UUID       Format = hexDigit + `{8}-` + uuidPart + uuidPart + uuidPart + hexDigit + `{12}`
-	Email      Format = `[ !#-?A-\[\]-~]{0,255}@` + plainChar + `{0,256}`
-	NotRefresh Format = `[ !#-QS-\[\]-qs-~]` + plainChar + `{0,511}`
+	Digits Format = `[0-9]{1,512}`
+	UUID   Format = hexDigit + `{8}-` + uuidPart + uuidPart + uuidPart + hexDigit + `{12}`
+	Email  Format = notAt + `{0,255}@` + plainChar + `{0,256}`
+	// Name has most strings that are none of those three. It looks at what follows the hex digits at the start.
+	Name Format = hexDigit + `{0,64}[ !#-,./:-?G-\[\]-\x60g-~]` + notAt + `{0,447}|` +
+		hexDigit + `{0,7}-` + notAt + `{0,504}|[0-9]{0,64}[a-fA-F]` + hexDigit + `{0,447}`
+	// NotRefresh does not begin with "ref", in either case.
+	NotRefresh Format = `[ !#-QS-\[\]-qs-~]` + plainChar + `{0,511}|[rR][ !#-DF-\[\]-df-~]` + plainChar + `{0,510}|` +
+		`[rR][eE][ !#-EG-\[\]-eg-~]` + plainChar + `{0,509}`
 )
 
 // Narrow makes the pattern match only strings of the first of these formats that the example has, if any. h may be nil.

@@ -469,7 +469,7 @@ test('an automatic filter is reloaded only when it has cleared enough new tokens
 
   await allowNew(revokd, 1);
   await node.polls();
-  assert.match(downloads(node).join(' '), /^position=0&offset=0&calls=256&room=\d+$/);
+  assert.match(downloads(node).join(' '), /^position=0&cleared=1&offset=0&calls=256&room=\d+$/);
 });
 
 test('an automatic filter counts anew in an empty state', async (t) => {

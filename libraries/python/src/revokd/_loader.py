@@ -29,6 +29,7 @@ class Loader:
         self.tags: Tags | None = None
         self.refusal: Refusal | None = None
         self.calls = 0  # those made without a filter, or saved by one, since the latest download began
+        self._reported = 0  # how many of those the node knows of
         self._needs = _NEEDS
         self._room = room
         self._download: Tags | None = None
@@ -48,6 +49,9 @@ class Loader:
         """Returns its parameters of the header. With loads, the call may bring a page."""
         tags, download = self.tags, self._download
         parameters = [f"position={tags.position}"] if tags else []
+        if loads and tags and (calls := self.calls) > self._reported:
+            parameters.append(f"cleared={calls - self._reported}")
+            self._reported = calls
         if loads and download:
             parameters.append(f"offset={download.filled}&id={quote(str(download.id))}")
         elif loads and (tags is None or tags.is_due(now)):
@@ -105,7 +109,7 @@ class Loader:
             if room is not None and size + self.size() > room:
                 self.tags = None
             del download  # before the next one takes its memory
-            download, self.calls = Tags(page, sent), 0
+            download, self.calls, self._reported = Tags(page, sent), 0, 0
         if download is None or not download.is_continued_by(page):
             return
         if download.fill(page["data"]):

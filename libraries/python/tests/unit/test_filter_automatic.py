@@ -88,9 +88,9 @@ def test_the_count_begins_with_the_first_page_and_a_filter_counts_only_the_new_t
     state.clear(249)
     state.clear(249)  # the same tokens
     state.wait(100)
-    assert state.call({}) == "position=1"
+    assert state.call({}) == "position=1&cleared=255"
     state.clear(1)
-    assert state.call({}) == "position=1&" + download(256)
+    assert state.call({}) == "position=1&cleared=1&" + download(256)
 
 
 def test_an_empty_state_takes_no_page_that_the_former_one_has_asked_for():
@@ -137,7 +137,7 @@ def test_the_latest_needs_counts():
 def test_an_old_filter_stays_in_use_until_a_reload_pays(state):
     state.clear(255)
     state.wait(100)
-    assert state.call({"needs": 1000}) == "position=1&" + download(256)
+    assert state.call({"needs": 1000}) == "position=1&cleared=256&" + download(256)
     assert (state.call({}), state.clears(token("bob"))) == ("position=1", True)
 
 

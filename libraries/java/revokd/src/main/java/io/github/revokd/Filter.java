@@ -26,6 +26,7 @@ final class Filter {
     private volatile Refusal refusal;
     private volatile Tags download;
     private final LongAdder calls = new LongAdder(); // for new tokens, made or spared, since a download has last begun
+    private long reported; // how many of those the node knows of
     private volatile long needs = FIRST_NEEDS; // the calls from which an automatic download pays
 
     /** When the filter is loaded: never, at once, or once that pays. */
@@ -142,6 +143,10 @@ final class Filter {
         Tags listed = tags;
         if (listed != null) {
             query.add("position=" + listed.position);
+        }
+        long cleared = listed != null && question.waitFor() > 0 ? unreported() : 0;
+        if (cleared > 0) {
+            query.add("cleared=" + cleared);
         }
         // On a slow link, a page that times out would prolong the outage.
         boolean loads = question.waitFor() > 0 && !shared.state.outage.lasts() && (listed == null || listed.isDue(now));
@@ -260,6 +265,12 @@ final class Filter {
         return count >= needs && memory.isLeased(now) ? "offset=0&calls=" + count + "&room=" + shared.room : null;
     }
 
+    private synchronized long unreported() {
+        long before = reported;
+        reported = calls.sum();
+        return reported - before;
+    }
+
     private void takeNeeds(Object said) {
         if (said != null) {
             needs = Json.number(said, 0, Long.MAX_VALUE);
@@ -298,6 +309,7 @@ final class Filter {
             download = new Tags(page, now);
             refusal = null;
             calls.reset();
+            reported = 0;
         }
 
         if (download == null || !download.append(page)) {

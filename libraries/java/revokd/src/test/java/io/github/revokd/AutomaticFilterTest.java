@@ -137,9 +137,9 @@ class AutomaticFilterTest {
         for (int i = 0; i < 255; i++) {
             assertTrue(clears(user(i)) && clears(user(i)));
         }
-        assertEquals("position=0", poll(Map.of()));
+        assertEquals("position=0&cleared=255", poll(Map.of()));
         assertTrue(clears(BOB));
-        assertEquals("position=0&" + ASKS, poll(Map.of("more", true)));
+        assertEquals("position=0&cleared=1&" + ASKS, poll(Map.of("more", true)));
     }
 
     @Test

@@ -18,6 +18,7 @@ import (
 	checks "github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/tagfilter"
 	"github.com/revokd/revokd/internal/testkit/oracle"
+	"github.com/revokd/revokd/internal/testkit/tokenmix"
 )
 
 const (
@@ -84,6 +85,7 @@ var automaticCases = []filterCase{
 			l.outage(), l.says(t, "active"), l.says(revoked, "unknown"), l.admitsNoNewToken())
 	}},
 	{"tokens in use outlast a reload", []string{"auto_seen"}, (*filterLab).outlastsReload},
+	{"tokens in use outlast an evicted stencil", []string{"auto_seen"}, (*filterLab).outlastsEviction},
 	{"a token is in use for five minutes", nil, func(l *filterLab) error {
 		t, later := l.token(claims{}), l.token(claims{})
 		return cmp.Or(l.startAutomatic(nil), l.clears(t), l.idle(290*time.Second), l.learn(false), l.clears(later),
@@ -109,6 +111,23 @@ func (l *filterLab) outlastsReload() error {
 	})
 	return cmp.Or(err, l.settle(), l.learn(false), l.outage(),
 		l.says(t, "active"), l.says(revoked, "unknown"), l.admitsNoNewToken())
+}
+
+// outlastsEviction clears a token of each of more layouts than a library keeps stencils for.
+func (l *filterLab) outlastsEviction() error {
+	err := l.startAutomatic(nil)
+	var used []tokenmix.Token
+	for i := 0; i < 40 && err == nil; i++ {
+		layout := claims{kid: fmt.Sprint("key-", i)}
+		used = append(used, l.token(layout))
+		err = cmp.Or(l.pass(learnGap), l.settle(), l.says(l.token(layout), "active"), l.clears(used[i]))
+	}
+
+	err = cmp.Or(err, l.outage())
+	for _, t := range used {
+		err = cmp.Or(err, l.says(t, "active"))
+	}
+	return err
 }
 
 // createAutomatic makes a client with default settings and further members of create, and waits for its lease.

@@ -103,7 +103,7 @@ export class Filter {
     let fit = entry?.fit;
     let stencil = fit && stencils.get(fit.stencil);
     if (!stencil?.isValid(voided, at, terms.graceMs) || isOld(stencil, at)) {
-      fit = stencils.fit(subject, voided, at, terms.graceMs);
+      fit = stencils.fit(subject, voided, at, terms.graceMs, canAsk ? undefined : this.seen);
       stencil = fit && stencils.get(fit.stencil);
     }
     if (!fit || !stencil) return this.miss(specimenOf(subject) ? UNMATCHED : UNREADABLE, terms);

@@ -1,10 +1,12 @@
 import { NEVER, since, type Time } from '../clock.js';
 import { isObject, type Question, type Subject, text } from '../protocol.js';
-import { specimenOf } from './specimen.js';
+import type { Seen } from './seen.js';
+import { type Specimen, specimenOf } from './specimen.js';
 import { type Fit, Stencil } from './stencil.js';
 import { UNMATCHED } from './tally.js';
 
 const MAX_STENCILS = 32;
+const MAX_EVICTED = 32;
 
 /** A pattern takes time to compile, so a new stencil is asked for at most so often, and so is a renewal. */
 const ASK_MS = 250;
@@ -24,6 +26,8 @@ export class Stencils {
   /** Why the latest token without a stencil has none. */
   remark: string | undefined;
   private all: Stencil[] = [];
+  /** The tokens that these have cleared have no cached verdict, so they need them in an outage. Newest first. */
+  private evicted: Stencil[] = [];
   /** The newest, if there are too many layouts. */
   private trial: Stencil | undefined;
   /** The tokens that have fitted none since then. */
@@ -41,18 +45,17 @@ export class Stencils {
 
   get(id: number): Stencil | undefined {
     for (const stencil of this.all) if (stencil.id === id) return stencil;
+    for (const stencil of this.evicted) if (stencil.id === id) return stencil;
     return undefined;
   }
 
-  /** Returns what the newest valid stencil reads from a token. */
-  fit(subject: Subject, voided: number, at: Time, graceMs: number): Fit | undefined {
+  /** Returns what the newest valid stencil reads from a token. For a token in `seen`, evicted ones count too. */
+  fit(subject: Subject, voided: number, at: Time, graceMs: number, seen: Seen | undefined): Fit | undefined {
     const specimen = this.all.length > 0 ? specimenOf(subject) : undefined;
     if (!specimen) return undefined;
-    for (const stencil of this.all) {
-      const fit = stencil.isValid(voided, at, graceMs) && stencil.fit(specimen);
-      if (fit) return fit;
-    }
-    return undefined;
+    const fit = firstFit(this.all, specimen, voided, at, graceMs);
+    if (fit || !seen?.has(specimen.digest, at, graceMs)) return fit;
+    return firstFit(this.evicted, specimen, voided, at, graceMs);
   }
 
   /** Counts a token that has fitted none. */
@@ -113,12 +116,11 @@ export class Stencils {
   }
 
   private add(stencil: Stencil, voided: number): void {
-    const { context, pattern } = stencil;
-    const same = this.all.find((old) => old.context === context && old.pattern.source === pattern.source);
+    const same = this.all.find((old) => isSame(old, stencil));
     if (same) stencil.used = same.used;
     const kept = same ? this.all.filter((old) => old !== same) : this.makeRoom(stencil, voided);
     if (!same || this.remark === UNMATCHED) this.remark = this.trial && CROWDED;
-    this.all = [stencil, ...kept];
+    this.all = kept.length < MAX_STENCILS ? [stencil, ...kept] : kept;
   }
 
   /** Returns those that stay. Odd tokens push out each other's stencils, and not those that clear tokens. */
@@ -137,8 +139,34 @@ export class Stencils {
     if (kept.length < MAX_STENCILS) return kept;
     let leaving = kept.find((old) => !valid.includes(old));
     leaving ??= kept.reduce((least, old) => (old.used <= least.used ? old : least));
-    return kept.filter((old) => old !== leaving);
+    return this.evict(leaving, voided, stencil.sent) ? kept.filter((old) => old !== leaving) : kept;
   }
+
+  /** Reports whether a stencil may leave. It must stay if its tokens would have nothing in an outage. */
+  private evict(stencil: Stencil, voided: number, at: Time): boolean {
+    if (stencil.used === -Infinity) return true;
+    const evicted = [stencil, ...this.evicted.filter((old) => !isSame(old, stencil))];
+    if (evicted.length > MAX_EVICTED) {
+      // One that has ended stays until now, because the outage grace may extend it.
+      const ended = evicted.map((old) => old.isValid(voided, at, 0)).lastIndexOf(false);
+      if (ended < 0) return false;
+      evicted.splice(ended, 1);
+    }
+    this.evicted = evicted;
+    return true;
+  }
+}
+
+function firstFit(stencils: Stencil[], specimen: Specimen, voided: number, at: Time, graceMs: number): Fit | undefined {
+  for (const stencil of stencils) {
+    const fit = stencil.isValid(voided, at, graceMs) && stencil.fit(specimen);
+    if (fit) return fit;
+  }
+  return undefined;
+}
+
+function isSame(a: Stencil, b: Stencil): boolean {
+  return a.context === b.context && a.pattern.source === b.pattern.source;
 }
 
 export function isOld(stencil: Stencil, at: Time): boolean {

@@ -572,6 +572,31 @@ test('an automatic filter has seen a token for five minutes, across stencils and
   assert.deepEqual(await inOutage(revokd, node, 1, [idle, busy]), ['unknown', 'active']);
 });
 
+for (const [layouts, outageGraceMs, ms] of [
+  [40, 0, 0], // The lease has not yet ended.
+  [40, 0, 2500],
+  [40, 400_000, 400_000],
+  [100, 0, 2500],
+]) {
+  test(`tokens in use outlast their evicted stencils, ${layouts} layouts, ${ms} ms into an outage`, async (t) => {
+    const { revokd, node } = await warmAutomatic(t, { outageGraceMs });
+    const used = [];
+    for (let i = 0; i < layouts; i++) {
+      clock += 250;
+      if (i === 39) node.revoked.push('used0'); // Its stencil is evicted by now.
+      await node.polls();
+      await revokd.allow(tokenOf('example', `h${i}`));
+      used.push(tokenOf(`used${i}`, `h${i}`));
+      await revokd.allow(used[i]);
+    }
+    // No more stencils clear tokens than can be kept.
+    assert.equal(revokd.status().filter.cleared, Math.min(layouts, 64));
+
+    const verdicts = await inOutage(revokd, node, ms, [tokenOf('fresh', 'h1'), ...used]);
+    assert.deepEqual(verdicts, ['unknown', 'unknown', ...Array(layouts - 1).fill('active')]);
+  });
+}
+
 test('the outage grace extends the time of a seen token', async (t) => {
   const { revokd, node } = await warmAutomatic(t, { outageGraceMs: 400_000 });
   await revokd.allow(tokenOf('a'));

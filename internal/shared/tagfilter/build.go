@@ -13,9 +13,11 @@ const MaxBytes = 64 << 20
 // ErrTooLarge reports that a filter would have more than [MaxBytes].
 var ErrTooLarge = errors.New("the revocations need a filter of more than 64 MiB")
 
-// With these the Bloom filter errs once in 1 700 lookups.
+// With these the Bloom filter errs once in 1 700 lookups. Each error costs a call, which is as much as clearing a
+// hundred tokens. So the first roomyTags get a byte more if there is room, and it then errs once in 24 000.
 const (
 	bloomBytesPerTag = 2
+	roomyTags        = 2 << 20
 	bloomProbes      = 8
 	minBloomBytes    = 1024
 )
@@ -62,7 +64,9 @@ func (b *Builder) Step(s Source) (*Filter, error) {
 		next, more := s.Scan(b.cursor, recordsPerStep, b.add)
 		b.cursor, b.scanned = next, !more
 
-		b.filter.BloomBytes = (minBloomBytes + bloomBytesPerTag*b.tags) &^ 3 // libraries read the rest as words
+		bloom := minBloomBytes + bloomBytesPerTag*b.tags
+		bloom += min(b.tags, roomyTags, max(MaxBytes-bloom-cutoffBytes*b.cutoffs, 0))
+		b.filter.BloomBytes = bloom &^ 3 // libraries read the rest as words
 		size := b.filter.BloomBytes + cutoffBytes*b.cutoffs
 		if size > MaxBytes {
 			return nil, ErrTooLarge

@@ -193,11 +193,11 @@ func TestFilterHasThePositionFromBeforeTheScan(t *testing.T) {
 	}
 }
 
-// The Bloom filter has 1 KiB and two bytes for each tag without a floor. Its size is a multiple of four, because
-// libraries read what follows as words.
+// The Bloom filter has 1 KiB and three bytes for each of few tags without a floor. Its size is a multiple of four,
+// because libraries read what follows as words.
 func TestBloomFilterGrowsInWholeWords(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	for tags, want := range map[int]int{0: 1024, 1: 1024, 2: 1028, 3: 1028, 1000: 3024} {
+	for tags, want := range map[int]int{0: 1024, 1: 1024, 2: 1028, 3: 1032, 1000: 4024} {
 		if f, _ := build(t, &sliceSource{listings: randomListings(r, tags, 10)}); f.BloomBytes != want {
 			t.Errorf("Step() for %d tags has BloomBytes %d, want %d", tags, f.BloomBytes, want)
 		}

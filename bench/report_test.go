@@ -392,8 +392,11 @@ func TestWorstLossesAreShown(t *testing.T) {
 	all := results{"writes": {{}}, "remote": {{}}, "lookup": {{}}}
 	for scenario, figures := range map[string][]figure{
 		"writes": {
-			{"a", revokdName, throughput, 1}, {"a", redisName, throughput, 2},
-			{"b", rotateByRedis, throughput, 1}, {"b", rotateByClient, throughput, 9}, {"b", redisName, throughput, 3},
+			{"a", revokdName, throughput, 1},
+			{"a", redisName, throughput, 2},
+			{"b", rotateByRedis, throughput, 1},
+			{"b", rotateByClient, throughput, 9},
+			{"b", redisName, throughput, 3},
 		},
 		"remote": {{"c", checkByRedis, p50, 1}, {"c", checkByJSON, p50, 9}, {"c", redisName, p50, 2}},
 		"lookup": {{"d", revokdName, p50, 4}, {"d", otterName, p50, 2}, {"d", mapName, p50, 3}},

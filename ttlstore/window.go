@@ -51,7 +51,8 @@ func (w *window) find(t *table, count uint32, keep func(*Item) bool) {
 		if hi-w.first > w.last-w.first || !r.used() {
 			continue
 		}
-		if it = r.get(); !keep(&it) {
+		it = r.get()
+		if !keep(&it) {
 			continue
 		}
 

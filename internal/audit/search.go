@@ -233,7 +233,8 @@ func (s *search) scanLine(b []byte, at Mark) {
 // visit parses a line, and moves found.Back to its time if that is older. ok is false if the file was tampered with,
 // which Verify reports.
 func (s *search) visit(b []byte) (l line, t time.Time, ok bool) {
-	if l, ok = parseLine(b); !ok {
+	l, ok = parseLine(b)
+	if !ok {
 		return l, t, false
 	}
 	when := string(timeText(l.content))

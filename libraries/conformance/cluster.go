@@ -428,7 +428,8 @@ func (c *cluster) keepBusy(s *service, between func() error) error {
 
 		batch = min(2*batch, 8)
 		after, err := s.do("status", nil)
-		if wrong = cmp.Or(wrong, err); wrong == nil && after.clearedSince(before) <= 0 {
+		wrong = cmp.Or(wrong, err)
+		if wrong == nil && after.clearedSince(before) <= 0 {
 			return fmt.Errorf("the filter clears no new token: its state is %q: %s", after.Filter, after.Reason)
 		}
 		return nil

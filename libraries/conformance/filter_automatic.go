@@ -5,17 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http/httptest"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/front/library"
 	"github.com/revokd/revokd/internal/revocation"
-	"github.com/revokd/revokd/internal/server"
-	checks "github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/tagfilter"
 	"github.com/revokd/revokd/internal/testkit/oracle"
 	"github.com/revokd/revokd/internal/testkit/tokenmix"
@@ -216,20 +209,9 @@ func (l *filterLab) getsNothing(state string) error {
 }
 
 // actAs has the proxy call the node with a credential of this role and grant, through a server that demands one.
-func (l *filterLab) actAs(role string, grant oracle.Claims) error {
+func (l *filterLab) actAs(role string, grant oracle.Claims) (err error) {
 	w := oracle.Writer{Name: oracle.Application.Name, Grant: grant}
 	file := encode(object{"tokens": []object{credentialOf(w, role, l.clock.Now())}})
-	credentials, err := access.Parse(file, l.clock.Now())
-	if err != nil {
-		return err
-	}
-
-	log := hclog.NewNullLogger()
-	guard := access.NewGuard(access.Config{Credentials: credentials, Now: l.clock.Now})
-	api, err := server.New(server.Config{Guard: guard, Logger: log})
-	if err != nil {
-		return err
-	}
-	l.guarded = httptest.NewServer(api)
-	return api.Mount(library.New(api, checks.NewChecker(checks.NewNodeReplica(l.node.Node, l.clock), nil, log)))
+	l.guarded, err = l.node.Guarded(l.clock, file)
+	return err
 }

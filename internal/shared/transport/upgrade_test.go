@@ -148,7 +148,8 @@ func TestCloseIdleConnectionsIncludesThoseOfAStream(t *testing.T) {
 		return reused
 	}
 
-	if reuses(); !reuses() {
+	reuses()
+	if !reuses() {
 		t.Error("the second call has a new connection, want that of the first")
 	}
 	u.client.CloseIdleConnections()

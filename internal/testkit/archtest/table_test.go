@@ -158,7 +158,7 @@ var imports = map[string]string{
 	// Tests of the libraries in other languages
 	"libraries/conformance": "internal/app/edge/edgetest internal/shared/clock/clocktest " +
 		"internal/testkit/agentproc internal/testkit/oracle internal/testkit/tokenmix internal/node " +
-		"internal/revocation internal/token",
+		"internal/revocation internal/token internal/shared/tagfilter",
 	"libraries/logouts": "internal/testkit/agentproc",
 	"internal/app/edge/edgetest": "internal/access internal/shared/clock internal/front/library " +
 		"internal/server internal/shared/clock/clocktest internal/testkit/wait internal/service internal/node " +

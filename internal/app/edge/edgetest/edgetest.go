@@ -38,19 +38,14 @@ type Node struct {
 
 // Start starts a node on a loopback address.
 func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
-	log := hclog.NewNullLogger()
 	n, err := node.New(node.Config{
-		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: c, Logger: log, Policy: policy,
-		Store: ttlstore.Config{Heap: true, MaxItems: 200_000},
+		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: c, Logger: hclog.NewNullLogger(),
+		Policy: policy, Store: ttlstore.Config{Heap: true, MaxItems: 200_000},
 	})
 	if err != nil {
 		return nil, err
 	}
-
-	api, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: c.Now}), Logger: log})
-	if err == nil {
-		err = api.Mount(library.New(api, service.NewChecker(service.NewNodeReplica(n, c), nil, log)))
-	}
+	web, err := serve(n, c, nil)
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -58,8 +53,29 @@ func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	web := httptest.NewServer(api)
 	return &Node{Node: n, URL: web.URL, web: web, cancel: cancel, ended: ended}, nil
+}
+
+// Guarded starts a second server, which demands a credential of this credentials file. The caller closes it.
+func (n *Node) Guarded(c clock.Clock, file []byte) (*httptest.Server, error) {
+	credentials, err := access.Parse(file, c.Now())
+	if err != nil {
+		return nil, err
+	}
+	return serve(n.Node, c, credentials)
+}
+
+func serve(n *node.Node, c clock.Clock, credentials *access.Credentials) (*httptest.Server, error) {
+	log := hclog.NewNullLogger()
+	guard := access.NewGuard(access.Config{Credentials: credentials, Now: c.Now})
+	api, err := server.New(server.Config{Guard: guard, Logger: log})
+	if err == nil {
+		err = api.Mount(library.New(api, service.NewChecker(service.NewNodeReplica(n, c), nil, log)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return httptest.NewServer(api), nil
 }
 
 // Advance moves the node's clock c, and waits until the node is ready and has read it.

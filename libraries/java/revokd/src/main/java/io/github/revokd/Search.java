@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import java.io.IOException;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** Looks for a healthy node in the background, while the one in use has no quorum or is overdue. */
 final class Search {
@@ -9,6 +10,7 @@ final class Search {
 
     private final State state;
     private final Clock clock;
+    private final AtomicLong quorums = new AtomicLong();
     private volatile long failedAt = Clock.NEVER;
     private volatile boolean wanted;
     private Thread thread;
@@ -32,6 +34,12 @@ final class Search {
     void end() {
         wanted = false;
         failedAt = Clock.NEVER;
+        quorums.incrementAndGet();
+    }
+
+    /** Returns how many answers have had a quorum. */
+    long quorums() {
+        return quorums.get();
     }
 
     /** Starts a search, unless one runs or has just failed. */

@@ -13,6 +13,7 @@ final class Tour {
 
     private final State state;
     private final List<Nodes.Node> nodes;
+    private final long quorums; // that other calls had reached when this one began
     private final List<String> errors = new ArrayList<>();
     private Answer lagging; // It is valid, and serves if no node is healthy.
     private Answer isolated; // It is valid but has no quorum, and serves if no other has one.
@@ -24,6 +25,7 @@ final class Tour {
     Tour(State state) {
         this.state = state;
         nodes = new ArrayList<>(state.nodes.tour());
+        quorums = state.search.quorums();
     }
 
     /** Returns the part of a deadline for one of these nodes. */
@@ -33,9 +35,13 @@ final class Tour {
 
     /** Returns null if no node has answered by the deadline, or after an interrupt. */
     Answer run(State.Question first, Deadline until) {
+        return run(first, until, !first.keys().isEmpty());
+    }
+
+    private Answer run(State.Question first, Deadline until, boolean repeats) {
         State.Question question = first;
         Deadline deadline = until;
-        long overtime = overtime(first);
+        long overtime = repeats || first.polls() ? overtime() : 0;
         for (int i = 0; i < nodes.size(); i++) { // The list can grow.
             Nodes.Node node = nodes.get(i);
             // What a silent node leaves may be too short for a handshake.
@@ -74,19 +80,27 @@ final class Tour {
             deadline = deadline.plus(Math.min(question.waitFor(), deadline.waited() - began)); // A long poll is free.
             question = question.withoutWait();
         }
+        // If another call has reached a quorum meanwhile, this is no outage, in which memory or any answer would count.
+        boolean contradicted = state.settings.leased() && state.search.quorums() != quorums;
+        Deadline rest = deadline.plus(overtime);
+        if (lagging == null && !lacked && contradicted && repeats && !rest.passed()) {
+            Answer second = new Tour(state).run(first, rest, false);
+            return second == null ? isolated : second;
+        }
         if (lagging == null && isolated != null) {
-            state.search.fail();
+            if (!contradicted) {
+                state.search.fail();
+            }
             return serve(isolated);
         }
         return lagging == null ? giveUp(first) : serve(lagging);
     }
 
     /** Returns the time that a call may add to the default timeout, before its failure lets the memory count. */
-    private long overtime(State.Question question) {
+    private long overtime() {
         Settings settings = state.settings;
         boolean byDefault = settings.leased() && settings.patience() > settings.timeout();
-        boolean decides = question.polls() || !question.keys().isEmpty();
-        return byDefault && decides && !state.outage.lasts() && !state.search.inVain() ? settings.timeout() : 0;
+        return byDefault && !state.outage.lasts() && !state.search.inVain() ? settings.timeout() : 0;
     }
 
     /** Lets a poll end when the process turns to another node, and looks for one as soon as the poll is overdue. */

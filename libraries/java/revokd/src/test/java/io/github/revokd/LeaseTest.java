@@ -249,6 +249,22 @@ class LeaseTest {
         assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {"no_quorum", "stale"})
+    void aFailedCheckAsksAgainIfAnotherCallHasReachedAQuorumMeanwhile(String failure) {
+        Revokd revokd = build(settings(first, second).follow(false));
+        revokd.allow(TOKEN);
+        Map<String, Object> fault = failure.equals("stale") ? Map.of("fresh_ms", 0) : Map.of("no_quorum", true);
+        List.of(first, second).forEach(node -> node.says.putAll(fault));
+        second.onSync = () -> {
+            second.onSync = () -> { };
+            first.says.clear();
+            first.verdict = "revoked";
+            assertEquals(Verdict.REVOKED, revokd.check("a.other.c"));
+        };
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
     @Test
     void withoutAnyQuorumChecksAskOneNodeUntilAProbeFindsOne() {
         Revokd revokd = build(settings(first, second).follow(false));

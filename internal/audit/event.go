@@ -30,8 +30,8 @@ type Event struct {
 	// Also has further hashes like Match, in hex, for equivalent spellings of the claim values, such as 1 and "1". It
 	// is set only if the revocation also denies tokens that are issued later.
 	Also []string
-	// About has keyed hashes, in hex, of parts of the revoked claims: the tenant alone, and the claims without the
-	// tenant. They let a search find the line by either part.
+	// About has keyed hashes, in hex, of the user, session, client and tenant that the call is about, also if it was
+	// refused. They let a search find the line by each of these ids.
 	About    []string
 	Claims   []string // names of the claims in the match
 	Values   []byte   // the revoked claims with their values, as JSON; only if the operator has enabled that

@@ -39,7 +39,7 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 
 	p := &w.plans[0]
 	now := w.now()
-	out.Checks = n.checkSampler.recent.Catch(p.plan, now-sampleMaxAge.Milliseconds())
+	out.Checks = n.checkSampler.recent.Catch(p.plan, r.Within, now-sampleMaxAge.Milliseconds())
 	out.ShapeLive, _ = n.table.Admits(p.plan.Main().Shape, now, revocation.Admin)
 	if out.ShapeLive {
 		out.ShapeRecords, out.ShapeRecordsEstimated = n.countRecordsLike(*p.mainRecord(), now)

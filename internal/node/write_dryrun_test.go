@@ -178,7 +178,7 @@ func TestBusyNodeSamplesFewChecks(t *testing.T) {
 
 	// A dry run that blocks everybody counts the sample. It has the initial burst, and what the ticks have added since.
 	blockAll := revocation.Plan{Revocations: []revocation.Revocation{{Class: revocation.ClassBlock}}}
-	got := n.checkSampler.recent.Catch(blockAll, 0)
+	got := n.checkSampler.recent.Catch(blockAll, revocation.Match{}, 0)
 	if got.Checks < maxSampleBurst || got.Checks > 500 {
 		t.Errorf("the sample has %d checks, want %d to 500", got.Checks, maxSampleBurst)
 	}

@@ -523,7 +523,7 @@ func TestDryRunCountsTokensOfRevokedActor(t *testing.T) {
 		if err != nil {
 			t.Fatalf("Plan(%s): %v", text, err)
 		}
-		if caught := sample.Catch(plan, 0); caught.Refused != wantMatches || caught.Unclear != 0 {
+		if caught := sample.Catch(plan, Match{}, 0); caught.Refused != wantMatches || caught.Unclear != 0 {
 			t.Errorf("Catch(%s) = %+v, want %d refused and none unclear", text, caught, wantMatches)
 		}
 	}

@@ -73,7 +73,7 @@ func verdictAfterWrite(t testing.TB, p Policy, r Request, c *Claims, now int64) 
 	before := checkAllWays(t, table, c, now)
 	s := NewSample(1)
 	s.Add(table.Policy(), c, before.Status, now)
-	caught := s.Catch(applyRequest(t, table, r, now), 0)
+	caught := s.Catch(applyRequest(t, table, r, now), Match{}, 0)
 	after := checkAllWays(t, table, c, now)
 	if (after.Status == Revoked) != (caught.Refused == 1) {
 		t.Errorf("Catch() = %+v, want Refused = 1 exactly if the write revokes the token; it is %s (%s)",

@@ -127,13 +127,13 @@ type Caught struct {
 }
 
 // Catch is a dry run: it counts how the revocations of p would have affected the remembered checks. It ignores checks
-// from before since, in Unix milliseconds.
-func (s *Sample) Catch(p Plan, since int64) (c Caught) {
+// from before since, in Unix milliseconds, and those of tokens outside within, which is the grant of a limited caller.
+func (s *Sample) Catch(p Plan, within Match, since int64) (c Caught) {
 	if len(p.Revocations) == 0 {
 		return c
 	}
 
-	sampleRules := s.sampleRules(p)
+	sampleRules, grant := s.sampleRules(p), s.hashMatch(Revocation{Match: within})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -142,16 +142,21 @@ func (s *Sample) Catch(p Plan, since int64) (c Caught) {
 		if check.checkedAt < since {
 			continue
 		}
-		c.Checks++
-		if c.Since == 0 || check.checkedAt < c.Since {
-			c.Since = check.checkedAt
-		}
 
 		refused, unclear := false, false
 		for i := range sampleRules {
 			matches, decided := sampleRules[i].wouldRevoke(check)
 			refused = refused || matches && decided
 			unclear = unclear || !decided
+		}
+		// A rule also catches other spellings of the grant, such as 7 for "7".
+		if granted, _ := check.hasClaims(grant); !granted && !refused {
+			continue
+		}
+
+		c.Checks++
+		if c.Since == 0 || check.checkedAt < c.Since {
+			c.Since = check.checkedAt
 		}
 		switch {
 		case check.status == Revoked && (refused || unclear):

@@ -36,12 +36,12 @@ func TestSampleKeepsOnlyLatestChecks(t *testing.T) {
 		s.Add(new(Policy), c, Active, int64(1000+i))
 	}
 	plan := planOf(t, Request{Action: Block, Match: matchOfText(t, "iss=i,sub=alice")})
-	if got, want := s.Catch(plan, 0), (Caught{Checks: 10, Since: 1015, Refused: 10}); got != want {
+	if got, want := s.Catch(plan, Match{}, 0), (Caught{Checks: 10, Since: 1015, Refused: 10}); got != want {
 		t.Errorf("Catch(since 0) = %+v, want %+v", got, want)
 	}
 
 	// A start time narrows them further, to the checks at 1020 to 1024.
-	if c := s.Catch(plan, 1020); c.Checks != 5 || c.Refused != 5 {
+	if c := s.Catch(plan, Match{}, 1020); c.Checks != 5 || c.Refused != 5 {
 		t.Errorf("Catch(since 1020) = %+v, want 5 checks, all refused", c)
 	}
 }
@@ -271,7 +271,7 @@ func TestDryRunClassifiesSampledChecks(t *testing.T) {
 	} {
 		s := NewSample(4)
 		s.Add(new(Policy), sampleToken(t, tc.payload), tc.status, sampleNow)
-		got := s.Catch(planOf(t, tc.r), 0)
+		got := s.Catch(planOf(t, tc.r), Match{}, 0)
 
 		want := Caught{Checks: 1, Since: sampleNow}
 		switch tc.want {
@@ -290,7 +290,7 @@ func TestDryRunClassifiesSampledChecks(t *testing.T) {
 
 // The dry run of a plan that is AlreadyExpired, and so has no revocations, counts nothing.
 func TestDryRunOfExpiredPlanCountsNothing(t *testing.T) {
-	if c := NewSample(4).Catch(Plan{AlreadyExpired: true}, 0); c != (Caught{}) {
+	if c := NewSample(4).Catch(Plan{AlreadyExpired: true}, Match{}, 0); c != (Caught{}) {
 		t.Errorf("Catch(an expired plan) = %+v, want all counts zero", c)
 	}
 }
@@ -347,7 +347,7 @@ func TestDryRunPredictsTheTablesVerdict(t *testing.T) {
 		before := table.Check(claims, sampleNow)
 		s := NewSample(1)
 		s.Add(new(Policy), claims, before.Status, sampleNow)
-		caught := s.Catch(plan, 0)
+		caught := s.Catch(plan, Match{}, 0)
 
 		// Store the revocation, and compare.
 		main := plan.Main()

@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"slices"
@@ -99,7 +100,7 @@ func (t *Table) Fingerprints(m Match) []Fingerprint {
 	// The write may have named an issuer although m does not, or the other way round.
 	matches := []Match{m}
 	if _, ok := m.Get("iss"); !ok {
-		for _, name := range p.IssuerNames() {
+		for _, name := range append(p.IssuerNames(), unlistedIssuer) {
 			if variant, err := m.With("iss", String(name)); err == nil {
 				matches = append(matches, variant)
 			}
@@ -142,25 +143,81 @@ func (t *Table) Fingerprints(m Match) []Fingerprint {
 	return list
 }
 
-// About returns two extra fingerprints under which to index a write whose match names a tenant and other claims: one
-// for the tenant, and one for the other claims. Each is among the [Table.Fingerprints] of that half of the match, so a
-// search of the audit log by tenant or by user finds the write. For any other match it returns nil.
-func (t *Table) About(m Match) (list []Fingerprint) {
-	iss, hasIssuer := m.Get("iss")
-	tenant := t.Policy().settings(iss.s).roleClaims()[3] // the claim that names the tenant
-	if _, ok := m.Get(tenant); !ok || len(m.claims) == 1 || hasIssuer && len(m.claims) == 2 {
-		return nil
+// unlistedIssuer is the iss under which [Table.About] also files a write whose issuer the policy does not list by name.
+// A search without an issuer could not guess the real one.
+const unlistedIssuer = "*"
+
+// About returns the fingerprints by which a search of the audit log finds a write, whether or not that is carried out:
+// one for each of its user, session, client and tenant, and one for m without its tenant. Each is among the
+// [Table.Fingerprints] of that part. An id comes from who, or else from m, or else from the first of the verified
+// tokens that has it. A token may be nil.
+func (t *Table) About(who Who, m Match, tokens ...*Claims) (list []Fingerprint) {
+	p := t.Policy()
+	add := func(part Match) {
+		// The page of blocks searches for the fingerprints of blocks, and must not have to read every logout.
+		cutoff := Revocation{Match: part, Shape: Shape{Names: part.Names(), Compared: IAT}, Class: ClassIssuedBefore}
+		if f := t.Record(cutoff).Fingerprint; !slices.Contains(list, f) {
+			list = append(list, f)
+		}
 	}
 
-	// Both halves keep the issuer. A search tries every class, so it does not matter that these are hashed as blocks.
-	for _, tenantHalf := range [2]bool{true, false} {
-		half := Match{claims: slices.DeleteFunc(slices.Clone(m.claims), func(c claim) bool {
-			return c.name != "iss" && (c.name == tenant) != tenantHalf
-		})}
-		block := Revocation{Match: half, Shape: Shape{Names: half.Names()}, Class: ClassBlock}
-		list = append(list, t.Record(block).Fingerprint)
+	iss, _ := m.Get("iss")
+	iss = cmp.Or(iss, who.Issuer)
+	names := p.settings(iss.s).roleClaims()
+	for role, id := range [4]Value{who.User, who.Session, who.Client, who.Tenant} {
+		var ids [4]Value
+		ids[role] = cmp.Or(id, m.idOf(role, names[role]))
+		for _, c := range tokens {
+			if c != nil && ids[role].kind == KindMissing {
+				own, _ := p.roleMatch(c, role) // empty if the token has no such id
+				ids[role] = own.idOf(role, names[role])
+				iss = cmp.Or(iss, p.issuerValues(c)["iss"])
+			}
+		}
+		if ids[role].isID() {
+			for _, part := range p.searchMatches(Who{iss, ids[0], ids[1], ids[2], ids[3], Match{}}) {
+				add(part)
+			}
+		}
+	}
+
+	// A writer that is limited to a tenant adds it to every match.
+	isTenant := func(c claim) bool { return c.name == names[3] }
+	isOther := func(c claim) bool { return c.name != "iss" && !isTenant(c) }
+	if slices.ContainsFunc(m.claims, isTenant) && slices.ContainsFunc(m.claims, isOther) {
+		add(Match{claims: slices.DeleteFunc(slices.Clone(m.claims), isTenant)})
 	}
 	return list
+}
+
+// idOf returns the id that m has in a role: that of the configured claim, or else of a usual one.
+func (m Match) idOf(role int, configured string) (id Value) {
+	for _, c := range m.claims {
+		if c.name == configured {
+			return c.value
+		}
+		place, rank := fallbackFor(c.name)
+		if c.name == knownClaims[rolePlaces[role]] || rank != 0 && place == rolePlaces[role] {
+			id = c.value
+		}
+	}
+	return id
+}
+
+// searchMatches returns the matches under which searches for who, with and without its issuer, look.
+func (p *Policy) searchMatches(who Who) []Match {
+	if who.Issuer.kind == KindString {
+		name, _ := p.KnownIssuer(who.Issuer.s)
+		who.Issuer = String(name)
+	}
+	place, _ := p.Find(who) // the id is valid
+	if s, listed := p.Issuers[who.Issuer.s]; listed && !s.Former || who.Issuer.kind == KindMissing {
+		return []Match{place.Match}
+	}
+
+	who.Issuer = Value{}
+	anywhere, _ := p.Find(who)
+	return []Match{place.Match, anywhere.Match.merged(Match{claims: []claim{{"iss", String(unlistedIssuer)}}})}
 }
 
 // Hex returns the fingerprint as 32 hex digits, as in the audit log.

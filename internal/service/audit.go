@@ -156,6 +156,16 @@ func (j *job) describeResult(e *audit.Event, i int) {
 	describeError(e, cmp.Or(r.Err, j.err))
 }
 
+// searchKeys returns the fingerprints by which a search of the audit log for an id finds req. resolved is as much of it
+// as could be resolved.
+func (w *Writer) searchKeys(req *WriteRequest, resolved *revocation.Request) []revocation.Fingerprint {
+	var who revocation.Who
+	if req.Who != nil {
+		who = *req.Who
+	}
+	return w.node.Table().About(who, resolved.Match, resolved.Token, req.Origin)
+}
+
 // hexStrings returns the fingerprints in hexadecimal.
 func hexStrings(list []revocation.Fingerprint) (texts []string) {
 	for _, f := range list {

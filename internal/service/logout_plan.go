@@ -26,6 +26,7 @@ type logoutPlan struct {
 
 	requests      []WriteRequest       // at least one; if the first is refused, the logout has failed
 	mustRevoke    []*revocation.Claims // the request's tokens that must not be active afterwards
+	firstToken    *revocation.Claims   // the first of the request's tokens that could be verified
 	byUserID      bool                 // the logout names a user id instead of a token
 	keyErr        error                // why no key has verified a token that the caller says it has verified
 	notes         []revocation.Note    // warnings for the caller
@@ -86,6 +87,7 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, logout *Logo
 	for i := range p.requests {
 		p.requests[i].Reason = reason
 		p.requests[i].Comment = logout.Comment
+		p.requests[i].Origin = p.firstToken
 		p.requests[i].Err = cmp.Or(p.requests[i].Err, confineStated(by, &p.requests[i].Request, p.keyErr))
 	}
 	return p
@@ -107,6 +109,7 @@ func (p *logoutPlan) verify(ctx context.Context, in writeToken, refresh bool) (*
 	}
 
 	p.keyErr = cmp.Or(p.keyErr, t.KeyErr)
+	p.firstToken = cmp.Or(p.firstToken, t.Claims)
 	refresh = refresh || revocation.IsRefresh(t.Claims)
 	p.writer.node.Saw(t.Claims, useOf(refresh)|revocation.InLogout)
 	return &requestToken{t.Claims, in.raw, refresh}, nil

@@ -72,7 +72,7 @@ func logoutByUserID(p *revocation.Policy, logout *LogoutRequest) WriteRequest {
 		who.User = revocation.Value{}
 		// who.User is now the zero Value. If client and tenant are unset too, a plain match is enough.
 		if req.Err == nil && who.Client == who.User && who.Tenant == who.User {
-			req.Target = ByMatch
+			req.Target, req.Who = ByMatch, logout.Who // the audit log still files it under the user
 			req.Match = who.Match
 			if named {
 				req.Match, req.Err = req.Match.With("iss", who.Issuer)

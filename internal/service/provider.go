@@ -65,6 +65,9 @@ func (c *Checker) readSigned(
 		return read(report, p, now)
 	})
 	logout.Claims = report.Claims
+	for i := range logout.Requests {
+		logout.Requests[i].Origin = report.Claims
+	}
 	return logout, err
 }
 

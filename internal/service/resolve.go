@@ -240,7 +240,7 @@ func (w *Writer) resolveLogoutToken(
 	}
 
 	*resolved = logout.Requests[0].Request
-	req.Scope = logout.Requests[0].Scope
+	req.Scope, req.Origin = logout.Requests[0].Scope, logout.Claims
 	if req.Reason != 0 {
 		resolved.Reason = req.Reason
 	}

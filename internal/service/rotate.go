@@ -161,6 +161,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (results [
 			end, err := w.endSessionRequest(by.Caller, r)
 			logouts = append(logouts, WriteRequest{
 				Request: end, Target: ByPrepared, Scope: ScopeSession, Comment: reuseAuditComment, Err: err,
+				Origin: r.Claims,
 			})
 			reused = append(reused, res)
 		}

@@ -105,6 +105,7 @@ func (w *Writer) endOvertaken(ctx context.Context, list []*recentRotation) bool 
 			end.Reason = revocation.ReasonLogout
 			requests = append(requests, WriteRequest{
 				Request: end, Target: ByPrepared, Scope: ScopeSession, Comment: overlapAuditComment, Err: err,
+				Origin: r.refresh.Claims,
 			})
 		}
 	}

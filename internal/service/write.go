@@ -111,7 +111,7 @@ type job struct {
 	// The outcome. results, matches and searchKeys are indexed like requests.
 	results    []Result
 	matches    []revocation.Match               // the resolved matches; nil unless AuditValues is set
-	searchKeys map[int][]revocation.Fingerprint // let an audit search by tenant or by user find the request
+	searchKeys map[int][]revocation.Fingerprint // see [Writer.searchKeys]
 	receipt    Receipt
 	err        error // an error of the whole write
 }
@@ -175,19 +175,18 @@ func (w *Writer) resolveJob(ctx context.Context, j *job) (resolved []revocation.
 	for i := range j.requests {
 		r, err := w.resolveOne(ctx, j.by.Caller, &j.requests[i], refetchModeFor(len(j.requests), j.options.Streamed))
 		j.results[i].Err = err
+		if about := w.searchKeys(&j.requests[i], &r); about != nil {
+			if j.searchKeys == nil {
+				j.searchKeys = map[int][]revocation.Fingerprint{}
+			}
+			j.searchKeys[i] = about
+		}
+
 		if err == nil {
 			resolved = append(resolved, r)
 			index = append(index, i)
-
-			// Remember what the audit log needs.
 			if j.matches != nil {
 				j.matches[i] = r.Match
-			}
-			if about := w.node.Table().About(r.Match); about != nil {
-				if j.searchKeys == nil {
-					j.searchKeys = map[int][]revocation.Fingerprint{}
-				}
-				j.searchKeys[i] = about
 			}
 		} else if ctx.Err() != nil {
 			return nil, nil, ctx.Err()

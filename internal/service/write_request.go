@@ -17,6 +17,8 @@ type WriteRequest struct {
 	Scope      Scope           // with ByToken and ByPrepared: the token, its session or its user
 	Exemptions []Exemption     // the tokens and sessions to exempt; Resolve turns them into Request.Keep
 	Comment    string          // free text for the audit log
+	// Origin is the verified token that has led to the request, if any. The audit log files the write under its ids.
+	Origin *revocation.Claims
 
 	Err        error    // why the request could not be parsed or planned; Write then refuses and audits it
 	ClaimNames []string // with Err: the names of the claims in the match, for the audit

@@ -17,6 +17,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
+	"github.com/revokd/revokd/internal/shared/pki"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -31,14 +32,14 @@ const (
 
 // searchAudit searches the audit logs of all nodes and merges the lines. Audit logs are not replicated: each node logs
 // only the requests that it has served.
-func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditRequest) (*pb.AuditResponse, error) {
+func (f *Front) searchAudit(ctx context.Context, _ *server.Request, m *pb.AuditRequest) (*pb.AuditResponse, error) {
 	switch {
 	case m.GetMost() == 0:
 		m.Most = defaultAuditLines
 	case m.GetMost() < 0 || m.GetMost() > audit.MaxFound:
 		return nil, refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
 	}
-	if err := f.replaceClaimsWithFingerprints(ctx, r.Caller, m); err != nil {
+	if err := f.replaceClaimsWithFingerprints(ctx, m); err != nil {
 		return nil, err
 	}
 	if m.GetLocal() {
@@ -65,7 +66,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 		}
 		return res.Msg, nil
 	}
-	for _, other := range callOtherMembers(ctx, f, ask) {
+	for _, other := range withAbsentVoters(f, callOtherMembers(ctx, f, ask)) {
 		if other.err != nil {
 			found.Silent = append(found.Silent, &pb.NodeStatus{Name: other.node, Error: failureReason(other.err)})
 			continue
@@ -79,7 +80,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 
 // replaceClaimsWithFingerprints replaces m.Match or m.Who by fingerprints, the keyed hashes under which the audit log
 // records claims.
-func (f *Front) replaceClaimsWithFingerprints(ctx context.Context, by *access.Caller, m *pb.AuditRequest) error {
+func (f *Front) replaceClaimsWithFingerprints(ctx context.Context, m *pb.AuditRequest) error {
 	given := m.GetFingerprints()
 	if len(given)%fingerprintSize != 0 || len(given) > maxFingerprints*fingerprintSize {
 		return refusal.Bad("fingerprints", "out_of_range", "bytes", "16 bytes each, at most 16384")
@@ -91,7 +92,8 @@ func (f *Front) replaceClaimsWithFingerprints(ctx context.Context, by *access.Ca
 		return refusal.Bad("who", "conflict", "", "one of match, who and fingerprints")
 	}
 
-	r, err := f.cfg.Writer.Resolve(ctx, by, new(connectapi.Named(m.GetMatch(), m.GetWho())))
+	// Only an admin's request gets no default issuer. A search without one is for all issuers, whoever asks.
+	r, err := f.cfg.Writer.Resolve(ctx, &access.Caller{Role: pki.RoleAdmin}, new(connectapi.Named(m.GetMatch(), m.GetWho())))
 	if err != nil {
 		return err
 	}

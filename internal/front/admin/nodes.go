@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -62,6 +63,19 @@ func callOtherMembers[T any](ctx context.Context, f *Front, call memberCall[T]) 
 	}
 	asking.Wait()
 	return list
+}
+
+// withAbsentVoters adds an error to replies for each other voter that was not called: it has shut down, or this node
+// has not met it since its own start.
+func withAbsentVoters[T any](f *Front, replies []memberReply[T]) []memberReply[T] {
+	self := f.node.Status().Name
+	for _, v := range f.node.Voters().Config.Voters {
+		if v.Name != self && !slices.ContainsFunc(replies, func(r memberReply[T]) bool { return r.node == v.Name }) {
+			err := refusal.Because(refusal.ErrSilent, "it is stopped, or cannot be reached")
+			replies = append(replies, memberReply[T]{node: v.Name, err: err})
+		}
+	}
+	return replies
 }
 
 // memberClient returns an API client for another member, or an error if that member is dead or has left.

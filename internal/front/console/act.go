@@ -201,6 +201,7 @@ type previewPage struct {
 	Later   string    // a sentence saying that a new login will work; may be empty
 	Notes   []string
 	Void    []string // why the action would match no token
+	Limited bool     // Checks counts only the tokens within the person's grant
 	Checks  *revokdv1.RehearseResponse
 	Since   time.Time
 	Reasons []reasonOption
@@ -384,7 +385,7 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	}
 
 	p.Subject = v.encrypt("subject", *s)
-	p.Checks = res.Msg
+	p.Checks, p.Limited = res.Msg, v.limited()
 	p.Notes = generalNotes(res.Msg.GetResult())
 	p.Later = newLoginSentence(res.Msg.GetResult())
 	p.Void = noMatchNotes(res.Msg.GetResult())

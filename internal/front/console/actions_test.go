@@ -294,12 +294,12 @@ func TestAgentActsOnlyWithinGrant(t *testing.T) {
 						d.isActive(phone), d.isActive(stranger))
 				}
 
-				// The agent can look up the other tenant's token, but not act on it.
+				// The agent can neither look up the other tenant's token nor act on it.
 				page = p.LookUpUser("text", stranger)
-				p.Reads(page, "Active", "You can act only for ")
+				p.Reads(page, "Look up", "You can look up and act only for ")
 				// The page has no button for this, so post the form directly.
 				_, page = p.Visit("/act", "text", stranger, "act", "all")
-				p.Reads(page, "Active", "Nothing was done. You can act only for ")
+				p.Reads(page, "Look up", "You can look up and act only for ")
 			})
 		}
 	}
@@ -321,7 +321,8 @@ func TestAgentOfTwoTenantsMustNameOne(t *testing.T) {
 	// For a foreign tenant, the page names the agent's own.
 	d.agent.Reads(
 		d.agent.LookUpUser("tenant", "gamma"),
-		"Active",
+		"Look up",
+		"You can look up and act only for ",
 		"tenant acme",
 		"tenant beta",
 	)

@@ -25,6 +25,7 @@ type clusterPage struct {
 	Stores   []storeRow
 	Alone    bool   // the cluster has only one node
 	Agent    bool   // the person is a support agent, so advice about commands and flags is hidden
+	Limited  bool   // the person has grants, so counts and messages, which are about all tenants, are hidden
 	Majority string // a sentence on how many voting nodes must be reachable
 	Every    int    // refresh interval in seconds
 }
@@ -52,7 +53,8 @@ func (v *request) serveCluster() error {
 
 	// Hide operational details from support agents, who are recognised by having write access without being
 	// administrators. Read-only visitors still see them, because they may be operators on call.
-	if v.caller.Writes && !v.caller.Admin {
+	p.Limited = v.limited()
+	if p.Limited || v.caller.Writes && !v.caller.Admin {
 		p.Agent = true
 		p.Notes = nil
 	}

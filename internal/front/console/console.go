@@ -11,7 +11,7 @@
 //   - console.go, request.go, session.go, errors.go, templates.go: routing, sign-in, error messages and rendering.
 //   - lookup.go, found.go, questions.go, rule.go, subjects.go: looking up a token or an id.
 //   - act.go, undo.go, receipt.go: previewing, executing and undoing writes.
-//   - rights.go: which buttons and which advice a person gets.
+//   - rights.go: which data, buttons and advice a person gets.
 //   - blocks.go, followers.go, cluster.go, symptoms.go, live.go, plot.go, history.go, audit.go: the other pages.
 //   - service.go: calls to the service, for data that the API does not have.
 //
@@ -85,6 +85,8 @@ type page struct {
 	// If needsAuditRight or needsBlockRight is set, the navigation lists the page only for people who may read the
 	// audit log, or who may make or lift blocks, respectively.
 	needsAuditRight, needsBlockRight bool
+	// wholeNode marks a page about all users of a node, which a person with grants does not get.
+	wholeNode bool
 	// allowedWhileStale marks a page that is shown even if the node is out of date, and so cannot know whether the
 	// visitor has signed out on another node. Only pages without data about users have it.
 	allowedWhileStale bool
@@ -98,8 +100,11 @@ func (c *Console) pageTable() []*page {
 		{path: "/", menuText: "Look up", get: (*request).serveLookupForm, post: (*request).serveLookupResult},
 		{path: blocksPath, menuText: "Blocks", needsBlockRight: true, get: (*request).serveBlocks},
 		{path: "/cluster", menuText: "Cluster", allowedWhileStale: true, get: (*request).serveCluster},
-		{path: "/followers", menuText: "Replicas", allowedWhileStale: true, get: (*request).serveFollowers},
-		{path: "/live", menuText: "Live", allowedWhileStale: true, get: (*request).serveLive},
+		{
+			path: "/followers", menuText: "Replicas", wholeNode: true, allowedWhileStale: true,
+			get: (*request).serveFollowers,
+		},
+		{path: "/live", menuText: "Live", wholeNode: true, allowedWhileStale: true, get: (*request).serveLive},
 		{
 			path: historyPath, menuText: "History", needsAuditRight: true, get: (*request).serveHistory,
 			post: (*request).serveHistorySearch,

@@ -58,7 +58,7 @@ func (v *request) reportFormError(err error) (r formError) {
 		r.Problem += " The log has the reason under " + v.cfg.Server.Unexpected(err, v.r.URL.Path) + "."
 	}
 	if errorKind(err) == "grant" {
-		r.Problem = "Nothing was done. " + v.grantsSentence()
+		r.Problem = "Nothing was done. " + outsideGrants(v.grants()).Error()
 	}
 
 	if field, ok := errors.AsType[fieldError](err); ok {
@@ -103,6 +103,8 @@ func messageAndStatus(err error) (text string, status int) {
 	var field fieldError
 	var refused *connect.Error
 	switch {
+	case errors.As(err, new(outsideGrants)):
+		return err.Error(), http.StatusForbidden
 	case errors.As(err, &own):
 		return string(own), http.StatusBadRequest
 	case errors.As(err, &field):

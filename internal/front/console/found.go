@@ -28,24 +28,22 @@ const (
 
 // lookupResult is the result of a lookup, and the data of the page that shows it.
 type lookupResult struct {
-	formError // why the last action failed, if it did
-	State     string
-	Kind      string
-	Whom      template.HTML // describes the id that was looked up; empty for a token
-	Later     bool          // one of the rules also rejects new logins
-	Questions []question
-	Told      string        // the claim values that the person has supplied so far, in words
-	Token     *tokenSummary // the claims of the token that was looked up; nil for an id
-	Why       string
-	Hint      string
-	Doubts    []string        // why the id matches no token, or may match none
-	Void      bool            // the id matches no token
-	Rules     []ruleView      // the matching rules that are in force
-	Idle      []ruleView      // the matching rules that have no effect on this token
-	Subject   string          // the subject, encrypted for a hidden form field
-	Offer     *offeredActions // nil if the person may not act
-	// If the person's credential does not allow acting on the subject, Outside is a sentence that says so.
-	Outside     string
+	formError   // why the last action failed, if it did
+	State       string
+	Kind        string
+	Whom        template.HTML // describes the id that was looked up; empty for a token
+	Later       bool          // one of the rules also rejects new logins
+	Questions   []question
+	Told        string        // the claim values that the person has supplied so far, in words
+	Token       *tokenSummary // the claims of the token that was looked up; nil for an id
+	Why         string
+	Hint        string
+	Doubts      []string          // why the id matches no token, or may match none
+	Void        bool              // the id matches no token
+	Rules       []ruleView        // the matching rules that are in force
+	Idle        []ruleView        // the matching rules that have no effect on this token
+	Subject     string            // the subject, encrypted for a hidden form field
+	Offer       *offeredActions   // nil if the person may not act
 	knownClaims map[string]string // the claim values that the person has supplied; see subject.Known
 }
 
@@ -91,11 +89,7 @@ func (v *request) showLookupResult(s subject, problem error) error {
 	}
 
 	f.formError = v.reportFormError(problem)
-	if v.caller.Writes && !v.withinGrants(s) {
-		f.Outside = v.grantsSentence()
-	} else {
-		f.Offer = v.offerActions(f)
-	}
+	f.Offer = v.offerActions(f)
 	return v.show("found", f)
 }
 
@@ -184,6 +178,9 @@ func (v *request) lookUpToken(f *lookupResult, s subject) error {
 	claims, err := token.ParseUnverified(s.Text) // Explain has verified the signature, if the node has a key
 	if err != nil {
 		return err
+	}
+	if !v.maySee(claims) {
+		return outsideGrants(v.grants())
 	}
 	f.Token = v.summarizeToken(claims)
 

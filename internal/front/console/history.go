@@ -84,6 +84,9 @@ func (v *request) serveHistory() error {
 			p.formError = v.reportFormError(err)
 			return v.show("history", p)
 		}
+		if silent := res.Msg.GetSilent(); silent != nil {
+			p.Silent = silent
+		}
 		for _, l := range res.Msg.GetLines() {
 			switch d := v.historyRowOf(l); {
 			// Leave out dry runs. They changed nothing, but are logged with the outcome that the action would have had.
@@ -99,7 +102,6 @@ func (v *request) serveHistory() error {
 		query.Before = res.Msg.GetNext()
 	}
 
-	p.Silent = res.Msg.GetSilent()
 	if next := res.Msg.GetNext(); next != "" {
 		older := p.historyFilter
 		older.Before = next

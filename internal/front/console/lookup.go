@@ -181,7 +181,8 @@ func (v *request) showLookupForm(problem error) error {
 	data := lookupPage{
 		formError: v.reportFormError(problem), Kind: cmp.Or(v.form.Get("kind"), kindUser),
 		Text: v.redactedField("text"), Issuer: v.redactedField("issuer"),
-		Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.hasRights(admission.Logout),
+		Empty: res.Msg.GetRecords() == 0 && !v.limited(), Dev: res.Msg.GetDev(),
+		Writes: v.hasRights(admission.Logout),
 	}
 	data.Tenant = v.redactedField("tenant")
 	data.Grants = v.grants()
@@ -201,7 +202,11 @@ func (v *request) showLookupForm(problem error) error {
 		data.ActsNeedIssuer = v.caller.Writes && v.cfg.Writer.NeedsIssuer(v.credential)
 		data.AllIssuers = !granted && !data.ActsNeedIssuer
 		for _, name := range slices.DeleteFunc(names, isIssuerPattern) {
-			data.Issuers = append(data.Issuers, cmp.Or(name, noIssuer))
+			if !v.limited() || slices.ContainsFunc(data.Grants, func(g subject) bool {
+				return g.Issuer == nil || *g.Issuer == name
+			}) {
+				data.Issuers = append(data.Issuers, cmp.Or(name, noIssuer))
+			}
 		}
 	}
 

@@ -61,6 +61,8 @@ func (v *request) dispatch() {
 	case v.page == nil:
 		v.status = http.StatusNotFound
 		err = v.show("error", "There is no such page.")
+	case v.page.wholeNode && v.limited():
+		err = outsideGrants(v.grants())
 	case v.r.Method == http.MethodGet || v.r.Method == http.MethodHead:
 		err = v.page.get(v)
 	case v.r.Method == http.MethodPost && v.page.post != nil:
@@ -124,7 +126,7 @@ func (v *request) show(name string, data any) error {
 	}
 	if v.authenticated {
 		for i, p := range v.menu {
-			if p.needsAuditRight && !v.caller.Audits ||
+			if p.needsAuditRight && !v.caller.Audits || p.wholeNode && v.limited() ||
 				p.needsBlockRight && !v.hasRights(admission.Block) && !v.hasRights(admission.Unblock) {
 				continue
 			}

@@ -3,15 +3,14 @@ package console
 import (
 	"errors"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
-	"github.com/revokd/revokd/internal/token"
 )
 
-// The API decides what a person may do. This file predicts it, so that a page offers nothing that would be refused.
+// The API decides what a person may do. This file predicts it, so that a page offers nothing that would be refused. It
+// also decides what a person with grants may see, because the API checks any token for any caller.
 
 // hasRights reports whether the signed-in person may perform all actions in needs.
 func (v *request) hasRights(needs admission.Actions) bool {
@@ -30,22 +29,14 @@ func (v *request) mayDo(name string, s *subject) bool {
 	return v.hasRights(needs)
 }
 
-// withinGrants reports whether the signed-in person's grants cover s. A grant limits a credential to tokens with
-// certain claim values, such as one tenant. A credential without grants covers everything.
-func (v *request) withinGrants(s subject) bool {
-	if v.credential == nil || len(v.credential.Grants) == 0 {
-		return true
-	}
-	if s.Kind != kindToken {
-		return slices.ContainsFunc(v.credential.Grants, func(g revocation.Match) bool {
-			_, ok := v.narrowToGrant(s, g)
-			return ok
-		})
-	}
+// limited reports whether grants limit what the signed-in person may see and do, such as to one tenant.
+func (v *request) limited() bool { return !v.caller.Admin && len(v.credential.Grants) > 0 }
 
-	claims, err := token.ParseUnverified(s.Text)
-	if err != nil {
-		return false
+// maySee reports whether a token with these claims is within the person's grants. Every lookup asks this about the
+// claims that it is going to explain, so that no field of a form can lead around it.
+func (v *request) maySee(claims *revocation.Claims) bool {
+	if !v.limited() {
+		return true
 	}
 	m, err := v.credential.Narrow(revocation.Match{}, func(claim string) revocation.Value {
 		if claim == "iss" {
@@ -57,13 +48,15 @@ func (v *request) withinGrants(s subject) bool {
 	return err == nil && v.credential.Granted(m)
 }
 
-// grantsSentence returns a sentence that tells the signed-in person which tenants or issuers they may act on.
-func (v *request) grantsSentence() string {
+// outsideGrants is the refusal of anything that the person's grants do not cover. It names those grants.
+type outsideGrants []subject
+
+func (grants outsideGrants) Error() string {
 	var yours []string
-	for _, g := range v.grants() {
+	for _, g := range grants {
 		yours = append(yours, g.plainText())
 	}
-	return "You can act only for " + strings.Join(yours, ", and for ") + "."
+	return "You can look up and act only for " + strings.Join(yours, ", and for ") + "."
 }
 
 // requiresField reports whether the person must fill in a field, "tenant" or "issuer", to look up s. That is so if the

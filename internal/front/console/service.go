@@ -82,11 +82,17 @@ func (v *request) explainNewToken(s subject, issuer *string) (answers []explanat
 
 	for i := range found {
 		claims := found[i].Claims()
+		if !v.maySee(claims) {
+			continue
+		}
 		answers = append(answers, explanation{
 			ExplainResponse: connectapi.Explanation(v.cfg.Checker, &found[i]),
 			claimRoles:      v.claimRoles(claims.Issuer()),
 			claims:          claims,
 		})
+	}
+	if answers == nil {
+		return nil, outsideGrants(v.grants())
 	}
 	return answers, nil
 }

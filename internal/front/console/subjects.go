@@ -155,9 +155,9 @@ func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, o
 
 // narrowToCredential adds to s the tenant or issuer that the signed-in person's credential is limited to. The pages
 // then show that limit, so nobody assumes that an action reaches other tenants. If several tenants or issuers fit, the
-// error asks the person to choose. If none fits, s is returned unchanged, and can be looked up but not acted on.
+// error asks the person to choose. If none fits, s is returned unchanged, and its lookup is refused.
 func (v *request) narrowToCredential(s subject) (subject, error) {
-	if v.credential == nil || !v.caller.Writes {
+	if v.credential == nil {
 		return s, nil
 	}
 

@@ -1,0 +1,73 @@
+package console_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
+)
+
+// No form shows a person with a grant the block of another tenant's user, whatever the person's role.
+func TestGrantLimitsLookups(t *testing.T) {
+	t.Parallel()
+	for _, role := range []string{"writer", "reader"} {
+		d := startHelpDesk(t, acmeGrant)
+		d.mustPost("Block", `{"who":{`+user42+`,"tenant":"globex",`+ofIssuerA+`},"reason":"REASON_ADMINISTRATIVE"}`)
+		d.mustPost("Block", `{"who":{`+user42+`,"issuer":"`+issuerB+`"},"reason":"REASON_ADMINISTRATIVE"}`)
+		adminsPage := d.admin.LookUpUser("tenant", "globex")
+		d.admin.Reads(adminsPage, "Revoked", "administrative")
+		own := d.agent.LookUpUser()
+		foreign := d.login(map[string]any{"tenant_id": "globex"})
+
+		d.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: [{name: desk, sha256: $WRITER, role: "+role+
+			", expires: 2026-12-01T00:00:00Z, grants: ["+acmeGrant+"]}]"))
+		d.agent.Reads(d.agent.LookUpUser(), "Active", "user 42 of tenant acme")
+
+		for name, fields := range map[string][]string{
+			"the tenant field":      {"kind", "user", "text", "42", "tenant", "globex"},
+			"the tenant itself":     {"kind", "tenant", "text", "globex"},
+			"the issuer field":      {"kind", "user", "text", "42", "issuer", issuerB},
+			"a token":               {"text", foreign},
+			"another person's page": {"subject", d.admin.Field(adminsPage, "subject")},
+			"an answer about a claim": {
+				"subject", d.agent.Field(own, "subject"), "claim", "tenant_id", "value-tenant_id", "globex",
+			},
+		} {
+			status, page := d.agent.Visit("/", fields...)
+			d.agent.Says(status, page)(403, "You can look up and act only for tenant acme")
+			if strings.Contains(page, "administrative") || strings.Contains(page, "blocked") {
+				t.Errorf("a %s's lookup by %s shows the block, want a refusal:\n%s", role, name, page)
+			}
+		}
+	}
+}
+
+// A person with a grant gets no count that includes other tenants, and no list of other issuers.
+func TestGrantLimitsCounts(t *testing.T) {
+	t.Parallel()
+	d := startHelpDesk(t, acmeGrant)
+	d.isActive(d.login(map[string]any{"tenant_id": "globex"}))
+	d.agent.Reads(d.agent.Press(d.agent.LookUpUser(), "Log out all devices"), "Log out all devices?",
+		"no checks of your users")
+	d.isActive(d.login(map[string]any{"tenant_id": "acme"}))
+	d.agent.Reads(d.agent.Press(d.agent.LookUpUser(), "Log out all devices"), "Log out all devices?",
+		"1 of the 1 checks of your users")
+	d.admin.Reads(d.admin.Press(d.admin.LookUpUser(), "Log out all devices"), "Log out all devices?",
+		"2 of the 2 checks that")
+
+	for path, hidden := range map[string][]string{
+		"/":        {"Nothing is revoked yet", issuerB, "/console/live", "/console/followers"},
+		"/cluster": {"Records", "Memory"},
+	} {
+		_, full := d.admin.Visit(path)
+		_, page := d.agent.Visit(path)
+		for _, text := range hidden {
+			if strings.Contains(page, text) || !strings.Contains(full, text) {
+				t.Errorf("GET %s: want %q for the administrator alone. The agent's page:\n%s", path, text, page)
+			}
+		}
+	}
+	for _, path := range []string{"/live", "/followers"} {
+		d.agent.Says(d.agent.Visit(path))(403, "only for tenant acme")
+	}
+}

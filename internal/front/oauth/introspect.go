@@ -3,6 +3,7 @@ package oauth
 import (
 	"encoding/json"
 	"errors"
+	"math"
 	"net/http"
 	"strings"
 
@@ -55,7 +56,7 @@ func activeResponse(t *token.Token) map[string]any {
 
 	for _, name := range echoedClaims {
 		if v, ok := claims[name]; ok {
-			answer[name] = v
+			answer[name] = withStandardType(name, v)
 		}
 	}
 	if client, ok := t.Claims.Find("client_id").AsString(); ok {
@@ -77,6 +78,25 @@ func activeResponse(t *token.Token) map[string]any {
 		delete(answer, "token_type")
 	}
 	return answer
+}
+
+// withStandardType converts a numeric claim to the type that RFC 7662 gives it, because clients such as Spring cast the
+// members of the response. Times are rounded down: a later exp would prolong the token, and a later nbf may lie ahead.
+func withStandardType(name string, claim json.RawMessage) any {
+	var number json.Number
+	if json.Unmarshal(claim, &number) != nil || number == "" { // it stays empty for null
+		return claim
+	}
+
+	switch name {
+	case "sub", "jti", "aud":
+		return number.String()
+	case "exp", "iat", "nbf":
+		if seconds, err := number.Float64(); err == nil {
+			return math.Floor(seconds)
+		}
+	}
+	return claim
 }
 
 // scopeString returns a scope claim, which is a string or an array of strings, as one space-separated string.

@@ -2,6 +2,7 @@ package oauth_test
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/oauth"
 	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Introspection calls a refresh token active only while Rotate would accept it. The access tokens of its session stay
@@ -56,4 +58,30 @@ func TestSpentRefreshTokenIsInactive(t *testing.T) {
 	want(true, "a token that was never rotated", refresh(rand.Text(), 0))
 	want(true, "the newest token", refresh(sid, 2))
 	rotate(refresh(sid, 2), "30s")
+}
+
+// Introspection answers with the types of RFC 7662, whatever the token has: ids are strings, and times are integers.
+func TestIntrospectionHasStandardTypes(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	now := apitest.Noon.Unix()
+	for _, c := range []struct{ claim, value, want string }{
+		{"sub", `42`, `"42"`},
+		{"sub", `123456789012345`, `"123456789012345"`},
+		{"sub", `"007"`, `"007"`},
+		{"sub", `{"id":42}`, `{"id":42}`},
+		{"jti", `42`, `"42"`},
+		{"aud", `42`, `"42"`},
+		{"exp", fmt.Sprint(now+60, ".999"), fmt.Sprint(now + 60)},
+		{"iat", fmt.Sprint(now-60, ".5"), fmt.Sprint(now - 60)},
+		{"nbf", fmt.Sprint(now-60, ".5"), fmt.Sprint(now - 60)},
+	} {
+		raw := apitest.Sign(t, fmt.Sprintf(`{%q:%s}`, c.claim, c.value))
+		body := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.IntrospectPath, "token="+raw,
+			"Content-Type", apitest.FormType).Body.Bytes()
+		var got map[string]json.RawMessage
+		if err := json.Unmarshal(body, &got); err != nil || string(got[c.claim]) != c.want {
+			t.Errorf("introspection with %s %s = %s, want %s there", c.claim, c.value, body, c.want)
+		}
+	}
 }

@@ -203,3 +203,21 @@ func TestHandshakesRaiseNoWarning(t *testing.T) {
 	apitest.DialRedis(t, addr).Script("INFO -> -NOAUTH ...\nQUIT -> +OK")
 	apitest.Eventually(t, "a client that gives up without a login is reported", alarmed)
 }
+
+// The script that Redisson tries at each start raises no warning. Any other script may be a logout, and does.
+func TestOnlyRedissonsFirstScriptRaisesNoWarning(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	for i, script := range []string{
+		"redis.call('get', KEYS[1]) redis.call('get', KEYS[2])",
+		"redis.call('get', KEYS[1]) redis.call('set', KEYS[2], 1)",
+	} {
+		if got := c.Do("EVAL", script, "2", "test1", "test2"); !strings.HasPrefix(got, "-REFUSED") {
+			t.Errorf("EVAL %q = %s, want -REFUSED", script, got)
+		}
+		if got := f.Node.Health().List(); len(got) != i {
+			t.Errorf("conditions after EVAL %q = %v, want %d", script, got, i)
+		}
+	}
+}

@@ -27,27 +27,28 @@ func (m *Members) explainJoinError(at netip.AddrPort, err error) health.Conditio
 		return slices.ContainsFunc(what, func(w error) bool { return strings.HasSuffix(text, w.Error()) })
 	}
 	host := strings.TrimSuffix(at.String(), fmt.Sprint(":", at.Port())) // keeps the brackets of IPv6
+	hungUp, timedOut := endsWith(io.EOF, platform.ErrConnReset), endsWith(os.ErrDeadlineExceeded)
 
 	switch {
 	case endsWith(platform.ErrConnRefused):
 		return health.NoGossip.New(at).For(host)
-	case endsWith(errNotGossip), endsWith(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
+	case endsWith(errNotGossip), (hungUp || timedOut) && m.speaksHTTP(at):
 		return health.APIAddress.New(at).For(host)
-	case endsWith(io.EOF, platform.ErrConnReset, errWrongKey):
+	case hungUp, endsWith(errWrongKey):
 		// A peer that cannot decrypt the request closes the connection without an answer.
 		return health.GossipKey.New(at)
-	case endsWith(os.ErrDeadlineExceeded):
+	case timedOut:
 		return health.NotReady.New(fmt.Sprintf("%s does not answer", at))
 	}
 	return health.NotReady.New(fmt.Sprintf("%s: %s", at, text))
 }
 
-// httpProbe is the request that speaksHTTP sends after a join has timed out. The address may be a real gossip port that
-// was only unreachable for a moment, so the gossip transport recognizes this request and ignores it.
+// httpProbe is the request that speaksHTTP sends after a join got no answer. The address may be a real gossip port, so
+// the gossip transport recognizes this request and ignores it.
 const httpProbe = "GET /healthz HTTP/1.0\r\n\r\n"
 
-// speaksHTTP reports whether an HTTP server listens at the address. That would explain a join that timed out: the
-// server takes the gossip bytes for an unfinished request line, and keeps waiting for the rest.
+// speaksHTTP reports whether an HTTP server listens at the address. That would explain a join without an answer: the
+// server takes the gossip bytes for an unfinished request line and waits for the rest, or hangs up if it expects TLS.
 func (m *Members) speaksHTTP(at netip.AddrPort) bool {
 	conn, err := m.transport.Transport.DialTimeout(at.String(), time.Second)
 	if err != nil {

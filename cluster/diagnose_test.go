@@ -1,7 +1,11 @@
 package cluster
 
 import (
+	"io"
+	"log"
 	"net"
+	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -44,5 +48,28 @@ func TestSilentSeedIsNotReportedAsWrongKey(t *testing.T) {
 	})
 	if got, want := m.Conditions().Lines()[0], at+" does not answer"; got != want {
 		t.Errorf("Conditions()[0] = %q, want %q", got, want)
+	}
+}
+
+// A seed that hangs up on gossip is reported as an API address if it speaks TLS, and otherwise as having another key.
+func TestSeedThatHangsUpIsExplained(t *testing.T) {
+	t.Parallel()
+	ownKey := func(c *Config) { c.Keys = [][]byte{newKey(t)} }
+	api := httptest.NewUnstartedServer(nil)
+	api.Config.ErrorLog = log.New(io.Discard, "", 0)
+	api.StartTLS()
+	defer api.Close()
+
+	for at, want := range map[string]string{
+		api.Listener.Addr().String():                         "is an API address",
+		startNode(t, "b", nil, ownKey).Local().Addr.String(): "does not accept the gossip key",
+	} {
+		m := startNode(t, "a", []string{at}, ownKey)
+		eventually(t, "the join has failed", func() error {
+			return errorUnless(len(m.Conditions()) > 0, "Conditions() is empty, want a reason")
+		})
+		if got := m.Conditions().Lines()[0]; !strings.Contains(got, want) {
+			t.Errorf("Conditions()[0] = %q, want %q in it", got, want)
+		}
 	}
 }

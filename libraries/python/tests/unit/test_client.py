@@ -95,6 +95,15 @@ def test_after_a_failover_new_tokens_share_a_connection_but_a_balancer_gets_to_c
             assert fake.connections == connections
 
 
+@pytest.mark.parametrize(("other_address", "warns"), [(0, True), (1, False)])
+def test_only_runs_that_alternate_at_one_address_betray_a_balancer(fake, clock, caplog, other_address, warns):
+    with Revokd(f"{fake.url},localhost:{fake.server_port}", follow=False, timeout=PATIENCE) as client:
+        for run, address in [("r", 0), ("other", other_address)] * 25:
+            fake.run, client._follower().process.nodes.current = run, address
+            client.allow("a.0.s")
+    assert ("several nodes answer at one address" in caplog.text) == warns
+
+
 def test_checks_rest_if_one_node_is_stale_and_the_others_are_silent(fake, clock, monkeypatch):
     with Revokd(f"{fake.url},localhost:{fake.server_port}", follow=False, timeout=PATIENCE) as client:
         driver = client._follower().process.threads

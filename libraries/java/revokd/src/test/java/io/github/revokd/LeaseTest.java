@@ -18,6 +18,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -362,6 +363,26 @@ class LeaseTest {
             }
         };
         assertEquals(Verdict.REVOKED, build(settings(first).follow(false)).check(TOKEN));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void onlyRunsThatAlternateAtOneAddressBetrayABalancer(boolean balanced) {
+        Revokd revokd = build(settings(first, second).follow(false).maxLag(Duration.ofMillis(2500)));
+        List<Nodes.Node> nodes = revokd.own.state.nodes.tour();
+        List<String> lines = new ArrayList<>();
+        Logger logger = Logger.getLogger("revokd");
+        logger.setFilter(line -> !lines.add(line.getMessage()));
+        try {
+            for (int i = 0; i < 50; i++) {
+                first.says.put("run", balanced && i % 2 == 1 ? "other" : "r");
+                nodes.get(balanced ? 0 : i % 2).use();
+                revokd.allow("a." + i + ".c");
+            }
+        } finally {
+            logger.setFilter(null);
+        }
+        assertEquals(balanced, lines.toString().contains("several nodes answer at one address"));
     }
 
     @Test

@@ -81,14 +81,20 @@ func (p *Pool) Explain(ctx context.Context, addr string, err error) error {
 
 	op, _ := errors.AsType[*net.OpError](err)
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
-	var kind string
+	var kind, advice string
 	switch code := connect.CodeOf(err); {
 	case KindOf(err) == "incompatible":
 		kind, err = "key", fmt.Errorf("%w: %w", ErrKeyChanged, err)
+		advice = "the node has another fingerprint key or release than this replica can follow"
 	case code == connect.CodePermissionDenied, code == connect.CodeUnauthenticated:
-		kind = code.String()
-	case unverified, pki.IsRefusal(err), op != nil && op.Op == "remote error":
-		kind = "certificate"
+		kind, advice = code.String(), "this replica needs a credential of the cluster with the role subscriber"
+	case unverified, pki.IsRefusal(err):
+		kind = "certificate of the node"
+		advice = "this replica does not trust the node's certificate. If the CA or the cluster secret has changed, " +
+			"give it the new CA certificate or URL"
+	case op != nil && op.Op == "remote error":
+		kind = "certificate of the replica"
+		advice = "the node has ended the TLS handshake. This replica may need a new certificate of the cluster's CA"
 	default:
 		return err
 	}
@@ -98,8 +104,7 @@ func (p *Pool) Explain(ctx context.Context, addr string, err error) error {
 	p.refusals[kind] = refusal{addr, err}
 	p.mu.Unlock()
 	if !known {
-		p.cfg.Logger.Warn("the connection to a node is refused: this replica needs a credential of the cluster with "+
-			"the role subscriber", "node", addr, "because", OneLine(err))
+		p.cfg.Logger.Warn("the connection to a node is refused: "+advice, "node", addr, "because", OneLine(err))
 	}
 	return err
 }

@@ -1008,3 +1008,24 @@ func FuzzCertificates(f *testing.F) {
 		}
 	})
 }
+
+// A caller without a certificate logs no expiry when its CA changes.
+func TestReloadWithoutCertificateLogsNoExpiry(t *testing.T) {
+	t.Parallel()
+	rootOfNewCA := func() string {
+		dir := t.TempDir()
+		return issue(t, createCA(t, dir, "prod"), dir, Request{Role: RoleNode, Name: "n1"}).Root
+	}
+	root, log := rootOfNewCA(), new(strings.Builder)
+	s, err := Load(Config{CA: root, Clock: clocktest.New(noon), Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := errors.Join(os.Rename(rootOfNewCA(), root), s.Reload()); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasSuffix(log.String(), "new TLS files are in use\n") {
+		t.Errorf("Reload logged %q, want a line about new TLS files, without not_after", log)
+	}
+}

@@ -104,7 +104,11 @@ func (s *Source) Reload() error {
 	if m == nil || old == nil {
 		return err
 	}
-	s.cfg.Logger.Info("new TLS files are in use", "not_after", m.notAfter.UTC().Format(time.RFC3339))
+	var expiry []any
+	if s.cfg.Cert != "" { // a caller with a bearer token has only the CA's file
+		expiry = []any{"not_after", m.notAfter.UTC().Format(time.RFC3339)}
+	}
+	s.cfg.Logger.Info("new TLS files are in use", expiry...)
 	return nil
 }
 

@@ -46,7 +46,7 @@ func TestProductionIsShort(t *testing.T) {
 // TestProduction follows "Go to production" as it is written, and compares the output that it shows. No request of the
 // application fails, and Prometheus loses no node. While the secret is rotated, a second application is behind Caddy.
 //
-// The two runs do not overlap, because a machine that stalls for 250 ms fails the balancer's health checks.
+// The two runs do not overlap, because a machine that stalls for 400 ms fails Caddy's health checks.
 func TestProduction(t *testing.T) { harness.WithAndWithoutKey(t, goToProduction) }
 
 func goToProduction(t *testing.T, keyless bool) {
@@ -179,7 +179,7 @@ func newProduction(t *testing.T) *terminal {
 			out, _ := term.run("ssh " + name + " journalctl -o short-precise -n 80")
 			t.Logf("%s:\n%s", name, out)
 		}
-		// A test machine that stalls for 250 ms fails all health checks. These lines show whether that was the cause.
+		// A test machine that stalls for seconds fails all health checks. These lines show whether that was the cause.
 		out, _ := term.run("ssh lb journalctl -o short-precise -u haproxy | grep 'WARNING.* 0 active'")
 		t.Logf("when HAProxy lost its last node, and why:\n%s", out)
 	})

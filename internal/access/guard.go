@@ -141,6 +141,11 @@ func (g *Guard) Credentials() *Credentials { return g.credentials.Load() }
 // Open reports whether callers need no credential.
 func (g *Guard) Open() bool { return !g.cfg.TLS && g.Credentials() == nil }
 
+// AcceptsNobody reports whether callers need a credential, but none would do: without TLS there are only tokens.
+func (g *Guard) AcceptsNobody() bool {
+	return !g.cfg.TLS && !g.Open() && g.Credentials().Tokens(g.cfg.Now()) == 0
+}
+
 // Authorize returns the caller if it has one of the roles. The caller is nil for an admin who needs no credential. An
 // authenticated caller with the wrong role is returned together with the error. Senders in the zone [Apps] have at most
 // the rights of a writer.
@@ -202,7 +207,7 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 	case known != nil && s.HasSecret:
 		return g.identifyByToken(s, known)
 	case !s.Certified():
-		return nil, refusal.ErrNoCredential
+		return nil, g.noCredential()
 	}
 
 	id, err := pki.PeerIdentity(*s.TLS)
@@ -256,7 +261,15 @@ func (g *Guard) identifyByToken(s Sender, known *Credentials) (*Caller, error) {
 	if _, ok := g.failureLimiter.Take(s.host(), FailuresPerMinute/60., FailuresPerMinute, 1, g.cfg.Now()); !ok {
 		return nil, refusal.ErrFailures
 	}
-	return nil, refusal.ErrNoCredential
+	return nil, g.noCredential()
+}
+
+// noCredential returns the error for a sender without a valid credential.
+func (g *Guard) noCredential() error {
+	if g.AcceptsNobody() {
+		return refusal.ErrNoTokens
+	}
+	return refusal.ErrNoCredential
 }
 
 // LockedOut records that a caller at host was refused because its credential is not accepted.

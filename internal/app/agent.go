@@ -60,6 +60,7 @@ import (
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/node"
+	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/shared/health"
@@ -482,6 +483,10 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 		return errors.Join(err, a.audit.Close(), a.node.Close())
 	}
 
+	// The node starts all the same: the file is reloaded, and providers' logouts need no credential.
+	if a.edge.Guard.AcceptsNobody() {
+		a.cfg.Logger.Warn(refusal.Of(refusal.ErrNoTokens).Message, "file", a.cfg.CredentialsFile)
+	}
 	a.updateNameWarnings()
 	a.node.Health().Watch(a.conditions, a.nameConditions, a.reloader.conditions, a.addressWatch.conditions)
 	return nil

@@ -13,8 +13,14 @@ import (
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
-// ErrSession means that a session cannot begin, or that a newer session with the same node has replaced it.
-var ErrSession = errors.New("the session is not wanted")
+// ErrSession means that this node refuses or ends a replication session.
+var ErrSession = errors.New("the replication session is closed")
+
+// SessionError is an [ErrSession] with its cause, which the peer may read.
+type SessionError string
+
+func (e SessionError) Error() string { return ErrSession.Error() + ": " + string(e) }
+func (e SessionError) Unwrap() error { return ErrSession }
 
 // Stream carries whole messages, in order, between a node and another node or a client replica. Send and Receive are
 // each called by one goroutine at a time. Close makes both return.
@@ -110,7 +116,7 @@ func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) err
 func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, error) {
 	// Gossip keeps such a node out, but it may have met this one before either knew its voters.
 	if g := r.n.Gossip(); g != nil && !g.Admits(peer.Kin) {
-		return nil, fmt.Errorf("%w: the two nodes follow different voters", ErrSession)
+		return nil, SessionError("the two nodes follow different voters")
 	}
 
 	r.mu.Lock()
@@ -120,20 +126,20 @@ func (r *replicator) openSession(stream Stream, peer SessionPeer) (*session, err
 	case r.core == nil || r.ended:
 		return nil, fmt.Errorf("%w: %w", ErrSession, ErrNotReady)
 	case peer.Name == "":
-		return nil, fmt.Errorf("%w: the peer has no name", ErrSession)
+		return nil, SessionError("the peer has no name")
 	case peer.Client && len(r.sessions)-len(r.nodeSessions) >= maxClients:
 		return nil, fmt.Errorf("%w: %d clients", ErrBusy, maxClients)
 	case !peer.Client && peer.Name == r.n.cfg.Name:
-		return nil, fmt.Errorf("%w: the peer has the same name as this node", ErrSession)
+		return nil, SessionError("the peer has the same name as this node")
 	}
 
 	// There is one session per node. If both nodes have dialed, the one whose name sorts first keeps its connection.
 	if old := r.nodeSessions[peer.Name]; old != nil && !peer.Client {
 		if peer.Dialed != old.peer.Dialed && peer.Dialed != (r.n.cfg.Name < peer.Name) {
-			return nil, fmt.Errorf("%w: there is one already", ErrSession)
+			return nil, SessionError("there is one already")
 		}
 		// The old session is dead, or the peer would not have opened a new one.
-		old.fail(fmt.Errorf("%w: replaced by a newer one", ErrSession))
+		old.fail(SessionError("a newer one has replaced it"))
 		r.unregister(old)
 		r.diskRoomFreed.Broadcast()
 	}
@@ -218,7 +224,7 @@ func (r *replicator) closeSilentSessions() {
 	}
 	for s := range sessions {
 		if now-s.lastHeard > sessionTimeout {
-			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
+			s.fail(SessionError("the peer has sent nothing for " + sessionTimeout.String()))
 			// Unregister now, because the stream may block much longer. While the session is registered, this node
 			// ignores what other nodes report about the peer, and so could become stale.
 			r.unregister(s)

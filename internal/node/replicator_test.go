@@ -318,8 +318,8 @@ func TestSilentSessionIsUnregisteredBeforeItsStreamEnds(t *testing.T) {
 	}
 
 	a.Close()
-	if err := <-ended; !errors.Is(err, ErrSession) {
-		t.Errorf("Session = %v, want ErrSession", err)
+	if err := <-ended; !errors.Is(err, ErrSession) || err != SessionError("the peer has sent nothing for 5s") {
+		t.Errorf("Session = %v, want an ErrSession that names the silence", err)
 	}
 }
 

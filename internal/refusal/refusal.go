@@ -129,6 +129,9 @@ func (r *Refusal) addDetails(err error) {
 		r.Message = "the voter was not removed, because no quorum would remain"
 		r.Limit = e.Error() + "; start or replace them first"
 	}
+	if e, ok := errors.AsType[node.SessionError](err); ok {
+		r.Message = e.Error()
+	}
 	if e, ok := errors.AsType[*node.KeysError](err); ok {
 		r.Limit = e.Why
 	}

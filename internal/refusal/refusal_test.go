@@ -211,3 +211,12 @@ func TestExpInMillisecondsIsExplained(t *testing.T) {
 		t.Errorf("Of = %+v, want a malformed token, the value kind milliseconds and the message %q", o, want)
 	}
 }
+
+// The peer learns why its replication session is closed, but nothing that was wrapped around that cause.
+func TestSessionErrorNamesItsCause(t *testing.T) {
+	got := Of(fmt.Errorf("canary: %w", node.SessionError("the peer has sent nothing for 5s")))
+	want := "the replication session is closed: the peer has sent nothing for 5s"
+	if got.Kind != "session" || got.Message != want {
+		t.Errorf("Of(a SessionError) = %+v, want the kind session and the message %q", got, want)
+	}
+}

@@ -3,6 +3,7 @@ package refusal
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
@@ -49,6 +50,7 @@ var (
 	ErrSilent        = errors.New("another node does not answer")
 
 	ErrLogoutTokenKey = errors.New("a logout token needs a key")
+	ErrNoTokens       = fmt.Errorf("%w: the node lists no valid token", ErrNoCredential)
 )
 
 // row maps a sentinel error to the refusal that callers see.
@@ -156,8 +158,7 @@ var table = []row{
 	is(node.ErrVoters, FailedPrecondition, "voters", "", "the voters were not changed, or not yet"),
 	is(node.ErrKeys, FailedPrecondition, "fingerprint_keys", "",
 		"the fingerprint keys were not changed, or not everywhere yet"),
-	is(node.ErrSession, Aborted, "session", "",
-		"the session was rejected: there is one already, or the node is not ready"),
+	is(node.ErrSession, Aborted, "session", "", "the replication session is closed"),
 	is(replication.ErrIncompatible, PermissionDenied, "incompatible", "",
 		"the peer belongs to another cluster, has another fingerprint key or needs an upgrade"),
 	is(replication.ErrProtocol, InvalidArgument, "malformed", "frames", "the message is malformed"),
@@ -193,6 +194,9 @@ var table = []row{
 		limit("localhost, a loopback address or a configured name"),
 	is(ErrCrossSite, PermissionDenied, "cross_site", "origin", "cross-site requests are refused").
 		limit("requests of the same origin"),
+	is(ErrNoTokens, Unauthenticated, "unauthenticated", "authorization",
+		"the node accepts no caller, because its --credentials file has no valid token: add one with "+
+			"revokd credentials new"),
 	is(ErrNoCredential, Unauthenticated, "unauthenticated", "certificate",
 		"this needs a client certificate or a valid bearer token").
 		limit("of the cluster's CA, or of --credentials"),

@@ -150,7 +150,7 @@ bench: ## all benchmarks, beside Redis, NATS and others: about 90 minutes on an 
 	go run -C bench . $(ARGS)
 
 .PHONY: bench-page
-bench-page: ## measures the performance page and the README's figures anew, and writes them: 25 minutes on an idle machine
+bench-page: ## measures the performance page and the README's figures anew, and writes them: 35 minutes on an idle machine
 	bench/deps
 	go run -C bench . -page
 	go run -C bench . -publish

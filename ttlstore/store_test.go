@@ -726,12 +726,22 @@ func selectInPieces(s *Store, piece int, keep func(*Item) bool, fn func(Item)) {
 
 // Select keeps the order in shards that it reads in several parts, also if the keys are crowded or share their Hi.
 func TestSelectSortsLargeShards(t *testing.T) {
+	const crowd = 4700 // more than a window, but not all keys: those of one bucket take quadratic time to store
+	crowded := func(hi func(i int) uint64) func(int) Key {
+		return func(i int) Key {
+			if i < crowd {
+				return Key{hi(i), key(i).Lo}
+			}
+			return key(i)
+		}
+	}
+
 	for name, keyOf := range map[string]func(i int) Key{
 		"random":      key,
 		"pairs":       func(i int) Key { return Key{key(i / 2).Hi, key(i).Lo} },
-		"lowest":      func(i int) Key { return Key{uint64(i), key(i).Lo} },
-		"highest":     func(i int) Key { return Key{^uint64(i), key(i).Lo} },
-		"one crowded": func(i int) Key { return Key{key(max(i, 5000)).Hi, key(i).Lo} },
+		"lowest":      crowded(func(i int) uint64 { return uint64(i) }),
+		"highest":     crowded(func(i int) uint64 { return ^uint64(i) }),
+		"one crowded": crowded(func(int) uint64 { return key(crowd).Hi }),
 	} {
 		for _, shards := range []int{1, 2} {
 			s := newStore(t, Config{Shards: shards})

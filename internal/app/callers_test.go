@@ -17,7 +17,8 @@ import (
 func TestCredentialsWithoutValidTokenAreNamed(t *testing.T) {
 	t.Parallel()
 	const want = "--credentials file has no valid token"
-	expired := "tokens: [{name: a, role: admin, expires: 2020-01-01T00:00:00Z, sha256: " + strings.Repeat("a", 64) + "}]"
+	expired := "tokens: [{name: a, role: admin, expires: 2020-01-01T00:00:00Z, sha256: " +
+		strings.Repeat("a", 64) + "}]"
 	for _, text := range []string{"", "tokens:\n", expired} {
 		dir, log := t.TempDir(), new(logtest.Buffer)
 		cfg := AgentConfig{Dev: true, DataDir: dir, APIAddr: "127.0.0.1:0", CredentialsFile: filepath.Join(dir, "c")}

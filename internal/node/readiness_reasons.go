@@ -160,6 +160,8 @@ func (m *membership) absentVoters(connected []string, st *voters.Status) (reason
 			reasons.Add(health.NotReady.New(v.Name + " has not been seen"))
 		case p.Status == cluster.Alive || p.Status == cluster.Suspect:
 			reasons.Add(m.whyNoSession(p))
+		case p.Status == cluster.Left:
+			reasons.Add(health.NotReady.New(v.Name + " has shut down"))
 		default:
 			reasons.Add(health.NotReady.New(v.Name + " is " + p.Status.String()))
 		}

@@ -93,7 +93,8 @@ func (f *Front) replaceClaimsWithFingerprints(ctx context.Context, m *pb.AuditRe
 	}
 
 	// Only an admin's request gets no default issuer. A search without one is for all issuers, whoever asks.
-	r, err := f.cfg.Writer.Resolve(ctx, &access.Caller{Role: pki.RoleAdmin}, new(connectapi.Named(m.GetMatch(), m.GetWho())))
+	admin := &access.Caller{Role: pki.RoleAdmin}
+	r, err := f.cfg.Writer.Resolve(ctx, admin, new(connectapi.Named(m.GetMatch(), m.GetWho())))
 	if err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func (f *Front) memberClient(name string) (rpc.ClusterServiceClient, error) {
 		switch {
 		case m.Name != name:
 		case m.Status == cluster.Dead || m.Status == cluster.Left || f.cfg.Peer == nil:
-			return nil, refusal.Because(refusal.ErrSilent, fmt.Sprintf("the members have declared it %s", m.Status))
+			return nil, refusal.Because(refusal.ErrSilent, "the other nodes have lost contact with it")
 		default:
 			return f.cfg.Peer(m), nil
 		}

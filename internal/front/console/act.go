@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"html/template"
+	"net/url"
 	"slices"
 	"strconv"
 	"time"
@@ -206,7 +206,7 @@ type previewPage struct {
 	Since   time.Time
 	Reasons []reasonOption
 	Comment string
-	Once    string                 // the idempotency key of the write
+	Once    string                 // random; tells this form from that of another preview
 	Confirm *revokdv1.Confirmation // set if the API asks for a second confirmation
 }
 
@@ -223,6 +223,21 @@ func (v *request) serveAction() error {
 	if err != nil {
 		return v.showLookupForm(err)
 	}
+	if earlier := new(resultPage); v.decrypt("result", v.form.Get("result"), earlier) {
+		return v.showEarlierResult(&s, *earlier)
+	}
+
+	// Only the preview page's form has the field once. If it is there, the person has confirmed the action.
+	sent := new(submission)
+	if v.form.Get("once") != "" && v.caller.Writes {
+		sent = v.submissions.of(v.form, v.cfg.Now())
+	}
+	sent.Lock()
+	defer sent.Unlock()
+	if sent.result != nil {
+		return v.showEarlierResult(&s, *sent.result)
+	}
+
 	if text := v.form.Get("keep"); text != "" {
 		s.Keep = text
 	}
@@ -250,11 +265,16 @@ func (v *request) serveAction() error {
 		return v.returnWithError(s, err)
 	}
 
-	// Only the preview page's form has an idempotency key. If there is one, the person has confirmed the action.
-	if p.Once != "" {
-		return v.execute(&s, m, p)
+	if p.Once == "" {
+		return v.preview(&s, m, p)
 	}
-	return v.preview(&s, m, p)
+
+	p.Subject = v.encrypt("subject", s)
+	sent.result = v.execute(&s, m, p)
+	if sent.result == nil {
+		return v.showPreview(p)
+	}
+	return v.showResult(&s, *sent.result)
 }
 
 // returnWithError returns to the page on which an action was chosen, and shows why the action is not possible.
@@ -406,13 +426,16 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 	return v.showPreview(p)
 }
 
-// showPreview shows the preview page. Its form carries an idempotency key, so submitting it twice writes only once.
+// showPreview shows the preview page.
 func (v *request) showPreview(p *previewPage) error {
 	p.Comment = v.redactedField("comment")
 	v.hideAdminAdviceInAll(p.Notes, p.Void)
 	if p.Once == "" {
 		p.Once = rand.Text()
 	}
+	v.showAgainBy("/act", url.Values{
+		"subject": {p.Subject}, "act": {p.Name}, "until": {p.Until}, "until-offset": {p.Offset}, "remains": {p.Remains},
+	})
 
 	for n := int32(1); revokdv1.Reason_name[n] != ""; n++ {
 		p.Reasons = append(p.Reasons, reasonOption{n, reasonText(revokdv1.Reason(n)), n == int32(p.Reason)})
@@ -461,32 +484,41 @@ func blockEnd(r *revokdv1.RevokeResponse) time.Time {
 
 // resultPage is the data of the page that is shown after an action.
 type resultPage struct {
-	Text      string
-	Act       action
-	Whom      template.HTML
-	Ends      time.Time // when the block expires, if the action is a block
-	Problem   string    // the error, if the write is stored on this node but too few others have confirmed it
-	Notes     []string
-	Void      []string // why the write matches no token
-	Changed   bool
-	Holders   *confirmations // the nodes that have the write; nil if nothing was written
-	Now       *lookupResult  // the result of a lookup after the action
-	Unchecked string         // why Now is nil
+	Text    string
+	Act     action
+	Whom    template.HTML
+	Ends    time.Time // when the block expires, if the action is a block
+	Problem string    // the error, if the write is stored on this node but too few others have confirmed it
+	Notes   []string
+	Void    []string // why the write matches no token
+	Changed bool
+	Holders *confirmations // the nodes that have the write; nil if nothing was written
+	At      time.Time      // when the action was carried out
+	Earlier bool           // that was in an earlier request
+
+	Now       *lookupResult `json:"-"` // the result of a lookup after the action
+	Unchecked string        `json:"-"` // why Now is nil
 }
 
-// execute performs the confirmed action m and shows the result page. If the action is refused or needs another
-// confirmation, it shows the preview again.
-func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPage) error {
-	p.Subject = v.encrypt("subject", *s)
-	if p.Wide && v.form.Get("sure") == "" {
-		const advice = "Nothing was done. This concerns many people: tick the box if you mean it."
-		p.formError = v.reportFormError(fieldError{"sure", advice})
-		return v.showPreview(p)
+// execute performs the confirmed action m and returns its result. If the action is refused or needs another
+// confirmation, it returns nil, and says why in p.
+func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPage) *resultPage {
+	var problem error
+	switch {
+	case p.Wide && v.form.Get("sure") == "":
+		problem = fieldError{"sure", "Nothing was done. This concerns many people: tick the box if you mean it."}
+	case holdsSecret(p.Comment):
+		problem = fieldError{"comment", "Nothing was done. Leave tokens out of the comment: the history keeps it."}
+	}
+	if problem != nil {
+		p.formError = v.reportFormError(problem)
+		return nil
 	}
 
-	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
+	res, err := v.write(m, &revokdv1.WriteOptions{Confirmation: v.form.Get("confirmation")})
 	d := &resultPage{
 		Act: p.action, Whom: p.Whom, Ends: blockEnd(res), Notes: generalNotes(res), Void: noMatchNotes(res),
+		At: v.cfg.Now(),
 	}
 	v.hideAdminAdviceInAll(d.Notes, d.Void)
 
@@ -494,30 +526,27 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		d.Text = "Blocked, but not logged out"
 		d.Problem = asSentence(wire.Detail[revokdv1.ErrorDetail](err).GetLimit())
 		v.lookUpAfterAction(s, d)
-		return v.show("done", d)
+		return d
 	}
 
 	// An error with a receipt means that the write is stored, but not confirmed. Any other API error leads back to the
 	// preview page, which shows it or asks for a second confirmation.
-	if refused, ok := errors.AsType[*connect.Error](err); ok {
-		p.Confirm = wire.Detail[revokdv1.Confirmation](refused)
-		receipt := wire.Detail[revokdv1.Receipt](refused)
+	if err != nil {
+		p.Confirm = wire.Detail[revokdv1.Confirmation](err)
+		receipt := wire.Detail[revokdv1.Receipt](err)
 		if p.Confirm == nil && receipt == nil {
 			p.formError = v.reportFormError(err)
 		}
 		if receipt == nil {
-			return v.showPreview(p)
+			return nil
 		}
 		held := confirmationsOf(receipt)
 		d.Text = "It is stored on this node"
 		d.Changed = true
 		d.Holders = &held
-		d.Problem, _ = messageAndStatus(err)
+		d.Problem = "Too few other nodes have confirmed it in time. Until they have it, they may answer as before."
 		v.lookUpAfterAction(s, d)
-		return v.show("done", d)
-	}
-	if err != nil {
-		return err
+		return d
 	}
 
 	v.lookUpAfterAction(s, d)
@@ -540,7 +569,7 @@ func (v *request) execute(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		held := confirmationsOf(res.GetReceipt())
 		d.Holders = &held
 	}
-	return v.show("done", d)
+	return d
 }
 
 // lookUpAfterAction looks the subject up again and stores its new state in d. After "log out all other devices", it

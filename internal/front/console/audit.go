@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -30,20 +31,40 @@ type historyRow struct {
 
 // refusalExplanations maps the common error kinds in the audit log to their explanations.
 var refusalExplanations = map[string]string{
-	"confirm":     "a second confirmation was asked for",
-	"withdrawal":  "a second confirmation was asked for",
-	"lockout":     "it would have rejected the next login too",
-	"grant":       "the credential is limited to other tenants or issuers",
-	"action":      "the credential is limited to other actions",
-	"not_allowed": "this was not allowed",
-	"no_rule":     "there was no such revocation",
-	"rate":        "too many changes in a second",
-	"quota":       "the credential has too many revocations in force",
-	"signature":   "the token could not be verified",
-	"disk":        "the disk has failed; a write may be in force all the same",
-	"disk_full":   "the disk is full; a write may be in force all the same",
-	"timeout":     "it took too long; a write may be in force all the same",
-	"canceled":    "the caller has disconnected; a write may be in force all the same",
+	"ack":             "", // the outcome says it
+	"unauthenticated": "the credential was missing or not accepted",
+	"missing":         "the request lacked a value",
+	"malformed":       "a value of the request could not be read",
+	"out_of_range":    "a value of the request was beyond its limits",
+	"too_large":       "a value of the request was too large",
+	"conflict":        "parts of the request did not fit together",
+	"confirm":         "a second confirmation was asked for",
+	"withdrawal":      "a second confirmation was asked for",
+	"lockout":         "it would have rejected the next login too",
+	"grant":           "the credential is limited to other tenants or issuers",
+	"action":          "the credential is limited to other actions",
+	"not_allowed":     "this was not allowed",
+	"no_rule":         "there was no such revocation",
+	"rate":            "too many changes in a second",
+	"quota":           "the credential has too many revocations in force",
+	"signature":       "the token could not be verified",
+	"disk":            "the disk has failed; a write may be in force all the same",
+	"disk_full":       "the disk is full; a write may be in force all the same",
+	"timeout":         "it took too long; a write may be in force all the same",
+	"canceled":        "the caller has disconnected; a write may be in force all the same",
+}
+
+// explainRefusal puts an error kind of the audit log into words.
+func explainRefusal(kind string) string {
+	if text, ok := refusalExplanations[kind]; ok {
+		return text
+	}
+	for _, r := range refusal.All() {
+		if r.Kind == kind {
+			return r.Message
+		}
+	}
+	return strings.ReplaceAll(kind, "_", " ")
 }
 
 func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
@@ -62,7 +83,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	d.Asked = l.Event == "rehearsal"
 	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
 	d.What = describeAuditLine(&l)
-	d.Error = cmp.Or(refusalExplanations[l.Error], strings.ReplaceAll(l.Error, "_", " "))
+	d.Error = explainRefusal(l.Error)
 	var match revocation.Match
 	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
 		d.Whom = v.auditedWhom(match)
@@ -113,6 +134,28 @@ func (v *request) auditedWhom(match revocation.Match) template.HTML {
 	return s.Whom()
 }
 
+// purposeOf says what a method of the audit log is for, such as "sign in".
+func purposeOf(method string) string {
+	switch method {
+	case "sign-in":
+		return "sign in"
+	case Path + "/act":
+		return "act in the console"
+	case "Logout", "Revoke", "RevokeBatch", "RevokeStream", "/oauth2/revoke":
+		return "log somebody out"
+	case "/global-token-revocation", "/logout/backchannel", "/logout/keycloak/k_logout", "/logout/webhook",
+		"/logout/keycloak/k_push_not_before", "/ssf/push":
+		return "report a logout at an identity provider"
+	case "ChangeVoters", "FingerprintKeys", "Forget", "GossipKeys", "Join", "Leave":
+		return "manage the cluster"
+	}
+	return cmp.Or(map[string]string{
+		"Block": "block somebody", "Unblock": "lift a block", "Withdraw": "take a revocation back",
+		"Rehearse": "ask what an act would do", "Diagnose": "try a logout out", "backup": "make a backup",
+		"Rotate": "refresh a token", "RotateBatch": "refresh tokens",
+	}[method], "call "+method)
+}
+
 // describeAuditLine puts an audit log entry into words, such as "Blocked a user" or "Tried to sign in".
 func describeAuditLine(l *audit.Line) string {
 	switch {
@@ -121,15 +164,11 @@ func describeAuditLine(l *audit.Line) string {
 	case l.Event == "receipt":
 		return "Ended a list of " + formatCount(l.Count) + " revocations"
 	case l.Event == "unchanged":
-		return formatCount(l.Count) + " requests to " + l.Method + " that changed nothing"
+		return formatCount(l.Count) + " requests to " + purposeOf(l.Method) + " that changed nothing"
 	case l.Event == "access" && l.Count > 0:
 		return formatCount(l.Count) + " more requests that were refused"
 	case l.Event == "access", l.Event == "cluster" && l.Change == "": // the latter asked for no change
-		return "Tried to " + cmp.Or(map[string]string{
-			"sign-in": "sign in", "Revoke": "log somebody out", "Block": "block somebody", "Unblock": "lift a block",
-			"Withdraw": "take a revocation back", "Rehearse": "ask what an act would do",
-			Path + "/act": "act in the console",
-		}[l.Method], "call "+l.Method)
+		return "Tried to " + purposeOf(l.Method)
 	}
 
 	done, wanted, rest := auditVerbForms(l)

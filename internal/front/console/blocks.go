@@ -3,6 +3,7 @@ package console
 import (
 	"html/template"
 	"net/url"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -129,10 +130,19 @@ func (v *request) blockRowOf(m *revokdv1.BlockEntry) blockRow {
 	return e
 }
 
-// callerName reduces the audit log's identity of a bearer token, "token:name/...", to the name.
+// callerName puts a caller of the audit log into words; see access.Caller.String.
 func callerName(who string) string {
-	if name, ok := strings.CutPrefix(who, "token:"); ok {
-		who, _, _ = strings.Cut(name, "/")
+	switch kind, name, _ := strings.Cut(who, ":"); kind {
+	case "token":
+		return path.Dir(name) // without the id of the token
+	case "revokd":
+		return path.Base(name) // without the cluster and the role
+	case "network":
+		return "an application at " + name
+	case "issuer":
+		return "the identity provider " + name
+	case "local":
+		return "the account " + name
 	}
 	return who
 }

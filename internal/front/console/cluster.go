@@ -159,7 +159,7 @@ func newClusterState(
 		}
 		c.nodes[i].Member = p
 		if p.GetStatus() == "left" {
-			c.nodes[i].Error = "it has left the cluster, and still votes"
+			c.nodes[i].Error = "it was shut down, and still votes"
 		}
 	}
 

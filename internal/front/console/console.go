@@ -3,14 +3,15 @@
 //
 // It is an in-process client of the API. Each call carries the credential of the person who is signed in, so the API
 // authorizes it, asks for confirmations and writes the audit log. This package only renders responses and manages
-// sessions. Its only state is a cache of the other nodes' status: a session is an encrypted cookie, which every node of
-// the cluster can read. Signing out revokes it. A [Console] is safe for concurrent use; the zero value is not usable.
+// sessions. Its only state is the other nodes' status and its recent receipts: a session is an encrypted cookie, which
+// every node of the cluster can read. Signing out revokes it. A [Console] is safe for concurrent use; the zero value is
+// not usable.
 //
 // # Files
 //
 //   - console.go, request.go, session.go, errors.go, templates.go: routing, sign-in, error messages and rendering.
 //   - lookup.go, found.go, questions.go, rule.go, subjects.go: looking up a token or an id.
-//   - act.go, undo.go, receipt.go: previewing, executing and undoing writes.
+//   - act.go, undo.go, receipt.go, resubmit.go: previewing, executing and undoing writes.
 //   - rights.go: which data, buttons and advice a person gets.
 //   - blocks.go, followers.go, cluster.go, symptoms.go, live.go, plot.go, history.go, audit.go: the other pages.
 //   - service.go: calls to the service, for data that the API does not have.
@@ -32,6 +33,7 @@ package console
 
 import (
 	"crypto/cipher"
+	"crypto/sha256"
 	"html/template"
 	"net/http"
 	"strings"
@@ -76,6 +78,7 @@ type Console struct {
 	// peersWithReplicas is like peers, but includes the client replicas of each node. Those lists can be long, so only
 	// the Replicas page fetches them.
 	peersWithReplicas peerCache
+	submissions       submissions
 }
 
 // page describes a URL of the console and its handlers. [Console.pageTable] lists all pages.
@@ -119,6 +122,7 @@ func (c *Console) pageTable() []*page {
 // New returns a Console. It starts no goroutine. An error means that a template in this package is wrong.
 func New(cfg Config) (*Console, error) {
 	c := &Console{cfg: cfg, cookieName: cookieName(cfg.Secret), pages: map[string]*page{}}
+	c.submissions.byForm = map[[sha256.Size]byte]*submission{}
 	var err error
 	if c.aead, err = newAEAD(cfg.Secret); err != nil {
 		return nil, err

@@ -299,7 +299,7 @@ func TestSessionHasRoleAndLifetimeOfItsToken(t *testing.T) {
 	// Signing in needs a valid token. It redirects only to pages of the console.
 	reader.Says(reader.Visit("/"))(401, "Sign in")
 	reader.Says(reader.Visit("/", "kind", "user", "text", apitest.Canary))(401, "Sign in")
-	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("nobody")))(401, "valid bearer token")
+	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("nobody")))(401, "This token is not accepted")
 	if text := f.AuditText(); !strings.Contains(text, `"method":"sign-in"`) {
 		t.Errorf("the audit log is:\n%s\nwant the failed sign-in in it", text)
 	}

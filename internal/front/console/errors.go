@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/shared/wire"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -87,10 +88,15 @@ func (v *request) showErrorPage(err error) {
 // contain a token or a credential, which must not appear in any page.
 func (v *request) redactedField(name string) string {
 	text := v.form.Get(name)
-	if strings.Contains(text, "eyJ") || strings.Contains(text, credentialPrefix) {
+	if strings.Contains(text, "eyJ") || holdsSecret(text) {
 		return ""
 	}
 	return text
+}
+
+// holdsSecret reports whether text has a credential of revokd, or a token or a piece of one.
+func holdsSecret(text string) bool {
+	return strings.Contains(text, credentialPrefix) || token.Resembles(text)
 }
 
 // credentialPrefix is the prefix of revokd's bearer tokens. See package bearer.

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"html/template"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/internal/token"
@@ -90,6 +92,7 @@ func (v *request) showLookupResult(s subject, problem error) error {
 
 	f.formError = v.reportFormError(problem)
 	f.Offer = v.offerActions(f)
+	v.showAgainBy("/", url.Values{"subject": {f.Subject}})
 	return v.show("found", f)
 }
 
@@ -188,12 +191,36 @@ func (v *request) lookUpToken(f *lookupResult, s subject) error {
 	if expired || res.Msg.GetVerdict().GetUnknownCause() == "expired" {
 		f.State = stateExpired
 		f.Why = "No application accepts this token any more, whether it was revoked or not."
-		return nil
+		if f.Token.Expires.IsZero() || f.Token.Expires.After(v.cfg.Now()) {
+			f.Why = "It has not reached its own expiry, but is older than revokd lets tokens get, so it is rejected."
+			if hint := v.cfg.Checker.Policy().Hint(claims, revocation.CauseExpired); hint != "" {
+				f.Hint = asSentence(hint)
+			}
+		}
+		return v.addBlocksOfSuccessor(f, *claims)
 	}
 	f.applyExplanations(explanation{
 		ExplainResponse: res.Msg, claimRoles: v.claimRoles(claims.Issuer()), claims: claims,
 	})
 	return nil
+}
+
+// addBlocksOfSuccessor adds to f the blocks that would reject a new token with the claims of an expired one. They say
+// why its user cannot log in again.
+func (v *request) addBlocksOfSuccessor(f *lookupResult, claims revocation.Claims) error {
+	now := max(v.cfg.Checker.Clocks())
+	claims.SetIssuedAt(now)
+	claims.SetExpiresAt(now + time.Second.Milliseconds())
+	answers, err := v.explain(service.CheckRequest{Claims: &claims})
+	for _, a := range answers {
+		a.Steps = slices.DeleteFunc(a.Steps, func(s *revokdv1.ExplainResponse_Step) bool {
+			return s.GetFound().GetKind() != revokdv1.RuleKind_RULE_KIND_BLOCK
+		})
+		if f.collectRules(a) {
+			f.Why += " A new login is rejected too, because of a block."
+		}
+	}
+	return err
 }
 
 func (v *request) summarizeToken(claims *revocation.Claims) *tokenSummary {

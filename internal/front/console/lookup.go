@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/internal/shared/wire"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -69,6 +70,8 @@ func (v *request) subjectFromForm() (s subject, err error) {
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
 	case issuer == noIssuer:
 		s.Issuer = new(string)
+	case holdsSecret(issuer):
+		return s, fieldError{"issuer", "This looks like a token. Name an issuer, such as https://login.example.com."}
 	case isIssuerPattern(issuer): // a wildcard is valid in the configuration, but is never a token's iss
 		return s, fieldError{"issuer", "Name a single issuer, without a star, such as https://login.example.com."}
 	case issuer != "":
@@ -96,7 +99,12 @@ func (v *request) subjectFromForm() (s subject, err error) {
 // cleanID validates and trims an id that was typed into a form field. Its errors are worded for the person.
 func cleanID(field, kind, text string) (id string, err error) {
 	id, err = revocation.Clean(kind, text)
-	if refused, ok := errors.AsType[*revocation.FieldError](err); ok {
+	refused, ok := errors.AsType[*revocation.FieldError](err)
+	if token.Resembles(text) && (!ok || refused.ValueKind != "token") {
+		return "", fieldError{field, "This looks like a damaged token, and is no id of a " + kind + ". " +
+			"Copy the token again, from its first character to its last."}
+	}
+	if ok {
 		if refused.Kind == "missing" {
 			return "", fieldError{field, "Paste a token, or type an id."}
 		}

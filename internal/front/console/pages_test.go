@@ -401,8 +401,11 @@ func TestHistoryPageWordsRareEntries(t *testing.T) {
 	for members, want := range map[string]string{
 		`"event":"cluster","method":"backup","change":"backup","outcome":"done"`:        "Made a backup",
 		`"event":"cluster","method":"Forget","change":"forget","name":"n2"`:             "cluster: Forget n2",
-		`"event":"cluster","method":"GossipKeys","outcome":"refused"`:                   "Tried to call GossipKeys",
+		`"event":"cluster","method":"GossipKeys","outcome":"refused"`:                   "Tried to manage the cluster",
 		`"event":"receipt","count":2,"outcome":"unconfirmed","error":"ack"`:             "Ended a list of 2",
+		`"event":"write","outcome":"unconfirmed","error":"ack"`:                         "by enough nodes</td>",
+		`"event":"access","method":"Logout","outcome":"refused"`:                        "Tried to log somebody out",
+		`"event":"access","who":"revokd://cluster-secret/admin/ann"`:                    "<td>ann</td>",
 		`"event":"access","count":7,"outcome":"refused"`:                                "7 more requests that were",
 		`"event":"write","claims":["sub"],"outcome":"failed","error":"disk"`:            "may be in force",
 		`"event":"write","claims":["sub"],"rule":"issued_before","outcome":"withdrawn"`: "without iat for a user",

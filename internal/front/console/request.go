@@ -39,6 +39,7 @@ type request struct {
 	hasSession    bool
 	cookieSession session    // the content of the cookie, if hasSession is true
 	form          url.Values // the fields of a POST
+	again         string     // see [request.showAgainBy]
 	status        int        // HTTP status of the response; 0 means 200
 }
 
@@ -109,6 +110,8 @@ type layoutData struct {
 	Known, Leaves bool
 	Node, Version string
 	Style, Script string
+	Posted        bool   // the page is the answer to a form
+	Again         string // see [request.showAgainBy]
 	Data          any
 }
 
@@ -121,7 +124,7 @@ type menuItem struct {
 func (v *request) show(name string, data any) error {
 	f := layoutData{
 		Caller: v.caller, Known: v.authenticated, Leaves: v.hasSession, Node: v.cfg.Node, Version: v.cfg.Version,
-		Data:  data,
+		Data: data, Posted: v.r.Method == http.MethodPost, Again: v.again,
 		Style: v.assets["/style.css"].url, Script: v.assets["/script.js"].url,
 	}
 	if v.authenticated {

@@ -1,5 +1,5 @@
-// Pages work without this. It shows times in the reader's zone, fetches the parts of a page again that change, and says
-// when the node does not answer.
+// Pages work without this. It shows times in the reader's zone, fetches the parts of a page again that change, says
+// when the node does not answer, and lets Back work.
 "use strict";
 
 const silence = document.getElementById("silence");
@@ -23,6 +23,23 @@ addEventListener("submit", ({ target: form }) => {
     form.elements[field.name + "-offset"].value = -time.getTimezoneOffset() || "";
   }
 });
+
+// No page is cached, so a browser cannot go back to the answer to a form without sending that again. Such a history entry
+// therefore becomes the first page, and holds a form that shows the answer again and changes nothing.
+const { again } = document.querySelector("main").dataset;
+if (again !== undefined) {
+  history.replaceState(again, "", again ? "/console/?again" : location.href); // no link leads there: it would keep the state
+  addEventListener("pageshow", (e) => e.persisted && location.reload()); // the browser has kept a verdict that may be old
+} else if (history.state) {
+  const url = new URL(history.state, location.href);
+  history.replaceState(null, "");
+  const form = Object.assign(document.createElement("form"), { method: "post", action: url.pathname });
+  for (const [name, value] of url.searchParams) {
+    form.append(Object.assign(document.createElement("input"), { type: "hidden", name, value }));
+  }
+  document.querySelector("main").replaceChildren(form);
+  form.submit(); // before the page has loaded, so the answer replaces this history entry
+}
 
 // renew makes an element like a new one. What is the same stays in its place, with the focus, the selection and the scroll position, and is not read out again.
 function renew(old, next) {

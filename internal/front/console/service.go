@@ -64,7 +64,7 @@ func (v *request) revokeSession() (problem string) {
 
 // explainNewToken simulates a token that issuer would give the subject now, and returns the node's explanations of its
 // verdict: one for each claim that may hold the subject's id.
-func (v *request) explainNewToken(s subject, issuer *string) (answers []explanation, err error) {
+func (v *request) explainNewToken(s subject, issuer *string) ([]explanation, error) {
 	ids := &service.IDs{JTI: "a-new-token"}
 	if who := s.who(); who != nil {
 		ids = &service.IDs{Roles: wire.RolesOf(who)}
@@ -74,8 +74,12 @@ func (v *request) explainNewToken(s subject, issuer *string) (answers []explanat
 	if err != nil {
 		return nil, err
 	}
+	return v.explain(service.CheckRequest{IDs: ids, ExtraClaims: with})
+}
 
-	found, err := v.cfg.Checker.Explain(v.r.Context(), service.CheckRequest{IDs: ids, ExtraClaims: with})
+// explain returns the node's explanations for the simulated tokens of req, as far as the person may see them.
+func (v *request) explain(req service.CheckRequest) (answers []explanation, _ error) {
+	found, err := v.cfg.Checker.Explain(v.r.Context(), req)
 	if err != nil {
 		return nil, v.cfg.Server.Error(err, Path, "")
 	}

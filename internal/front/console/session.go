@@ -176,7 +176,10 @@ func (v *request) signIn() error {
 	v.setBearerToken(token)
 	if _, err := v.authenticate(); err != nil {
 		v.hasSession = false
-		text, _ := messageAndStatus(err)
+		text, status := messageAndStatus(err)
+		if status == http.StatusUnauthorized {
+			text = "This token is not accepted. Copy it again, or ask an administrator whether it has expired."
+		}
 		v.askToSignIn(formError{text, "token"})
 		return nil
 	}

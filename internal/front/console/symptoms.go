@@ -34,9 +34,30 @@ func (m *nodeState) unreachableCondition() health.Condition {
 	}
 	c := health.NodeDown.New(m.Name, why).For(m.Name)
 	if m.Member.GetVoter() {
-		c.Kind = health.VoterMissing
+		missing := *health.VoterMissing
+		missing.Remedy = "start NAMES. If it runs, check its API address, the firewall and TLS. If it is lost for " +
+			"good, add a voter first, then run `revokd voters remove NAMES` and `revokd members forget NAMES`"
+		c.Kind = &missing
 	}
 	return c
+}
+
+// startTime is how long a node may take to reach its peers after its start, before that counts as a fault.
+const startTime = 20 * time.Second
+
+// starting is shown in place of the problems that every start has for a moment.
+var starting = &health.Kind{
+	Severity: health.Ticket, Message: "%s is starting", Remedy: "wait a moment",
+}
+
+// isStarting reports whether the node has just started, and is not ready yet.
+func (m *nodeState) isStarting(now time.Time) bool {
+	if m.Status != nil {
+		return !m.Status.GetReady() && m.Status.GetUptime() != nil && m.Status.GetUptime().AsDuration() < startTime
+	}
+	// The cache may be older than the start. A node that was killed is still alive for a moment, but not connected.
+	return m.Member.GetStatus() == "alive" && now.Sub(m.Member.GetSince().AsTime()) < startTime &&
+		(m.Member.GetConnected() || slices.Contains([]string{"starting", "replaying", "syncing"}, m.Member.GetState()))
 }
 
 // isVoterWithUnreachableAPI reports whether the node is a voter whose API does not answer, although gossip lists it as
@@ -88,6 +109,13 @@ func (c *clusterState) clusterWideConditions() (l health.List, replaced []*healt
 	}
 
 	for _, m := range c.nodes {
+		if m.isStarting(c.now) {
+			l.Add(starting.New(m.Name))
+			replaced = append(replaced, health.NoStream, health.NoQuorum, health.NoGossip, health.NotReady,
+				health.VoterMissing, health.QuorumAtRisk)
+			continue
+		}
+
 		// Report a node that does not answer, unless it is already named in the lost quorum, or has left the cluster
 		// and no longer votes.
 		gone := !m.Member.GetVoter() && m.Member.GetStatus() == "left"
@@ -140,7 +168,7 @@ func (c *clusterState) votersMissingForQuorum() []string {
 // unreachableVoters returns the voters that do not answer, leaving out the voter whose name is the argument.
 func (c *clusterState) unreachableVoters(except string) (names []string) {
 	for _, m := range c.nodes {
-		if m.Name != except && m.Status == nil && m.Member.GetVoter() {
+		if m.Name != except && m.Status == nil && m.Member.GetVoter() && !m.isStarting(c.now) {
 			names = append(names, m.Name)
 		}
 	}

@@ -68,6 +68,29 @@ func TestProblemsOfTheCluster(t *testing.T) {
 			wantMeaning: "voter_missing",
 			wantAdvice:  "`revokd voters remove n3`",
 		},
+		"a node has just started": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				setNotReady(n.Nodes[2], health.NoStream, "no stream to n1")
+				n.Nodes[2].Status.Uptime = durationpb.New(time.Second)
+			},
+			wantHeading: "n3 is starting",
+			wantAdvice:  "wait",
+		},
+		"a node has started, and does not answer yet": {
+			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+				n.Nodes[2] = &revokdv1.NodeStatus{Name: "n3"}
+				m.Members[2].State, m.Members[2].Since = "syncing", timestamppb.New(now.Add(-time.Second))
+			},
+			wantHeading: "n3 is starting",
+		},
+		"a start does not end": {
+			change: func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+				setNotReady(n.Nodes[2], health.NoStream, "no stream to n1")
+				n.Nodes[2].Status.Uptime = durationpb.New(startTime)
+			},
+			wantHeading: "n3 is not ready: no stream to n1",
+			wantAdvice:  "`--api-advertise`",
+		},
 		"a node without a vote": {
 			change: func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
 				n.Nodes[1] = &revokdv1.NodeStatus{Name: "n2", Error: "no answer within 2s"}

@@ -9,13 +9,14 @@
 package revokdv1
 
 import (
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
+
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
 )
 
 const (
@@ -2406,7 +2407,7 @@ type AuditRequest struct {
 	Until    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
 	Caller   string                 `protobuf:"bytes,3,opt,name=caller,proto3" json:"caller,omitempty"`     // a part of the name of the caller's credential
 	Outcomes []string               `protobuf:"bytes,4,rep,name=outcomes,proto3" json:"outcomes,omitempty"` // one of these; empty: any
-	// Only revocations of exactly these tokens. The audit has no names, so their fingerprints are compared.
+	// Only writes about this one id, or for exactly these claims. The audit has no names, so fingerprints are compared.
 	Match  *Match `protobuf:"bytes,5,opt,name=match,proto3" json:"match,omitempty"`
 	Who    *Who   `protobuf:"bytes,6,opt,name=who,proto3" json:"who,omitempty"`
 	Most   int32  `protobuf:"varint,7,opt,name=most,proto3" json:"most,omitempty"`    // lines; default 100, at most 1000
@@ -3224,58 +3225,61 @@ func file_revokd_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_cluster_proto_rawDescData
 }
 
-var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
-var file_revokd_v1_cluster_proto_goTypes = []any{
-	(*ReportRequest)(nil),               // 0: revokd.v1.ReportRequest
-	(*ReportResponse)(nil),              // 1: revokd.v1.ReportResponse
-	(*ExchangeMessage)(nil),             // 2: revokd.v1.ExchangeMessage
-	(*LookupRequest)(nil),               // 3: revokd.v1.LookupRequest
-	(*LookupResponse)(nil),              // 4: revokd.v1.LookupResponse
-	(*MembersRequest)(nil),              // 5: revokd.v1.MembersRequest
-	(*MembersResponse)(nil),             // 6: revokd.v1.MembersResponse
-	(*Voters)(nil),                      // 7: revokd.v1.Voters
-	(*Member)(nil),                      // 8: revokd.v1.Member
-	(*Lag)(nil),                         // 9: revokd.v1.Lag
-	(*JoinRequest)(nil),                 // 10: revokd.v1.JoinRequest
-	(*JoinResponse)(nil),                // 11: revokd.v1.JoinResponse
-	(*LeaveRequest)(nil),                // 12: revokd.v1.LeaveRequest
-	(*LeaveResponse)(nil),               // 13: revokd.v1.LeaveResponse
-	(*ForgetRequest)(nil),               // 14: revokd.v1.ForgetRequest
-	(*ForgetResponse)(nil),              // 15: revokd.v1.ForgetResponse
-	(*ChangeVotersRequest)(nil),         // 16: revokd.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),        // 17: revokd.v1.ChangeVotersResponse
-	(*GossipKeysRequest)(nil),           // 18: revokd.v1.GossipKeysRequest
-	(*GossipKeysResponse)(nil),          // 19: revokd.v1.GossipKeysResponse
-	(*FingerprintKeysRequest)(nil),      // 20: revokd.v1.FingerprintKeysRequest
-	(*FingerprintKeysResponse)(nil),     // 21: revokd.v1.FingerprintKeysResponse
-	(*FingerprintKey)(nil),              // 22: revokd.v1.FingerprintKey
-	(*IdentityRequest)(nil),             // 23: revokd.v1.IdentityRequest
-	(*IdentityResponse)(nil),            // 24: revokd.v1.IdentityResponse
-	(*NodesRequest)(nil),                // 25: revokd.v1.NodesRequest
-	(*NodesResponse)(nil),               // 26: revokd.v1.NodesResponse
-	(*NodeStatus)(nil),                  // 27: revokd.v1.NodeStatus
-	(*Followers)(nil),                   // 28: revokd.v1.Followers
-	(*Follower)(nil),                    // 29: revokd.v1.Follower
-	(*SlowHolder)(nil),                  // 30: revokd.v1.SlowHolder
-	(*LoadRequest)(nil),                 // 31: revokd.v1.LoadRequest
-	(*LoadResponse)(nil),                // 32: revokd.v1.LoadResponse
-	(*LoadSample)(nil),                  // 33: revokd.v1.LoadSample
-	(*AuditRequest)(nil),                // 34: revokd.v1.AuditRequest
-	(*AuditResponse)(nil),               // 35: revokd.v1.AuditResponse
-	(*AuditLine)(nil),                   // 36: revokd.v1.AuditLine
-	(*BlocksRequest)(nil),               // 37: revokd.v1.BlocksRequest
-	(*BlocksResponse)(nil),              // 38: revokd.v1.BlocksResponse
-	(*BlockEntry)(nil),                  // 39: revokd.v1.BlockEntry
-	(*GossipKeysResponse_NodeKeys)(nil), // 40: revokd.v1.GossipKeysResponse.NodeKeys
-	nil,                                 // 41: revokd.v1.IdentityResponse.DigestsEntry
-	(*durationpb.Duration)(nil),         // 42: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 43: google.protobuf.Timestamp
-	(*StatusResponse)(nil),              // 44: revokd.v1.StatusResponse
-	(*Match)(nil),                       // 45: revokd.v1.Match
-	(*Who)(nil),                         // 46: revokd.v1.Who
-	(RuleKind)(0),                       // 47: revokd.v1.RuleKind
-	(*Rule)(nil),                        // 48: revokd.v1.Rule
-}
+var (
+	file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+	file_revokd_v1_cluster_proto_goTypes  = []any{
+		(*ReportRequest)(nil),               // 0: revokd.v1.ReportRequest
+		(*ReportResponse)(nil),              // 1: revokd.v1.ReportResponse
+		(*ExchangeMessage)(nil),             // 2: revokd.v1.ExchangeMessage
+		(*LookupRequest)(nil),               // 3: revokd.v1.LookupRequest
+		(*LookupResponse)(nil),              // 4: revokd.v1.LookupResponse
+		(*MembersRequest)(nil),              // 5: revokd.v1.MembersRequest
+		(*MembersResponse)(nil),             // 6: revokd.v1.MembersResponse
+		(*Voters)(nil),                      // 7: revokd.v1.Voters
+		(*Member)(nil),                      // 8: revokd.v1.Member
+		(*Lag)(nil),                         // 9: revokd.v1.Lag
+		(*JoinRequest)(nil),                 // 10: revokd.v1.JoinRequest
+		(*JoinResponse)(nil),                // 11: revokd.v1.JoinResponse
+		(*LeaveRequest)(nil),                // 12: revokd.v1.LeaveRequest
+		(*LeaveResponse)(nil),               // 13: revokd.v1.LeaveResponse
+		(*ForgetRequest)(nil),               // 14: revokd.v1.ForgetRequest
+		(*ForgetResponse)(nil),              // 15: revokd.v1.ForgetResponse
+		(*ChangeVotersRequest)(nil),         // 16: revokd.v1.ChangeVotersRequest
+		(*ChangeVotersResponse)(nil),        // 17: revokd.v1.ChangeVotersResponse
+		(*GossipKeysRequest)(nil),           // 18: revokd.v1.GossipKeysRequest
+		(*GossipKeysResponse)(nil),          // 19: revokd.v1.GossipKeysResponse
+		(*FingerprintKeysRequest)(nil),      // 20: revokd.v1.FingerprintKeysRequest
+		(*FingerprintKeysResponse)(nil),     // 21: revokd.v1.FingerprintKeysResponse
+		(*FingerprintKey)(nil),              // 22: revokd.v1.FingerprintKey
+		(*IdentityRequest)(nil),             // 23: revokd.v1.IdentityRequest
+		(*IdentityResponse)(nil),            // 24: revokd.v1.IdentityResponse
+		(*NodesRequest)(nil),                // 25: revokd.v1.NodesRequest
+		(*NodesResponse)(nil),               // 26: revokd.v1.NodesResponse
+		(*NodeStatus)(nil),                  // 27: revokd.v1.NodeStatus
+		(*Followers)(nil),                   // 28: revokd.v1.Followers
+		(*Follower)(nil),                    // 29: revokd.v1.Follower
+		(*SlowHolder)(nil),                  // 30: revokd.v1.SlowHolder
+		(*LoadRequest)(nil),                 // 31: revokd.v1.LoadRequest
+		(*LoadResponse)(nil),                // 32: revokd.v1.LoadResponse
+		(*LoadSample)(nil),                  // 33: revokd.v1.LoadSample
+		(*AuditRequest)(nil),                // 34: revokd.v1.AuditRequest
+		(*AuditResponse)(nil),               // 35: revokd.v1.AuditResponse
+		(*AuditLine)(nil),                   // 36: revokd.v1.AuditLine
+		(*BlocksRequest)(nil),               // 37: revokd.v1.BlocksRequest
+		(*BlocksResponse)(nil),              // 38: revokd.v1.BlocksResponse
+		(*BlockEntry)(nil),                  // 39: revokd.v1.BlockEntry
+		(*GossipKeysResponse_NodeKeys)(nil), // 40: revokd.v1.GossipKeysResponse.NodeKeys
+		nil,                                 // 41: revokd.v1.IdentityResponse.DigestsEntry
+		(*durationpb.Duration)(nil),         // 42: google.protobuf.Duration
+		(*timestamppb.Timestamp)(nil),       // 43: google.protobuf.Timestamp
+		(*StatusResponse)(nil),              // 44: revokd.v1.StatusResponse
+		(*Match)(nil),                       // 45: revokd.v1.Match
+		(*Who)(nil),                         // 46: revokd.v1.Who
+		RuleKind(0),                         // 47: revokd.v1.RuleKind
+		(*Rule)(nil),                        // 48: revokd.v1.Rule
+	}
+)
+
 var file_revokd_v1_cluster_proto_depIdxs = []int32{
 	42, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
 	42, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration

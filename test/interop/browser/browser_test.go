@@ -103,6 +103,17 @@ func (b *browser) says(texts ...string) {
 	}
 }
 
+// lacks checks that the page says none of the texts.
+func (b *browser) lacks(texts ...string) {
+	b.Helper()
+	page := b.text()
+	for _, text := range texts {
+		if strings.Contains(page, text) {
+			b.Errorf("the page says %q, want it left out:\n%s", text, page)
+		}
+	}
+}
+
 func (b *browser) open(url string) { b.Helper(); b.do(chromedp.Navigate(url)) }
 
 // fill types into the field with an id.

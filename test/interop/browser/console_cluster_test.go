@@ -62,7 +62,8 @@ func TestConsoleCluster(t *testing.T) {
 		}
 
 		b.open(n1 + "/console/history")
-		b.says("Blocked a user", `"<b id=hostile>ticket 0</b>"`, `"<b id=hostile>ticket 1</b>"`, "on n2", "revokd://test/admin/admin")
+		b.says("Blocked a user", `"<b id=hostile>ticket 0</b>"`, `"<b id=hostile>ticket 1</b>"`, "on n2")
+		b.lacks("revokd://")
 		if value[bool](b, `document.getElementById("hostile") !== null`) {
 			t.Error("a comment has become a part of the page")
 		}
@@ -103,7 +104,7 @@ func TestConsoleCluster(t *testing.T) {
 
 		began := time.Now()
 		c.nodes[2].proc.Kill()
-		b.says("What is wrong", "n3 does not answer", "revokd voters remove n3") // without a new visit
+		b.says("What is wrong", "n3 does not answer", "start n3", "revokd voters remove n3") // without a new visit
 		if !value[bool](b, `document.activeElement === `+table+` && `+table+`.scrollLeft === 50`) {
 			t.Error("the table has lost its focus or scroll position in the update")
 		}
@@ -113,7 +114,7 @@ func TestConsoleCluster(t *testing.T) {
 		t.Logf("the page named the killed node after %s", time.Since(began).Round(100*time.Millisecond))
 
 		b.size(1040, 800)
-		b.says("declared it dead", "does not answer\tdead")
+		b.says("have lost contact with it", "does not answer\tdead")
 		b.shot("killed")
 		b.open(n1 + "/console/live?node=n3")
 		b.says("Node n3 has been unreachable since", "Choose another node above")

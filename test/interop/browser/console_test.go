@@ -47,7 +47,7 @@ func TestConsole(t *testing.T) {
 	b.says("Sign in", "Your token")
 	b.fill("token", "rvk_a-token-that-nobody-has-issued")
 	b.press("Sign in")
-	b.says("This needs a client certificate or a valid bearer token")
+	b.says("This token is not accepted. Copy it again")
 	b.signIn(n1, writer)
 	b.says("Look up", "support", "writer", "Nothing is revoked yet")
 

@@ -14,6 +14,13 @@ import (
 // NoteOutlived is the kind of note which says that a token may be accepted again after its revocation has been evicted.
 const NoteOutlived = "outlived"
 
+// Outlives reports whether a token that can be Active until end lives longer than a record that expires at expiresAt,
+// in Unix seconds. end and now are Unix milliseconds. It allows 30 s for a TTL that was computed on another clock. It
+// does not count on the slack, because a Redis key ends with its TTL.
+func Outlives(end int64, expiresAt uint32, now int64) bool {
+	return end > int64(expiresAt)*1000+30_000 && !Endless(expiresAt, now)
+}
+
 // extendRetention extends the records of plan until r.Token can no longer be Active, and adds a [NoteOutlived] if it
 // cannot. It also adds that note if stats, which may be nil, knows of other matching tokens that outlive the records.
 func (p *Policy) extendRetention(plan *Plan, r *Request, stats *TokenStats, now clocks) {

@@ -31,6 +31,10 @@ type logoutKind struct {
 	byUserID        bool // it names the user by id instead of by token
 }
 
+// refreshTokenFix is the [Problem.Fix] for a logout that misses the refresh token.
+const refreshTokenFix = "give all tokens of a login the same random sid; or pass the refresh token to each logout, " +
+	"and run doctor with --ignore " + revocation.NoteNeedsRefreshToken
+
 // logoutKinds lists the logouts that [Writer.Diagnose] tries.
 var logoutKinds = []logoutKind{
 	{name: "session", phrase: "a logout", scope: LogoutSession, endsOwnLogin: true},
@@ -109,12 +113,21 @@ func (w *Writer) tryLogout(
 	wall, _ := w.checker.replica.Wall()
 	nextLoginAt := max(result.UsableAfter, revocation.UsableAfter(wall+1))
 	for _, t := range tokens {
-		v, _ := w.node.Explain(t.claims)
+		v, steps := w.node.Explain(t.claims)
 		if v.Status != revocation.Active {
 			out.RevokedTokens = append(out.RevokedTokens, int32(slices.Index(d.Tokens, t)+1))
 		}
 		if !out.Fails {
 			d.checkOutcome(kind, t, v.Status != revocation.Active)
+		}
+
+		// The revocation of a jti ends with the access token, also if the refresh token has the same one.
+		lasts := func(s revocation.Step) bool {
+			return s.Result == revocation.StepRevokes && !revocation.Outlives(t.AcceptedUntil, s.Found.ExpiresAt, wall)
+		}
+		if v.Status == revocation.Revoked && t.Refresh && t.LoginNumber == 1 && !slices.ContainsFunc(steps, lasts) {
+			d.addProblemOnce(revocation.NoteNeedsRefreshToken, kind.phrase+" would revoke "+t.name+
+				", the refresh token of this login, only until the access token expires", refreshTokenFix)
 		}
 
 		v, _ = w.node.Explain(w.node.Policy().NextLogin(t.claims, t.Identity, nextLoginAt))
@@ -175,9 +188,7 @@ func (d *Diagnosis) checkOutcome(kind logoutKind, t *DiagnosedToken, revoked boo
 	switch {
 	case revoked == (ownLogin && kind.endsOwnLogin || !ownLogin && kind.endsOtherLogins): // as intended
 	case ownLogin && t.Refresh && !everywhere:
-		d.addProblemOnce(revocation.NoteNeedsRefreshToken, message+", the refresh token of this login",
-			"give all tokens of a login the same random sid; or pass the refresh token to each logout, "+
-				"and run doctor with --ignore "+revocation.NoteNeedsRefreshToken)
+		d.addProblemOnce(revocation.NoteNeedsRefreshToken, message+", the refresh token of this login", refreshTokenFix)
 	case !everywhere && t.hasRepeatedID(): // follows from the repeated id, which has been reported
 	case revoked:
 		d.addProblemOnce("revokes_too_much", message, sessionIDFix)

@@ -38,6 +38,10 @@ A route accepts a token with a status of 2xx. It rejects one with 401, 403, or w
 forged token, such as 422, 500 or a redirect to the same login page. Other answers are reported as
 unproven, and so is a token that expires within 30 s.
 
+Status 429 is no rejection. The doctor waits for up to --timeout, and then stops calling that route.
+If it has not seen the route reject the token by then, the logout is unproven. --refresh-url gets 9
+requests that must fail, so two runs fit a limit of 20 failures.
+
 The node can neither revoke nor check an opaque refresh token, so the doctor adds the note
 opaque_refresh. To test that your application ends it, give both --logout-url and --refresh-url.
 
@@ -55,8 +59,10 @@ For CI there is --json, with the lists problems, notes and notShown. Only proble
 
 const (
 	// How many times in a row a URL must accept a valid token, and refuse a revoked one. One answer is not enough,
-	// because a load balancer may hide an instance that differs. The sum stays below the usual rate limits.
+	// because a load balancer may hide an instance that differs.
 	requiredAcceptances, requiredRefusals = 10, 20
+	// requiredRenewalRefusals is the same for the refresh route, which often allows only 20 failures in 15 minutes.
+	requiredRenewalRefusals = 7
 
 	// maxClockSkew is how far the application's clock is assumed to be ahead at most. A token that expires within this
 	// time is unfit for the test, because the application may reject it as expired and not as revoked.
@@ -66,6 +72,7 @@ const (
 	adviceLogOutOnlySession = "log out only the session, or add --everywhere if the route is meant to end all"
 	adviceLogOutEverywhere  = "log out everywhere in that route, and pass tokens of one user"
 	adviceAddSessionID      = "give all tokens of a login the same random sid, also when they are renewed"
+	adviceRateLimit         = "wait until the rate limit ends or exempt this machine from it, and test a new login"
 )
 
 // appTest implements doctor --url. It logs a session out, and checks over HTTP that a running application rejects that
@@ -86,7 +93,16 @@ type appTest struct {
 	initialTokens, currentTokens sessionTokens // tokens of the session under test: as given, and after renewals
 	siblingToken                 string        // a second access token of that session, if it was renewed
 	otherTokens                  []string      // the access tokens of other devices
+	renewedTokens                []tokenReport // the tokens of that session after the renewals
+	refusals                     []expectation // those that have been seen, and are yet to be repeated
 	otherDeviceRefusals          int           // number of (URL, other device) pairs refused after the logout
+}
+
+// An expectation says that a route must refuse a token, and which problem to report if it does not.
+type expectation struct {
+	route           *route
+	tokens          sessionTokens
+	whom, kind, fix string
 }
 
 // sessionTokens holds the access token and the refresh token of one session.
@@ -209,7 +225,7 @@ func (a *appTest) checkBeforeLogout(ctx context.Context) error {
 		for _, access := range append(slices.Repeat([]string{a.currentTokens.access}, requiredAcceptances),
 			a.otherTokens...) {
 			if got := a.call(ctx, u, sessionTokens{access: access}); got.result != accepted {
-				a.report.addProblem("not_accepted",
+				a.addRouteProblem(got, "not_accepted",
 					fmt.Sprintf("%s gives a valid token %v before the logout", u.name, got),
 					"check the URL and its method; if the token belongs elsewhere, add --cookie or --header")
 				break
@@ -246,7 +262,7 @@ func (a *appTest) checkRenewalWorks(ctx context.Context) error {
 	} {
 		got := a.call(ctx, a.refreshRoute, a.currentTokens)
 		if got.result != accepted {
-			a.report.addProblem("not_accepted",
+			a.addRouteProblem(got, "not_accepted",
 				fmt.Sprintf("%s gives %v before the logout", a.refreshRoute.name, got), fix)
 			return nil
 		}
@@ -259,7 +275,8 @@ func (a *appTest) checkRenewalWorks(ctx context.Context) error {
 			a.currentTokens.access, a.siblingToken = a.siblingToken, a.initialTokens.access
 		}
 	}
-	return a.checkBeforeLogout(ctx) // a later refusal must come from the logout, not from these renewals
+	// A later refusal must come from the logout, not from these renewals.
+	return cmp.Or(a.checkBeforeLogout(ctx), a.addRenewedTokens(ctx))
 }
 
 // logOutAndCheck logs out the session of the first token, through --logout-url or else at the node, and checks the
@@ -296,7 +313,7 @@ func (a *appTest) logOutAndCheck(ctx context.Context) error {
 	}
 
 	if got.failure != "" || got.status >= http.StatusBadRequest {
-		a.report.addProblem("logout_failed", fmt.Sprintf("%s gives %v", through.name, got),
+		a.addRouteProblem(got, "logout_failed", fmt.Sprintf("%s gives %v", through.name, got),
 			"see the application's log; --logout-url takes 'METHOD URL BODY', and --header a CSRF token")
 		return nil
 	}
@@ -310,7 +327,7 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 	// spent on polling the others. The second instance comes first.
 	atOnce := make([]response, len(a.protectedRoutes))
 	for i, u := range slices.Backward(a.protectedRoutes) {
-		atOnce[i] = a.call(ctx, u, a.currentTokens)
+		atOnce[i] = a.send(ctx, u, a.currentTokens)
 	}
 	answers := make([]response, len(a.protectedRoutes))
 	for i, u := range a.protectedRoutes {
@@ -325,8 +342,10 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 	}
 
 	for i, u := range a.protectedRoutes {
-		if a.expect(refused, answers[i], u, "the revoked token", "still_accepted",
-			"check tokens with revokd on this route, in every instance, against these nodes, and before any cache") {
+		if a.expectRefusal(answers[i], expectation{
+			u, a.currentTokens, "the revoked token", "still_accepted",
+			"check tokens with revokd on this route, in every instance, against these nodes, and before any cache",
+		}) {
 			a.refusingRoutes = append(a.refusingRoutes, u)
 			a.checkRefusedAtOnce(u, atOnce[i], answers[i])
 			a.checkOtherDevices(ctx, u, logoutAt)
@@ -335,39 +354,86 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 	a.checkSiblingToken(ctx, logoutAt)
 	a.checkRenewalRefused(ctx)
 
-	// Do this last, so that its many requests cannot trigger a rate limit during the more important checks.
+	// Do these last, so that their many requests cannot trigger a rate limit during the more important checks.
+	// Report spellings after the repeats, because an instance that accepts the token itself is another problem.
+	spelled := map[*route]map[string][]string{}
 	for _, u := range a.refusingRoutes {
-		a.trySpellings(ctx, u)
+		spelled[u] = a.trySpellings(ctx, u)
+	}
+	a.repeatRefusals(ctx, logoutAt)
+	for _, u := range a.refusingRoutes {
+		a.reportSpellings(u, spelled[u])
 	}
 	return a.checkExpiry(ctx)
 }
 
-// awaitRefusal calls u until it refuses l requiredRefusals times in a row, and returns the first of these refusals.
-// After the timeout it returns the last response. got is the response that the caller already has. It backs off to keep
-// the number of attempts small: behind a load balancer, each attempt could by chance avoid the one instance that still
-// accepts the token.
+// expectRefusal is like [appTest.expect], and remembers a refusal for [appTest.repeatRefusals].
+func (a *appTest) expectRefusal(got response, e expectation) bool {
+	if got.result == refused {
+		a.refusals = append(a.refusals, e)
+	}
+	return a.expect(refused, got, e.route, e.whom, e.kind, e.fix)
+}
+
+// repeatRefusals looks for an instance that accepts what another has refused, until a rate limit stops that. It removes
+// a route with such an instance from a.refusingRoutes.
+func (a *appTest) repeatRefusals(ctx context.Context, logoutAt time.Time) {
+	for _, e := range a.refusals {
+		if !slices.Contains(a.refusingRoutes, e.route) {
+			continue
+		}
+		other := a.repeat(ctx, e.route, e.tokens, response{result: refused}, requiredRefusals)
+		if other.result == refused || other.rateLimited() {
+			continue
+		}
+
+		got := a.awaitRefusal(ctx, e.route, e.tokens, other, logoutAt)
+		a.addStep(e.route, "repeated requests", got, got.at.Sub(logoutAt))
+		if a.expect(refused, got, e.route, e.whom, e.kind, e.fix) {
+			a.checkRefusedAtOnce(e.route, other, got)
+		} else {
+			a.refusingRoutes = slices.DeleteFunc(a.refusingRoutes, func(u *route) bool { return u == e.route })
+		}
+	}
+}
+
+// repeat calls u until it has refused l this many times, beginning with got, and returns the last response. It stops at
+// any other result.
+func (a *appTest) repeat(ctx context.Context, u *route, l sessionTokens, got response, times int) response {
+	for n := 1; n < times && got.result == refused; n++ {
+		got = a.call(ctx, u, l)
+	}
+	return got
+}
+
+// awaitRefusal returns got, the response that the caller already has, if that is a refusal. Otherwise it calls u until
+// it refuses l requiredRefusals times in a row, and returns the first of these refusals. After the timeout it returns
+// the last response. It backs off to keep the number of attempts small: behind a load balancer, each attempt could by
+// chance avoid the one instance that still accepts the token.
 func (a *appTest) awaitRefusal(
 	ctx context.Context, u *route, l sessionTokens, got response, logoutAt time.Time,
 ) response {
-	for {
-		first := got
-		for n := 1; n < requiredRefusals && got.result == refused; n++ {
-			got = a.call(ctx, u, l)
-		}
-		if got.result == refused {
-			return first
-		}
-
-		waited := time.Since(logoutAt)
-		if waited >= a.env.Timeout || ctx.Err() != nil {
-			return got
-		}
-		select {
-		case <-time.After(min(max(waited/2, 10*time.Millisecond), a.env.Timeout-waited)):
-		case <-ctx.Done():
-		}
+	if got.rateLimited() {
 		got = a.call(ctx, u, l)
 	}
+	for got.result != refused {
+		waited := time.Since(logoutAt)
+		if waited >= a.env.Timeout || ctx.Err() != nil {
+			break
+		}
+		pause(ctx, min(max(waited/2, 10*time.Millisecond), a.env.Timeout-waited))
+
+		first := a.call(ctx, u, l)
+		last := a.repeat(ctx, u, l, first, requiredRefusals)
+		switch {
+		case last.result == refused:
+			return first
+		case last.rateLimited():
+			return last
+		}
+		got = last
+	}
+	return got
 }
 
 // checkRefusedAtOnce reports a route that has begun to refuse the token only after its first response. That is a
@@ -377,7 +443,7 @@ func (a *appTest) checkRefusedAtOnce(u *route, first, refusal response) {
 		"max_lag, and cache no verdict"
 	late := problem{"accepted_late", u.name + " rejects the token only some time after the logout has returned", fix}
 	switch {
-	case refusal == first:
+	case refusal == first, first.rateLimited() && u != a.secondRoute:
 	case u != a.secondRoute:
 		a.report.Notes = append(a.report.Notes, late)
 	case first.result == unclear:
@@ -390,10 +456,11 @@ func (a *appTest) checkRefusedAtOnce(u *route, first, refusal response) {
 // checkOtherDevices checks that u still accepts the tokens of the other logins or, with --everywhere, refuses them.
 func (a *appTest) checkOtherDevices(ctx context.Context, u *route, logoutAt time.Time) {
 	for _, access := range a.otherTokens {
-		got := a.call(ctx, u, sessionTokens{access: access})
+		l := sessionTokens{access: access}
+		got := a.call(ctx, u, l)
 		if a.everywhere {
-			got = a.awaitRefusal(ctx, u, sessionTokens{access: access}, got, logoutAt)
-			a.expect(refused, got, u, "the other device", "other_device_accepted", adviceLogOutEverywhere)
+			got = a.awaitRefusal(ctx, u, l, got, logoutAt)
+			a.expectRefusal(got, expectation{u, l, "the other device", "other_device_accepted", adviceLogOutEverywhere})
 		} else {
 			a.expect(accepted, got, u, "the other device", "other_device_refused", adviceLogOutOnlySession)
 		}
@@ -409,9 +476,13 @@ func (a *appTest) logoutTokenName() string {
 	return ifElse(a.currentTokens.access == a.initialTokens.access, "first token", "renewed token")
 }
 
+// logoutCoversSibling reports whether the logout must reach the session's other access tokens. Many applications have
+// no session id, for which [appTest.addNotShown] adds a note and not a problem.
+func (a *appTest) logoutCoversSibling() bool {
+	return a.everywhere || a.report.Tokens[0].SessionClaim != ""
+}
+
 // checkSiblingToken checks that the session's other access token, which was not sent with the logout, is refused too.
-// That is expected only with a session id or --everywhere. Many applications have no session id, for which
-// [appTest.addNotShown] adds a note and not a problem.
 func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
 	// A route that still accepts the revoked token would accept this one for the same reason.
 	if a.siblingToken == "" || a.siblingToken == a.currentTokens.access || a.report.hasProblem("still_accepted") {
@@ -421,9 +492,9 @@ func (a *appTest) checkSiblingToken(ctx context.Context, logoutAt time.Time) {
 	u := a.protectedRoutes[0]
 	l := sessionTokens{access: a.siblingToken}
 	got := a.call(ctx, u, l)
-	if a.everywhere || a.report.Tokens[0].SessionClaim != "" {
+	if a.logoutCoversSibling() {
 		got = a.awaitRefusal(ctx, u, l, got, logoutAt)
-		a.expect(refused, got, u, "another token of this login", "survives", adviceAddSessionID)
+		a.expectRefusal(got, expectation{u, l, "another token of this login", "survives", adviceAddSessionID})
 	}
 	a.addStep(u, "same login", got, 0)
 }
@@ -438,27 +509,38 @@ func (a *appTest) checkRenewalRefused(ctx context.Context) {
 		return
 	}
 
-	var got response
-	for _, l := range append(slices.Repeat([]sessionTokens{a.currentTokens}, requiredRefusals), a.initialTokens) {
-		got = a.call(ctx, a.refreshRoute, l)
-		if !a.expect(refused, got, a.refreshRoute, "the refresh token", "refresh_accepted",
-			"call rotate or a fresh check there, and revoke the refresh token at logout or give both tokens one sid") {
-			break
-		}
+	u := a.refreshRoute
+	first := a.call(ctx, u, a.currentTokens)
+	got := a.repeat(ctx, u, a.currentTokens, first, requiredRenewalRefusals)
+	if got.result == refused {
+		got = a.call(ctx, u, a.initialTokens)
 	}
-	a.addStep(a.refreshRoute, "refresh token", got, 0)
+	if got.rateLimited() {
+		got = first
+	}
+	a.expect(refused, got, u, "the refresh token", "refresh_accepted",
+		"call rotate or a fresh check there, and revoke the refresh token at logout or give both tokens one sid")
+	a.addStep(u, "refresh token", got, 0)
 }
 
 // expect reports whether got has the wanted result. If not, it adds a problem of the given kind, or of the kind
 // "unproven" if the result is unclear.
 func (a *appTest) expect(want string, got response, u *route, whom, kind, fix string) bool {
 	if got.result == unclear {
-		kind, fix = "unproven", "answer a revoked token with 401; after an outage or a rate limit, test a new login"
+		kind, fix = "unproven", "answer a revoked token with 401; after an outage, test a new login"
 	}
 	if got.result != want {
-		a.report.addProblem(kind, fmt.Sprintf("%s gives %s %v after the logout", u.name, whom, got), fix)
+		a.addRouteProblem(got, kind, fmt.Sprintf("%s gives %s %v after the logout", u.name, whom, got), fix)
 	}
 	return got.result == want
+}
+
+// addRouteProblem adds a problem with the response got. A rate limit is no fault of the route, but proves nothing.
+func (a *appTest) addRouteProblem(got response, kind, message, fix string) {
+	if got.rateLimited() {
+		kind, message, fix = "unproven", message+", which is a rate limit", adviceRateLimit
+	}
+	a.report.addProblem(kind, message, fix)
 }
 
 // addStep adds a row to the report. took is rounded up to milliseconds.

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -42,6 +43,7 @@ type route struct {
 	method, url, body string
 	forgedResponse    response        // how the route answered a forged token
 	transport         *http.Transport // nil means directTransport
+	limited           bool            // its rate limit has outlasted --timeout, so it gets no more requests
 }
 
 // The values of response.result: whether the application has accepted the token.
@@ -56,7 +58,11 @@ type response struct {
 	location string // the Location header, without its query
 	content  string // the cookies and the body of a renewal
 	at       time.Time
+	retry    time.Duration // how long to wait after a 429
 }
+
+// rateLimited reports whether the application has not looked at the token, because it has had too many requests.
+func (a response) rateLimited() bool { return a.status == http.StatusTooManyRequests }
 
 func (a response) String() string { return cmp.Or(a.failure, fmt.Sprint("status ", a.status)) }
 
@@ -149,8 +155,37 @@ func (a *appTest) newRequest(ctx context.Context, u *route, l sessionTokens) (*h
 	return req, nil
 }
 
-// call sends one request to u with the tokens of l, and classifies the response as accepted, refused or unclear.
+// call is like [appTest.send], but waits for the end of a rate limit if that comes within --timeout.
 func (a *appTest) call(ctx context.Context, u *route, l sessionTokens) response {
+	for deadline := time.Now().Add(a.env.Timeout); !u.limited; {
+		got := a.send(ctx, u, l)
+		if !got.rateLimited() {
+			return got
+		}
+		if got.retry < time.Until(deadline) {
+			pause(ctx, got.retry)
+			continue
+		}
+
+		u.limited = true
+		a.report.NotShown = append(a.report.NotShown, problem{
+			"rate_limit", "what " + u.name + " answers to further requests, because it has reached a rate limit",
+			adviceRateLimit,
+		})
+	}
+	return response{result: unclear, status: http.StatusTooManyRequests, at: time.Now()}
+}
+
+// pause waits for d, or until ctx is canceled.
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// send sends one request to u with the tokens of l, and classifies the response as accepted, refused or unclear.
+func (a *appTest) send(ctx context.Context, u *route, l sessionTokens) response {
 	ctx, cancel := context.WithTimeout(ctx, a.env.Timeout)
 	defer cancel()
 
@@ -177,6 +212,9 @@ func (a *appTest) call(ctx context.Context, u *route, l sessionTokens) response 
 	switch s := got.status; {
 	case s/100 == 2:
 		got.result = accepted
+	case got.rateLimited():
+		seconds, _ := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 32) // without a number, try each second
+		got.retry = time.Duration(max(seconds, 1)) * time.Second
 	case s == u.forgedResponse.status && got.location == u.forgedResponse.location,
 		// 401 and 403 are refusals even if the forged token got another status. Flask-JWT-Extended, for example, gives
 		// a forged token 422 and a revoked one 401.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"connectrpc.com/connect"
+
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -16,17 +18,7 @@ func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 			continue
 		}
 		name := ifElse(i == 0, a.logoutTokenName(), fmt.Sprint("token ", i))
-		req := &revokdv1.CheckRequest{
-			Subject: &revokdv1.CheckRequest_Token{Token: t.raw}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
-		}
-		res, err := cmdutil.Call(ctx, a.env, a.node.Check, req)
-		// The report cannot say whether a key is here: a sidecar forwards the dry run, but answers checks itself.
-		if isUnknownIssuer(err) {
-			req.Verified = true
-			if stated, statedErr := cmdutil.Call(ctx, a.env, a.node.Check, req); statedErr == nil {
-				res, err = stated, nil
-			}
-		}
+		res, err := askNode(ctx, a.env, a.node.Check, t.raw)
 
 		revoked := res.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED
 		const active = " is still active at the node after the logout"
@@ -54,7 +46,26 @@ func (a *appTest) checkNodeVerdicts(ctx context.Context) error {
 		}
 		a.addStep(&route{name: "revokd check"}, name, response{result: ifElse(revoked, "revoked", "active")}, 0)
 	}
-	return nil
+	return a.checkLifetimes(ctx)
+}
+
+// askNode calls Check or Explain for a token, with a fresh read.
+func askNode[Res any](
+	ctx context.Context, c *cmdutil.Env,
+	method func(context.Context, *connect.Request[revokdv1.CheckRequest]) (*connect.Response[Res], error), raw string,
+) (*Res, error) {
+	req := &revokdv1.CheckRequest{
+		Subject: &revokdv1.CheckRequest_Token{Token: raw}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
+	}
+	res, err := cmdutil.Call(ctx, c, method, req)
+	// The report cannot say whether a key is here: a sidecar forwards the dry run, but answers checks itself.
+	if isUnknownIssuer(err) {
+		req.Verified = true
+		if stated, statedErr := cmdutil.Call(ctx, c, method, req); statedErr == nil {
+			return stated, nil
+		}
+	}
+	return res, err
 }
 
 // checkForgedLogout checks that forged tokens at the logout route revoke nothing. Without a key, the node cannot notice

@@ -35,9 +35,10 @@ func spellings(raw string) []spelling {
 
 var toStdAlphabet = strings.NewReplacer("-", "+", "_", "/")
 
-// trySpellings sends each spelling of the revoked token to u, which is known to refuse the original.
-func (a *appTest) trySpellings(ctx context.Context, u *route) {
-	names := map[string][]string{} // names of the spellings, grouped by result: accepted, refused or unclear
+// trySpellings sends each spelling of the revoked token to u, which has refused the original. It returns their names,
+// grouped by result: accepted, refused or unclear.
+func (a *appTest) trySpellings(ctx context.Context, u *route) map[string][]string {
+	names := map[string][]string{}
 	forged := spellings(corruptSignature(a.currentTokens.access))
 	for i, s := range spellings(a.currentTokens.access) {
 		got := a.call(ctx, u, sessionTokens{access: s.token, scheme: &s.scheme})
@@ -45,7 +46,7 @@ func (a *appTest) trySpellings(ctx context.Context, u *route) {
 			// The route may just be serving an unparsable token as an anonymous visitor. If it accepts a forged token
 			// in the same spelling, the result proves nothing.
 			control := a.call(ctx, u, sessionTokens{access: forged[i].token, scheme: &s.scheme})
-			got.result = ifElse(control.result == accepted, unclear, accepted)
+			got.result = ifElse(control.result == accepted || control.rateLimited(), unclear, accepted)
 		} else if got.result == unclear && got.status != 0 {
 			// Many routes answer a malformed header with 400. Count that as a refusal if the original token is still
 			// refused as usual, which rules out an outage or a rate limit.
@@ -54,7 +55,11 @@ func (a *appTest) trySpellings(ctx context.Context, u *route) {
 		}
 		names[got.result] = append(names[got.result], fmt.Sprintf("%s (%v)", s.name, got))
 	}
+	return names
+}
 
+// reportSpellings adds the result of [appTest.trySpellings] to the report.
+func (a *appTest) reportSpellings(u *route, names map[string][]string) {
 	result := refused
 	if names[unclear] != nil {
 		result = unclear

@@ -18,6 +18,7 @@ import (
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -43,9 +44,14 @@ type fakeApp struct {
 	// lenient extracts the token from the Authorization header on the route /lenient. That route's revocation check
 	// recognizes only the exact header "Bearer TOKEN".
 	lenient             func(string) string
+	limit               middleware  // a rate limit in front of the application's routes, or nil
+	revokedUntil        []time.Time // the expiries of the revocations of each revoked token
+	renewedEnds         time.Time   // when the tokens from renewals expire
 	connections         int
 	requestsSinceLogout int
 }
+
+type middleware func(w http.ResponseWriter, r *http.Request, next http.HandlerFunc)
 
 func (s *fakeApp) refreshToken() string { return fmt.Sprintf("canary+%d/opaque", s.generation) }
 
@@ -70,6 +76,28 @@ func (s *fakeApp) Check(
 		return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_REVOKED}), nil
 	}
 	return connect.NewResponse(&revokdv1.CheckResponse{Verdict: revokdv1.Verdict_VERDICT_ACTIVE}), nil
+}
+
+func (s *fakeApp) Explain(
+	context.Context, *connect.Request[revokdv1.CheckRequest],
+) (*connect.Response[revokdv1.ExplainResponse], error) {
+	res := new(revokdv1.ExplainResponse)
+	for _, until := range s.revokedUntil {
+		found := &revokdv1.Rule{ExpiresAt: timestamppb.New(until)}
+		res.Steps = append(res.Steps, &revokdv1.ExplainResponse_Step{Result: "revokes", Found: found})
+	}
+	return connect.NewResponse(res), nil
+}
+
+// Diagnose describes the tokens after the renewals. runDoctor describes the given ones.
+func (s *fakeApp) Diagnose(
+	_ context.Context, req *connect.Request[revokdv1.DiagnoseRequest],
+) (*connect.Response[revokdv1.DiagnoseResponse], error) {
+	res := new(revokdv1.DiagnoseResponse)
+	for range req.Msg.GetTokens() {
+		res.Tokens = append(res.Tokens, &revokdv1.DiagnosedToken{Login: 1, EndsAt: timestamppb.New(s.renewedEnds)})
+	}
+	return connect.NewResponse(res), nil
 }
 
 // serve answers the application's routes. /me, /logout and /refresh are correct, and each other one has a quirk.
@@ -120,7 +148,7 @@ func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 			ok, refusal = false, http.StatusBadRequest
 		}
 	case "/limited-later": // starts rate limiting when the doctor tries other spellings
-		if s.requestsSinceLogout > requiredRefusals+1 {
+		if s.requestsSinceLogout > 2 {
 			ok, refusal = false, http.StatusTooManyRequests
 		}
 	case "/visitors": // whoever has no bearer token is served as a visitor
@@ -192,6 +220,8 @@ func (s *fakeApp) runDoctor(t *testing.T, args string, found ...problem) (*repor
 		defer s.mu.Unlock()
 		if strings.HasPrefix(r.URL.Path, nodePath) {
 			node.ServeHTTP(w, r)
+		} else if s.limit != nil {
+			s.limit(w, r, func(w http.ResponseWriter, r *http.Request) { s.serve(t, w, r) })
 		} else {
 			s.serve(t, w, r)
 		}
@@ -278,7 +308,7 @@ func TestDoctorFindsApplicationProblems(t *testing.T) {
 		// Problems that show before or during the logout.
 		{args: "@/me|--url=@/public", wantProblems: "unprotected"},
 		{args: "@/always?200", wantProblems: "unprotected"},
-		{args: "@/limited", wantProblems: "not_accepted"},
+		{args: "@/limited", wantProblems: "unproven"},
 		{args: "@/bad-header", wantProblems: "not_accepted"},
 		{args: "@/me|--refresh-url=@/bad-header r={refresh}", wantProblems: "not_accepted"},
 		{args: "@/in-path/{token}|--url=@/in-path/phone.canary.signature", wantProblems: "not_accepted not_accepted"},
@@ -385,7 +415,10 @@ func TestReportListsWhatWasNotTested(t *testing.T) {
 		{args: "--url=@/me" + withLogout + withRenewal, wantNotShown: "second_instance everywhere"},
 		{args: "--url=@/visitors" + withLogout + withRenewal, wantNotShown: "spellings second_instance everywhere"},
 		{args: "--url=@/strict" + withLogout + withRenewal, wantNotShown: "second_instance everywhere"},
-		{args: "--url=@/limited-later", wantNotShown: "spellings logout_route renewal second_instance everywhere"},
+		{
+			args:         "--url=@/limited-later",
+			wantNotShown: "rate_limit spellings logout_route renewal second_instance everywhere",
+		},
 		{
 			args: "--url=@/public" + withLogout + withRenewal, wantProblems: "unprotected",
 			wantNotShown: "application second_instance everywhere",
@@ -571,6 +604,32 @@ func TestDoctorFindsUnverifiedLogout(t *testing.T) {
 		r, err := s.runDoctor(t, "--url=@/me|--logout-url=@"+route)
 		if err != nil || r.hasProblem("unprotected") != want || !want && len(r.Problems) > 0 {
 			t.Errorf("doctor with %s: problems %v, error %v; want unprotected: %t", route, r.Problems, err, want)
+		}
+	}
+}
+
+// The longest revocation of a token must last as long as the token, also if a renewal has issued it.
+func TestRevocationMustOutlastItsTokens(t *testing.T) {
+	t.Parallel()
+	hour, day := time.Now().Add(time.Hour), time.Now().Add(24*time.Hour)
+	for _, c := range []struct {
+		name           string
+		given, renewed time.Time
+		revokedUntil   []time.Time
+		problems       string
+	}{
+		{"as long", day, day, []time.Time{day}, ""},
+		{"a TTL that is rounded down", day, day, []time.Time{day.Add(-time.Second)}, ""},
+		{"a short and a long one", day, day, []time.Time{hour, day, hour}, ""},
+		{"two minutes short", day, day, []time.Time{day.Add(-2 * time.Minute)}, "outlived"},
+		{"short of the given token", day, hour, []time.Time{hour}, "outlived"},
+		{"short of the renewed token", hour, day, []time.Time{hour}, "outlived"},
+	} {
+		s := newFakeApp()
+		s.expires, s.renewedEnds, s.revokedUntil = c.given, c.renewed, c.revokedUntil
+		r, err := s.runDoctor(t, "--url=@/me"+withLogout+withRenewal)
+		if err != nil || kinds(r.Problems) != c.problems {
+			t.Errorf("%s: doctor: problems %v, error %v; want %q", c.name, r.Problems, err, c.problems)
 		}
 	}
 }

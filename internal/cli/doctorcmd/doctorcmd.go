@@ -5,6 +5,7 @@
 //   - app.go: the test of a running application
 //   - app_http.go: its requests, and what their answers mean
 //   - app_node.go: the node's verdicts after its logout
+//   - app_lifetime.go: whether the revocations last as long as their tokens
 //   - app_spellings.go: other spellings of the revoked token
 //   - notshown.go: what a run leaves open
 package doctorcmd

@@ -112,7 +112,7 @@ func (r *report) print(w io.Writer) {
 	for i, t := range r.Tokens {
 		rows = append(rows, []string{
 			fmt.Sprint(i+1, ifElse(t.Refresh, " refresh", " access")), ifElse(t.Login > 0, fmt.Sprint(t.Login), "-"),
-			cmp.Or(cmdutil.OneLine(t.Key), "no key"), cmdutil.OrDash(t.UserClaim),
+			cmp.Or(t.Key, "no key"), cmdutil.OrDash(t.UserClaim),
 			cmdutil.OrDash(t.SessionClaim) + ifElse(t.SessionRepeats, " (repeats)", ""),
 			cmdutil.OrDash(t.IDClaim) + ifElse(t.IDRepeats, " (repeats)", ""),
 			ifElse(t.EndsAt.IsZero(), ifElse(t.Endless, "never", "-"), t.EndsAt.Format(time.RFC3339)),

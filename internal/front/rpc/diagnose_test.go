@@ -98,6 +98,10 @@ func TestDiagnoseFindsProblemsInTokens(t *testing.T) {
 		{name: "user in jti", claims: list{`"jti":"7"`}, problems: "repeated_jti"},
 		{name: "identical tokens", claims: list{`"jti":null`, `"jti":null`}, problems: "same_token"},
 		{name: "refresh without session", claims: list{sid1, refresh[1:]}, problems: "needs_refresh_token"},
+		{
+			name: "refresh with the same jti", problems: "needs_refresh_token",
+			claims: list{`"jti":$1`, `"jti":$1,` + at("exp", 20*time.Hour) + refresh},
+		},
 		{name: "refresh with its own session", claims: list{sid1, sid2 + refresh}, problems: "needs_refresh_token"},
 		{
 			name: "refresh without user", claims: list{sid1, sid1 + `,"sub":null` + refresh},

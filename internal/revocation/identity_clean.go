@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -88,6 +89,8 @@ func cleanSlow(name, text string) (string, error) {
 	case isShortenedNumber(id):
 		return refuse("malformed", "string", "a spreadsheet has shortened this number and lost its last digits: "+
 			"format the column as text before you save the list")
+	case id != text && addressList.MatchString(text): // stripDecorations has kept only the last
+		return refuse("malformed", "string", "must be one id, but the string has several e-mail addresses")
 	case containsJWT(id):
 		return refuse("malformed", "token", "must be an id, but this is a whole token: pass it as the token")
 	case len(id) > MaxValueBytes:
@@ -98,6 +101,9 @@ func cleanSlow(name, text string) (string, error) {
 	}
 	return id, nil
 }
+
+// addressList matches several e-mail addresses as a mail program lists them: Ann <ann@example.com>, Bob <bob@...
+var addressList = regexp.MustCompile(`(?s)@.*[,;>].*<.*@`)
 
 // nullWords lists how JavaScript, Python and Go print a missing value.
 var nullWords = []string{

@@ -19,8 +19,10 @@ var (
 // Resembles reports whether text has a JWT or what is left of one, such as a token without its beginning or its end.
 // Such text must not be shown or logged, because the missing characters may be easy to guess.
 func Resembles(text string) bool {
-	// Some ids are JSON in base64 too, but they have no dot.
-	return strings.Contains(text, ".") && slices.ContainsFunc(encodedRun.FindAllString(text, -1), func(run string) bool {
+	if !strings.Contains(text, ".") { // some ids are JSON in base64 too
+		return false
+	}
+	return slices.ContainsFunc(encodedRun.FindAllString(text, -1), func(run string) bool {
 		for start := range 4 { // base64 comes in groups of four, and the run may begin within one
 			decoded, _ := base64.RawURLEncoding.DecodeString(run[start:]) // a damaged end leaves what precedes it
 			if registeredName.Match(decoded) {

@@ -61,9 +61,9 @@ var revocationStateColumns = map[string]string{
 }
 
 // punctuationRemover removes the characters that do not matter in a column name.
-var punctuationRemover = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "")
+var punctuationRemover = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "", "\n", "")
 
-// normalizeName normalizes a column name: lower case, without quotes, spaces, hyphens and underscores.
+// normalizeName normalizes a column name: lower case, without quotes, white space, hyphens and underscores.
 func normalizeName(name string) string {
 	return strings.ToLower(punctuationRemover.Replace(strings.TrimSpace(name)))
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
+// separators are the characters that may stand between the cells of CSV.
+const separators = ",;\t|"
+
 func newCSVReader(in io.Reader, separator rune) *csv.Reader {
 	r := csv.NewReader(in)
 	r.Comma = separator
@@ -22,7 +25,7 @@ func newCSVReader(in io.Reader, separator rune) *csv.Reader {
 }
 
 // quotedName matches the quoted beginning of a column's name, as its first group.
-var quotedName = regexp.MustCompile(`(?:^|[,;\t|]) *("(?:[^"]|"")*")`)
+var quotedName = regexp.MustCompile(`(?:^|[` + separators + `]) *("(?:[^"]|"")*")`)
 
 // splitHeader splits a line at each separator outside a quoted name. Unlike a csv.Reader, it allows text and blanks
 // around the quotes, and quotes that are not closed. The names keep their quotes.
@@ -43,26 +46,57 @@ func isOneQuotedCell(line string) bool {
 	return strings.Count(line, `"`) == 2 && line[0] == '"' && line[len(line)-1] == '"'
 }
 
-// completeRow extends l.line to the end of its row, if the list is CSV and a quoted cell has line breaks. If such a row
-// is malformed, nothing tells where the next one begins, and words of the cell could be taken for ids. That is an error
-// of the whole list.
+// endsInQuotes reports whether a cell of line begins with a quote that the line does not close. Unlike a csv.Reader, it
+// reads on after a stray quote.
+func endsInQuotes(line, separators string) (quoted bool) {
+	mayOpen := true
+	for _, c := range line {
+		if c == '"' && (quoted || mayOpen) {
+			quoted, mayOpen = !quoted, true // a doubled quote opens the cell again
+		} else if c != ' ' {
+			mayOpen = strings.ContainsRune(separators, c)
+		}
+	}
+	return quoted
+}
+
+// mayBeRowOrComment reports whether line looks like a comment, but could be a row of CSV that begins with free text.
+func (f *Form) mayBeRowOrComment(line string) bool {
+	return !f.isTable && f.columns != nil && f.columns.keys[0] == ignoredColumn &&
+		strings.ContainsRune(line, f.separator) && isIgnorableLine(line)
+}
+
+// completeRow extends l.line to the end of its row, if a quoted cell has line breaks. If such a row is malformed, or
+// the list has no header, nothing tells where the next row begins, and words of the cell could be taken for ids. That
+// is an error of the whole list.
 func (l *lineReader) completeRow() error {
-	if l.parser.columns == nil || l.parser.isTable || bytes.Count(l.line, []byte(`"`))%2 == 0 {
+	f := &l.parser.Form
+	if f.isTable || f.isJSONArray || f.columns == nil && f.plain.As == "" || !bytes.Contains(l.line, []byte(`"`)) {
 		return nil
 	}
-	line, number := textfile.TrimMark(string(l.line)), l.position.Line
-	if isIgnorableLine(line) {
+	line, number, between := textfile.TrimMark(string(l.line)), l.position.Line, separators
+	if f.columns != nil && len(f.columns.keys) > 1 {
+		between = string(f.separator)
+	}
+	if !endsInQuotes(line, between) || isIgnorableLine(line) && !f.mayBeRowOrComment(line) ||
+		f.columns == nil && redisListElement.MatchString(strings.TrimSpace(line)) {
 		return nil
+	}
+	if _, err := l.in.Peek(1); errors.Is(err, io.EOF) {
+		return nil // no line follows that could be misread
+	} else if err != nil {
+		return err
+	}
+	if f.columns == nil {
+		return malformedError(fmt.Sprint("line ", number), "text", "one "+f.plain.As+" on each line, but a quoted "+
+			"cell does not end here. Add a header, or remove the quote or the line break")
 	}
 
 	feed := &rowFeed{lines: l, row: []byte(line + "\n")}
-	_, err := newCSVReader(feed, l.parser.separator).Read()
+	_, err := newCSVReader(feed, f.separator).Read()
 	l.line = feed.row[:len(feed.row)-1]
-	switch {
-	case !errors.As(err, new(*csv.ParseError)):
+	if !errors.As(err, new(*csv.ParseError)) {
 		return err
-	case l.position.Line == number:
-		return nil // the parser refuses this line alone
 	}
 	return malformedError(fmt.Sprint("line ", number), "text", fmt.Sprintf(
 		"a quote that ends the quoted cell, within %d bytes. Double the quotes within a cell", MaxLine))
@@ -70,7 +104,7 @@ func (l *lineReader) completeRow() error {
 
 // checkJoinedLines returns an error if l.line, which begins at the line first, may be several rows between two stray
 // quotes. Programs that do not quote, such as sqlite3 and mysql, print such lists. A row within a cell would leave its
-// separator there, or be a bare id.
+// separator there, or be a bare id. A row that begins with the closing quote's cell has its id behind that.
 func (l *lineReader) checkJoinedLines(first int64) error {
 	if first == l.position.Line {
 		return nil
@@ -82,8 +116,17 @@ func (l *lineReader) checkJoinedLines(first int64) error {
 			(strings.ContainsRune(cell, l.parser.separator) || slices.ContainsFunc(strings.Split(rest, "\n"), isWord))
 	}
 
+	keys := l.parser.columns.keys
 	cells, _ := l.parser.splitCSV(string(l.line)) // completeRow has found the row valid
-	if len(cells) == len(l.parser.columns.keys) && !slices.ContainsFunc(cells, mayHoldRows) {
+	several := len(cells) != len(keys) || slices.ContainsFunc(cells, mayHoldRows)
+	for i, cell := range cells {
+		for n := 1; !several && strings.Contains(cell, "\n") && i+n < len(cells); n++ {
+			_, err := textfile.Time(cells[i+n])
+			several = slices.Contains(Roles, keys[n]) && isWord(cells[i+n]) &&
+				err != nil && !errors.Is(err, textfile.ErrZone)
+		}
+	}
+	if !several {
 		return nil
 	}
 	return malformedError("line", "text", fmt.Sprintf("lines %d to %d were read as one row, because a quoted cell "+

@@ -1,6 +1,9 @@
 package bulk
 
 import (
+	"encoding/csv"
+	"errors"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -59,4 +62,88 @@ func TestHeaderMayHaveLooseQuotes(t *testing.T) {
 			t.Errorf("parseList(%q) = %q, %v; want %q", text, got, err, want)
 		}
 	}
+}
+
+// The lines of a cell are never read as rows. A want has a substring of each request or error, in their order.
+func TestNoPartOfCellIsTakenForID(t *testing.T) {
+	const a1, a2, stop = "{jti:a1}}}", "{jti:a2}}}", "all: line "
+	type want = []string
+	for _, c := range []struct {
+		name, text string
+		want       want
+	}{
+		{"one column", "a1\n\"Lost\nCalled\nx\"\n", want{a1, stop}},
+		{"no header", "a1,\"Lost\nCalled\nx\"\n", want{stop}},
+		{"other separator than in the header", "jti\na1;\"Lost\nCalled\nx\"\n", want{stop}},
+		{"space before the quote", "jti,note\na1, \"Lost\nCalled\nx\"\n", want{stop}},
+		{"stray quote before the cell", "jti,os,note\na1,5\" disk,\"Lost\nCalled\nx\"\n", want{stop}},
+		{"long line", "jti,note\na1,\"" + strings.Repeat("x", MaxLine) + "\nCalled\nx\"\n", want{stop}},
+		{"header", "jti,\"Note\nof\nstaff\"\na1,x\n", want{a1}},
+		{"first name of the header", "\"Note\nof\nstaff\",\"JWT\nid\"\nx,a1\n", want{a1}},
+		{"rows within the header", "jti,\"note\na1,x\na2,5\"\n", want{stop}},
+		{"mysql -t", "+--+\n| jti | note |\n+--+\n| a1 | Lost\nx |\n| a2 | y |\n", want{"one line", "one line", a2}},
+		{"mysql -t -N", "+--+\n| a1 |\n| Lost\nCalled\n", want{a1, "one line", "one line"}},
+		{"sqlite3", "jti|note\na1|Lost\nCalled\na2|\n", want{a1, "one line", a2}},
+		{"cell like a comment", "note,jti\n# left\n# 5 lost,a1\nx,a2\n", want{"comment", a2}},
+		{"cell like a comment, and lines", "os,jti,note\n# 5,a1,\"Lost\nx,Called\ny\"\nx,a2,\n", want{"comment", a2}},
+		{"Format-Table", "\njti\n---\na1\n5be807c3...\n5be807c3…\n", want{a1, "shortened", "shortened"}},
+		{"two addresses", "jti\n\"Ann <a@x>, Bob <b@x>\"\n\"Doe, Jo <a@x>\"\n", want{"several", "{jti:a@x}"}},
+		{"two short rows", "os,jti,device,app,ip\nx,a1,\"Ann\niOS 11\",a2,x\n", want{"lines 2 to 3"}},
+		{"time behind the cell", "id,jti,note,at\n1,a1,\"Lost\nmy phone\",2026-01-01\n", want{a1}},
+		{"short rows of a spreadsheet", "jti,note\na1\na2,x\n", want{a1, a2}},
+		{"Export-Csv", "#TYPE System.Data.DataRow\n\"jti\",\"note\"\n\"a1\",\"x\"\n", want{a1}},
+		{"PDF", "%PDF-1.4\nendobj\n", want{"all: line 1: malformed (text): a list"}},
+		{"HTML", "<html>\n<td>a1</td>\n", want{"all: line 1: malformed (text): a list"}},
+		{"XML", "<?xml version=\"1.0\"?>\n<Row>\n", want{"all: line 1: malformed (text): a list"}},
+		{"ids like the beginning of a file", "BMW-1\nOTTO\n", want{"BMW-1", "OTTO"}},
+	} {
+		if got := parseAllVariants(t, c.text, Plain{As: "jti"}); !slices.EqualFunc(got, c.want, strings.Contains) {
+			t.Errorf("%s: entries of %.80q = %q, want %q", c.name, c.text, got, c.want)
+		}
+	}
+}
+
+// Only the line end that a list begins with ends its rows. The other one belongs to a cell.
+func TestOtherLineEndStaysInItsCell(t *testing.T) {
+	for _, text := range []string{"jti,note\ra1,\"x\nb\"\ra2,\r\n", "jti,note\r\r\na1,x\rb\r\r\na2,\r\r\n"} {
+		got, err := parseList(strings.NewReader(text), Plain{})
+		want := []string{"2 {match:{claims:{jti:a1}}}", "3 {match:{claims:{jti:a2}}}"}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("parseList(%q) = %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+// Whatever the notes of a table say, a list that encoding/csv has written yields the ids of its rows and no others.
+func FuzzNotesInCSV(f *testing.F) {
+	f.Add("Lost.\nCalled, no answer.\n\"x\"", "# 5", uint8(0))
+	f.Add("a\rb", "\nb", uint8(5))
+	f.Fuzz(func(t *testing.T, before, after string, style uint8) {
+		var text strings.Builder
+		w := csv.NewWriter(&text)
+		w.Comma, w.UseCRLF = rune(",;\t|"[style%4]), style&4 != 0
+		err := w.WriteAll([][]string{{"os", "jti", "note"}, {before, "a1", after}, {after, "a2", before}})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		in, form, err := Open(strings.NewReader(text.String()), Plain{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		rows := newLineReader(in, form, Progress{})
+		for _, want := range []string{"a1", "a2"} {
+			row, err := rows.next(nil)
+			if err != nil && text.Len() > MaxLine {
+				return
+			}
+			got := row.req.GetMatch().GetClaims()["jti"]
+			if err != nil || got != want && (got != "" || row.err == nil) {
+				t.Fatalf("next() in %q = %q, %v, %v; want %s or a refused row", &text, got, row.err, err, want)
+			}
+		}
+		if row, err := rows.next(nil); !errors.Is(err, io.EOF) {
+			t.Fatalf("next() at the end of %q = %+v, %v; want EOF", &text, row, err)
+		}
+	})
 }

@@ -6,9 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
+
+	"golang.org/x/text/transform"
 
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
@@ -21,6 +24,7 @@ type Form struct {
 	separator    rune         // the separator of columns in CSV
 	quotedHeader bool         // one pair of quotes encloses the whole header of CSV
 	isTable      bool         // the list is an ASCII table from a database client
+	isFramed     bool         // that table has a bar at both ends of each row
 	isJSONArray  bool         // the list is a JSON array
 }
 
@@ -43,7 +47,7 @@ func (f *Form) Note() string {
 // Open recognises the form of a list and returns a reader for its lines, beginning with the first. Each element of a
 // JSON array becomes a line. Errors are *revocation.FieldError, or those of in.
 func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
-	h := &linePeeker{in: bufio.NewReaderSize(in, MaxLine+2)}
+	h := &linePeeker{in: bufio.NewReaderSize(transform.NewReader(in, new(lineEnds)), MaxLine+2)}
 	line := h.next()
 	if h.err != nil {
 		return nil, Form{}, h.err
@@ -52,6 +56,8 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 	switch first := strings.TrimSpace(line); {
 	case strings.Contains(first, "\x00"):
 		return nil, Form{}, malformedError("line 1", "text", "the file "+textfile.ZeroByte)
+	case documentType.MatchString(http.DetectContentType([]byte(first))):
+		return nil, Form{}, malformedError("line 1", "text", "a list, but this is PDF, HTML or XML: save it as CSV")
 	case first == "" || first[0] == '{':
 		return h.in, Form{}, nil
 	case first[0] == '[':
@@ -68,8 +74,13 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 }
 
 var (
+	// documentType matches the types of documents that may consist of text. The signatures of other types, such as BM
+	// for a bitmap, also begin ids.
+	documentType = regexp.MustCompile(`^(?:application/(?:pdf|postscript)|text/(?:html|xml))`)
 	// verticalRecordStart matches the start of a record in the vertical output of psql -x or mysql's \G.
 	verticalRecordStart = regexp.MustCompile(`^(-\[ RECORD \d+ \]|\*+ \d+\. row \*+$)`)
+	// rowsInName matches a header in which a separator follows a line break within quotes.
+	rowsInName = regexp.MustCompile(`\n[^"]*[` + separators + `]`)
 	// scanCursorLine matches the cursor, which redis-cli prints as the first line of a SCAN reply.
 	scanCursorLine = regexp.MustCompile(`^1\) "\d+"$`)
 )
@@ -77,12 +88,13 @@ var (
 // detectTextFormat detects whether a non-JSON list is an ASCII table, CSV or bare ids, and records that in f. line is
 // the list's first line.
 func (f *Form) detectTextFormat(h *linePeeker, line string) error {
-	first := strings.TrimSpace(line)
-	at := h.lineNumber
+	first, at := h.completeHeader(strings.TrimSpace(line))
 	refuse := func(limit string) error { return malformedError("line 1", "text", limit) }
 	switch {
 	case strings.Contains(first, "\r"):
-		return refuse("lines that end as on Linux or Windows: these lines end with a carriage return only")
+		return refuse("one kind of line end, but this list has both CR and LF")
+	case strings.Contains(first, "\n") && rowsInName.MatchString(first):
+		return refuse("a header, but a quoted name seems to hold rows. Remove its line breaks, or the stray quote")
 	case verticalRecordStart.MatchString(first):
 		return refuse(`a line for each row, but this list has one for each column. Print it without \x or \G`)
 	case scanCursorLine.MatchString(first) && redisNestedElement.MatchString(h.next()):
@@ -117,7 +129,7 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 	if isAuth0ID(line) {
 		return nil, 0
 	}
-	for _, comma := range ",;\t|" {
+	for _, comma := range separators {
 		names := splitHeader(line, comma)
 		if f.quotedHeader {
 			names = strings.Split(line, string(comma))
@@ -192,14 +204,29 @@ func (h *linePeeker) next() string {
 	}
 }
 
+// completeHeader extends first, the line that next has returned, by the further lines of its quoted cells, and returns
+// the number of the last. If the quote is never closed, the line stays as it is.
+func (h *linePeeker) completeHeader(first string) (header string, lastLine int64) {
+	lines, at := []string{first}, h.lineNumber
+	for open := endsInQuotes(first, separators); open; {
+		line := h.next()
+		if line == "" {
+			return first, at
+		}
+		lines, open = append(lines, line), endsInQuotes(`"`+line, separators)
+	}
+	return strings.Join(lines, "\n"), h.lineNumber
+}
+
 // isExcelSepLine recognises the line sep=; that Excel writes above a header.
 func isExcelSepLine(line string) bool {
 	line = strings.TrimSpace(line)
 	return len(line) == len("sep=;") && strings.EqualFold(line[:4], "sep=")
 }
 
-// commentOrStatusLine matches comments, and status lines such as "(3 rows)" from redis-cli, psql, mysql and sqlcmd.
-var commentOrStatusLine = regexp.MustCompile(`^(?:(?:#+|//|--)(?:$|\s+[^-\s])|` +
+// commentOrStatusLine matches comments, the #TYPE line of PowerShell's Export-Csv, and status lines such as "(3 rows)"
+// from redis-cli, psql, mysql and sqlcmd.
+var commentOrStatusLine = regexp.MustCompile(`^(?:(?:#+|//|--)(?:$|\s+[^-\s])|#TYPE \S|` +
 	`\((?:\d+ rows?|empty (?:array|set|list or set))\)$|` +
 	`(?:\d+ rows? in|Empty) set \(.* sec\)$|\(\d+ rows? affected\)$|Time: \d[\d.,]* ms)`)
 

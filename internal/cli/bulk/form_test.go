@@ -166,7 +166,7 @@ func TestEachListFormatIsDetectedAndParsed(t *testing.T) {
 func TestUnusableListIsRejected(t *testing.T) {
 	for _, c := range []struct{ name, text, wantErr string }{
 		{"bare ids without --as", "a1\na2\n", "--as"},
-		{"carriage returns", "user\ra\rb\r", "carriage return"},
+		{"mixed line ends", "jti,\"a\nb\"\ra1,secret\r", "one kind of line end"},
 		{"title", "Users that left;;\nuser;reason;\n", "Remove a title above the header"},
 		{"unknown column", "user,device\na,b\n", "column 2 is unknown"},
 		{"column that is there twice", "user,sub\na,b\n", "column 2 is unknown or occurs twice"},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -206,7 +207,7 @@ func (o *lineObject) takeString(key string) (s string, ok bool, err error) {
 	return s, true, nil
 }
 
-// takeID returns a member that is an id, cleaned by [revocation.Clean]. The ids of users, sessions, clients and tenants
+// takeID returns a member that is an id, cleaned by [token.CleanID]. The ids of users, sessions, clients and tenants
 // can be integers.
 func (o *lineObject) takeID(key string) (s string, ok bool, err error) {
 	if m := o.find(key); m != nil && slices.Contains(Roles[:4], key) {
@@ -218,7 +219,7 @@ func (o *lineObject) takeID(key string) (s string, ok bool, err error) {
 
 	s, ok, err = o.takeString(key)
 	if ok {
-		s, err = revocation.Clean(key, s)
+		s, err = token.CleanID(key, s)
 	}
 	return s, ok, err
 }
@@ -242,11 +243,11 @@ func jsonType(raw string) string {
 
 // fillToken fills req from a line that has a whole token.
 func (o *lineObject) fillToken(req *revokdv1.RevokeRequest) error {
-	token, _, err := o.takeID("token")
+	raw, _, err := o.takeID("token")
 	if err != nil {
 		return err
 	}
-	req.Target = &revokdv1.RevokeRequest_Token{Token: token}
+	req.Target = &revokdv1.RevokeRequest_Token{Token: raw}
 
 	scope, ok, err := o.takeString("scope")
 	if err != nil {

@@ -23,14 +23,15 @@ func readTestdata(t *testing.T, name string) string {
 
 // parseAllVariants is like parseList without the line numbers. An error that rejects the whole list is returned as an
 // entry with the prefix "all: ". It also checks that the result is the same if the text is read one byte at a time, has
-// CRLF line endings, or lacks the final newline.
+// CRLF or CR line endings, or lacks the final newline.
 func parseAllVariants(t *testing.T, text string, plain Plain) []string {
 	t.Helper()
 	var first []string
 	windows := strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\n", "\r\n")
 	for i, in := range []io.Reader{
 		strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text)), strings.NewReader(windows),
-		strings.NewReader(strings.TrimRight(text, "\r\n")),
+		strings.NewReader(strings.TrimRight(text, "\r\n")), strings.NewReader(strings.ReplaceAll(windows, "\n", "")),
+		iotest.OneByteReader(strings.NewReader(strings.ReplaceAll(windows, "\n", ""))),
 	} {
 		list, err := parseList(in, plain)
 		for n := range list {

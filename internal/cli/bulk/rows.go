@@ -4,10 +4,16 @@ import (
 	"bytes"
 	"encoding/csv"
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 )
+
+// shortenedCell matches a row of one word that ends with an ellipsis.
+var shortenedCell = regexp.MustCompile(`^\s*[^\s|]+(?:\.\.\.|…)\s*$`)
+
+const wholeRowAdvice = "as many values as the header has names, on one line"
 
 // rowParser converts the lines of a list to objects.
 type rowParser struct {
@@ -26,9 +32,17 @@ func (r *rowParser) parse(line []byte) (*lineObject, error) {
 
 	isObject := len(line) > 0 && line[0] == '{'
 	mayHaveRules := r.isTable || r.columns == nil && r.plain.As != ""
-	if !isObject && !r.isJSONArray &&
-		(isIgnorableLine(string(line)) || mayHaveRules && isHorizontalRule(string(line))) {
+	switch {
+	case isObject && !r.isFramed, r.isJSONArray:
+	case r.mayBeRowOrComment(string(line)):
+		return nil, malformedError("line", "text",
+			"a row or a comment, but this could be both. Put quotes around the first cell, or remove the comment")
+	case isIgnorableLine(string(line)), mayHaveRules && isHorizontalRule(string(line)):
 		return nil, nil
+	case r.isTable && shortenedCell.Match(line): // as by PowerShell's Format-Table
+		return nil, malformedError("line", "text", "a whole id, but the table has shortened it. Print it as CSV")
+	case r.isFramed && !hasFrame(string(line)): // mysql prints a cell's line breaks as they are
+		return nil, malformedError("line", "text", wholeRowAdvice)
 	}
 
 	// The line is a JSON object.
@@ -94,7 +108,7 @@ func (r *rowParser) splitRow(line string) ([]string, error) {
 	if r.isTable {
 		cells := splitTableRow(line)
 		if len(cells) != len(r.columns.keys) {
-			return nil, malformedError("line", "text", "as many values as the header has names, on one line")
+			return nil, malformedError("line", "text", wholeRowAdvice)
 		}
 		return cells, nil
 	}
@@ -104,8 +118,15 @@ func (r *rowParser) splitRow(line string) ([]string, error) {
 		return nil, malformedError("line", "text", "quotes around each value, not around the whole line")
 	}
 
-	// In CSV without quotes, a trailing comment would become part of an id.
+	// With these separators, database clients do not quote a line break, and never leave out a cell. So a short row may
+	// be the rest of a note.
 	cells, err := r.splitCSV(line)
+	if err == nil && len(cells) < len(r.columns.keys) && r.columns.isTableDump &&
+		strings.ContainsRune("|\t", r.separator) {
+		return nil, malformedError("line", "text", wholeRowAdvice)
+	}
+
+	// In CSV without quotes, a trailing comment would become part of an id.
 	if err != nil || r.plain.Whole || strings.Contains(line, `"`) {
 		return cells, err
 	}

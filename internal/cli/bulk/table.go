@@ -18,15 +18,19 @@ func isHorizontalRule(line string) bool {
 		strings.ContainsAny(line, horizontalBars) && len(line) > 2
 }
 
+// hasFrame reports whether a row has an outer border, which mysql draws and psql does not. A psql row with an empty
+// first cell also begins with |, so both ends count.
+func hasFrame(row string) bool {
+	row = strings.ReplaceAll(strings.TrimSpace(row), "│", "|")
+	return strings.HasPrefix(row, "| ") && strings.HasSuffix(row, " |")
+}
+
 // splitTableRow splits a table row into cells. Only a | with a space on each side separates cells, because ids may
 // contain | too.
 func splitTableRow(row string) []string {
-	// mysql draws an outer border, but psql does not. A psql row with an empty first cell also begins with |, so a row
-	// counts as framed only if it has | at both ends.
 	text := strings.ReplaceAll(strings.TrimSpace(row), "│", "|")
-	framed := strings.HasPrefix(text, "| ") && strings.HasSuffix(text, " |")
 	cells := strings.Split(" "+text+" ", " | ")
-	if framed && len(cells) > 2 {
+	if hasFrame(text) && len(cells) > 2 {
 		cells = cells[1 : len(cells)-1]
 	}
 
@@ -41,7 +45,7 @@ const tableOnlyAdvice = "a table and nothing else. Remove what stands above it"
 // detectTable finds out whether line begins a table, and returns the names of its columns if it has any.
 func (f *Form) detectTable(h *linePeeker, line string) (names []string, err error) {
 	if isHorizontalRule(line) { // the top of a frame
-		f.isTable = true
+		f.isTable, f.isFramed = true, true
 		line = h.next()
 		at := h.lineNumber
 		if strings.IndexAny(strings.TrimSpace(line), verticalBars) != 0 {

@@ -15,9 +15,9 @@ var imports = map[string]string{
 	"cmd/revokd":              "internal/cli",
 	"internal/cli":            "internal/cli/ internal/shared/version",
 	"internal/cli/agentcmd":   "internal/app internal/app/edge internal/process internal/cli/cmdutil internal/node",
-	"internal/cli/bulk":       "internal/shared/ proto/ internal/revocation",
+	"internal/cli/bulk":       "internal/shared/ proto/ internal/revocation internal/token",
 	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/ proto/",
-	"internal/cli/cmdutil":    "internal/shared/ internal/clustersecret proto/",
+	"internal/cli/cmdutil":    "internal/shared/ internal/clustersecret proto/ internal/token",
 	"internal/cli/datacmd": "internal/app internal/shared/ internal/audit internal/cli/cmdutil internal/node proto/ " +
 		"internal/shared/lineage internal/journal",
 	"internal/cli/democmd": "client internal/replica internal/app internal/process internal/cli/cmdutil " +
@@ -29,7 +29,7 @@ var imports = map[string]string{
 		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/clustersecret internal/node " +
 		"internal/revocation",
 	"internal/cli/tokencmd": "internal/shared/ internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
-		"internal/server/connectapi internal/denylist internal/devissuer proto/ internal/revocation",
+		"internal/server/connectapi internal/denylist internal/devissuer proto/ internal/revocation internal/token",
 
 	"internal/denylist":                 "internal/shared/jwtpart internal/revocation",
 	"internal/shared/transport/rawsock": "",

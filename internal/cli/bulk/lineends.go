@@ -1,0 +1,32 @@
+package bulk
+
+import (
+	"bytes"
+
+	"golang.org/x/text/transform"
+)
+
+// lineEnds is a [transform.Transformer] that swaps CR and LF if the first line ends with CR alone, as in Excel's "CSV
+// (Macintosh)". To accept both anywhere would split a cell that contains the other one. Offsets do not change.
+type lineEnds struct {
+	transform.NopResetter
+	known, swap bool
+}
+
+func (e *lineEnds) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	n, _, err := transform.Nop.Transform(dst, src, atEOF)
+	if at := bytes.IndexAny(src[:n], "\r\n"); !e.known && at >= 0 {
+		rest := bytes.TrimLeft(src[at:], "\r") // Python on Windows may write CR CR LF
+		if len(rest) == 0 && !atEOF {
+			return at, at, transform.ErrShortSrc
+		}
+		e.known, e.swap = true, !bytes.HasPrefix(rest, []byte("\n"))
+	}
+
+	for i := 0; e.swap && i < n; i++ {
+		if dst[i] == '\r' || dst[i] == '\n' {
+			dst[i] ^= '\r' ^ '\n'
+		}
+	}
+	return n, n, err
+}

@@ -221,7 +221,7 @@ func callGossipKeys(
 func printGossipKeys(w io.Writer, m *revokdv1.GossipKeysResponse) {
 	rows := [][]string{{"NODE", "IN USE", "OTHERS", "ERROR"}}
 	for _, n := range m.GetNodes() {
-		row := []string{n.GetNode(), "-", "-", cmdutil.OrDash(cmdutil.OneLine(n.GetError()))}
+		row := []string{n.GetNode(), "-", "-", cmdutil.OrDash(n.GetError())}
 		if ids := n.GetIds(); len(ids) > 0 {
 			row[1] = ids[0]
 			row[2] = cmdutil.OrDash(strings.Join(ids[1:], ", "))

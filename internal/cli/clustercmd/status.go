@@ -91,7 +91,7 @@ func summaryRows(s *revokdv1.StatusResponse, cluster [][]string) [][]string {
 		rows = append(rows, []string{"journal error", failure})
 	}
 	for _, n := range s.GetNotes() {
-		rows = append(rows, []string{"note", cmdutil.OneLine(n.GetMessage())})
+		rows = append(rows, []string{"note", n.GetMessage()})
 	}
 	return rows
 }
@@ -120,7 +120,7 @@ func detailRows(s *revokdv1.StatusResponse) [][]string {
 	})
 
 	for _, line := range s.GetSigningKeys() {
-		rows = append(rows, []string{"signing keys", cmdutil.OneLine(line)})
+		rows = append(rows, []string{"signing keys", line})
 	}
 	if end := s.GetCertificateEnds(); end != nil {
 		rows = append(rows, []string{"certificate", cmdutil.ValidUntil(end.AsTime(), s.GetNow().AsTime())})

@@ -7,11 +7,13 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"unicode"
 
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/shared/keyless"
 	"github.com/revokd/revokd/internal/shared/wire"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -127,9 +129,10 @@ func WithDetail(message string, detail *revokdv1.ErrorDetail) string {
 }
 
 // OneLine makes a string from a server safe to print: it replaces control characters with spaces and redacts tokens.
+// That includes the characters of Unicode that break a line or change its direction.
 func OneLine(s string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
+		if unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control) {
 			return ' '
 		}
 		return r
@@ -140,21 +143,33 @@ func OneLine(s string) string {
 // (rvk_) or a cluster secret (rvs1).
 var tokenPattern = regexp.MustCompile(`\bey[JAK0I][\w-]{6,}(\.[\w-]*)*|\brvk_[\w-]{6,}|\brvs1[\w-]{40,}`)
 
-// WithoutTokens redacts tokens. A token typed in the wrong place would otherwise be echoed in an error, which may end
-// up in a log.
-func WithoutTokens(message string) string { return tokenPattern.ReplaceAllString(message, "(a token)") }
+// dottedWord matches what may be a damaged JWT.
+var dottedWord = regexp.MustCompile(`\w[\w-]*(?:\.[\w-]+)+`)
+
+// WithoutTokens redacts tokens, also damaged ones. A token typed in the wrong place would otherwise be echoed in an
+// error, which may end up in a log.
+func WithoutTokens(message string) string {
+	message = dottedWord.ReplaceAllStringFunc(message, func(word string) string {
+		if token.Resembles(word) {
+			return "(a token)"
+		}
+		return word
+	})
+	return tokenPattern.ReplaceAllString(message, "(a token)")
+}
 
 // ConfirmText describes the effect of a write that needs the user's confirmation. asked is the node's request for that
 // confirmation, and err is the error in which it arrived.
 func ConfirmText(asked *revokdv1.Confirmation, err error) string {
 	if wire.Detail[revokdv1.ErrorDetail](err).GetKind() == "withdrawal" {
-		return "After the withdrawal, " + asked.GetEffect() + "."
+		return "After the withdrawal, " + OneLine(asked.GetEffect()) + "."
 	}
 	whose := ""
 	if len(asked.GetIssuers()) > 0 {
 		whose = " (" + strings.Join(asked.GetIssuers(), ", ") + ")"
 	}
-	return fmt.Sprintf("This denies %s%s. The node has %s now.", asked.GetEffect(), whose, Count(asked.GetLiveRecords(), "record"))
+	return fmt.Sprintf("This denies %s. The node has %s now.",
+		OneLine(asked.GetEffect()+whose), Count(asked.GetLiveRecords(), "record"))
 }
 
 // NeedsConfirmationError is the error of a dangerous write that the node executes only if it is repeated with the code

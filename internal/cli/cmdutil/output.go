@@ -159,11 +159,15 @@ func AgeText(d time.Duration) string {
 	return d.Round(time.Millisecond).String()
 }
 
-// Table writes rows in columns.
+// Table writes rows in columns. Each cell goes through [OneLine].
 func Table(w io.Writer, rows [][]string) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
-		fmt.Fprintln(tw, strings.Join(row, "\t"))
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = OneLine(cell)
+		}
+		fmt.Fprintln(tw, strings.Join(cells, "\t"))
 	}
 	tw.Flush()
 }

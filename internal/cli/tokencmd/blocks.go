@@ -116,8 +116,8 @@ func printBlocks(w io.Writer, list *revokdv1.BlocksResponse) {
 			until = "no end"
 		}
 		rows = append(rows, []string{
-			e.GetId(), ruleText(e.GetRule()), cmdutil.OrDash(cmdutil.OneLine(name)), since, until,
-			cmdutil.OrDash(cmdutil.OneLine(e.GetAuthor())), cmdutil.OrDash(cmdutil.OneLine(e.GetComment())),
+			e.GetId(), ruleText(e.GetRule()), cmdutil.OrDash(name), since, until,
+			cmdutil.OrDash(e.GetAuthor()), cmdutil.OrDash(e.GetComment()),
 		})
 		uncertain = uncertain || e.GetUncertain()
 	}

@@ -120,7 +120,7 @@ func revokeFromFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 	})
 	meter.Clear()
 	for _, n := range notes {
-		fmt.Fprintf(c.Stderr, "%s %s (entries: %d)\n", noteLabel(n.GetNote()), n.GetNote().GetMessage(), n.GetItems())
+		fmt.Fprintf(c.Stderr, "%s (entries: %d)\n", noteText(n.GetNote()), n.GetItems())
 	}
 
 	// ErrUnconfirmed means that the node has stored all lines, but too few other nodes have confirmed them. There is

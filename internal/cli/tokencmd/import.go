@@ -324,7 +324,7 @@ func (t *importRun) printNotes(w io.Writer) {
 		fmt.Fprintf(w, "refused: %s (tokens: %d)\n", why, t.refusalCounts[why])
 	}
 	for _, n := range t.notes {
-		fmt.Fprintf(w, "%s %s (tokens: %d)\n", noteLabel(n.GetNote()), n.GetNote().GetMessage(), n.GetItems())
+		fmt.Fprintf(w, "%s (tokens: %d)\n", noteText(n.GetNote()), n.GetItems())
 	}
 }
 

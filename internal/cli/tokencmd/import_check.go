@@ -193,5 +193,5 @@ func findingsText(lines []findingLine) string {
 	if len(lines) > most {
 		names = append(names, fmt.Sprintf("%d more", len(lines)-most))
 	}
-	return strings.Join(names, ", ")
+	return cmdutil.OneLine(strings.Join(names, ", "))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/revokd/revokd/internal/cli/bulk"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -124,7 +125,7 @@ func (f *matchFlags) parseWho(cmd *cobra.Command) (*revokdv1.Who, error) {
 			continue
 		}
 		var err error
-		if *to, err = revocation.Clean("--"+flag, *f.roles[flag]); err != nil {
+		if *to, err = token.CleanID("--"+flag, *f.roles[flag]); err != nil {
 			return nil, &cmdutil.UsageError{Err: err}
 		}
 		if looksLikeIDList(*to) {
@@ -178,7 +179,7 @@ func (f *matchFlags) claimValues(cmd *cobra.Command) (map[string]revocation.Valu
 		text := *f.claims[c.flag]
 		if c.claim != "iss" || text != "" { // an empty --issuer selects tokens without iss
 			var err error
-			if text, err = revocation.Clean("--"+c.flag, text); err != nil {
+			if text, err = token.CleanID("--"+c.flag, text); err != nil {
 				return nil, &cmdutil.UsageError{Err: err}
 			}
 		}
@@ -192,22 +193,23 @@ func (f *matchFlags) claimValues(cmd *cobra.Command) (map[string]revocation.Valu
 // tokenArg is a [cobra.PositionalArgs] that treats a positional argument as the value of --token.
 func tokenArg(cmd *cobra.Command, args []string) error {
 	text := strings.Join(args, " ") // an unquoted "Bearer TOKEN" arrives as two arguments
-	switch token := text; {
+	switch {
 	case len(args) == 0:
 		return nil
 	case cmd.Flags().Changed("token"):
 		return cmdutil.Usagef("--token: conflict: there is another token after the flags")
 	case len(slices.DeleteFunc(slices.Clone(args), func(s string) bool { return strings.Count(s, ".") < 2 })) > 1:
 		return cmdutil.Usagef("too many tokens: for more than one, use revoke --from-file FILE --as token")
-	case token != "" && token != "-" && token[0] != '@' && strings.Count(token, ".") < 2:
-		if len(token) > 20 { // truncate: a long argument may be a secret
-			token = token[:3] + "..."
+	case text != "" && text != "-" && text[0] != '@' && strings.Count(text, ".") < 2:
+		if len(text) > 20 { // truncate: a long argument may be a secret
+			text = text[:3] + "..."
 		}
 		what := "for anything else use a flag"
 		if cmd.Flags().Lookup("user") != nil {
 			what += ", such as --user"
 		}
-		return cmdutil.Usagef("unexpected argument %q: a signed token has three parts with dots between them; %s", token, what)
+		return cmdutil.Usagef("unexpected argument %q: a signed token has three parts with dots between them; %s",
+			text, what)
 	}
 	return cmd.Flags().Set("token", text)
 }
@@ -222,16 +224,16 @@ func rejectBareID(_ *cobra.Command, args []string) error {
 
 // readToken reads a token with [cmdutil.Env.ReadInput] and normalizes it with [revocation.Clean].
 func readToken(c *cmdutil.Env, flag, value string) (string, error) {
-	token, err := c.ReadInput(flag, value)
+	raw, err := c.ReadInput(flag, value)
 	if err != nil {
 		return "", err
 	}
-	token, err = revocation.Clean("token", token)
+	raw, err = revocation.Clean("token", raw)
 	var field *revocation.FieldError
 	if errors.As(err, &field) {
 		return "", cmdutil.Usagef("--%s: %s: %s", flag, field.Kind, field.Limit)
 	}
-	return token, err
+	return raw, err
 }
 
 // singleValueFlag is a string flag that rejects a second, different value. pflag would silently keep only the last, and

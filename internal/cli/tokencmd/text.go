@@ -35,7 +35,7 @@ func ruleText(r *revokdv1.Rule) string {
 	case r.IssuedBefore != nil:
 		s += " cutoff " + cmdutil.FormatTime(r.IssuedBefore)
 	}
-	return s
+	return cmdutil.OneLine(s)
 }
 
 // ruleLine is ruleText plus the rule's creation time, reason and expiry.
@@ -87,7 +87,7 @@ func verdictLine(v *revokdv1.CheckResponse) string {
 // an active token.
 func printHintAndExitCode(c *cmdutil.Env, v *revokdv1.CheckResponse) error {
 	if v.GetHint() != "" {
-		fmt.Fprintln(c.Stderr, "note:", v.GetHint())
+		fmt.Fprintln(c.Stderr, "note:", cmdutil.OneLine(v.GetHint()))
 	}
 	switch v.GetVerdict() {
 	case revokdv1.Verdict_VERDICT_ACTIVE:
@@ -124,19 +124,20 @@ func printWriteResult(w io.Writer, res *revokdv1.RevokeResponse) {
 	}
 }
 
-// printNotes prints the node's notes about a write to stderr. A note that the write matches no token is labeled as a
-// warning.
+// printNotes prints the node's notes about a write to stderr.
 func printNotes(c *cmdutil.Env, res *revokdv1.RevokeResponse) {
 	for _, note := range res.GetNotes() {
-		fmt.Fprintln(c.Stderr, noteLabel(note), cmdutil.WithDetail(note.GetMessage(), nil))
+		fmt.Fprintln(c.Stderr, noteText(note))
 	}
 }
 
-func noteLabel(n *revokdv1.Note) string {
+// noteText returns a note with its label, safe to print. A note that the write matches no token is a warning.
+func noteText(n *revokdv1.Note) string {
+	message := cmdutil.WithDetail(n.GetMessage(), nil)
 	if (revocation.Note{Kind: n.GetKind()}).Void() {
-		return "warning:"
+		return "warning: " + message
 	}
-	return "note:"
+	return "note: " + message
 }
 
 // printDryRun prints the result of --dry-run.

@@ -18,7 +18,7 @@ const maxStencilTags = 16
 var (
 	errStencilActors    = errors.New("the token has an act claim")
 	errStencilRefresh   = errors.New("the token is a refresh token, and a node must see each of those")
-	errStencilUser      = errors.New("the user's id is no integer or ASCII string without escapes")
+	errStencilUser      = errors.New("the user's id has an unusual format")
 	errStencilIssuer    = errors.New("the token's iss is no string of at most 512 bytes")
 	errStencilTimes     = errors.New("the token lacks iat or exp, or has one in an unusual form")
 	errStencilBackdated = errors.New("the issuer backdates its tokens, as Microsoft Entra does")
@@ -117,14 +117,14 @@ func (m *stencilMaker) holeOf(v *Value) *tagfilter.Hole {
 // logout fails: refresh tokens, and those whose user has an id of another format.
 func (m *stencilMaker) limitKinds(s *Settings) error {
 	for _, name := range typeClaims {
-		m.holeOf(new(m.marked.Lookup(name))).Narrow(tagfilter.NotRefresh)
+		if h := m.holeOf(new(m.marked.Lookup(name))); h != nil {
+			h.ExcludeRefresh()
+		}
 	}
 	for _, user := range []Value{m.marked.known[placeUser], m.marked.Find(s.roleClaims()[userRole])} {
-		h := m.holeOf(&user)
-		if h != nil && !h.Fixed() && !h.Hashable() {
+		if h := m.holeOf(&user); h != nil && !h.KeepIDFormat() {
 			return errStencilUser
 		}
-		h.Narrow(tagfilter.Digits, tagfilter.UUID, tagfilter.Email, tagfilter.Name)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ const (
 	maxAddedPerCheck = 128
 )
 
-// maxCleared is more new tokens than a process checks between two polls.
+// maxCleared is more tokens than a process checks between two polls.
 const maxCleared = 1 << 24
 
 var errMalformedFilter = refusal.Bad(headerFilter, "malformed", "", "a URL query whose values are natural numbers")
@@ -34,7 +34,7 @@ type filterRequest struct {
 	id       *uint64 // the filter that is being loaded
 	calls    *uint64 // the new tokens that a library with an automatic filter has counted
 	room     *uint64 // the most bytes that it takes
-	cleared  *uint64 // the new tokens that the filter has cleared since the last poll
+	cleared  *uint64 // the checks that the filter has answered since the last poll
 	stencil  *uint64 // the index of the token whose stencil is wanted
 	hasTurn  bool    // the call holds the turn of [pages]
 }

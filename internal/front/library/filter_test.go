@@ -206,7 +206,8 @@ func TestNoStencilSaysWhy(t *testing.T) {
 	for want, q := range map[string]question{
 		"an act claim":        l.token(`"act":{"sub":"secret"},`),
 		"a refresh token":     l.token(`"type":"refresh",`),
-		"the user's id":       l.token(`"sub":"secret-é",`),
+		"the user's id":       l.token(`"sub":"20240101-secret-and-as-long-as-uuids",`),
+		`["iss" "sub"]`:       l.token(`"sub":"secret-é",`),
 		`["aud" "iss"]`:       l.token(`"aud":"secret-é",`),
 		"more than 16":        l.token(`"aud":[` + strings.Repeat(`"secret",`, 16) + `"x"],`),
 		"too many claims":     l.token(`"list":[` + strings.Repeat(`1.5,`, 900) + `1],`),
@@ -227,7 +228,7 @@ func TestStencilLeavesOtherKindsToTheNode(t *testing.T) {
 	const uuid = `"sub":"0b9c3c1e-7f1a-4c56-9d2e-5a1f0e6b7c88",`
 	const another = `"sub":"F47AC10B-58CC-4372-A567-0E02B2C3D479",`
 	l := startFilterLab(t)
-	l.revoke("sub", "u1")
+	l.revoke("jti", "t1")
 	l.load()
 	for _, c := range []struct {
 		example, other string
@@ -249,10 +250,21 @@ func TestStencilLeavesOtherKindsToTheNode(t *testing.T) {
 		{`"sub":"ann",`, `"sub":"auth0|17",`, true},
 		{`"sub":"ann",`, `"sub":"507f1f77bcf86cd799439011",`, true},
 		{`"sub":"ann",`, `"sub":"ab-cd",`, true},
+		{`"sub":"407408718192-billing.example",`, `"sub":"ann@example.com",`, false},
+		{`"sub":"407408718192-billing.example",`, `"sub":"20240101-billing",`, true},
+		{`"sub":"20240101-billing",`, uuid, false},
+		{`"sub":"CORP\\ann",`, `"sub":"jörg",`, true},
+		{`"sub":"CORP\\ann",`, `"sub":"17",`, false},
+		{`"sub":"jörg",`, `"sub":"jörg@example.com",`, false},
+		{`"sub":"jörg@example.com",`, `"sub":"ann\u002Bshop@example.com",`, true},
+		{`"sub":"jörg@example.com",`, uuid, false},
 		{`"type":"reset",`, `"type":"refresh",`, false},
 	} {
 		l.stencils = nil
 		l.ask(l.token(c.example), l.clock.Now())
+		if len(l.stencils) == 0 {
+			t.Errorf("%s has no stencil", c.example)
+		}
 		if got, _ := l.clears(l.token(c.other), l.clock.Now()); got != c.cleared {
 			t.Errorf("the stencil of %s clears %s: %v, want %v", c.example, c.other, got, c.cleared)
 		}

@@ -12,7 +12,7 @@ type metrics struct {
 func (m *metrics) init(waiting func() int) {
 	verdicts := meter.NewCounterVec("revokd_sync_verdicts_total",
 		"Verdicts for libraries, by whether the library may cache them. They are also in revokd_checks_total, as "+
-			"are the new tokens that a library's filter has cleared. Cache hits are in neither.", "remembered")
+			"are the checks that a library's filter has answered. Cache hits are in neither.", "remembered")
 	resets := meter.NewCounterVec("revokd_sync_resets_total",
 		"Invalidations of a library's whole cache. The cause is \"changes\" after a new kind of revocation, new "+
 			"settings or keys, or too many changes. It is other_run after a restart, or with load balancing per "+

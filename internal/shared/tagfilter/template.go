@@ -30,11 +30,14 @@ const (
 	trailByte = `[\x80-\xbf]`
 
 	// narrowChar has up to three bytes of UTF-8, and wideChar has four.
-	narrowChar = plainChar + `|\\["\\/bfnrt]|\\u[0-9a-cefA-CEF]` + hexDigit + `{3}|\\u[dD][0-7]` + hexDigit + `{2}|` +
+	narrowChar = plainChar + `|` + otherChar
+	otherChar  = `\\["\\/bfnrt]|\\u[0-9a-cefA-CEF]` + hexDigit + `{3}|\\u[dD][0-7]` + hexDigit + `{2}|` +
 		`[\xc2-\xdf]` + trailByte + `|[\xe1-\xec\xee\xef]` + trailByte + `{2}|` +
 		`\xe0[\xa0-\xbf]` + trailByte + `|\xed[\x80-\x9f]` + trailByte
 	wideChar = `\\u[dD][89abAB]` + hexDigit + `{2}\\u[dD][c-fC-F]` + hexDigit + `{2}|` +
 		`\xf0[\x90-\xbf]` + trailByte + `{2}|[\xf1-\xf3]` + trailByte + `{3}|\xf4[\x80-\x8f]` + trailByte + `{2}`
+	anyChar  = narrowChar + `|` + wideChar
+	anyNotAt = notAt + `|` + otherChar + `|` + wideChar
 )
 
 // class is a set of JSON values that the parser of claims treats alike. For example, no class has the empty string,
@@ -47,13 +50,14 @@ type class struct {
 
 var (
 	plainString = &class{`"`, plainChar + `{1,512}`, `"`, `"m%d"`, true}
+	shortString = &class{`"`, `(?:` + anyChar + `){1,128}`, `"`, `"m%d"`, false}
 	fraction    = &class{``, `[1-9][0-9]{0,10}`, `\.[0-9]+`, `1000%06d.5`, false}
 	boolean     = &class{``, `true|false`, ``, ``, false}
 
 	// A value belongs to the first class that has it.
 	classes = []*class{
 		plainString,
-		{`"`, `(?:` + narrowChar + `|` + wideChar + `){1,128}`, `"`, `"m%d"`, false},
+		shortString,
 		{`"`, `(?:` + narrowChar + `){1,170}`, `"`, `"m%d"`, false},
 		{`"`, plainChar + `{513,}`, `"`, ``, false},
 		{``, `0|[1-9][0-9]{0,10}`, ``, `1000%06d`, true}, // the integers that are valid times
@@ -82,23 +86,20 @@ var (
 		}
 		return list
 	})
-	formatPatterns = sync.OnceValue(func() map[Format]*regexp.Regexp {
-		all := map[Format]*regexp.Regexp{}
-		for _, f := range []Format{Digits, UUID, Email, Name, NotRefresh} {
-			all[f] = regexp.MustCompile(`^"(?:` + string(f) + `)"$`)
-		}
-		return all
-	})
 )
+
+// latin1 returns text as a pattern reads it.
+func latin1(text string) string {
+	runes := make([]rune, len(text))
+	for i := range runes {
+		runes[i] = rune(text[i])
+	}
+	return string(runes)
+}
 
 // classOf returns the class of a JSON value, or nil if it has none.
 func classOf(text string) *class {
-	latin1 := make([]rune, len(text))
-	for i := range latin1 {
-		latin1[i] = rune(text[i])
-	}
-
-	text = string(latin1)
+	text = latin1(text)
 	for i, pattern := range classPatterns() {
 		if pattern.MatchString(text) {
 			return classes[i]
@@ -124,7 +125,7 @@ type Template struct {
 type Hole struct {
 	before, text string // the JSON since the previous hole, and the value
 	class        *class // nil once the value is fixed
-	format       Format // if not empty, it takes the place of the class's body
+	format       string // if not empty, it takes the place of the class's body
 	captured     bool
 	group        int // set by [Template.Pattern]
 }
@@ -172,31 +173,6 @@ func (h *Hole) Fix() { h.class = nil }
 
 // Fixed reports whether Fix was called.
 func (h *Hole) Fixed() bool { return h.class == nil }
-
-// Format is a pattern for some of the plain strings.
-type Format string
-
-// The formats that a node tells apart.
-const (
-	Digits Format = `[0-9]{1,512}`
-	UUID   Format = hexDigit + `{8}-` + uuidPart + uuidPart + uuidPart + hexDigit + `{12}`
-	Email  Format = notAt + `{0,255}@` + plainChar + `{0,256}`
-	// Name has most strings that are none of those three. It looks at what follows the hex digits at the start.
-	Name Format = hexDigit + `{0,64}[ !#-,./:-?G-\[\]-\x60g-~]` + notAt + `{0,447}|` +
-		hexDigit + `{0,7}-` + notAt + `{0,504}|[0-9]{0,64}[a-fA-F]` + hexDigit + `{0,447}`
-	// NotRefresh does not begin with "ref", in either case.
-	NotRefresh Format = `[ !#-QS-\[\]-qs-~]` + plainChar + `{0,511}|[rR][ !#-DF-\[\]-df-~]` + plainChar + `{0,510}|` +
-		`[rR][eE][ !#-EG-\[\]-eg-~]` + plainChar + `{0,509}`
-)
-
-// Narrow makes the pattern match only strings of the first of these formats that the example has, if any. h may be nil.
-func (h *Hole) Narrow(formats ...Format) {
-	for _, f := range formats {
-		if h != nil && h.class == plainString && h.format == "" && formatPatterns()[f].MatchString(h.text) {
-			h.format = f
-		}
-	}
-}
 
 // Capture gives the hole a group in the pattern. The group has no quotes and no fraction.
 func (h *Hole) Capture() { h.captured = true }
@@ -253,7 +229,7 @@ func (t *Template) Pattern() (string, error) {
 			continue
 		}
 		own := *h.class
-		own.body = cmp.Or(string(h.format), own.body)
+		own.body = cmp.Or(h.format, own.body)
 		b.WriteString(own.pattern(h.captured))
 		if h.captured {
 			groups++

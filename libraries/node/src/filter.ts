@@ -37,10 +37,12 @@ export interface Terms {
 /** Filter has the table and the stencils of the checker's current state. The checker decides when they count. */
 export class Filter {
   cleared = 0;
+  /** How many of those checks a node knows of. */
+  private reported = 0;
   private unmatched = 0;
   private readonly automatic: boolean;
   private loader: Loader;
-  private stencils = new Stencils();
+  private stencils: Stencils;
   private seen: Seen | undefined;
   private readonly tally: Tally;
   private warned = false;
@@ -50,6 +52,7 @@ export class Filter {
     this.automatic = settings.filter === undefined;
     this.log = this.automatic ? () => undefined : settings.log;
     this.loader = this.newLoader();
+    this.stencils = new Stencils(this.automatic);
     this.tally = new Tally(this.log);
   }
 
@@ -65,7 +68,7 @@ export class Filter {
   begin(): () => void {
     const { loader, stencils, seen } = this;
     this.loader = this.newLoader();
-    this.stencils = new Stencils();
+    this.stencils = new Stencils(this.automatic);
     this.seen = undefined;
     return () => {
       this.loader = loader;
@@ -135,7 +138,8 @@ export class Filter {
     const { loader } = this;
     if (questions.length === 0) loader.more = false;
     if (loader.rests(at)) return undefined;
-    const parameters = loader.parameters(loads, at, leased);
+    const parameters = loader.parameters(loads, at, leased, this.cleared - this.reported);
+    if (loads) this.reported = this.cleared;
     const searches = questions.length > 0 && !loader.dormant && this.tally.searches(at);
     const stencil = searches ? this.stencils.want(questions, state.voided, at) : -1;
     if (stencil >= 0) parameters.push(`stencil=${stencil}`);
@@ -151,7 +155,7 @@ export class Filter {
     sync.body.filter = undefined;
     if (loader.table) this.warned = false;
     if (loader.refusal) {
-      this.stencils = new Stencils();
+      this.stencils = new Stencils(this.automatic);
       if (!this.warned) this.log(warningOf(loader.refusal));
       this.warned = true;
       return;

@@ -26,8 +26,6 @@ export class Loader {
   more = false;
   /** The new tokens since the latest first page. Each has needed a call, or would have without the table. */
   calls = 0;
-  /** How many of those the node knows of. */
-  private reported = 0;
   private needs = FIRST_NEEDS;
   private next: Table | undefined;
 
@@ -44,13 +42,12 @@ export class Loader {
     return this.refusal !== undefined && since(this.refusal.until, at) < 0;
   }
 
-  /** Returns its parameters of the header. With `loads` the call may bring a page. */
-  parameters(loads: boolean, at: Time, leased: boolean): string[] {
+  /** Returns its parameters of the header. With `loads` the call may bring a page, and reports `cleared`. */
+  parameters(loads: boolean, at: Time, leased: boolean, cleared: number): string[] {
     const { table, next, calls, room } = this;
     const parameters = table ? [`position=${table.position}`] : [];
     if (!loads) return parameters;
-    if (table && calls > this.reported) parameters.push(`cleared=${calls - this.reported}`);
-    this.reported = calls;
+    if (table && cleared > 0) parameters.push(`cleared=${cleared}`);
     if (next) return [...parameters, `offset=${next.offset}`, `id=${next.id}`];
     if (table && !table.isDue(at)) return parameters;
     if (room === undefined) parameters.push('offset=0');
@@ -98,7 +95,7 @@ export class Loader {
 
   private readPage(page: Record<string, unknown>, sent: Time): void {
     const first = count(page.offset) === 0;
-    if (first) this.calls = this.reported = 0;
+    if (first) this.calls = 0;
     if (first && this.table && this.table.bytes + count(page.size) > (this.room ?? Infinity)) this.table = undefined;
     const next = first ? new Table(page, sent) : this.next;
     this.next = undefined;

@@ -39,6 +39,9 @@ export class Stencils {
   private renewed = NEVER;
   private sampled = NEVER;
 
+  /** In an outage an automatic filter clears only the tokens in use. Any other needs a stencil for new ones too. */
+  constructor(private readonly automatic: boolean) {}
+
   get size(): number {
     return this.all.length;
   }
@@ -149,8 +152,8 @@ export class Stencils {
     if (evicted.length > MAX_EVICTED) {
       // One that has ended stays until now, because the outage grace may extend it.
       const ended = evicted.map((old) => old.isValid(voided, at, 0)).lastIndexOf(false);
-      if (ended < 0) return false;
-      evicted.splice(ended, 1);
+      if (ended < 0 && this.automatic) return false;
+      evicted.splice(ended, 1); // With -1, the oldest goes.
     }
     this.evicted = evicted;
     return true;

@@ -466,6 +466,11 @@ test('an automatic filter is reloaded only when it has cleared enough new tokens
   for (let i = 0; i < 300; i++) await revokd.allow(tokenOf(`t${i % 255}`));
   await node.polls();
   assert.deepEqual([downloads(node), node.asked.length], [[], 1]);
+  const reported = node.headers.map((header) => Number(new URLSearchParams(header).get('cleared')));
+  assert.equal(
+    reported.reduce((sum, count) => sum + count),
+    300,
+  );
 
   await allowNew(revokd, 1);
   await node.polls();
@@ -596,6 +601,16 @@ for (const [layouts, outageGraceMs, ms] of [
     assert.deepEqual(verdicts, ['unknown', 'unknown', ...Array(layouts - 1).fill('active')]);
   });
 }
+
+test('a stated filter learns a new layout although all its stencils are in use', async (t) => {
+  const { revokd, node } = await warm(t);
+  for (let i = 0; i < 70; i++) {
+    await node.pass(250);
+    await revokd.allow(tokenOf('example', `h${i}`));
+    await revokd.allow(tokenOf(`used${i}`, `h${i}`));
+  }
+  assert.equal(revokd.status().filter.cleared, 70);
+});
 
 test('the outage grace extends the time of a seen token', async (t) => {
   const { revokd, node } = await warmAutomatic(t, { outageGraceMs: 400_000 });

@@ -144,7 +144,8 @@ class FilteredMemory(Memory):
         if loader.rests(now) or (loader.waits() and not following):
             return None
         # On a slow link, a page that times out would prolong the outage.
-        parameters = loader.parameters(following and self._outage.began is None, now < self.lease.until, now)
+        loads = following and self._outage.began is None
+        parameters = loader.parameters(loads, now < self.lease.until, now, self._tally)
         example = self._stencils.choose_example(keys, now) if keys and self._tally.searches(now) else None
         if example is not None:
             parameters.append(f"stencil={example}")

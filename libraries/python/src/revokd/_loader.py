@@ -6,6 +6,7 @@ from urllib.parse import quote
 from ._protocol import Answer, number
 from ._results import FilterState
 from ._tags import MANY_ADDED, MAX_BYTES, Tags
+from ._tally import Tally
 
 _RETRY = 60.0  # seconds without the header after a node has not understood it
 _NEEDS = 256  # new tokens before an automatic filter first asks for a download
@@ -29,7 +30,6 @@ class Loader:
         self.tags: Tags | None = None
         self.refusal: Refusal | None = None
         self.calls = 0  # those made without a filter, or saved by one, since the latest download began
-        self._reported = 0  # how many of those the node knows of
         self._needs = _NEEDS
         self._room = room
         self._download: Tags | None = None
@@ -45,13 +45,12 @@ class Loader:
     def size(self) -> int:
         return sum(tags.size() for tags in (self.tags, self._download) if tags)
 
-    def parameters(self, loads: bool, leased: bool, now: float) -> list[str]:
+    def parameters(self, loads: bool, leased: bool, now: float, tally: Tally) -> list[str]:
         """Returns its parameters of the header. With loads, the call may bring a page."""
         tags, download = self.tags, self._download
         parameters = [f"position={tags.position}"] if tags else []
-        if loads and tags and (calls := self.calls) > self._reported:
-            parameters.append(f"cleared={calls - self._reported}")
-            self._reported = calls
+        if loads and tags and (cleared := tally.take_unreported()):
+            parameters.append(f"cleared={cleared}")
         if loads and download:
             parameters.append(f"offset={download.filled}&id={quote(str(download.id))}")
         elif loads and (tags is None or tags.is_due(now)):
@@ -109,7 +108,7 @@ class Loader:
             if room is not None and size + self.size() > room:
                 self.tags = None
             del download  # before the next one takes its memory
-            download, self.calls, self._reported = Tags(page, sent), 0, 0
+            download, self.calls = Tags(page, sent), 0
         if download is None or not download.is_continued_by(page):
             return
         if download.fill(page["data"]):

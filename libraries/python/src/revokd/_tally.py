@@ -29,7 +29,7 @@ class Tally:
 
     def __init__(self, logs: bool) -> None:
         self.logs = logs  # A filter that nobody has asked for is quiet.
-        self.cleared = self.unmatched = 0
+        self.cleared = self.unmatched = self._reported = 0
         self.warned = False  # that the filter is unavailable
         self.streak = 0  # of new tokens that were not cleared
         self.cause = UNMATCHED  # for the latest of them
@@ -48,6 +48,11 @@ class Tally:
             return False
         self._search_at = now + _SEARCH
         return True
+
+    def take_unreported(self) -> int:
+        """Returns the number of cleared checks since the last call."""
+        before, self._reported = self._reported, self.cleared
+        return self._reported - before
 
     def hit(self) -> None:
         """Counts a new token that is cleared."""

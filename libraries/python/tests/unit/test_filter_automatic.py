@@ -88,7 +88,7 @@ def test_the_count_begins_with_the_first_page_and_a_filter_counts_only_the_new_t
     state.clear(249)
     state.clear(249)  # the same tokens
     state.wait(100)
-    assert state.call({}) == "position=1&cleared=255"
+    assert state.call({}) == "position=1&cleared=498"
     state.clear(1)
     assert state.call({}) == "position=1&cleared=1&" + download(256)
 

@@ -26,7 +26,6 @@ final class Filter {
     private volatile Refusal refusal;
     private volatile Tags download;
     private final LongAdder calls = new LongAdder(); // for new tokens, made or spared, since a download has last begun
-    private long reported; // how many of those the node knows of
     private volatile long needs = FIRST_NEEDS; // the calls from which an automatic download pays
 
     /** When the filter is loaded: never, at once, or once that pays. */
@@ -42,11 +41,18 @@ final class Filter {
         final long room;
         volatile int refusals;
         boolean warned;
+        private long reported; // how many of the cleared checks a node knows of
 
         Shared(State state) {
             this.state = state;
             automatic = state.settings.filter() == Mode.AUTOMATIC;
             room = room(state.settings, Runtime.getRuntime().maxMemory());
+        }
+
+        synchronized long unreported() {
+            long before = reported;
+            reported = cleared.sum();
+            return reported - before;
         }
     }
 
@@ -144,7 +150,7 @@ final class Filter {
         if (listed != null) {
             query.add("position=" + listed.position);
         }
-        long cleared = listed != null && question.waitFor() > 0 ? unreported() : 0;
+        long cleared = listed != null && question.waitFor() > 0 ? shared.unreported() : 0;
         if (cleared > 0) {
             query.add("cleared=" + cleared);
         }
@@ -265,12 +271,6 @@ final class Filter {
         return count >= needs && memory.isLeased(now) ? "offset=0&calls=" + count + "&room=" + shared.room : null;
     }
 
-    private synchronized long unreported() {
-        long before = reported;
-        reported = calls.sum();
-        return reported - before;
-    }
-
     private void takeNeeds(Object said) {
         if (said != null) {
             needs = Json.number(said, 0, Long.MAX_VALUE);
@@ -309,7 +309,6 @@ final class Filter {
             download = new Tags(page, now);
             refusal = null;
             calls.reset();
-            reported = 0;
         }
 
         if (download == null || !download.append(page)) {

@@ -137,7 +137,7 @@ class AutomaticFilterTest {
         for (int i = 0; i < 255; i++) {
             assertTrue(clears(user(i)) && clears(user(i)));
         }
-        assertEquals("position=0&cleared=255", poll(Map.of()));
+        assertEquals("position=0&cleared=510", poll(Map.of()));
         assertTrue(clears(BOB));
         assertEquals("position=0&cleared=1&" + ASKS, poll(Map.of("more", true)));
     }

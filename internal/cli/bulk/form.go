@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/text/transform"
-
 	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
@@ -47,7 +45,7 @@ func (f *Form) Note() string {
 // Open recognises the form of a list and returns a reader for its lines, beginning with the first. Each element of a
 // JSON array becomes a line. Errors are *revocation.FieldError, or those of in.
 func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
-	h := &linePeeker{in: bufio.NewReaderSize(transform.NewReader(in, new(lineEnds)), MaxLine+2)}
+	h := &linePeeker{in: bufio.NewReaderSize(textfile.WithLF(in), MaxLine+2)}
 	line := h.next()
 	if h.err != nil {
 		return nil, Form{}, h.err

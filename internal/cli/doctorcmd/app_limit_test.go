@@ -33,7 +33,8 @@ func limitFailures(prefix string, most int) middleware {
 func throttle(retryAfter string, it func(n int, r *http.Request) bool) middleware {
 	n := 0
 	return func(w http.ResponseWriter, r *http.Request, next http.HandlerFunc) {
-		if n++; !it(n, r) {
+		n++
+		if !it(n, r) {
 			next(w, r)
 			return
 		}

@@ -1,13 +1,17 @@
-package bulk
+package textfile
 
 import (
 	"bytes"
+	"io"
 
 	"golang.org/x/text/transform"
 )
 
-// lineEnds is a [transform.Transformer] that swaps CR and LF if the first line ends with CR alone, as in Excel's "CSV
+// WithLF returns a reader that swaps CR and LF if the first line of r ends with CR alone, as in Excel's "CSV
 // (Macintosh)". To accept both anywhere would split a cell that contains the other one. Offsets do not change.
+func WithLF(r io.Reader) io.Reader { return transform.NewReader(r, new(lineEnds)) }
+
+// lineEnds is the [transform.Transformer] of [WithLF].
 type lineEnds struct {
 	transform.NopResetter
 	known, swap bool

@@ -90,7 +90,8 @@ func TestExpiredTokenShowsBlock(t *testing.T) {
 	p.Perform(p.LookUpUser(), "Block the user")
 	page := p.LookUpUser("text", token)
 	p.Reads(page, "Expired", "No application accepts", "A new login is rejected too", "user suspended")
-	if page = p.Perform(page, "Lift the block"); strings.Contains(page, "A new login is rejected too") {
+	page = p.Perform(page, "Lift the block")
+	if strings.Contains(page, "A new login is rejected too") {
 		t.Errorf("the page still names a block, want none:\n%s", page)
 	}
 	p.Reads(page, "The block is lifted")

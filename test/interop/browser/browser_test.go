@@ -125,10 +125,16 @@ func (b *browser) fill(id, text string) {
 // press presses a button and waits for the page that follows.
 func (b *browser) press(text string) {
 	b.Helper()
+	b.submit(text, chromedp.Click(fmt.Sprintf(`//button[normalize-space()=%q]`, text)))
+}
+
+// submit presses a button by an action, and waits until the page that follows has loaded.
+func (b *browser) submit(button string, a chromedp.Action[chromedp.Void]) {
+	b.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, programs.Patience)
 	defer cancel()
-	if _, err := chromedp.RunResponse(ctx, chromedp.Click(fmt.Sprintf(`//button[normalize-space()=%q]`, text))); err != nil {
-		b.Fatalf("the button %q: %v; the page:\n%s", text, err, b.text())
+	if _, err := chromedp.RunResponse(ctx, a); err != nil {
+		b.Fatalf("the button %q: %v; the page:\n%s", button, err, b.text())
 	}
 }
 
@@ -141,7 +147,7 @@ func (b *browser) tab(button string) {
 	for range 40 {
 		b.keys(kb.Tab)
 		if value[string](b, `document.activeElement.innerText || ""`) == button {
-			b.keys(kb.Enter)
+			b.submit(button, chromedp.KeyEvent(kb.Enter))
 			return
 		}
 	}

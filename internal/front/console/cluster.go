@@ -194,10 +194,6 @@ func (c *clusterState) page() clusterPage {
 		}
 	}
 
-	if slices.ContainsFunc(p.Problems, func(o problem) bool { return o.Kind == starting }) {
-		p.Notes = nil // they would repeat the problems that it stands for
-	}
-
 	if voters == 2 {
 		p.Majority = "Two nodes vote. They lose the quorum if either fails."
 	} else if spare := (voters - 1) / 2; voters > 2 {

@@ -45,9 +45,14 @@ func (m *nodeState) unreachableCondition() health.Condition {
 // startTime is how long a node may take to reach its peers after its start, before that counts as a fault.
 const startTime = 20 * time.Second
 
-// starting is shown in place of the problems that every start has for a moment.
+// starting is the cause of the partOfStart conditions while a node starts, and its remedy replaces theirs.
 var starting = &health.Kind{
 	Severity: health.Ticket, Message: "%s is starting", Remedy: "wait a moment",
+}
+
+// partOfStart lists the conditions that every start has for a moment.
+var partOfStart = []*health.Kind{
+	health.NoStream, health.NoQuorum, health.NoGossip, health.NotReady, health.VoterMissing, health.QuorumAtRisk,
 }
 
 // isStarting reports whether the node has just started, and is not ready yet.
@@ -111,8 +116,6 @@ func (c *clusterState) clusterWideConditions() (l health.List, replaced []*healt
 	for _, m := range c.nodes {
 		if m.isStarting(c.now) {
 			l.Add(starting.New(m.Name))
-			replaced = append(replaced, health.NoStream, health.NoQuorum, health.NoGossip, health.NotReady,
-				health.VoterMissing, health.QuorumAtRisk)
 			continue
 		}
 
@@ -143,6 +146,14 @@ func (c *clusterState) problems() (found []problem) {
 			} else if (own.Severity != health.Info || own.Unready) && !slices.Contains(replaced, own.Kind) {
 				found = append(found, problem{own, []string{m.Name}})
 			}
+		}
+	}
+
+	for i, p := range found {
+		if p.Nodes != nil && len(outside.Of(starting)) > 0 && slices.Contains(partOfStart, p.Kind) {
+			passing := *p.Kind
+			passing.Meaning, passing.Remedy = "", starting.Remedy
+			found[i].Kind = &passing
 		}
 	}
 

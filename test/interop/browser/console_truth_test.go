@@ -199,7 +199,7 @@ func TestConsoleTellsTheTruth(t *testing.T) {
 		c.launch(ctx, n3)
 		err := wait.Poll(programs.Patience, 50*time.Millisecond, func() error {
 			b.open(n1 + "/console/cluster")
-			b.lacks("--api-advertise", "no stream", "has not met it", "is left")
+			b.lacks("--api-advertise", "has not met it", "is left")
 			if page := b.text(); !strings.Contains(page, "Nothing is wrong") {
 				return fmt.Errorf("the cluster does not recover:\n%s", page)
 			}

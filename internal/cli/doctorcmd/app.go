@@ -39,15 +39,15 @@ forged token, such as 422, 500 or a redirect to the same login page. Other answe
 unproven, and so is a token that expires within 30 s.
 
 Status 429 is no rejection. The doctor waits for up to --timeout, and then stops calling that route.
-If it has not seen the route reject the token by then, the logout is unproven. --refresh-url gets 9
-requests that must fail, so two runs fit a limit of 20 failures.
+Unless the route has rejected the token 10 times by then, the logout is unproven. --refresh-url and
+--logout-url get 17 requests that must fail, so one run fits a limit of 20 failures.
 
 The node can neither revoke nor check an opaque refresh token, so the doctor adds the note
 opaque_refresh. To test that your application ends it, give both --logout-url and --refresh-url.
 
 Your application may also revoke a JWT refresh token in its own database. With --refresh-url, that
 route's answer decides, and a token that the node still calls active gets only the note
-still_active.
+still_active. If the node revokes it for too short a time, add --ignore outlived.
 
 For CI there is --json, with the lists problems, notes and notShown. Only problems give exit code 3.`
 	appExamples = `
@@ -62,7 +62,9 @@ const (
 	// because a load balancer may hide an instance that differs.
 	requiredAcceptances, requiredRefusals = 10, 20
 	// requiredRenewalRefusals is the same for the refresh route, which often allows only 20 failures in 15 minutes.
-	requiredRenewalRefusals = 7
+	requiredRenewalRefusals = 14
+	// fewestRefusals do if a rate limit allows no more.
+	fewestRefusals = 10
 
 	// maxClockSkew is how far the application's clock is assumed to be ahead at most. A token that expires within this
 	// time is unfit for the test, because the application may reject it as expired and not as revoked.
@@ -82,6 +84,7 @@ type appTest struct {
 	logoutFlag, refreshFlag        string
 	secondFlag                     string
 	everywhere                     bool
+	ignored                        []string // kinds of problems
 
 	env                          *cmdutil.Env
 	report                       *report
@@ -355,102 +358,11 @@ func (a *appTest) checkAfterLogout(ctx context.Context, logoutAt time.Time) erro
 	a.checkRenewalRefused(ctx)
 
 	// Do these last, so that their many requests cannot trigger a rate limit during the more important checks.
-	// Report spellings after the repeats, because an instance that accepts the token itself is another problem.
-	spelled := map[*route]map[string][]string{}
-	for _, u := range a.refusingRoutes {
-		spelled[u] = a.trySpellings(ctx, u)
-	}
 	a.repeatRefusals(ctx, logoutAt)
 	for _, u := range a.refusingRoutes {
-		a.reportSpellings(u, spelled[u])
+		a.reportSpellings(u, a.trySpellings(ctx, u))
 	}
 	return a.checkExpiry(ctx)
-}
-
-// expectRefusal is like [appTest.expect], and remembers a refusal for [appTest.repeatRefusals].
-func (a *appTest) expectRefusal(got response, e expectation) bool {
-	if got.result == refused {
-		a.refusals = append(a.refusals, e)
-	}
-	return a.expect(refused, got, e.route, e.whom, e.kind, e.fix)
-}
-
-// repeatRefusals looks for an instance that accepts what another has refused, until a rate limit stops that. It removes
-// a route with such an instance from a.refusingRoutes.
-func (a *appTest) repeatRefusals(ctx context.Context, logoutAt time.Time) {
-	for _, e := range a.refusals {
-		if !slices.Contains(a.refusingRoutes, e.route) {
-			continue
-		}
-		other := a.repeat(ctx, e.route, e.tokens, response{result: refused}, requiredRefusals)
-		if other.result == refused || other.rateLimited() {
-			continue
-		}
-
-		got := a.awaitRefusal(ctx, e.route, e.tokens, other, logoutAt)
-		a.addStep(e.route, "repeated requests", got, got.at.Sub(logoutAt))
-		if a.expect(refused, got, e.route, e.whom, e.kind, e.fix) {
-			a.checkRefusedAtOnce(e.route, other, got)
-		} else {
-			a.refusingRoutes = slices.DeleteFunc(a.refusingRoutes, func(u *route) bool { return u == e.route })
-		}
-	}
-}
-
-// repeat calls u until it has refused l this many times, beginning with got, and returns the last response. It stops at
-// any other result.
-func (a *appTest) repeat(ctx context.Context, u *route, l sessionTokens, got response, times int) response {
-	for n := 1; n < times && got.result == refused; n++ {
-		got = a.call(ctx, u, l)
-	}
-	return got
-}
-
-// awaitRefusal returns got, the response that the caller already has, if that is a refusal. Otherwise it calls u until
-// it refuses l requiredRefusals times in a row, and returns the first of these refusals. After the timeout it returns
-// the last response. It backs off to keep the number of attempts small: behind a load balancer, each attempt could by
-// chance avoid the one instance that still accepts the token.
-func (a *appTest) awaitRefusal(
-	ctx context.Context, u *route, l sessionTokens, got response, logoutAt time.Time,
-) response {
-	if got.rateLimited() {
-		got = a.call(ctx, u, l)
-	}
-	for got.result != refused {
-		waited := time.Since(logoutAt)
-		if waited >= a.env.Timeout || ctx.Err() != nil {
-			break
-		}
-		pause(ctx, min(max(waited/2, 10*time.Millisecond), a.env.Timeout-waited))
-
-		first := a.call(ctx, u, l)
-		last := a.repeat(ctx, u, l, first, requiredRefusals)
-		switch {
-		case last.result == refused:
-			return first
-		case last.rateLimited():
-			return last
-		}
-		got = last
-	}
-	return got
-}
-
-// checkRefusedAtOnce reports a route that has begun to refuse the token only after its first response. That is a
-// problem for the second instance, and a note for the others, which may have been given a cache on purpose.
-func (a *appTest) checkRefusedAtOnce(u *route, first, refusal response) {
-	const fix = "wait for revokd's logout before the logout route responds, use a current client or library without " +
-		"max_lag, and cache no verdict"
-	late := problem{"accepted_late", u.name + " rejects the token only some time after the logout has returned", fix}
-	switch {
-	case refusal == first, first.rateLimited() && u != a.secondRoute:
-	case u != a.secondRoute:
-		a.report.Notes = append(a.report.Notes, late)
-	case first.result == unclear:
-		a.expect(refused, first, u, "the revoked token", late.Kind, fix)
-	default:
-		a.report.addProblem(late.Kind, late.Message, fix)
-	}
 }
 
 // checkOtherDevices checks that u still accepts the tokens of the other logins or, with --everywhere, refuses them.
@@ -510,14 +422,8 @@ func (a *appTest) checkRenewalRefused(ctx context.Context) {
 	}
 
 	u := a.refreshRoute
-	first := a.call(ctx, u, a.currentTokens)
-	got := a.repeat(ctx, u, a.currentTokens, first, requiredRenewalRefusals)
-	if got.result == refused {
-		got = a.call(ctx, u, a.initialTokens)
-	}
-	if got.rateLimited() {
-		got = first
-	}
+	got := a.repeat(ctx, u, a.currentTokens, a.call(ctx, u, a.currentTokens), requiredRenewalRefusals)
+	got = a.repeat(ctx, u, a.initialTokens, got, 2)
 	a.expect(refused, got, u, "the refresh token", "refresh_accepted",
 		"call rotate or a fresh check there, and revoke the refresh token at logout or give both tokens one sid")
 	a.addStep(u, "refresh token", got, 0)
@@ -527,7 +433,8 @@ func (a *appTest) checkRenewalRefused(ctx context.Context) {
 // "unproven" if the result is unclear.
 func (a *appTest) expect(want string, got response, u *route, whom, kind, fix string) bool {
 	if got.result == unclear {
-		kind, fix = "unproven", "answer a revoked token with 401; after an outage, test a new login"
+		kind = "unproven"
+		fix = "let your error handler answer a revoked token with 401; if this was an outage, test again"
 	}
 	if got.result != want {
 		a.addRouteProblem(got, kind, fmt.Sprintf("%s gives %s %v after the logout", u.name, whom, got), fix)

@@ -30,7 +30,9 @@ func (a *appTest) addRenewedTokens(ctx context.Context) error {
 func (a *appTest) checkLifetimes(ctx context.Context) error {
 	for i, t := range slices.Concat(a.report.Tokens, a.renewedTokens) {
 		name := ifElse(i < len(a.report.Tokens), fmt.Sprint("token ", i+1), "a renewed token")
-		if t.Login == 0 || a.report.hasProblem(revocation.NoteOutlived) {
+		// The application may end a refresh token in its own database, but its route cannot show that yet.
+		excused := t.Refresh && a.refreshRoute != nil && slices.Contains(a.ignored, revocation.NoteOutlived)
+		if t.Login == 0 || excused || a.report.hasProblem(revocation.NoteOutlived) {
 			continue
 		}
 		res, err := askNode(ctx, a.env, a.node.Explain, t.raw)
@@ -53,7 +55,8 @@ func (a *appTest) checkLifetimes(ctx context.Context) error {
 				fmt.Sprintf("%s is revoked only until %s, and will be accepted again afterwards",
 					name, time.Unix(until, 0).UTC().Format(time.RFC3339)),
 				"give each token its own jti and all tokens of a login one sid, or pass the refresh token to the "+
-					"logout; set no expiry or TTL that ends before the login's last token")
+					"logout; set no expiry or TTL that ends before the login's last token"+
+					ifElse(t.Refresh && a.refreshRoute != nil, "; if your database ends it, add --ignore outlived", ""))
 		}
 	}
 	return nil

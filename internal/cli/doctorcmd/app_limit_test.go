@@ -43,7 +43,7 @@ func throttle(retryAfter string, it func(n int, r *http.Request) bool) middlewar
 	}
 }
 
-// A rate limit fails no correct logout for which the doctor has seen each refusal, and passes no broken one.
+// A rate limit fails no correct logout for which the doctor has seen enough refusals, and passes no broken one.
 func TestDoctorBehindRateLimit(t *testing.T) {
 	t.Parallel()
 	const all = "--url=@/me" + withLogout + withRenewal
@@ -53,16 +53,21 @@ func TestDoctorBehindRateLimit(t *testing.T) {
 		limit                middleware
 		reached              bool // the report says that a rate limit has ended the requests
 	}{
-		{name: "two runs fit the limit of a login route", args: all, limit: limitFailures("/refresh", 10)},
-		{name: "strict login route", args: all, limit: limitFailures("/refresh", 3), reached: true},
-		{name: "all routes", args: all + "|--url=@/page", limit: limitFailures("/", 20), reached: true},
-		{
-			name: "all routes, everywhere", args: "--url=@/me|--everywhere" + withRenewal,
-			limit: limitFailures("/", 20), reached: true,
-		},
+		{name: "a run fits the limit of a login route", args: all, limit: limitFailures("/refresh", 16)},
+		{name: "strict login route", args: all, limit: limitFailures("/refresh", 11), reached: true},
+		{name: "all routes", args: "--url=@/me" + withLogout, limit: limitFailures("/", 20), reached: true},
+		{name: "everywhere", args: "--url=@/me|--everywhere", limit: limitFailures("/", 20), reached: true},
 		{name: "short limit", args: all, limit: throttle("1", func(n int, _ *http.Request) bool { return n%30 == 5 })},
 		{name: "no Retry-After", args: all, limit: throttle("", func(n int, _ *http.Request) bool { return n == 5 })},
 
+		{
+			name: "too few refusals to rule out another instance", args: all,
+			limit: limitFailures("/refresh", 10), problems: "unproven", reached: true,
+		},
+		{
+			name: "too few at one of several routes", args: all + "|--url=@/page",
+			limit: limitFailures("/", 20), problems: "unproven unproven", reached: true,
+		},
 		{
 			name: "unchecked refresh", args: "--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}",
 			limit: limitFailures("/", 20), problems: "refresh_accepted", reached: true,

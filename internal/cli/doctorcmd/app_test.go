@@ -148,7 +148,7 @@ func (s *fakeApp) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 			ok, refusal = false, http.StatusBadRequest
 		}
 	case "/limited-later": // starts rate limiting when the doctor tries other spellings
-		if s.requestsSinceLogout > 2 {
+		if s.requestsSinceLogout > requiredRefusals+1 {
 			ok, refusal = false, http.StatusTooManyRequests
 		}
 	case "/visitors": // whoever has no bearer token is served as a visitor
@@ -631,5 +631,14 @@ func TestRevocationMustOutlastItsTokens(t *testing.T) {
 		if err != nil || kinds(r.Problems) != c.problems {
 			t.Errorf("%s: doctor: problems %v, error %v; want %q", c.name, r.Problems, err, c.problems)
 		}
+	}
+}
+
+func TestNestedRefreshTokenIsFound(t *testing.T) {
+	t.Parallel()
+	a := appTest{cookieNames: []string{"", ""}, currentTokens: sessionTokens{refresh: "old"}}
+	const body = `{"access":{"token":"the-longer-access-token"},"refresh":{"expires":1,"token":"the-next-token"}}`
+	if got := a.extractRefreshToken(response{content: body}); got != "the-next-token" {
+		t.Errorf("extractRefreshToken(%s) = %q, want the-next-token", body, got)
 	}
 }

@@ -30,7 +30,7 @@ const exitProblems = cmdutil.ExitCode(cmdutil.ExitRevoked)
 
 // Commands returns the command doctor.
 func Commands(c *cmdutil.Env) []*cobra.Command {
-	var tokens, ignored []string
+	var tokens []string
 	var refresh string
 	var app appTest
 	cmd := &cobra.Command{
@@ -55,7 +55,7 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 			if err := r.fetchDiagnosis(cmd.Context(), c); err != nil {
 				return err
 			}
-			r.demoteToNotes(ignored) // before app.run, which skips its test while there are problems
+			r.demoteToNotes(app.ignored) // before app.run, which skips its test while there are problems
 
 			if err := app.run(cmd.Context(), c, r); err != nil {
 				return err
@@ -71,7 +71,7 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 
 	cmd.Flags().StringArrayVar(&tokens, "token", nil, "same as an argument; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&refresh, "refresh-token", "", "the refresh token of the first login; also @file or -")
-	cmd.Flags().StringSliceVar(&ignored, "ignore", nil, "kinds of problems of the dry run to accept as notes")
+	cmd.Flags().StringSliceVar(&app.ignored, "ignore", nil, "kinds of problems of the dry run to accept as notes")
 	cmdutil.AcceptVerified(cmd)
 	cmd.SetFlagErrorFunc(cmdutil.DiscreetFlagError)
 	app.addFlags(cmd)

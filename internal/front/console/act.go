@@ -223,7 +223,7 @@ func (v *request) serveAction() error {
 	if err != nil {
 		return v.showLookupForm(err)
 	}
-	if earlier := new(resultPage); v.decrypt("result", v.form.Get("result"), earlier) {
+	if earlier := new(resultPage); v.decrypt(v.inSession("result"), v.form.Get("result"), earlier) {
 		return v.showEarlierResult(&s, *earlier)
 	}
 
@@ -269,7 +269,7 @@ func (v *request) serveAction() error {
 		return v.preview(&s, m, p)
 	}
 
-	p.Subject = v.encrypt("subject", s)
+	p.Subject = v.encrypt(v.inSession("subject"), s)
 	sent.result = v.execute(&s, m, p)
 	if sent.result == nil {
 		return v.showPreview(p)
@@ -404,7 +404,7 @@ func (v *request) preview(s *subject, m *revokdv1.RehearseRequest, p *previewPag
 		return v.returnWithError(*s, err)
 	}
 
-	p.Subject = v.encrypt("subject", *s)
+	p.Subject = v.encrypt(v.inSession("subject"), *s)
 	p.Checks, p.Limited = res.Msg, v.limited()
 	p.Notes = generalNotes(res.Msg.GetResult())
 	p.Later = newLoginSentence(res.Msg.GetResult())

@@ -36,7 +36,7 @@ func TestLookUpLogOutAndBlockWithoutCredentials(t *testing.T) {
 		"<dd>n1</dd>")
 	p.Says(p.Visit("/", "kind", "session", "text", "phone"))(200, "<h1>Revoked</h1>")
 	status, page = p.Visit("/", "kind", "user", "text", apitest.Canary)
-	p.Says(status, page)(200, "<h1>Active</h1>", "A token from an earlier login still can be revoked")
+	p.Says(status, page)(200, "<h1>Active</h1>", "A token from an earlier login may have been revoked")
 
 	// Log the user out everywhere, block the user, and lift the block.
 	p.Says(p.Act(page, "all"))(200, "Logged out")
@@ -315,7 +315,9 @@ func TestSessionHasRoleAndLifetimeOfItsToken(t *testing.T) {
 		t.Errorf("a reader's lookup has action buttons, want none:\n%s", page)
 	}
 	for _, once := range []string{"", "1234"} {
-		reader.Says(reader.Visit("/act", "subject", subject, "act", "all", "once", once))(403, "role may not do this")
+		reader.Says(reader.Visit("/act", "subject", subject, "act", "all", "once", once))(400, "an earlier sign-in")
+		reader.Says(reader.Visit("/act", "kind", "user", "text", apitest.Canary, "act", "all", "once", once))(403,
+			"role may not do this")
 	}
 	if n := f.Node.Status().Table.Items; n != 0 {
 		t.Errorf("the node has %d records after a reader's attempts, want 0", n)

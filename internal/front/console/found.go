@@ -101,7 +101,7 @@ func (v *request) lookUp(s subject) (f *lookupResult, err error) {
 	s.Undo = nil
 	s.Keep = ""
 	s.Listed = false
-	f = &lookupResult{Kind: s.Kind, Subject: v.encrypt("subject", s), knownClaims: s.Known}
+	f = &lookupResult{Kind: s.Kind, Subject: v.encrypt(v.inSession("subject"), s), knownClaims: s.Known}
 	switch s.Kind {
 	case kindEntry:
 		return nil, userError("The revocation has no name, so this page cannot check its user. " +

@@ -23,12 +23,13 @@ func TestGrantLimitsLookups(t *testing.T) {
 			", expires: 2026-12-01T00:00:00Z, grants: ["+acmeGrant+"]}]"))
 		d.agent.Reads(d.agent.LookUpUser(), "Active", "user 42 of tenant acme")
 
+		d.agent.Says(d.agent.Visit("/", "subject", d.admin.Field(adminsPage, "subject")))(400, "an earlier sign-in")
+
 		for name, fields := range map[string][]string{
-			"the tenant field":      {"kind", "user", "text", "42", "tenant", "globex"},
-			"the tenant itself":     {"kind", "tenant", "text", "globex"},
-			"the issuer field":      {"kind", "user", "text", "42", "issuer", issuerB},
-			"a token":               {"text", foreign},
-			"another person's page": {"subject", d.admin.Field(adminsPage, "subject")},
+			"the tenant field":  {"kind", "user", "text", "42", "tenant", "globex"},
+			"the tenant itself": {"kind", "tenant", "text", "globex"},
+			"the issuer field":  {"kind", "user", "text", "42", "issuer", issuerB},
+			"a token":           {"text", foreign},
 			"an answer about a claim": {
 				"subject", d.agent.Field(own, "subject"), "claim", "tenant_id", "value-tenant_id", "globex",
 			},

@@ -53,8 +53,8 @@ const noIssuer = "(none)"
 // typed.
 func (v *request) subjectFromForm() (s subject, err error) {
 	if text := v.form.Get("subject"); text != "" {
-		if !v.decrypt("subject", text, &s) {
-			return s, userError("This page is too old. Look it up again.")
+		if !v.decrypt(v.inSession("subject"), text, &s) {
+			return s, userError("This page is too old: it is from an earlier sign-in. Look it up again.")
 		}
 		return s, nil
 	}

@@ -56,6 +56,8 @@ func (v *request) showEarlierResult(s *subject, d resultPage) error {
 
 // showResult shows the receipt of an action.
 func (v *request) showResult(s *subject, d resultPage) error {
-	v.showAgainBy("/act", url.Values{"subject": {v.encrypt("subject", *s)}, "result": {v.encrypt("result", d)}})
+	v.showAgainBy("/act", url.Values{
+		"subject": {v.encrypt(v.inSession("subject"), *s)}, "result": {v.encrypt(v.inSession("result"), d)},
+	})
 	return v.show("done", d)
 }

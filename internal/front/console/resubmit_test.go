@@ -1,10 +1,15 @@
 package console_test
 
 import (
+	"html"
+	"net/url"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
 // A confirmation that is sent several times, at once or later, is carried out, audited and reported as new only once.
@@ -61,4 +66,37 @@ func TestDamagedTokenIsRefusedInEveryField(t *testing.T) {
 			}
 		}
 	}
+}
+
+// What the browser's history keeps of a lookup, a preview and a receipt works only in the session that has made it.
+func TestBackShowsNothingOfAnotherSession(t *testing.T) {
+	t.Parallel()
+	d := startHelpDesk(t, acmeGrant)
+	const button = "Log out all devices"
+	found := d.agent.LookUpUser()
+	preview := d.agent.Press(found, button)
+	pages := []string{found, preview, d.agent.Press(preview, button)}
+
+	back := func(page string, fields ...string) (int, string) {
+		again, err := url.Parse(html.UnescapeString(regexp.MustCompile(`data-again="(.*?)"`).FindStringSubmatch(page)[1]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var kept []string
+		for name, values := range again.Query() {
+			kept = append(kept, name, values[0])
+		}
+		return d.agent.Visit(strings.TrimPrefix(again.Path, "/console"), append(kept, fields...)...)
+	}
+	for _, page := range pages {
+		d.agent.Says(back(page))(200, "acme")
+	}
+
+	d.agent.Visit("/sign-out", "", "")
+	d.agent.Says(back(preview))(401, "your session has ended")
+	d.agent.Visit("/sign-in", "token", apitest.TokenOf("writer"))
+	for _, page := range pages {
+		d.agent.Says(back(page))(400, "from an earlier sign-in")
+	}
+	d.agent.Says(back(pages[2], "subject", d.agent.Field(d.agent.LookUpUser(), "subject")))(400, "no such act")
 }

@@ -67,6 +67,12 @@ func (c *Console) decrypt(purpose, text string, value any) bool {
 	return err == nil && json.Unmarshal(b, value) == nil
 }
 
+// inSession binds the purpose of an encrypted form field to the session, or to the caller if there is none. A browser's
+// history keeps such fields after the sign-out, where the next person at that browser must have no use for them.
+func (v *request) inSession(purpose string) string {
+	return purpose + " " + v.cookieSession.ID + " " + v.caller.Name
+}
+
 // cookieName derives the cookie's name from the cluster's secret. Clusters on one host need different names, because
 // browsers do not separate cookies by port.
 func cookieName(secret [32]byte) string {

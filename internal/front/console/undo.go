@@ -100,7 +100,7 @@ func (v *request) undoButtonFor(s subject, u *undoTarget) (b *undoButton, instea
 	}
 
 	s.Undo = u
-	return &undoButton{v.encrypt("subject", s), a.Name, a.Text, u.Compared}, ""
+	return &undoButton{v.encrypt(v.inSession("subject"), s), a.Name, a.Text, u.Compared}, ""
 }
 
 // appliesToAllIssuers reports whether a match applies to all issuers. Only an administrator can undo such a rule,

@@ -83,6 +83,15 @@ func activeResponse(t *token.Token) map[string]any {
 // withStandardType converts a numeric claim to the type that RFC 7662 gives it, because clients such as Spring cast the
 // members of the response. Times are rounded down: a later exp would prolong the token, and a later nbf may lie ahead.
 func withStandardType(name string, claim json.RawMessage) any {
+	var audiences []json.RawMessage
+	if name == "aud" && json.Unmarshal(claim, &audiences) == nil && len(audiences) > 0 {
+		list := make([]any, len(audiences))
+		for i, audience := range audiences {
+			list[i] = withStandardType(name, audience)
+		}
+		return list
+	}
+
 	var number json.Number
 	if json.Unmarshal(claim, &number) != nil || number == "" { // it stays empty for null
 		return claim

@@ -72,6 +72,7 @@ func TestIntrospectionHasStandardTypes(t *testing.T) {
 		{"sub", `{"id":42}`, `{"id":42}`},
 		{"jti", `42`, `"42"`},
 		{"aud", `42`, `"42"`},
+		{"aud", `[1,"a"]`, `["1","a"]`},
 		{"exp", fmt.Sprint(now+60, ".999"), fmt.Sprint(now + 60)},
 		{"iat", fmt.Sprint(now-60, ".5"), fmt.Sprint(now - 60)},
 		{"nbf", fmt.Sprint(now-60, ".5"), fmt.Sprint(now - 60)},

@@ -14,7 +14,7 @@ type Rehearsal struct {
 
 	ShapeLive bool // some live revocation already has the same [revocation.Shape]
 	// ShapeRecords is the number of live records with the same shape and [revocation.Class]. In a large table it is
-	// estimated from a sample.
+	// estimated from a sample. It is 0 for a caller with grants, because it would count those of other tenants.
 	ShapeRecords          int64
 	ShapeRecordsEstimated bool
 	// Checks says how the request would have affected a sample of the checks that [Node.CheckAfter] answered in the
@@ -41,7 +41,7 @@ func (n *Node) Rehearse(r revocation.Request, by *Writer) (Rehearsal, error) {
 	now := w.now()
 	out.Checks = n.checkSampler.recent.Catch(p.plan, r.Within, now-sampleMaxAge.Milliseconds())
 	out.ShapeLive, _ = n.table.Admits(p.plan.Main().Shape, now, revocation.Admin)
-	if out.ShapeLive {
+	if out.ShapeLive && len(r.Within.Names()) == 0 {
 		out.ShapeRecords, out.ShapeRecordsEstimated = n.countRecordsLike(*p.mainRecord(), now)
 	}
 	return out, nil

@@ -128,6 +128,12 @@ func TestDryRunReportsWhetherItsShapeIsLive(t *testing.T) {
 		t.Errorf("Rehearse(the block again) = %+v, want an exact ShapeRecords of 1", r)
 	}
 
+	limited := block
+	limited.Within = block.Match
+	if r, err = n.Rehearse(limited, nil); err != nil || r.ShapeRecords != 0 {
+		t.Errorf("Rehearse(the block within a grant) = %+v, %v; want no ShapeRecords", r, err)
+	}
+
 	// A cutoff has the same claim names, but another class.
 	cutoff := revocation.Request{Match: block.Match, ExpiresAt: n.Now() + 90*24*3600_000, IssuedBefore: n.Now()}
 	r, err = n.Rehearse(cutoff, nil)

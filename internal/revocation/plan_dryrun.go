@@ -150,7 +150,7 @@ func (s *Sample) Catch(p Plan, within Match, since int64) (c Caught) {
 			unclear = unclear || !decided
 		}
 		// A rule also catches other spellings of the grant, such as 7 for "7".
-		if granted, _ := check.hasClaims(grant); !granted && !refused {
+		if !refused && !check.mayHaveClaims(grant) {
 			continue
 		}
 
@@ -261,4 +261,14 @@ func (check *sampledCheck) hasClaims(rule []claimHash) (matches, decided bool) {
 		}
 	}
 	return matches, decided
+}
+
+// mayHaveClaims reports whether the token had all claims of a grant, or the sample cannot tell. A claim that was kept
+// whole with another value decides that it had not, so that other tenants' large tokens are not counted.
+func (check *sampledCheck) mayHaveClaims(grant []claimHash) bool {
+	names, values := check.nameHashes[:check.claimCount], check.valueHashes[:check.claimCount]
+	return !slices.ContainsFunc(grant, func(want claimHash) bool {
+		dropped := check.truncated && (!slices.Contains(names, want.name) || names[len(names)-1] == want.name)
+		return !dropped && !slices.Contains(values, want.value) && !slices.Contains(values, want.unusable)
+	})
 }

@@ -379,3 +379,24 @@ func BenchmarkSampleAdd(b *testing.B) {
 		s.Add(new(Policy), c, Active, sampleNow)
 	}
 }
+
+// A limited caller's dry run counts a check as unclear if the sample has dropped the claim of the grant.
+func TestDryRunCountsChecksThatMayBeWithinTheGrant(t *testing.T) {
+	groups := strings.Repeat(`"g",`, 30)
+	for _, tc := range []struct {
+		claims, grant string
+		unclear       int
+	}{
+		{`"groups":[` + groups + `"g"],"org":"acme"`, "iss=i,org=acme", 1},
+		{`"org":[` + groups + `"acme"]`, "iss=i,org=acme", 1},
+		{`"groups":[` + groups + `"g"],"tenant_id":"globex"`, "iss=i,tenant_id=acme", 0},
+		{`"org":"globex"`, "iss=i,org=acme", 0},
+	} {
+		s, grant := NewSample(1), matchOfText(t, tc.grant)
+		s.Add(new(Policy), sampleToken(t, `{"iss":"i",`+tc.claims+`}`), Active, sampleNow)
+		got := s.Catch(planOf(t, Request{Action: Block, Match: grant}), grant, 0)
+		if got.Checks != tc.unclear || got.Unclear != tc.unclear {
+			t.Errorf("Catch(%s) within %s = %+v, want %d unclear checks", tc.claims, tc.grant, got, tc.unclear)
+		}
+	}
+}

@@ -149,15 +149,18 @@ func printDryRun(w io.Writer, m *revokdv1.RehearseResponse) {
 		if m.GetShapeRecordsEstimated() {
 			about = "about "
 		}
-		if m.GetShapeLive() {
+		switch {
+		case m.GetShapeRecords() > 0:
 			fmt.Fprintf(w, "claims  in use: %s%s with these names and this rule\n", about, cmdutil.Count(m.GetShapeRecords(), "live revocation"))
-		} else {
+		case m.GetShapeLive(): // they have another rule, or the caller may not learn their number
+			fmt.Fprintln(w, "claims  in use: live revocations have these names")
+		default:
 			fmt.Fprintln(w, "claims  new: no live revocation has these names")
 		}
 	}
 
 	if m.GetChecks() == 0 {
-		fmt.Fprintln(w, "checks  none: this node has answered no checks in the last minutes")
+		fmt.Fprintln(w, "checks  none: in the last minutes this node has checked no token that you may revoke")
 		return
 	}
 	fmt.Fprintf(w, "checks  %d since %s: %d would have been refused, %d match and were refused anyway, %d unclear\n",

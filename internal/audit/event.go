@@ -53,6 +53,9 @@ type Event struct {
 	Count      uint64   // number of operations that the line stands for
 }
 
+// Withheld stands in for text that must be neither logged nor shown.
+const Withheld = "(withheld: it looks like a token)"
+
 // Line is a line of the log as encoding/json decodes it. It has those fields of [Event] that readers use.
 type Line struct {
 	Event, Method, Who, From, Target, Match, Rule, Compared string

@@ -83,6 +83,25 @@ func (c *Claims) actorVariants(names []claimName) []*Claims {
 	return list
 }
 
+// Elements returns the values that a [Match] on the claim name is compared with, without those of actors: the elements
+// of an array, or else the one value that [Claims.Find] returns. The caller must not change them.
+func (c *Claims) Elements(name string) []Value {
+	v := c.Find(name)
+	if v.kind == KindArray {
+		return c.elements(&v)
+	}
+	return []Value{v}
+}
+
+// Parties returns the token c and its actors, as a check looks them up.
+func (p *Policy) Parties(c *Claims) []*Claims {
+	list := []*Claims{c}
+	for _, a := range c.actors() {
+		list = append(list, a.withRoleClaims(p.settings(a.Issuer())))
+	}
+	return list
+}
+
 // Tweak returns the constant that makes the fingerprints of this shape and class differ from those of other rules on
 // the same claim values. A record's fingerprint is the hash of its values (see [Names]) XORed with the tweak.
 func Tweak(s Shape, c Class) Fingerprint { return tweak(s, c.group()) }
@@ -147,17 +166,23 @@ func (t *Table) Fingerprints(m Match) []Fingerprint {
 // A search without an issuer could not guess the real one.
 const unlistedIssuer = "*"
 
+// maxSearchTenants is for how many elements of a token's array of tenants [Table.About] returns fingerprints.
+const maxSearchTenants = 8
+
 // About returns the fingerprints by which a search of the audit log finds a write, whether or not that is carried out:
 // one for each of its user, session, client and tenant, and one for m without its tenant. Each is among the
 // [Table.Fingerprints] of that part. An id comes from who, or else from m, or else from the first of the verified
 // tokens that has it. A token may be nil.
 func (t *Table) About(who Who, m Match, tokens ...*Claims) (list []Fingerprint) {
 	p := t.Policy()
-	add := func(part Match) {
-		// The page of blocks searches for the fingerprints of blocks, and must not have to read every logout.
-		cutoff := Revocation{Match: part, Shape: Shape{Names: part.Names(), Compared: IAT}, Class: ClassIssuedBefore}
-		if f := t.Record(cutoff).Fingerprint; !slices.Contains(list, f) {
-			list = append(list, f)
+	add := func(parts ...Match) {
+		for _, part := range parts {
+			// The page of blocks searches for the fingerprints of blocks, and must not have to read every logout.
+			shape := Shape{Names: part.Names(), Compared: IAT}
+			cutoff := Revocation{Match: part, Shape: shape, Class: ClassIssuedBefore}
+			if f := t.Record(cutoff).Fingerprint; !slices.Contains(list, f) {
+				list = append(list, f)
+			}
 		}
 	}
 
@@ -175,8 +200,18 @@ func (t *Table) About(who Who, m Match, tokens ...*Claims) (list []Fingerprint) 
 			}
 		}
 		if ids[role].isID() {
-			for _, part := range p.searchMatches(Who{iss, ids[0], ids[1], ids[2], ids[3], Match{}}) {
-				add(part)
+			add(p.searchMatches(Who{iss, ids[0], ids[1], ids[2], ids[3], Match{}})...)
+		}
+	}
+
+	for _, c := range tokens {
+		if c == nil || c.Find(names[3]).kind != KindArray {
+			continue
+		}
+		tenants := c.Elements(names[3])
+		for _, id := range tenants[:min(len(tenants), maxSearchTenants)] {
+			if id.isID() {
+				add(p.searchMatches(Who{Issuer: iss, Tenant: id})...)
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
+	"github.com/revokd/revokd/internal/token"
 )
 
 // Ready returns an error if writes are being refused because the audit log cannot be written.
@@ -122,7 +123,9 @@ func describeRequest(e *audit.Event, req *WriteRequest) {
 		e.Rule = "withdraw"
 	}
 
-	e.Comment = truncate(req.Comment, MaxCommentBytes)
+	if e.Comment = truncate(req.Comment, MaxCommentBytes); token.Resembles(e.Comment) {
+		e.Comment = audit.Withheld
+	}
 	if req.Reason != 0 {
 		e.Reason = req.Reason.String()
 	}
@@ -131,7 +134,7 @@ func describeRequest(e *audit.Event, req *WriteRequest) {
 // describeResult fills in the fields of an audit event that describe the result of the i-th write request.
 func (j *job) describeResult(e *audit.Event, i int) {
 	r := &j.results[i]
-	if j.matches != nil {
+	if j.matches != nil && !resemblesToken(j.matches[i]) {
 		if values, err := j.matches[i].MarshalJSON(); err == nil && len(values) > len("{}") {
 			e.Values = values
 		}
@@ -140,7 +143,9 @@ func (j *job) describeResult(e *audit.Event, i int) {
 	binary.BigEndian.PutUint64(e.Match[:8], r.Fingerprint.Hi)
 	binary.BigEndian.PutUint64(e.Match[8:], r.Fingerprint.Lo)
 	e.Also = hexStrings(r.Also())
-	e.About = hexStrings(j.searchKeys[i])
+	if !j.repeatsSearchKeys(i) {
+		e.About = hexStrings(j.searchKeys[i])
+	}
 	if shape := r.Rule.Shape; shape != nil {
 		e.Rule = r.Rule.Class.String()
 		e.Expires = int64(r.Rule.ExpiresAt)
@@ -154,6 +159,22 @@ func (j *job) describeResult(e *audit.Event, i int) {
 	}
 	e.Outcome = r.Outcome.String()
 	describeError(e, cmp.Or(r.Err, j.err))
+}
+
+// resemblesToken reports whether a value of m looks like a token, which the API accepts as an id if it is damaged.
+func resemblesToken(m revocation.Match) bool {
+	return slices.ContainsFunc(m.Names(), func(name string) bool {
+		value, _ := m.Get(name)
+		return token.Resembles(admission.Text(value))
+	})
+}
+
+// repeatsSearchKeys reports whether the i-th write request continues a logout with the same ids and the same outcome.
+// A search then finds the logout by its earlier line.
+func (j *job) repeatsSearchKeys(i int) bool {
+	return i > 0 && j.requests[i].Origin != nil && j.requests[i].Origin == j.requests[i-1].Origin &&
+		j.results[i].Err == nil && j.results[i].Outcome == j.results[i-1].Outcome &&
+		slices.Equal(j.searchKeys[i], j.searchKeys[i-1])
 }
 
 // searchKeys returns the fingerprints by which a search of the audit log for an id finds req. resolved is as much of it

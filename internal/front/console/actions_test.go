@@ -35,7 +35,10 @@ type helpDesk struct {
 func startHelpDesk(t *testing.T, grants string, change ...func(*apitest.Setup)) *helpDesk {
 	f := apitest.Start(t, append(change, withNodeClock, func(c *apitest.Setup) {
 		const until = "expires: 2026-12-01T00:00:00Z"
-		c.Others, c.API.Dev = []string{issuerB}, nil
+		c.API.Dev = nil
+		if !c.Tokens.Together {
+			c.Others = []string{issuerB}
+		}
 		c.API.Credentials = apitest.ParseCredentials(t,
 			"tokens: [{name: chief, sha256: $ADMIN, role: admin, "+until+"}, "+
 				"{name: intern, sha256: $READER, role: reader, "+until+"}, "+

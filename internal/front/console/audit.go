@@ -79,7 +79,7 @@ func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 
 	d.Who = callerName(l.Who)
 	d.From = l.From
-	d.Comment = l.Comment
+	d.Comment = withoutToken(l.Comment)
 	d.Asked = l.Event == "rehearsal"
 	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
 	d.What = describeAuditLine(&l)

@@ -103,7 +103,7 @@ func (v *request) blockRowOf(m *revokdv1.BlockEntry) blockRow {
 	}
 	e := blockRow{
 		What: "Blocked", Whom: escapeHTML(u.Of), Uncertain: m.GetUncertain(), Author: callerName(m.GetAuthor()),
-		Comment: m.GetComment(), Until: r.GetExpiresAt().AsTime(),
+		Comment: withoutToken(m.GetComment()), Until: r.GetExpiresAt().AsTime(),
 	}
 	switch r.GetKind() {
 	case revokdv1.RuleKind_RULE_KIND_DENY:

@@ -182,7 +182,7 @@ func (v *request) lookUpToken(f *lookupResult, s subject) error {
 	if err != nil {
 		return err
 	}
-	if !v.maySee(claims) {
+	if !v.maySee(claims, !keyless) {
 		return outsideGrants(v.grants())
 	}
 	f.Token = v.summarizeToken(claims)
@@ -272,28 +272,39 @@ type explanation struct {
 	issuer     string // the issuer to name on the page; empty if the lookup covers only one
 }
 
-// lookUpID looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
+// lookUpID looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer. If
+// it fits several of the person's grants, such as for two clients, it asks for each of those.
 func (v *request) lookUpID(f *lookupResult, s subject) error {
-	issuers := []*string{s.Issuer}
+	subjects := []subject{s}
+	if fits := v.fittingGrants(s); v.limited() && len(fits) > 1 && len(s.More.Names()) == 0 {
+		subjects = fits
+	}
+
+	var asked []subject
 	allIssuersKnown := true
-	if policy := v.cfg.Checker.Policy(); s.Issuer == nil && !policy.Together {
+	policy := v.cfg.Checker.Policy()
+	for _, one := range subjects {
+		if one.Issuer != nil || policy.Together {
+			asked = append(asked, one)
+			continue
+		}
 		names := policy.IssuerNames()
-		issuers = nil
 		allIssuersKnown = len(names) > 0 && !slices.ContainsFunc(names, isIssuerPattern)
 		for _, name := range slices.DeleteFunc(names, isIssuerPattern) {
-			issuers = append(issuers, &name)
+			one.Issuer = &name
+			asked = append(asked, one)
 		}
 	}
 
 	var answers []explanation
-	for _, issuer := range issuers {
-		found, err := v.explainNewToken(s, issuer)
+	for _, one := range asked {
+		found, err := v.explainNewToken(one)
 		if err != nil {
 			return err
 		}
 		for i := range found {
-			if len(issuers) > 1 {
-				found[i].issuer = *issuer
+			if len(asked) > len(subjects) {
+				found[i].issuer = *one.Issuer
 			}
 		}
 		answers = append(answers, found...)
@@ -437,11 +448,11 @@ func (f *lookupResult) setFinalState(fresh bool, next revocation.Outlook) {
 			f.Hint = "That holds for tokens that say when they were issued, as most do."
 		}
 	case f.Kind == kindSession:
-		f.Why = "Nothing rejects this session as a whole. A single token still can be revoked: paste it to see."
+		f.Why = "Nothing rejects this session as a whole. A single token may have been revoked: paste it to see."
 	case f.Kind == kindUser:
-		f.Why = "New logins work. A token from an earlier login still can be revoked: paste it to see."
+		f.Why = "New logins work. A token from an earlier login may have been revoked: paste it to see."
 	default:
-		f.Why = "Nothing rejects all of these tokens. A single user still can be rejected: look the user up to see."
+		f.Why = "Nothing rejects all of these tokens. A single user may still be rejected: look the user up to see."
 	}
 }
 

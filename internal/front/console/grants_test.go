@@ -72,3 +72,34 @@ func TestGrantLimitsCounts(t *testing.T) {
 		d.agent.Says(d.agent.Visit(path))(403, "only for tenant acme")
 	}
 }
+
+// A token with an array or an actor that leads outside the grant is shown only if a key has verified it.
+func TestGrantLimitsArraysAndActors(t *testing.T) {
+	t.Parallel()
+	for name, claims := range map[string]map[string]any{
+		"an array": {"tenant_id": []string{"globex", "acme"}},
+		"an actor": {"tenant_id": "acme", "act": map[string]any{"sub": "gus", "tenant_id": "globex"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := startHelpDesk(t, acmeGrant)
+			d.agent.Says(d.agent.Visit("/", "text", d.login(claims)))(200, "<h1>Active")
+			foreign := d.login(map[string]any{"tenant_id": []string{"globex", "initech"}})
+			d.agent.Says(d.agent.Visit("/", "text", foreign))(403, "only for tenant acme")
+
+			d = startHelpDesk(t, "{tenant_id: acme}", apitest.NoKey)
+			d.agent.Says(d.agent.Visit("/", "text", d.login(claims)))(403, "only for tenant acme")
+			own := d.login(map[string]any{"tenant_id": []string{"acme"}, "act": map[string]any{"sub": "gus"}})
+			d.agent.Says(d.agent.Visit("/", "text", own))(200, "<h1>Active")
+		})
+	}
+}
+
+// With grants for two clients, a lookup of a user covers both of them, and no other client.
+func TestLookupCoversEachGrant(t *testing.T) {
+	t.Parallel()
+	d := startHelpDesk(t, "{iss: "+issuerA+", client_id: web}, {iss: "+issuerA+", client_id: app}")
+	for _, c := range [][2]string{{"kiosk", "<h1>Active"}, {"app", "<h1>Revoked"}} {
+		d.mustPost("Block", blockOf(user42+`,"client":"`+c[0]+`",`+ofIssuerA))
+		d.agent.Says(d.agent.Visit("/", "kind", "user", "text", "42"))(200, c[1])
+	}
+}

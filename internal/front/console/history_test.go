@@ -65,3 +65,29 @@ func TestHistoryFindsWritesByEachID(t *testing.T) {
 		p.Says(p.Visit("/history", "kind", "session", "name", "42"))(200, "Nothing matches")
 	}
 }
+
+// A logout is found once by each tenant of its token, although it has two lines in the audit log.
+func TestHistoryFindsLogoutOnceByEachTenant(t *testing.T) {
+	t.Parallel()
+	d := startHelpDesk(t, acmeGrant)
+	raw := d.login(map[string]any{"tenant_id": []string{"acme", "globex"}})
+	d.mustPost("Logout", `{"token":"`+raw+`","comment":"ticket 7"}`)
+	for _, tenant := range []string{"acme", "globex"} {
+		_, page := d.admin.Visit("/history", "kind", "tenant", "name", tenant)
+		if rows, lines := strings.Count(page, "ticket 7"), len(d.AuditOf("write")); rows != 1 || lines != 2 {
+			t.Errorf("a search for %s finds %d of %d lines, want 1 of 2", tenant, rows, lines)
+		}
+	}
+}
+
+// A damaged token that the API has taken as an id or a comment is neither in the audit log nor in History.
+func TestHistoryHasNoDamagedToken(t *testing.T) {
+	t.Parallel()
+	d := startHelpDesk(t, acmeGrant, withAuditValues)
+	damaged := apitest.Sign(t, `{"sub":"42"}`)[1:]
+	d.mustPost("Revoke", `{"who":{"user":"`+damaged+`"},"comment":"`+damaged+`"}`)
+	_, page := d.admin.Visit("/history")
+	if text := page + d.AuditText(); strings.Contains(text, damaged[strings.LastIndex(damaged, "."):]) {
+		t.Errorf("History or the audit log has the signature, want neither:\n%s", text)
+	}
+}

@@ -78,7 +78,8 @@ func TestBackShowsNothingOfAnotherSession(t *testing.T) {
 	pages := []string{found, preview, d.agent.Press(preview, button)}
 
 	back := func(page string, fields ...string) (int, string) {
-		again, err := url.Parse(html.UnescapeString(regexp.MustCompile(`data-again="(.*?)"`).FindStringSubmatch(page)[1]))
+		attribute := regexp.MustCompile(`data-again="(.*?)"`).FindStringSubmatch(page)[1]
+		again, err := url.Parse(html.UnescapeString(attribute))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,6 +3,7 @@ package console
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/revokd/revokd/internal/revocation"
@@ -34,18 +35,43 @@ func (v *request) limited() bool { return !v.caller.Admin && len(v.credential.Gr
 
 // maySee reports whether a token with these claims is within the person's grants. Every lookup asks this about the
 // claims that it is going to explain, so that no field of a form can lead around it.
-func (v *request) maySee(claims *revocation.Claims) bool {
+//
+// If an issuer vouches for the claims, it is enough that the grant's revocations would match them. Otherwise the person
+// may have made them up to learn about others, so each actor and each element of an array must be within the grant.
+func (v *request) maySee(claims *revocation.Claims, vouched bool) bool {
 	if !v.limited() {
 		return true
 	}
-	m, err := v.credential.Narrow(revocation.Match{}, func(claim string) revocation.Value {
-		if claim == "iss" {
-			known, _ := v.cfg.Checker.Policy().KnownIssuer(claims.Issuer())
-			return revocation.String(known)
+	parties := []*revocation.Claims{claims}
+	if !vouched {
+		parties = v.cfg.Checker.Policy().Parties(claims)
+	}
+	return slices.ContainsFunc(v.credential.Grants, func(grant revocation.Match) bool {
+		for claim, granted := range claimValuesOf(grant) {
+			for _, party := range parties {
+				some, all := v.hasValue(party, claim, granted)
+				if !some || !all && !vouched {
+					return false
+				}
+			}
 		}
-		return claims.Find(claim)
+		return true
 	})
-	return err == nil && v.credential.Granted(m)
+}
+
+// hasValue reports whether some of the values of a claim are want, and whether all are. Only an array has several.
+func (v *request) hasValue(claims *revocation.Claims, claim string, want revocation.Value) (some, all bool) {
+	values := claims.Elements(claim)
+	if claim == "iss" {
+		known, _ := v.cfg.Checker.Policy().KnownIssuer(claims.Issuer())
+		values = []revocation.Value{revocation.String(known)}
+	}
+	all = true
+	for _, value := range values {
+		alike := admission.Alike(claim, want, value)
+		some, all = some || alike, all && alike
+	}
+	return some, all
 }
 
 // outsideGrants is the refusal of anything that the person's grants do not cover. It names those grants.

@@ -62,14 +62,14 @@ func (v *request) revokeSession() (problem string) {
 	return "This browser is signed out, but a copy of its cookie would still work for up to 10 hours. " + why
 }
 
-// explainNewToken simulates a token that issuer would give the subject now, and returns the node's explanations of its
+// explainNewToken simulates a token that the subject would get now, and returns the node's explanations of its
 // verdict: one for each claim that may hold the subject's id.
-func (v *request) explainNewToken(s subject, issuer *string) ([]explanation, error) {
+func (v *request) explainNewToken(s subject) ([]explanation, error) {
 	ids := &service.IDs{JTI: "a-new-token"}
 	if who := s.who(); who != nil {
 		ids = &service.IDs{Roles: wire.RolesOf(who)}
 	}
-	ids.Issuer = issuer
+	ids.Issuer = s.Issuer
 	with, err := s.extraClaims()
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (v *request) explain(req service.CheckRequest) (answers []explanation, _ er
 
 	for i := range found {
 		claims := found[i].Claims()
-		if !v.maySee(claims) {
+		if !v.maySee(claims, req.IDs == nil) { // other claims come from a token that lookUpToken has let pass
 			continue
 		}
 		answers = append(answers, explanation{

@@ -5,9 +5,11 @@ import (
 	"html/template"
 	"slices"
 
+	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/admission"
 	"github.com/revokd/revokd/internal/shared/wire"
+	"github.com/revokd/revokd/internal/token"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -87,9 +89,10 @@ func (s subject) plainText() string {
 	return s.describe(func(before, id string) string { return before + " " + id })
 }
 
-// describe builds the text for Whom and plainText. The function id formats each value, such as "acme", with the words
+// describe builds the text for Whom and plainText. The function format joins each value, such as "acme", to the words
 // that precede it, such as " of tenant".
-func (s subject) describe(id func(before, id string) string) string {
+func (s subject) describe(format func(before, id string) string) string {
+	id := func(before, id string) string { return format(before, withoutToken(id)) }
 	text := id(s.Kind, s.Text)
 	if s.Kind == kindEverybody {
 		text = kindEverybody
@@ -103,6 +106,14 @@ func (s subject) describe(id func(before, id string) string) string {
 	}
 	if s.Issuer != nil {
 		text += id(" from", cmp.Or(*s.Issuer, noIssuer))
+	}
+	return text
+}
+
+// withoutToken returns text from the audit log, unless it looks like a token. Older releases have logged such text.
+func withoutToken(text string) string {
+	if token.Resembles(text) {
+		return audit.Withheld
 	}
 	return text
 }
@@ -153,22 +164,26 @@ func (v *request) narrowToGrant(s subject, grant revocation.Match) (_ subject, o
 	return s, true
 }
 
-// narrowToCredential adds to s the tenant or issuer that the signed-in person's credential is limited to. The pages
-// then show that limit, so nobody assumes that an action reaches other tenants. If several tenants or issuers fit, the
-// error asks the person to choose. If none fits, s is returned unchanged, and its lookup is refused.
-func (v *request) narrowToCredential(s subject) (subject, error) {
+// fittingGrants returns s narrowed to each of the person's grants that fits it, or only to one that adds nothing to it.
+func (v *request) fittingGrants(s subject) (fits []subject) {
 	if v.credential == nil {
-		return s, nil
+		return nil
 	}
-
-	var fits []subject
 	for _, grant := range v.credential.Grants {
 		if one, ok := v.narrowToGrant(s, grant); ok && one.plainText() == s.plainText() {
-			return one, nil
+			return []subject{one}
 		} else if ok {
 			fits = append(fits, one)
 		}
 	}
+	return fits
+}
+
+// narrowToCredential adds to s the tenant or issuer that the signed-in person's credential is limited to. The pages
+// then show that limit, so nobody assumes that an action reaches other tenants. If several tenants or issuers fit, the
+// error asks the person to choose. If none fits, s is returned unchanged, and its lookup is refused.
+func (v *request) narrowToCredential(s subject) (subject, error) {
+	fits := v.fittingGrants(s)
 
 	// If the fitting grants differ in tenant or issuer, the person has to choose.
 	var tenants, issuers []string

@@ -14,12 +14,18 @@ func WithLF(r io.Reader) io.Reader { return transform.NewReader(r, new(lineEnds)
 // lineEnds is the [transform.Transformer] of [WithLF].
 type lineEnds struct {
 	transform.NopResetter
-	known, swap bool
+	begun, known, swap bool // begun: text has been seen, before which a stray CR says nothing
 }
 
 func (e *lineEnds) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
 	n, _, err := transform.Nop.Transform(dst, src, atEOF)
-	if at := bytes.IndexAny(src[:n], "\r\n"); !e.known && at >= 0 {
+	text := src[:n]
+	if !e.begun {
+		text = bytes.TrimLeft(text, "\r")
+		e.begun = len(text) > 0
+	}
+	if at := bytes.IndexAny(text, "\r\n"); !e.known && at >= 0 {
+		at += n - len(text)
 		rest := bytes.TrimLeft(src[at:], "\r") // Python on Windows may write CR CR LF
 		if len(rest) == 0 && !atEOF {
 			return at, at, transform.ErrShortSrc

@@ -89,7 +89,7 @@ func cleanSlow(name, text string) (string, error) {
 	case isShortenedNumber(id):
 		return refuse("malformed", "string", "a spreadsheet has shortened this number and lost its last digits: "+
 			"format the column as text before you save the list")
-	case id != text && addressList.MatchString(text): // stripDecorations has kept only the last
+	case id != text && dropsAddress(text, id):
 		return refuse("malformed", "string", "must be one id, but the string has several e-mail addresses")
 	case containsJWT(id):
 		return refuse("malformed", "token", "must be an id, but this is a whole token: pass it as the token")
@@ -102,8 +102,17 @@ func cleanSlow(name, text string) (string, error) {
 	return id, nil
 }
 
-// addressList matches several e-mail addresses as a mail program lists them: Ann <ann@example.com>, Bob <bob@...
-var addressList = regexp.MustCompile(`(?s)@.*[,;>].*<.*@`)
+// mailAddress matches an e-mail address, or a quoted display name with the < behind it.
+var mailAddress = regexp.MustCompile(`"[^"<]*" *<|[\pL\d_.+-]+@[\pL\d_.-]+`)
+
+// dropsAddress reports whether text has an e-mail address that id, its cleaned form, has lost. net/mail cannot tell: it
+// rejects both Outlook's lists with semicolons and its single ann@example.com <ann@example.com>.
+func dropsAddress(text, id string) bool {
+	kept := mailAddress.FindAllString(strings.ToLower(id), -1)
+	return slices.ContainsFunc(mailAddress.FindAllString(strings.ToLower(text), -1), func(found string) bool {
+		return found[0] != '"' && !slices.Contains(kept, found)
+	})
+}
 
 // nullWords lists how JavaScript, Python and Go print a missing value.
 var nullWords = []string{

@@ -65,6 +65,8 @@ func TestCleanExtractsIDFromPastedText(t *testing.T) {
 		{"user", `="0042"`, "0042"},
 		{"user", "ann@example.com,", "ann@example.com"},
 		{"user", "Ann <ann@example.com>", "ann@example.com"},
+		{"user", `"sales@example.com, Ann" <ann@example.com>`, "ann@example.com"},
+		{"user", "Ann@example.com <ann@example.com>", "ann@example.com"},
 		{"user", "<mailto:ann@example.com>;", "ann@example.com"},
 		{"user", "8f1c2f7e\u20116d7e–4c8c-9f53-0000\u00AD000000ab", "8f1c2f7e-6d7e-4c8c-9f53-0000000000ab"},
 
@@ -73,6 +75,7 @@ func TestCleanExtractsIDFromPastedText(t *testing.T) {
 		{"user", "a–b\u00ADc", "a–b\u00ADc"},
 		{"user", "'t Hooft", "'t Hooft"},
 		{"user", "1.10.0", "1.10.0"},
+		{"user", "a@x,b@x ", "a@x,b@x"},
 		{"user", "a<b>", "a<b>"},
 		{"user", "info@eyeglasses-department.example-company.com", "info@eyeglasses-department.example-company.com"},
 	} {
@@ -111,6 +114,9 @@ func TestCleanRefusesTextThatCannotBeAnID(t *testing.T) {
 		// A long number that has lost its last digits.
 		{"user", "1.23457E+15", "spreadsheet"},
 		{"user", "1E+15", "spreadsheet"},
+		// Several addresses, of which only the last would be left.
+		{"user", "ann@example.com Joann <joann@example.com>", "several"},
+		{"user", `"Ann" <ann@example.com>; "Bob" <bob@example.com>`, "several"},
 		// Several lines, invalid UTF-8, and too many bytes.
 		{"user", "a\nb", "one id"},
 		{"user", "a\xff", "valid UTF-8"},

@@ -116,6 +116,12 @@ func parseHeader(field string, names []string, as string) (*tableHeader, error) 
 		tokenKey = "token"
 	}
 
+	refuse := func(i int, why string) (*tableHeader, error) {
+		return nil, &revocation.FieldError{
+			Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf("column %d %s", i+1, why),
+		}
+	}
+
 	// Decide what each column means, now that it is known whether a row names a single token.
 	for i, key := range c.keys {
 		switch {
@@ -124,17 +130,19 @@ func parseHeader(field string, names []string, as string) (*tableHeader, error) 
 		case tokenKey == "" && slices.Contains(cutoffColumnNames, normalized[i]) && !slices.Contains(c.keys, cutoffKey):
 			c.keys[i] = cutoffKey
 		// If each row names one token, an unknown column cannot change what is revoked, and is ignored. The exceptions
-		// are issued_before and below, which suggest that many tokens were meant. In other tables the next case rejects
+		// are issued_before and below, which suggest that many tokens were meant. In other tables the next cases reject
 		// unknown columns, because they might be meant to narrow the revocation.
 		case key == "" && tokenKey != "" && normalized[i] != normalizeName(cutoffKey) && normalized[i] != "below":
 			c.keys[i] = cmp.Or(revocationStateColumns[normalized[i]], ignoredColumn)
 			c.isTableDump = true
-		case key == "" || key != ignoredColumn && slices.Contains(headerKeys[:i], key):
-			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
-				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked, "+
-					"and give each token a row of its own. "+
-					"Known are user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason",
-				i+1)}
+		case key == "" && slices.Contains(cutoffColumnNames, normalized[i]):
+			return refuse(i, "is a time, but another column already says which tokens are revoked. Remove one of them")
+		case key == "":
+			return refuse(i, "is unknown. Remove it, or rename it if it says whose tokens are revoked. "+
+				"Known are user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason")
+		case key != ignoredColumn && slices.Contains(headerKeys[:i], key):
+			return refuse(i, fmt.Sprintf("means the same as column %d. Remove it, or give its values rows of their own",
+				slices.Index(headerKeys, key)+1))
 		case tokenKey == "" || key == tokenKey:
 		case key == as:
 			return nil, &revocation.FieldError{Field: field, Kind: "conflict", ValueKind: "header", Limit: fmt.Sprintf(

@@ -103,35 +103,37 @@ func (l *lineReader) completeRow() error {
 }
 
 // checkJoinedLines returns an error if l.line, which begins at the line first, may be several rows between two stray
-// quotes. Programs that do not quote, such as sqlite3 and mysql, print such lists. A row within a cell would leave its
-// separator there, or be a bare id. A row that begins with the closing quote's cell has its id behind that.
+// quotes. Programs that do not quote, such as sqlite3 and mysql, print such lists.
 func (l *lineReader) checkJoinedLines(first int64) error {
 	if first == l.position.Line {
 		return nil
 	}
-	isWord := func(line string) bool { return len(strings.Fields(line)) == 1 }
-	mayHoldRows := func(cell string) bool {
-		_, rest, broken := strings.Cut(cell, "\n")
-		return broken &&
-			(strings.ContainsRune(cell, l.parser.separator) || slices.ContainsFunc(strings.Split(rest, "\n"), isWord))
-	}
-
-	keys := l.parser.columns.keys
 	cells, _ := l.parser.splitCSV(string(l.line)) // completeRow has found the row valid
-	several := len(cells) != len(keys) || slices.ContainsFunc(cells, mayHoldRows)
-	for i, cell := range cells {
-		for n := 1; !several && strings.Contains(cell, "\n") && i+n < len(cells); n++ {
-			_, err := textfile.Time(cells[i+n])
-			several = slices.Contains(Roles, keys[n]) && isWord(cells[i+n]) &&
-				err != nil && !errors.Is(err, textfile.ErrZone)
-		}
-	}
-	if !several {
+	if len(cells) == len(l.parser.columns.keys) && l.parser.countPossibleRows(string(l.line), cells) < 2 {
 		return nil
 	}
 	return malformedError("line", "text", fmt.Sprintf("lines %d to %d were read as one row, because a quoted cell "+
 		"spans them, but they could be several. If so, their tokens are still valid: remove the stray quotes, and run "+
 		"the list again", first, l.position.Line))
+}
+
+// countPossibleRows returns how many lines of row would have an id if its quotes were text. cells are those of the
+// whole row. A line needs a single word in the id's place. If it lacks cells, that word must be as long as the id.
+func (f *Form) countPossibleRows(row string, cells []string) (n int) {
+	at := slices.IndexFunc(f.columns.keys, func(key string) bool { return slices.Contains(Roles, key) })
+	isWord := func(s string) bool { return len(strings.Fields(strings.TrimPrefix(s, "Bearer "))) == 1 }
+	for line := range strings.SplitSeq(strings.ReplaceAll(row, `"`, ""), "\n") {
+		parts := strings.Split(line, string(f.separator))
+		if at < 0 || at >= len(parts) {
+			continue
+		}
+		extra := len(parts) - len(cells) // separators in a note may have moved the id
+		hasWord := slices.ContainsFunc(parts[at:at+1+max(extra, 0)], isWord)
+		if hasWord && (extra >= 0 || len(parts[at]) == len(cells[at])) {
+			n++
+		}
+	}
+	return n
 }
 
 // rowFeed is the input of a csv.Reader. It reads a line only when asked for more, so no line of the next row is lost.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 )
 
 // Two stray quotes make one row of several. That is reported with its lines, and the list goes on behind them.
@@ -90,7 +91,15 @@ func TestNoPartOfCellIsTakenForID(t *testing.T) {
 		{"two addresses", "jti\n\"Ann <a@x>, Bob <b@x>\"\n\"Doe, Jo <a@x>\"\n", want{"several", "{jti:a@x}"}},
 		{"two short rows", "os,jti,device,app,ip\nx,a1,\"Ann\niOS 11\",a2,x\n", want{"lines 2 to 3"}},
 		{"time behind the cell", "id,jti,note,at\n1,a1,\"Lost\nmy phone\",2026-01-01\n", want{a1}},
-		{"short rows of a spreadsheet", "jti,note\na1\na2,x\n", want{a1, a2}},
+		{"word behind the cell", "id,jti,note,status\n1,a1,\"Lost, I think\nphone\",open\n", want{a1}},
+		{"cell before the id", "id,note,jti,by\n1,\"Lost\nmy phone\",a1,jo\n", want{a1}},
+		{"cell in the first column", "note,jti\n\"Lost\nphone\",a1\n", want{a1}},
+		{"lines unlike rows", "jti,note\na1,\"Lost\nI called, no answer\nThanks\"\n", want{a1}},
+		{"stray quotes and commas", "note,jti\n\"Lost, I think,a1\n5\",a2\n", want{"lines 2 to 3"}},
+		{"line break without quotes", "jti,note\na1,Lost\nphone\na2,\n", want{a1, "one line", a2}},
+		{"shortened in a frame", "+--+\n| jti |\n+--+\n| 5be8... |\n| a2 |\n", want{"shortened", a2}},
+		{"shortened beside a note", "jti | note\n--+--\n5be8… | x\na2 | Lost...\n", want{"shortened", a2}},
+		{"unknown header", "# left\nID\na1\nid\n", want{"header", a1, "{jti:id}"}},
 		{"Export-Csv", "#TYPE System.Data.DataRow\n\"jti\",\"note\"\n\"a1\",\"x\"\n", want{a1}},
 		{"PDF", "%PDF-1.4\nendobj\n", want{"all: line 1: malformed (text): a list"}},
 		{"HTML", "<html>\n<td>a1</td>\n", want{"all: line 1: malformed (text): a list"}},
@@ -110,6 +119,18 @@ func TestOtherLineEndStaysInItsCell(t *testing.T) {
 		want := []string{"2 {match:{claims:{jti:a1}}}", "3 {match:{claims:{jti:a2}}}"}
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("parseList(%q) = %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+// A CR before the first line does not say how lines end.
+func TestListMayBeginWithCR(t *testing.T) {
+	for _, text := range []string{"\ra1\na2\n", "\r{\"jti\":\"a1\"}\n{\"jti\":\"a2\"}\n", "\ra1\ra2\r"} {
+		for _, in := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
+			got, err := parseList(in, Plain{As: "jti"})
+			if want := []string{"{jti:a1}", "{jti:a2}"}; err != nil || !slices.EqualFunc(got, want, strings.Contains) {
+				t.Errorf("parseList(%q) = %q, %v; want %q", text, got, err, want)
+			}
 		}
 	}
 }

@@ -40,7 +40,7 @@ func TestTimeColumnBecomesCutoff(t *testing.T) {
 		`{"user":"a","issued_before":0}`:                            "issued_before: malformed",
 		"username,logged_out_at\na,1769860800":                      "column 1 is unknown",
 		"user,created_at\na,1769860800":                             "column 2 is unknown",
-		"user,time,issued_before\na,1769860800,1769860800":          "column 3 is unknown or occurs twice",
+		"user,time,issued_before\na,1769860800,1769860800":          "column 3 is a time, but",
 		`{"session":"s","issued_before":1769860800}`:                "no time beside a session",
 		`{"jti":"j","issued_before":1769860800}`:                    "without effect",
 		"jti,user,revoked_at\nj,a,2026-01-31 12:00:00":              "{match:{claims:{jti:j}}}",

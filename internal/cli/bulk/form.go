@@ -24,6 +24,8 @@ type Form struct {
 	isTable      bool         // the list is an ASCII table from a database client
 	isFramed     bool         // that table has a bar at both ends of each row
 	isJSONArray  bool         // the list is a JSON array
+
+	doubtfulHeader int64 // the number of a first line such as "Email", which may be a header or an id; or 0
 }
 
 // Entries returns the noun for positions in the list, for messages: "entry" in a JSON array, otherwise "line".
@@ -57,7 +59,7 @@ func Open(in io.Reader, plain Plain) (io.Reader, Form, error) {
 	case documentType.MatchString(http.DetectContentType([]byte(first))):
 		return nil, Form{}, malformedError("line 1", "text", "a list, but this is PDF, HTML or XML: save it as CSV")
 	case first == "" || first[0] == '{':
-		return h.in, Form{}, nil
+		return h.in, Form{plain: Plain{Whole: plain.Whole}}, nil
 	case first[0] == '[':
 		return &arrayReader{in: h.in}, Form{plain: plain, isJSONArray: true}, nil
 	case !json.Valid([]byte(first)) && plain.As == "" && strings.HasPrefix(first, "ey") && strings.Count(first, ".") == 2:
@@ -116,8 +118,11 @@ func (f *Form) detectTextFormat(h *linePeeker, line string) error {
 		return err
 	}
 	if f.plain.As == "" {
-		return refuse("JSON, or a header with columns such as user, session, jti, iss, exp or token. " +
-			"Remove a title above the header, or use --as to say what each line names")
+		return refuse("JSON or a header, but no column is known. Call the column of ids user, session, jti or token. " +
+			"Remove a title above the header. Without a header, use --as to say what each line names")
+	}
+	if !f.isTable && !f.plain.Whole && slices.Contains(genericHeaders, normalizeName(first)) {
+		f.doubtfulHeader = at
 	}
 	return nil
 }

@@ -53,6 +53,7 @@ func (o *lineObject) toRequest() (req *revokdv1.RevokeRequest, exp bool, err err
 type lineObject struct {
 	members        []objectMember
 	ignoredColumns []string // the quoted names of the columns that were left out
+	wholeIDs       bool     // see [Plain.Whole]
 }
 
 // objectMember is a key of an object with its value.
@@ -218,7 +219,9 @@ func (o *lineObject) takeID(key string) (s string, ok bool, err error) {
 	}
 
 	s, ok, err = o.takeString(key)
-	if ok {
+	if ok && o.wholeIDs {
+		s, err = revocation.Clean(key, s)
+	} else if ok {
 		s, err = token.CleanID(key, s)
 	}
 	return s, ok, err

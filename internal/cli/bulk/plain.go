@@ -17,7 +17,7 @@ var Roles = []string{"user", "session", "client", "tenant", "jti", "token"}
 type Plain struct {
 	As     string // which of the [Roles] each line names
 	Prefix string // stripped from each line; a line without it is rejected
-	Whole  bool   // accept ids that look like Redis keys, table rows or comments
+	Whole  bool   // accept ids that look like Redis keys, table rows, comments or damaged tokens
 }
 
 // isHeader reports whether name is a known column name. If p.As is set, the column must hold that kind of id.

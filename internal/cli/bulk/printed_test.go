@@ -142,6 +142,8 @@ func TestLineYieldsIntendedIDOrIsRejected(t *testing.T) {
 			Plain{As: "user", Whole: true},
 			want{"{user:f:1:ann}", "{user:#7}", "{user:a|b}", "{user:Team1}", "{user:x:y}"},
 		},
+		{"doubtful ids", "name\nwait...\n", Plain{As: "user", Whole: true}, want{"{user:name}", "{user:wait...}"}},
+		{"doubtful ids in JSON", `{"jti":"a..."}`, Plain{As: "jti", Whole: true}, want{"{jti:a...}"}},
 		{
 			"ids with punctuation", "auth0|7\nemail|8\nurn:x:1\nhttps://id.example/7\nann#EXT#@x\n\"#7\"\nAnn O'Neil\n",
 			user,

@@ -145,6 +145,11 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 		}
 
 		e := parsedLine{lineNumber: number, endLine: l.position.Line, endOffset: l.position.Offset, size: len(l.line)}
+		if number == l.parser.doubtfulHeader {
+			e.err = malformedError("line", "text", "an id, but this looks like a header. Remove the line. "+
+				"If it is an id, add --whole-ids")
+			return e, nil
+		}
 		e.err = l.checkJoinedLines(number)
 		if l.decode != nil {
 			e.req, err = l.decode(l.line)
@@ -158,6 +163,7 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 				continue
 			}
 			if err == nil {
+				o.wholeIDs = l.parser.plain.Whole
 				e.req, e.usesExpKey, err = o.toRequest()
 				e.ignoredColumns = o.ignoredColumns
 			}

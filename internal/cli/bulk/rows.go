@@ -4,14 +4,10 @@ import (
 	"bytes"
 	"encoding/csv"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 )
-
-// shortenedCell matches a row of one word that ends with an ellipsis.
-var shortenedCell = regexp.MustCompile(`^\s*[^\s|]+(?:\.\.\.|…)\s*$`)
 
 const wholeRowAdvice = "as many values as the header has names, on one line"
 
@@ -39,8 +35,6 @@ func (r *rowParser) parse(line []byte) (*lineObject, error) {
 			"a row or a comment, but this could be both. Put quotes around the first cell, or remove the comment")
 	case isIgnorableLine(string(line)), mayHaveRules && isHorizontalRule(string(line)):
 		return nil, nil
-	case r.isTable && shortenedCell.Match(line): // as by PowerShell's Format-Table
-		return nil, malformedError("line", "text", "a whole id, but the table has shortened it. Print it as CSV")
 	case r.isFramed && !hasFrame(string(line)): // mysql prints a cell's line breaks as they are
 		return nil, malformedError("line", "text", wholeRowAdvice)
 	}
@@ -118,12 +112,10 @@ func (r *rowParser) splitRow(line string) ([]string, error) {
 		return nil, malformedError("line", "text", "quotes around each value, not around the whole line")
 	}
 
-	// With these separators, database clients do not quote a line break, and never leave out a cell. So a short row may
-	// be the rest of a note.
+	// Some programs do not quote a line break, so a short row may be the rest of a note.
 	cells, err := r.splitCSV(line)
-	if err == nil && len(cells) < len(r.columns.keys) && r.columns.isTableDump &&
-		strings.ContainsRune("|\t", r.separator) {
-		return nil, malformedError("line", "text", wholeRowAdvice)
+	if err == nil && len(cells) < len(r.columns.keys) && r.columns.isTableDump {
+		return nil, malformedError("line", "text", wholeRowAdvice+". An empty cell needs its separator too")
 	}
 
 	// In CSV without quotes, a trailing comment would become part of an id.

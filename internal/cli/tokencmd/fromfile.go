@@ -38,7 +38,7 @@ func (f *bulkFlags) add(cmd *cobra.Command) {
 	f.as.Allowed = bulk.Roles
 	cmdutil.ChoiceVar(cmd, &f.as, "as", "with --from-file: what each line of a plain list names")
 	cmd.Flags().StringVar(&f.prefix, "prefix", "", "with --as: the lines are keys, and this prefix precedes each id")
-	cmd.Flags().BoolVar(&f.wholeIDs, "whole-ids", false, "with --as: colons, spaces, | and # belong to the ids")
+	cmd.Flags().BoolVar(&f.wholeIDs, "whole-ids", false, "with --as: accept odd ids, as with colons, spaces, | or #")
 	cmdutil.FileVar(cmd.Flags(), &f.errorsFile, "errors", "",
 		"with --from-file: append a JSON object for each refused line to this file")
 	cmdutil.FileVar(cmd.Flags(), &f.resumeFile, "resume-file", "",

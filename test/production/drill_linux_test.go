@@ -26,6 +26,7 @@ func TestRestoreDrill(t *testing.T) {
 		"user claim":    keyless + "\nuser-claim: userId",
 		"session claim": keyless + "\nsession-claim: login",
 		"lifetime":      keyless + "\ntoken-lifetime: 1y",
+		"audit log":     keyless + "\naudit-dir: /dev/null/audit", // a place that only the nodes have
 		"key":           "jwt-secret-file: secret.txt\nuser-claim: userId",
 		"provider":      "issuer: " + drillIssuer + "\nuser-claim: userId",
 	} {
@@ -94,7 +95,7 @@ func rehearse(m *harness.Machines, steps []pageStep) {
 		`{"iss":%q,"sub":"ann","userId":7,"login":"4c1d7b06e83a59f2","iat":%d,"exp":%d}`, drillIssuer, now, now+3600))
 	node := start("agent", "--config", "node/config.yaml", "--bootstrap-expect", "1", "--node-name", "n1",
 		"--data-dir", "data", "--api-addr", m.APIAddr("n1"), "--gossip-addr", m.GossipAddr("n1"),
-		"--join", m.GossipAddr("n1"))
+		"--join", m.GossipAddr("n1"), "--audit-dir", "audit")
 	awaitRevoked("logout", token)
 	m.Must(asAdmin("backup", "backups")...)
 	node.Kill()

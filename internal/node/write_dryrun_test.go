@@ -130,7 +130,8 @@ func TestDryRunReportsWhetherItsShapeIsLive(t *testing.T) {
 
 	limited := block
 	limited.Within = block.Match
-	if r, err = n.Rehearse(limited, nil); err != nil || r.ShapeRecords != 0 {
+	r, err = n.Rehearse(limited, nil)
+	if err != nil || r.ShapeRecords != 0 {
 		t.Errorf("Rehearse(the block within a grant) = %+v, %v; want no ShapeRecords", r, err)
 	}
 

@@ -123,7 +123,8 @@ func describeRequest(e *audit.Event, req *WriteRequest) {
 		e.Rule = "withdraw"
 	}
 
-	if e.Comment = truncate(req.Comment, MaxCommentBytes); token.Resembles(e.Comment) {
+	e.Comment = truncate(req.Comment, MaxCommentBytes)
+	if token.Resembles(e.Comment) {
 		e.Comment = audit.Withheld
 	}
 	if req.Reason != 0 {

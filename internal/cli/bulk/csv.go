@@ -118,7 +118,8 @@ func (l *lineReader) checkJoinedLines(first int64) error {
 }
 
 // countPossibleRows returns how many lines of row would have an id if its quotes were text. cells are those of the
-// whole row. A line needs a single word in the id's place. If it lacks cells, that word must be as long as the id.
+// whole row. A line needs a single word in the id's place. If it lacks cells, that word must be as long as the id,
+// or the line have a separator within the quotes.
 func (f *Form) countPossibleRows(row string, cells []string) (n int) {
 	at := slices.IndexFunc(f.columns.keys, func(key string) bool { return slices.Contains(Roles, key) })
 	isWord := func(s string) bool { return len(strings.Fields(strings.TrimPrefix(s, "Bearer "))) == 1 }
@@ -129,7 +130,8 @@ func (f *Form) countPossibleRows(row string, cells []string) (n int) {
 		}
 		extra := len(parts) - len(cells) // separators in a note may have moved the id
 		hasWord := slices.ContainsFunc(parts[at:at+1+max(extra, 0)], isWord)
-		if hasWord && (extra >= 0 || len(parts[at]) == len(cells[at])) {
+		inCell := slices.ContainsFunc(cells, func(cell string) bool { return strings.Contains(cell, "\n"+line) })
+		if hasWord && (extra >= 0 || inCell && len(parts) > 1 || len(parts[at]) == len(cells[at])) {
 			n++
 		}
 	}

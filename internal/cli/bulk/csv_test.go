@@ -90,6 +90,7 @@ func TestNoPartOfCellIsTakenForID(t *testing.T) {
 		{"Format-Table", "\njti\n---\na1\n5be807c3...\n5be807c3…\n", want{a1, "shortened", "shortened"}},
 		{"two addresses", "jti\n\"Ann <a@x>, Bob <b@x>\"\n\"Doe, Jo <a@x>\"\n", want{"several", "{jti:a@x}"}},
 		{"two short rows", "os,jti,device,app,ip\nx,a1,\"Ann\niOS 11\",a2,x\n", want{"lines 2 to 3"}},
+		{"a short row with a longer id", "jti,by,note\na1,ann,\"Lost\na100,27\"\n", want{"lines 2 to 3"}},
 		{"time behind the cell", "id,jti,note,at\n1,a1,\"Lost\nmy phone\",2026-01-01\n", want{a1}},
 		{"word behind the cell", "id,jti,note,status\n1,a1,\"Lost, I think\nphone\",open\n", want{a1}},
 		{"cell before the id", "id,note,jti,by\n1,\"Lost\nmy phone\",a1,jo\n", want{a1}},

@@ -39,8 +39,8 @@ forged token, such as 422, 500 or a redirect to the same login page. Other answe
 unproven, and so is a token that expires within 30 s.
 
 Status 429 is no rejection. The doctor waits for up to --timeout, and then stops calling that route.
-Unless the route has rejected the token 10 times by then, the logout is unproven. --refresh-url and
---logout-url get 17 requests that must fail, so one run fits a limit of 20 failures.
+The logout is unproven unless a --url has rejected the token 20 times by then, and --refresh-url 10
+times. That and --logout-url get 17 requests that must fail, so a run fits a limit of 20 failures.
 
 The node can neither revoke nor check an opaque refresh token, so the doctor adds the note
 opaque_refresh. To test that your application ends it, give both --logout-url and --refresh-url.
@@ -63,8 +63,8 @@ const (
 	requiredAcceptances, requiredRefusals = 10, 20
 	// requiredRenewalRefusals is the same for the refresh route, which often allows only 20 failures in 15 minutes.
 	requiredRenewalRefusals = 14
-	// fewestRefusals do if a rate limit allows no more.
-	fewestRefusals = 10
+	// fewestRenewalRefusals do if its rate limit allows no more.
+	fewestRenewalRefusals = 10
 
 	// maxClockSkew is how far the application's clock is assumed to be ahead at most. A token that expires within this
 	// time is unfit for the test, because the application may reject it as expired and not as revoked.
@@ -423,7 +423,11 @@ func (a *appTest) checkRenewalRefused(ctx context.Context) {
 
 	u := a.refreshRoute
 	got := a.repeat(ctx, u, a.currentTokens, a.call(ctx, u, a.currentTokens), requiredRenewalRefusals)
-	got = a.repeat(ctx, u, a.initialTokens, got, 2)
+	if got.result == refused {
+		if used := a.call(ctx, u, a.initialTokens); !used.rateLimited() {
+			got = used
+		}
+	}
 	a.expect(refused, got, u, "the refresh token", "refresh_accepted",
 		"call rotate or a fresh check there, and revoke the refresh token at logout or give both tokens one sid")
 	a.addStep(u, "refresh token", got, 0)

@@ -35,8 +35,8 @@ var (
 	// tokenFieldPattern captures the name and value of a JSON field or cookie that could hold a token: a string of at
 	// least 12 characters, all of which occur in tokens.
 	tokenFieldPattern = regexp.MustCompile(`([\w.-]+)(?:"\s*:\s*"(?:Bearer )?|="?)([\w.~+/=%|-]{12,})[";]`)
-	// nestedToken matches the beginning of a JSON object, up to the name of its member "token".
-	nestedToken = regexp.MustCompile(`"\s*:\s*\{[^{}]*?"token"`)
+	// nestedToken matches the name of a JSON object, as its group, up to the name of its member "token".
+	nestedToken = regexp.MustCompile(`([\w.-]+)"\s*:\s*\{[^{}]*?"token"`)
 )
 
 // A route is a request to the application. Its URL and body may have placeholders for tokens.
@@ -45,7 +45,6 @@ type route struct {
 	method, url, body string
 	forgedResponse    response        // how the route answered a forged token
 	transport         *http.Transport // nil means directTransport
-	refusals          int             // since it last accepted a token
 	limited           bool            // its rate limit has outlasted --timeout, so it gets no more requests
 }
 
@@ -214,7 +213,7 @@ func (a *appTest) send(ctx context.Context, u *route, l sessionTokens) response 
 
 	switch s := got.status; {
 	case s/100 == 2:
-		got.result, u.refusals = accepted, 0
+		got.result = accepted
 	case got.rateLimited():
 		seconds, _ := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 32) // without a number, try each second
 		got.retry = time.Duration(max(seconds, 1)) * time.Second
@@ -223,7 +222,6 @@ func (a *appTest) send(ctx context.Context, u *route, l sessionTokens) response 
 		// a forged token 422 and a revoked one 401.
 		s == http.StatusUnauthorized, s == http.StatusForbidden:
 		got.result = refused
-		u.refusals++
 	}
 	return got
 }
@@ -259,7 +257,8 @@ func printableCause(ctx context.Context, err error) error {
 // extractRefreshToken returns the refresh token to use after a renewal. Of several candidates it takes the longest,
 // because a shorter one is probably a CSRF token.
 func (a *appTest) extractRefreshToken(got response) (next string) {
-	for _, m := range tokenFieldPattern.FindAllStringSubmatch(nestedToken.ReplaceAllString(got.content, `"`), -1) {
+	flattened := nestedToken.ReplaceAllString(got.content, `$1"`) // it lacks the members before "token"
+	for _, m := range tokenFieldPattern.FindAllStringSubmatch(got.content+";"+flattened, -1) {
 		named := m[1] == a.cookieNames[1] || strings.Contains(strings.ToLower(m[1]), "refresh")
 		if named && a.currentTokens.refresh != "" && len(m[2]) > len(next) {
 			next = m[2]

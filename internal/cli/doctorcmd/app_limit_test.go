@@ -55,8 +55,6 @@ func TestDoctorBehindRateLimit(t *testing.T) {
 	}{
 		{name: "a run fits the limit of a login route", args: all, limit: limitFailures("/refresh", 16)},
 		{name: "strict login route", args: all, limit: limitFailures("/refresh", 11), reached: true},
-		{name: "all routes", args: "--url=@/me" + withLogout, limit: limitFailures("/", 20), reached: true},
-		{name: "everywhere", args: "--url=@/me|--everywhere", limit: limitFailures("/", 20), reached: true},
 		{name: "short limit", args: all, limit: throttle("1", func(n int, _ *http.Request) bool { return n%30 == 5 })},
 		{name: "no Retry-After", args: all, limit: throttle("", func(n int, _ *http.Request) bool { return n == 5 })},
 
@@ -69,8 +67,12 @@ func TestDoctorBehindRateLimit(t *testing.T) {
 			limit: limitFailures("/", 20), problems: "unproven unproven", reached: true,
 		},
 		{
+			name: "no room for other spellings", args: "--url=@/me" + withLogout,
+			limit: limitFailures("/", 20), problems: "unproven", reached: true,
+		},
+		{
 			name: "unchecked refresh", args: "--url=@/me|--refresh-url=@/refresh-unchecked r={refresh}",
-			limit: limitFailures("/", 20), problems: "refresh_accepted", reached: true,
+			limit: limitFailures("/", 20), problems: "refresh_accepted unproven", reached: true,
 		},
 		{
 			name: "unchecked instance, which could also be late", args: "--url=@/balanced",

@@ -37,11 +37,11 @@ func (a *appTest) repeatRefusals(ctx context.Context, logoutAt time.Time) {
 }
 
 // repeat calls u until it has refused l this many times, beginning with got, and returns the last response. It stops at
-// any other result. It leaves out a rate limit that comes after fewestRefusals.
+// any other result. At the refresh route, a rate limit after fewestRenewalRefusals does not count.
 func (a *appTest) repeat(ctx context.Context, u *route, l sessionTokens, got response, times int) response {
 	for n := 1; n < times && got.result == refused; n++ {
 		next := a.call(ctx, u, l)
-		if next.rateLimited() && u.refusals >= fewestRefusals {
+		if next.rateLimited() && u == a.refreshRoute && n >= fewestRenewalRefusals {
 			break
 		}
 		got = next

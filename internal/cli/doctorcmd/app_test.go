@@ -637,8 +637,12 @@ func TestRevocationMustOutlastItsTokens(t *testing.T) {
 func TestNestedRefreshTokenIsFound(t *testing.T) {
 	t.Parallel()
 	a := appTest{cookieNames: []string{"", ""}, currentTokens: sessionTokens{refresh: "old"}}
-	const body = `{"access":{"token":"the-longer-access-token"},"refresh":{"expires":1,"token":"the-next-token"}}`
-	if got := a.extractRefreshToken(response{content: body}); got != "the-next-token" {
-		t.Errorf("extractRefreshToken(%s) = %q, want the-next-token", body, got)
+	for _, body := range []string{
+		`{"access":{"token":"the-longer-access-token"},"refresh":{"expires":1,"token":"the-next-token"}}`,
+		`{"data":{"refreshToken":"the-next-token","token":"the-longer-access-token"}}`,
+	} {
+		if got := a.extractRefreshToken(response{content: body}); got != "the-next-token" {
+			t.Errorf("extractRefreshToken(%s) = %q, want the-next-token", body, got)
+		}
 	}
 }

@@ -112,12 +112,12 @@ func TestConsole(t *testing.T) {
 		b.says("Token, or id")
 		broken := "Bearer " + token[:50] + "\r\n" + token[50:] + "\n" // as a mail program leaves it
 		value[bool](b, fmt.Sprintf(`document.execCommand("insertText", false, %q)`, broken))
-		b.keys(kb.Enter)
+		b.submit("Look up", chromedp.KeyEvent(kb.Enter))
 		b.says("Active", "A token of user 4711")
 
 		b.open(n1 + "/console/")
 		b.says("Token, or id")
-		b.keys("4711" + kb.Enter)
+		b.submit("Look up", chromedp.KeyEvent("4711"+kb.Enter))
 		b.says("Active", "The user 4711")
 		b.tab("Block the user")
 		b.says("Block the user?", "A block can be lifted at any time.")

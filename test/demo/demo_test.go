@@ -110,14 +110,14 @@ func TestDemo(t *testing.T) {
 func TestDemoStalled(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, harness.Program(t, ""))
-	d.readUntil("6. ")
+	d.readUntil("7. ")
 	time.Sleep(500 * time.Millisecond) // some revocations are stored, and others are under way
 	d.signal(syscall.SIGSTOP)
 	time.Sleep(15 * time.Second) // the length of the stall
 	d.signal(syscall.SIGCONT)
 
 	out := d.readUntil("Done in")
-	for _, want := range []string{"holds 200,007 entries", "evicted 200,000 by itself, and holds 7 entries"} {
+	for _, want := range []string{"holds 200,008 entries", "evicted 200,000 by itself, and holds 8 entries"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
@@ -129,7 +129,7 @@ func TestDemoStalled(t *testing.T) {
 func TestDemoInterrupted(t *testing.T) {
 	t.Parallel()
 	for step, signal := range map[string]os.Signal{
-		"1. ": os.Interrupt, "node 3 is down": syscall.SIGHUP, "5. ": syscall.SIGTERM,
+		"1. ": os.Interrupt, "3. ": os.Interrupt, "node 3 is down": syscall.SIGHUP, "6. ": syscall.SIGTERM,
 	} {
 		d := startDemo(t, harness.Program(t, ""))
 		d.readUntil(step)

@@ -14,6 +14,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/process"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/shared/clock"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -98,6 +99,22 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 	return nil
 }
 
+// openClient returns a client that follows n and has caught up with it.
+func openClient(ctx context.Context, n *node, clock clock.Clock) (*client.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	cfg := client.Config{Addrs: []string{n.addr}, Name: "demo"}
+	replica.HooksOf(&cfg).Clock = clock
+	c, err := client.Open(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Ready(ctx); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
 // close stops the client and the nodes, and removes their data.
 func (c *cluster) close() (err error) {
 	if c.client != nil {
@@ -128,12 +145,14 @@ func (n *node) mintToken(ctx context.Context, user string) (string, error) {
 	return res.Msg.GetToken(), nil
 }
 
-func (n *node) check(ctx context.Context, jwt string) (pb.Verdict, error) {
-	res, err := n.api.Check(ctx, connect.NewRequest(&pb.CheckRequest{Subject: &pb.CheckRequest_Token{Token: jwt}}))
-	if err != nil {
-		return 0, err
+func (n *node) checker(ctx context.Context, jwt string) checker {
+	return func() (pb.Verdict, error) {
+		res, err := n.api.Check(ctx, connect.NewRequest(&pb.CheckRequest{Subject: &pb.CheckRequest_Token{Token: jwt}}))
+		if err != nil {
+			return 0, err
+		}
+		return res.Msg.GetVerdict(), nil
 	}
-	return res.Msg.GetVerdict(), nil
 }
 
 // revoke revokes a token, and verifies that the node rejects it from then on.
@@ -143,7 +162,7 @@ func (n *node) revoke(ctx context.Context, jwt string) error {
 		return err
 	}
 
-	verdict, err := n.check(ctx, jwt)
+	verdict, err := n.checker(ctx, jwt)()
 	if err == nil && verdict != verdictRevoked {
 		return fmt.Errorf("%s answers %s for a token that it has revoked", n.name, verdict)
 	}

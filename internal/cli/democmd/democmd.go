@@ -95,7 +95,8 @@ func (d *demo) run(ctx context.Context, keep bool) (err error) {
 		run   func(context.Context) error
 	}{
 		{"Start three nodes and an embedded Go client", d.startCluster},
-		{"Revoke a JWT on node 1, and every node rejects it", d.revokeToken},
+		{"When a revocation returns, every node and replica rejects the token", d.revokeToken},
+		{"That holds for a paused replica too", d.pauseReplica},
 		{"Log out everywhere: one cutoff for all of a user's tokens", d.logOutEverywhere},
 		{"Streams fail, and gossip delivers", d.deliverByGossip},
 		{"A node goes down and catches up", d.showCatchUp},

@@ -94,7 +94,7 @@ func (d *demo) loadRevocations(ctx context.Context) error {
 	}
 
 	d.peakUsage = tableUsage{s.GetRecords(), s.GetMemoryBytes()}
-	d.printResult("fsynced on a quorum in %.1f s; the demo holds back expiry until step 7", took.Seconds())
+	d.printResult("fsynced on a quorum in %.1f s; the demo holds back expiry until step 8", took.Seconds())
 	d.printResult("node 1 holds %s: %d bytes per entry", d.peakUsage, d.peakUsage.bytes/d.peakUsage.entries)
 
 	times, err := d.timeLookups(ctx)

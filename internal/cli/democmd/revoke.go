@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/token"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
@@ -23,6 +22,19 @@ const (
 // verdictByStatus maps the statuses of the client to the verdicts of the API.
 var verdictByStatus = map[revocation.Status]pb.Verdict{
 	revocation.Active: verdictActive, revocation.Revoked: verdictRevoked,
+}
+
+// A checker returns the present verdict on one token, of a node or client.
+type checker func() (pb.Verdict, error)
+
+func checkIn(c *client.Client, jwt string) checker {
+	claims, err := token.ParseUnverified(jwt) // a real application would verify the signature first
+	return func() (pb.Verdict, error) {
+		if err != nil {
+			return 0, err
+		}
+		return verdictByStatus[c.Check(claims).Status], nil
+	}
 }
 
 // startCluster is the step that starts the nodes, waits until all of them vote, and connects the client.
@@ -45,26 +57,17 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
-	defer cancel()
 	// The client follows node 2, so a revocation on node 1 has to travel two hops.
-	cfg := client.Config{Addrs: []string{d.nodes[1].addr}, Name: "demo"}
-	replica.HooksOf(&cfg).Clock = &d.clock
-	d.client, err = client.Open(ctx, cfg)
-	if err != nil {
+	if d.client, err = openClient(ctx, d.nodes[1], &d.clock); err != nil {
 		return err
 	}
-	if err := d.client.Ready(ctx); err != nil {
-		return err
-	}
-
 	d.printResult("%s, %s and %s, all in this process", d.nodes[0].addr, d.nodes[1].addr, d.nodes[2].addr)
 	return nil
 }
 
 // awaitVerdict polls check until it returns want. An unwanted verdict of revoked fails at once, because it would never
 // change.
-func awaitVerdict(ctx context.Context, who string, want pb.Verdict, check func() (pb.Verdict, error)) error {
+func awaitVerdict(ctx context.Context, who string, want pb.Verdict, check checker) error {
 	what := fmt.Sprintf("%s to answer %s", who, want)
 	return poll(ctx, what, 50*time.Microsecond, waitTimeout, func() (bool, error) {
 		got, err := check()
@@ -80,13 +83,8 @@ func awaitVerdict(ctx context.Context, who string, want pb.Verdict, check func()
 func (d *demo) awaitVerdictEverywhere(
 	ctx context.Context, jwt string, want pb.Verdict,
 ) (at [4]time.Duration, err error) {
-	claims, err := token.ParseUnverified(jwt) // a real application would verify the signature first
-	if err != nil {
-		return at, err
-	}
-
 	g, ctx := errgroup.WithContext(ctx)
-	watch := func(i int, who string, check func() (pb.Verdict, error)) {
+	watch := func(i int, who string, check checker) {
 		g.Go(func() error {
 			err := awaitVerdict(ctx, who, want, check)
 			at[i] = d.elapsed()
@@ -95,36 +93,32 @@ func (d *demo) awaitVerdictEverywhere(
 	}
 
 	for i, n := range d.nodes {
-		watch(i, n.name, func() (pb.Verdict, error) { return n.check(ctx, jwt) })
+		watch(i, n.name, n.checker(ctx, jwt))
 	}
-	watch(3, "the client", func() (pb.Verdict, error) { return verdictByStatus[d.client.Check(claims).Status], nil })
+	watch(3, "the client", checkIn(d.client, jwt))
 	err = g.Wait()
 	return at, err
 }
 
 // wantRejected checks that no node and not the client accepts a token whose revocation has returned.
 func (d *demo) wantRejected(ctx context.Context, jwt string) error {
-	claims, err := token.ParseUnverified(jwt)
-	if err != nil {
+	if err := awaitRejection(ctx, "the client", checkIn(d.client, jwt)); err != nil {
 		return err
 	}
-	if d.client.Check(claims).Status == revocation.Active {
-		return errors.New("the client has accepted a revoked token")
-	}
 	for _, n := range d.nodes {
-		if err := n.awaitRejection(ctx, jwt); err != nil {
+		if err := awaitRejection(ctx, n.name, n.checker(ctx, jwt)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitRejection polls a node until it rejects a token whose revocation has returned. It must never accept it.
-func (n *node) awaitRejection(ctx context.Context, jwt string) error {
-	return awaitVerdict(ctx, n.name, verdictRevoked, func() (pb.Verdict, error) {
-		got, err := n.check(ctx, jwt)
+// awaitRejection polls check until it rejects a token whose revocation has returned. It must never accept it.
+func awaitRejection(ctx context.Context, who string, check checker) error {
+	return awaitVerdict(ctx, who, verdictRevoked, func() (pb.Verdict, error) {
+		got, err := check()
 		if got == verdictActive {
-			return got, fmt.Errorf("%s has accepted a revoked token", n.name)
+			return got, fmt.Errorf("%s has accepted a revoked token", who)
 		}
 		return got, err
 	})
@@ -146,7 +140,6 @@ func (d *demo) revokeToken(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.printResult("alice's token %.12s... is accepted by all three nodes and the client", jwt)
 
 	// Poll during the write, because a node may reject the token before the write returns.
 	g, ctx := errgroup.WithContext(ctx)
@@ -166,7 +159,7 @@ func (d *demo) revokeToken(ctx context.Context) error {
 		return err
 	}
 
-	d.printResult("rejected after %s on node 2, %s on node 3, %s in the client",
+	d.printResult("it reaches node 2 in %s, node 3 in %s and the client in %s",
 		formatMillis(at[1]-began), formatMillis(at[2]-began), formatMillis(at[3]-began))
 	return nil
 }
@@ -216,13 +209,11 @@ func (d *demo) deliverByGossip(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, write.Wait()) }()
 	d.streamGate.Lock()
 	defer d.streamGate.Unlock()
-	d.printResult("node 3's TCP streams are blocked, and node 1 revokes carol's token")
 
 	// Node 3 cannot confirm the write, so that returns only when its lease has run out, or the streams are open again.
 	began := d.elapsed()
 	write.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
-	err = awaitVerdict(ctx, third.name, verdictRevoked, func() (pb.Verdict, error) { return third.check(ctx, jwt) })
-	if err != nil {
+	if err := awaitVerdict(ctx, third.name, verdictRevoked, third.checker(ctx, jwt)); err != nil {
 		return err
 	}
 	took := d.elapsed() - began
@@ -235,7 +226,7 @@ func (d *demo) deliverByGossip(ctx context.Context) (err error) {
 	if after.GetReplication().GetGossiped() == before.GetReplication().GetGossiped() {
 		return errors.New("node 3 did not get the revocation by gossip")
 	}
-	d.printResult("node 3 gets it by gossip over UDP, and rejects the token after %s", formatMillis(took))
+	d.printResult("node 3's TCP streams are blocked, and a revocation arrives by UDP in %s", formatMillis(took))
 	return nil
 }
 
@@ -256,7 +247,7 @@ func (d *demo) showCatchUp(ctx context.Context) error {
 	if err := d.startNode(ctx, 2); err != nil {
 		return err
 	}
-	if err := d.nodes[2].awaitRejection(ctx, jwt); err != nil {
+	if err := awaitRejection(ctx, "node 3", d.nodes[2].checker(ctx, jwt)); err != nil {
 		return err
 	}
 	d.printResult("node 3 restarts, never accepts the token, and rejects it after %s", formatMillis(d.elapsed()-began))

@@ -3,6 +3,7 @@
 package production_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"os"
@@ -184,10 +185,17 @@ func newProduction(t *testing.T) *terminal {
 		t.Logf("when HAProxy lost its last node, and why:\n%s", out)
 	})
 
-	term.must("mkdir -p lb/revokd; TOKEN=" + harness.ShopToken())
+	term.must("mkdir -p lb/revokd; TOKEN=" + sessionToken())
 	term.save("lb/haproxy/haproxy.cfg", harness.ReadFile(t, "../../deploy/haproxy/haproxy.cfg"))
 	term.save("lb/prometheus/alerts.yml", harness.ReadFile(t, "../../deploy/prometheus/alerts.yml"))
 	return term
+}
+
+// sessionToken returns the test user's token, with the claims that the guides ask for.
+func sessionToken() string {
+	now := time.Now().Unix()
+	return harness.SignHS256(harness.ShopSecret,
+		fmt.Sprintf(`{"sub":"ann","sid":%q,"iat":%d,"exp":%d}`, rand.Text(), now, now+3600))
 }
 
 // debianPackage builds today's program and its package as .ci/dist does, but with the given version.

@@ -76,7 +76,7 @@ func TestFieldsOfCredentials(t *testing.T) {
 	sameNames(t, page, firstColumn(section), fields)
 }
 
-// apiTables lists the methods that applications and operators call, with the messages and enums that they use.
+// apiTables lists the methods of some services, with the messages and enums that they use.
 type apiTables struct {
 	methods, messages, enums strings.Builder
 
@@ -84,14 +84,16 @@ type apiTables struct {
 	names map[string]bool // of fields, in JSON, and of values of enums
 }
 
-func newAPITables() *apiTables {
+var (
+	apiFile           = revokdv1.File_revokd_v1_revokd_proto
+	revocationService = apiFile.Services().ByName("RevocationService")
+	devService        = apiFile.Services().ByName("DevService")
+	clusterService    = revokdv1.File_revokd_v1_cluster_proto.Services().ByName("ClusterService")
+)
+
+func newAPITables(services ...protoreflect.ServiceDescriptor) *apiTables {
 	a := &apiTables{seen: map[protoreflect.FullName]bool{}, names: map[string]bool{}}
-	api, cluster := revokdv1.File_revokd_v1_revokd_proto, revokdv1.File_revokd_v1_cluster_proto
-	for _, service := range []protoreflect.ServiceDescriptor{
-		api.Services().ByName("RevocationService"),
-		cluster.Services().ByName("ClusterService"),
-		api.Services().ByName("DevService"),
-	} {
+	for _, service := range services {
 		for i := range service.Methods().Len() {
 			m := service.Methods().Get(i)
 			fmt.Fprintf(&a.methods, "| `%s/%s` | %s | %s |\n", service.Name(), m.Name(), m.Input().Name(), m.Output().Name())
@@ -99,7 +101,7 @@ func newAPITables() *apiTables {
 			a.addMessage(m.Output())
 		}
 	}
-	a.addMessage(api.Messages().ByName("Confirmation")) // only errors have it
+	a.addMessage(apiFile.Messages().ByName("Confirmation")) // only errors have it
 	return a
 }
 
@@ -165,7 +167,7 @@ func TestFieldsOfTheAPI(t *testing.T) {
 		page = "docs/api/fields.md"
 		mark = "<!-- the rest is made by go test ./test/docs -run TestFieldsOfTheAPI -update -->\n"
 	)
-	a := newAPITables()
+	a := newAPITables(revocationService, devService)
 	have := readPage(t, page)
 	head, _, _ := strings.Cut(have, mark)
 	want := head + mark +
@@ -189,7 +191,7 @@ var apiName = regexp.MustCompile(`^(?:[a-z]+(?:[A-Z][a-z0-9]+)+|[A-Z]+(?:_[A-Z]+
 
 // TestFieldsInDocuments finds fields and values in the prose about the API that the proto files do not have.
 func TestFieldsInDocuments(t *testing.T) {
-	known := maps.Clone(newAPITables().names)
+	known := maps.Clone(newAPITables(revocationService, devService, clusterService).names)
 	// These are no names of the API: claims of frameworks, a field of Keycloak, and a cookie chunk of ASP.NET.
 	const claims = "userId userName sessionId sessionHandle clientId tenantId tId orgId organizationId"
 	const others = " notBefore nameC1"

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -40,7 +41,60 @@ func listenAndServe(_ string, h http.Handler) error {
 }
 `
 
-// buildService builds the Go program of a page with nothing changed but its address, and returns its path.
+// moreRoutes is compiled with the program too. It runs the page's other blocks, with a client of its own. The route
+// /admin runs the line that calls the method in the form.
+const moreRoutes = `package main
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/golang-jwt/jwt/v5"
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdhttp"
+)
+
+func init() {
+	revoked, err := client.Open(context.Background(), client.Config{})
+	if err != nil {
+		panic(err)
+	}
+	http.HandleFunc("POST /admin", func(w http.ResponseWriter, r *http.Request) {
+		ctx, id := r.Context(), "ann"
+		save := func() error { return savePassword(id, "reset") }
+		var err error
+		switch r.PostFormValue("call") {
+		%s
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	})
+	http.HandleFunc("POST /logout-idle", func(w http.ResponseWriter, r *http.Request) {
+		refresh := r.PostFormValue("refresh")
+		%s
+	})
+}
+`
+
+// blockWith returns the first block of a page in this language that contains the text.
+func blockWith(t *testing.T, page, language, text string) string {
+	t.Helper()
+	content, err := os.ReadFile(filepath.Join(gobuild.Root(t), page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	fenced := regexp.MustCompile("(?s)```" + language + "\n(.*?)```")
+	for _, block := range fenced.FindAllStringSubmatch(string(content), -1) {
+		if strings.Contains(block[1], text) {
+			return block[1]
+		}
+	}
+	t.Fatalf("%s has no %s block with %s", page, language, text)
+	return ""
+}
+
+// buildService builds the Go program of a page with another address and with moreRoutes, and returns its path.
 func buildService(t *testing.T, page string) string {
 	t.Helper()
 	root, dir := gobuild.Root(t), t.TempDir()
@@ -59,8 +113,12 @@ func buildService(t *testing.T, page string) string {
 	}
 	program := strings.Replace(blocks[0][1], fixed, "listenAndServe(", 1)
 
+	cases := regexp.MustCompile(`(?m)^_, err = revoked\.(\w+)`).
+		ReplaceAllString(blockWith(t, page, "go", "BlockWho"), `case "$1": $0`)
+	more := fmt.Sprintf(moreRoutes, cases, blockWith(t, page, "go", "WithoutClaimsValidation"))
+
 	var files []string
-	for name, source := range map[string]string{"main.go": program, "port.go": freePort} {
+	for name, source := range map[string]string{"main.go": program, "port.go": freePort, "more.go": more} {
 		files = append(files, filepath.Join(dir, name))
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(source), 0o644); err != nil {
 			t.Fatal(err)
@@ -74,18 +132,16 @@ func buildService(t *testing.T, page string) string {
 // request calls a service, fails the test unless the response has this status, and returns its body.
 type request func(status int, method, path, bearer, form string) string
 
-// startService starts a node without a key, and the Go program of a page. app is the program's URL.
-func startService(t *testing.T, page string) (term *terminal, app string, call request) {
+// startService starts an instance of a program, beside the terminal's node. app is the instance's URL.
+func startService(term *terminal, program, secret string) (app string, call request) {
+	t := term.t
 	t.Helper()
-	program := buildService(t, page)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	term = &terminal{t: t, dir: t.TempDir(), env: docsEnv(t, t.TempDir())}
-	term.run(ctx, "revokd agent --no-issuer")
 
 	cmd := exec.CommandContext(ctx, program)
 	cmd.Dir, cmd.Stderr = term.dir, t.Output()
-	cmd.Env = append(slices.Clone(term.env), "REVOKD_URL="+term.url, "SECRET="+rand.Text())
+	cmd.Env = append(slices.Clone(term.env), "REVOKD_URL="+term.url, "SECRET="+secret)
 	stdout, err := cmd.StdoutPipe()
 	term.check(err)
 	term.check(cmd.Start())
@@ -94,7 +150,7 @@ func startService(t *testing.T, page string) (term *terminal, app string, call r
 	term.check(err)
 	app = "http://" + strings.TrimSpace(addr)
 
-	return term, app, func(status int, method, path, bearer, form string) string {
+	return app, func(status int, method, path, bearer, form string) string {
 		t.Helper()
 		req, err := http.NewRequestWithContext(ctx, method, app+path, strings.NewReader(form))
 		term.check(err)
@@ -114,45 +170,99 @@ func startService(t *testing.T, page string) (term *terminal, app string, call r
 	}
 }
 
-// The program that opens the Go guide works beside a node without a key: each of its three logouts ends the right
-// sessions, a new login works at once, and the doctor finds no problem.
+// The program that opens the Go guide works beside a node without a key: each logout, refresh and ban ends the right
+// sessions, also at a second instance, a new login works at once, and the guide's doctor finds no problem.
 func TestGoGuide(t *testing.T) {
 	t.Parallel()
-	term, app, want := startService(t, "docs/guide/go.md")
-	login := func(password string) string { return want(200, "POST", "/login", "", "user=ann&password="+password) }
+	const page = "docs/guide/go.md"
+	program, secret := buildService(t, page), rand.Text()
+	term := &terminal{t: t, dir: t.TempDir(), env: docsEnv(t, t.TempDir())}
+	term.run(t.Context(), "revokd agent --no-issuer")
+	app, want := startService(term, program, secret)
+	second, wantThere := startService(term, program, secret)
+
+	type tokens struct{ Access, Refresh string }
+	post := func(path, form string) (issued tokens) {
+		t.Helper()
+		term.check(json.Unmarshal([]byte(want(200, "POST", path, "", form)), &issued))
+		return issued
+	}
+	login := func(password string) tokens { return post("/login", "user=ann&password="+password) }
+	refresh := func(old tokens) tokens { return post("/refresh", "refresh="+old.Refresh) }
+	accepted := func(device tokens) { t.Helper(); wantThere(200, "GET", "/me", device.Access, "") }
+	rejected := func(device tokens) {
+		t.Helper()
+		wantThere(401, "GET", "/me", device.Access, "")
+		wantThere(401, "POST", "/refresh", "", "refresh="+device.Refresh)
+	}
+
+	script := strings.Replace(blockWith(t, page, "sh", "revokd doctor"), "http://127.0.0.1:8080", app, 1)
+	doctor := exec.CommandContext(t.Context(), "sh", "-ec", strings.TrimSpace(script)+" --second-url "+second+"/me")
+	first := login("demo")
+	doctor.Env = append(slices.Clone(term.env), "REVOKD_URL="+term.url,
+		"LAPTOP="+first.Access, "REFRESH="+first.Refresh, "PHONE="+login("demo").Access)
+	if out, err := doctor.CombinedOutput(); err != nil {
+		t.Errorf("revokd doctor: %v:\n%s", err, out)
+	}
 
 	want(401, "POST", "/login", "", "user=ann&password=wrong")
 	want(401, "POST", "/login", "", "user=nobody&password=")
 	phone, laptop, tablet := login("demo"), login("demo"), login("demo")
 	want(401, "GET", "/me", "", "")
-	want(401, "GET", "/me", phone+"x", "")
-	if user := want(200, "GET", "/me", phone, ""); user != "ann" {
+	want(401, "GET", "/me", phone.Access+"x", "")
+	want(401, "GET", "/me", phone.Refresh, "")
+	want(401, "POST", "/refresh", "", "refresh="+phone.Access)
+	if user := want(200, "GET", "/me", phone.Access, ""); user != "ann" {
 		t.Errorf("GET /me = %q, want ann", user)
 	}
 
 	// A logout ends one session, whose token can then end no other.
-	want(204, "POST", "/logout", phone, "")
-	want(401, "GET", "/me", phone, "")
-	want(401, "POST", "/logout-everywhere", phone, "")
-	want(200, "GET", "/me", laptop, "")
+	want(204, "POST", "/logout", phone.Access, "")
+	rejected(phone)
+	want(401, "POST", "/logout-everywhere", phone.Access, "")
+	accepted(laptop)
+
+	// So does a logout by refresh token.
+	phone = login("demo")
+	want(401, "POST", "/logout-idle", "", "refresh="+phone.Refresh+"x")
+	accepted(phone)
+	want(200, "POST", "/logout-idle", "", "refresh="+phone.Refresh)
+	rejected(phone)
+
+	// A used refresh token ends its session, even within the rotation's grace if its successor is used too.
+	stolen := login("demo")
+	phone = refresh(refresh(stolen))
+	accepted(phone)
+	want(401, "POST", "/refresh", "", "refresh="+stolen.Refresh)
+	rejected(phone)
 
 	// A password change ends the other sessions, but only with the current password.
-	want(403, "POST", "/password", laptop, "current=wrong&new=tulip")
-	want(200, "GET", "/me", tablet, "")
-	want(200, "POST", "/password", laptop, "current=demo&new=tulip")
-	want(401, "GET", "/me", tablet, "")
-	want(200, "GET", "/me", laptop, "")
+	want(403, "POST", "/password", laptop.Access, "current=wrong&new=tulip")
+	accepted(tablet)
+	want(200, "POST", "/password", laptop.Access, "current=demo&new=tulip")
+	rejected(tablet)
+	accepted(laptop)
+	laptop = refresh(laptop)
+	accepted(laptop)
 	want(401, "POST", "/login", "", "user=ann&password=demo")
 
 	// A logout everywhere ends all of them.
 	phone = login("tulip")
-	want(204, "POST", "/logout-everywhere", phone, "")
-	want(401, "GET", "/me", phone, "")
-	want(401, "GET", "/me", laptop, "")
-	want(200, "GET", "/me", login("tulip"), "")
+	want(204, "POST", "/logout-everywhere", phone.Access, "")
+	rejected(phone)
+	rejected(laptop)
 
-	const doctor = "revokd doctor %s %s --url %s/me --logout-url %[3]s/logout"
-	if code, out := term.run(t.Context(), fmt.Sprintf(doctor, login("tulip"), login("tulip"), app)); code != 0 {
-		t.Errorf("revokd doctor: exit code %d, want 0:\n%s", code, out)
-	}
+	// A ban rejects later logins too, and only while it lasts.
+	phone = login("tulip")
+	accepted(phone)
+	want(200, "POST", "/admin", "", "call=BlockWho")
+	rejected(phone)
+	rejected(login("tulip"))
+	want(200, "POST", "/admin", "", "call=UnblockWho")
+	accepted(phone)
+	phone = refresh(phone)
+
+	want(200, "POST", "/admin", "", "call=ResetPassword")
+	rejected(phone)
+	accepted(login("reset"))
 }

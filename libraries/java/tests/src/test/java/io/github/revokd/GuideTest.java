@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.revokd.Browser.Login;
 import io.github.revokd.spring.RevokdAutoConfiguration;
 import java.io.File;
 import java.io.IOException;
@@ -55,6 +56,17 @@ class GuideTest {
             }
             """;
 
+    /** Takes the place of the last brace of the guide's program. It runs the line that calls the named method. */
+    private static final String ADMIN_ROUTE = """
+                @PostMapping("/admin")
+                void admin(@RequestParam String call, @RequestParam String sub, @RequestParam String next) {
+                    switch (call) {
+                        %s
+                    }
+                }
+            }
+            """;
+
     private final Path root = Path.of(System.getProperty("examples")).getParent();
     private final UUID idleSession = UUID.randomUUID();
     private final String guide;
@@ -76,48 +88,72 @@ class GuideTest {
     }
 
     @Test
-    void theOpeningLogsOutInThreeWaysWithoutAKey(@TempDir Path directory) throws IOException {
+    void theOpeningDoesItsFiveJobsWithoutAKey(@TempDir Path directory) throws IOException {
+        String cases = block("java", "unblockUser").replaceAll("(?m)^revokd\\.(\\w+)", "case \"$1\" -> $0");
+        String program = block("java", "package demo;").replaceFirst("}\n\\z", "") + ADMIN_ROUTE.formatted(cases);
         try (Node node = Node.with(directory, Program.freePort(), "--no-issuer");
-                Program app = compile(block("java", "package demo;"), "servlet", directory, node)) {
+                Program app = compile(program, "servlet", directory, node)) {
             node.start();
             app.start();
             Browser browser = new Browser(app.port);
-            Program.run(directory, "sh", "-ec", "revokd() { \"$REVOKD_BIN\" \"$@\" --addr " + node.url + "; }\n"
-                    + block("sh", "revokd doctor").replace(":8080", ":" + app.port));
-
-            String here = login(browser, "tulip");
-            String there = login(browser, "tulip");
-            assertEquals(204, browser.call("POST /logout", here).statusCode());
-            assertEquals(List.of(401, 200), List.of(browser.me(here), browser.me(there)));
+            Login here = login(browser, "tulip");
+            Login there = login(browser, "tulip");
+            Program.run(directory, "env", "LAPTOP=" + here.access(), "REFRESH=" + here.refresh(),
+                    "PHONE=" + there.access(), "REVOKD_URL=" + node.url, "sh", "-ec",
+                    "revokd() { \"$REVOKD_BIN\" \"$@\"; }\n"
+                            + block("sh", "revokd doctor").replace(":8080", ":" + app.port));
 
             here = login(browser, "tulip");
-            assertEquals(403, browser.call("POST /password?current=wrong&next=poppy", here).statusCode());
-            assertEquals(200, browser.me(there), "a wrong password logs nobody out");
-            assertEquals(200, browser.call("POST /password?current=tulip&next=poppy", here).statusCode());
-            assertEquals(List.of(200, 401), List.of(browser.me(here), browser.me(there)));
+            assertEquals(401, browser.me(here.refresh()), "a refresh token is no access token");
+            assertEquals(401, browser.call("POST /refresh?refresh=" + here.access(), null).statusCode());
+            assertEquals(204, browser.call("POST /logout", here.access()).statusCode());
+            assertRejected(browser, here);
+            assertEquals(200, browser.me(there.access()));
+
+            Login stolen = login(browser, "tulip");
+            here = Login.of(refresh(browser, Login.of(refresh(browser, stolen))));
+            assertEquals(200, browser.me(here.access()));
+            assertEquals(401, refresh(browser, stolen).statusCode(), "a reuse");
+            assertRejected(browser, here);
+
+            here = login(browser, "tulip");
+            assertEquals(403, browser.call("POST /password?current=wrong&next=poppy", here.access()).statusCode());
+            assertEquals(200, browser.me(there.access()), "a wrong password logs nobody out");
+            assertEquals(200, browser.call("POST /password?current=tulip&next=poppy", here.access()).statusCode());
+            assertRejected(browser, there);
+            assertEquals(200, browser.me(here.access()));
+            here = Login.of(refresh(browser, here));
             assertEquals(401, browser.call("POST /login?user=ann&password=tulip", null).statusCode());
 
             there = login(browser, "poppy");
-            assertEquals(200, browser.call("POST /logout-everywhere", here).statusCode());
-            assertEquals(List.of(401, 401), List.of(browser.me(here), browser.me(there)));
+            assertEquals(200, browser.call("POST /logout-everywhere", here.access()).statusCode());
+            assertRejected(browser, here);
+            assertRejected(browser, there);
 
             here = login(browser, "poppy");
-            assertEquals(400, browser.call("POST /logout", Node.forge(here)).statusCode(), "a former key");
-            assertEquals(200, browser.me(here));
+            assertEquals(400, browser.call("POST /logout", Node.forge(here.access())).statusCode(), "a former key");
+            assertEquals(200, browser.me(here.access()));
             try (Revokd revokd = node.client().build()) {
                 String refresh = Node.sign(Map.of("sub", "bob", "sid", idleSession));
                 assertEquals(204, browser.call("POST /logout", expired()).statusCode());
                 assertEquals(Verdict.REVOKED, revokd.verified(refresh).checkNow());
-
-                assertEquals(401, browser.me(here, revokd.resetPassword("ann", () -> { }).after()), "a password reset");
             }
 
-            here = login(browser, "poppy");
-            assertEquals(200, browser.me(here));
+            administer(browser, "blockUser");
+            assertRejected(browser, here);
+            assertRejected(browser, login(browser, "poppy"));
+            administer(browser, "unblockUser");
+            assertEquals(200, browser.me(here.access()));
+            administer(browser, "resetPassword");
+            assertRejected(browser, here);
+
+            here = login(browser, "daisy");
+            assertEquals(200, browser.me(here.access()));
             node.kill();
-            assertEquals(503, browser.call("POST /password?current=poppy&next=aster", here).statusCode());
-            assertEquals(503, browser.call("POST /logout", here).statusCode());
-            login(browser, "poppy"); // The failed change has saved nothing.
+            assertEquals(503, browser.call("POST /password?current=daisy&next=aster", here.access()).statusCode());
+            assertEquals(503, browser.call("POST /logout", here.access()).statusCode());
+            assertEquals(503, refresh(browser, here).statusCode());
+            login(browser, "daisy"); // The failed change has saved nothing.
         }
     }
 
@@ -178,16 +214,27 @@ class GuideTest {
         return new Program(directory, port, command, Map.of("REVOKD_URL", node.url, "JWT_SECRET", Node.SECRET));
     }
 
-    private static String login(Browser browser, String password) {
-        HttpResponse<String> response = browser.call("POST /login?user=ann&password=" + password, null);
-        assertEquals(200, response.statusCode());
-        return response.body();
+    private static Login login(Browser browser, String password) {
+        return Login.of(browser.call("POST /login?user=ann&password=" + password, null));
+    }
+
+    private static HttpResponse<String> refresh(Browser browser, Login login) {
+        return browser.call("POST /refresh?refresh=" + login.refresh(), null);
+    }
+
+    private static void administer(Browser browser, String call) {
+        String admin = Node.sign(Map.of("type", "access"));
+        assertEquals(200, browser.call("POST /admin?sub=ann&next=daisy&call=" + call, admin).statusCode());
+    }
+
+    private static void assertRejected(Browser browser, Login login) {
+        assertEquals(List.of(401, 401), List.of(browser.me(login.access()), refresh(browser, login).statusCode()));
     }
 
     private String expired() {
         Instant now = Instant.now();
-        return Node.sign(
-                Map.of("sub", "bob", "sid", idleSession, "iat", now.minusSeconds(7200), "exp", now.minusSeconds(3600)));
+        return Node.sign(Map.of("sub", "bob", "sid", idleSession, "type", "access",
+                "iat", now.minusSeconds(7200), "exp", now.minusSeconds(3600)));
     }
 
     private static void assertLogout(Browser browser, String cookies, int status, int deleted) {

@@ -11,7 +11,8 @@
 //
 //   - console.go, request.go, session.go, errors.go, templates.go: routing, sign-in, error messages and rendering.
 //   - lookup.go, found.go, questions.go, rule.go, subjects.go: looking up a token or an id.
-//   - act.go, undo.go, receipt.go, resubmit.go: previewing, executing and undoing writes.
+//   - actions.go, act.go, execute.go: the writes that a page offers, their preview, and their execution.
+//   - undo.go, receipt.go, resubmit.go: undoing a write, its receipt, and a form that is sent twice.
 //   - rights.go: which data, buttons and advice a person gets.
 //   - blocks.go, followers.go, cluster.go, symptoms.go, live.go, plot.go, history.go, audit.go: the other pages.
 //   - service.go: calls to the service, for data that the API does not have.

@@ -10,7 +10,7 @@ import (
 )
 
 // pausingClock is the system clock, except that its readers wait while paused is locked. A replica reads its clock
-// for each message and timer, so it then stands still like a stopped process, and finds afterwards that time has passed.
+// for each message and timer, so it then stands still like a stopped process.
 type pausingClock struct{ paused sync.RWMutex }
 
 func (c *pausingClock) Now() time.Time {

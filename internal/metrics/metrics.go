@@ -31,7 +31,7 @@ const (
 func Serve(s *server.Server, version string, more meter.Collector) (meter.Collector, error) {
 	all := meter.Group{s.Metrics(), more, collector(func(m emitter) {
 		gauge(m, "build_info",
-			"Always 1. The labels have the versions.", 1, "version", version, "goversion", runtime.Version())
+			"Always 1.", 1, "version", version, "goversion", runtime.Version())
 		m.emitConditions(s.Health.List())
 	})}
 
@@ -47,11 +47,11 @@ func (m emitter) emitConditions(l health.List) {
 		inForce := boolToInt(len(l.Of(k)) > 0)
 		if !k.Outside {
 			gauge(m, "condition",
-				"1 while this condition is in force, else 0; \"revokd health\" has the remedy.", inForce,
+				"1 while this condition is in force.", inForce,
 				"kind", k.Name, "severity", string(k.Severity))
 		}
 		if k.Cause != "" {
-			gauge(m, "logouts_failing", "1 while logouts fail for this cause; /readyz has the remedy.", inForce,
+			gauge(m, "logouts_failing", "1 while logouts fail.", inForce,
 				"cause", k.Cause)
 		}
 	}
@@ -102,7 +102,7 @@ func Follower(status func() Replica) meter.Collector {
 func (m emitter) emitReplica(r Replica) {
 	gauge(m, "records", "Records held, including expired ones that are not yet evicted.", r.Records)
 	gauge(m, "memory_bytes", "Memory for records.", r.Bytes)
-	const help = "Staleness relative to a quorum, and to all voters; +Inf before the first contact."
+	const help = "Staleness; +Inf before the first contact."
 	gauge(m, "view_age_seconds", help, ageSeconds(r.QuorumAge), "freshness", "quorum")
 	gauge(m, "view_age_seconds", help, ageSeconds(r.AllAge), "freshness", "all")
 
@@ -110,10 +110,10 @@ func (m emitter) emitReplica(r Replica) {
 		"1 if checks are answered from memory under a lease. At 0, each makes a fresh read while a quorum answers.",
 		boolToInt(r.Leased))
 	m.counter("lease_expired_total",
-		"Times that writes have waited until a lease of this process ran out. The log names its holder.",
+		"Times that writes have waited until a lease of this process ran out.",
 		r.Replication.ExpiredLeases)
-	const waitHelp = "How long writes wait for the holders of this process's leases: its replicas and libraries, or " +
-		"other nodes. Writes that wait together count once."
+	const waitHelp = "How long writes wait for the holders of this process's leases. Libraries count as replicas. " +
+		"Writes that wait together count once."
 	m.lagHistogram("lease_wait_seconds", waitHelp, r.Replication.ReplicaWaits, "holders", "replicas")
 	m.lagHistogram("lease_wait_seconds", waitHelp, r.Replication.NodeWaits, "holders", "nodes")
 }

@@ -18,18 +18,18 @@ import (
 // without TLS (--insecure). certificateEnds returns the expiry of the node's certificate, and is nil without TLS.
 func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) meter.Collector {
 	return collector(func(m emitter) {
-		gauge(m, "insecure", "1 if the API may be reached from elsewhere without TLS: --insecure.", boolToInt(insecure))
+		gauge(m, "insecure", "1 if --insecure exposes the API without TLS.", boolToInt(insecure))
 		m.counter("api_unknown_tokens_total", "Bearer tokens that were unknown or had expired.", g.WrongTokens())
 		if certificateEnds != nil {
 			gauge(m, "certificate_end_timestamp_seconds",
-				"Expiry of the node's certificate, or of its CA if that is sooner. It is absent without TLS.",
+				"Expiry of the node's TLS certificate, or of its CA if that is sooner.",
 				certificateEnds().Unix())
 		}
 
 		for id, end := range g.EndingCertificates() {
 			gauge(m, "client_certificate_end_timestamp_seconds",
-				"Expiry of a client's certificate or bearer token, if within 30 days. It shows up to 64 clients that "+
-					"were seen in the last hour.",
+				"Expiry of a client's certificate or bearer token, if within 30 days, for up to 64 clients of the "+
+					"last hour.",
 				end.Unix(), "client", id.Name, "role", string(id.Role))
 		}
 	})
@@ -56,7 +56,7 @@ func Node(n *node.Node) meter.Collector {
 	return collector(func(m emitter) {
 		st := n.Status()
 		gauge(m, "durability_info",
-			"Always 1. The label has the value of --durability.", 1, "durability", st.Durability.String())
+			"Always 1.", 1, "durability", st.Durability.String())
 		gauge(m, "uptime_seconds", "Time since the node started.", st.Uptime.Seconds())
 		gauge(m, "clock_ok",
 			"1 if the wall clock is trusted and within 2 s of the peers' clocks.", boolToInt(st.Clock == "ok"))
@@ -86,12 +86,12 @@ const maxRuleSeries = 100
 func (m emitter) emitTable(st *node.Status) {
 	t := &st.Table
 	w := &st.Writes
-	gauge(m, "records_limit", "Records at which the node is full, derived from --max-memory.", t.Limit)
+	gauge(m, "records_limit", "Records at which the node is full.", t.Limit)
 	gauge(m, "memory_limit_bytes",
-		"Memory that may be used for records: --max-memory. The share in use does not show how full the node is.",
+		"The value of --max-memory. The share in use does not show how full the node is.",
 		t.BytesLimit)
-	gauge(m, "live_shapes", "Combinations of claim names with live records.", t.LiveShapes)
-	gauge(m, "live_shapes_limit", "Combinations of claim names that writers may use.", revocation.MaxLiveShapes)
+	gauge(m, "live_shapes", "Claim sets with live records.", t.LiveShapes)
+	gauge(m, "live_shapes_limit", "Claim sets that writers may use.", revocation.MaxLiveShapes)
 	gauge(m, "blocks_ending", "Bans of release 0.9 or earlier that expire within 7 days.", st.Census.BlocksEnding)
 
 	gauge(m, "filter_saturation", "Fill ratio of the Bloom filter, including evicted records.", t.Saturation)
@@ -100,7 +100,7 @@ func (m emitter) emitTable(st *node.Status) {
 	gauge(m, "filter_bytes", "Memory of the Bloom filter.", float64(t.FilterBits/8))
 
 	m.counter("expired_total", "Records evicted because their TTL ended.", t.Expired)
-	m.counters("writes_total", "Requests to write, by what became of them.", "outcome", countsByLabel{
+	m.counters("writes_total", "Requests to write.", "outcome", countsByLabel{
 		"revoked": w.Revoked, "covered": w.Covered, "already_expired": w.AlreadyExpired,
 		"unblocked": w.Unblocked, "withdrawn": w.Withdrawn, "refused": w.Refused, "failed": w.Failed,
 	})
@@ -136,12 +136,12 @@ func (m emitter) emitReplication(st *node.Status) {
 	r := &st.Replication
 	gauge(m, "voters", "Voters of the cluster.", len(st.Voters))
 	gauge(m, "voters_number",
-		"Version of the list of voters. It grows with each change, and should be equal on all nodes.", st.VotersNumber)
+		"Version of the list of voters, which should be equal on all nodes.", st.VotersNumber)
 	gauge(m, "votes", "1 if this node, with its present data, is one of the voters.", boolToInt(st.Votes))
 
 	m.counters("replication_records_sent_total",
-		"Records sent, by log or by table scan.", "by", countsByLabel{"log": r.Sent, "scan": r.ScanSent})
-	m.counters("replication_records_received_total", "Records received, by log or by table scan.", "by",
+		"Records sent.", "by", countsByLabel{"log": r.Sent, "scan": r.ScanSent})
+	m.counters("replication_records_received_total", "Records received.", "by",
 		countsByLabel{"log": r.Received, "scan": r.Scanned})
 	m.counter("replication_records_gossiped_total",
 		"Records that gossip delivered before any replication stream. A large share means packet loss, blocked TCP or "+
@@ -154,32 +154,30 @@ func (m emitter) emitReplication(st *node.Status) {
 		"Records that were falsely attributed to a node. An increase means a faulty or cloned node, unless this node "+
 			"has just restarted after a crash.", r.Impostors)
 	m.counter("replication_records_unasked_total",
-		"Records of other nodes that a peer sent unasked. An increase means a faulty or cloned node, unless this node "+
-			"has just restarted after a crash.", r.Unasked)
+		"Records of other nodes that a peer sent unasked. The causes are those of "+
+			"revokd_replication_impostors_total.", r.Unasked)
 	m.counter("replication_records_reissued_total",
-		"Records that this node replicated anew after a merge or repair. They need no action.", r.Reissued)
+		"Records that were replicated anew after a merge or repair, which is harmless.", r.Reissued)
 	m.counter("replication_records_repaired_total", "Records that only anti-entropy found. It should be 0.", r.Repaired)
 
 	m.counter("replication_pulls_total", "Requests for records of a peer's log.", r.Pulls)
 	m.counter("replication_scans_total", "Scans of a peer's table, because its log was too short.", r.Scans)
-	m.counters("replication_audits_total", "Rounds of anti-entropy, which compares Merkle trees.", "result",
+	m.counters("replication_audits_total", "Rounds of anti-entropy.", "result",
 		countsByLabel{"equal": r.AuditsEqual, "different": r.AuditDifferences})
 
 	gauge(m, "replication_origins", "Entries of the version vector.", r.Origins)
 	gauge(m, "replication_behind_origins", "Entries of the version vector in which a peer is ahead.", r.Behind)
 	gauge(m, "replication_log_bytes",
-		"Memory of the replication log, which has recent records that peers may still need.", r.LogBytes)
+		"Memory for recent records that peers may still need.", r.LogBytes)
 
 	for _, n := range st.Nodes {
 		gauge(m, "replication_node_records",
-			"Upper bound of a node's live records. Only the 64 nodes with the most records are shown.",
+			"Upper bound of a node's live records.",
 			n.Records, "node", n.Name)
 		gauge(m, "replication_node_origins",
-			"Entries of a node in the version vector, which its restarts add. Only the 64 nodes with the most records "+
-				"are shown.", n.Origins, "node", n.Name)
+			"Entries of a node in the version vector, which its restarts add.", n.Origins, "node", n.Name)
 		m.counter("replication_node_refused_total",
-			"Batches of a node that --max-node-records or --max-node-rate refused. Only the 64 nodes with the most "+
-				"records are shown.", n.Refused, "node", n.Name)
+			"Batches of a node that --max-node-records or --max-node-rate refused.", n.Refused, "node", n.Name)
 	}
 }
 
@@ -209,7 +207,7 @@ func (m emitter) emitPeers(peers []node.Peer) {
 	}
 
 	for kind, n := range sessions {
-		gauge(m, "replication_sessions", "Sessions with other nodes and with the replicas of clients.", n, "kind", kind)
+		gauge(m, "replication_sessions", "Replication streams. A client is a replica.", n, "kind", kind)
 	}
 }
 
@@ -217,7 +215,7 @@ func (m emitter) emitGossip(g cluster.Stats) {
 	for status, n := range map[cluster.Status]int{
 		cluster.Alive: g.Alive, cluster.Suspect: g.Suspect, cluster.Dead: g.Dead, cluster.Left: g.Left,
 	} {
-		gauge(m, "gossip_members", "Members of the cluster, this node included.", n, "status", status.String())
+		gauge(m, "gossip_members", "Members, this node included.", n, "status", status.String())
 	}
 	gauge(m, "gossip_health", "0 is healthy. A higher value means that this node is overloaded.", g.Health)
 
@@ -238,11 +236,11 @@ func (m emitter) emitGossip(g cluster.Stats) {
 	m.counter("gossip_sealed_total",
 		"Membership messages encrypted with the current key, across restarts. Keep the sum below 2^32.", g.Sealed)
 	m.counter("gossip_log_lines_left_out_total",
-		"Log lines of the gossip library that were suppressed.", g.LinesLeftOut)
+		"Suppressed log lines of gossip.", g.LinesLeftOut)
 }
 
 func (m emitter) emitJournal(j *journal.Stats) {
-	gauge(m, "journal_bytes", "Size of the journal (write-ahead log).", j.Bytes)
+	gauge(m, "journal_bytes", "Size of the journal.", j.Bytes)
 	gauge(m, "journal_files", "Files of the journal.", j.Segments, "kind", "segment")
 	gauge(m, "journal_files", "Files of the journal.", j.ExpiryFiles, "kind", "expiry")
 	gauge(m, "journal_metadata_bytes", "Bytes of the journal's metadata.", j.MetaBytes)
@@ -250,7 +248,7 @@ func (m emitter) emitJournal(j *journal.Stats) {
 	gauge(m, "journal_failed", "1 if the disk refuses writes or hangs now.", boolToInt(j.Failed != nil))
 	gauge(m, "journal_latched", "1 if writes are refused until the next start.", boolToInt(j.Latched))
 	m.counter("journal_failures_total",
-		"Writes, fsyncs and file creations of the journal that failed, even if it has recovered.", j.Failures)
+		"Failed writes, fsyncs and file creations of the journal.", j.Failures)
 
 	m.counter("journal_batches_total", "Batches that are on disk; several share a commit.", j.Batches)
 	m.counter("journal_records_total", "Records in the batches that are on disk.", j.Records)
@@ -259,7 +257,7 @@ func (m emitter) emitJournal(j *journal.Stats) {
 	gauge(m, "journal_queue_batches", "Batches that wait for the disk.", j.QueueBatches)
 	gauge(m, "journal_queue_bytes", "Bytes of the batches that wait for the disk.", j.QueueBytes)
 	gauge(m, "journal_cut_bytes",
-		"Bytes of a torn or damaged last commit that were discarded at startup. That is normal after a kill.", j.Cut)
+		"Bytes of a damaged last commit that the start discarded, which is normal after a kill.", j.Cut)
 
 	m.counters("journal_expiry_total", "The work of compaction.", "what", countsByLabel{
 		"segments_sorted": j.Partitioned, "records_kept": j.Kept,

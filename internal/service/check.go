@@ -42,10 +42,10 @@ type Checker struct {
 // a check shows such advice to nobody.
 func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	c := &Checker{replica: r, verifier: v, log: log, CounterVec: meter.NewCounterVec("revokd_checks_total",
-		"Checks over all protocols, except Explain and console lookups. Only the verdict \"unknown\" has a cause: the "+
-			"unknownCause of the check, \"keys\" (the JWKS is unavailable), \"clock\" (the node's two clocks "+
-			"disagree) or \"stranger\" (an untrusted proxy). A token with an unknown kid counts as \"invalid\" while "+
-			"the provider answers, even if it gets 503. \"revokd gateway\" counts its own checks.", "verdict", "cause")}
+		"Checks over all protocols, except Explain and console lookups. Only \"unknown\" has a cause: the check's "+
+			"unknownCause, or a gateway's \"keys\", \"clock\" or \"stranger\". A token with an unknown kid counts as "+
+			"\"invalid\" while the provider answers, even if it gets 503. \"revokd gateway\" counts its own "+
+			"checks.", "verdict", "cause")}
 	if local, ok := r.(*nodeReplica); ok {
 		c.node = local.Node
 	}

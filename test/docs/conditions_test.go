@@ -56,8 +56,6 @@ func TestConditionsHaveAlerts(t *testing.T) {
 // The tables of conditions in monitor.md are those that health.Kinds generates.
 func TestConditionsInTheManual(t *testing.T) {
 	const manual, rows = "../../docs/operations/monitor.md", `\n\|[-|]+\n((?:\|.*\n)*)`
-	placeholders := strings.NewReplacer(
-		"| NAMES |", "| `revokd health` says what helps |", "%s", "…", "%d", "…", "%%", "%", "NAMES", "…")
 	examples := map[*health.Kind]string{
 		health.UnusedData: "n1", health.APIAddress: "10.0.0.1", health.NoGossip: "10.0.0.1",
 		health.Stray: "10.0.0.1:7956",
@@ -65,26 +63,36 @@ func TestConditionsInTheManual(t *testing.T) {
 	tables, notReady := map[health.Severity]string{}, ""
 
 	for _, k := range health.Kinds {
-		if k.Example != "" {
-			advice := k.New().For(cmp.Or(examples[k], "n2 n3")).Advice()
-			notReady += fmt.Sprintf("| `%s` | %s | %s | `%s` |\n", k.Example, k.Meaning, advice, k.Name)
+		if k.Example == "" {
+			tables[k.Severity] += conditionRow(k)
 			continue
 		}
-		alert := ""
-		if name := cmp.Or(k.Alert, generalAlerts[k.Severity]); name != "" {
-			alert = "`" + name + "`"
-		}
-		tables[k.Severity] += placeholders.Replace(fmt.Sprintf("| `%s` | %s | %s | %s |\n",
-			k.Name, cmp.Or(k.Meaning, k.Message), k.Remedy, alert))
+		advice := k.New().For(cmp.Or(examples[k], "n2 n3")).Advice()
+		notReady += fmt.Sprintf("| `%s` | %s | %s | `%s` |\n", k.Example, k.Meaning, advice, k.Name)
 	}
 
 	// Such a node exits, so this is no condition.
 	notReady += "| `a node called n2 runs at` | Two nodes have the same name. This one has exited | " +
 		"Restart this node with a unique `--node-name` | none |\n"
 	for severity, table := range tables {
-		wantGenerated(t, manual, "### Severity `"+string(severity)+"`"+`\n\n.*\n\n\| Kind .*`+rows, table)
+		wantGenerated(t, manual, "### Severity `"+string(severity)+"`"+`\n\n.*\n\n\| Kind.*`+rows, table)
 	}
 	wantGenerated(t, manual, `\| Message \| Cause .*`+rows, notReady)
+}
+
+var placeholders = strings.NewReplacer("%s", "…", "%d", "…", "%%", "%", "NAMES", "…")
+
+// conditionRow returns the manual's row for k. A node prints the remedy with the message, so the row repeats it only
+// for an operator who is paged, or if no node can report the condition.
+func conditionRow(k *health.Kind) string {
+	name, text := "`"+k.Name+"`", cmp.Or(k.Meaning, k.Message)
+	if k.Alert != "" {
+		name += " (`" + k.Alert + "`)"
+	}
+	if remedy := k.Remedy; (k.Severity == health.Page || k.Outside) && remedy != "NAMES" {
+		text += ". " + strings.ToUpper(remedy[:1]) + remedy[1:]
+	}
+	return placeholders.Replace(fmt.Sprintf("| %s | %s |\n", name, strings.Replace(text, "%s. ", "%s ", 1)))
 }
 
 // A remedy that sends the operator to a section of the manual names one that exists.

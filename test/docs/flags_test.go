@@ -139,7 +139,7 @@ func TestSettingsInTheManual(t *testing.T) {
 			}
 		}
 	}
-	tables.Want(t, "../../"+page, *updateDocs, "Flag", "Default", "Description")
+	tables.Want(t, "../../"+page, *updateDocs, "Flag", "Description")
 
 	// A flag that --help hides would have no row.
 	var flags []string
@@ -147,17 +147,21 @@ func TestSettingsInTheManual(t *testing.T) {
 	sameNames(t, page, firstColumn(readPage(t, page)), flags)
 }
 
-// flagCells returns a flag's name, default and description. If a zero value means the default, the usage names that.
+// flagCells returns a flag's name, and its description with the default. If a zero value means the default, the usage
+// names that.
 func flagCells(f *pflag.Flag) []string {
 	usage, value := f.Usage, "none"
-	if !slices.Contains([]string{"", "0", "0s", "[]"}, f.DefValue) {
+	if !slices.Contains([]string{"", "0", "0s", "[]", "false"}, f.DefValue) {
 		value = f.DefValue
 	} else if m := defaultInUsage.FindStringSubmatch(usage); m != nil {
 		usage, value = m[1], m[2]
 	}
 
 	usage = reference.Markdown(usage)
-	return []string{"`--" + f.Name + "`", reference.Markdown(value), strings.ToUpper(usage[:1]) + usage[1:]}
+	if value != "none" {
+		usage += ". Default: " + reference.Markdown(value)
+	}
+	return []string{"`--" + f.Name + "`", strings.ToUpper(usage[:1]) + usage[1:]}
 }
 
 // Every test that docs/contributing/guarantees-and-tests.md names exists.

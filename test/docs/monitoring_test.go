@@ -112,8 +112,8 @@ func TestMonitoring(t *testing.T) {
 		if !strings.Contains(strings.ToLower(string(handbook)), "\n## "+section+"\n") {
 			t.Errorf("%s: runbook_url is %q, want a section of monitor.md", name, link)
 		}
-		// The row names the severity, or is in the table under that severity's heading.
-		row := fmt.Sprintf("\\| `%s` \\| %s \\||### Severity `%[2]s`\n\n.*\n\n(\\|.*\n)*\\|.*\\| `%[1]s` \\|",
+		// The row names the severity, or the alert stands under that severity's heading.
+		row := fmt.Sprintf("\\| `%s` \\| %s \\||### Severity `%[2]s`\n\n(.*\n\n(\\|.*\n)*\\| `\\w+` \\(|.*)`%[1]s`",
 			name, manifest.At(t, rule, "labels", "severity"))
 		if !regexp.MustCompile(row).Match(handbook) {
 			t.Errorf("docs/operations/monitor.md has no row with %s and its severity", name)
@@ -162,7 +162,7 @@ func TestAlertsInTheManual(t *testing.T) {
 		comment := strings.Join(strings.Fields(strings.ReplaceAll(m[2], "#", "")), " ")
 		if meaning, remedy, ok := strings.Cut(comment, " Remedy: "); ok {
 			severity := manifest.At(t, rules[m[1]], "labels", "severity")
-			rows[severity] += fmt.Sprintf("| `%s` | %s | %s | %s |\n", m[1], severity, meaning, remedy)
+			rows[severity] += fmt.Sprintf("| `%s` | %s | %s %s |\n", m[1], severity, meaning, remedy)
 		}
 	}
 

@@ -119,8 +119,7 @@ spec:
             summary: "the wall clock of {{ $labels.instance }} is wrong; beyond 30 s it refuses revocations"
             runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
         - alert: RevokdRecordsRefused
-          # The node refuses a peer's records, because of clock skew or another version, and answers unknown
-          # meanwhile.
+          # The node refuses a peer's records, and answers unknown meanwhile.
           # Remedy: Compare clocks and versions.
           expr: increase(revokd_replication_records_refused_total[10m]) > 0
           labels: {severity: page}
@@ -230,8 +229,8 @@ spec:
             summary: "a revocation on {{ $labels.instance }} takes {{ $value }} s until {{ $labels.peer }} has it"
             runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
         - alert: RevokdLeasesExpire
-          # For half an hour, writes have kept waiting up to 2.6 s for a replica that was killed, paused or partitioned.
-          # Remedy: `revokd followers` or the log names it. Close clients at exit, and give them enough CPU.
+          # For half an hour, writes have kept waiting for leases to run out.
+          # Remedy: `revokd followers` names their holders. Close clients at exit, and give them enough CPU.
           expr: increase(revokd_lease_expired_total[10m]) > 0
           for: 30m
           labels: {severity: ticket}
@@ -300,9 +299,8 @@ spec:
             summary: "a call to {{ $labels.instance }} ended in a bug; the log has it"
             runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
         - alert: RevokdTokenReused
-          # A refresh token was reused after its grace period, and its session revoked. It was stolen, or a client
-          # lost a response.
-          # Remedy: See `token-reused` in the audit log. If frequent, look for a client that retains old tokens, or
+          # A used refresh token came back, and its session was revoked. It was stolen, or a client lost a response.
+          # Remedy: See `token-reused` in the audit log. If frequent, look for a client that keeps old tokens, or
           # raise the rotation's grace.
           expr: sum(increase(revokd_rotations_total{outcome="reused"}[15m])) > 0
           labels: {severity: ticket}

@@ -64,7 +64,7 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 		"what applications without a credential may write, such as logout,block,unblock (default: logout,block for "+
 			"other accounts of this machine, all on an --app-network)")
 	f.BoolVar(&s.AppFilter, "app-filter", false,
-		"let libraries on an --app-network use their setting filter, which gives them the fingerprint key")
+		"let libraries on an --app-network load the filter, which gives them the fingerprint key")
 }
 
 // Validate checks the settings. The error names the offending flag.

@@ -97,11 +97,10 @@ func TestMetricsAreDocumented(t *testing.T) {
 	tables := reference.Tables{}
 	for _, family := range meter.Gather(meter.Group{f.Server.Scraped, onDisk.Server.Scraped, sidecar}) {
 		if name, ours := strings.CutPrefix(family.GetName(), "revokd_"); ours {
-			tables.Add(sectionOfMetric(name), "`"+family.GetName()+"`", labelsOf(family),
-				strings.ToLower(family.GetType().String()), reference.Markdown(family.GetHelp()))
+			tables.Add(sectionOfMetric(name), metricCells(family)...)
 		}
 	}
-	tables.Want(t, "../../../docs/operations/metrics.md", *update, "Metric", "Labels", "Type", "Description")
+	tables.Want(t, "../../../docs/operations/metrics.md", *update, "Metric", "Description")
 }
 
 func sectionOfMetric(name string) string {
@@ -116,27 +115,40 @@ func sectionOfMetric(name string) string {
 	return "Node"
 }
 
-// fixedValueLabel matches the labels that have all their values from the start. Most others depend on the traffic.
+// fixedValueLabel matches the labels whose values the manual lists, which they all have from the start. The values of
+// the others depend on the traffic, or follow from the help.
 var fixedValueLabel = regexp.MustCompile(
 	`\{(by|direction|freshness|holders|outcome|reason|remembered|result|status|verdict|what)\}|` +
-		`(logouts_failing|sync_resets_total|journal_files|replication_sessions)\{`)
+		`(logouts_failing|journal_files|replication_sessions)\{`)
 
-// labelsOf lists the labels of a metric, and the values of those that fixedValueLabel matches.
-func labelsOf(family *dto.MetricFamily) string {
+// metricCells returns a metric's name with its labels, and its description. That has the type unless the name implies
+// it, and the values of the labels that fixedValueLabel matches.
+func metricCells(family *dto.MetricFamily) []string {
+	name, text := family.GetName(), reference.Markdown(family.GetHelp())
+	implied := dto.MetricType_GAUGE
+	if strings.HasSuffix(name, "_total") {
+		implied = dto.MetricType_COUNTER
+	}
+	if family.GetType() != implied {
+		text = "(" + strings.ToLower(family.GetType().String()) + ") " + text
+	}
+
 	var labels []string
 	for i, label := range family.Metric[0].Label {
-		text := "`" + label.GetName() + "`"
-		if fixedValueLabel.MatchString(family.GetName() + "{" + label.GetName() + "}") {
+		labels = append(labels, label.GetName())
+		if fixedValueLabel.MatchString(name + "{" + label.GetName() + "}") {
 			var values []string
 			for _, m := range family.Metric {
 				values = append(values, m.Label[i].GetValue())
 			}
 			slices.Sort(values)
-			text += " (`" + strings.Join(slices.Compact(values), "`, `") + "`)"
+			text += " `" + label.GetName() + "`: `" + strings.Join(slices.Compact(values), "`, `") + "`."
 		}
-		labels = append(labels, text)
 	}
-	return strings.Join(labels, ", ")
+	if len(labels) > 0 {
+		name += "{" + strings.Join(labels, ",") + "}"
+	}
+	return []string{"`" + name + "`", text}
 }
 
 // metricOf maps each field of the Stats structs to the metric that shows it.

@@ -143,7 +143,7 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	cmdutil.FileVar(flags, &a.cfg.ConfigFile, "config", "",
-		"YAML file with values for these flags, by their names; flags and the environment win over it")
+		"YAML file with values for these flags, by their names")
 
 	// The node itself, and the issuers of its tokens.
 	flags.BoolVar(&a.cfg.Dev, "dev", false,
@@ -172,56 +172,48 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 			"be repeated")
 	cmdutil.FileVar(flags, &a.cfg.KeyFile, "key-file", "",
 		"file with the fingerprint key, the same on all nodes: 16 random bytes as 32 hex digits. A single node makes "+
-			"its own key and keeps it with its data")
+			"its own")
 	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.Gossip.Seeds}, "join",
 		"gossip address of another node: host:port, dns+name:port or dnssrv+name; with --dev the address of its API. "+
-			"For several, repeat the flag or use commas. The node retries them forever, and one that it reaches is "+
-			"enough")
+			"For several, repeat the flag or use commas. The node retries forever, and one answer is enough")
 	flags.StringVar(&a.cfg.Cluster.Gossip.Bind, "gossip-addr", "", "ip:port for gossip, over UDP and TCP (default "+app.DefaultGossipAddr+" in a cluster, a free port with --dev)")
 	flags.StringVar(&a.cfg.Cluster.Gossip.Advertise, "gossip-advertise", "",
 		"ip[:port] at which other nodes reach --gossip-addr, if it differs. Without a port they dial 7956, whatever "+
 			"port --gossip-addr has")
 	flags.StringVar(&a.cfg.Cluster.APIAddr, "api-advertise", "",
-		"host[:port] at which other nodes reach the API, if it differs from --api-addr. The port may be left out "+
-			"if it is 7950 in both. If the address is wrong, a new node never becomes ready, and \"revokd health\" "+
-			"on the others names the address")
+		"host[:port] at which other nodes reach the API, if it differs from --api-addr. The port may be left out if "+
+			"it is 7950 in both. With a wrong address, a new node never becomes ready")
 	cmdutil.FileVar(flags, &a.cfg.Cluster.GossipKeyFile, "gossip-key-file", "",
 		"file with the gossip keys in base64, one on each line (\"revokd keys generate\"); required for gossip beyond "+
-			"loopback. It applies only to the first start. After that, the node uses gossip.keys in its data "+
-			"directory")
+			"loopback. After its first start, the node uses gossip.keys in its data directory instead")
 	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.FirstVoters}, "first-voters",
-		"names of the nodes that form a new cluster, such as n1,n2,n3: all of them are needed, and any other node "+
-			"only joins. Use the same list on all nodes")
+		"names of the nodes that must all be up to form a new cluster, such as n1,n2,n3; the same on all nodes")
 	flags.IntVar(&a.cfg.Cluster.BootstrapExpect, "bootstrap-expect", 0,
-		"number of nodes that form a new cluster, whichever they are. They can form an empty cluster, so "+
-			"--first-voters is safer. 1 makes a cluster of this node and overrides --first-voters: an empty, isolated "+
-			"node then answers without the revocations of its peers")
+		"number of nodes that form a new cluster, whichever they are. It can be an empty one, so --first-voters is "+
+			"safer. 1 overrides that flag: an empty, isolated node then accepts revoked tokens")
 	flags.BoolVar(&a.cfg.Cluster.StartAlone, "start-alone", false,
 		"for emergencies: do not wait for another node after a start. Checks with freshness \"any\" then accept "+
 			"tokens whose revocation this node has missed")
 	cmdutil.DurationVar(flags, &a.cfg.Node.MaxStaleness, "max-staleness",
-		"how long after the last contact with a quorum checks still get a verdict; then they answer unknown. A higher "+
-			"value rides out longer partitions, and accepts revoked tokens for longer (default 30s)")
+		"how long checks still get a verdict without a quorum. Revoked tokens can be accepted for that long (default "+
+			"30s)")
 	cmdutil.DurationVar(flags, &a.cfg.Node.AckTimeout, "ack-timeout",
 		"how long a write waits for the confirmation of other nodes (default 5s)")
 
 	// TLS and access control.
 	cmdutil.FileVar(flags, &a.cfg.TLS.Cert, "tls-cert", "",
-		"file with the certificate of this node (\"revokd ca issue node\"), for TLS with other nodes and clients; a "+
-			"renewed one is used without a restart")
+		"file with the certificate of this node (\"revokd ca issue node\"), for TLS with other nodes and clients")
 	cmdutil.FileVar(flags, &a.cfg.TLS.Key, "tls-key", "", "file with the key of the certificate")
-	cmdutil.FileVar(flags, &a.cfg.TLS.CA, "tls-ca", "", "file with the trusted CA certificates; the role in a certificate says what its owner may do")
+	cmdutil.FileVar(flags, &a.cfg.TLS.CA, "tls-ca", "", "file with the trusted CA certificates")
 	flags.BoolVar(&a.cfg.Edge.Insecure, "insecure", false,
-		"allow addresses beyond loopback without TLS. Anybody who reaches the port can do everything and read "+
-			"everything, including the fingerprint key. The log repeats this warning every day. Bearer tokens are "+
-			"refused")
+		"allow addresses beyond loopback without TLS. Anybody who reaches the port can do everything, and read the "+
+			"fingerprint key. Bearer tokens are refused")
 	flags.StringArrayVar((*[]string)(&a.cfg.Apps), "app-network", nil,
 		"network whose applications may check and revoke without TLS, such as 10.0.0.0/8, or \"attached\" for the "+
 			"networks of this container; may be repeated. They get neither keys nor administration. The API then "+
 			"listens on all interfaces. It cannot be used in a cluster")
 	cmdutil.FileVar(flags, &a.cfg.CredentialsFile, "credentials", "",
-		"YAML file with the accepted bearer tokens (\"revokd credentials new\"), and with the issuers and tenants "+
-			"that each writer may revoke for")
+		"YAML file with the accepted bearer tokens (\"revokd credentials new\") and their rights")
 
 	// Limits on rates and storage.
 	flags.IntVar(&a.cfg.Edge.Rates.Writer, "writer-rate", edge.DefaultWriterRate,
@@ -234,40 +226,36 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		"records per second that all writers together may write on this node for one issuer. Beyond it, calls fail "+
 			"and bulk loads are slowed down. Burst and exemptions work as for --writer-rate")
 	flags.IntVar(&a.cfg.Node.IssuerRecords, "issuer-records", 0,
-		"live records that all writers together may have on this node for one issuer; admins have no limit "+
-			"(default: only the limits of the node)")
+		"live records that all writers together may have on this node for one issuer; admins have no limit (default: "+
+			"none)")
 	flags.IntVar(&a.cfg.Node.NodeRecords, "max-node-records", 0,
 		"live records that one node of the cluster may have written. Use the same value on all nodes, because a node "+
-			"that refuses a peer's records becomes stale (default: no limit of its own)")
+			"that refuses a peer's records becomes stale (default: none)")
 	flags.IntVar(&a.cfg.Node.NodeRate, "max-node-rate", 0,
 		"records per second that one node of the cluster may write, on average over ten seconds. Use the same value "+
-			"on all nodes, as for --max-node-records (default 250000)")
+			"on all nodes (default 250000)")
 	flags.IntVar(&a.cfg.Node.Store.MaxItems, "max-records", 0,
-		"number of records at which the node is full. It then refuses writes, and checks continue (default: as many "+
-			"as --max-memory holds, at most 90 million)")
+		"number of records at which the node is full (default: as many as --max-memory holds, at most 90 million)")
 	flags.Var((*cmdutil.SizeFlag)(&a.cfg.Node.Store.MaxBytes), "max-memory",
-		"largest amount of memory for records, such as 512MiB; a full node refuses writes, and checks continue "+
-			"(default 8GiB, or three quarters of the container's memory limit)")
+		"memory limit for records, such as 512MiB; a full node refuses writes, and checks continue (default 8GiB, or "+
+			"three quarters of the container's memory limit)")
 
 	// Shutdown, the other protocols, traces and profiles.
 	cmdutil.DurationVar(flags, &a.cfg.Edge.Linger, "shutdown-delay",
-		"how long the node still answers after SIGTERM, while it is not ready; give a load balancer enough time to "+
-			"notice")
+		"how long the node still answers after SIGTERM, so that a load balancer can notice that it is not ready")
 	a.cfg.Edge.Settings.Flags(flags)
 	flags.StringVar(&a.trace.Endpoint, "trace-endpoint", "",
-		"URL of an OTLP receiver over HTTP for the spans of writes, such as http://127.0.0.1:4318 "+
-			"(default OTEL_EXPORTER_OTLP_ENDPOINT; without either there are no spans)")
+		"URL of an OTLP receiver over HTTP, such as http://127.0.0.1:4318 (default OTEL_EXPORTER_OTLP_ENDPOINT)")
 	flags.StringVar(&a.trace.Sample, "trace-sample", "",
 		"share of the writes to trace if the caller does not decide (default OTEL_TRACES_SAMPLER, else 0.01)")
 	flags.StringVar(&a.cfg.PprofAddr, "pprof-addr", "", "loopback address for runtime profiles (/debug/pprof/), which any local user can read (default: none)")
 
 	// The audit log.
 	cmdutil.FileVar(flags, &a.cfg.Audit.Dir, "audit-dir", "",
-		"directory for the audit log, which records who changed what. On a disk of its own, the log cannot fill that "+
-			"of the journal (default: audit in the data of the node)")
+		"directory for the audit log. On a disk of its own, the log cannot fill that of the journal (default: audit "+
+			"in the data of the node)")
 	flags.BoolVar(&a.cfg.Edge.AuditValues, "audit-values", false,
-		"write the values of claims to the audit log, in addition to their names and a fingerprint. The log then "+
-			"reveals who has logged out")
+		"write the values of claims to the audit log, which then reveals who has logged out")
 	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "refuse", Allowed: []string{"refuse", "continue"}, OnSet: func(v string) {
 		a.cfg.Edge.AuditFailOpen = v == "continue"
 	}}, "audit-on-failure",
@@ -286,7 +274,7 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		". Components can have their own, as in warn,cluster=debug. They are "+strings.Join(cmdutil.Subsystems, ", "))
 	cmdutil.Complete(cmd, "log-level", a.logLevels.Completions())
 	cmdutil.ChoiceVar(cmd, &a.logFormat, "log-format",
-		"format of all output: \"text\", or \"json\" for one JSON object per line")
+		"format of all output: \"text\" or \"json\"")
 
 	a.settings = cmdutil.NewSettings(flags)
 	return a
@@ -296,37 +284,35 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 // share.
 func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
 	flags.Var(&cmdutil.ListFlag{To: &d.SecretFiles, Files: true}, "jwt-secret-file",
-		"file with the secret or the public key for your application's tokens. Repeat the flag during a rotation, and "+
-			"each key is accepted. Tokens with any iss, or none, count as one issuer")
+		"file with the secret or public key of your tokens; may be repeated. Tokens with any iss, or none, count as "+
+			"one issuer")
 	flags.StringVar(&d.Issuer, "issuer", "",
 		"URL of the identity provider, which must equal the iss of its tokens; OIDC discovery finds its keys")
 	flags.StringVar(&d.JWKSURL, "jwks-url", "",
 		"URL of the JWKS for the tokens, whatever their iss is. Providers that share keys between customers are "+
 			"therefore refused: use --issuer for them")
 	flags.Var(&cmdutil.ListFlag{To: &d.Audiences}, "audience",
-		"aud that tokens must have; for several, use commas. With --issuer or --jwks-url, a gateway authenticates "+
-			"nobody without this or --any-audience")
+		"audience (aud) that tokens must have; for several, use commas. With --issuer or --jwks-url, a gateway "+
+			"authenticates nobody without this or --any-audience")
 	flags.BoolVar(&d.AnyAudience, "any-audience", false,
 		"state that the identity provider signs tokens for no other application, in place of --audience")
 	flags.Var(&cmdutil.ListFlag{To: &d.LogoutAudiences}, "logout-audience",
-		"aud that an identity provider's logout tokens may have besides --audience: your client id; for several, use "+
-			"commas")
+		"audience that a provider's logout tokens may have besides --audience: your client id; for several, use commas")
 	flags.Var((*app.Lifetime)(&d.TokenLifetime), "token-lifetime",
 		"lifetime of the tokens, such as 30m, 30d, 10y or unlimited. Tokens without iat need the exact value: a "+
 			"longer one rejects the next login after a logout everywhere (default 90d, or a longer one that the node "+
 			"or its cluster has)")
 	flags.StringVar(&d.UserClaim, "user-claim", "",
-		"claim that names the user in the tokens, such as userId or /user/id. It must be the same on all nodes "+
-			"(default: sub, or what frameworks use in its place)")
-	flags.StringVar(&d.SessionClaim, "session-claim", "",
-		"claim that names the session in the tokens. It must be the same on all nodes (default: sid, or what "+
+		"claim that names the user, such as userId or /user/id; the same on all nodes (default: sub, or what "+
 			"frameworks use in its place)")
+	flags.StringVar(&d.SessionClaim, "session-claim", "",
+		"claim that names the session; the same on all nodes (default: sid, or what frameworks use in its place)")
 	cmdutil.FileVar(flags, issuers, "issuers", "",
 		`JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}. `+
 			"It replaces --token-lifetime, --user-claim and --session-claim")
 	flags.BoolVar(&d.NoIssuer, "no-issuer", false,
-		"run without a key: applications verify their tokens or API keys, and state that they have. Tokens with any "+
-			"iss, or none, count as one issuer")
+		"run without a key: applications verify their tokens, and mark them as verified. Tokens with any iss, or "+
+			"none, count as one issuer")
 }
 
 // resolveConfig returns the configuration of the agent from flags, environment, file and defaults.

@@ -101,6 +101,6 @@ func (f *Front) loadLastBackup() {
 // Collect implements [meter.Collector].
 func (f *Front) Collect(p *meter.Page) {
 	p.Gauge("revokd_backup_last_success_timestamp_seconds",
-		"Time of the last good backup of this node; 0 if none. It survives a restart.",
+		"Time of this node's last good backup, also across restarts; 0 if none.",
 		float64(f.lastBackupUnix.Load()))
 }

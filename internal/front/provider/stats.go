@@ -71,8 +71,8 @@ func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger
 		streams: map[string]streamState{},
 	}
 	s.CounterVec = meter.NewCounterVec("revokd_provider_logouts_total",
-		"Logouts of identity providers. A refusal is permanent. The outcome \"unread\" keeps rising while events of "+
-			"Keycloak or of a Shared Signals stream are being missed.", "outcome")
+		"Logouts of identity providers. A refusal is permanent. \"unread\" keeps rising while events are being "+
+			"missed.", "outcome")
 	for _, outcome := range []string{"done", "refused", "failed", "unread"} {
 		s.WithLabelValues(outcome)
 	}

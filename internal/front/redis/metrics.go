@@ -17,9 +17,9 @@ type counters struct {
 func newCounters() *counters {
 	c := &counters{
 		commands: meter.NewCounterVec("revokd_redis_commands_total",
-			"Commands of the Redis protocol that were carried out.", "command"),
+			"Redis commands that were carried out.", "command"),
 		errors: meter.NewCounterVec("revokd_redis_errors_total",
-			"Errors that clients of the Redis protocol got, by their first word.", "error"),
+			"Error replies to Redis clients, by their first word.", "error"),
 		byCommandIndex: make([]*meter.Counter, len(commands)),
 	}
 	c.errors.WithLabelValues("ERR")

@@ -55,9 +55,7 @@ const statusRetention = 24 * time.Hour
 
 func newRefusals(now func() time.Time) *refusalTracker {
 	r := &refusalTracker{now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
-		"Redis commands that were refused. An unusable key or value has the kind key, set, session, tags, time, size, "+
-			"in_use, tokens or member. An unsupported command has deletion, listing, hash, script, counter, undo, "+
-			"data, command or malformed. The other kinds are access, node and no_value.", "kind")}
+		"Redis commands that were refused. \"revokd status\" explains each kind that occurs.", "kind")}
 	// Create every series at zero, or an alert on its increase would miss the first refusal.
 	r.counter.WithLabelValues(kindNode)
 	for kind := range denylist.Kinds() {

@@ -18,8 +18,8 @@ type Settings struct {
 
 // Flags declares the flags that fill the settings.
 func (s *Settings) Flags(f *pflag.FlagSet) {
-	f.StringVar(&s.Addr, "redis-addr", "", "address for clients of Redis, such as 127.0.0.1:7952, for code that keeps "+
-		"its denylist there; the rules are those of --api-addr (default: none)")
+	f.StringVar(&s.Addr, "redis-addr", "", "address for clients of Redis, such as 127.0.0.1:7952; the rules are those "+
+		"of --api-addr (default: none)")
 	f.StringArrayVar(&s.Keys, "redis-key", nil,
 		"layout of the keys that name a revoked token, such as app:{jti}; of a user's cutoff, such as out:{user}; or "+
 			"of a set, such as tokens{set}. May be repeated. Usual ones, such as blacklist:{jti}, are known. If a "+

@@ -67,7 +67,7 @@ func New(s *server.Server, nodes func() Nodes, now func() time.Time) *Front {
 	return &Front{
 		server: s, nodes: nodes, now: now, streamSlots: make(server.Slots, s.Limits.Streams), samples: newSampleQueue(),
 		failedWrites: newFailureCounter("revokd_sidecar_writes_failed_total",
-			"Logouts, revocations and blocks through a sidecar that failed, excluding RevokeStream."),
+			"Failed writes through a sidecar, excluding RevokeStream."),
 		invalidWrites: newFailureCounter("revokd_sidecar_writes_invalid_total",
 			"Writes through a sidecar that were refused for a bad token or request."),
 	}

@@ -12,8 +12,8 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdAbsent
-        # Prometheus has no target in the job `revokd`, so nothing watches the nodes.
-        # Remedy: Check the scrape job's name and its service discovery.
+        # Prometheus has no target in the job `revokd`.
+        # Remedy: Check the job's name and its service discovery.
         expr: absent(up{job="revokd"})
         for: 5m
         labels: {severity: page}
@@ -123,7 +123,7 @@ groups:
           summary: "{{ $labels.instance }} refuses records of another node, and is not fresh until it accepts them"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts
       - alert: RevokdUrgent
-        # A node reports an urgent condition that has no rule of its own, as a later release may.
+        # An urgent condition has no alert of its own.
         # Remedy: Run `revokd health`.
         expr: revokd_condition{severity="page", kind!~"disk_hangs|disk_failed|audit_failed|audit_loses_lines|clock_wrong|no_keys|unused_data|stray|journal_lost|no_stream|data_lost|restored|no_quorum|new_node_claim_names|claim_names|first_voter_missing|no_first_voters|old_address|fingerprint_key|gossip_key|api_address|no_gossip|not_ready|writes_paused|node_down|view_stale|nearly_full|logouts_full|logouts_clock|logouts_quorum|logouts_claims|logouts_limit|logouts_refused|logouts_lost"} == 1
         for: 2m
@@ -142,7 +142,7 @@ groups:
           summary: "{{ $labels.instance }} has the condition {{ $labels.kind }}: revokd health says what helps"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#conditions
       - alert: RevokdTokensInvalid
-        # Over half of the tokens have been invalid for 10 minutes, as with a wrong secret, issuer or audience.
+        # Over half of the tokens are invalid, as with a wrong secret, issuer or audience.
         # Remedy: `revokd check TOKEN` says why.
         expr: sum by (instance) (rate(revokd_checks_total{verdict="invalid"}[5m])) / sum by (instance) (rate(revokd_checks_total[5m])) > 0.5
         for: 10m
@@ -153,7 +153,7 @@ groups:
       # A backup of any node will do, also of one that is down now. A node without one reports 0.
       # Nodes without a journal have nothing to back up.
       - alert: RevokdBackupOld
-        # No node has had a good backup in the last 26 hours, or ever.
+        # No node has had a good backup for 26 hours.
         # Remedy: Make a backup now, and read its error.
         expr: time() - max(max_over_time(revokd_backup_last_success_timestamp_seconds[26h])) > 26 * 3600 and on () revokd_journal_bytes
         for: 1h

@@ -22,18 +22,16 @@ const kinds = {
   mcp: McpUser,
 };
 
-/** Copies the applications to the directory "run", with the blocks and the table rows of the guide in them. */
+/** Copies the applications to the directory "run", with the blocks of the guide in them. */
 function writeApplications() {
   const guide = readFileSync(process.env.REVOKD_GUIDE, 'utf8');
-  const rows = guide.matchAll(/^\| (.+) \| `(await .+)` \|$/gm);
   const blocks = guide.matchAll(/<!-- code (\S+) -->\n```js\n(.*?)```/gs);
-  const code = new Map([...rows, ...blocks].map(([, name, text]) => [name, text]));
+  const code = new Map([...blocks].map(([, name, text]) => [name, text]));
   const [, first] = /<!-- program -->\n```js\n(.*?)```/s.exec(guide);
   code.set('client', first.match(/^import .* 'revokd';$|^const revokd = .*$/gm).join('\n'));
-  code.set('renew', /To renew, verify the token, `(.+?)`/.exec(guide)[1]);
   mkdirSync('run', { recursive: true });
   for (const file of readdirSync('test/apps')) {
-    const text = readFileSync(`test/apps/${file}`, 'utf8').replace(/\/\* guide: (.+?) \*\/( 0)?/g, (_, name) => {
+    const text = readFileSync(`test/apps/${file}`, 'utf8').replace(/\/\* guide: (.+?) \*\//g, (_, name) => {
       const found = code.get(name) ?? assert.fail(`the guide has no code "${name}"`);
       assert.ok(found.trim().split('\n').length <= 5, `${name} has more than five lines`);
       code.delete(name);

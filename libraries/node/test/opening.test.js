@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import jwt from 'jsonwebtoken';
 import { Revokd } from 'revokd';
-import { freePort, patient, SECRET, sign, singleNode, start, stop, until } from './cluster.js';
+import { freePort, patient, REFRESH_SECRET, SECRET, sign, singleNode, start, stop, until } from './cluster.js';
 
 const guide = readFileSync(process.env.REVOKD_GUIDE, 'utf8');
 const block = (name) => /^```\w+\n(.*?)```/s.exec(guide.split(`<!-- ${name} -->\n`)[1])[1];
@@ -15,7 +15,8 @@ async function setUp(t, flags) {
   const [node, PORT] = [await singleNode(flags), await freePort()];
   mkdirSync('run', { recursive: true });
   writeFileSync('run/opening.mjs', patient(block('program')).replace('process.env.PORT', "$&, '127.0.0.1'"));
-  const app = start(process.execPath, ['run/opening.mjs'], { env: { REVOKD_URL: node.url, SECRET, PORT } });
+  const env = { REVOKD_URL: node.url, SECRET, REFRESH_SECRET, PORT };
+  const app = start(process.execPath, ['run/opening.mjs'], { env });
   t.after(() => Promise.all([app, node.child].map(stop)));
   const url = `http://127.0.0.1:${PORT}`;
   await until('the program', () => fetch(url).catch(() => assert.equal(app.exitCode, null, app.log)));
@@ -25,26 +26,41 @@ async function setUp(t, flags) {
     return fetch(url + path, { headers, ...(form && { method: 'POST', body: new URLSearchParams(form) }) });
   };
   const post = async (path, token, form = {}) => (await send(path, token, form)).status;
-  const login = async (password = 'tulip') => (await send('/login', '', { user: 'ann', password })).text();
+  const tokens = async (path, form) => {
+    const response = await send(path, '', form);
+    return response.ok ? response.json() : { status: response.status };
+  };
+  const session = (password = 'tulip') => tokens('/login', { user: 'ann', password });
+  const login = async (password) => (await session(password)).access;
+  const refresh = (old) => tokens('/refresh', { refresh: old.refresh });
   const statuses = (...tokens) => Promise.all(tokens.map(async (token) => (await send('/me', token)).status));
-  return { node, url, post, login, statuses };
+  return { node, url, post, session, login, refresh, statuses };
 }
 
-for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt']]) {
+/** Runs the guide's line that calls this method for ann, with a client of its own. */
+async function byId(node, method) {
+  const line = new RegExp(`^await (revokd\\.${method}.*)`, 'm').exec(block('by id'))[1];
+  const revokd = new Revokd({ url: node.url, timeoutMs: 60_000 });
+  await new Function('revokd', 'id', 'save', `return ${line}`)(revokd, 'ann', () => {}).finally(() => revokd.close());
+}
+
+for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt', '--jwt-secret-file', 'refresh.txt']]) {
   test(`the opening of the guide, with ${flags[0]}`, async (t) => {
-    const { node, url, post, login, statuses } = await setUp(t, flags);
+    const { node, url, post, session, login, refresh, statuses } = await setUp(t, flags);
 
     await t.test('the doctor finds no problem', async () => {
       const commands = block('doctor').replace('http://127.0.0.1:3000', url).replace(/^revokd /m, '"$REVOKD" ');
       const env = { PATH: process.env.PATH, REVOKD: process.env.REVOKD_BIN, REVOKD_URL: node.url };
+      const first = await session();
+      Object.assign(env, { LAPTOP: first.access, REFRESH: first.refresh, PHONE: await login() });
       assert.match((await promisify(execFile)('sh', ['-ec', commands], { env })).stdout, /0 problems/);
     });
 
     await t.test('a login by JSON works, and one without a body is refused', async () => {
       const body = JSON.stringify({ user: 'ann', password: 'tulip' });
       const send = (init) => fetch(`${url}/login`, { method: 'POST', ...init });
-      const token = await (await send({ body, headers: { 'content-type': 'application/json' } })).text();
-      assert.deepEqual([...(await statuses(token)), (await send()).status], [200, 401]);
+      const { access } = await (await send({ body, headers: { 'content-type': 'application/json' } })).json();
+      assert.deepEqual([...(await statuses(access)), (await send()).status], [200, 401]);
     });
 
     await t.test('a forged token logs nobody out', async () => {
@@ -63,12 +79,29 @@ for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt']]) {
       });
     }
 
+    await t.test('only a refresh token refreshes, and its reuse ends the session', async () => {
+      const stolen = await session();
+      const latest = await refresh(await refresh(stolen));
+      assert.deepEqual(await statuses(latest.access, latest.refresh), [200, 401]);
+      for (const old of [{ refresh: latest.access }, stolen, latest]) assert.equal((await refresh(old)).status, 401);
+      assert.deepEqual(await statuses(latest.access), [401]);
+    });
+
+    await t.test('a ban rejects later logins too, until it is lifted', async () => {
+      const before = await session();
+      assert.deepEqual(await statuses(before.access), [200]);
+      await byId(node, 'blockUser');
+      assert.deepEqual(await statuses(before.access, await login()), [401, 401]);
+      assert.equal((await refresh(before)).status, 401);
+      await byId(node, 'unblockUser');
+      assert.deepEqual(await statuses(before.access, (await refresh(before)).access), [200, 200]);
+    });
+
     await t.test('a password reset logs out by the id', async () => {
-      const token = await login();
-      const other = new Revokd({ url: node.url, timeoutMs: 60_000 });
-      await other.resetPassword('ann', () => {}).finally(() => other.close());
-      await until('the logout', async () => (await statuses(token))[0] === 401);
-      assert.deepEqual(await statuses(await login()), [200]);
+      const before = await session();
+      await byId(node, 'resetPassword');
+      assert.deepEqual(await statuses(before.access, await login()), [401, 200]);
+      assert.equal((await refresh(before)).status, 401);
     });
 
     await t.test('a password change needs the password, and keeps only this device', async () => {
@@ -81,11 +114,12 @@ for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt']]) {
     });
 
     await t.test('in an outage the routes answer 503, and the password stays', async () => {
-      const token = await login('rose');
+      const { access: token, ...rest } = await session('rose');
       assert.deepEqual(await statuses(token), [200]);
       await stop(node.child);
       assert.equal(await post('/password', token, { current: 'rose', password: 'lily' }), 503);
       assert.equal(await post('/logout', token), 503);
+      assert.equal((await refresh(rest)).status, 503);
       assert.equal(await post('/login', '', { user: 'ann', password: 'rose' }), 200);
     });
   });

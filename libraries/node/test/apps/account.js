@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import jwt from 'jsonwebtoken';
 /* guide: client */
 
-/* global revokd */
+/* global revokd, verified */
 /* eslint no-unused-vars: off */
 
 const client = revokd;
@@ -21,11 +21,13 @@ export const open = {
   },
   async refresh({ refresh }) {
     const claims = jwt.verify(refresh, REFRESH_SECRET);
-    /* guide: renew */
+    await revokd.allowNow(verified(refresh));
     return { access: issue({ sub: claims.sub, sid: claims.sid }, SECRET), refresh };
   },
   async rotate({ refresh }) {
-    /* guide: rotate */
+    const { sub } = jwt.verify(refresh, REFRESH_SECRET);
+    const next = await revokd.rotate(verified(refresh), { graceMs: 30_000 });
+    return { access: issue({ sub, sid: next.sid }, SECRET), refresh: issue({ sub, ...next }, REFRESH_SECRET) };
   },
 };
 
@@ -33,13 +35,13 @@ const save = () => sleep(1);
 
 const actions = {
   me: ({ id }) => ({ user: id }),
-  logout: async ({ request, refresh: refreshToken }) => /* guide: log out */ 0,
-  sid: async ({ sid }) => /* guide: end a session by its id */ 0,
-  everywhere: async ({ request }) => /* guide: log out everywhere */ 0,
-  reset: async ({ id }) => /* guide: password reset, without a token */ 0,
-  password: async ({ request, refresh: refreshToken }) => /* guide: new password */ 0,
-  block: async ({ other: id }) => /* guide: suspend or delete a user */ 0,
-  unblock: async ({ other: id }) => /* guide: let the user in again */ 0,
+  logout: async ({ request, refresh: refreshToken }) => revokd.logout(request, { refreshToken }),
+  sid: async ({ sid }) => revokd.revokeSession(sid),
+  everywhere: async ({ request }) => revokd.logoutEverywhere(request),
+  reset: async ({ id }) => revokd.resetPassword(id, save),
+  password: async ({ request, refresh: refreshToken }) => revokd.changePassword(request, save, { refreshToken }),
+  block: async ({ other: id }) => revokd.blockUser(id),
+  unblock: async ({ other: id }) => revokd.unblockUser(id),
 };
 
 function verifyRefresh(refresh) {

@@ -1,9 +1,11 @@
 """The set-ups of the guide, beside a node without a key. Those for Django and Flask are copied from the examples."""
 
 import os
+import re
 import subprocess
 import time
 import uuid
+from copy import copy
 
 import flask
 import flask_jwt_extended as extended
@@ -19,6 +21,16 @@ from revokd import Revokd
 from revokd.flask import JWTManager
 
 PAGE = EXAMPLES.parents[2] / "docs/guide/python.md"
+ADMIN_ROUTE = """
+@app.post("/admin/{method}")
+async def {method}():
+    user, save = "ann", lambda: PASSWORDS.update(ann="rose")
+    {line}
+"""
+
+
+def block(mark):
+    return PAGE.read_text().split(f"<!-- {mark} -->\n```python\n")[1].partition("```")[0]
 
 
 class NewNode(Node):
@@ -36,8 +48,9 @@ def node(tmp_path):
 
 @pytest.fixture(params=["fastapi", "django", "flask"])
 def app(request, node, tmp_path):
-    program = PAGE.read_text().split("<!-- program -->\n```python\n")[1].partition("```")[0]
-    (tmp_path / "app.py").write_text(program)
+    lines = re.findall(r"(await revokd\.aio\.(\w+).*)", block("by id"))
+    routes = "".join(ADMIN_ROUTE.format(line=line, method=method) for line, method in lines)
+    (tmp_path / "app.py").write_text(block("program") + routes)
     command = {**COMMANDS, "fastapi": ["uvicorn", "app:app", *UVICORN]}[request.param]
     with patient(tmp_path, node.url, *command, path=f"{tmp_path}:{EXAMPLES}") as started:
         started.framework = request.param
@@ -45,7 +58,7 @@ def app(request, node, tmp_path):
 
 
 def signed_again(token, secret=SECRET, **changes):
-    return jwt.encode({**jwt.decode(token, options={"verify_signature": False}), **changes}, secret)
+    return jwt.encode({**jwt.decode(token, options={"verify_signature": False}), **changes}, secret, "HS256")
 
 
 def test_the_three_logouts(app, node):
@@ -94,11 +107,36 @@ def test_the_doctor_passes(app, node):
 
 
 @pytest.mark.parametrize("app", ["fastapi"], indirect=True)
-def test_a_password_reset_ends_the_old_logins_and_allows_a_new_one(app, node):
+def test_the_doctor_of_the_guide_passes(app, node):
+    command = re.search(r"^revokd (doctor .*?)```", PAGE.read_text(), re.DOTALL | re.MULTILINE)[1]
+    first = Login(app)
+    tokens = {"LAPTOP": first.access, "REFRESH": first.refresh, "PHONE": Login(app).access}
+    env = {"REVOKD": os.environ["REVOKD_BIN"], "REVOKD_URL": node.url, "APP": f"http://127.0.0.1:{app.port}"}
+    subprocess.run(["/bin/sh", "-c", f'"$REVOKD" {command}'], env=env | tokens, check=True)
+
+
+@pytest.mark.parametrize("app", ["fastapi", "flask"], indirect=True)
+def test_a_reused_refresh_token_ends_its_session(app):
+    owner, other = Login(app), Login(app)
+    thief = copy(owner)
+    assert (owner.renew(), owner.renew(), owner.me()) == (200, 200, 200)
+    assert (thief.renew(), owner.me(), owner.renew(), other.me()) == (401, 401, 401, 200)
+
+
+@pytest.mark.parametrize("app", ["fastapi"], indirect=True)
+def test_a_ban_rejects_later_logins_too_until_it_is_lifted(app):
     old = Login(app)
-    with Revokd(node.url, timeout=60) as revokd:
-        revokd.logout_user("ann")
-    assert (old.me(), old.renew(), Login(app).me()) == (401, 401, 200)
+    assert (old.me(), app.call("POST", "/admin/block").status) == (200, 200)
+    assert (old.me(), old.renew(), Login(app).me()) == (401, 401, 401)
+    assert app.call("POST", "/admin/unblock").status == 200
+    assert (old.me(), old.renew(), Login(app).me()) == (200, 200, 200)
+
+
+@pytest.mark.parametrize("app", ["fastapi"], indirect=True)
+def test_a_password_reset_ends_the_old_logins_and_allows_a_new_one(app):
+    old = Login(app)
+    assert app.call("POST", "/admin/reset_password").status == 200
+    assert (old.me(), old.renew(), Login(app, password="rose").me()) == (401, 401, 200)
 
 
 RESET = """

@@ -207,7 +207,7 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	cmdutil.FileVar(flags, &a.cfg.TLS.CA, "tls-ca", "", "file with the trusted CA certificates")
 	flags.BoolVar(&a.cfg.Edge.Insecure, "insecure", false,
 		"allow addresses beyond loopback without TLS. Anybody who reaches the port can do everything, and read the "+
-			"fingerprint key. Bearer tokens are refused")
+			"fingerprint key. The log repeats this warning every day. Bearer tokens are refused")
 	flags.StringArrayVar((*[]string)(&a.cfg.Apps), "app-network", nil,
 		"network whose applications may check and revoke without TLS, such as 10.0.0.0/8, or \"attached\" for the "+
 			"networks of this container; may be repeated. They get neither keys nor administration. The API then "+

@@ -77,8 +77,8 @@ func init() {
 }
 `
 
-// blockWith returns the first block of a page in this language that contains the text.
-func blockWith(t *testing.T, page, language, text string) string {
+// fencedBlock returns the first block of a page in this language that contains the text.
+func fencedBlock(t *testing.T, page, language, text string) string {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(gobuild.Root(t), page))
 	if err != nil {
@@ -114,7 +114,7 @@ func buildService(t *testing.T, page string) string {
 	program := strings.Replace(blocks[0][1], fixed, "listenAndServe(", 1)
 
 	cases := regexp.MustCompile(`(?m)^_, err = revoked\.(\w+)`).
-		ReplaceAllString(blockWith(t, page, "go", "BlockWho"), `case "$1": $0`)
+		ReplaceAllString(fencedBlock(t, page, "go", "BlockWho"), `case "$1": $0`)
 	more := fmt.Sprintf(moreRoutes, cases, regexp.MustCompile("revoked\\.Logout\\([^`]*").Find(text))
 
 	var files []string
@@ -196,7 +196,7 @@ func TestGoGuide(t *testing.T) {
 		wantThere(401, "POST", "/refresh", "", "refresh="+device.Refresh)
 	}
 
-	script := strings.Replace(blockWith(t, page, "sh", "revokd doctor"), "http://127.0.0.1:8080", app, 1)
+	script := strings.Replace(fencedBlock(t, page, "sh", "revokd doctor"), "http://127.0.0.1:8080", app, 1)
 	doctor := exec.CommandContext(t.Context(), "sh", "-ec", strings.TrimSpace(script)+" --second-url "+second+"/me")
 	first := login("demo")
 	doctor.Env = append(slices.Clone(term.env), "REVOKD_URL="+term.url,

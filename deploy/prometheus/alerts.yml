@@ -1,4 +1,4 @@
-# What somebody has to look at, and how soon: severity page, ticket or info. docs/operations/monitor.md says what each means and what to do.
+# What somebody has to look at, and how soon: severity page, ticket or info. docs/operations/monitor.md says what each means, and revokd health what to do.
 groups:
   - name: revokd
     rules:
@@ -305,5 +305,5 @@ groups:
         expr: max(revokd_blocks_ending) > 0
         labels: {severity: info}
         annotations:
-          summary: "{{ $value }} blocks expire within a week"
+          summary: "{{ $value }} blocks expire within a week: repeat those that should stay"
           runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts

@@ -394,7 +394,7 @@ tests:
         alertname: RevokdBlocksEnding
         exp_alerts:
           - exp_labels: {severity: info}
-            exp_annotations: {runbook_url: *alerts, summary: "3 blocks expire within a week"}
+            exp_annotations: {runbook_url: *alerts, summary: "3 blocks expire within a week: repeat those that should stay"}
   - name: conditions with and without a rule of their own
     interval: 1m
     input_series:

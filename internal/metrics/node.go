@@ -207,7 +207,7 @@ func (m emitter) emitPeers(peers []node.Peer) {
 	}
 
 	for kind, n := range sessions {
-		gauge(m, "replication_sessions", "Replication streams. A client is a replica.", n, "kind", kind)
+		gauge(m, "replication_sessions", "Replication streams with nodes and replicas (clients).", n, "kind", kind)
 	}
 }
 

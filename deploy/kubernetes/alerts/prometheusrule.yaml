@@ -4,7 +4,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata: {name: revokd}
 spec:
-  # What somebody has to look at, and how soon: severity page, ticket or info. docs/operations/monitor.md says what each means and what to do.
+  # What somebody has to look at, and how soon: severity page, ticket or info. docs/operations/monitor.md says what each means, and revokd health what to do.
   groups:
     - name: revokd
       rules:
@@ -311,5 +311,5 @@ spec:
           expr: max(revokd_blocks_ending) > 0
           labels: {severity: info}
           annotations:
-            summary: "{{ $value }} blocks expire within a week"
+            summary: "{{ $value }} blocks expire within a week: repeat those that should stay"
             runbook_url: https://github.com/revokd/revokd/blob/main/docs/operations/monitor.md#alerts

@@ -189,14 +189,13 @@ func addAgentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.FirstVoters}, "first-voters",
 		"names of the nodes that must all be up to form a new cluster, such as n1,n2,n3; the same on all nodes")
 	flags.IntVar(&a.cfg.Cluster.BootstrapExpect, "bootstrap-expect", 0,
-		"number of nodes that form a new cluster, whichever they are. It can be an empty one, so --first-voters is "+
-			"safer. 1 overrides that flag: an empty, isolated node then accepts revoked tokens")
+		"number of nodes that form a new cluster, whichever they are. They may all be empty, so --first-voters is "+
+			"safer. 1 makes a cluster of this node, despite that flag: if it is empty, it accepts revoked tokens")
 	flags.BoolVar(&a.cfg.Cluster.StartAlone, "start-alone", false,
 		"for emergencies: do not wait for another node after a start. Checks with freshness \"any\" then accept "+
 			"tokens whose revocation this node has missed")
 	cmdutil.DurationVar(flags, &a.cfg.Node.MaxStaleness, "max-staleness",
-		"how long checks still get a verdict without a quorum. Revoked tokens can be accepted for that long (default "+
-			"30s)")
+		"how long checks go on without a quorum, and miss new revocations; then they answer unknown (default 30s)")
 	cmdutil.DurationVar(flags, &a.cfg.Node.AckTimeout, "ack-timeout",
 		"how long a write waits for the confirmation of other nodes (default 5s)")
 

@@ -70,7 +70,7 @@ func (m *mesh) revoke(name, jti string, level Ack, limit time.Duration) (Receipt
 }
 
 // A peer counts for acknowledgements and for staleness only while it follows the same list of voters as this node, even
-// if it holds the write. See "Quorum" in docs/guarantees.md.
+// if it holds the write. See "Quorum" in docs/contributing/guarantees-and-tests.md.
 func TestOnlyPeersWithTheSameVoterListCount(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {

@@ -92,6 +92,10 @@ func TestDemo(t *testing.T) {
 		t.Error("the output is no plain text that fits a screen of 80 by 24")
 	}
 
+	if strings.Contains(out, "logout waits 0.") {
+		t.Error("the logout has not waited for the lease of the paused client")
+	}
+
 	_, console, _ := strings.Cut(d.readUntil("Console: "), "Console: ")
 	res, err := http.Get(strings.TrimSpace(console))
 	if err != nil {

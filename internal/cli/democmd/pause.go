@@ -61,6 +61,6 @@ func (d *demo) pauseReplica(ctx context.Context) (err error) {
 		return err
 	}
 	d.printResult("a second client stands still, so eve's logout waits %.1f s for its lease", took.Seconds())
-	d.printResult("the client resumes, and rejects her token from its first check on")
+	d.printResult("the client resumes, and does not accept her token even once")
 	return nil
 }

@@ -144,7 +144,7 @@ func (a *appTest) addFlags(cmd *cobra.Command) {
 		"the `route` that renews tokens (POST); without {refresh}, the refresh token takes the access token's place")
 	f.BoolVar(&a.everywhere, "everywhere", false, "test a logout of all devices")
 	f.StringSliceVar(&a.cookieNames, "cookie", nil,
-		"send the token in the cookie of this `name` instead of Authorization; a second name is for the refresh token")
+		"send the token in the cookie of this `name` instead of Authorization; after a comma, the refresh token's")
 	f.StringArrayVar(&a.headers, "header", nil, "another `header` for all routes, as \"Name: value\"; repeatable")
 }
 
@@ -259,8 +259,8 @@ func (a *appTest) checkRenewalWorks(ctx context.Context) error {
 	fmt.Fprintf(a.env.Stderr, "Renewing twice with %s, which may spend the token.\n", a.refreshRoute.name)
 	a.tryForged(ctx, a.refreshRoute)
 	for _, fix := range []string{
-		`pass an unspent --refresh-token, and say where it goes: --refresh-url 'URL {"refresh":"{refresh}"}'. ` +
-			"The route must renew a token of any age",
+		`pass an unused --refresh-token, and say where it goes: --refresh-url 'URL {"refresh":"{refresh}"}', ` +
+			"or --cookie ACCESS,REFRESH. The route must renew a token of any age",
 		`the first renewal worked: return the next token in a JSON field or cookie with "refresh" in its name`,
 	} {
 		got := a.call(ctx, a.refreshRoute, a.currentTokens)

@@ -17,8 +17,8 @@ func spellings(raw string) []spelling {
 	last := len(raw) - 1
 	signed, signature := raw[:cut], raw[cut:]
 	return []spelling{
-		{"a blank after the first dot", bearer, strings.Replace(raw, ".", ". ", 1)},      // jjwt 0.11
-		{"a blank after the second dot", bearer, signed + " " + signature},               // jose, Nimbus, ruby-jwt
+		{"a space after the first dot", bearer, strings.Replace(raw, ".", ". ", 1)},      // jjwt 0.11
+		{"a space after the second dot", bearer, signed + " " + signature},               // jose, Nimbus, ruby-jwt
 		{"base64 padding", bearer, raw + "===="[len(signature)%4:]},                      // PyJWT, jose, jjwt
 		{"the other base64 alphabet", bearer, signed + toStdAlphabet.Replace(signature)}, // PyJWT, Nimbus, ruby-jwt
 		{"an unused bit of the signature set", bearer, raw[:last] + string(raw[last]+1)}, // golang-jwt, and most
@@ -28,7 +28,7 @@ func spellings(raw string) []spelling {
 		// These depend on how the application takes the token out of the header.
 		{"the scheme inside the token", bearer, raw[:1] + bearer + raw[1:]}, // replace("Bearer ", "")
 		{"the scheme in lower case", strings.ToLower(bearer), raw},
-		{"two blanks after the scheme", bearer + " ", raw},
+		{"two spaces after the scheme", bearer + " ", raw},
 		{"no scheme", "", raw},
 	}
 }

@@ -474,8 +474,8 @@ func TestDoctorNamesAcceptedSpelling(t *testing.T) {
 
 	// Each parser undoes one spelling of the fake's token, which is laptop.canary.a-signature_of_a_test0A.
 	for want, lenient := range map[string]func(string) string{
-		"a blank after the first dot":           replace(". canary", ".canary"),
-		"a blank after the second dot":          replace("canary. ", "canary."),
+		"a space after the first dot":           replace(". canary", ".canary"),
+		"a space after the second dot":          replace("canary. ", "canary."),
 		"base64 padding":                        replace("0A=", "0A"),
 		"the other base64 alphabet":             replace("+", "-", "/", "_"),
 		"an unused bit of the signature set":    replace("0B", "0A"),
@@ -483,7 +483,7 @@ func TestDoctorNamesAcceptedSpelling(t *testing.T) {
 		"a character outside base64 at the end": replace("!", ""),
 		"the scheme inside the token":           replace("Bearer ", ""),
 		"the scheme in lower case":              after("bearer "),
-		"two blanks after the scheme":           after("Bearer  "),
+		"two spaces after the scheme":           after("Bearer  "),
 		"no scheme":                             after(""),
 	} {
 		s := newFakeApp()

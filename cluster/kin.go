@@ -119,6 +119,14 @@ func (m *Members) considerAnswer(from netip.AddrPort, states []nodeState) {
 		a.answered = append(a.answered, from)
 	}
 
+	// The last stranger is the one that is reported, and an operator looks for the seed's address.
+	if i := slices.IndexFunc(states, func(s nodeState) bool {
+		addr, _ := addrPort(s.Addr, s.Port)
+		return addr == from
+	}); i >= 0 {
+		states = slices.Concat(states[:i], states[i+1:], states[i:i+1])
+	}
+
 	successors := 0
 	for _, s := range states {
 		meta, err := decodeMeta(s.Meta)

@@ -343,6 +343,24 @@ func TestStrangerIsReported(t *testing.T) {
 	}
 }
 
+// Of the other cluster's members, the one that is reported is the seed, whose address the operator must correct.
+func TestReportedStrangerIsTheSeed(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		ours := s.startThree("p", 1, 1)
+		s.kill(ours[0])
+		seed := s.startOnDisk("n4", "new", "new", 1)
+		s.startOnDisk("n5", "next", "new", 5, 1)
+		s.startOnDisk("n6", "last", "new", 6, 1)
+		time.Sleep(time.Minute) // for the clusters to meet
+		for range 30 {
+			time.Sleep(10 * time.Second) // for another round of joining, with the members in another order
+			if _, got := ours[1].Strangers(); got.String() != seed.addr {
+				t.Fatalf("Strangers() = _, %v; want the seed %s", got, seed.addr)
+			}
+		}
+	})
+}
+
 // An address that is only remembered is no reason to doubt its new owner.
 func TestRememberedAddressHasNoStranger(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {

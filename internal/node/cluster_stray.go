@@ -38,7 +38,8 @@ func (m *membership) strangerConditions(l *health.List) {
 	if m == nil || m.gossip == nil || m.stray.Load() != nil {
 		return
 	}
-	if addr := cmp.Or(m.gossip.Strangers()); addr.IsValid() {
+	senior, junior := m.gossip.Strangers() // a node that has joined an only voter counts as senior, and is not the seed
+	if addr := cmp.Or(junior, senior); addr.IsValid() {
 		l.Add(health.OtherCluster.New(addr).For(addr.String()))
 	}
 }

@@ -46,7 +46,6 @@ type heldRenewal struct {
 // Two tabs of a real browser renew with the same token at examples/refresh, and both go on. A copy of a spent token
 // ends the session in both.
 func TestRefreshInTwoTabs(t *testing.T) {
-	programs.GuideOf(t, "refresh")
 	node := programs.Agent(t, t.TempDir(), "--no-issuer")
 	site, err := url.Parse(programs.StartExample(t, programs.BuildExample(t, "refresh"), "REVOKD_URL="+node.URL))
 	if err != nil {

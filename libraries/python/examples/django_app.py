@@ -36,10 +36,19 @@ from django.contrib.auth.models import User
 from django.core.management import call_command, execute_from_command_line
 from django.urls import path
 from rest_framework.decorators import api_view, authentication_classes, permission_classes
+from rest_framework.exceptions import AuthenticationFailed
 from rest_framework.response import Response
-from rest_framework_simplejwt import views
+from rest_framework_simplejwt import serializers, views
 
 from revokd import Refused, simplejwt
+
+
+class Login(serializers.TokenObtainPairSerializer):
+    def validate(self, attrs):
+        tokens = super().validate(attrs)
+        if not User.objects.filter(pk=self.user.pk, password=self.user.password).exists():
+            raise AuthenticationFailed  # the password has changed during this login
+        return tokens
 
 
 @api_view(["GET", "DELETE"])
@@ -79,7 +88,7 @@ def change_password(request):
 
 
 urlpatterns = [
-    path("login", views.TokenObtainPairView.as_view()),
+    path("login", views.TokenObtainPairView.as_view(serializer_class=Login)),
     path("refresh", views.TokenRefreshView.as_view()),
     path("verify", views.TokenVerifyView.as_view()),
     path("blacklist", views.TokenBlacklistView.as_view()),

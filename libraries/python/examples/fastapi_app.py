@@ -37,9 +37,13 @@ def tokens(user: str, session: dict) -> dict:
 
 @app.post("/login")
 async def login(username: Field, password: Field):
-    if PASSWORDS.get(username) != password:
+    stored = PASSWORDS.get(username)
+    if stored != password:
         raise HTTPException(401)
-    return tokens(username, {"sid": uuid.uuid4().hex})
+    signed = tokens(username, {"sid": uuid.uuid4().hex})
+    if PASSWORDS.get(username) != stored:  # it has changed during this login
+        raise HTTPException(401)
+    return signed
 
 
 @app.post("/refresh")

@@ -14,9 +14,13 @@ jwt = JWTManager(app, remember=10)
 @app.post("/login")
 def login():
     user = request.json["username"]
-    if user not in PASSWORDS or PASSWORDS[user] != request.json["password"]:
+    stored = PASSWORDS.get(user)
+    if stored is None or stored != request.json["password"]:
         abort(401)
-    return {"access": create_access_token(user), "refresh": create_refresh_token(user)}
+    tokens = {"access": create_access_token(user), "refresh": create_refresh_token(user)}
+    if PASSWORDS.get(user) != stored:  # it has changed during this login
+        abort(401)
+    return tokens
 
 
 @app.post("/refresh")

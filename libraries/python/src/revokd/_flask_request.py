@@ -1,6 +1,7 @@
 """The tokens of a Flask request, and the session that a new one joins."""
 
 import uuid
+from collections.abc import Callable
 from typing import NamedTuple
 
 from flask import after_this_request, current_app, g, has_request_context, request
@@ -10,13 +11,12 @@ from flask_jwt_extended.config import config
 from . import _logins
 from ._logins import Claims
 
-_APART = "the view's access token has joined the caller's login: make the refresh token first, or use jwt.create_tokens"
-
 
 class Known(NamedTuple):
     claims: Claims
     text: str
     writes: int  # those before it was made or accepted, or -1 if revokd was not asked
+    sign: Callable[[Claims], str] = str  # signs a token that the request has made again, with other claims
 
 
 class State:
@@ -27,7 +27,8 @@ class State:
         self.writes = 0  # the logouts, revocations and blocks so far, also those that have failed
         self._verified: dict[str, Claims] = {}
         self._lone: set[str] = set()  # each sid that an access token has begun, until a refresh token joins it
-        self._prolonged: set[str] = set()  # the users whose access token the view has prolonged
+        self._prolonged: set[str] = set()  # the sid of each access token that the view has prolonged
+        self._followed: list[tuple[list[Known], str]] = []  # those tokens, and the sid of the next refresh token
         self._cookies: str | None = None  # those that the view has set, once it has returned
 
     def verified(self) -> dict[str, Claims]:
@@ -55,7 +56,7 @@ class State:
             choice = renewed + lone
         else:
             alike = [one for one in sent if _logins.prolongs(_logins.lifetime(one.claims), lifetime)]
-            choice = logins + renewed + ([] if alike and _logins.new_login_follows() else alike) + lone
+            choice = logins + renewed + alike + lone
 
         old = next((one for one in choice if one.claims.get("sid") and self._kind(one) == "active"), None)
         claims: Claims = {name: old.claims[name] for name in ("sid", "gen") if name in old.claims} if old else {}
@@ -66,21 +67,21 @@ class State:
         claims.setdefault("sid", uuid.uuid4().hex)
 
         if kind == "refresh":
-            if not old and user in self._prolonged and self.writes == made[0].writes:
-                raise RuntimeError(_APART)
+            if not logins and (prolonged := [one for one in made if one.claims.get("sid") in self._prolonged]):
+                self._followed.append((prolonged, claims["sid"]))
             self._lone.discard(claims["sid"])
         elif not old:
             self._lone.add(claims["sid"])
         elif old in sent and not renewed:
-            self._prolonged.add(user)
+            self._prolonged.add(claims["sid"])
         return claims
 
     def accept(self, claims: Claims, text: str) -> None:
         self._accepted[text] = Known(claims, text, self.writes)
 
-    def note(self, text: str) -> None:
+    def note(self, text: str, sign: Callable[[Claims], str]) -> None:
         for claims in _logins.tokens_in(text).values():
-            self._made[text] = Known(claims, text, self.writes)
+            self._made[text] = Known(claims, text, self.writes, sign)
             _logins.refresh_made |= claims["type"] == "refresh"
 
     def _sent_by(self, user: str) -> list[Known]:
@@ -93,15 +94,32 @@ class State:
         return "active" if token.writes == self.writes else str(revokd.check(token.text).kind)
 
     def _answer(self, response: Response) -> Response:
+        for prolonged, sid in self._followed:
+            if [token.claims.get("sid") for token in self._made.values()].count(sid) == 1:
+                self._move(response, prolonged, sid)
         self._cookies = str(response.headers.getlist("Set-Cookie"))
         if self._made and (self.writes or self._lone):
-            answer = f"{response.headers} {response.get_data() if response.is_sequence else b''!r}"
+            answer = _text_of(response)
             for token in (one for text, one in self._made.items() if text in answer):
                 if self._kind(token) == "revoked":
                     raise RuntimeError(f"{_logins.REVOKED}, or use jwt.rotate()")
                 if token.claims.get("sid") in self._lone:
                     _logins.note_lone()
         return response
+
+    def _move(self, response: Response, tokens: list[Known], sid: str) -> None:
+        """Replaces these tokens by copies with another sid."""
+        if not any(token.text in _text_of(response) for token in tokens):
+            raise RuntimeError(_logins.HIDDEN)
+        for token in tokens:
+            self.note(new := token.sign(token.claims | {"sid": sid}), token.sign)
+            response.headers[:] = [(name, value.replace(token.text, new)) for name, value in response.headers]
+            if response.is_sequence:
+                response.set_data(response.get_data().replace(token.text.encode(), new.encode()))
+
+
+def _text_of(response: Response) -> str:
+    return f"{response.headers} {response.get_data() if response.is_sequence else b''!r}"
 
 
 def _of(user: str, tokens: dict[str, Known]) -> list[Known]:

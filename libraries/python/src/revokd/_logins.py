@@ -2,14 +2,16 @@
 
 A refresh token begins a session, unless its request renews one. An access token joins the login that its request has
 made, or else the token that revokd has accepted for its user. A response with a new token that is revoked is an error.
+
+When an access token is signed, nothing tells whether it prolongs the caller's login or a refresh token will follow. So
+it joins the caller. If one does follow, the response gets a copy with the sid of the new login. An error instead would
+fail each login whose client still sends its former token.
 """
 
 import contextlib
 import functools
-import inspect
 import math
 import re
-import traceback
 from typing import Any
 
 import jwt
@@ -19,11 +21,9 @@ from ._results import log
 Claims = dict[str, Any]
 
 REVOKED = "the response has a new token that its request has revoked: log out or save the password before you make it"
+HIDDEN = "an access token has joined the caller's login, and is not in the response: make its refresh token before it"
 
 _MAX_TOKENS = 100  # of a request or a response that are read
-_NEW_LOGIN = re.compile(r"refresh(?!_from_db)|sliding|^logout$|^end_session$", re.IGNORECASE)
-_LIBRARIES = ("revokd.", "flask_jwt_extended.", "rest_framework_simplejwt.")
-_CALLERS_OF_VIEWS = ("flask.app", "rest_framework.views", "django.core.handlers.", "revokd.simplejwt")
 
 refresh_made = False  # Without refresh tokens, an access token is a whole login.
 
@@ -47,20 +47,6 @@ def lifetime(claims: Any) -> float:
 def prolongs(old: float, new: float) -> bool:
     """A token with another lifetime is for an API or a link. SimpleJWT reads the clock twice for one token."""
     return math.isclose(old, new, abs_tol=5)
-
-
-def new_login_follows() -> bool:
-    """An access token may be signed before its view makes a refresh token or logs out, so only the code can tell.
-
-    After a wrong no the request fails, and after a wrong yes note_lone warns.
-    """
-    for frame, _ in traceback.walk_stack(inspect.currentframe()):
-        module = frame.f_globals.get("__name__", "")
-        if module.startswith(_CALLERS_OF_VIEWS):
-            break
-        if not module.startswith(_LIBRARIES) and any(map(_NEW_LOGIN.search, frame.f_code.co_names)):
-            return True
-    return False
 
 
 def note_lone() -> None:

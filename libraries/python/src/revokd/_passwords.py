@@ -1,7 +1,8 @@
 """A password is saved between two logouts.
 
-The first keeps old sessions from outliving the old password. The second ends the logins in between. It also follows a
-save that has failed, because the password may be stored all the same, and only that logout waits until new logins work.
+The first keeps old sessions from outliving the old password. The second comes after Process.login_margin, and ends the
+logins in between. It also follows a save that has failed, because the password may be stored all the same, and only
+that logout waits until new logins work.
 """
 
 import contextlib
@@ -16,7 +17,7 @@ Save = Callable[[], object]
 _ASYNCHRONOUS = "save: a blocking call cannot await it: use the method of the same name in aio"
 
 
-def change(write: Callable[[str, list[Body]], Receipt], bodies: list[Body], save: Save) -> Receipt:
+def change(write: Callable[..., Receipt], bodies: list[Body], save: Save) -> Receipt:
     _require_function(save)
     if inspect.iscoroutinefunction(save):
         raise TypeError(_ASYNCHRONOUS)
@@ -29,14 +30,12 @@ def change(write: Callable[[str, list[Body]], Receipt], bodies: list[Body], save
             raise TypeError(_ASYNCHRONOUS)
     except BaseException:
         with contextlib.suppress(RevokdError):  # The write has logged it.
-            write("Logout", bodies)
+            write("Logout", bodies, after_save=True)
         raise
-    return write("Logout", bodies)
+    return write("Logout", bodies, after_save=True)
 
 
-async def change_async(
-    write: Callable[[str, list[Body]], Awaitable[Receipt]], bodies: list[Body], save: Save
-) -> Receipt:
+async def change_async(write: Callable[..., Awaitable[Receipt]], bodies: list[Body], save: Save) -> Receipt:
     _require_function(save)
 
     await write("Logout", _without_wait(bodies))
@@ -45,9 +44,9 @@ async def change_async(
             await result
     except BaseException:
         with contextlib.suppress(RevokdError):
-            await write("Logout", bodies)
+            await write("Logout", bodies, after_save=True)
         raise
-    return await write("Logout", bodies)
+    return await write("Logout", bodies, after_save=True)
 
 
 def _without_wait(bodies: list[Body]) -> list[Body]:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timezone
 from functools import partial
-from typing import Any, Literal, TypedDict, get_args
+from typing import Any, Literal, Protocol, TypedDict, get_args
 
 from . import _unchecked
 from ._driver import Driver
@@ -57,6 +57,14 @@ class Who(TypedDict, total=False):
     client: Id
     tenant: Id
     issuer: str | None
+
+
+class Adapter(Protocol):
+    """What the client of a framework knows about the errors and notes of its writes."""
+
+    _advice: str
+
+    def _issuer(self) -> str | None: ...
 
 
 class Attempts(Retries):
@@ -181,7 +189,9 @@ def _logout(body: Body, scope: str, reason: Reason | None, claim: str | None) ->
     return [with_reason(body, reason)]
 
 
-async def write(process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool, advice: str) -> Receipt:
+async def write(
+    process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool, after_save: bool, adapter: Adapter
+) -> Receipt:
     """Carries out the writes. One that is refused does not stop the others, and is raised at the end."""
     if method not in ("Logout", "Revoke", "Block", "Unblock"):
         raise ValueError("method: must be one of Logout, Revoke, Block and Unblock")
@@ -190,6 +200,8 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
     receipts: list[Receipt] = []
     refused: Refused | None = None
     with under_way(driver):
+        if after_save:  # The wait is part of the write, so that neither close nor a cancelled caller drops it.
+            await driver.sleep(process.login_margin)
         earlier = set(driver.blocks) if method == "Unblock" else set()
         while earlier & driver.blocks:  # A block whose caller has left must not overtake its unblock.
             await driver.sleep(0.01)
@@ -198,7 +210,7 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
                 receipts.append(await _send(process, driver, method, body))
             except Refused as error:
                 if error._unverified:
-                    error.args = (f"{error}. {advice}",)
+                    error.args = (f"{error}. {adapter._advice}",)
                 process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
                 refused = refused or error
     await process.confirm(driver)
@@ -210,7 +222,9 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
         notes=tuple(dict.fromkeys(note for receipt in receipts for note in receipt.notes)),
     )
     for note in receipt.notes:
-        process.warn(note.kind, f"{note.kind}: {note.message}")
+        # That note warns of tokens without this iss, and the framework accepts none.
+        if note.kind != "issuer_named" or (bodies[-1].get("who") or {}).get("issuer", "") != adapter._issuer():
+            process.warn(note.kind, f"{note.kind}: {note.message}")
     if wait:
         await wait_until_usable(driver, receipt)
     return receipt

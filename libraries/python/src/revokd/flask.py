@@ -224,8 +224,13 @@ class JWTManager(flask_jwt_extended.JWTManager):
 
         loaded: Any = copy.copy(self)  # so that each loader of the application runs only once
         loaded._user_identity_callback, loaded._user_claims_callback = lambda _: user, lambda _: own
-        text: str = super(JWTManager, loaded)._encode_jwt_from_config(identity, token_type, None, *args, **kwargs)
-        state.note(text)
+
+        def sign(changes: _Claims) -> str:
+            return str(
+                super(JWTManager, loaded)._encode_jwt_from_config(identity, token_type, changes, *args, **kwargs)
+            )
+
+        state.note(text := sign({}), sign)
         return text
 
     # The public hook gets only the claims. The text is exact, and finds revocations of tokens without a jti.
@@ -310,8 +315,6 @@ def _answer(error: RevokdError) -> tuple[Response, int]:
 def _refuse_unknown(config: dict[str, Any]) -> None:
     known = [f"REVOKD_{name.upper()}" for name in (*_ARGUMENTS, "remember")]
     # app.config may be a copy of the environment, where the command, a sidecar and Kubernetes have the same prefix.
-    # None of them reads REVOKD_GRACE, so it can only be meant as the outage grace.
-    foreign = os.environ.keys() - {"REVOKD_GRACE"}
     for name in (f"REVOKD_{name.upper()}" for name in config):
-        if name not in known and name not in foreign:
+        if name not in known and name not in os.environ:
             raise ValueError(f"{name}: unknown setting: want one of {', '.join(known)}")

@@ -9,7 +9,6 @@ With "logout_on_password_change", True also logs out the device that changes the
 
 import contextlib
 import functools
-import gzip
 import inspect
 import uuid
 from collections.abc import Callable, Iterator
@@ -35,7 +34,7 @@ from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
 from ._statement import verified_if_keyless
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
-from .django import _outages, _request, _rotations, _stated
+from .django import _outages, _request, _response, _rotations, _stated
 
 __all__ = [
     "Middleware",
@@ -51,7 +50,7 @@ __all__ = [
     "unblock_user",
 ]
 
-_OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change", "share_sid")
+_OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change")
 
 if apps.apps_ready and not apps.is_installed("revokd.django"):
     raise ImproperlyConfigured(
@@ -116,8 +115,11 @@ def logout_other_devices(request: Any, refresh_token: Token | None = None, *, re
 
 
 def logout_user(user: Any, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
-    """Is Revokd.logout_user for an instance of the user model. Its id is that of USER_ID_FIELD."""
-    return client().logout_user(_id_of(user), issuer=issuer, reason=reason)
+    """Is Revokd.logout_user for an instance of the user model. Its id is that of USER_ID_FIELD.
+
+    The default issuer is the ISSUER of SIMPLE_JWT.
+    """
+    return client().logout_user(_id_of(user), issuer=client()._issuer() if issuer is None else issuer, reason=reason)
 
 
 def block_user(user: Any, *, until: datetime | None = None, reason: Reason | None = None) -> Receipt:
@@ -188,13 +190,7 @@ def _refuse_unknown_settings() -> None:
     known = (*inspect.signature(Revokd).parameters, *_OWN_SETTINGS)
     for name in _settings():
         if name not in known:
-            wanted = ", ".join(one for one in known if one != "share_sid")
-            raise ImproperlyConfigured(f'REVOKD["{name}"]: unknown setting: want one of {wanted}')
-    if _settings().get("share_sid") is False:  # True says what always happens.
-        raise ImproperlyConfigured(
-            'REVOKD["share_sid"]: remove it, because the tokens of a login always share a sid. '
-            'For a token that must outlive the logout, add this line: token["sid"] = uuid.uuid4().hex'
-        )
+            raise ImproperlyConfigured(f'REVOKD["{name}"]: unknown setting: want one of {", ".join(known)}')
 
 
 def _rotates() -> bool:
@@ -238,6 +234,10 @@ class _Client(Revokd):
         except Unknown as error:  # An authentication class with its own parser calls this method itself.
             _outages.note(error)
             raise
+
+    def _issuer(self) -> str | None:
+        issuer: object = _token_setting("ISSUER")
+        return issuer if isinstance(issuer, str) else None  # PyJWT also takes several.
 
     def _note_write(self) -> None:
         _request.current().writes += 1
@@ -446,7 +446,10 @@ def _finish(state: _request.State, response: Any) -> Any:
     """Runs after the view, which alone decides what becomes of the tokens that it has made."""
     if state.logins or (state.issued and state.writes):
         with contextlib.suppress(Exception):  # A response that cannot be read must not fail the login.
-            state.answered = _logins.tokens_in(_text_of(response))
+            state.answered = _logins.tokens_in(_response.text(response))
+    for prolonged, refresh in state.followed:
+        if (sid := refresh.get("sid")) and [token.get("sid") for token in state.issued].count(sid) == 1:
+            _response.move(response, state.answered, prolonged, sid)
     new = [*map(_jti, state.issued)]
     for text, claims in state.answered.items():
         if state.writes and _jti(claims) in new:
@@ -465,10 +468,3 @@ def _finish(state: _request.State, response: Any) -> Any:
     except RevokdError as error:
         return _error_response(error)
     return response
-
-
-def _text_of(response: Any) -> str:
-    body = getattr(response, "content", b"")  # A stream has none.
-    if body and response.get("Content-Encoding") == "gzip":
-        body = gzip.decompress(body)
-    return f"{body!r} {response.headers} {response.cookies}"

@@ -40,6 +40,21 @@ def test_logins_that_make_several_tokens(node, blacklist):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.parametrize("tests", ["Margin", "OneIssuer", "TwoIssuers"])
+def test_new_passwords_at_a_real_node(tests, tmp_path):
+    node = Node(tmp_path, secret=None)
+    if tests == "TwoIssuers":
+        (tmp_path / "shop").write_text(SECRET)
+        (tmp_path / "blog").write_text(SECRET[::-1])
+        issuers = [{"issuer": name, "secret_file": name} for name in ("shop", "blog")]
+        (tmp_path / "issuers.json").write_text(json.dumps({"issuers": issuers}))
+        node.command[node.command.index("--no-issuer")] = "--issuers=issuers.json"
+        node.ready = lambda: node.call("GET", "/readyz").status == 200
+    with node:
+        done = run("-m", "django", "test", f"margin.{tests}", REVOKD_URL=node.url)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 @pytest.mark.parametrize(("tests", "secret"), [("keyless", None), ("other_key", SECRET[::-1])], ids=["none", "other"])
 def test_with_a_node_without_the_key(tests, secret, tmp_path):
     with Node(tmp_path, secret=secret) as node:

@@ -13,6 +13,7 @@ from flask_jwt_extended import (
     create_access_token,
     create_refresh_token,
     decode_token,
+    get_jti,
     get_jwt_identity,
     set_access_cookies,
     verify_jwt_in_request,
@@ -163,10 +164,46 @@ def test_a_pair_behind_an_access_token_is_another_login(app):
         assert active(app.revokd, *own, *other) == [True, True, False, False]
 
 
-def test_a_pair_that_the_code_of_its_view_does_not_show_fails_with_advice(app):
-    makers = app.access, app.refresh
-    with pytest.raises(RuntimeError, match="make the refresh token first"):
-        app.run(lambda: [make() for make in makers], app.run(app.pair)[0])
+@pytest.mark.parametrize("optional", [False, True])
+def test_a_login_with_a_former_token_is_another_login_wherever_it_puts_its_tokens(app, optional):
+    @app.app.get("/login")
+    def login():
+        verify_jwt_in_request(optional=optional)
+        _, access, refresh = app.access(), app.access(fresh=True, additional_headers={"kid": "7"}), app.refresh()
+        response = flask.jsonify(access=access, refresh=refresh, jti=get_jti(access))
+        response.headers["Location"] = f"/#{access}"
+        set_access_cookies(response, access)
+        return response
+
+    own, client = app.run(lambda: app.create_tokens(app.user, {"sid": 7 * app.user})), app.app.test_client()
+    response = client.get("/login", headers={"Authorization": f"Bearer {own[0]}"})
+    access, refresh = response.json["access"], response.json["refresh"]
+    assert response.location[2:] == client.get_cookie("access_token_cookie").value == access
+    assert (claim(access, "jti"), claim(access, "fresh")) == (response.json["jti"], True)
+    assert (jwt.get_unverified_header(access)["kid"], response.content_length) == ("7", len(response.data))
+    app.log_out(access)
+    assert active(app.revokd, *own, access, refresh) == [True, True, False, False]
+
+
+def test_an_access_token_stays_with_the_caller_beside_a_whole_pair_for_another_device(app):
+    own = app.run(app.pair)[0]
+    prolonged, refresh, access = app.run(lambda: [app.access(), app.refresh(), app.access()], own)
+    assert claim(own) == claim(prolonged) != claim(refresh) == claim(access)
+
+
+def test_an_access_token_joins_the_caller_whatever_the_view_calls(app):
+    def view():
+        mock.Mock().session.refresh(app.user)
+        mock.Mock().logout()
+        return app.access()
+
+    own = app.run(app.pair)[0]
+    assert claim(app.run(view, own)) == claim(own)
+
+
+def test_a_pair_whose_access_token_cannot_be_moved_fails_with_advice(app):
+    with pytest.raises(RuntimeError, match="make its refresh token before it"):
+        app.run(lambda: [token[::-1] for token in app.pair()], app.run(app.pair)[0])
 
 
 def test_a_login_joins_no_revoked_token_that_the_route_lets_pass(app):
@@ -195,11 +232,16 @@ def test_a_route_that_skips_the_check_renews_no_revoked_refresh_token(app, claim
     assert app.app.test_client().get("/renew", headers=headers).status_code == 401
 
 
-def test_an_access_token_before_a_logout_works_or_fails_with_advice(app):
-    old = app.run(app.access)
-    assert active(app.revokd, old, app.run(lambda: [app.access(), app.logout()][0], old)) == [False, True]
+@pytest.mark.parametrize("logout", ["logout", "logout_everywhere"])
+def test_an_access_token_before_a_logout_fails_with_advice(app, logout):
     with pytest.raises(RuntimeError, match="before you make it"):
-        app.run(lambda: [app.access(), app.logout_everywhere()][0], app.run(app.access))
+        app.run(lambda: [app.access(), getattr(app, logout)()][0], app.run(app.access))
+
+
+def test_a_login_may_end_the_former_one_after_it_has_made_its_pair(app):
+    old = app.run(app.pair)
+    new = app.run(lambda: [app.pair(), app.logout()][0], old[0])
+    assert active(app.revokd, *old, *new) == [False, False, True, True]
 
 
 def test_a_hook_prolongs_the_caller_and_not_what_the_view_has_made_for_others(app):

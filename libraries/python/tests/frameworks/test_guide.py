@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import sys
 import time
 import uuid
 from copy import copy
@@ -137,6 +138,37 @@ def test_a_password_reset_ends_the_old_logins_and_allows_a_new_one(app):
     old = Login(app)
     assert app.call("POST", "/admin/reset_password").status == 200
     assert (old.me(), old.renew(), Login(app, password="rose").me()) == (401, 401, 200)
+
+
+SLOW_LOGIN = """
+import jwt, {module} as example
+from django.test import Client
+from starlette.testclient import TestClient
+
+def encode(*args, original=jwt.encode, **kwargs):
+    {change}
+    return original(*args, **kwargs)
+
+def log_in():
+    return {client}.post("/login", {body}={{"username": "ann", "password": "tulip"}}).status_code
+
+assert log_in() == 200
+jwt.encode = encode
+assert log_in() == 401
+"""
+
+
+@pytest.mark.parametrize("module", ["app", "fastapi_app", "flask_app", "django_app"])
+def test_a_login_fails_if_the_password_changes_before_it_has_signed_and_needs_no_node(module, tmp_path):
+    parts = {"change": 'example.PASSWORDS["ann"] = "rose"', "client": "TestClient(example.app)", "body": "json"}
+    if module == "flask_app":
+        parts["client"] = "example.app.test_client()"
+    if module == "django_app":
+        change = """example.django.db.connection.cursor().execute("UPDATE auth_user SET password = 'rose'")"""
+        parts = {"change": change, "client": 'Client(SERVER_NAME="127.0.0.1")', "body": "data"}
+    (tmp_path / "app.py").write_text(block("program"))
+    env = {"JWT_SECRET": SECRET, "PYTHONPATH": str(EXAMPLES), "REVOKD_URL": "http://127.0.0.1:1"}
+    subprocess.run([sys.executable, "-c", SLOW_LOGIN.format(module=module, **parts)], cwd=tmp_path, env=env, check=True)
 
 
 RESET = """

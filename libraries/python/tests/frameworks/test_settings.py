@@ -25,14 +25,10 @@ def test_flask_refuses_an_unknown_setting_unless_it_is_none(name):
     JWTManager(flask_app(**{name: None}, REVOKD_REMEMBER=10))
 
 
-def test_flask_takes_a_copy_of_the_environment_unless_it_has_the_removed_grace(monkeypatch):
+def test_flask_takes_a_copy_of_the_environment(monkeypatch):
     for name in "BIN", "DATA_DIR", "PORT", "PORT_7950_TCP", "SERVICE_HOST":
         monkeypatch.setenv(f"REVOKD_{name}", "of another program")
     JWTManager(flask_app(**os.environ))
-
-    monkeypatch.setenv("REVOKD_GRACE", "60")
-    with pytest.raises(ValueError, match=r"^REVOKD_GRACE: unknown setting"):
-        JWTManager(flask_app(**os.environ))
 
 
 def test_flask_leaves_the_settings_to_an_application_that_makes_its_own_client():
@@ -45,12 +41,6 @@ def test_django_refuses_an_unknown_setting():
     done = run("-c", "import django, settings; settings.REVOKD['grace'] = 60; django.setup()")
     assert 'ImproperlyConfigured: REVOKD["grace"]: unknown setting' in done.stderr
     assert "outage_grace" in done.stderr
-
-
-@pytest.mark.parametrize(("value", "fails"), [(True, False), (False, True)])
-def test_django_refuses_to_keep_the_tokens_of_a_login_apart(value, fails):
-    done = run("-c", f"import django, settings; settings.REVOKD['share_sid'] = {value}; django.setup()")
-    assert (bool(done.returncode), 'REVOKD["share_sid"]: remove it' in done.stderr) == (fails, fails)
 
 
 def test_django_fails_without_the_app():

@@ -57,11 +57,6 @@ def test_url_from_the_environment(encoding, tmp_path, monkeypatch):
         Revokd()
 
 
-def test_settle_is_no_setting():
-    with pytest.raises(TypeError, match="settle"):
-        Revokd("http://127.0.0.1:1", settle=0)
-
-
 @pytest.mark.parametrize(
     "setting", [{"max_lag": 2500}, {"outage_grace": -1}, {"timeout": 0}, {"max_lag": float("nan")}]
 )

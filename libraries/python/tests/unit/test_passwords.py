@@ -1,11 +1,15 @@
 """The order of the logouts and the save in change_password and reset_password."""
 
 import asyncio
+import contextlib
+from unittest import mock
 
 import pytest
+import time_machine
 from rig import PATIENCE, sign
 
 from revokd import Refused, Revokd, verified
+from revokd._driver import Driver
 from revokd.testing import FakeNode
 
 REASON = {"reason": "REASON_PASSWORD_CHANGED"}
@@ -43,6 +47,39 @@ def test_the_save_is_between_two_logouts_and_only_the_second_waits(fake, call):
     assert call("change_password", "a.b.c", "d.e.f", save=save).outcome == "revoked"
     call("reset_password", 7, issuer="shop", save=save)
     assert sent(fake) == [{**BY_TOKEN, "noWait": True}, "save", BY_TOKEN, {**BY_ID, "noWait": True}, "save", BY_ID]
+
+
+@pytest.mark.parametrize("error", [None, OSError()])
+def test_a_second_passes_between_the_save_and_the_second_logout(fake, call, error):
+    async def sleep(_, seconds):
+        fake.writes.append((None, seconds))
+
+    def save():
+        fake.writes.append((None, "save"))
+        if error:
+            raise error
+
+    with mock.patch.object(Driver, "sleep", sleep), contextlib.suppress(OSError):
+        call("reset_password", 7, issuer="shop", save=save)
+    assert sent(fake) == [{**BY_ID, "noWait": True}, "save", 1, BY_ID]
+
+
+def test_the_second_logout_outlives_a_caller_that_is_cancelled_in_the_margin(fake, revokd):
+    async def main():
+        saved = asyncio.Event()
+        change = asyncio.create_task(revokd.aio.change_password("a.b.c", save=saved.set))
+        await saved.wait()
+        change.cancel()
+        await revokd.aio.close()
+
+    asyncio.run(main())
+    assert waits(fake) == [False, True]
+
+
+def test_the_double_has_no_margin():
+    with FakeNode() as node, mock.patch("time.sleep") as sleep, time_machine.travel(1_800_000_000.5, tick=False):
+        node.client.reset_password("ann", save=dict)
+    assert sleep.call_count == 1  # It finds that the clock stands still, and so does not wait for the next second.
 
 
 def test_nothing_is_saved_if_the_first_logout_fails(fake, call):

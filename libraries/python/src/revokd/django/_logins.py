@@ -76,10 +76,10 @@ def _join(access: tokens.Token, earlier: _Made) -> None:
     request = _request.current()
     known = [*((one, 0) for one in request.verified), *earlier][::-1]
     choice = [one for one in known if simplejwt._has_session(one[0])]
-    choice += [one for one in known if one[0] is request.auth and not _logins.new_login_follows()]
+    choice += [one for one in known if one[0] is request.auth]
     choice += [one for one in known if _is_lent(one[0])]
     old = next((one for one, writes in choice if _may_join(access, one, writes)), None)
-    if old is not None and old is request.auth and not simplejwt._has_session(old) and isinstance(old["sid"], str):
+    if old is not None and old is request.auth and not simplejwt._has_session(old) and old["sid"] is not None:
         access["sid"] = sid = _Prolonged(old["sid"])
         sid.lifetime = _logins.lifetime(old)
     else:
@@ -91,8 +91,11 @@ def _begin(refresh: tokens.Token, earlier: _Made) -> None:
     taken = [one.get("sid") for one, _ in earlier if simplejwt._has_session(one)]
     waiting = [(one, writes) for one, writes in earlier if _is_lent(one) and one["sid"] not in taken]
     lone = [one for one, writes in waiting if _may_join(refresh, one, writes)]
-    lone = [one for one in lone if not (isinstance(one["sid"], _Prolonged) and hasattr(one, "_revokd_signed"))]
-    request = _request.current()
+    request, prolonged = _request.current(), [one for one, _ in waiting if isinstance(one["sid"], _Prolonged)]
+    signed = [one for one in prolonged if hasattr(one, "_revokd_signed") and _user_of(one) == _user_of(refresh)]
+    lone = [one for one in lone if one not in signed]
+    if signed and not taken:
+        request.followed.append((signed, refresh))
     # A spent token that still has its jti has no successor yet.
     renewals = [one for one in request.verified if isinstance(one, simplejwt.RenewedToken)]
     spent = [one for one in renewals if simplejwt._jti(one) in request.spent and one.get("sid") not in taken]

@@ -29,8 +29,10 @@ class State:
     outage: Unknown | None = None  # why a token could not be checked. The application may have caught it.
     refusal: Exception | None = None  # the error of an authentication or permission class
     new_users: set[Any] = field(default_factory=set)  # primary keys
+    rehashed: set[Any] = field(default_factory=set)  # those of the users whose login has stored a new hash
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
     by_user: dict[object, list[tuple[Any, int]]] = field(default_factory=dict)  # the same, with the writes before each
+    followed: list[tuple[list[Any], Any]] = field(default_factory=list)  # prolonged tokens, and the next refresh token
     issued: list[Any] = field(default_factory=list)  # all tokens that got a new jti
     parsed: list[Any] = field(default_factory=list)  # the tokens that were given to a verifier
     decoded: list[Any] = field(default_factory=list)  # each text whose signature was verified, with its backend

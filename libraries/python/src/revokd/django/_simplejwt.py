@@ -101,11 +101,10 @@ def _decode(original: _Method, backend: Any, token: Any, verify: bool = True) ->
 
 
 def _for_user(original: _Method, cls: type, user: Any) -> Any:
-    _passwords.wait_for_new_logins(user)
+    _passwords.before_token(user)
     token = original(cls, user)
     _logins.note(token, user)  # before token_blacklist stores the token
     _request.current().logins.append(token)
-    getattr(user, "__dict__", {}).pop("_revokd_unset", None)  # Its first password now has a token to revoke.
     return token
 
 

@@ -2,6 +2,9 @@
 
 SimpleJWT rejects that token in its constructor, so a view never reaches its call of blacklist(). Not every rejection
 may end the session: another view may just have parsed the token of a second tab.
+
+Until that rejection both views have done the same, so only their code tells them apart. Letting the token pass, to see
+what follows, would make each view accept spent tokens. An error that asks for end_session would fail the second tab.
 """
 
 import contextlib

@@ -4,9 +4,11 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
+from asgiref.sync import iscoroutinefunction, markcoroutinefunction
+
 
 @functools.cache  # Tests that change INSTALLED_APPS make the app ready again.
-def wrap(owner: type, name: str, wrapper: Callable[..., Any]) -> None:
+def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
     """Replaces a method, also an inherited one, by a function that gets the original as its first argument."""
     original = getattr(owner, name)  # Without the method the start fails, because tokens would go unchecked.
     bound = hasattr(original, "__self__")  # a class method
@@ -16,5 +18,7 @@ def wrap(owner: type, name: str, wrapper: Callable[..., Any]) -> None:
     def method(*args: Any, **kwargs: Any) -> Any:
         return wrapper(function, *args, **kwargs)
 
+    if iscoroutinefunction(function):
+        markcoroutinefunction(method)
     method.revokd = True  # type: ignore[attr-defined]  # for the system checks
     setattr(owner, name, classmethod(method) if bound else method)

@@ -12,11 +12,11 @@ class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
     def ready(self) -> None:
         # These imports are late, because SimpleJWT needs the loaded models.
         from .. import simplejwt
-        from . import _blacklist, _checks, _passwords, _simplejwt
+        from . import _blacklist, _changes, _checks, _simplejwt
 
         simplejwt._refuse_unknown_settings()
         _simplejwt.install()
-        _passwords.install()
+        _changes.install()
         if apps.is_installed("rest_framework_simplejwt.token_blacklist"):
             _blacklist.install()
         if apps.is_installed("dj_rest_auth"):

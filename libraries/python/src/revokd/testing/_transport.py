@@ -48,6 +48,8 @@ class Transport(Threads):
 
 
 class FakeProcess(Process):
+    login_margin = 0.0
+
     def __init__(self, settings: Settings, call: Call, down: bool) -> None:
         files = {"ca_file": None, "cert_file": None, "key_file": None}
         super().__init__(replace(settings, url=_URL, max_lag=0, **files))  # type: ignore[arg-type]

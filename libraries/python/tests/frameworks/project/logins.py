@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import functools
+import gzip
 import itertools
 import json
 import uuid
@@ -203,24 +204,58 @@ class Shared(WithUser):
         simplejwt.client().logout(made[0])
         self.assertEqual((browser.renew(), active(*made)), (401, [False, True]))
 
+    def behind(self, browser, view):
+        """Returns the response of a view that gets the browser's access token, and makes its own response."""
+        headers = {"Authorization": "Bearer " + browser.cookies["access"].value, "Accept-Encoding": "gzip"}
+        inner = GZipMiddleware(api_view(["GET"])(lambda _: view()))
+        return simplejwt.Middleware(inner)(RequestFactory().get("/", headers=headers))
+
     def test_a_pair_behind_an_access_token_is_another_login(self):
-        def plain(_):
+        def signed_at_once():
             return str(AccessToken.for_user(self.user)), str(RefreshToken.for_user(self.user))
 
-        def signed_late(_):
-            return [*map(str, [kind.for_user(self.user) for kind in kinds])]
+        def signed_late():
+            return [*map(str, [kind.for_user(self.user) for kind in (AccessToken, RefreshToken)])]
 
-        @api_view(["GET"])
-        def hidden(_):
-            return JsonResponse([str(kind.for_user(self.user)) for kind in kinds], safe=False)
+        def respond(make):
+            access, refresh = make()
+            response = JsonResponse([access, refresh, "long enough for gzip" * 20], safe=False)
+            response["Location"] = f"/#{access}"
+            response.set_cookie("access", access)
+            return response
 
-        kinds, browser = (AccessToken, RefreshToken), Browser(self.user)
-        own = browser.cookies["access"].value
-        for view in plain, signed_late:
-            access, refresh = behind_login(browser, view)
-            self.assertTrue(sid(access) == sid(refresh) != sid(own))
-        with self.assertRaisesRegex(ImproperlyConfigured, "right after its refresh token"):
-            simplejwt.Middleware(hidden)(RequestFactory().get("/", headers={"Authorization": f"Bearer {own}"}))
+        for make in signed_at_once, signed_late:
+            response = self.behind(browser := Browser(self.user), functools.partial(respond, make))
+            zipped = response.has_header("Content-Encoding")
+            access, refresh, _ = json.loads(gzip.decompress(response.content) if zipped else response.content)
+            self.assertEqual(int(response["Content-Length"]), len(response.content))
+            self.assertEqual([response["Location"][2:], response.cookies["access"].value], [access, access])
+            RefreshToken(refresh).blacklist()
+            self.assertEqual((active(access), browser.me()), ([False], 200))
+
+    def test_an_access_token_stays_with_the_caller_beside_a_whole_pair_for_another_device(self):
+        def view():
+            prolonged, refresh = str(AccessToken.for_user(self.user)), RefreshToken.for_user(self.user)
+            return HttpResponse(headers={"Tokens": f"{prolonged} {refresh} {refresh.access_token}"})
+
+        browser = Browser(self.user)
+        prolonged, refresh, access = map(sid, self.behind(browser, view)["Tokens"].split())
+        self.assertTrue(sid(browser.cookies["access"].value) == prolonged != refresh == access)
+
+    def test_a_pair_whose_access_token_cannot_be_moved_fails_with_advice(self):
+        def view():
+            return HttpResponse([str(kind.for_user(self.user))[::-1] for kind in (AccessToken, RefreshToken)])
+
+        with self.assertRaisesRegex(ImproperlyConfigured, "make its refresh token before it"):
+            self.behind(Browser(self.user), view)
+
+    def test_an_access_token_joins_the_caller_whatever_the_view_calls(self):
+        def view(_):
+            mock.Mock().refresh_permissions()
+            return str(AccessToken.for_user(self.user))
+
+        browser = Browser(self.user)
+        self.assertEqual(sid(behind_login(browser, view)), sid(browser.cookies["access"].value))
 
     def test_an_access_token_that_joins_no_login_causes_a_warning(self):
         _logins._warn.cache_clear()

@@ -1,6 +1,8 @@
 """The logout after a password change."""
 
+import contextlib
 import functools
+import gc
 import io
 import itertools
 import os
@@ -12,16 +14,21 @@ import time_machine
 from asgiref.sync import async_to_sync
 from dj_rest_auth.app_settings import api_settings as rest_auth
 from django.conf import settings
+from django.contrib import auth
+from django.contrib.auth import base_user
 from django.contrib.auth.forms import AdminPasswordChangeForm
 from django.contrib.auth.hashers import make_password
 from django.contrib.auth.models import User
 from django.contrib.auth.tokens import default_token_generator
+from django.core.exceptions import PermissionDenied
 from django.core.management import call_command
 from django.db import transaction
+from django.db.models import signals
 from django.test import Client, RequestFactory, TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
 from django.utils.http import urlsafe_base64_encode
-from rest_framework.decorators import api_view
+from rest_framework.authentication import BaseAuthentication
+from rest_framework.decorators import api_view, authentication_classes
 from rest_framework.response import Response
 from rest_framework_simplejwt import tokens
 from suite import Browser, active, ids, in_request
@@ -81,7 +88,33 @@ def new_user():
     return User.objects.create_user(uuid.uuid4().hex, password="tulip", id=next(ids))
 
 
+def weak_user():
+    return User.objects.create(username=uuid.uuid4().hex, password=make_password("tulip", salt="short"), id=next(ids))
+
+
+class Directory:
+    """Stores the password at each login, as a backend for LDAP may."""
+
+    def authenticate(self, request, username, password):
+        user = User.objects.get(username=username)
+        user.set_password(password)
+        user.save()
+        return user
+
+
+class DirectoryHeader(BaseAuthentication):
+    def authenticate(self, request):
+        return Directory().authenticate(request, request.headers["User"], "rose"), None
+
+
 login = tokens.RefreshToken.for_user
+
+
+def in_another_process(user):
+    """Is login without for_user, by which this process would know of it."""
+    token = tokens.RefreshToken()
+    token["user_id"] = str(user.pk)
+    return token
 
 
 def behind_login(browser, action, path="/", **body):
@@ -182,15 +215,32 @@ class Passwords(TransactionTestCase):
             self.assertEqual((laptop.me(), phone.me(), *active(refresh)), (200, 401, stays))
 
     def test_a_login_that_stores_the_same_password_is_no_change(self):
+        change(user := new_user())
+        earlier = login(user)
+        with FakeNode() as node, node.outage():
+            self.assertIn("sid", in_request(lambda: change(user) or login(user)))
+            with override_settings(AUTHENTICATION_BACKENDS=["passwords.Directory"]):
+                self.assertEqual(auth.authenticate(username=user.username, password="rose"), user)
+                stale = User.objects.get(pk=user.pk)
+                in_request(lambda: auth.authenticate(username=user.username, password="rose") and stale.save())
+            view = api_view(["GET"])(authentication_classes([DirectoryHeader])(lambda _: Response()))
+            self.assertEqual(view(RequestFactory().get("/", headers={"User": user.username})).status_code, 200)
+        self.assertEqual(active(earlier), [True])
+
+    @override_settings(AUTHENTICATION_BACKENDS=["passwords.Directory"])
+    def test_a_login_that_stores_another_password_is_a_change(self):
+        earlier = login(user := new_user())
+        auth.authenticate(username=user.username, password="rose")
+        self.assertEqual(active(earlier), [False])
+
+    def test_the_name_of_a_function_makes_no_login(self):
         def authenticate():
             change(user)
 
         change(user := new_user())
         earlier = login(user)
-        with FakeNode() as node, node.outage():
-            self.assertIn("sid", in_request(lambda: change(user) or login(user)))
-            authenticate()
-        self.assertEqual(active(earlier), [True])
+        authenticate()
+        self.assertEqual(active(earlier), [False])
 
     def test_with_the_setting_a_reset_to_the_same_password_logs_out_although_it_logs_in(self):
         change(user := new_user())
@@ -254,8 +304,37 @@ class Passwords(TransactionTestCase):
     def test_the_first_password_of_a_new_user_needs_no_node(self):
         with FakeNode() as node, node.outage():
             change(User.objects.create_user("unusable", id=next(ids)))
-            User.objects.bulk_create([User(username="imported", id=next(ids))])
-            change(User.objects.get(username="imported"))
+            change(User.objects.create(username="plain", password="rose", id=next(ids)))
+            change(User.objects.create_user("twice", password="rose", id=next(ids)))
+            imported = User.objects.bulk_create([User(username=way, id=next(ids)) for way in ("save", "update", "get")])
+            change(imported[0])
+            IN_CODE["bulk_update"](imported[1])
+            change(User.objects.get(username="get"))
+
+    def test_a_receiver_may_set_the_first_password_before_revokd_hears_of_the_user(self):
+        def receiver(instance, created, **_):
+            if created:
+                change(instance)
+
+        signals.post_save.connect(receiver, User)
+        self.addCleanup(signals.post_save.disconnect, receiver, User)
+        signals.post_save.receivers.insert(0, signals.post_save.receivers.pop())
+        with FakeNode() as node, node.outage():
+            self.assertTrue(User.objects.create(username="plain", password="rose", id=next(ids)).check_password("rose"))
+
+    def test_a_new_user_has_logins_to_end_once_any_instance_has_made_a_token(self):
+        user = User.objects.create(username="plain", password="rose", id=next(ids))
+        earlier = login(User.objects.get(pk=user.pk))
+        change(user)
+        self.assertEqual(active(earlier), [False])
+
+    def test_another_process_may_have_logged_a_user_in(self):
+        older = User.objects.get(pk=User.objects.create(username="empty", id=next(ids)).pk)
+        gc.collect()
+        for user in new_user(), older:
+            earlier = in_another_process(user)
+            change(user)
+            self.assertEqual(active(earlier), [False], user)
 
     def test_the_first_password_of_a_user_who_may_have_tokens_is_a_change(self):
         by_sso = User.objects.get(pk=User.objects.create_user("sso", id=next(ids)).pk)
@@ -284,6 +363,77 @@ class Passwords(TransactionTestCase):
             check(user)
             self.assertNotEqual(User.objects.get(pk=user.pk).password, weak)
             self.assertEqual(active(earlier), [True])
+
+    def test_a_hash_upgrade_is_no_change_however_the_model_saves_it(self):
+        def with_a_timestamp(user, update_fields):
+            save(user, update_fields={*update_fields, "last_login"})
+
+        def by_update(user, **_):
+            User.objects.filter(pk=user.pk).update(password=user.password)
+
+        save = User.save
+        for way in with_a_timestamp, by_update, lambda user, **_: (save(user), save(user)):
+            user = weak_user()
+            with FakeNode() as node, node.outage(), mock.patch.object(User, "save", way):
+                self.assertTrue(User.objects.get(pk=user.pk).check_password(raw_password="tulip"))
+            self.assertNotEqual(User.objects.get(pk=user.pk).password, user.password)
+
+    def test_an_instance_from_before_an_upgrade_is_no_change_and_keeps_the_upgrade(self):
+        stale = User.objects.get(pk=weak_user().pk)
+        phone = Browser(stale)
+        upgraded = User.objects.get(pk=stale.pk).password
+        stale.save()
+        self.assertEqual((phone.renew(), User.objects.get(pk=stale.pk).password), (200, upgraded))
+
+    def test_a_login_with_an_outdated_hash_does_not_undo_a_change(self):
+        user = weak_user()
+        checks, saves = User.objects.get(pk=user.pk), User.objects.get(pk=user.pk)
+        change(user)
+        self.assertRaises(PermissionDenied, checks.check_password, "tulip")
+        saves.save()
+        self.assertTrue(User.objects.get(pk=user.pk).check_password("rose"))
+
+    def test_two_logins_may_upgrade_one_hash(self):
+        earlier = login(user := weak_user())
+        both = [User.objects.get(pk=user.pk) for _ in range(2)]
+        self.assertEqual([one.check_password("tulip") for one in both] + active(earlier), [True] * 3)
+
+    def test_an_instance_that_brings_a_former_password_back_is_a_change(self):
+        stale = User.objects.get(pk=(user := new_user()).pk)
+        change(user)
+        earlier = login(user)
+        stale.save()
+        self.assertEqual(active(earlier), [False])
+
+    def test_a_change_in_check_password_logs_out(self):
+        def use_once(user, _):
+            user.set_unusable_password()
+            user.save()
+
+        for spend in use_once, lambda user, _: change(user):
+            earlier = login(user := new_user())
+            with mock.patch.object(
+                base_user, "check_password", lambda raw, *_, spend=spend, user=user: spend(user, raw)
+            ):
+                user.check_password("tulip")
+            self.assertEqual(active(earlier), [False])
+
+    def test_the_changes_of_a_transaction_wait_once_also_beside_a_rollback(self):
+        with contextlib.suppress(KeyError), transaction.atomic():
+            change(undone := new_user())
+            raise KeyError
+        users, later = [new_user() for _ in range(3)], login(undone)
+        with transaction.atomic():
+            for user in users:
+                change(user)
+            with contextlib.suppress(KeyError), transaction.atomic():
+                change(new_user())
+                raise KeyError
+            time.sleep(1)  # It moves the clock past the first logouts.
+            in_between = [*map(in_another_process, users)]
+            self.sleep.reset_mock()
+        waits = [call for call in self.sleep.call_args_list if call.args[0] > _transport._PROBE]
+        self.assertEqual((len(waits), active(*in_between, later)), (1, [False] * 3 + [True]))
 
     def test_in_an_outage_the_password_stays(self):
         for name, way in IN_CODE.items():

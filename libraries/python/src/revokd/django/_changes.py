@@ -1,0 +1,221 @@
+"""Which writes of the ORM change a password. A login, an upgraded hash and the creation of a user do not."""
+
+import contextlib
+import inspect
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import Any
+
+from django.contrib import auth
+from django.contrib.auth.base_user import AbstractBaseUser
+from django.contrib.auth.hashers import check_password, get_hasher, identify_hasher
+from django.contrib.auth.tokens import PasswordResetTokenGenerator
+from django.core.exceptions import PermissionDenied
+from django.db import router, transaction
+from django.db.models import QuerySet, signals
+from rest_framework.request import Request
+
+from .. import simplejwt
+from . import _passwords, _request
+from ._wrap import wrap
+
+_Method = Callable[..., Any]
+
+# While check_password runs: its user, the password, and the hash that it verifies.
+_checked: ContextVar[Any] = ContextVar("revokd_checked", default=(None, None, None))
+_authenticating = ContextVar("revokd_authenticating", default=False)  # in a backend or an authentication class
+
+
+def install() -> None:
+    signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy and child models
+    signals.post_save.connect(_after_save)
+    wrap(QuerySet, "update", _update)  # It sends no signal, and serves bulk_update too.
+    wrap(QuerySet, "bulk_create", _bulk_create)
+    wrap(PasswordResetTokenGenerator, "check_token", _check_token)
+    wrap(auth, "load_backend", _load_backend)  # The project's classes must not be imported at the start.
+    wrap(Request, "_authenticate", _authenticate)
+    wrap(auth.get_user_model(), "from_db", _from_db)
+    for model in auth.get_user_model().__mro__:
+        for name, wrapper in ("check_password", _check), ("acheck_password", _check_async):
+            if name in vars(model):
+                wrap(model, name, wrapper)
+
+
+@contextlib.contextmanager
+def _having(variable: ContextVar[Any], value: object) -> Iterator[None]:
+    earlier = variable.set(value)
+    try:
+        yield
+    finally:
+        variable.reset(earlier)
+
+
+def _check_token(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
+    _request.current().resets = True
+    return original(*args, **kwargs)
+
+
+def _load_backend(original: _Method, path: str) -> Any:
+    backend = original(path)
+    with contextlib.suppress(AttributeError):  # It only grants permissions.
+        backend.authenticate = _having(_authenticating, True)(backend.authenticate)
+    return backend
+
+
+@_having(_authenticating, True)
+def _authenticate(original: _Method, request: Request) -> Any:
+    return original(request)
+
+
+def _check(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> Any:
+    with _having(_checked, (user, [*args, *kwargs.values()][0], user.password)):
+        return original(user, *args, **kwargs)
+
+
+async def _check_async(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> Any:
+    with _having(_checked, (user, [*args, *kwargs.values()][0], user.password)):
+        return await original(user, *args, **kwargs)
+
+
+def _from_db(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
+    user = original(*args, **kwargs)
+    user._state.revokd_loaded = vars(user).get("password")  # A project that shows vars(user) leaves out _state.
+    return user
+
+
+def _watched(model: type) -> bool:
+    is_user = issubclass(model, AbstractBaseUser) and issubclass(model, auth.get_user_model())
+    return is_user and _passwords.setting(default=True)
+
+
+def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fields: Any, **_: object) -> None:
+    if raw or not _watched(sender):
+        return
+    state = instance._state
+    _note_if_inserted(instance)  # A receiver of the project's may save again before _after_save has run.
+    if update_fields and "password" not in update_fields:
+        return
+
+    key = instance.pk or getattr(instance, auth.get_user_model()._meta.pk.attname)  # A child of an old user may be new.
+    stored = _stored([key], using).values()
+    state.revokd_inserts = not stored and key not in _request.current().new_users
+    for old in stored:
+        if _is_stale(old, instance) and using == router.db_for_write(sender, instance=instance):
+            instance.password = old.password
+    state.revokd_changed = [simplejwt._id_of(old) for old in stored if _is_change(old, instance)]
+    _passwords.before_commit(state.revokd_changed)
+
+
+def _after_save(sender: type, instance: Any, using: str, update_fields: Any, **_: object) -> None:
+    if _watched(sender):
+        _note_if_inserted(instance)
+        if not update_fields or "password" in update_fields:
+            instance._state.revokd_loaded = instance.password
+        _passwords.after_commit(vars(instance._state).pop("revokd_changed", []), using)
+
+
+def _note_if_inserted(user: Any) -> None:
+    if vars(user._state).pop("revokd_inserts", False) and not user._state.adding:
+        _request.current().new_users.add(user.pk)
+        _passwords.created[str(user.pk)] = user
+
+
+def _update(original: _Method, users: Any, /, **values: Any) -> Any:
+    if "password" not in values or not _watched(users.model):
+        return original(users, **values)
+    return _comparing(users, lambda: original(users, **values))
+
+
+def _bulk_create(original: _Method, users: Any, *args: Any, **kwargs: Any) -> Any:
+    if not _watched(users.model):
+        return original(users, *args, **kwargs)
+    given = inspect.signature(original).bind(users, *args, **kwargs).arguments
+    if "password" in (given.get("update_fields") or ()):  # An upsert can hit any user.
+        return _comparing(users.model._base_manager.using(users._db), lambda: original(users, *args, **kwargs))
+    rows = original(users, *args, **kwargs)
+    if not (given.get("ignore_conflicts") or given.get("update_conflicts")):
+        _passwords.created.update({str(user.pk): user for user in rows})
+    return rows
+
+
+def _comparing(users: Any, write: Callable[[], Any]) -> Any:
+    """The new value may be an expression, so only the result tells whose password has changed."""
+    database = users._db or router.db_for_write(users.model)
+    with transaction.atomic(database):
+        keys = list(users.using(database).values_list("pk", flat=True))
+        before = _stored(keys, database)
+        result = write()
+        after = _stored(keys, database)
+        changed = [simplejwt._id_of(old) for key, old in before.items() if _is_change(old, after.get(key, old))]
+        _passwords.before_commit(changed)
+        _passwords.after_commit(changed, database)
+    return result
+
+
+def _stored(keys: list[Any], database: str) -> dict[Any, Any]:
+    """Leaves out the users whom this request has created: a registration often sets the password in a second step."""
+    older = set(keys) - _request.current().new_users - {None}
+    return dict(auth.get_user_model()._base_manager.using(database).in_bulk(older))
+
+
+def _is_stale(old: Any, new: Any) -> bool:
+    """Reports whether an instance would only write back a hash that a login may have replaced since it was loaded.
+
+    The hashes do not tell that from a change which the save would undo. Keeping the stored one is right for both.
+    """
+    if not new.password or new.password != getattr(new._state, "revokd_loaded", None) or not new.has_usable_password():
+        return False
+    hasher = _hasher(new.password)
+    outdated = not hasher or hasher.algorithm != get_hasher().algorithm or hasher.must_update(new.password)
+    return outdated or old.pk in _request.current().rehashed
+
+
+def _hasher(encoded: str) -> Any:
+    try:
+        return identify_hasher(encoded or "")
+    except ValueError:
+        return None
+
+
+def _is_change(old: Any, new: Any) -> bool:
+    """Single sign-on may set another unusable password at each login."""
+    if old.password == new.password or not (old.has_usable_password() or new.has_usable_password()):
+        return False
+    if _is_upgrade(old, new) or _is_login(old, new):
+        _request.current().rehashed.add(old.pk)
+        return False
+    return not _is_first(old, new)
+
+
+def _is_same(old: Any, new: Any) -> bool:
+    """It takes as long as a login."""
+    return bool(getattr(new, "_password", None) and check_password(new._password, old.password))
+
+
+def _is_first(old: Any, new: Any) -> bool:
+    """If a new user has a hash already, another process may have logged that user in."""
+    creator = _passwords.created.get(str(old.pk))
+    if creator is new:
+        return not _hasher(old.password) or _is_same(old, new)
+    return creator is not None and not old.password
+
+
+def _is_upgrade(old: Any, new: Any) -> bool:
+    user, password, verified = _checked.get()
+    if not (_watched(type(user)) and user.pk == old.pk and user._password in (None, password)):
+        return False
+    if old.password != verified and not check_password(password, old.password):
+        raise PermissionDenied("the password has just changed")  # The upgrade would bring the former one back.
+    return bool(new.has_usable_password())
+
+
+def _is_login(old: Any, new: Any) -> bool:
+    """A login may store the same password again, as with LDAP. A change or reset to the same one still logs out."""
+    if _authenticating.get():  # A backend's own upgrade of a hash clears _password, as Django's does.
+        return (vars(new).get("_password", "") is None and new.has_usable_password()) or _is_same(old, new)
+    request = _request.current()
+    anonymous = request.running and request.auth is None and not request.resets
+    if not anonymous or _passwords.setting(default=False) or not _is_same(old, new):
+        return False
+    _passwords.unless_logged_in(simplejwt._id_of(old))  # It may be the project's own reset.
+    return True

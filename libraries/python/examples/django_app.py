@@ -46,7 +46,8 @@ from revokd import Refused, simplejwt
 class Login(serializers.TokenObtainPairSerializer):
     def validate(self, attrs):
         tokens = super().validate(attrs)
-        if not User.objects.filter(pk=self.user.pk, password=self.user.password).exists():
+        stored = User.objects.get(pk=self.user.pk)
+        if stored.password != self.user.password and not stored.check_password(attrs["password"]):
             raise AuthenticationFailed  # the password has changed during this login
         return tokens
 

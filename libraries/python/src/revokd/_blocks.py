@@ -20,14 +20,9 @@ def write(revokd: Revokd, method: str, user: Id, claim: str, reason: Reason | No
     """Sends Block or Unblock, and raises Refused unless the node finds users in the framework's claim.
 
     A match on that claim would fit any node. But an operator's `revokd unblock --user` would leave it in force.
-    That is also why the block names the framework's issuer only at a node that demands one.
     """
-    try:
-        receipt = revokd._write(method, for_who({"user": user}, reason, until))
-    except Refused as error:
-        if error.kind != "not_allowed" or not revokd._issuer():
-            raise
-        receipt = revokd._write(method, for_who({"user": user, "issuer": revokd._issuer()}, reason, until))
+    [body] = for_who({"user": user}, reason, until)
+    receipt = revokd.write(method, body)
     if other := _used_instead(claim, receipt):
         raise Refused(
             f"the tokens have the user in {claim}, but the node has applied this {method.lower()} to {other}: "

@@ -29,6 +29,8 @@ class State:
         self._lone: set[str] = set()  # each sid that an access token has begun, until a refresh token joins it
         self._prolonged: set[str] = set()  # the sid of each access token that the view has prolonged
         self._followed: list[tuple[list[Known], str]] = []  # those tokens, and the sid of the next refresh token
+        self._moved: dict[str, str] = {}  # the text of each, and that of its copy with this sid
+        self._replaced = False  # The response has one of those copies.
         self._cookies: str | None = None  # those that the view has set, once it has returned
 
     def verified(self) -> dict[str, Claims]:
@@ -94,9 +96,12 @@ class State:
         return "active" if token.writes == self.writes else str(revokd.check(token.text).kind)
 
     def _answer(self, response: Response) -> Response:
-        for prolonged, sid in self._followed:
+        for prolonged, sid in self._followed if response.status_code < 400 else ():
             if [token.claims.get("sid") for token in self._made.values()].count(sid) == 1:
-                self._move(response, prolonged, sid)
+                for token in prolonged:
+                    self._moved[token.text] = token.sign(token.claims | {"sid": sid})
+                    self.note(self._moved[token.text], token.sign)
+        self._replace(response)
         self._cookies = str(response.headers.getlist("Set-Cookie"))
         if self._made and (self.writes or self._lone):
             answer = _text_of(response)
@@ -107,15 +112,14 @@ class State:
                     _logins.note_lone()
         return response
 
-    def _move(self, response: Response, tokens: list[Known], sid: str) -> None:
-        """Replaces these tokens by copies with another sid."""
-        if not any(token.text in _text_of(response) for token in tokens):
-            raise RuntimeError(_logins.HIDDEN)
-        for token in tokens:
-            self.note(new := token.sign(token.claims | {"sid": sid}), token.sign)
-            response.headers[:] = [(name, value.replace(token.text, new)) for name, value in response.headers]
-            if response.is_sequence:
-                response.set_data(response.get_data().replace(token.text.encode(), new.encode()))
+    def _replace(self, response: Response) -> None:
+        for old, new in self._moved.items():
+            if old in _text_of(response):
+                self._replaced = True
+                _logins.note_moved()
+                response.headers[:] = [(name, value.replace(old, new)) for name, value in response.headers]
+                if response.is_sequence:
+                    response.set_data(response.get_data().replace(old.encode(), new.encode()))
 
 
 def _text_of(response: Response) -> str:
@@ -135,6 +139,15 @@ def current() -> State:
         state = request._revokd = State()  # type: ignore[attr-defined]
         after_this_request(state._answer)  # It runs before the application's after_request.
     return state
+
+
+def finish(response: Response) -> Response:
+    """Follows the application's hooks, which may put the view's tokens into cookies."""
+    state = current()
+    state._replace(response)
+    if state._moved and not state._replaced and response.status_code < 400:
+        raise RuntimeError(_logins.HIDDEN)
+    return response
 
 
 def note_write() -> None:

@@ -56,6 +56,14 @@ def note_lone() -> None:
 
 
 @functools.cache
+def note_moved() -> None:
+    log.warning(
+        "a view has made a refresh token after an access token that had joined the caller's login, so the response "
+        "has a copy of that token with the new sid. If you keep the token's text, make the refresh token first"
+    )
+
+
+@functools.cache
 def _warn() -> None:
     log.warning(
         "needs_refresh_token: a view has made an access token that joins no login, so its logout leaves the user's "

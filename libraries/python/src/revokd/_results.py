@@ -76,6 +76,10 @@ class Refused(RevokdError):
         """The node has no key at all, so the refused token may be genuine."""
         return any(isinstance(detail, dict) and detail.get("valueKind") == "unverified" for detail in self.details)
 
+    @property
+    def _lacks_issuer(self) -> bool:
+        return self.kind == "not_allowed" and self.details[0].get("field") == "match.iss"
+
 
 @dataclass(frozen=True, slots=True)
 class Verdict:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timezone
 from functools import partial
-from typing import Any, Literal, Protocol, TypedDict, get_args
+from typing import Any, Literal, TypedDict, get_args
 
 from . import _unchecked
 from ._driver import Driver
@@ -57,14 +57,6 @@ class Who(TypedDict, total=False):
     client: Id
     tenant: Id
     issuer: str | None
-
-
-class Adapter(Protocol):
-    """What the client of a framework knows about the errors and notes of its writes."""
-
-    _advice: str
-
-    def _issuer(self) -> str | None: ...
 
 
 class Attempts(Retries):
@@ -140,6 +132,15 @@ def with_reason(body: Body, reason: Reason | None, until: datetime | None = None
     return body
 
 
+def with_issuer(body: Body, issuer: str) -> Body:
+    """Adds the issuer to a write by id that names none."""
+    if body.get("who"):
+        return {**body, "who": {"issuer": issuer, **body["who"]}}
+    if match := body.get("match"):
+        return {**body, "match": {**match, "claims": {"iss": issuer, **match.get("claims", {})}}}
+    return body
+
+
 def for_tokens(tokens: Iterable[str | bytes], reason: Reason | None) -> list[Body]:
     return [with_reason(_sent_token(token), reason) for token in tokens]
 
@@ -190,7 +191,7 @@ def _logout(body: Body, scope: str, reason: Reason | None, claim: str | None) ->
 
 
 async def write(
-    process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool, after_save: bool, adapter: Adapter
+    process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool, after_save: bool, advice: str
 ) -> Receipt:
     """Carries out the writes. One that is refused does not stop the others, and is raised at the end."""
     if method not in ("Logout", "Revoke", "Block", "Unblock"):
@@ -210,7 +211,7 @@ async def write(
                 receipts.append(await _send(process, driver, method, body))
             except Refused as error:
                 if error._unverified:
-                    error.args = (f"{error}. {adapter._advice}",)
+                    error.args = (f"{error}. {advice}",)
                 process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
                 refused = refused or error
     await process.confirm(driver)
@@ -222,9 +223,7 @@ async def write(
         notes=tuple(dict.fromkeys(note for receipt in receipts for note in receipt.notes)),
     )
     for note in receipt.notes:
-        # That note warns of tokens without this iss, and the framework accepts none.
-        if note.kind != "issuer_named" or (bodies[-1].get("who") or {}).get("issuer", "") != adapter._issuer():
-            process.warn(note.kind, f"{note.kind}: {note.message}")
+        process.warn(note.kind, f"{note.kind}: {note.message}")
     if wait:
         await wait_until_usable(driver, receipt)
     return receipt

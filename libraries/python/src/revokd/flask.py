@@ -180,6 +180,7 @@ class JWTManager(flask_jwt_extended.JWTManager):
         super().init_app(app, add_context_processor)
         app.register_error_handler(RevokdError, _answer)
         app.before_request(_before_request)
+        app.after_request_funcs.setdefault(None, []).insert(0, _flask_request.finish)  # The first runs last.
         # A background job may have no context.
         self.revokd._user_claim = lambda: (current_app if has_app_context() else app).config.get("JWT_IDENTITY_CLAIM")
         self.revokd._advice = _ADVICE

@@ -33,7 +33,7 @@ from ._renewal import Next
 from ._results import Denied, Receipt, Refused, RevokdError, Unknown, log
 from ._statement import verified_if_keyless
 from ._verified import Verified
-from ._writes import Id, Reason, token_text
+from ._writes import Body, Id, Reason, token_text, with_issuer
 from .django import _outages, _request, _response, _rotations, _stated
 
 __all__ = [
@@ -115,11 +115,8 @@ def logout_other_devices(request: Any, refresh_token: Token | None = None, *, re
 
 
 def logout_user(user: Any, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
-    """Is Revokd.logout_user for an instance of the user model. Its id is that of USER_ID_FIELD.
-
-    The default issuer is the ISSUER of SIMPLE_JWT.
-    """
-    return client().logout_user(_id_of(user), issuer=client()._issuer() if issuer is None else issuer, reason=reason)
+    """Is Revokd.logout_user for an instance of the user model. Its id is that of USER_ID_FIELD."""
+    return client().logout_user(_id_of(user), issuer=issuer, reason=reason)
 
 
 def block_user(user: Any, *, until: datetime | None = None, reason: Reason | None = None) -> Receipt:
@@ -227,6 +224,7 @@ class _Client(Revokd):
         "In your own view, pass revokd.verified(refresh) once your token class has accepted the refresh token. If "
         "request.auth is the user's token and not a gateway's: simplejwt.client().logout(verified(request.auth.token))"
     )
+    _names_issuer = False
 
     def allow(self, token: Token, *, after: str | None = None) -> None:
         try:
@@ -235,9 +233,23 @@ class _Client(Revokd):
             _outages.note(error)
             raise
 
-    def _issuer(self) -> str | None:
+    def _write(self, method: str, bodies: list[Body], wait: bool = False, after_save: bool = False) -> Receipt:
+        """Names the project's issuer in writes by id, once a node has demanded one.
+
+        Any other node takes all issuers for one. There the name would miss the user's API keys and other tokens, and
+        `revokd unblock --user` would leave a block in force.
+        """
         issuer: object = _token_setting("ISSUER")
-        return issuer if isinstance(issuer, str) else None  # PyJWT also takes several.
+        if isinstance(issuer, str) and not self._names_issuer:
+            try:
+                return super()._write(method, bodies, wait, after_save)
+            except Refused as error:
+                if not error._lacks_issuer:
+                    raise
+                self._names_issuer = True
+        if isinstance(issuer, str):
+            bodies = [with_issuer(body, issuer) for body in bodies]
+        return super()._write(method, bodies, wait, after_save)
 
     def _note_write(self) -> None:
         _request.current().writes += 1
@@ -447,7 +459,7 @@ def _finish(state: _request.State, response: Any) -> Any:
     if state.logins or (state.issued and state.writes):
         with contextlib.suppress(Exception):  # A response that cannot be read must not fail the login.
             state.answered = _logins.tokens_in(_response.text(response))
-    for prolonged, refresh in state.followed:
+    for prolonged, refresh in state.followed if getattr(response, "status_code", 200) < 400 else ():
         if (sid := refresh.get("sid")) and [token.get("sid") for token in state.issued].count(sid) == 1:
             _response.move(response, state.answered, prolonged, sid)
     new = [*map(_jti, state.issued)]

@@ -185,6 +185,26 @@ def test_a_login_with_a_former_token_is_another_login_wherever_it_puts_its_token
     assert active(app.revokd, *own, access, refresh) == [True, True, False, False]
 
 
+@pytest.mark.parametrize("status", [200, 401])
+def test_a_login_with_a_former_token_may_leave_its_cookies_to_a_hook_or_refuse(app, status):
+    @app.app.after_request
+    def set_cookies(response):
+        if "pair" in flask.g and status == 200:
+            response.headers["Tokens"] = " ".join(flask.g.pair)
+        return response
+
+    @app.app.get("/login")
+    def login():
+        verify_jwt_in_request(optional=True)
+        flask.g.pair = app.pair()
+        return {}, status
+
+    own = app.run(app.pair)[0]
+    response = app.app.test_client().get("/login", headers={"Authorization": f"Bearer {own}"})
+    sids = {*map(claim, response.headers.get("Tokens", "").split())}
+    assert (response.status_code, len(sids), claim(own) in sids) == (status, status == 200, False)
+
+
 def test_an_access_token_stays_with_the_caller_beside_a_whole_pair_for_another_device(app):
     own = app.run(app.pair)[0]
     prolonged, refresh, access = app.run(lambda: [app.access(), app.refresh(), app.access()], own)

@@ -6,18 +6,21 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
+from django.conf import settings
 from django.contrib import auth
 from django.contrib.auth.base_user import AbstractBaseUser
 from django.contrib.auth.hashers import check_password, get_hasher, identify_hasher
 from django.contrib.auth.tokens import PasswordResetTokenGenerator
 from django.core.exceptions import PermissionDenied
+from django.core.signals import request_started
 from django.db import router, transaction
 from django.db.models import QuerySet, signals
+from django.utils.module_loading import import_string
 from rest_framework.request import Request
 
 from .. import simplejwt
 from . import _passwords, _request
-from ._wrap import wrap
+from ._wrap import wrap, wrap_all
 
 _Method = Callable[..., Any]
 
@@ -33,12 +36,13 @@ def install() -> None:
     wrap(QuerySet, "bulk_create", _bulk_create)
     wrap(PasswordResetTokenGenerator, "check_token", _check_token)
     wrap(auth, "load_backend", _load_backend)  # The project's classes must not be imported at the start.
+    request_started.connect(_wrap_backends)  # A view may call a backend itself.
     wrap(Request, "_authenticate", _authenticate)
-    wrap(auth.get_user_model(), "from_db", _from_db)
-    for model in auth.get_user_model().__mro__:
-        for name, wrapper in ("check_password", _check), ("acheck_password", _check_async):
-            if name in vars(model):
-                wrap(model, name, wrapper)
+    if issubclass(model := auth.get_user_model(), AbstractBaseUser):
+        wrap(model, "from_db", _from_db)
+        wrap(model, "refresh_from_db", _refresh_from_db)
+        wrap_all(model, "check_password", _check)
+        wrap_all(model, "acheck_password", _check_async)
 
 
 @contextlib.contextmanager
@@ -56,15 +60,18 @@ def _check_token(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
 
 
 def _load_backend(original: _Method, path: str) -> Any:
-    backend = original(path)
-    with contextlib.suppress(AttributeError):  # It only grants permissions.
-        backend.authenticate = _having(_authenticating, True)(backend.authenticate)
-    return backend
+    wrap_all(import_string(path), "authenticate", _authenticate)
+    return original(path)
+
+
+def _wrap_backends(**_: object) -> None:
+    for path in settings.AUTHENTICATION_BACKENDS:
+        wrap_all(import_string(path), "authenticate", _authenticate)
 
 
 @_having(_authenticating, True)
-def _authenticate(original: _Method, request: Request) -> Any:
-    return original(request)
+def _authenticate(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
+    return original(*args, **kwargs)
 
 
 def _check(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> Any:
@@ -81,6 +88,13 @@ def _from_db(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
     user = original(*args, **kwargs)
     user._state.revokd_loaded = vars(user).get("password")  # A project that shows vars(user) leaves out _state.
     return user
+
+
+def _refresh_from_db(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> None:
+    earlier = vars(user).get("password")
+    original(user, *args, **kwargs)
+    if vars(user).get("password") != earlier:
+        user._state.revokd_loaded = user.password
 
 
 def _watched(model: type) -> bool:
@@ -100,7 +114,7 @@ def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fiel
     stored = _stored([key], using).values()
     state.revokd_inserts = not stored and key not in _request.current().new_users
     for old in stored:
-        if _is_stale(old, instance) and using == router.db_for_write(sender, instance=instance):
+        if not update_fields and state.db in (using, router.db_for_read(sender)) and _is_stale(old, instance):
             instance.password = old.password
     state.revokd_changed = [simplejwt._id_of(old) for old in stored if _is_change(old, instance)]
     _passwords.before_commit(state.revokd_changed)
@@ -163,18 +177,28 @@ def _is_stale(old: Any, new: Any) -> bool:
 
     The hashes do not tell that from a change which the save would undo. Keeping the stored one is right for both.
     """
-    if not new.password or new.password != getattr(new._state, "revokd_loaded", None) or not new.has_usable_password():
+    if not (new.password and new.has_usable_password()) or not _loaded(new) == new.password != old.password:
         return False
-    hasher = _hasher(new.password)
-    outdated = not hasher or hasher.algorithm != get_hasher().algorithm or hasher.must_update(new.password)
-    return outdated or old.pk in _request.current().rehashed
+    return _is_outdated(new.password) or old.pk in _request.current().rehashed
 
 
-def _hasher(encoded: str) -> Any:
+def _loaded(user: Any) -> Any:
+    return getattr(user._state, "revokd_loaded", None)
+
+
+def _is_outdated(encoded: str) -> bool:
     try:
-        return identify_hasher(encoded or "")
+        preferred = get_hasher()
+        return bool(identify_hasher(encoded or "").algorithm != preferred.algorithm or preferred.must_update(encoded))
     except ValueError:
-        return None
+        return True
+
+
+def _is_hash(encoded: str) -> bool:
+    try:
+        return bool(identify_hasher(encoded or ""))
+    except ValueError:
+        return False
 
 
 def _is_change(old: Any, new: Any) -> bool:
@@ -196,23 +220,32 @@ def _is_first(old: Any, new: Any) -> bool:
     """If a new user has a hash already, another process may have logged that user in."""
     creator = _passwords.created.get(str(old.pk))
     if creator is new:
-        return not _hasher(old.password) or _is_same(old, new)
+        return not _is_hash(old.password) or _is_same(old, new)
     return creator is not None and not old.password
 
 
+def _is_marked(old: Any, new: Any) -> bool:
+    """Django marks the upgrade of a hash by clearing _password before the save."""
+    return vars(new).get("_password", "") is None and new.has_usable_password() and _is_outdated(old.password)
+
+
 def _is_upgrade(old: Any, new: Any) -> bool:
+    """The model's own check_password may convert a hash that Django does not know, or let another password in."""
     user, password, verified = _checked.get()
     if not (_watched(type(user)) and user.pk == old.pk and user._password in (None, password)):
         return False
-    if old.password != verified and not check_password(password, old.password):
+    if _loaded(user) == verified != old.password and not check_password(password, old.password):
         raise PermissionDenied("the password has just changed")  # The upgrade would bring the former one back.
-    return bool(new.has_usable_password())
+    legacy = old.password and old.has_usable_password() and not _is_hash(old.password)
+    return bool(
+        new.has_usable_password() and (legacy or _is_marked(old, user) or check_password(password, old.password))
+    )
 
 
 def _is_login(old: Any, new: Any) -> bool:
     """A login may store the same password again, as with LDAP. A change or reset to the same one still logs out."""
-    if _authenticating.get():  # A backend's own upgrade of a hash clears _password, as Django's does.
-        return (vars(new).get("_password", "") is None and new.has_usable_password()) or _is_same(old, new)
+    if _authenticating.get():
+        return _is_marked(old, new) or _is_same(old, new)
     request = _request.current()
     anonymous = request.running and request.auth is None and not request.resets
     if not anonymous or _passwords.setting(default=False) or not _is_same(old, new):

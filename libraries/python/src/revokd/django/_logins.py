@@ -40,7 +40,7 @@ def note(token: tokens.Token, user: Any) -> None:
         if simplejwt._has_session(token):
             _begin(token, earlier)
         else:
-            _join(token, earlier)
+            _join(token, earlier, logs_in=hasattr(user, "backend"))  # Django's authenticate sets that.
         request.afterwards["logins"] = functools.partial(_refuse_if_apart, request)
         earlier.append((token, request.writes))
     elif simplejwt._has_session(token):
@@ -69,14 +69,14 @@ def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
     return text
 
 
-def _join(access: tokens.Token, earlier: _Made) -> None:
+def _join(access: tokens.Token, earlier: _Made, *, logs_in: bool) -> None:
     """It joins the latest login that the request has made or renews, or else the caller's. One may still follow."""
     if "sid" in access:
         return
     request = _request.current()
     known = [*((one, 0) for one in request.verified), *earlier][::-1]
     choice = [one for one in known if simplejwt._has_session(one[0])]
-    choice += [one for one in known if one[0] is request.auth]
+    choice += [one for one in known if one[0] is request.auth and not logs_in]
     choice += [one for one in known if _is_lent(one[0])]
     old = next((one for one, writes in choice if _may_join(access, one, writes)), None)
     if old is not None and old is request.auth and not simplejwt._has_session(old) and old["sid"] is not None:

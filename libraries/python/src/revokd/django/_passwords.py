@@ -135,14 +135,13 @@ def _log_out(users: dict[Id, Sequence[tokens.Token]], *, wait: bool) -> None:
 
 
 def _log_out_user(user: Id, new: Sequence[tokens.Token], wait: bool) -> Receipt:
-    client = simplejwt.client()
-    claim, issuer = client._user_claim(), client._issuer()
+    client, claim = simplejwt.client(), simplejwt._token_setting("USER_ID_CLAIM")
     keep, made = _caller(user), [simplejwt._marked(token) for token in new if _is_of(user, token)]
     if made:  # The test double has no margin, and for_user has waited there already.
         wait = wait and client._follower().process.login_margin > 0
-        return client.revoke_user(user, keep=keep + made, issuer=issuer, reason="password_changed", wait=wait)
+        return client.revoke_user(user, keep=keep + made, reason="password_changed", wait=wait)
     if keep:
         [body] = _writes.for_logout("OTHER_DEVICES", keep[0], keep[1] if keep[1:] else None, "password_changed", claim)
     else:
-        [body] = _writes.for_logout_user(user, issuer, "password_changed", claim)
+        [body] = _writes.for_logout_user(user, None, "password_changed", claim)
     return client.write("Logout", {**body, "noWait": not wait})

@@ -6,7 +6,7 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 from rest_framework_simplejwt.settings import api_settings
 
-from .._logins import HIDDEN
+from .._logins import HIDDEN, note_moved
 
 
 def text(response: Any) -> str:
@@ -19,6 +19,7 @@ def move(response: Any, answered: dict[str, Any], tokens: list[Any], sid: Any) -
     found = [(one, old) for one in tokens for old, claims in answered.items() if claims.get(jti) == one.get(jti)]
     if not found:
         raise ImproperlyConfigured(HIDDEN)
+    note_moved()
     for token, old in found:
         claims = answered.pop(old)
         token["sid"] = claims["sid"] = sid

@@ -1,6 +1,7 @@
 """Changes methods in place, because other packages import the classes directly and ignore SimpleJWT's settings."""
 
 import functools
+import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -22,3 +23,10 @@ def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
         markcoroutinefunction(method)
     method.revokd = True  # type: ignore[attr-defined]  # for the system checks
     setattr(owner, name, classmethod(method) if bound else method)
+
+
+def wrap_all(owner: type, name: str, wrapper: Callable[..., Any]) -> None:
+    """Wraps each definition of a method in a class and its bases, so that a test can still patch any of them."""
+    for base in getattr(owner, "__mro__", ()):
+        if inspect.isfunction(vars(base).get(name)):
+            wrap(base, name, wrapper)

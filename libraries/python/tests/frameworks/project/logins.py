@@ -13,6 +13,7 @@ from unittest import mock
 import jwt
 from asgiref.sync import async_to_sync, sync_to_async
 from dj_rest_auth.app_settings import api_settings as rest_auth
+from django.contrib.auth import authenticate
 from django.contrib.auth.models import Group, User
 from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
@@ -248,6 +249,17 @@ class Shared(WithUser):
 
         with self.assertRaisesRegex(ImproperlyConfigured, "make its refresh token before it"):
             self.behind(Browser(self.user), view)
+
+    def test_a_login_by_password_needs_no_move_and_a_refusal_causes_no_error(self):
+        def view(user, status):
+            made[:] = [str(kind.for_user(user)) for kind in (AccessToken, RefreshToken)]
+            return HttpResponse(status=status)
+
+        made, browser = [], Browser(self.user)
+        self.assertEqual(self.behind(browser, lambda: view(self.user, 403)).status_code, 403)
+        user = authenticate(username=self.user.username, password="tulip")
+        self.assertEqual(self.behind(browser, lambda: view(user, 200)).status_code, 200)
+        self.assertTrue(sid(made[0]) == sid(made[1]) != sid(browser.cookies["access"].value))
 
     def test_an_access_token_joins_the_caller_whatever_the_view_calls(self):
         def view(_):

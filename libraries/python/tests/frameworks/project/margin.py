@@ -60,7 +60,11 @@ class Margin(WithIssuer):
 
 class TwoIssuers(WithIssuer):
     def test_each_write_by_id_reaches_only_the_issuer_of_the_project(self):
-        for write in change, simplejwt.logout_user, simplejwt.block_user:
+        def with_new_tokens(user):
+            in_request(transaction.atomic(lambda: change(user) or login(user)))
+
+        for write in change, with_new_tokens, simplejwt.logout_user, simplejwt.block_user:
+            simplejwt.client.cache_clear()
             own = login(user := new_user())
             claims = {"iss": "blog", "user_id": str(user.pk), "iat": int(time.time()), "exp": own["exp"]}
             write(user)
@@ -79,10 +83,8 @@ class OneIssuer(WithIssuer):
         simplejwt.client().unblock(user=user.pk)
         self.assertEqual(active(login(user)), [True])
 
-    def test_only_another_issuer_causes_a_warning(self):
-        self.assertEqual(active(login(user := new_user())), [True])
-        with self.assertNoLogs("revokd"):
-            change(user)
-        with self.assertLogs("revokd") as logs:
-            simplejwt.logout_user(user, issuer="shoq")
-        self.assertIn("issuer_named", logs.output[0])
+    def test_a_reset_reaches_the_tokens_of_all_issuers_that_the_node_takes_for_one(self):
+        user = new_user()
+        others = [{"user_id": str(user.pk), "iat": int(time.time()), **iss} for iss in ({}, {"iss": "blog"})]
+        change(user)
+        self.assertEqual([simplejwt.client().check_claims(claims).kind for claims in others], ["revoked"] * 2)

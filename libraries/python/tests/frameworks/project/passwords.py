@@ -6,6 +6,7 @@ import gc
 import io
 import itertools
 import os
+import pickle
 import time
 import uuid
 from unittest import mock
@@ -104,7 +105,8 @@ class Directory:
 
 class DirectoryHeader(BaseAuthentication):
     def authenticate(self, request):
-        return Directory().authenticate(request, request.headers["User"], "rose"), None
+        change(user := User.objects.get(username=request.headers["User"]))
+        return user, None
 
 
 login = tokens.RefreshToken.for_user
@@ -221,6 +223,8 @@ class Passwords(TransactionTestCase):
             self.assertIn("sid", in_request(lambda: change(user) or login(user)))
             with override_settings(AUTHENTICATION_BACKENDS=["passwords.Directory"]):
                 self.assertEqual(auth.authenticate(username=user.username, password="rose"), user)
+                Directory().authenticate(None, user.username, "rose")
+                pickle.dumps(auth.get_backends())
                 stale = User.objects.get(pk=user.pk)
                 in_request(lambda: auth.authenticate(username=user.username, password="rose") and stale.save())
             view = api_view(["GET"])(authentication_classes([DirectoryHeader])(lambda _: Response()))
@@ -384,6 +388,37 @@ class Passwords(TransactionTestCase):
         upgraded = User.objects.get(pk=stale.pk).password
         stale.save()
         self.assertEqual((phone.renew(), User.objects.get(pk=stale.pk).password), (200, upgraded))
+
+    def test_an_outdated_hash_that_the_project_stores_on_purpose_is_a_change(self):
+        def reloaded(user, former):
+            user.refresh_from_db()
+            user.password = former
+            user.save()
+
+        def from_another_database(user, _):
+            user._state.db = "legacy"
+            user.save(using="default")
+
+        for way in reloaded, from_another_database, lambda user, _: user.save(update_fields=["password"]):
+            user = User.objects.get(pk=weak_user().pk)
+            change(User.objects.get(pk=user.pk))
+            earlier, former = login(user), user.password
+            way(user, former)
+            self.assertEqual((active(earlier), User.objects.get(pk=user.pk).password), ([False], former))
+
+    def test_a_backend_may_import_a_hash_and_let_django_upgrade_it(self):
+        user = User.objects.get(pk=User.objects.create_user("lazy", id=next(ids)).pk)
+        user.password = make_password("tulip", salt="short")
+        with FakeNode() as node, node.outage():
+            self.assertTrue(user.check_password("tulip"))
+        self.assertTrue(User.objects.get(pk=user.pk).has_usable_password())
+
+    def test_check_password_may_convert_a_foreign_hash_but_another_password_is_a_change(self):
+        for stored, stays in ("crc32:7", True), (make_password("tulip"), False):
+            earlier = login(user := User.objects.create(username=stored, password=stored, id=next(ids)))
+            with mock.patch.object(base_user, "check_password", lambda *_, user=user: change(user)):
+                user.check_password("rose")
+            self.assertEqual(active(earlier), [stays])
 
     def test_a_login_with_an_outdated_hash_does_not_undo_a_change(self):
         user = weak_user()

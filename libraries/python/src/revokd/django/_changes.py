@@ -6,13 +6,12 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
-from django.conf import settings
 from django.contrib import auth
+from django.contrib.auth.backends import BaseBackend
 from django.contrib.auth.base_user import AbstractBaseUser
 from django.contrib.auth.hashers import check_password, get_hasher, identify_hasher
 from django.contrib.auth.tokens import PasswordResetTokenGenerator
 from django.core.exceptions import PermissionDenied
-from django.core.signals import request_started
 from django.db import router, transaction
 from django.db.models import QuerySet, signals
 from django.utils.module_loading import import_string
@@ -36,7 +35,7 @@ def install() -> None:
     wrap(QuerySet, "bulk_create", _bulk_create)
     wrap(PasswordResetTokenGenerator, "check_token", _check_token)
     wrap(auth, "load_backend", _load_backend)  # The project's classes must not be imported at the start.
-    request_started.connect(_wrap_backends)  # A view may call a backend itself.
+    BaseBackend.__new__ = _new_backend  # A view may call a backend that no setting names.
     wrap(Request, "_authenticate", _authenticate)
     if issubclass(model := auth.get_user_model(), AbstractBaseUser):
         wrap(model, "from_db", _from_db)
@@ -64,9 +63,9 @@ def _load_backend(original: _Method, path: str) -> Any:
     return original(path)
 
 
-def _wrap_backends(**_: object) -> None:
-    for path in settings.AUTHENTICATION_BACKENDS:
-        wrap_all(import_string(path), "authenticate", _authenticate)
+def _new_backend(kind: type, /, *_: object, **__: object) -> object:
+    wrap_all(kind, "authenticate", _authenticate)
+    return object.__new__(kind)
 
 
 @_having(_authenticating, True)

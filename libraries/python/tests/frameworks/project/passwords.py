@@ -17,6 +17,7 @@ from dj_rest_auth.app_settings import api_settings as rest_auth
 from django.conf import settings
 from django.contrib import auth
 from django.contrib.auth import base_user
+from django.contrib.auth.backends import ModelBackend
 from django.contrib.auth.forms import AdminPasswordChangeForm
 from django.contrib.auth.hashers import make_password
 from django.contrib.auth.models import User
@@ -101,6 +102,11 @@ class Directory:
         user.set_password(password)
         user.save()
         return user
+
+
+class Unlisted(ModelBackend):
+    def authenticate(self, user):
+        change(user)
 
 
 class DirectoryHeader(BaseAuthentication):
@@ -223,10 +229,10 @@ class Passwords(TransactionTestCase):
             self.assertIn("sid", in_request(lambda: change(user) or login(user)))
             with override_settings(AUTHENTICATION_BACKENDS=["passwords.Directory"]):
                 self.assertEqual(auth.authenticate(username=user.username, password="rose"), user)
-                Directory().authenticate(None, user.username, "rose")
                 pickle.dumps(auth.get_backends())
                 stale = User.objects.get(pk=user.pk)
                 in_request(lambda: auth.authenticate(username=user.username, password="rose") and stale.save())
+            Unlisted().authenticate(user)
             view = api_view(["GET"])(authentication_classes([DirectoryHeader])(lambda _: Response()))
             self.assertEqual(view(RequestFactory().get("/", headers={"User": user.username})).status_code, 200)
         self.assertEqual(active(earlier), [True])

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,11 +21,14 @@ import (
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
 
+	replica "github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/journal"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/health"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
@@ -454,4 +458,102 @@ func TestPromisedDataVerifiedKeys(t *testing.T) {
 				foreign, health.LogoutsRefused.Name, refused)
 		}
 	}, harness.ReleasesSince(t, "0.7")...)
+}
+
+// TestPromisedDataEndlessBlocks: the rules that a release has stored without an end keep none, and can still be lifted.
+func TestPromisedDataEndlessBlocks(t *testing.T) {
+	storedBy(t, func(t *testing.T, old *storingNode) {
+		tokenOf := func(user string) string { return nextLogin(`"sub":"` + user + `"`) }
+		old.start("7d", storedIssuer)
+		for _, user := range []string{"ann", "bob", "carl"} {
+			old.run("block", "--issuer", storedIssuer, "--user", user)
+		}
+		old.run("unblock", "--issuer", storedIssuer, "--user=carl")
+		// A shorter block must not take the place of the ban.
+		old.run("block", "--issuer", storedIssuer, "--user=bob", "--for=1h")
+		written := map[string]time.Time{}
+		for _, user := range []string{"ann", "bob"} {
+			written[user] = old.revokedUntil(tokenOf(user))
+		}
+
+		old.handOver(func(today *storingNode) {
+			today.start("7d", storedIssuer)
+			for user, want := range written {
+				today.expect("a token of the banned "+user, tokenOf(user), harness.ExitRevoked)
+				got := today.revokedUntil(tokenOf(user))
+				if !got.Equal(want) || !revocation.Endless(uint32(got.Unix()), time.Now().UnixMilli()) {
+					today.t.Errorf("%s is blocked until %s, want %s, which stands for no end", user, got, want)
+				}
+			}
+			today.expect("a token of an unblocked user", tokenOf("carl"), harness.ExitActive)
+
+			today.run("unblock", "--issuer", storedIssuer, "--user=ann")
+			today.restart()
+			today.expect("a token after today's unblock", tokenOf("ann"), harness.ExitActive)
+			today.expect("a token of a user who is still banned", tokenOf("bob"), harness.ExitRevoked)
+		})
+	}, harness.ReleasesSince(t, "0.10")...)
+}
+
+// TestPromisedDataLeaseFile: a release is killed while a client holds its lease. Today's program lets no write return
+// until that lease has run out, because the client would still accept the token.
+func TestPromisedDataLeaseFile(t *testing.T) {
+	storedBy(t, func(t *testing.T, n *storingNode) {
+		n.start("7d", storedIssuer)
+		harness.OpenReplica(t, replica.Config{Addrs: []string{n.proc.URL}})
+		harness.WaitFor(t, "the node has noted that it grants leases", func() error {
+			_, err := os.Stat(filepath.Join(n.Dir(), "leases"))
+			return err
+		})
+
+		n.Program = harness.Program(t, "")
+		n.proc.Kill()
+		began := time.Now()
+		n.start("7d", storedIssuer)
+		n.run("revoke", agedToken(storedIssuer, time.Minute, `"sub":"ann","jti":"5d0c7f3a91e84b26"`))
+		if took := time.Since(began); took < replication.LeaseWait {
+			t.Errorf("the first write returns %s after the start, want at least %s", took, replication.LeaseWait)
+		}
+	}, harness.ReleasesSince(t, "0.10")...)
+}
+
+// TestPromisedDataAuditIDs: today's program finds a logout in the audit log of a release by each id of its token.
+func TestPromisedDataAuditIDs(t *testing.T) {
+	storedBy(t, func(t *testing.T, n *storingNode) {
+		n.start("7d", storedIssuer)
+		for _, user := range []string{"ann", "bob"} {
+			n.run("logout", agedToken(storedIssuer, time.Minute, fmt.Sprintf(
+				`"sub":%q,"sid":"5d0c7f3a91e84b26-%[1]s","client_id":"app-%[1]s","tenant_id":"org-%[1]s"`, user)))
+		}
+		search := func(who *revokdv1.Who) (lines []string) {
+			t.Helper()
+			admin := revokdv1connect.NewClusterServiceClient(harness.H2C(t), n.proc.URL)
+			res, err := admin.Audit(t.Context(), connect.NewRequest(&revokdv1.AuditRequest{Who: who}))
+			if err != nil {
+				t.Fatalf("Audit(%v): %v", who, err)
+			}
+			for _, l := range res.Msg.GetLines() {
+				lines = append(lines, l.GetLine())
+			}
+			return lines
+		}
+
+		written := map[*revokdv1.Who][]string{}
+		for _, who := range []*revokdv1.Who{
+			{User: "ann"}, {Session: "5d0c7f3a91e84b26-ann"}, {Client: "app-ann"}, {Tenant: "org-ann"},
+		} {
+			written[who] = search(who)
+		}
+
+		n.Program = harness.Program(t, "")
+		n.start("7d", storedIssuer)
+		for who, want := range written {
+			if got := search(who); len(got) == 0 || !slices.Equal(got, want) {
+				t.Errorf("Audit(%v) = %q, want the lines that the release finds, and at least one: %q", who, got, want)
+			}
+		}
+		if got := search(&revokdv1.Who{User: "carl"}); len(got) != 0 {
+			t.Errorf("Audit of a user without a logout = %q, want nothing", got)
+		}
+	}, harness.ReleasesSince(t, "0.10")...)
 }

@@ -21,7 +21,8 @@ var releases = []struct{ version, commit string }{
 	{"0.6", "6a4b1317e87657a410b20cbcd47d4a71a744e057"}, // lowered lifetimes and many issuers
 	{"0.7", "d7cfe8c6edba257782509489afbca128899c0022"}, // journal ids and verified keys
 	{"0.8", "b8212e56960c2f83155d460747530b28615c7ef3"},
-	{"0.9", "9ab68b9628146490f6844ab41e231b4f7fd0b817"}, // the proof of keyless logouts
+	{"0.9", "9ab68b9628146490f6844ab41e231b4f7fd0b817"},  // the proof of keyless logouts
+	{"0.10", "a0d1f7156dabfa651c3cb3080416773dc4530685"}, // endless blocks, the file leases, and ids in the audit log
 }
 
 // CommitOf returns the commit of a release, such as "0.4".

@@ -155,8 +155,8 @@ func expectBrokenFilesNotCopied(term *terminal) {
 // newProduction prepares what the page asks for before its first command, except for the signing key.
 func newProduction(t *testing.T) *terminal {
 	t.Helper()
-	program, first := debianPackage(t, "0.10.0")
-	_, second := debianPackage(t, "0.10.1")
+	program, first := debianPackage(t, "0.11.0")
+	_, second := debianPackage(t, "0.11.1")
 
 	d := newDatacenter(t, productionAddrs)
 	for _, name := range []string{"n1", "n2", "n3", "n4"} {

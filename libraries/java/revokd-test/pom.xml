@@ -3,7 +3,7 @@
   <parent>
     <groupId>io.github.revokd</groupId>
     <artifactId>revokd-parent</artifactId>
-    <version>0.10.0</version>
+    <version>0.11.0</version>
   </parent>
   <artifactId>revokd-test</artifactId>
   <description>An in-memory node and a JUnit extension. The application brings its own JUnit and Spring.</description>

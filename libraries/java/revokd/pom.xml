@@ -3,7 +3,7 @@
   <parent>
     <groupId>io.github.revokd</groupId>
     <artifactId>revokd-parent</artifactId>
-    <version>0.10.0</version>
+    <version>0.11.0</version>
   </parent>
   <artifactId>revokd</artifactId>
   <description>Checks and revokes JWTs at revokd. A known token needs no network call.</description>

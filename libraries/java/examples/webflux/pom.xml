@@ -3,7 +3,7 @@
   <parent>
     <groupId>io.github.revokd</groupId>
     <artifactId>examples</artifactId>
-    <version>0.10.0</version>
+    <version>0.11.0</version>
   </parent>
   <artifactId>example-webflux</artifactId>
 
@@ -11,7 +11,7 @@
     <dependency>
       <groupId>io.github.revokd</groupId>
       <artifactId>revokd-spring-boot-starter</artifactId>
-      <version>0.10.0</version>
+      <version>0.11.0</version>
     </dependency>
     <dependency>
       <groupId>io.github.revokd</groupId>

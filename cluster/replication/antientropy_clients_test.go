@@ -121,7 +121,7 @@ func TestClientsShareAntiEntropyRound(t *testing.T) {
 	for id := PeerID(2); id < 300; id++ {
 		p.step(nodeA, Connected{Peer: id, Name: "c", Client: true})
 		p.step(nodeA, Received{id, buildMessage(func(w *writer) {
-			w.hello(hello{version: 2, name: "c", boot: 1, client: true})
+			w.hello(hello{version: 3, name: "c", boot: 1, client: true})
 		})})
 		p.step(nodeA, Received{id, request})
 		p.step(nodeA, Received{id, request})

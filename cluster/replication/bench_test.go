@@ -81,7 +81,7 @@ func BenchmarkClients(b *testing.B) {
 		r.Step(now, Received{
 			id,
 			buildMessage(func(w *writer) {
-				w.hello(hello{version: 2, name: "c", boot: 1, client: true})
+				w.hello(hello{version: 3, name: "c", boot: 1, client: true})
 			}),
 		})
 		r.Step(now, Received{id, buildMessage(func(w *writer) { w.beginFrame(frameVector); w.uint(0); w.endFrame() })})

@@ -79,7 +79,7 @@ func (r *Replica) runConfirmations() {
 		}
 		r.runRelease(o)
 		for _, p := range r.nodePeers {
-			if p.hasLeases && r.owesProgress(p, o) {
+			if p.gotHello && r.owesProgress(p, o) {
 				r.wake(p)
 			}
 		}
@@ -214,9 +214,6 @@ func (r *Replica) owesProgress(p *peer, o *origin) bool {
 
 // fillProgress writes the requests for confirmations and releases, and the answers to those of the peer.
 func (r *Replica) fillProgress(w *writer, p *peer) {
-	if !p.hasLeases {
-		return
-	}
 	r.fillHeld(w, p)
 	confirms := false
 	for _, o := range r.awaited {

@@ -25,17 +25,17 @@ var frameExamples = slices.Concat(
 
 // sessionExamples are the frames that set up a session, and those that the replica only carries.
 var sessionExamples = []frameExample{
-	{name: "hello/node", kind: frameHello, read: readHello(2, false)},
-	{name: "hello/client", kind: frameHello, route: clientToNode, read: readHello(2, true)},
+	{name: "hello/node-3", kind: frameHello, read: readHello(false)},
+	{name: "hello/client-3", kind: frameHello, route: clientToNode, read: readHello(true)},
 	{
-		name: "hello/node-3", kind: frameHello,
+		name: "hello/node-3/0.11", kind: frameHello,
 		write: func(*sessionEnd) {}, // every session begins with it
-		read:  readHello(3, false),
+		read:  readHello(false),
 	},
 	{
-		name: "hello/client-3", kind: frameHello, route: clientToNode,
+		name: "hello/client-3/0.11", kind: frameHello, route: clientToNode,
 		write: func(*sessionEnd) {},
-		read:  readHello(3, true),
+		read:  readHello(true),
 	},
 	{
 		name: "keys", kind: frameKeys,
@@ -80,17 +80,16 @@ var sessionExamples = []frameExample{
 	},
 }
 
-func readHello(version uint64, client bool) func(*sessionEnd, string) {
+func readHello(client bool) func(*sessionEnd, string) {
 	return func(s *sessionEnd, name string) {
 		s.hear(name)
 		s.want("gotHello", s.peer.gotHello, true)
-		s.want("hasLeases", s.peer.hasLeases, version == 3)
 
 		// The replica does not keep all fields, so decode them again.
 		in := reader{b: s.file.Bytes(s.t, name)}
 		_, content, _ := in.next()
 		s.want("hello()", content.hello(), hello{
-			version: version, keyID: exampleKeyID, name: "sender", incarnation: exampleIncarnation, boot: exampleBoot,
+			version: 3, keyID: exampleKeyID, name: "sender", incarnation: exampleIncarnation, boot: exampleBoot,
 			client: client,
 		})
 	}

@@ -9,7 +9,7 @@ var leaseExamples = []frameExample{
 	{
 		name: "want-lease", kind: frameWantLease, route: clientToNode,
 		write: func(s *sessionEnd) {
-			s.peer.hasLeases, s.caughtUp, s.lease.id = true, true, exampleLeaseID
+			s.caughtUp, s.lease.id = true, exampleLeaseID
 			s.maybeProbe(s.peer, 0)
 		},
 		read: func(s *sessionEnd, name string) {
@@ -77,7 +77,7 @@ var leaseExamples = []frameExample{
 	{
 		name: "holders", kind: frameHolders,
 		write: func(s *sessionEnd) {
-			s.peer.hasLeases, s.peer.boot, s.quietUntil = true, exampleBoot, s.now.Mono+LeaseWait
+			s.peer.boot, s.quietUntil = exampleBoot, s.now.Mono+LeaseWait
 			s.grant(s.nodeID(s.peer), LeaseTime).peer = s.peer
 		},
 		read: func(s *sessionEnd, name string) {
@@ -89,7 +89,6 @@ var leaseExamples = []frameExample{
 	{
 		name: "held", kind: frameHeld, route: nodeToClient,
 		write: func(s *sessionEnd) {
-			s.peer.hasLeases = true
 			s.announceHold(s.now.Mono - heldAfter)
 		},
 		read: func(s *sessionEnd, name string) {
@@ -101,7 +100,7 @@ var leaseExamples = []frameExample{
 
 func writeProgress(prepare func(*origin, *progress)) func(*sessionEnd) {
 	return func(s *sessionEnd) {
-		s.peer.hasLeases, s.peer.isVoter, s.awaited = true, true, []*origin{s.writing}
+		s.peer.isVoter, s.awaited = true, []*origin{s.writing}
 		prepare(s.writing, s.peer.progressOf(s.writing))
 	}
 }

@@ -69,7 +69,7 @@ func TestFramesAreReadFromFixedBytes(t *testing.T) {
 // A node accepts the frames that clients have in common with nodes from a client too.
 func TestFixedBytesAreAcceptedFromClients(t *testing.T) {
 	s := newReceiver(t, fixedbytes.Read(t, framesFile), clientToNode)
-	s.hear("hello/client", "origin/ended", "vector", "pull", "scan", "probe", "window")
+	s.hear("hello/client-3", "origin/ended", "vector", "pull", "scan", "probe", "window")
 }
 
 // Each type of frame has an example that is both written and read, and each example in the file is used.
@@ -116,7 +116,7 @@ func TestDatagramsAreWrittenAsFixedBytes(t *testing.T) {
 // A node decodes the datagrams of other releases, and verifies them with the key from their session.
 func TestDatagramsAreReadFromFixedBytes(t *testing.T) {
 	s := newReceiver(t, fixedbytes.Read(t, framesFile), nodeToNode)
-	s.hear("hello/node", "signer")
+	s.hear("hello/node-3", "signer")
 
 	file := fixedbytes.Read(t, datagramsFile)
 	for _, name := range file.Names() {
@@ -278,9 +278,9 @@ func (s *sessionEnd) hear(names ...string) {
 func (s *sessionEnd) hearHello() {
 	s.t.Helper()
 	if s.peer.client {
-		s.hear("hello/client")
+		s.hear("hello/client-3")
 	} else {
-		s.hear("hello/node")
+		s.hear("hello/node-3")
 	}
 }
 

@@ -179,7 +179,7 @@ func (r *Replica) updateFreshness(p *peer) {
 
 	if !r.caughtUp {
 		r.caughtUp = true
-		if p.hasLeases && !r.cfg.NoLease {
+		if !r.cfg.NoLease {
 			p.probeSentAt = -time.Hour // it can ask for a lease now
 		}
 		if slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool { return o != nil && o.Partial }) {

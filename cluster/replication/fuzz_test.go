@@ -70,7 +70,7 @@ func sampleMessages() [][]byte {
 		one(frameRelease, func(w *writer) { w.uint(1); w.uint(2) }),
 		one(frameHolders, func(w *writer) { w.flag(false); w.uint(1); w.string("c"); w.fixed64(7) }),
 		one(frameHeld, func(*writer) {}),
-		buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) }),
+		buildMessage(func(w *writer) { w.hello(hello{version: 3, name: "b", boot: 1}) }),
 	}
 }
 

@@ -27,8 +27,6 @@ const (
 	maxLeaseLag = time.Second
 	// returnTimeout is how long a holder that resigns waits until its granters have heard of it.
 	returnTimeout = 250 * time.Millisecond
-	// leaseVersion is the first protocol version with leases.
-	leaseVersion = 3
 )
 
 // Resign is the event that this replica is about to stop. It recalls the leases that it has granted, returns its own
@@ -87,8 +85,7 @@ func (r *Replica) probeInterval(p *peer) time.Duration {
 // askForLease makes the probe q ask for a lease, if this replica can confirm writes in time.
 func (r *Replica) askForLease(p *peer, q *probe) {
 	lags := func(q probe) bool { return q.answered && r.now.Mono > q.sentAt+p.rtt+maxLeaseLag }
-	if r.lease.id == 0 || !p.hasLeases || !r.caughtUp || !r.cfg.Client && !p.isVoter ||
-		slices.ContainsFunc(p.probes, lags) {
+	if r.lease.id == 0 || !r.caughtUp || !r.cfg.Client && !p.isVoter || slices.ContainsFunc(p.probes, lags) {
 		return
 	}
 	q.leaseID, r.lease.asked = r.lease.id, true

@@ -35,7 +35,7 @@ var mutants = map[string]struct {
 		"a node with another fingerprint key is let in", "TestIncompatiblePeerIsRejected",
 		func(t *testing.T, mutant string) []bool {
 			message := buildMessage(func(w *writer) {
-				w.hello(hello{version: 2, keyID: 99, name: "b", boot: 1})
+				w.hello(hello{version: 3, keyID: 99, name: "b", boot: 1})
 			})
 			return []bool{newReplica(t, mutant).rejectsPeer(message)}
 		},

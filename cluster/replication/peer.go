@@ -60,7 +60,6 @@ type peer struct {
 
 	sentKeysVersion uint64 // Replica.keysVersion as last sent
 
-	hasLeases        bool         // the peer's version knows leases
 	leaseRequest     leaseRequest // the peer's latest
 	holder           *holder      // the lease that we have granted in this session, or nil
 	progress         map[*origin]*progress

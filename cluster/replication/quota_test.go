@@ -26,7 +26,7 @@ func newReplicaWithOrigins(t *testing.T, own, others int, connected bool) (*Repl
 	r.Step(now, Tick{})
 	if connected {
 		r.Step(now, Connected{Peer: 1, Name: "b"})
-		h := hello{version: 2, name: "b", boot: 1}
+		h := hello{version: 3, name: "b", boot: 1}
 		r.Step(now, Received{1, buildMessage(func(w *writer) { w.hello(h) })})
 	}
 	return r, now

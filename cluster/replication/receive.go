@@ -139,8 +139,9 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	return nil
 }
 
-// minProtocolVersion is the oldest version that a peer may have. Older ones lack rules, and accept revoked tokens.
-const minProtocolVersion = 2
+// minProtocolVersion is the oldest version that a peer may have. Older ones know no leases, so their writes would
+// return before the holders have them.
+const minProtocolVersion = 3
 
 // receiveHello checks that the peer is compatible and is who it claims to be, and records its identity.
 func (r *Replica) receiveHello(p *peer, f *reader) error {
@@ -165,7 +166,6 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	p.gotHello = true
 	p.name = h.name
 	p.incarnation, p.boot = h.incarnation, h.boot
-	p.hasLeases = h.version >= leaseVersion
 	if r.cfg.Client { // the former node can no longer get its confirmations
 		r.endLease()
 	}

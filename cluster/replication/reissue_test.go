@@ -90,7 +90,7 @@ func TestOriginIsDescribedBeforeUse(t *testing.T) {
 			now := Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000}
 			r.Step(now, Connected{Peer: 1, Name: "b"})
 			r.Step(now, Received{1, buildMessage(func(w *writer) {
-				w.hello(hello{version: 2, name: "b", incarnation: Incarnation{9}, boot: 1})
+				w.hello(hello{version: 3, name: "b", incarnation: Incarnation{9}, boot: 1})
 				for i, n := range []uint64{24, 7} {
 					w.describeOrigin(uint64(6+i), list[i].ID, "c", 24, 0, false)
 					w.vectorEntry(uint64(6+i), n)

@@ -69,7 +69,6 @@ func (r *Replica) runRelease(o *origin) {
 		r.announceHold(s.quietSince)
 	default:
 		s.done, s.quietSince, r.out.Acks = number, 0, true
-		r.releaseToOldPeers(o)
 	}
 
 	if s.timed != 0 && r.Released(MakeDot(o.Index, s.timed)) {
@@ -161,10 +160,6 @@ func (r *Replica) Released(d Dot) bool {
 
 // hasReleased reports whether a voter has released a record, or would if it were asked.
 func (r *Replica) hasReleased(p *peer, o *origin, number uint64) bool {
-	durable := entryAt(p.durable, o.Index) >= number || r.without("release-before-fsync")
-	if !p.hasLeases { // it grants none
-		return durable
-	}
 	s := p.progress[o]
 	if s == nil || p.quiet && !r.without("release-of-quiet-voter") {
 		return false
@@ -177,47 +172,7 @@ func (r *Replica) hasReleased(p *peer, o *origin, number uint64) bool {
 		confirms := func(q *peer) bool { return r.nodeID(q) == id && q.hasConfirmed(o, number) }
 		return !slices.ContainsFunc(r.nodePeers, confirms) && !r.without("release-unlisted")
 	}
+	durable := entryAt(p.durable, o.Index) >= number || r.without("release-before-fsync")
 	return s.release.received >= number ||
 		durable && s.confirm.received >= number && !slices.ContainsFunc(p.holders, lacks)
-}
-
-// A node of 0.9 knows no releases, and lets a write return when a majority has fsynced it. So a voter reports to such a
-// node as durable only what it has released, and releases everything while one is connected.
-
-func (p *peer) isOldNode() bool { return p.gotHello && !p.hasLeases && !p.client }
-
-// hidesUnreleased reports whether the peer is such a node, and this replica a voter.
-func (r *Replica) hidesUnreleased(p *peer) bool {
-	return p.isOldNode() && r.isVoter && !r.without("old-node-ack")
-}
-
-// durableFor returns the number up to which o is reported to the peer as durable.
-func (r *Replica) durableFor(p *peer, o *origin) uint64 {
-	if r.hidesUnreleased(p) {
-		return min(o.durable, o.release.done)
-	}
-	return o.durable
-}
-
-// releaseForOldPeers wants all new records released if a node of 0.9 is connected.
-func (r *Replica) releaseForOldPeers() {
-	if !slices.ContainsFunc(r.nodePeers, r.hidesUnreleased) {
-		return
-	}
-	for _, index := range r.changedSince(r.releasedVersion) {
-		if o := r.origins.get(index); o.applied > o.release.done {
-			r.wantReleased(o, o.applied)
-		}
-	}
-	r.releasedVersion = r.changeCount
-}
-
-// releaseToOldPeers reports a release to the nodes of 0.9.
-func (r *Replica) releaseToOldPeers(o *origin) {
-	for _, p := range r.nodePeers {
-		if r.hidesUnreleased(p) {
-			r.markChanged(o)
-			r.sendVectorNow(p)
-		}
-	}
 }

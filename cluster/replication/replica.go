@@ -103,16 +103,15 @@ type Replica struct {
 	caughtUp        bool // this replica has caught up with some peer since it started
 	priorFreshness  priorFreshness
 
-	lease           lease
-	grants          grants
-	awaited         []*origin     // those of which a confirmation has recently been wanted
-	askedClients    int           // see [Replica.Confirming]
-	leaseDue        time.Duration // when leases next need a step
-	quietUntil      time.Duration // see [Replica.Quiet]
-	wasQuiet        bool          // in the last step
-	announceAt      time.Duration // the earliest time of the next frameHeld
-	heldAt          time.Duration // when a frameHeld last arrived
-	releasedVersion uint64        // changeCount in the last call of releaseForOldPeers
+	lease        lease
+	grants       grants
+	awaited      []*origin     // those of which a confirmation has recently been wanted
+	askedClients int           // see [Replica.Confirming]
+	leaseDue     time.Duration // when leases next need a step
+	quietUntil   time.Duration // see [Replica.Quiet]
+	wasQuiet     bool          // in the last step
+	announceAt   time.Duration // the earliest time of the next frameHeld
+	heldAt       time.Duration // when a frameHeld last arrived
 
 	// The following fields are the state of anti-entropy (antientropy.go), and buffers that scans use too.
 	clientRounds  clientRounds
@@ -359,7 +358,6 @@ func (r *Replica) runDueTasks() {
 	r.leaseDue = math.MaxInt64
 	r.runLease()
 	r.runQuiet()
-	r.releaseForOldPeers()
 	r.runConfirmations()
 	r.runComparison()
 	r.checkQuorumWaits()

@@ -211,16 +211,17 @@ func TestIncompatiblePeerIsRejected(t *testing.T) {
 	// The replica is named a and has the key id 0. The transport has authenticated the peer as b.
 	for name, message := range map[string][]byte{
 		"another key": buildMessage(func(w *writer) {
-			w.hello(hello{version: 2, keyID: 99, name: "b", boot: 1})
+			w.hello(hello{version: 3, keyID: 99, name: "b", boot: 1})
 		}),
 		"another name": buildMessage(func(w *writer) {
-			w.hello(hello{version: 2, name: "c", boot: 1})
+			w.hello(hello{version: 3, name: "c", boot: 1})
 		}),
 		"this name": buildMessage(func(w *writer) {
-			w.hello(hello{version: 2, name: "a", boot: 1})
+			w.hello(hello{version: 3, name: "a", boot: 1})
 		}),
 		"version 0": buildMessage(func(w *writer) { w.hello(hello{version: 0, name: "b", boot: 1}) }),
 		"version 1": buildMessage(func(w *writer) { w.hello(hello{version: 1, name: "b", boot: 1}) }),
+		"version 2": buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) }),
 		"no hello":  buildMessage(func(w *writer) { w.beginFrame(frameProbe); w.uint(1); w.endFrame() }),
 	} {
 		if !newReplica(t, noMutant).rejectsPeer(message) {
@@ -252,7 +253,7 @@ func (r *Replica) rejectsPeer(message []byte) bool {
 func TestNewKeysAreSentFirst(t *testing.T) {
 	r := newReplica(t, noMutant)
 	r.Step(Now{}, SetKeys{Keys: []byte("one")})
-	if r.rejectsPeer(buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) })) {
+	if r.rejectsPeer(buildMessage(func(w *writer) { w.hello(hello{version: 3, name: "b", boot: 1}) })) {
 		t.Fatal("the peer was rejected, want a session")
 	}
 	for len(r.Fill(Now{}, 1, nil)) > 0 {

@@ -44,7 +44,7 @@ func (x *rogueTest) connect() {
 	x.rogueErr = nil
 	x.stepNodeA(Connected{Peer: roguePeer, Name: "r"})
 	x.rogueSends(func(w *writer) {
-		w.hello(hello{version: 2, name: "r", incarnation: Incarnation{9}, boot: 1})
+		w.hello(hello{version: 3, name: "r", incarnation: Incarnation{9}, boot: 1})
 	})
 }
 
@@ -735,7 +735,7 @@ func TestEmptyScansOfRogueDoNotBlockCatchUp(t *testing.T) {
 	for peer := PeerID(1); peer <= 2; peer++ {
 		r.Step(now, Connected{Peer: peer, Name: names[peer]})
 		r.Step(now, Received{peer, buildMessage(func(w *writer) {
-			w.hello(hello{version: 2, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1})
+			w.hello(hello{version: 3, name: names[peer], incarnation: Incarnation{byte(peer)}, boot: 1})
 			w.relayedOrigin(rogueRef, id, "c")
 			w.vectorEntry(rogueRef, holds)
 			w.logFloor(&origin{Origin: Origin{ID: id}, logFloor: holds})
@@ -797,7 +797,7 @@ func TestFalseExpiryDoesNotHideRecords(t *testing.T) {
 	connectAndSend := func(peer PeerID, name string, fn func(w *writer)) {
 		a.Step(now, Connected{Peer: peer, Name: name})
 		a.Step(now, Received{peer, buildMessage(func(w *writer) {
-			w.hello(hello{version: 2, name: name, incarnation: Incarnation{byte(peer)}, boot: 1})
+			w.hello(hello{version: 3, name: name, incarnation: Incarnation{byte(peer)}, boot: 1})
 			fn(w)
 		})})
 	}

@@ -142,7 +142,7 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 		for _, o := range moved {
 			w.uint(uint64(o.Index))
 			w.uint(o.applied)
-			w.uint(r.durableFor(p, o))
+			w.uint(o.durable)
 		}
 		w.endFrame()
 		moved = moved[:0]

@@ -217,7 +217,6 @@ func (w *writer) hello(h hello) {
 	w.bytes(h.incarnation[:]...)
 	w.fixed64(h.boot)
 	w.flag(h.client)
-	w.flag(true) // a peer of 0.9 takes its absence to mean that the sender knows only one fingerprint key
 	w.endFrame()
 }
 

@@ -11,7 +11,7 @@ import (
 
 // releases lists all releases, oldest first, each with the stored formats that it has introduced. Today's program opens
 // the data of all of them. Only the programs of the last one work with today's, so tests run the others only to write
-// data.
+// data, or to see them refused.
 var releases = []struct{ version, commit string }{
 	{"0.1", "06a678b439ba0fd04333d1ef9cc12eab89149efe"}, // the journal and the backup
 	{"0.2", "68432e62f3032b302bc1153bb51e7543d07dc823"}, // a node's own key, and redis-values.json

@@ -16,9 +16,6 @@ import (
 // epoch is the wall time at which every simulation starts, in Unix milliseconds.
 const epoch = int64(1_800_000_000_000)
 
-// oldVersion is the last protocol version without leases, and helloVersionAt its offset in a session's first message.
-const oldVersion, helloVersionAt = 2, 5
-
 // host is a simulated machine. It drives one replica, as package node does in production.
 type host struct {
 	w             *World
@@ -55,7 +52,6 @@ type host struct {
 	diskHangsUntil time.Duration           // no commit ends before this time
 	failNextCommit bool                    // the next commit reports failure but reaches the disk
 	nextVersion    bool                    // the host imitates a future release: see package next
-	old            bool                    // the host imitates a release without leases: see sendMessages
 	hasLeaseFile   bool                    // the next run must start quiet, as in node/lease.go
 	clonedOrigins  [2]replication.OriginID // by lane: origin ids to use again, as a copy of a node would
 
@@ -136,7 +132,7 @@ func (h *host) start() {
 		cfg.Feed = func() uint64 { return uint64(len(h.feed)) }
 		h.store.onChange = func(r *replication.Record) { h.feed = append(h.feed, *r) }
 	}
-	if h.hasLeaseFile && w.opts.Leases && !h.client && !h.old {
+	if h.hasLeaseFile && w.opts.Leases && !h.client {
 		cfg.QuietUntil = h.now().Mono + replication.LeaseWait
 	}
 	if w.opts.Gossip && !h.client {
@@ -386,10 +382,6 @@ func (h *host) sendMessages(s *session) {
 		return
 	}
 
-	// A session with an old host has no leases, because each end takes the other for old.
-	if (h.old || s.remote.old) && !s.sent {
-		b[helloVersionAt] = oldVersion
-	}
 	if h.nextVersion {
 		b = next.Message(b)
 	}

@@ -21,16 +21,13 @@ type quorumRead struct {
 
 func (h *host) leased() bool {
 	until, _ := h.replica.Lease()
-	return h.up && !h.old && h.clock.read(h.w.now) < until
+	return h.up && h.clock.read(h.w.now) < until
 }
-
-// awaitsRelease reports whether a write at h waits for the holders of leases.
-func (h *host) awaitsRelease() bool { return h.w.opts.Leases && !h.old }
 
 // isReleased reports whether no holder of a lease can keep wr from returning.
 func (h *host) isReleased(wr *write) bool {
 	switch w := h.w; {
-	case !h.awaitsRelease(), wr.covered && w.mutant == "covered-unreleased",
+	case !w.opts.Leases, wr.covered && w.mutant == "covered-unreleased",
 		len(h.voters.Names) == 1 && w.mutant == "only-voter-unreleased":
 		return true
 	case !h.replica.Released(wr.dot):
@@ -119,26 +116,15 @@ func (h *host) resign(linger time.Duration, stopped func()) {
 	wait()
 }
 
-// describeUnleased names a process that runs without a lease although it could have one, or returns "".
+// describeUnleased names a process that runs without a lease, or returns "".
 func (w *World) describeUnleased() string {
-	voters, old := w.nodes[0].voters, 0
-	for _, name := range voters.Names {
-		if w.byName[name].old {
-			old++
-		}
-	}
-	if len(voters.Names)-old < voters.Majority() {
-		return ""
-	}
-
-	hasLeases := func(h *host) bool { return !h.old && (!h.client || !h.links[0].ends[1].old) }
 	for _, h := range w.hosts {
-		if hasLeases(h) && !h.leased() {
+		if !h.leased() {
 			return h.name + " has no lease"
 		}
 	}
 	for _, l := range w.libraries {
-		if l.up && hasLeases(l.host) && !l.leased() {
+		if l.up && !l.leased() {
 			return fmt.Sprintf("%s has no lease of %s", l.name, l.host.name)
 		}
 	}

@@ -16,8 +16,8 @@ const (
 	slowWrite    = replication.LeaseWait + promptWrite // while a quorum is connected
 )
 
-// RunLeases simulates a cluster with leases. It has one to five nodes, of which some may not vote or be of the last
-// release, and clients and libraries. It runs in three parts:
+// RunLeases simulates a cluster with leases. It has one to five nodes, of which some may not vote, and clients and
+// libraries. It runs in three parts:
 //
 //  1. Without faults, all hold their leases without a gap, and writes are prompt.
 //  2. No write waits out a lease in a rolling restart, or more than one while processes fail one after another.
@@ -33,29 +33,19 @@ func RunLeases(seed uint64, mutant string) Result {
 		w.addLibrary(w.randomHost())
 	}
 
-	// The last release cannot keep its writes from returning after a change of voters, so no run has both.
-	w.changesVoters = seed%3 != 0
-	for _, h := range w.hosts {
-		if !w.changesVoters && w.chance(0.3) {
-			h.stop()
-			h.old = true
-			h.start()
-		}
-	}
-	if w.changesVoters && w.chance(0.5) {
+	w.changesVoters = true
+	if w.chance(0.5) {
 		w.changeVoters()
 	}
-	w.run(w.now + replication.LeaseWait) // for the leases of the processes that were just killed
+	w.run(w.now + replication.LeaseWait) // for the leases of the former voters
 	w.await(10*time.Second, "not settled", w.describeUnsettled)
 
 	w.keyCount, w.maxWait = uint64(3+rng.IntN(30)), promptWrite
 	w.startChecks()
 	w.runWithoutGaps(3 * time.Second)
-	switch {
-	case !w.changesVoters:
-	case seed%2 == 0:
+	if seed%2 == 0 {
 		w.restartInTurn()
-	default:
+	} else {
 		w.failInTurn()
 	}
 
@@ -190,12 +180,8 @@ func (w *World) injectLeaseFault() {
 		h.resign(w.randomDuration(0, d/4), func() { w.after(d/4, h.startIfDown) })
 	case k < 14 && h.client:
 		h.links[0].switchNode()
-	case k < 16 && w.changesVoters:
+	case k < 16:
 		w.changeVoters()
-	case k < 16 && h.up && h.old: // an upgrade; a rollback would not wait for the leases of the last run
-		w.result.Rolls++
-		w.crash(h, false, d/4)
-		h.old, h.hasLeaseFile = false, false
 	case !l.up || w.now < l.pausedUntil:
 	case k < 18:
 		l.pausedUntil = w.now + d

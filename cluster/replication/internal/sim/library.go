@@ -143,11 +143,8 @@ func (l *library) receiveAnswer(q *poll) {
 // receivePoll handles a poll as internal/front/library does.
 func (h *host) receivePoll(q *poll) {
 	q.arrivedAt = h.clock.steady(h.w.now)
-	if q.run != h.startCount || h.old {
-		q.id = 0
-	}
 	if q.run != h.startCount {
-		q.run, q.position = h.startCount, 0
+		q.id, q.run, q.position = 0, h.startCount, 0
 		h.answerPoll(q)
 		return
 	}

@@ -76,5 +76,4 @@ var Mutants = map[string]string{
 	"release-of-quiet-voter":  "a writer infers the release of a voter that has just started",
 	"covered-unreleased":      "a covered write does not wait for the release of what covers it",
 	"only-voter-unreleased":   "a write at the only voter does not wait for its release",
-	"old-node-ack":            "a voter acknowledges to a node without leases before its release",
 }

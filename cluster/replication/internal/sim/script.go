@@ -54,7 +54,6 @@ import (
 //	read c1                            begin a quorum read
 //	resign c1 1s                       return the lease, and stop this much later
 //	close n1 c1 3s                     close a connection at n1; the other end notices this much later
-//	old n1                             restart the host as a release without leases
 //	drift c1 -10                       make the clock run fast or slow, in thousandths
 //	jump n1 3s                         move the wall clock forward, which the host takes for a pause
 //	add n1 n2, remove n1 n2            have n1 propose a change of voters

@@ -26,10 +26,6 @@ func (h *host) runLeaseCommand(command, arg string, d time.Duration) error {
 		h.beginRead()
 	case command == "resign":
 		h.resign(d, func() {})
-	case command == "old":
-		h.stop()
-		h.old = true
-		h.start()
 	case command == "jump":
 		h.clock.skipped += d
 	case command == "drift":

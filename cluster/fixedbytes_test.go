@@ -16,6 +16,9 @@ import (
 // and are tested against an unmodified memberlist.
 const formatsFile = "testdata/formats.txt"
 
+// todaysForm ends the name of an example as today's program writes it. The last release writes the one without.
+const todaysForm = "/0.11"
+
 // metaExamples have each state.
 var metaExamples = map[string]Meta{
 	"meta/starting":  {State: Starting, Joins: true},
@@ -38,10 +41,12 @@ var metaExamples = map[string]Meta{
 func TestMetaHasFixedBytes(t *testing.T) {
 	file := fixedbytes.Read(t, formatsFile)
 	for name, want := range metaExamples {
-		file.Check(t, name, metaBytes(t, want))
+		file.Check(t, name+todaysForm, metaBytes(t, want))
 
-		if got, err := decodeMeta(file.Bytes(t, name)); err != nil || got != want {
-			t.Errorf("decodeMeta(%s) = %+v, %v; want %+v", name, got, err, want)
+		for _, name := range []string{name, name + todaysForm} {
+			if got, err := decodeMeta(file.Bytes(t, name)); err != nil || got != want {
+				t.Errorf("decodeMeta(%s) = %+v, %v; want %+v", name, got, err, want)
+			}
 		}
 	}
 }
@@ -55,7 +60,11 @@ func TestEveryStateHasFixedBytes(t *testing.T) {
 		}
 	}
 
-	fixedbytes.Read(t, formatsFile).CheckNames(t, slices.AppendSeq([]string{"broadcast"}, maps.Keys(metaExamples)))
+	names := []string{"broadcast"}
+	for name := range metaExamples {
+		names = append(names, name, name+todaysForm)
+	}
+	fixedbytes.Read(t, formatsFile).CheckNames(t, names)
 }
 
 // packetRecorder is a network that only keeps the last packet.

@@ -24,7 +24,7 @@ import (
 // It then announces the adopted kin with its own, so that the others admit it too.
 
 // Kin is a set of data directories, each as the first bytes of its incarnation. The empty Kin is that of a node
-// without voters, or of 0.9. Every node admits such a node, which must itself decide whom to admit.
+// without voters. Every node admits such a node, which must itself decide whom to admit.
 type Kin string
 
 const (

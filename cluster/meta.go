@@ -76,10 +76,9 @@ const metaFormat = 1
 // certificate.
 const metaFixedSize = 1 + 1 + 8 + 16 + 16 + 8 + 32
 
-// The bits of the flags of an encoded [Meta].
+// The bits of the flags of an encoded [Meta]. Release 0.10 also sets 2 and 4, which mean nothing.
 const (
 	flagJoins      = 1
-	flagsAlwaysSet = 2 | 4 // a node of 0.9 refuses withdrawals and weakens logouts beside a member without them
 	flagUnattached = 8
 	flagKin        = 16 // Kin and asks follow
 )
@@ -106,7 +105,7 @@ func (m *Meta) encode() ([]byte, error) {
 	b = append(append(b, byte(len(m.APIAddr))), m.APIAddr...)
 	b = append(append(b, byte(len(m.Version))), m.Version...)
 
-	flags := byte(flagsAlwaysSet)
+	var flags byte
 	if m.Joins {
 		flags |= flagJoins
 	}

@@ -80,7 +80,7 @@ func (m *membership) voterConditions(l *health.List) {
 	absent := m.absentVoters(connected, st)
 	voters, reachable := len(st.Config.Voters), len(st.Config.Voters)-len(absent)
 
-	// Such members replicate, because --join or "revokd join" has asked for that, or because they run 0.9.
+	// Such members replicate, because --join or "revokd join" has asked for that.
 	if names := m.liveMembersAmong(st.Strangers); len(names) > 0 {
 		c := health.TwoClusters.New()
 		l.Add(c.About("", "%s: %s", c.Public, strings.Join(names, ", ")))

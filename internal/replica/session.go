@@ -23,8 +23,6 @@ import (
 const (
 	headerClient  = "Revokd-Client"  // the name of the replica
 	headerVersion = "Revokd-Version" // of this module, which nodes show in their list of replicas
-	// headerFinds has the value 2 for nodes of 0.9, which fall back to weaker logouts beside a replica without it.
-	headerFinds = "Revokd-Finds"
 )
 
 // session is the replication stream from one node, from dialing to its end.
@@ -140,7 +138,7 @@ func (m *mirror) openStream(ctx context.Context, s *session) (_ exchange.Stream,
 	}
 	watched := &http.Client{Transport: transport.NoteReads{Base: n.HTTP.Transport, Read: &s.reading}}
 	stream, first, err := dial(ctx, watched, n.URL, http.Header{
-		headerClient: {m.cfg.Name}, headerFinds: {"2"}, headerVersion: {version.Module()},
+		headerClient: {m.cfg.Name}, headerVersion: {version.Module()},
 	})
 	if err != nil {
 		return nil, false, err

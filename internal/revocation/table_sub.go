@@ -5,7 +5,7 @@ import "slices"
 // An operator who states that sub is the user claim does not want a share link with "id": 7 to be user 7. But the
 // parser puts a fallback claim in the place of a missing sub, stored records rely on that, and some logins may too. So
 // only new records spare such links, by flagSubOnly, and only where both the tokens seen so far and the token at hand
-// suggest a link. Replicas of 0.9 ignore the flag, and reject too much.
+// suggest a link.
 
 // flagSubOnly is the bit of Record.Flags by which a cutoff, threshold or block spares links without sub, as long as
 // that is the stated user claim. In a deny, the same bit is flagTagged.

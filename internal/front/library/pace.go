@@ -11,8 +11,8 @@ import (
 const (
 	pollSpacing  = 400 * time.Microsecond
 	maxPollBurst = 128
-	// maxPause is the longest pause. A library of 0.9 trusts its cache for 2.5 s, which must cover a pause and two long
-	// polls of 1 s each.
+	// maxPause is the longest pause. A library with the usual max_lag trusts its cache for 2.5 s, which must cover a
+	// pause and two long polls of 1 s each.
 	maxPause = 500 * time.Millisecond
 	// stoppingPause is how long a client is told to wait between polls while the server shuts down.
 	stoppingPause = 100 * time.Millisecond

@@ -18,7 +18,7 @@ import (
 )
 
 // TestPromisedApplications: a rolling upgrade of the nodes fails no call of an application, whether it uses the
-// promised release or today's. Today's see each write that has returned throughout, whichever node has taken it.
+// promised release or today's. All see each write that has returned throughout, whichever node has taken it.
 func TestPromisedApplications(t *testing.T) {
 	old, today := harness.PromisedProgram(t, ""), harness.Program(t, "")
 	s := applab.FormSite(faultlab.NewNetworkOf(t, 3, old, false), 1, applab.AppStaleness)
@@ -28,7 +28,7 @@ func TestPromisedApplications(t *testing.T) {
 	}
 	s.Apps = append(s.Apps,
 		&applab.Caller{Endpoint: s.StartSidecarOf(today), Name: "sidecar"},
-		&applab.Caller{Endpoint: s.StartSidecarOf(old), Name: "old-sidecar", Lags: true})
+		&applab.Caller{Endpoint: s.StartSidecarOf(old), Name: "old-sidecar"})
 	s.AwaitHealthy()
 	s.StartLoad()
 

@@ -443,7 +443,6 @@ func TestPromisedUpgrade(t *testing.T) {
 	today := harness.Program(t, "faults")
 	tr := faultlab.NewTrial(t, 3, harness.PromisedProgram(t, "faults"), 1, faultlab.LagAfterStart)
 	rng := rand.New(rand.NewPCG(1, 0))
-	tr.Topology.WithoutLeases()
 	tr.StartLoad(2000)
 	defer tr.StopLoad()
 	tr.RollOut("upgrade", today, nil)

@@ -97,8 +97,6 @@ func (f GoFollower) EndSession(ctx context.Context, id string, everywhere bool) 
 type Caller struct {
 	Endpoint
 	Name string
-	// Lags is set for a release without leases, which may accept a revoked token until it is stale.
-	Lags bool
 	// remote: the application is cut off together with a minority. Its calls may fail, but it must not accept a revoked
 	// token either.
 	remote  bool
@@ -262,8 +260,6 @@ func (s *Site) record(a *Caller, do func(seen *history.Replica)) {
 	defer a.mu.Unlock()
 	switch {
 	case a.seen != nil:
-	case a.Lags:
-		a.seen = s.Judge.Replica(a.Name, nil)
 	case a.remote:
 		a.seen = s.Topology.Recorder(a.Name, s.Remote)
 	default:

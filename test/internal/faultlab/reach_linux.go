@@ -27,7 +27,6 @@ type Topology struct {
 	voters   []*netlab.Host                  // at the latest fault
 	frozen   map[*netlab.Host]bool           // nodes that stand still
 	starting map[*netlab.Host]uint32         // nodes that are down or not yet of use, with their Generation
-	lagging  map[*netlab.Host]bool           // nodes of a release without leases
 	breaks   map[*brokenLinks]bool           // the current ones
 	reach    map[*netlab.Host]*history.Reach // of each host with a checker
 }
@@ -37,7 +36,7 @@ type brokenLinks func(from, to *netlab.Host) bool
 
 func newTopology(tr *Trial) *Topology {
 	p := &Topology{
-		tr: tr, frozen: map[*netlab.Host]bool{}, starting: map[*netlab.Host]uint32{}, lagging: map[*netlab.Host]bool{},
+		tr: tr, frozen: map[*netlab.Host]bool{}, starting: map[*netlab.Host]uint32{},
 		breaks: map[*brokenLinks]bool{}, reach: map[*netlab.Host]*history.Reach{},
 	}
 	tr.T.Cleanup(p.watchers.Wait)
@@ -53,15 +52,6 @@ func (p *Topology) Recorder(name string, h *netlab.Host) *history.Replica {
 		p.publishLocked()
 	}
 	return p.tr.Judge.Replica(name, p.reach[h])
-}
-
-// WithoutLeases excuses the checks at each node until it restarts, because it runs a release without leases.
-func (p *Topology) WithoutLeases() {
-	p.change(func() {
-		for _, h := range p.voters {
-			p.lagging[h] = true
-		}
-	})
 }
 
 // Frozen notes that a node is about to be frozen. Call thawed when it runs again.
@@ -81,10 +71,7 @@ func (p *Topology) ending(m *harness.Member) {
 func (p *Topology) started(m *harness.Member) {
 	h, ctx := p.tr.Hosts[m], p.tr.T.Context()
 	var ended uint32
-	p.change(func() {
-		ended = p.starting[h]
-		delete(p.lagging, h)
-	})
+	p.change(func() { ended = p.starting[h] })
 
 	p.watchers.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) { // between polls
@@ -144,7 +131,7 @@ func (p *Topology) change(edit func()) {
 
 func (p *Topology) publishLocked() {
 	for h, r := range p.reach {
-		r.Set(len(p.voters) == 0 || p.reachesQuorumLocked(h) && !p.lagging[h])
+		r.Set(len(p.voters) == 0 || p.reachesQuorumLocked(h))
 	}
 }
 

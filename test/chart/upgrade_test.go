@@ -19,12 +19,15 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // helm upgrade --reuse-values, which takes the defaults of the old chart, and so lacks all new values. Repeated
 // upgrades of that kind keep the values of 0.7, the first release with a chart.
 func TestChartKeepsInstallations(t *testing.T) {
-	for _, commit := range []string{harness.PromisedCommit(t), harness.CommitOf(t, "0.7")} {
-		t.Run(commit[:7], func(t *testing.T) { keepsInstallationsOf(t, harness.TreeOf(t, commit)) })
+	for commit, formerDefaults := range map[string]string{
+		harness.PromisedCommit(t): "", harness.CommitOf(t, "0.7"): ",maxMemory=1GiB",
+	} {
+		t.Run(commit[:7], func(t *testing.T) { keepsInstallationsOf(t, harness.TreeOf(t, commit), formerDefaults) })
 	}
 }
 
-func keepsInstallationsOf(t *testing.T, released string) {
+// keepsInstallationsOf compares with one release. formerDefaults has the values whose default has changed since.
+func keepsInstallationsOf(t *testing.T, released, formerDefaults string) {
 	oldChart := released + "/deploy/helm/revokd"
 	reusing := filepath.Join(t.TempDir(), "revokd")
 	if err := os.CopyFS(reusing, os.DirFS(chartDir)); err != nil {
@@ -52,12 +55,11 @@ func keepsInstallationsOf(t *testing.T, released string) {
 	} {
 		before := lines(oldChart, values)
 		for _, dir := range []string{chartDir, reusing} {
-			// The default of maxMemory has changed. With the former one, nothing else differs.
-			formerDefault := strings.Replace(values, someKey, someKey+",maxMemory=1GiB", 1)
-			if dir == reusing {
-				formerDefault = values
+			stated := values
+			if dir != reusing {
+				stated = strings.Replace(values, someKey, someKey+formerDefaults, 1)
 			}
-			after := lines(dir, formerDefault)
+			after := lines(dir, stated)
 			for _, line := range slices.Concat(before, after) {
 				if had, has := slices.Contains(before, line), slices.Contains(after, line); had != has {
 					t.Errorf("%s with %s: %s: before %t, now %t", dir, values, line, had, has)

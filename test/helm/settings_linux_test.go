@@ -12,7 +12,7 @@ import (
 	"github.com/revokd/revokd/test/internal/kubelab"
 )
 
-// TestHelmSettings takes over an installation of the last release's chart, exposes it, grows it and goes back.
+// TestHelmSettings takes over an installation of the last release, exposes it, grows it and goes back.
 func TestHelmSettings(t *testing.T) {
 	h := helmStory{kubelab.NewKube(t, "kubernetes.md", gobuild.Root(t))}
 	h.LoadImage("registry.example/revokd:1", kubelab.LastRelease(t))
@@ -37,7 +37,8 @@ resources: {requests: {cpu: 50m, memory: 256Mi}, limits: {memory: 0.5Gi}}
 extraEnv: [{name: REVOKD_TLS_HOST, value: revokd.shop.example}]
 `)
 	h.Sh(h.Block("Install", 1))
-	h.Sh("helm -n revokd install revokd " + kubelab.LastRelease(h.T) + "/deploy/helm/revokd -f revokd.yaml --wait")
+	former := harness.TreeOf(h.T, harness.CommitOf(h.T, "0.9")) // --reuse-values keeps its default through all upgrades
+	h.Sh("helm -n revokd install revokd " + former + "/deploy/helm/revokd -f revokd.yaml --wait")
 	h.Sh(kubelab.InNode(0) + "logout " + h.Revoked)
 
 	const (

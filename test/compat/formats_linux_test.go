@@ -470,7 +470,7 @@ func TestPromisedDataEndlessBlocks(t *testing.T) {
 		}
 		old.run("unblock", "--issuer", storedIssuer, "--user=carl")
 		// A shorter block must not take the place of the ban.
-		old.run("block", "--issuer", storedIssuer, "--user=bob", "--for=1h")
+		old.run("block", "--issuer", storedIssuer, "--user=bob", "--ttl=1h")
 		written := map[string]time.Time{}
 		for _, user := range []string{"ann", "bob"} {
 			written[user] = old.revokedUntil(tokenOf(user))
@@ -500,7 +500,7 @@ func TestPromisedDataEndlessBlocks(t *testing.T) {
 func TestPromisedDataLeaseFile(t *testing.T) {
 	storedBy(t, func(t *testing.T, n *storingNode) {
 		n.start("7d", storedIssuer)
-		harness.OpenReplica(t, replica.Config{Addrs: []string{n.proc.URL}})
+		harness.OpenReplica(t, replica.Config{Addrs: []string{strings.TrimPrefix(n.proc.URL, "http://")}})
 		harness.WaitFor(t, "the node has noted that it grants leases", func() error {
 			_, err := os.Stat(filepath.Join(n.Dir(), "leases"))
 			return err

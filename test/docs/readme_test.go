@@ -109,7 +109,7 @@ func expectations(lines []string) (code string, texts []string) {
 	return code, texts
 }
 
-// terminal interprets the few shell commands that the README uses. Any other command fails the test.
+// terminal interprets the few shell commands of the README and the guides. Any other command fails the test.
 type terminal struct {
 	t    *testing.T
 	dir  string
@@ -134,6 +134,9 @@ func (term *terminal) run(ctx context.Context, line string) (code int, out strin
 	}
 
 	switch words := term.split(line); {
+	case len(words) == 1 && strings.Contains(words[0], "="):
+		name, value, _ := strings.Cut(words[0], "=")
+		term.vars[name] = value
 	case len(words) == 3 && words[0] == "echo" && strings.HasPrefix(words[2], ">"):
 		term.check(os.WriteFile(filepath.Join(term.dir, words[2][1:]), []byte(words[1]+"\n"), 0o644))
 	case strings.HasPrefix(line, "revokd agent "):

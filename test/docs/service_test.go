@@ -196,11 +196,15 @@ func TestGoGuide(t *testing.T) {
 		wantThere(401, "POST", "/refresh", "", "refresh="+device.Refresh)
 	}
 
-	script := strings.Replace(fencedBlock(t, page, "sh", "revokd doctor"), "http://127.0.0.1:8080", app, 1)
-	doctor := exec.CommandContext(t.Context(), "sh", "-ec", strings.TrimSpace(script)+" --second-url "+second+"/me")
 	first := login("demo")
-	doctor.Env = append(slices.Clone(term.env), "REVOKD_URL="+term.url,
-		"LAPTOP="+first.Access, "REFRESH="+first.Refresh, "PHONE="+login("demo").Access)
+	term.vars = map[string]string{"LAPTOP": first.Access, "REFRESH": first.Refresh, "PHONE": login("demo").Access}
+	script := strings.NewReplacer("http://127.0.0.1:8080", app, "\\\n", "").
+		Replace(fencedBlock(t, page, "sh", "revokd doctor"))
+	setApp, line, _ := strings.Cut(script, "\n")
+	term.run(t.Context(), setApp)
+	words := term.split(line + " --second-url " + second + "/me")
+	doctor := exec.CommandContext(t.Context(), words[0], words[1:]...)
+	doctor.Env = append(slices.Clone(term.env), "REVOKD_URL="+term.url)
 	if out, err := doctor.CombinedOutput(); err != nil {
 		t.Errorf("revokd doctor: %v:\n%s", err, out)
 	}

@@ -94,6 +94,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	c.revocations.init()
 	c.rotations.init()
 	c.detached.running = make(map[*detachedWrite]struct{})
+	c.detached.changes = make(map[chan struct{}]struct{})
 	if opened := replica.HooksOf(&cfg).Opened; opened != nil {
 		opened(c)
 	}
@@ -108,9 +109,14 @@ func (c *Client) Ready(ctx context.Context) error { return c.r.Ready(ctx) }
 // Close ends the replica. It returns when all goroutines that Open has started have ended. Checks may still be under
 // way, because services close while requests run. After Close a check answers Unknown.
 //
-// Close first waits up to 15 s for the logouts, revocations and blocks that have begun. It then returns the client's
-// lease. If a process exits without that, all writes of the next 2.6 s wait for it.
+// Close first waits up to 15 s for the password changes that have begun, and as long for logouts, revocations and
+// blocks. It then returns the client's lease. If a process exits without that, all writes of the next 2.6 s wait for
+// it.
 func (c *Client) Close() error {
+	if !c.detached.drainChanges() {
+		const message = "the client closes during a password change, so a login with the old password may be valid"
+		c.cfg.adviceLog.Error(message)
+	}
 	c.detached.drain()
 	return c.r.Close()
 }

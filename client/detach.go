@@ -39,6 +39,46 @@ type detachedWrites struct {
 	mu      sync.Mutex
 	running map[*detachedWrite]struct{}
 	closing bool
+
+	changes   map[chan struct{}]struct{} // the password changes under way; each channel is closed at its end
+	noChanges bool                       // Close has begun
+}
+
+// beginChange registers a password change, unless Close has begun.
+func (d *detachedWrites) beginChange() (end func(), ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.noChanges {
+		return nil, false
+	}
+
+	done := make(chan struct{})
+	d.changes[done] = struct{}{}
+	return func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		delete(d.changes, done)
+		close(done)
+	}, true
+}
+
+// drainChanges admits no further password change, and reports whether the running ones end within detachedTimeout.
+// It comes before drain, because they may have a write yet to begin.
+func (d *detachedWrites) drainChanges() bool {
+	d.mu.Lock()
+	d.noChanges = true
+	changes := maps.Clone(d.changes)
+	d.mu.Unlock()
+
+	timeout := time.After(detachedTimeout)
+	for done := range changes {
+		select {
+		case <-done:
+		case <-timeout:
+			return false
+		}
+	}
+	return true
 }
 
 // add registers w, unless there are too many or the client closes.

@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/testkit/logtest"
 	"github.com/revokd/revokd/internal/testkit/rig"
 	"github.com/revokd/revokd/internal/token"
 )
@@ -28,8 +31,13 @@ func newPasswordUser(t *testing.T) passwordUser {
 	return passwordUser{c, t}
 }
 
-func (u passwordUser) login(device string) string {
-	claims := jwt.MapClaims{"sub": "ann", "sid": "a-random-id-of-" + device, "iat": time.Now().Unix()}
+func (u passwordUser) login(device string) string { return u.loginAt(device, time.Now()) }
+
+// lateLogin returns the token of a login that reads the password now, and takes a second to verify it.
+func (u passwordUser) lateLogin() string { return u.loginAt("thief", time.Now().Add(time.Second)) }
+
+func (u passwordUser) loginAt(device string, signed time.Time) string {
+	claims := jwt.MapClaims{"sub": "ann", "sid": "a-random-id-of-" + device, "iat": signed.Unix()}
 	return rig.SignToken(u.t, rig.IssuerSecret, claims)
 }
 
@@ -87,6 +95,194 @@ func TestPasswordChangeLogsOutBeforeAndAfterTheSave(t *testing.T) {
 	}
 }
 
+// A login that signs up to a second after the save is revoked, wherever in the clock's second the save ends.
+func TestPasswordChangeEndsALoginInFlight(t *testing.T) {
+	t.Parallel()
+	for name, own := range map[string]revocation.Status{"change": revocation.Active, "reset": revocation.Revoked} {
+		for _, phase := range []time.Duration{1, 250, 500, 900, 999} {
+			t.Run(fmt.Sprintf("%s at %d ms", name, phase), func(t *testing.T) {
+				t.Parallel()
+				rig.InVirtualTime(t, func(t *testing.T) {
+					u := newPasswordUser(t)
+					laptop := u.login("laptop")
+
+					var thief string
+					var saved time.Time
+					save := func() error {
+						saved = time.Now().Truncate(time.Second).Add(time.Second + phase*time.Millisecond)
+						time.Sleep(time.Until(saved))
+						thief = u.lateLogin()
+						return nil
+					}
+					call := func() (Receipt, error) { return u.ChangePassword(t.Context(), laptop, save) }
+					if name == "reset" {
+						call = func() (Receipt, error) { return u.ResetPassword(t.Context(), User("ann"), save) }
+					}
+					if _, err := call(); err != nil {
+						t.Fatalf("the call = %v, want nil", err)
+					}
+
+					if took := time.Since(saved); rig.InBubble() && took > 2100*time.Millisecond {
+						t.Errorf("the call returned %v after the save, want about 2 s at most", took)
+					}
+					u.want(revocation.Active, "the next login", u.login("tablet"))
+					u.want(revocation.Revoked, "the login in flight", thief)
+					u.want(own, "the calling device", laptop)
+				})
+			})
+		}
+	}
+}
+
+// The waits of concurrent resets overlap.
+func TestPasswordResetsWaitTogether(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		u := newPasswordUser(t)
+		began := time.Now()
+		var resets sync.WaitGroup
+		for id := range 50 {
+			resets.Go(func() {
+				if _, err := u.ResetPassword(t.Context(), User(id+1), func() error { return nil }); err != nil {
+					t.Errorf("ResetPassword(%d) = %v, want nil", id+1, err)
+				}
+			})
+		}
+		resets.Wait()
+		if took := time.Since(began); rig.InBubble() && took >= 3*time.Second {
+			t.Errorf("50 concurrent resets took %v, want as long as one", took)
+		}
+	})
+}
+
+// A call returns as soon as its context ends, and Close waits for the margin and the second logout.
+func TestPasswordChangeOutlivesItsCaller(t *testing.T) {
+	t.Parallel()
+	const saveTime, early = 3 * time.Second, 3300 * time.Millisecond
+	type leaveFunc = func(context.Context) (context.Context, context.CancelFunc)
+	for name, leave := range map[string]leaveFunc{
+		"deadline": func(ctx context.Context) (context.Context, context.CancelFunc) {
+			return context.WithTimeout(ctx, early)
+		},
+		"cancelled": func(ctx context.Context) (context.Context, context.CancelFunc) {
+			ctx, cancel := context.WithCancel(ctx)
+			time.AfterFunc(early, cancel)
+			return ctx, cancel
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			rig.InVirtualTime(t, func(t *testing.T) {
+				u := newPasswordUser(t)
+				c := OpenReady(t, Config{Addrs: u.cfg.Addrs})
+				ctx, cancel := leave(t.Context())
+				defer cancel()
+
+				var thief string
+				began := time.Now()
+				_, err := c.ResetPassword(ctx, User("ann"), func() error {
+					time.Sleep(time.Until(began.Add(saveTime)))
+					thief = u.lateLogin()
+					return nil
+				})
+				if !errors.Is(err, ErrUnavailable) || !errors.Is(err, ctx.Err()) {
+					t.Errorf("ResetPassword = %v, want the end of its context", err)
+				}
+				if took := time.Since(began); rig.InBubble() && took != early {
+					t.Errorf("ResetPassword took %v, want %v", took, early)
+				}
+
+				if err := c.Close(); err != nil {
+					t.Fatal(err)
+				}
+				u.want(revocation.Revoked, "the login in flight, after Close", thief)
+			})
+		})
+	}
+}
+
+// The second logout is made wherever the deadline falls: in the margin, at its end, or in the node's wait.
+func TestPasswordChangeOutlivesAnyDeadline(t *testing.T) {
+	t.Parallel()
+	for _, ms := range []time.Duration{999, 1000, 1001, 1010, 1100, 1500, 1990} {
+		t.Run(fmt.Sprintf("%d ms", ms), func(t *testing.T) {
+			t.Parallel()
+			rig.InVirtualTime(t, func(t *testing.T) {
+				u := newPasswordUser(t)
+				c := OpenReady(t, Config{Addrs: u.cfg.Addrs})
+				saved := time.Now().Add(3 * time.Second)
+				ctx, cancel := context.WithDeadline(t.Context(), saved.Add(ms*time.Millisecond))
+				defer cancel()
+
+				var thief string
+				_, _ = c.ResetPassword(ctx, User("ann"), func() error {
+					time.Sleep(time.Until(saved))
+					thief = u.lateLogin()
+					return nil
+				})
+				_ = c.Close() // waits for the logout
+				u.want(revocation.Revoked, "the login in flight", thief)
+			})
+		})
+	}
+}
+
+// Close waits for a change that is saving, and lets no other begin. It logs one whose save takes too long.
+func TestCloseDuringASave(t *testing.T) {
+	t.Parallel()
+	for _, saveTime := range []time.Duration{3 * time.Second, detachedTimeout + 3*time.Second} {
+		t.Run(saveTime.String(), func(t *testing.T) {
+			t.Parallel()
+			rig.InVirtualTime(t, func(t *testing.T) {
+				u := newPasswordUser(t)
+				var log logtest.Buffer
+				c := OpenReady(t, Config{Addrs: u.cfg.Addrs, Logger: rig.LoggerTo(&log)})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+
+				var closing sync.WaitGroup
+				var thief string
+				_, _ = c.ResetPassword(ctx, User("ann"), func() error {
+					closing.Go(func() { _ = c.Close() })
+					cancel()
+					time.Sleep(saveTime)
+
+					save := func() error { return errors.New("save was called") }
+					if _, err := c.ResetPassword(t.Context(), User("bob"), save); !errors.Is(err, ErrClosed) {
+						t.Errorf("ResetPassword after Close has begun = %v, want ErrClosed", err)
+					}
+					thief = u.lateLogin()
+					return nil
+				})
+				closing.Wait()
+
+				if saveTime < detachedTimeout {
+					u.want(revocation.Revoked, "the login in flight, after Close", thief)
+				} else if !strings.Contains(log.String(), "during a password change") {
+					t.Errorf("the log = %q, want the change that Close has given up", log.String())
+				}
+			})
+		})
+	}
+}
+
+// The caller gets the error of its save, so that of the second logout is logged.
+func TestPasswordChangeLogsTheErrorThatItCannotReturn(t *testing.T) {
+	t.Parallel()
+	rig.InVirtualTime(t, func(t *testing.T) {
+		server := rig.NewServer(t, rig.AnyPort)
+		var log logtest.Buffer
+		c := OpenReady(t, Config{Addrs: []string{server.Addr}, Logger: rig.LoggerTo(&log)})
+
+		errSave := errors.New("the commit has timed out")
+		_, err := c.ResetPassword(t.Context(), User("ann"), func() error { server.Stop(); return errSave })
+		_ = c.Close()
+		if err != errSave || !strings.Contains(log.String(), "tokens may still be accepted") {
+			t.Errorf("ResetPassword = %v with the log %q, want the errors of save and of the logout", err, log.String())
+		}
+	})
+}
+
 // A save that fails or panics, or whose caller leaves, may have stored the password. So the second logout is made.
 func TestPasswordChangeLogsOutAfterAnyEndOfTheSave(t *testing.T) {
 	t.Parallel()
@@ -106,7 +302,7 @@ func TestPasswordChangeLogsOutAfterAnyEndOfTheSave(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 
-				var thief string
+				var thief, late string
 				var err error
 				func() {
 					defer func() {
@@ -116,7 +312,7 @@ func TestPasswordChangeLogsOutAfterAnyEndOfTheSave(t *testing.T) {
 					}()
 					_, err = u.ChangePassword(ctx, u.login("laptop"), func() error {
 						time.Sleep(2 * time.Second) // a slow save
-						thief = u.login("thief")
+						thief, late = u.login("thief"), u.lateLogin()
 						return c.end(cancel)
 					})
 				}()
@@ -125,8 +321,9 @@ func TestPasswordChangeLogsOutAfterAnyEndOfTheSave(t *testing.T) {
 				}
 
 				if name == "cancelled" {
-					time.Sleep(time.Second) // the logout goes on in the background
+					time.Sleep(passwordMargin + time.Second) // the logout goes on in the background
 				}
+				u.want(revocation.Revoked, "the login in flight", late)
 				u.want(revocation.Revoked, "the login during the save", thief)
 				u.want(revocation.Active, "the next login", u.login("tablet"))
 			})
@@ -151,6 +348,7 @@ func TestPasswordChangeReportsItsDeadline(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "no address") {
 			t.Errorf("ResetPassword = %v, want only the deadline as its cause", err)
 		}
+		_ = u.Close() // the second logout needs the node
 	})
 }
 

@@ -35,6 +35,8 @@
 // nodes take for a clock that was never set, to 2026. In Go 1.26, synctest can crash under the race detector: see
 // https://go.dev/issue/76691.
 //
+// A password change takes no longer than that: the clients of this process do not wait for logins in flight.
+//
 // # Goroutines
 //
 // [New] and [Start] run the node, its API and the client, and [Node.URL] accepts connections. [Node.Close] waits for
@@ -231,7 +233,7 @@ func (n *Node) openClient() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	wrap := func(next http.RoundTripper) http.RoundTripper { return writeBarrier{withDelay(next), n} }
-	*replica.HooksOf(&cfg) = replica.Hooks{Clock: n.clock, Transport: wrap}
+	*replica.HooksOf(&cfg) = replica.Hooks{Clock: n.clock, NoPasswordMargin: true, Transport: wrap}
 	if n.Client, err = client.Open(ctx, cfg); err != nil {
 		return err
 	}

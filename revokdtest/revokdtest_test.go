@@ -233,3 +233,18 @@ func BenchmarkNew(b *testing.B) {
 		}
 	}
 }
+
+// A password reset returns at the next whole second, without the margin for logins in flight.
+func TestPasswordResetHasNoMargin(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		node := revokdtest.New(t)
+		check, token, began := newChecker(t, node, revokdauth.Config{}), node.Token("ann"), time.Now()
+
+		mustWrite(t)(node.ResetPassword(t.Context(), client.User("ann"), func() error { return nil }))
+		if took := time.Since(began); took > 1100*time.Millisecond {
+			t.Errorf("ResetPassword took %v, want at most a second", took)
+		}
+		check(token, client.ErrRevoked)
+		check(node.Token("ann"), nil)
+	})
+}

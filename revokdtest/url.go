@@ -37,7 +37,8 @@ func (n *Node) listen() (url string, err error) {
 	forwarding.Go(func() { n.network.Forward(port) })
 
 	// A client that this process opens for the port gets the clock that Outage moves, and is added to n.urlClients.
-	replica.HooksByAddr.Store(port.Addr().String(), replica.Hooks{Clock: n.clock, Opened: n.addURLClient})
+	hooks := replica.Hooks{Clock: n.clock, NoPasswordMargin: true, Opened: n.addURLClient}
+	replica.HooksByAddr.Store(port.Addr().String(), hooks)
 	n.onClose(func() error {
 		replica.HooksByAddr.Delete(port.Addr().String())
 		defer forwarding.Wait()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/internal/replica"
 	"github.com/revokd/revokd/revokdtest"
 )
 
@@ -120,5 +121,14 @@ func TestStartServesUntilClose(t *testing.T) {
 func TestStartRejectsInvalidOption(t *testing.T) {
 	if _, err := revokdtest.Start(revokdtest.WithTokenLifetime(-1)); err == nil {
 		t.Error("Start with a negative lifetime = nil, want an error")
+	}
+}
+
+// Clients that are opened with Node.URL have no margin in a password change either. A bubble could not time them.
+func TestURLHasNoPasswordMargin(t *testing.T) {
+	t.Parallel()
+	hooks, _ := replica.HooksByAddr.Load(strings.TrimPrefix(revokdtest.New(t).URL(), "http://"))
+	if !hooks.(replica.Hooks).NoPasswordMargin {
+		t.Error("NoPasswordMargin = false, want true")
 	}
 }

@@ -57,6 +57,8 @@ type Hooks struct {
 	Replayed func() bool
 	// NoFallback is for programs that serve nothing before the first sync anyway.
 	NoFallback bool
+	// NoPasswordMargin spares an application's tests the second that a password change waits for logins in flight.
+	NoPasswordMargin bool
 }
 
 // Hooked gives the struct that embeds it [Hooks], which only [HooksOf] can reach.

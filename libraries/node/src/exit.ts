@@ -1,4 +1,4 @@
-// Releases the leases when the process ends. Otherwise all writes of the cluster would wait until they have run out.
+// Acts when the process ends, above all to release the leases, for which all writes of the cluster would wait.
 // There is no listener for SIGTERM, because it would change when and how the process ends.
 
 /** With `exiting`, the event loop may never run again. */

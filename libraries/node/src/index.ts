@@ -1,18 +1,24 @@
 import type { SecureContextOptions } from 'node:tls';
 import { Client, type Status } from './client.js';
 import { findUrl } from './environment.js';
+import { atExit } from './exit.js';
 import { withoutFilter } from './filter/status.js';
 import { Filter } from './filter.js';
 import { Follower } from './follower.js';
+import type { Logout, Save } from './password.js';
 import type { Question } from './protocol.js';
 import { Queue } from './queue.js';
 import { type Options, settingsOf } from './settings.js';
 import { Sockets } from './sockets.js';
 import { Survey } from './survey.js';
 import type { Verdict } from './verdict.js';
+import type { Receipt } from './writes.js';
 
 export * from './api.js';
 export { type Loaded, type Names, Rows, type RowsOptions } from './rows.js';
+
+const CUT_SHORT =
+  'the process ends during a password change, so a login with the old password may be valid: await close() first';
 
 export interface RevokdOptions extends Options {
   /** A file with the URL. Default: REVOKD_URL_FILE. */
@@ -54,6 +60,14 @@ export class Revokd extends Client {
   override close(): Promise<void> {
     this.follower.close();
     return super.close();
+  }
+
+  /** @internal */
+  override change(save: Save, logout: Logout): Promise<Receipt> {
+    const change = super.change(save, logout);
+    const cancel = atExit(this.settings.log.bind(undefined, CUT_SHORT));
+    change.then(cancel, cancel);
+    return change;
   }
 
   protected override ask(question: Question, after: string): Promise<Verdict> {

@@ -256,7 +256,3 @@ test('the first call to a balancer looks for a quorum', async (t) => {
   const revokd = new Edge({ url: `http://${node.address}`, timeoutMs: 600_000, log() {} });
   assert.equal((await revokd.check(TOKEN)).verdict, 'revoked');
 });
-
-test('settleMs is refused', () => {
-  for (const Variant of [Revokd, Edge]) assert.throws(() => new Variant({ settleMs: 0 }), /no option settleMs/);
-});

@@ -1,7 +1,9 @@
 // The requests of changePassword and resetPassword, and their order around the application's save.
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { setImmediate as tick } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { verified } from 'revokd';
 import * as forAuth from 'revokd/authjs';
 import { Revokd } from 'revokd/edge';
@@ -69,6 +71,31 @@ for (const [name, { call, request, first }] of Object.entries(calls)) {
     }
   });
 
+  // Timers fire in the order in which they are due, however late that is.
+  test(`${name} logs out a full second after save, also if that fails or the client closes`, async () => {
+    const ends = [() => {}, () => assert.fail('the database is down'), (revokd) => revokd.close()];
+    const check = async (end) => {
+      const { revokd, steps } = setUp();
+      let closed;
+      const save = () => {
+        setTimeout(() => steps.push('login'), 1000);
+        closed = end(revokd);
+      };
+      const [change] = await Promise.allSettled([call(revokd, save)]);
+      await closed;
+      assert.deepEqual(steps, [before, 'login', after], String(change.reason));
+    };
+    await Promise.all(ends.map(check));
+  });
+
+  test(`${name} does not begin while the client closes`, async () => {
+    const { revokd, steps, save } = setUp();
+    const running = [call(revokd, save), revokd.close()];
+    await assert.rejects(call(revokd, assert.fail), { name: 'WriteError' });
+    await Promise.all(running);
+    assert.deepEqual(steps, [before, 'save', after]);
+  });
+
   test(`${name} logs nobody out if save is no function`, async () => {
     const { revokd, steps } = setUp();
     for (const save of [undefined, Promise.resolve(), {}]) await assert.rejects(call(revokd, save), TypeError);
@@ -80,6 +107,46 @@ test('close waits for the second logout, which has the reason of the caller', as
   const { revokd, steps, save } = setUp();
   await Promise.all([revokd.resetPassword(7, save, { reason: 'credential_stolen' }), revokd.close()]);
   assert.equal(steps[2].reason, 'REASON_CREDENTIAL_STOLEN');
+});
+
+test('the resets of many users wait together', async () => {
+  const { revokd, steps, save } = setUp();
+  await Promise.all([1, 2, 3].map((user) => revokd.resetPassword(user, save)));
+  assert.deepEqual(steps.slice(-3).map(({ who, noWait }) => who && !noWait), [true, true, true]);
+});
+
+for (const [name, save, want] of [
+  ['has nothing else to do waits for the second logout', '{}', /^first\nsecond\n$/],
+  ['has fake timers makes the second logout', 'mock.timers.enable()', /^first\nsecond\n$/],
+  ['calls process.exit says what it has lost', 'void setImmediate(process.exit)', /^first\n.*during a password change/],
+]) {
+  test(`a process that ${name}`, async () => {
+    const program = `
+      const { mock } = require('node:test');
+      const node = require('node:http').createServer(async (request, response) => {
+        console.log((await require('node:stream/consumers').json(request)).noWait ? 'first' : 'second');
+        response.setHeader('connection', 'close').end('{"outcome":"OUTCOME_REVOKED"}');
+      });
+      node.unref().listen(0, '127.0.0.1', () => {
+        const url = 'http://127.0.0.1:' + node.address().port;
+        new (require('revokd').Revokd)({ url, timeoutMs: 600000, log: console.log }).resetPassword(7, () => ${save});
+      });`;
+    const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=commonjs', '-e', program]);
+    assert.match(stdout, want);
+  });
+}
+
+test('in the test double the second logout follows save at once', async (t) => {
+  const { client, restore } = fakeRevokd(() => {});
+  t.after(restore);
+  const session = { sub: 'ann', sid: 'here', login_at: 1 };
+  const write = t.mock.method(client, 'write');
+  for (const call of [client.resetPassword.bind(client, 'ann'), forAuth.changePassword.bind(null, client, session)]) {
+    write.mock.resetCalls();
+    let writes;
+    await call(() => void (writes = tick().then(() => write.mock.callCount())));
+    assert.equal(await writes, 2);
+  }
 });
 
 test('in the test double a login during save ends, and one afterwards works', async (t) => {

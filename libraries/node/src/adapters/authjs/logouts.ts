@@ -1,7 +1,7 @@
 // The client's logouts need a token that the node can read, and the cookie of Auth.js is encrypted.
 
 import type { Client } from '../../client.js';
-import { aroundSave, type Save } from '../../password.js';
+import { aroundSave, type Logout, type Save } from '../../password.js';
 import { text } from '../../protocol.js';
 import { sleep } from '../../timers.js';
 import { WriteError } from '../../verdict.js';
@@ -19,7 +19,9 @@ export function logoutOtherDevices(revokd: Revokes, token: Token): Promise<Recei
 
 /** Is `changePassword` of the client for the result of `getToken`. */
 export function changePassword(revokd: Revokes, token: Token, save: Save): Promise<Receipt> {
-  return aroundSave(save, (noWait) => logout(revokd, token, 'password_changed', noWait));
+  const others: Logout = (noWait) => logout(revokd, token, 'password_changed', noWait);
+  // An application's own stub of the client has only the public methods.
+  return (revokd as Partial<Client>).change?.(save, others) ?? aroundSave(save, others);
 }
 
 async function logout(revokd: Revokes, token: Token, reason: Reason, noWait?: true): Promise<Receipt> {

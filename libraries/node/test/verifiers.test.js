@@ -189,13 +189,27 @@ test('verifiers', async (t) => {
     }
   });
 
-  await t.test('Fastify: a minified bundle checks renamed verifiers, and nothing else', async (t) => {
+  await t.test('Fastify: a bundle checks renamed verifiers and nothing else, or fails if it lacks names', async (t) => {
+    const checked = { before: [200, 200, 200, 200, 200], after: [401, 401, 401, 200, 200], calls: ['own', 'own'] };
+    const refused = { before: Array(5).fill(500), after: Array(5).fill(500), calls: [] };
     const files = { entryPoints: ['test/bundled.js'], outfile: 'bundle.cjs' };
-    await build({ ...files, bundle: true, minify: true, platform: 'node' });
-    const child = start(process.execPath, ['bundle.cjs'], { env: { REVOKD_URL: node.url, SECRET } });
-    t.after(() => stop(child));
-    const want = { before: [200, 200, 200, 200, 200], after: [401, 401, 401, 200, 200], calls: ['own', 'own'] };
-    assert.deepEqual(JSON.parse(await child.line()), want);
+    for (const [minify, keepNames, want] of [[false, false, checked], [true, true, checked], [true, false, refused]]) {
+      await build({ ...files, bundle: true, minify, keepNames, platform: 'node' });
+      const child = start(process.execPath, ['bundle.cjs'], { env: { REVOKD_URL: node.url, SECRET } });
+      t.after(() => stop(child));
+      assert.deepEqual(JSON.parse(await child.line()), want);
+    }
+  });
+
+  await t.test("Fastify: the application's wrapper of a renamed verifier is not taken for one", async () => {
+    const app = await fastify().register(fastifyJwt, { secret: SECRET, namespace: 'a', jwtVerify: 'renamed' });
+    app.decorateRequest('authenticate', function (options, done) {
+      this.renamed(options, done);
+    });
+    app.addHook('onRequest', forFastify.protect(revokd, { required: false }));
+    app.get('/', (request, reply) => request.authenticate({}, (error) => reply.send(error ?? 'in')));
+    const status = async (token) => (await app.inject({ url: '/', headers: bearer(token) })).statusCode;
+    assert.deepEqual([await status(login()), await status(await revoked())], [200, 401]);
   });
 
   await t.test("Fastify: a plugin with its own @fastify/jwt still checks its parent's verifier", async () => {

@@ -19,9 +19,9 @@ export interface Options extends OnceOptions, UnknownOptions {
  * Returns an `onRequest` hook that demands an active token. From its first call on, the application's own calls of the
  * verifiers of @fastify/jwt refuse revoked tokens too.
  *
- * The hook finds the verifiers at its first request, also in a minified bundle, and throws if it finds none. A call of
- * `app.jwt.verify` before that request is not checked, nor is a reference to it from that time. Your `extractToken` is
- * called twice, so it must not change the request.
+ * The hook finds the verifiers at its first request, and throws if it cannot. A call of `app.jwt.verify` before that
+ * request is not checked, nor is a reference to it from that time. Your `extractToken` is called twice, so it must not
+ * change the request.
  *
  * Unless its key is a function, `app.jwt.verify` cannot wait for a node. So it throws, and its request fails with 500,
  * unless that request has been accepted with the token. Call `await verify(revokd, app.jwt, token)` instead.

@@ -9,6 +9,10 @@ import { callBack, type Callback, enforce, type Jwt, jwtsOf, type Request, type 
 type Parts = Record<'input' | 'signature', string>;
 type Member = (this: Request, ...args: unknown[]) => unknown;
 
+const MINIFIED =
+  'revokd: the hook cannot find the verifiers of namespaces in minified code: add keepNames: true to the options of ' +
+  'esbuild, or keep_fnames: true to those of terser';
+
 export const visits = new WeakMap<Request, Visit>();
 
 /** The plugins whose verifiers have the check, each with its instances of @fastify/jwt. */
@@ -17,15 +21,12 @@ export const servers = new WeakMap<object, Map<string, Jwt>>();
 /** Each replacement, with the original as a function that returns a promise. */
 const originals = new WeakMap<object, Member>();
 
-/**
- * A namespace can rename its verifier, and @fastify/jwt tells nobody the name. It adds the decoder and then the
- * verifier, so each such pair of members is wrapped. One counts as a verifier when it is seen to set the user.
- */
+/** A namespace can rename its verifier, and @fastify/jwt tells nobody the name. So this looks for its own functions. */
 export function protectRequests(revokd: Checks, request: Request): void {
   const jwts = jwtsOf(request.server);
   const renamed = [...jwts.keys()].some((name) => !(name in request));
-  const takesTwo = (member?: Member): boolean => !!member && (originals.has(member) || member.length === 2);
   let found = false;
+  let recognized = false;
 
   // Each Fastify plugin has a prototype for its requests, which inherits from that of its parent.
   for (let owner = Reflect.getPrototypeOf(request); owner; owner = Reflect.getPrototypeOf(owner)) {
@@ -33,16 +34,24 @@ export function protectRequests(revokd: Checks, request: Request): void {
     const members = names.map((name): unknown => Reflect.getOwnPropertyDescriptor(owner, name)?.value) as Member[];
     for (const [i, name] of names.entries()) {
       const [decode, verify] = [members[i - 1], members[i]];
-      if (!verify || !(jwts.has(name) || (renamed && [decode, verify].every(takesTwo)))) continue;
+      const own = renamed && isOwn(decode, 'requestDecode') && isOwn(verify, 'requestVerify');
+      if (!verify || !(own || jwts.has(name))) continue;
       if (!originals.has(verify)) Reflect.set(owner, name, withCheck(revokd, name, jwts.has(name), verify, decode));
       found = true;
+      recognized ||= own;
     }
   }
+  if (renamed && !recognized) throw new TypeError(MINIFIED);
 
   // A route may be outside the plugin that has @fastify/jwt.
   const elsewhere = !Reflect.has(request.server, 'jwt') && request.server.printPlugins().includes('@fastify/jwt');
   if (!elsewhere && !found) throw new TypeError('revokd: the hook finds no verifier: register @fastify/jwt 8+');
   servers.set(request.server, jwts);
+}
+
+/** A bundler may add a suffix to the name. */
+function isOwn(member: Member | undefined, name: string): boolean {
+  return typeof member === 'function' && member.name.startsWith(name);
 }
 
 /** Only a namespace needs the decoder. Without one, @fastify/jwt 6 adds none. */
@@ -71,15 +80,13 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
 
   const checked: Member = function (...args) {
     const at = args.findIndex((one) => typeof one === 'function');
-    // Without a callback a renamed verifier calls itself with one, and so comes here again.
-    if (at < 0) return named ? promised.call(this, args[0]) : verify.apply(this, args);
+    if (at < 0) return promised.call(this, args[0]);
 
     const callback = args[at] as Callback;
     const before = usersOf(this);
     args[at] = (...result: Parameters<Callback>): unknown => {
       const [error, user] = result;
-      const setsUser = result.length > 1 && Object.values(usersOf(this)).includes(user);
-      if (error || !(named || setsUser)) return callback(...result);
+      if (error) return callback(...result);
       callBack(visits.get(this)?.reply, admit(this, at > 0 ? args[0] : undefined, before, user), callback);
       return undefined;
     };
@@ -87,7 +94,7 @@ function withCheck(revokd: Checks, name: string, named: boolean, verify: Member,
   };
   const promised = promisify(checked) as Member;
   originals.set(checked, promisify(verify));
-  return checked;
+  return Object.defineProperty(checked, 'name', { value: verify.name }); // for the plugins that inherit it
 }
 
 function usersOf(request: Request): object {

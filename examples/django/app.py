@@ -19,12 +19,13 @@ settings.configure(
 django.setup()
 
 from django.contrib.auth.models import User
-from rest_framework.exceptions import ValidationError
+from rest_framework.exceptions import AuthenticationFailed, ValidationError
 from rest_framework.permissions import IsAuthenticated
 from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 from rest_framework_simplejwt.authentication import JWTAuthentication
+from rest_framework_simplejwt.serializers import TokenObtainPairSerializer
 from rest_framework_simplejwt.views import TokenObtainPairView, TokenRefreshView
 from revokd.simplejwt import block_user, client, logout_everywhere
 
@@ -35,6 +36,14 @@ class PrivateView(APIView):
 
 
 # What revokd adds begins here.
+
+
+class Login(TokenObtainPairSerializer):
+    def validate(self, attrs: dict) -> dict:
+        tokens = super().validate(attrs)
+        if not User.objects.filter(pk=self.user.pk, password=self.user.password).exists():
+            raise AuthenticationFailed("The password has changed during this login")
+        return tokens
 
 
 class Logout(APIView):
@@ -74,7 +83,7 @@ class Me(PrivateView):
 
 
 urlpatterns = [
-    path("login", TokenObtainPairView.as_view()),
+    path("login", TokenObtainPairView.as_view(serializer_class=Login)),
     path("refresh", TokenRefreshView.as_view()),
     path("logout", Logout.as_view()),
     path("logout-everywhere", LogoutEverywhere.as_view()),

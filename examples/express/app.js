@@ -73,11 +73,13 @@ app.delete('/me', answer(async (req) => {
   users.delete(id);
 }));
 
-// The rest is as it was, but for the sid of a login, and userOf in place of jwt.verify.
+// The rest is as it was, but for a login's sid and second read of the password, and userOf in place of jwt.verify.
 
 app.post('/login', answer(async (req) => {
   for (const [id, { name, password }] of users) {
-    if (name === req.body.name && password === req.body.password) return tokens(id, { sid: randomUUID() });
+    if (name !== req.body.name || password !== req.body.password) continue;
+    const signed = tokens(id, { sid: randomUUID() });
+    if (users.get(id)?.password === password) return signed; // unless it has changed during this login
   }
   refuse(401, 'wrong name or password');
 }));

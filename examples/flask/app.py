@@ -42,14 +42,17 @@ def delete_user() -> dict:
     return {}
 
 
-# The rest is as it was.
+# The rest is as it was, but for the login's second read of the password.
 
 
 @app.post("/login")
 def login() -> dict:
     for id, user in users.items():
-        if (user["name"], user["password"]) == (request.json.get("name"), request.json.get("password")):
-            return {"access": create_access_token(id), "refresh": create_refresh_token(id)}
+        stored = user["password"]
+        if (user["name"], stored) == (request.json.get("name"), request.json.get("password")):
+            tokens = {"access": create_access_token(id), "refresh": create_refresh_token(id)}
+            if users[id]["password"] == stored:  # unless it has changed during this login
+                return tokens
     abort(401)
 
 

@@ -23,8 +23,13 @@ final class User implements JWTSubject
     }
 }
 
-$users = json_decode((string) @file_get_contents('users.json'), true)
-    ?? [1 => ['name' => 'ann', 'password' => 'tulip'], 2 => ['name' => 'bob', 'password' => 'daisy']];
+function users(): array
+{
+    return json_decode((string) @file_get_contents('users.json'), true)
+        ?? [1 => ['name' => 'ann', 'password' => 'tulip'], 2 => ['name' => 'bob', 'password' => 'daisy']];
+}
+
+$users = users();
 $input = (array) json_decode(file_get_contents('php://input'), true) + ['name' => '', 'password' => ''];
 
 function answer(int $status, array $body): never
@@ -85,10 +90,10 @@ function end_token(): void
     revokd('Revoke', ['token' => $token, 'expiresAt' => date(DATE_RFC3339, time() + RENEWABLE)]);
 }
 
-/** Revokes all tokens of the user who asks, and returns when a new login works. */
-function logout_everywhere(): void
+/** Revokes all tokens of the user who asks. With $wait it returns when a new login works. */
+function logout_everywhere(bool $wait = true): void
 {
-    revokd('Logout', ['token' => (string) JWTAuth::getToken(), 'scope' => 'LOGOUT_SCOPE_EVERYWHERE']);
+    revokd('Logout', ['token' => (string) JWTAuth::getToken(), 'scope' => 'LOGOUT_SCOPE_EVERYWHERE', 'noWait' => !$wait]);
 }
 
 try {
@@ -105,8 +110,9 @@ try {
         case 'POST /password':
             $id = user();
             $users[$id]['password'] = $input['password'] ?: answer(400, ['error' => 'there is no password']);
-            logout_everywhere(); // first: if this fails, the password has not changed
+            logout_everywhere(wait: false); // first: if this fails, the password has not changed
             file_put_contents('users.json', json_encode($users)) ?: answer(500, ['error' => 'the password is not saved']);
+            sleep(1); // a login may still be verifying the old password
             logout_everywhere(); // again: for logins with the old password meanwhile
             // Renewed tokens keep their iat, so this session needs a new one.
             answer(200, ['access' => JWTAuth::fromUser(new User($id))]);
@@ -124,12 +130,15 @@ try {
             end_token();
             answer(200, ['access' => $token]);
 
-        // The rest is as it was, but for user().
+        // The rest is as it was, but for user(), and the login's second read of the password.
 
         case 'POST /login':
             foreach ($users as $id => $user) {
                 if ($user['name'] === $input['name'] && $user['password'] === $input['password']) {
-                    answer(200, ['access' => JWTAuth::fromUser(new User($id))]);
+                    $token = JWTAuth::fromUser(new User($id));
+                    if ((users()[$id]['password'] ?? null) === $user['password']) { // unless it has just changed
+                        answer(200, ['access' => $token]);
+                    }
                 }
             }
             answer(401, ['error' => 'wrong name or password']);

@@ -31,11 +31,30 @@ module Revokd
       call('Revoke', match: { claims: { jti: payload.fetch('jti') } }, expiresAt: expiry, reason: 'REASON_LOGOUT')
     end
 
-    # Takes up to a second, so that the user's next token is newer than the logout.
     # @param subject [String, Integer] the sub of the user's tokens
+    # @param wait [Boolean] whether to take up to a second, so that the user's next token is newer than the logout
     # @return [void]
-    def logout_everywhere(subject)
-      call('Logout', who: { user: subject.to_s }, scope: 'LOGOUT_SCOPE_EVERYWHERE')
+    def logout_everywhere(subject, wait: true)
+      call('Logout', who: { user: subject.to_s }, scope: 'LOGOUT_SCOPE_EVERYWHERE', noWait: !wait)
+    end
+
+    # Logs users out before and after the block, which commits their passwords without callbacks. It waits only once.
+    # @param subjects [Array<String, Integer>]
+    # @return [void]
+    def reset_passwords(subjects)
+      subjects.each { |subject| logout_everywhere(subject, wait: false) }
+      begin
+        yield
+      ensure
+        logout_after_save(subjects)
+      end
+    end
+
+    # @param subjects [Array<String, Integer>] users whose new passwords are committed
+    # @return [void]
+    def logout_after_save(subjects)
+      sleep 1 # a login may still be verifying an old password
+      subjects.each.with_index(1) { |subject, n| logout_everywhere(subject, wait: n == subjects.size) }
     end
 
     private

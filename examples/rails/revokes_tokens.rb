@@ -5,11 +5,18 @@ module RevokesTokens
   extend ActiveSupport::Concern
 
   included do
-    before_update :revoke_tokens, if: :will_save_change_to_encrypted_password?
+    before_update -> { Revokd.logout_everywhere(revokd_subject, wait: false) },
+                  if: :will_save_change_to_encrypted_password?
     after_update_commit :revoke_tokens, if: :saved_change_to_encrypted_password? # for logins in between
   end
 
   def revoke_tokens
-    Revokd.logout_everywhere(try(:jwt_subject) || id)
+    Revokd.logout_after_save([revokd_subject])
+  end
+
+  private
+
+  def revokd_subject
+    try(:jwt_subject) || id
   end
 end

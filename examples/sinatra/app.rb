@@ -57,17 +57,18 @@ post '/logout-everywhere' do
   '{}'
 end
 
-def end_other_sessions(id)
+def end_other_sessions(id, wait:)
   REFRESH.delete_if { |token, owner| owner == id && token != input['refresh'] }
-  revokd('Logout', token: bearer, scope: 'LOGOUT_SCOPE_OTHER_DEVICES')
+  revokd('Logout', token: bearer, scope: 'LOGOUT_SCOPE_OTHER_DEVICES', noWait: !wait)
 end
 
 post '/password' do
   id = user
   halt 400, { error: 'there is no password' }.to_json if input['password'].to_s.empty?
-  end_other_sessions(id) # first: if this fails, the password has not changed
+  end_other_sessions(id, wait: false) # first: if this fails, the password has not changed
   USERS[id][:password] = input['password']
-  end_other_sessions(id) # again: for logins with the old password meanwhile
+  sleep 1 # a login may still be verifying the old password
+  end_other_sessions(id, wait: true) # again: for logins with the old password meanwhile
   '{}'
 end
 
@@ -79,13 +80,16 @@ delete '/me' do
   '{}'
 end
 
-# The rest is as it was, but for user in place of JWT.decode.
+# The rest is as it was, but for user in place of JWT.decode, and the login's second read of the password.
 
 post '/login' do
-  id = USERS.key({ name: input['name'], password: input['password'] })
-  halt 401, { error: 'wrong name or password' }.to_json unless id
+  id, = USERS.find { |_, row| row[:name] == input['name'] }
+  stored = USERS.dig(id, :password)
+  halt 401, { error: 'wrong name or password' }.to_json unless id && stored == input['password']
   REFRESH[refresh = SecureRandom.hex(32)] = id
-  { access: access(id), refresh: refresh }.to_json
+  tokens = { access: access(id), refresh: refresh }
+  halt 401, { error: 'the password has just changed' }.to_json unless USERS.dig(id, :password) == stored
+  tokens.to_json
 end
 
 post '/refresh' do

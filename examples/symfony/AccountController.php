@@ -34,9 +34,8 @@ final class AccountController
             return new Response(status: 403);
         }
 
-        $revokd->logout('EVERYWHERE');
-        $users->upgradePassword($user, $hasher->hashPassword($user, $form['password']));
-        $revokd->logout('EVERYWHERE'); // for logins in between
+        $hash = $hasher->hashPassword($user, $form['password']);
+        $revokd->changePassword(fn () => $users->upgradePassword($user, $hash));
         return new Response(status: 204);
     }
 }

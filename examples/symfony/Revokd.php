@@ -49,17 +49,49 @@ final class Revokd
      * Logs out the caller. It throws if check() has not accepted a JWT in this request.
      *
      * @param 'SESSION'|'EVERYWHERE'|'OTHER_DEVICES' $scope
+     * @param bool $wait whether to take up to a second, so that a new login works
      */
-    public function logout(string $scope = 'SESSION'): void
+    public function logout(string $scope = 'SESSION', bool $wait = true): void
     {
         $jwt = $this->storage->getToken()?->getAttribute('revokd_jwt') ?? throw new \LogicException('No login.');
-        $this->write(['token' => $jwt, 'scope' => "LOGOUT_SCOPE_$scope"]);
+        $this->write(['token' => $jwt, 'scope' => "LOGOUT_SCOPE_$scope", 'noWait' => !$wait]);
     }
 
-    /** Revokes all tokens of a user who need not be logged in, as for a password reset. */
-    public function logoutUser(string $identifier): void
+    /** Revokes all tokens of a user who need not be logged in. */
+    public function logoutUser(string $identifier, bool $wait = true): void
     {
-        $this->write(['who' => ['user' => $identifier], 'scope' => 'LOGOUT_SCOPE_EVERYWHERE']);
+        $this->write(['who' => ['user' => $identifier], 'scope' => 'LOGOUT_SCOPE_EVERYWHERE', 'noWait' => !$wait]);
+    }
+
+    /** Logs the caller out everywhere, before and after $save, which must commit the new password. */
+    public function changePassword(callable $save): void
+    {
+        $this->logoutAround($save, fn (bool $wait) => $this->logout('EVERYWHERE', $wait));
+    }
+
+    /**
+     * Is changePassword() for users who need not be logged in. It waits only once.
+     *
+     * @param string[] $identifiers
+     */
+    public function resetPasswords(array $identifiers, callable $save): void
+    {
+        $this->logoutAround($save, function (bool $wait) use ($identifiers): void {
+            foreach ($identifiers as $key => $identifier) {
+                $this->logoutUser($identifier, $wait && $key === array_key_last($identifiers));
+            }
+        });
+    }
+
+    private function logoutAround(callable $save, callable $logout): void
+    {
+        $logout(false); // if this fails, the password stays
+        try {
+            $save();
+        } finally {
+            sleep(1); // a login may still be verifying the old password
+            $logout(true);
+        }
     }
 
     /** @param array<string, mixed> $logout */

@@ -68,17 +68,19 @@ func newApp(c *client.Client, key []byte, passwords map[string]string) (http.Han
 	return mux, nil
 }
 
-// issue signs a session.
-func (a *app) issue(w http.ResponseWriter, user string) error {
+// sign returns the token of a new session.
+func (a *app) sign(user string) (string, error) {
 	now := time.Now()
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+	return jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
 		"iss": issuer, "sub": user, "sid": rand.Text(), "iat": now.Unix(), "exp": now.Add(maxAge).Unix(),
 	}).SignedString(a.key)
-	if err != nil {
-		return err
-	}
-	http.SetCookie(w, &http.Cookie{Name: cookie, Value: token, Path: "/", MaxAge: int(maxAge / time.Second), HttpOnly: true, SameSite: http.SameSiteStrictMode})
-	return nil
+}
+
+// storedPassword returns "" for an unknown user.
+func (a *app) storedPassword(user string) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.passwords[user]
 }
 
 func (a *app) login(w http.ResponseWriter, r *http.Request) {
@@ -87,14 +89,26 @@ func (a *app) login(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "want user and password", http.StatusBadRequest)
 		return
 	}
-	a.mu.Lock()
-	want, known := a.passwords[in.User]
-	a.mu.Unlock()
-	if !known || subtle.ConstantTimeCompare([]byte(want), []byte(in.Password)) != 1 {
+	stored := a.storedPassword(in.User)
+	if stored == "" || subtle.ConstantTimeCompare([]byte(stored), []byte(in.Password)) != 1 {
 		http.Error(w, "wrong user or password", http.StatusForbidden)
 		return
 	}
-	a.answer(w, a.issue(w, in.User))
+
+	token, err := a.sign(in.User)
+	if err != nil {
+		a.answer(w, err)
+		return
+	}
+	if a.storedPassword(in.User) != stored { // the token may be newer than that change's logout
+		http.Error(w, "the password has just changed", http.StatusForbidden)
+		return
+	}
+	http.SetCookie(w, &http.Cookie{
+		Name: cookie, Value: token, Path: "/", MaxAge: int(maxAge / time.Second), HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
+	})
+	w.WriteHeader(http.StatusNoContent)
 }
 
 func (a *app) me(w http.ResponseWriter, r *http.Request) {

@@ -88,7 +88,7 @@ func (a *application) passwordFailures(file string) {
 	a.login(laptop)
 
 	// The test signs the token of the login itself, because PHP serves one request at a time.
-	late := make(chan string, 1)
+	late, inFlight := make(chan string, 1), make(chan string, 1)
 	change("lily", &interference{afterFirst: func() {
 		next := time.Now().Truncate(time.Second).Add(time.Second)
 		time.Sleep(time.Until(next)) // a cutoff catches all tokens of its second
@@ -98,9 +98,15 @@ func (a *application) passwordFailures(file string) {
 			a.Errorf("Check(token issued between the two logouts) = %v, %v; want active", answer, err)
 		}
 		late <- token
+
+		signed := next.Add(time.Second) // the save comes after next
+		inFlight <- a.tokenOfBob(signed, signed.Add(time.Hour))
 	}}, http.StatusOK)
 	if status, _ := a.ask(http.MethodGet, "/me", <-late, device{}); status != http.StatusUnauthorized {
 		a.Errorf("GET /me with a token issued between the two logouts: status %d, want 401", status)
+	}
+	if status, _ := a.ask(http.MethodGet, "/me", <-inFlight, device{}); status != http.StatusUnauthorized {
+		a.Errorf("GET /me with a token issued within a second of the save: status %d, want 401", status)
 	}
 	a.devices = []*device{laptop, thief}
 	a.checkDevices("new password")

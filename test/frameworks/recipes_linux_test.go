@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -68,6 +69,9 @@ func runRecipe(t *testing.T, p recipeProgram) {
 		r.expect("the node is down", "/logout", tokenOf("bob"), nil, 503)
 	})
 	t.Run("failing writes", func(t *testing.T) { failingWrites(t, p) })
+	if p.passwords {
+		t.Run("logins in flight", func(t *testing.T) { loginsInFlight(t, p) })
+	}
 	t.Run("the sidecar of a cluster with a secret", func(t *testing.T) {
 		m := harness.NewMachinesOnFreePorts(t)
 		r := p.start(t, startSidecar(m))
@@ -164,6 +168,46 @@ func failingWrites(t *testing.T, p recipeProgram) {
 		r.expect("the second write fails", "/password", token, change, 503)
 		r.expect("after the first write", "/me", token, nil, 401)
 		r.signIn("ann", "rose")
+	}
+}
+
+// loginsInFlight checks that a new password revokes the tokens of the second after its save, and that only the last
+// logout waits, also in the reset of two users.
+func loginsInFlight(t *testing.T, p recipeProgram) {
+	node, err := url.Parse(keylessNode(t).URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var beforeSave, waits atomic.Int32
+	saving := make(chan time.Time, 1)
+	proxy := httputil.NewSingleHostReverseProxy(node)
+	between := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body) // the node refuses a part of it
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if strings.HasSuffix(r.URL.Path, "/Logout") {
+			if !bytes.Contains(body, []byte(`"noWait":true`)) {
+				waits.Add(1)
+			}
+			if beforeSave.Add(-1) == 0 { // without a margin, the last cutoff would lie in the second of the save
+				next := time.Now().Truncate(time.Second).Add(time.Second)
+				time.Sleep(time.Until(next))
+				saving <- next
+			}
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(between.Close)
+
+	r := p.start(t, between.URL)
+	for path, users := range map[string]int32{"/password": 1, "/reset": 2} {
+		beforeSave.Store(users)
+		waits.Store(0)
+		r.expect("a new password", path, r.signIn("ann", "tulip"), form{"current": "tulip", "password": "tulip"}, 204)
+		signed := (<-saving).Add(time.Second)
+		r.expect("a login in flight during "+path, "/me", tokenAt("ann", signed, signed.Add(time.Hour)), nil, 401)
+		if n := waits.Load(); n != 1 {
+			t.Errorf("POST %s: %d logouts wait for the next second, want 1", path, n)
+		}
 	}
 }
 

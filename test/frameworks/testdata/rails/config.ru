@@ -38,6 +38,10 @@ User.create!([{ email: 'ann', password: 'tulip' }, { email: 'bob', password: 'da
 
 Shop.routes.draw do
   %w[login me logout password].each { |action| post action, to: "account##{action}" }
-  post 'reset', to: ->(_) { User.find_by(email: 'ann').update!(password: 'tulip') && [204, {}, []] }
+  post 'reset', to: lambda { |_|
+    hash = User.new(password: 'tulip').encrypted_password
+    Revokd.reset_passwords([3, 1]) { User.where(id: [3, 1]).update_all(encrypted_password: hash) }
+    [204, {}, []]
+  }
 end
 run Shop

@@ -41,8 +41,8 @@ final class Kernel extends \Symfony\Component\HttpKernel\Kernel
 
     public function reset(Revokd $revokd, UserRepository $users): Response
     {
-        $users->upgradePassword($users->loadUserByIdentifier('ann'), 'tulip');
-        $revokd->logoutUser('ann');
+        $save = fn () => $users->upgradePassword($users->loadUserByIdentifier('ann'), 'tulip');
+        $revokd->resetPasswords(['cy', 'ann'], $save);
         return new Response(status: 204);
     }
 

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/internal/testkit/gobuild"
 )
@@ -26,14 +27,15 @@ func TestHTTPGuide(t *testing.T) {
 		_, token := term.run(t.Context(), "revokd dev token --jwt-secret-file secret.txt --sub 1 "+flags)
 		return strings.TrimSpace(token)
 	}
-	call := func(when, token, want string) {
+	call := func(when, token, want string, members ...string) {
 		t.Helper()
 		row := regexp.MustCompile("\\| " + when + " \\| `(\\w+)` `(.*?)`").FindStringSubmatch(string(page))
 		if row == nil {
 			t.Fatalf("the table has no row %q", when)
 		}
+		members = append(members, strings.Replace(row[2], "...", token, 1)[1:])
 		res, err := http.Post(term.url+"/revokd.v1.RevocationService/"+row[1], "application/json",
-			strings.NewReader(strings.Replace(row[2], "...", token, 1)))
+			strings.NewReader("{"+strings.Join(members, ",")))
 		term.check(err)
 		defer res.Body.Close()
 		body, err := io.ReadAll(res.Body)
@@ -44,13 +46,22 @@ func TestHTTPGuide(t *testing.T) {
 	}
 	active := func(token string) { t.Helper(); call("every request", token, "VERDICT_ACTIVE") }
 	revoked := func(token string) { t.Helper(); call("every request", token, "VERDICT_REVOKED") }
+	newPassword := func(when, token string) {
+		t.Helper()
+		call(when, token, "OUTCOME_REVOKED", `"noWait":true`)
+		time.Sleep(time.Second) // the guide's wait, at whose end a login with the old password signs
+		inFlight := sign("--sid in-flight")
+		call(when, token, "OUTCOME_REVOKED")
+		revoked(inFlight)
+		active(sign("--sid next"))
+	}
 
 	phone, laptop, tablet := sign("--sid phone"), sign("--sid laptop"), sign("--sid tablet")
 	call("logout", phone, "OUTCOME_REVOKED")
 	revoked(phone)
 	active(tablet)
 
-	call("password change", laptop, "OUTCOME_REVOKED")
+	newPassword("password change", laptop)
 	revoked(tablet)
 	active(laptop)
 
@@ -65,7 +76,7 @@ func TestHTTPGuide(t *testing.T) {
 
 	forgotten := sign("--sid forgotten")
 	active(forgotten)
-	call("password reset", "", "OUTCOME_REVOKED")
+	newPassword("password reset", "")
 	revoked(forgotten)
 
 	first, second := sign("--sid watch"), sign("--sid watch --claim gen:=1")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -77,6 +78,35 @@ func init() {
 }
 `
 
+// slowHash takes the place of the program's function matches. After POST /hold, its next call waits for POST /release.
+// POST /held responds when that call has begun.
+const slowHash = `package main
+
+import (
+	"net/http"
+	"sync/atomic"
+)
+
+var (
+	hold          atomic.Bool
+	held, release = make(chan bool), make(chan bool)
+)
+
+func matches(stored any, password string) bool {
+	if hold.Swap(false) {
+		held <- true
+		<-release
+	}
+	return matchesAtOnce(stored, password)
+}
+
+func init() {
+	http.HandleFunc("POST /hold", func(http.ResponseWriter, *http.Request) { hold.Store(true) })
+	http.HandleFunc("POST /held", func(http.ResponseWriter, *http.Request) { <-held })
+	http.HandleFunc("POST /release", func(http.ResponseWriter, *http.Request) { release <- true })
+}
+`
+
 // fencedBlock returns the first block of a page in this language that contains the text.
 func fencedBlock(t *testing.T, page, language, text string) string {
 	t.Helper()
@@ -94,7 +124,7 @@ func fencedBlock(t *testing.T, page, language, text string) string {
 	return ""
 }
 
-// buildService builds the Go program of a page with another address and with moreRoutes, and returns its path.
+// buildService builds the Go program of a page with another address, moreRoutes and slowHash, and returns its path.
 func buildService(t *testing.T, page string) string {
 	t.Helper()
 	root, dir := gobuild.Root(t), t.TempDir()
@@ -107,18 +137,22 @@ func buildService(t *testing.T, page string) string {
 		t.Fatalf("%s has %d Go programs, want 1", page, len(blocks))
 	}
 
-	const fixed = "http.ListenAndServe("
-	if strings.Count(blocks[0][1], fixed) != 1 {
-		t.Fatalf("the program of %s does not have %s exactly once", page, fixed)
+	program := blocks[0][1]
+	edits := map[string]string{"http.ListenAndServe(": "listenAndServe(", "func matches(": "func matchesAtOnce("}
+	for from, to := range edits {
+		if strings.Count(program, from) != 1 {
+			t.Fatalf("the program of %s does not have %s exactly once", page, from)
+		}
+		program = strings.Replace(program, from, to, 1)
 	}
-	program := strings.Replace(blocks[0][1], fixed, "listenAndServe(", 1)
 
 	cases := regexp.MustCompile(`(?m)^_, err = revoked\.(\w+)`).
 		ReplaceAllString(fencedBlock(t, page, "go", "BlockWho"), `case "$1": $0`)
 	more := fmt.Sprintf(moreRoutes, cases, regexp.MustCompile("revoked\\.Logout\\([^`]*").Find(text))
 
 	var files []string
-	for name, source := range map[string]string{"main.go": program, "port.go": freePort, "more.go": more} {
+	sources := map[string]string{"main.go": program, "port.go": freePort, "more.go": more, "hash.go": slowHash}
+	for name, source := range sources {
 		files = append(files, filepath.Join(dir, name))
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(source), 0o644); err != nil {
 			t.Fatal(err)
@@ -267,5 +301,28 @@ func TestGoGuide(t *testing.T) {
 
 	want(200, "POST", "/admin", "", "call=ResetPassword")
 	rejected(phone)
-	accepted(login("reset"))
+	laptop = login("reset")
+	accepted(laptop)
+
+	// A login that has read the old password fails, also if it is too slow for the change's second logout.
+	want(200, "POST", "/hold", "", "")
+	slow := make(chan string, 1)
+	go func() {
+		res, err := http.PostForm(app+"/login", url.Values{"user": {"ann"}, "password": {"reset"}})
+		if err != nil {
+			slow <- err.Error()
+			return
+		}
+		defer res.Body.Close()
+		body, _ := io.ReadAll(res.Body) // a part of it fails the test too
+		slow <- res.Status + string(body)
+	}()
+	want(200, "POST", "/held", "", "")
+	longEnough := time.After(2100 * time.Millisecond)
+	want(200, "POST", "/password", laptop.Access, "current=reset&new=rose")
+	<-longEnough
+	want(200, "POST", "/release", "", "")
+	if got := <-slow; got != "401 Unauthorized" {
+		t.Errorf("POST /login across a password change = %q, want 401 without tokens", got)
+	}
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import jwt from 'jsonwebtoken';
 import { Revokd } from 'revokd';
@@ -11,10 +12,27 @@ import { freePort, patient, REFRESH_SECRET, SECRET, sign, singleNode, start, sto
 const guide = readFileSync(process.env.REVOKD_GUIDE, 'utf8');
 const block = (name) => /^```\w+\n(.*?)```/s.exec(guide.split(`<!-- ${name} -->\n`)[1])[1];
 
+/** After /hold, the program's next call of `matches` waits for /release. /held responds when that call has begun. */
+const SLOW_HASH = `
+  let hold, begin, release;
+  const [held, released] = [new Promise((r) => (begin = r)), new Promise((r) => (release = r))];
+  async function matches(...args) {
+    if (hold) await ((hold = false), begin(), released);
+    return matchesAtOnce(...args);
+  }
+  app.post('/hold', (req, res) => res.json((hold = true)));
+  app.post('/held', (req, res) => held.then(() => res.end()));
+  app.post('/release', (req, res) => res.end(release()));
+`;
+
 async function setUp(t, flags) {
   const [node, PORT] = [await singleNode(flags), await freePort()];
   mkdirSync('run', { recursive: true });
-  writeFileSync('run/opening.mjs', patient(block('program')).replace('process.env.PORT', "$&, '127.0.0.1'"));
+  const program = patient(block('program'))
+    .replace('process.env.PORT', "$&, '127.0.0.1'")
+    .replace('const matches =', 'const matchesAtOnce =')
+    .replace("app.post('/login'", `${SLOW_HASH}$&`);
+  writeFileSync('run/opening.mjs', program);
   const env = { REVOKD_URL: node.url, SECRET, REFRESH_SECRET, PORT };
   const app = start(process.execPath, ['run/opening.mjs'], { env });
   t.after(() => Promise.all([app, node.child].map(stop)));
@@ -111,6 +129,19 @@ for (const flags of [['--no-issuer'], ['--jwt-secret-file', 'secret.txt', '--jwt
       assert.deepEqual(await statuses(here, there), [200, 200]);
       assert.equal(await post('/password', here, { current: 'tulip', password: 'rose' }), 204);
       assert.deepEqual(await statuses(here, there, await login(), await login('rose')), [200, 401, 401, 200]);
+    });
+
+    await t.test('a login with the old password fails, also if it is too slow for the second logout', async () => {
+      const here = await login('rose');
+      await post('/hold');
+      const slow = session('rose');
+      await post('/held');
+      const longEnough = sleep(2100);
+      assert.equal(await post('/password', here, { current: 'rose', password: 'iris' }), 204);
+      await longEnough;
+      await post('/release');
+      assert.deepEqual(await slow, { status: 401 });
+      assert.equal(await post('/password', here, { current: 'iris', password: 'rose' }), 204);
     });
 
     await t.test('in an outage the routes answer 503, and the password stays', async () => {

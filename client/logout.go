@@ -76,7 +76,7 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 
 	return w.callWithConfirmation(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
-			if err := sleepUntil(ctx, w.notBefore); err != nil { // detached, so that the wait outlives the caller too
+			if err := awaitDue(ctx, w.due); err != nil { // detached, so that the wait outlives the caller too
 				return Receipt{}, err
 			}
 			o := c.r.Logout(ctx, func(ctx context.Context, n nodepool.Node, _ func()) (any, error) {

@@ -57,8 +57,9 @@ func (c *Client) logoutAround(
 	saved := false
 	defer func() { // also after a panic
 		if !replica.HooksOf(&c.cfg).NoPasswordMargin {
-			due := time.Now().Add(passwordMargin)
-			o = append(o, func(w *writeOptions) { w.notBefore = due })
+			due := make(chan struct{})
+			time.AfterFunc(passwordMargin, func() { close(due) })
+			o = append(o, func(w *writeOptions) { w.due = due })
 		}
 		receipt, logoutErr := logout(o)
 		if saved {
@@ -72,14 +73,13 @@ func (c *Client) logoutAround(
 	return Receipt{}, err
 }
 
-// sleepUntil waits until t, which may have passed. If ctx ends first, the error is like that of a call to a node.
-func sleepUntil(ctx context.Context, t time.Time) error {
-	d := time.Until(t)
-	if d <= 0 {
+// awaitDue waits until due is closed, unless it is nil. If ctx ends first, the error is like that of a call to a node.
+func awaitDue(ctx context.Context, due <-chan struct{}) error {
+	if due == nil {
 		return nil
 	}
 	select {
-	case <-time.After(d):
+	case <-due:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())

@@ -30,8 +30,8 @@ type writeOptions struct {
 	keeps          []*revokdv1.Keep
 	verified       []string
 	grace          *durationpb.Duration
-	noWait         bool      // only for the first logout of a password change
-	notBefore      time.Time // only for the second
+	noWait         bool            // only for the first logout of a password change
+	due            <-chan struct{} // only for the second: closed when it may begin
 }
 
 // Because gives the reason by a constant, such as [revocation.ReasonPasswordChanged].

@@ -1,5 +1,9 @@
 package io.github.revokd;
 
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.function.LongFunction;
 import java.util.function.LongSupplier;
 
 /** Elapsed time that counts a sleeping machine, and survives a wall clock that is put back. */
@@ -11,6 +15,7 @@ final class Clock {
 
     private final LongSupplier monotonic;
     private final LongSupplier wall;
+    private final LongFunction<CompletableFuture<Void>> timer;
     private volatile Offsets offsets;
 
     private record Offsets(long monotonic, long wall) { }
@@ -20,8 +25,13 @@ final class Clock {
     }
 
     Clock(LongSupplier monotonic, LongSupplier wall) {
+        this(monotonic, wall, millis -> new CompletableFuture<Void>().completeOnTimeout(null, millis, MILLISECONDS));
+    }
+
+    Clock(LongSupplier monotonic, LongSupplier wall, LongFunction<CompletableFuture<Void>> timer) {
         this.monotonic = monotonic;
         this.wall = wall;
+        this.timer = timer;
         offsets = new Offsets(-monotonic.getAsLong(), -wall.getAsLong());
     }
 
@@ -37,6 +47,11 @@ final class Clock {
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
         }
+    }
+
+    /** Completes after so many monotonic milliseconds. Unlike sleep, no interrupt ends its join. */
+    CompletableFuture<Void> after(long millis) {
+        return timer.apply(millis);
     }
 
     /** Returns the milliseconds of the monotonic clock alone, which never runs ahead. */

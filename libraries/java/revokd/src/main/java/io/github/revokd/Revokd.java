@@ -215,9 +215,10 @@ public final class Revokd implements AutoCloseable {
     }
 
     /**
-     * Logs the user's other devices out before and after save stores a new password, and returns when a new login
-     * works. If the first logout fails, save does not run. If save throws, the second logout still runs, and the caller
-     * gets the exception of save. Call it outside a transaction, so that save has committed when it returns.
+     * Logs the user's other devices out before save stores a new password, and again a second after it, for logins in
+     * flight. It returns when a new login works, usually within 2 seconds. If the first logout fails, save does not
+     * run. If save throws, the second logout still runs, and the caller gets the exception of save. Call it outside a
+     * transaction, so that save has committed when it returns.
      */
     public <E extends Exception> Receipt changePassword(String token, Save<E> save) throws E {
         return changePassword(token, null, save);
@@ -364,7 +365,10 @@ public final class Revokd implements AutoCloseable {
         return wantsFilter ? Optional.of(whyNoFilter(core.settings)) : Optional.empty();
     }
 
-    /** Waits for running writes and rotations. Then it releases the lease, and ends watchers and connections. */
+    /**
+     * Waits for running writes, rotations and password changes, but at most 10 seconds for a save. Then it releases the
+     * lease, and ends watchers and connections.
+     */
     @Override
     public void close() {
         own.close();

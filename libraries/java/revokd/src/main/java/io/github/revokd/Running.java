@@ -1,6 +1,5 @@
 package io.github.revokd;
 
-import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -9,7 +8,7 @@ import java.util.function.Supplier;
 
 /** The writes that have begun or wait for a thread. The threads are daemons, so an exit would lose them. */
 final class Running {
-    private final Set<CompletableFuture<Void>> ends = ConcurrentHashMap.newKeySet();
+    private final Set<Supplier<CompletableFuture<?>>> ends = ConcurrentHashMap.newKeySet();
 
     <T> T call(Supplier<T> write) {
         return noted(write).get();
@@ -22,17 +21,22 @@ final class Running {
 
     /** Waits for those that have begun so far. Each has its own time limit. */
     void await() {
-        List.copyOf(ends).forEach(CompletableFuture::join);
+        ends.stream().map(Supplier::get).toList().forEach(CompletableFuture::join);
+    }
+
+    /** Until end has completed, await waits for a future of awaited. */
+    void add(CompletableFuture<Void> end, Supplier<CompletableFuture<?>> awaited) {
+        ends.add(awaited);
+        end.thenRun(() -> ends.remove(awaited));
     }
 
     private <T> Supplier<T> noted(Supplier<T> write) {
         CompletableFuture<Void> end = new CompletableFuture<>();
-        ends.add(end);
+        add(end, () -> end);
         return () -> {
             try {
                 return write.get();
             } finally {
-                ends.remove(end);
                 end.complete(null);
             }
         };

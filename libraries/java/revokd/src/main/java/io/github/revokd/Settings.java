@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import java.io.IOException;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import javax.net.ssl.SSLSocketFactory;
 
 /**
@@ -19,7 +20,7 @@ record Settings(
 
     static Settings of(StandIn standIn) {
         Url url = new Url(false, List.of(new Url.Address("test-double", 0)), "", List.of(), null);
-        Clock clock = new Clock(standIn::millis, standIn::millis);
+        Clock clock = new Clock(standIn::millis, standIn::millis, millis -> CompletableFuture.completedFuture(null));
         return new Settings(url, null, 0, false, 0, 0, 300_000, 0, false, Filter.Mode.OFF, clock, standIn);
     }
 

@@ -1,19 +1,27 @@
 package io.github.revokd;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.SubmissionPublisher;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
@@ -24,8 +32,10 @@ class PasswordChangeTest {
             Map.of("token", "a.b.c", "scope", "LOGOUT_SCOPE_OTHER_DEVICES", "reason", REASON);
 
     private final FakeNode node = new FakeNode();
+    private final BlockingQueue<CompletableFuture<Void>> timers = new LinkedBlockingQueue<>();
+    private volatile boolean timeStands;
     private final Revokd revokd = Revokd.builder().url("http://" + node.address()).timeout(Duration.ofSeconds(60))
-            .follow(false).build(new Clock());
+            .follow(false).build(new Clock(Clock::steady, System::currentTimeMillis, this::timer));
     private final IOException failure = new IOException("the database is gone");
 
     PasswordChangeTest() throws IOException { }
@@ -98,11 +108,70 @@ class PasswordChangeTest {
         revokd.changePasswordAsync("a.b.c", this::saveAsync).cancel(true);
         node.writeGate.complete(null);
         assertTimeoutPreemptively(Duration.ofSeconds(60), () -> {
-            while (node.writes.size() < 3) {
+            while (node.writes.size() < 4) {
                 Thread.sleep(5); // Nothing else tells the end, because the future is cancelled.
             }
         });
         assertSteps(CHANGE);
+    }
+
+    @Test
+    void anInterruptSkipsNoStep() throws InterruptedException {
+        timeStands = true;
+        Thread caller = new Thread(() -> revokd.changePassword("a.b.c", this::save));
+        caller.start();
+        CompletableFuture<Void> margin = nextTimer();
+        caller.interrupt();
+        caller.join(100);
+        assertEquals(3, node.writes.size(), "steps before the end of the margin");
+        margin.complete(null);
+        caller.join();
+        assertSteps(CHANGE);
+    }
+
+    @Test
+    void theMarginsOfManyChangesOverlap() throws InterruptedException {
+        timeStands = true;
+        var changes = IntStream.range(0, 100) // more than a pool has threads
+                .mapToObj(user -> revokd.resetPasswordAsync("user " + user, this::saveAsync)).toList();
+        List<CompletableFuture<Void>> margins = new ArrayList<>();
+        while (margins.size() < changes.size()) {
+            margins.add(nextTimer());
+        }
+        margins.forEach(margin -> margin.complete(null));
+        changes.forEach(CompletableFuture::join);
+    }
+
+    @Test
+    void closeWaitsForSaveTheMarginAndTheSecondLogout() throws InterruptedException {
+        timeStands = true;
+        CompletableFuture<Void> saving = new CompletableFuture<>();
+        revokd.changePasswordAsync("a.b.c", () -> saveAsync().thenCompose(any -> saving));
+        Thread closer = new Thread(revokd::close);
+        closer.start();
+        CompletableFuture<Void> patience = nextTimer();
+        saving.complete(null);
+        CompletableFuture<Void> margin = nextTimer();
+        patience.complete(null);
+        closer.join(100);
+        assertTrue(closer.isAlive(), "close has returned in the margin");
+        margin.complete(null);
+        closer.join();
+        assertSteps(CHANGE);
+    }
+
+    @Test
+    void closeGivesUpOnASaveThatCallsItAndTheChangeGoesOn() {
+        revokd.changePassword("a.b.c", () -> {
+            revokd.close();
+            save();
+        });
+        assertSteps(CHANGE);
+    }
+
+    @Test
+    void theClockOfTheTestDoubleHasNoMargin() {
+        assertTrue(Settings.withoutUrl().clock().after(60_000).isDone());
     }
 
     @Test
@@ -119,6 +188,19 @@ class PasswordChangeTest {
                 () -> revokd.verified("a.b.c").changePassword(() -> new SubmissionPublisher<>()));
     }
 
+    private CompletableFuture<Void> timer(long millis) {
+        if (millis == 1000) {
+            node.writes.add("a second");
+        }
+        CompletableFuture<Void> timer = timeStands ? new CompletableFuture<>() : completedFuture(null);
+        timers.add(timer);
+        return timer;
+    }
+
+    private CompletableFuture<Void> nextTimer() throws InterruptedException {
+        return Objects.requireNonNull(timers.poll(60, TimeUnit.SECONDS), "nothing waits");
+    }
+
     private void save() {
         node.writes.add("saved");
     }
@@ -128,8 +210,8 @@ class PasswordChangeTest {
     }
 
     private void assertSteps(Map<String, ?> logout) {
-        assertEquals(List.of(with(logout, "noWait", true), "saved", logout), node.writes.stream()
-                .map(step -> step.equals("saved") ? step : Json.object(step.replaceFirst("^Logout ", ""))).toList());
+        assertEquals(List.of(with(logout, "noWait", true), "saved", "a second", logout), node.writes.stream()
+                .map(step -> step.startsWith("Logout ") ? Json.object(step.split(" ", 2)[1]) : step).toList());
         node.writes.clear();
     }
 

@@ -98,12 +98,15 @@ public class App {
     @PostMapping("/login")
     ResponseEntity<Map<String, String>> login(@RequestBody Form form) {
         String user = String.valueOf(form.username());
-        if (form.password() == null || !form.password().equals(passwords.get(user))) {
+        String stored = passwords.get(user);
+        if (stored == null || !stored.equals(form.password())) {
             return ResponseEntity.status(HttpStatus.UNAUTHORIZED).build();
         }
         String sid = UUID.randomUUID().toString();
-        return ResponseEntity.ok(
-                Map.of("access", sign(user, sid, "access", 900), "refresh", sign(user, sid, "refresh", 86_400)));
+        var tokens = Map.of("access", sign(user, sid, "access", 900), "refresh", sign(user, sid, "refresh", 86_400));
+        // If the password has changed meanwhile, these tokens may be too new for the logout of that change.
+        return stored.equals(passwords.get(user)) ? ResponseEntity.ok(tokens)
+                : ResponseEntity.status(HttpStatus.UNAUTHORIZED).build();
     }
 
     @PostMapping("/refresh")

@@ -5,7 +5,6 @@ import example.Users.Tokens;
 import io.github.revokd.Next;
 import io.github.revokd.Revokd;
 import java.util.Map;
-import java.util.UUID;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
@@ -58,10 +57,7 @@ public class App {
 
     @PostMapping("/login")
     ResponseEntity<Tokens> login(@RequestBody Form form) {
-        if (!Users.knows(form)) {
-            return ResponseEntity.status(HttpStatus.UNAUTHORIZED).build();
-        }
-        return ResponseEntity.ok(Users.issue(form.username(), Map.of("sid", UUID.randomUUID().toString())));
+        return Users.logIn(form).map(ResponseEntity::ok).orElse(ResponseEntity.status(HttpStatus.UNAUTHORIZED).build());
     }
 
     @PostMapping("/refresh")

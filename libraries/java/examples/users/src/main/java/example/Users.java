@@ -6,6 +6,7 @@ import com.nimbusds.jose.jwk.source.ImmutableSecret;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import javax.crypto.SecretKey;
@@ -36,9 +37,16 @@ public final class Users {
 
     private Users() { }
 
-    public static boolean knows(Form form) {
-        return form.username() != null && form.password() != null
-                && form.password().equals(PASSWORDS.get(form.username()));
+    /** Returns the tokens of a new session, or nothing if the password is wrong. */
+    public static Optional<Tokens> logIn(Form form) {
+        String user = String.valueOf(form.username());
+        String stored = PASSWORDS.get(user);
+        if (stored == null || !stored.equals(form.password())) {
+            return Optional.empty();
+        }
+        Tokens tokens = issue(user, Map.of("sid", UUID.randomUUID().toString()));
+        // If the password has changed meanwhile, these tokens may be too new for the logout of that change.
+        return stored.equals(PASSWORDS.get(user)) ? Optional.of(tokens) : Optional.empty();
     }
 
     /** Returns two tokens that have these claims too. */

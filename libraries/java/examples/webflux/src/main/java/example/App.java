@@ -7,7 +7,6 @@ import io.github.revokd.Revokd;
 import io.github.revokd.Who;
 import io.github.revokd.Write;
 import java.util.Map;
-import java.util.UUID;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
@@ -61,10 +60,7 @@ public class App {
 
     @PostMapping("/login")
     ResponseEntity<Tokens> login(@RequestBody Form form) {
-        if (!Users.knows(form)) {
-            return ResponseEntity.status(HttpStatus.UNAUTHORIZED).build();
-        }
-        return ResponseEntity.ok(Users.issue(form.username(), Map.of("sid", UUID.randomUUID().toString())));
+        return Users.logIn(form).map(ResponseEntity::ok).orElse(ResponseEntity.status(HttpStatus.UNAUTHORIZED).build());
     }
 
     @PostMapping("/refresh")

@@ -67,6 +67,28 @@ class GuideTest {
             }
             """;
 
+    /** Goes before the last brace of the guide's program, whose login calls hold when it has verified the password. */
+    private static final String HELD_LOGIN = """
+                private volatile java.util.concurrent.CompletableFuture<Void> gate;
+
+                private void hold(String password) {
+                    if (password.equals("tulip") && gate != null) {
+                        System.out.println("a login is held");
+                        gate.join();
+                    }
+                }
+
+                @PostMapping("/gate")
+                void gate(@RequestParam boolean open) {
+                    if (open) {
+                        gate.complete(null);
+                    } else {
+                        gate = new java.util.concurrent.CompletableFuture<>();
+                    }
+                }
+            }
+            """;
+
     private final Path root = Path.of(System.getProperty("examples")).getParent();
     private final UUID idleSession = UUID.randomUUID();
     private final String guide;
@@ -154,6 +176,28 @@ class GuideTest {
             assertEquals(503, browser.call("POST /logout", here.access()).statusCode());
             assertEquals(503, refresh(browser, here).statusCode());
             login(browser, "daisy"); // The failed change has saved nothing.
+        }
+    }
+
+    @Test
+    void aLoginThatIsHeldAcrossAChangeFails(@TempDir Path directory) throws IOException {
+        String program = block("java", "package demo;").replaceFirst("}\n\\z", "")
+                .replaceFirst("verifyPassword\\(user, password\\);", "$0 hold(password);") + HELD_LOGIN;
+        try (Node node = Node.with(directory, Program.freePort(), "--no-issuer");
+                Program app = compile(program, "servlet", directory, node)) {
+            node.start();
+            app.start();
+            Browser browser = new Browser(app.port);
+            String owner = login(browser, "tulip").access();
+            assertEquals(200, browser.call("POST /gate?open=false", owner).statusCode());
+            var thief = browser.send("POST /login?user=ann&password=tulip", null, null, null);
+            Program.until("the login", () -> app.output().contains("a login is held"));
+
+            assertEquals(200, browser.call("POST /password?current=tulip&next=poppy", owner).statusCode());
+            Clock.sleep(2000); // The login is to outlast every margin.
+            assertEquals(200, browser.call("POST /gate?open=true", owner).statusCode());
+            assertEquals(401, thief.join().statusCode(), "the held login with the old password");
+            assertEquals(200, browser.me(login(browser, "poppy").access()));
         }
     }
 

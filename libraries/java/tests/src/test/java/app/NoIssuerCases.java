@@ -9,10 +9,12 @@ import io.github.revokd.FakeRevokd;
 import io.github.revokd.WithFakeRevokd;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.test.context.TestPropertySource;
 import org.springframework.test.web.servlet.MockMvc;
 
 /** Mock tokens at the double of the node that the guide starts. */
 @WithFakeRevokd(noIssuer = true)
+@TestPropertySource(properties = "revokd.public-logouts=none")
 abstract class NoIssuerCases {
     @Autowired
     MockMvc mvc;

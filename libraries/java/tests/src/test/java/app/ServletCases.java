@@ -20,6 +20,7 @@ import org.springframework.security.oauth2.jwt.JwsHeader;
 import org.springframework.security.oauth2.jwt.JwtClaimsSet;
 import org.springframework.security.oauth2.jwt.JwtEncoderParameters;
 import org.springframework.security.oauth2.jwt.NimbusJwtEncoder;
+import org.springframework.test.context.TestPropertySource;
 import org.springframework.test.web.servlet.MockMvc;
 import org.springframework.test.web.servlet.ResultActions;
 import org.springframework.test.web.servlet.ResultMatcher;
@@ -27,6 +28,7 @@ import org.springframework.test.web.servlet.request.RequestPostProcessor;
 
 /** What holds both in a whole application and in the slice WebMvcTest. */
 @WithFakeRevokd
+@TestPropertySource(properties = "revokd.public-logouts=none")
 abstract class ServletCases {
     private static final String ALLOW_ORIGIN = "Access-Control-Allow-Origin";
     private static final ResultMatcher CORS = header().stringValues(ALLOW_ORIGIN, Shop.ORIGIN);

@@ -3,10 +3,13 @@ package logouts;
 import java.io.PrintStream;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.core.env.StandardEnvironment;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 
 /** Serves the applications that libraries/logouts plays. Each is a filter chain. */
 public final class Main {
@@ -30,7 +33,12 @@ public final class Main {
 
     private static String start(Class<?> app, WebApplicationType type,
             ApplicationContextInitializer<GenericApplicationContext> chains) {
-        return new SpringApplicationBuilder(app).web(type).initializers(chains)
+        // It is a variable, because the last release refuses a property that it does not know.
+        var logouts = new SystemEnvironmentPropertySource(
+                "logouts-systemEnvironment", Map.of("REVOKD_PUBLIC_LOGOUTS", "none"));
+        StandardEnvironment environment = new StandardEnvironment();
+        environment.getPropertySources().addLast(logouts);
+        return new SpringApplicationBuilder(app).web(type).environment(environment).initializers(chains)
                 .run("--server.address=127.0.0.1", "--server.port=0", "--logging.level.root=error",
                         "--revokd.max-lag=0", "--revokd.timeout=60",
                         "--revokd.both-tokens=/accepts/renew-both,/accepts/logout-both,/credentials/renew-both,"

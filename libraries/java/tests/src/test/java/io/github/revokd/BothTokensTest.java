@@ -66,7 +66,8 @@ class BothTokensTest {
         try (var app = new SpringApplicationBuilder(reactive ? ReactiveWays.class : ServletWays.class, Routes.class)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
                 .run("--server.address=127.0.0.1", "--server.port=0",
-                        "--revokd.both-tokens=/accepts/open/renew, /accepts/open/logout,/accepts/me")) {
+                        "--revokd.both-tokens=/accepts/open/renew, /accepts/open/logout,/accepts/me",
+                        "--revokd.public-logouts=POST /open/logout,POST /open/sign-out,POST /open/logoff")) {
             fake = node;
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), "HIDDEN");
@@ -84,14 +85,12 @@ class BothTokensTest {
             assertEquals(401, post("unlisted", revoked(), sign()).statusCode());
             assertEquals(1, warned.size(), "warnings after an unlisted renewal");
             assertEquals(Verdict.ACTIVE, refreshTokenAfter("accepts/blog-outline"));
-            warned.clear();
             assertEquals(Verdict.ACTIVE, refreshTokenAfter("accepts/revoke"), "the route may end something else");
-            Program.until("the warning after that route", () -> !warned.isEmpty());
-            theStarterEndsTheLoginAtAnUnlistedLogout();
+            theStarterEndsTheLoginAtAPublicLogout();
         }
     }
 
-    private void theStarterEndsTheLoginAtAnUnlistedLogout() {
+    private void theStarterEndsTheLoginAtAPublicLogout() {
         Map<String, String> session = Map.of("sub", "ann", "sid", UUID.randomUUID().toString());
         String old = Node.sign(session);
         fake.client().revoke(old);

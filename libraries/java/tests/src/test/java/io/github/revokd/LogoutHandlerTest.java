@@ -59,7 +59,7 @@ class LogoutHandlerTest {
     private static final String UNREACHABLE_KEY = ".ZmFy";
     private static final String THROWING_KEY = ".YmFk";
 
-    /** Has the name of jjwt's exception. */
+    /** Is the application's own, so its name says nothing. */
     private static final class SignatureException extends RuntimeException {
         private static final long serialVersionUID = 1;
     }
@@ -219,7 +219,7 @@ class LogoutHandlerTest {
 
     private void deletesCookiesOfAFormerKey() {
         assertFails(signed(UNREACHABLE_KEY), signed(UNREACHABLE_KEY), List.of());
-        assertFails(signed(THROWING_KEY), signed(THROWING_KEY), List.of("access", "refresh"));
+        assertFails(signed(THROWING_KEY), signed(THROWING_KEY), List.of());
         assertFails("", signed(FORMER_KEY), List.of("access", "refresh"));
         assertFails(signed(FORMER_KEY), signed(FORMER_KEY), List.of("access", "refresh"));
 

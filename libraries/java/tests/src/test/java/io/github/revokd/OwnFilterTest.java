@@ -125,7 +125,8 @@ class OwnFilterTest {
         public void run() {
             try (var node = FakeRevokd.start(); var app = new SpringApplicationBuilder(getClass())
                     .registerShutdownHook(false).run("--server.address=127.0.0.1", "--server.port=0",
-                            "--spring.security.user.password=pw")) {
+                            "--spring.security.user.password=pw",
+                            "--revokd.public-logouts=GET /public/signOut,GET /public/log-out")) {
                 fake = node;
                 browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
                 theFallbackAsksForAccepts();

@@ -66,6 +66,7 @@ class PropertiesTest {
         "revokd.max-lag=1", "revokd.maxLag=1", "revokd.max_lag=1", "revokd.ca-file=", "revokd.memory=32MB",
         "revokd.follow=false", "revokd.timeout=1", "revokd.remember=10", "revokd.both-tokens=/a,/b",
         "revokd.both-tokens[0]=/a", "revokd.both-tokens.0=/a", "revokd=", "revokd-own.grace=1",
+        "revokd.public-logouts=none", "revokd.public-logouts[0]=POST /logout",
         "management.health.revokd.enabled=false", "REVOKD_DATA_DIR=as in an imported .env file",
     })
     void aKnownOrForeignPropertyIsAccepted(String property) {
@@ -73,7 +74,7 @@ class PropertiesTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"revokd.grace", "revokd.settle", "revokd.uri", "revokd.max.lag", "revokd.url.file"})
+    @ValueSource(strings = {"revokd.grace", "revokd.uri", "revokd.max.lag", "revokd.url.file"})
     void anUnknownPropertyFailsTheStart(String name) {
         assertRefuses(name, spring.withPropertyValues(name + "=secret"));
         assertRefuses(name, spring.withSystemProperties(name + "=secret"));
@@ -92,12 +93,6 @@ class PropertiesTest {
                 "REVOKD_SERVICE_HOST", "127.0.0.1", "REVOKD_PORT", "tcp://127.0.0.1:1", "REVOKD_PORT_7950_TCP", "tcp",
                 "REVOKD_GRACE_SERVICE_HOST", "127.0.0.1", "REVOKD_URL_FILE", "", "REVOKD_OUTAGE_GRACE", "60"))
                 .run(app -> assertEquals(60_000, app.getBean(Revokd.class).own.settings.grace()));
-    }
-
-    @Test
-    void theRemovedVariablesFailTheStart() {
-        assertRefuses("revokd.settle (REVOKD_SETTLE)", withEnvironment(Map.of("REVOKD_SETTLE", "0")));
-        assertRefuses("revokd.grace (REVOKD_GRACE)", withEnvironment(Map.of("REVOKD_GRACE", "60")));
     }
 
     private ApplicationContextRunner withEnvironment(Map<String, Object> variables) {

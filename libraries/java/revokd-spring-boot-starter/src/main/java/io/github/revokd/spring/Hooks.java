@@ -9,6 +9,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.security.authentication.AuthenticationManager;
@@ -23,7 +24,7 @@ import org.springframework.util.function.SingletonSupplier;
 import org.springframework.web.server.WebFilter;
 
 /** Puts the check into each verifier of Spring Security that a bean leads to, and the revocation into its logouts. */
-final class Hooks implements BeanPostProcessor {
+final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
     private static final Set<String> EXTENDED = Set.of("BasicAuthenticationFilter", "AuthenticationFilter",
             "AbstractAuthenticationProcessingFilter", "AbstractPreAuthenticatedProcessingFilter");
     private static final Set<String> WITH_MANAGER =
@@ -33,14 +34,31 @@ final class Hooks implements BeanPostProcessor {
 
     private final ConfigurableListableBeanFactory beans;
     private final Supplier<Revokd> revokd; // looked up late, so that it is not made before the other post-processors
+    private final Supplier<List<String>> unstated;
+    private volatile boolean ownFilter;
 
     Hooks(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
         revokd = SingletonSupplier.of(() -> beans.getBean(Revokd.class));
+        unstated = SingletonSupplier.of(() -> Routes.unstated(beans));
     }
 
     Revokd revokd() {
         return revokd.get();
+    }
+
+    @Override
+    public void afterSingletonsInstantiated() {
+        requireLogouts(Request.none());
+    }
+
+    /** Only behind an own filter does a rejected token reach a route. One outside the chains shows in its request. */
+    void requireLogouts(Request request) {
+        if ((ownFilter || request.accepted != null || request.hidesLogin()) && !unstated.get().isEmpty()) {
+            throw new Bypassed(Routes.LOGOUTS + ": missing: list the logout routes that need no login and call no"
+                    + " handler of revokd, as in " + Routes.LOGOUTS + "=POST /auth/logout, or add " + Routes.LOGOUTS
+                    + "=none. These routes may be among them: " + String.join("; ", unstated.get()));
+        }
     }
 
     @Override
@@ -127,6 +145,7 @@ final class Hooks implements BeanPostProcessor {
         List<Object> filters = new ArrayList<>(list(chain, "filters"));
         filters.forEach(this::install);
         addManagersFilter(filters, kind);
+        ownFilter |= filters.stream().anyMatch(filter -> isOwn(filter) && !(filter instanceof Checked));
         filters.replaceAll(filter -> isOwn(filter) ? checked(kind, filter) : filter);
         Internals.replace(chain, "filters", (type, old) -> filters);
     }
@@ -155,7 +174,7 @@ final class Hooks implements BeanPostProcessor {
     }
 
     static boolean ofSpring(Object part) {
-        return part.getClass().getName().startsWith("org.springframework.");
+        return (part instanceof Class<?> type ? type : part.getClass()).getName().startsWith("org.springframework.");
     }
 
     private void wrap(Object part, String field) {

@@ -4,13 +4,11 @@ import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
-import jakarta.servlet.http.HttpServletResponseWrapper;
 import java.io.IOException;
 import org.springframework.core.Ordered;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.core.context.SecurityContext;
 import org.springframework.security.core.context.SecurityContextHolder;
-import org.springframework.security.web.util.OnCommittedResponseWrapper;
 import org.springframework.web.filter.OncePerRequestFilter;
 import org.springframework.web.util.WebUtils;
 
@@ -38,6 +36,7 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
         Request shared = RevokdFilter.current(request);
+        hooks.requireLogouts(shared);
         Authentication user = SecurityContextHolder.getContext().getAuthentication();
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();
@@ -45,28 +44,10 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
             check(user, request, shared);
         }
         shared.authenticated(shared.allowed);
-        if (order != LOWEST_PRECEDENCE || Logins.isUser(user) || !shared.hidesFromLogout()) {
-            chain.doFilter(request, response);
-            return;
+        if (order == LOWEST_PRECEDENCE && !Logins.isUser(user) && shared.hidesLogin() && shared.isLogout()) {
+            InferredLogout.revoke(new Revocations(hooks, shared), true);
         }
-
-        var ending = new OnCommittedResponseWrapper(response) { // A failure must reach the client.
-            @Override
-            protected void onResponseCommitted() {
-                if (shared.missedLogout(getStatus())) {
-                    InferredLogout.revoke(new Revocations(hooks, shared), true);
-                }
-            }
-        };
-        try {
-            chain.doFilter(request, new EarlyStatus(ending));
-        } catch (ServletException | RuntimeException error) {
-            if (shared.lacksHidden) { // Any other error may be a denial, which has no status yet.
-                ending.onResponseCommitted();
-            }
-            throw error;
-        }
-        ending.onResponseCommitted();
+        chain.doFilter(request, response);
     }
 
     private void check(Authentication user, HttpServletRequest request, Request shared) {
@@ -85,24 +66,5 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
             throw login.rejection;
         }
         shared.checkedUser = user;
-    }
-
-    /** Spring's wrapper reports the commit before sendError has set the status. */
-    private static final class EarlyStatus extends HttpServletResponseWrapper {
-        EarlyStatus(HttpServletResponse response) {
-            super(response);
-        }
-
-        @Override
-        public void sendError(int status) throws IOException {
-            setStatus(status);
-            super.sendError(status);
-        }
-
-        @Override
-        public void sendError(int status, String message) throws IOException {
-            setStatus(status);
-            super.sendError(status, message);
-        }
     }
 }

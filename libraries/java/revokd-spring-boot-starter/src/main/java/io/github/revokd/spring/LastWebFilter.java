@@ -3,17 +3,10 @@ package io.github.revokd.spring;
 import io.github.revokd.RevokdException;
 import io.github.revokd.Verdict;
 import io.github.revokd.spring.fallback.HidingWebRequest;
-import java.util.concurrent.atomic.AtomicBoolean;
-import org.reactivestreams.Publisher;
 import org.springframework.core.Ordered;
 import org.springframework.core.annotation.Order;
-import org.springframework.core.io.buffer.DataBuffer;
-import org.springframework.http.HttpStatusCode;
-import org.springframework.http.server.reactive.ServerHttpResponse;
-import org.springframework.http.server.reactive.ServerHttpResponseDecorator;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
 import org.springframework.security.core.context.SecurityContext;
-import org.springframework.web.server.MissingRequestValueException;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
 import org.springframework.web.server.WebFilterChain;
@@ -39,27 +32,10 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
     }
 
     private Mono<Void> route(ServerWebExchange exchange, WebFilterChain chain, Request request) {
-        ServerWebExchange hiding = HidingWebRequest.hide(exchange, request.hidden);
-        if (!request.hidesFromLogout()) {
-            return chain.filter(hiding);
-        }
-        AtomicBoolean failed = new AtomicBoolean();
-        Mono<Void> ending = Mono.defer(() -> {
-            HttpStatusCode status = exchange.getResponse().getStatusCode();
-            return !failed.get() && request.missedLogout(status == null ? 200 : status.value())
-                    ? InferredWebLogout.revoke(new Revocations(hooks, request)) : Mono.empty();
-        });
-        exchange.getResponse().beforeCommit(() -> ending); // A response without a body is committed after the filters.
-        // Spring 6 writes no error once a body has failed in beforeCommit, so a body waits for the logout.
-        ServerHttpResponse waiting = new ServerHttpResponseDecorator(exchange.getResponse()) {
-            @Override
-            public Mono<Void> writeWith(Publisher<? extends DataBuffer> body) {
-                return super.writeWith(Flux.from(body).delayUntil(buffer -> ending));
-            }
-        };
-        return chain.filter(hiding.mutate().response(waiting).build()).onErrorResume(MissingRequestValueException.class,
-                        missing -> (request.hides(missing.getName()) ? ending : Mono.empty()).then(Mono.error(missing)))
-                .then(ending).doOnError(error -> failed.set(true)); // A denial may become a redirect.
+        hooks.requireLogouts(request);
+        Mono<Void> logout = request.hidesLogin() && request.isLogout()
+                ? InferredWebLogout.revoke(new Revocations(hooks, request)) : Mono.empty();
+        return logout.then(Mono.defer(() -> chain.filter(HidingWebRequest.hide(exchange, request.hidden))));
     }
 
     /** A public route loads no user from the application's repository, so nothing else checks the login. */
@@ -69,7 +45,7 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
                         .doOnError(RevokdException.class, why -> request.hideIfRevoked(token, why))
                         .onErrorComplete(RevokdException.class))
                 // The load names the token as verified, without which a node that has no key refuses its logout.
-                .then(Mono.defer(() -> request.hidesFromLogout() && request.isSureLogout()
+                .then(Mono.defer(() -> request.hidesLogin() && request.isLogout()
                         ? ReactiveSecurityContextHolder.getContext().onErrorComplete() : Mono.empty()))
                 .then(Mono.empty());
     }

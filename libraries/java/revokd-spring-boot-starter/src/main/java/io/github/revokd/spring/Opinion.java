@@ -1,5 +1,6 @@
 package io.github.revokd.spring;
 
+import java.util.Set;
 import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 
@@ -7,12 +8,16 @@ import java.util.stream.Stream;
 enum Opinion {
     ACCEPTS, UNSURE, REJECTS, NONE;
 
+    /** What jjwt and java-jwt throw for a wrong signature. The starter depends on neither. */
+    private static final Set<String> OF_SIGNATURE = Set.of("io.jsonwebtoken.SignatureException",
+            "io.jsonwebtoken.security.SignatureException", "com.auth0.jwt.exceptions.SignatureVerificationException");
+
     static Opinion of(BooleanSupplier verifier) {
         try {
             return verifier.getAsBoolean() ? ACCEPTS : REJECTS;
         } catch (RuntimeException error) {
             // Any other exception may pass, as when the keys cannot be fetched.
-            boolean ofSignature = error.getClass().getSimpleName().contains("Signature") && error.getCause() == null;
+            boolean ofSignature = OF_SIGNATURE.contains(error.getClass().getName()) && error.getCause() == null;
             return ofSignature ? REJECTS : Logins.JOSE ? Decoders.opinion(error) : UNSURE;
         }
     }

@@ -13,7 +13,6 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
-import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** What the filters and the verifiers share about one request. */
@@ -21,13 +20,6 @@ final class Request {
     static final ThreadLocal<Request> OF_THREAD = new ThreadLocal<>();
     static final String QUERY = "?";
     static final String COOKIE = "cookie";
-    private static final Pattern LOGOUT = Pattern.compile("(?i)^DELETE |(log|sign)[-_]?(out|off)|revoke");
-    private static final Pattern SURE_LOGOUT = Pattern.compile(
-            "(?i)(?!GET |HEAD |OPTIONS ).*/(log[-_]?(out|off)|sign[-_]?out)/?|DELETE .*/(session|login)/?");
-    /** A path with admin or an id may log out somebody other than the caller. */
-    private static final Pattern OF_ANOTHER = Pattern.compile(
-            "(?i)(?<![a-z])admin|/(\\d+|[\\da-f-]{16,}|(user|account|session|device)s?/(?!me/)[^/]+)/.");
-    private static final Set<Integer> DENIALS = Set.of(401, 403, 404, 405);
 
     /** The header Revokd-After, or empty. */
     final String after;
@@ -37,12 +29,8 @@ final class Request {
     final Set<Token> found = new CopyOnWriteArraySet<>();
     /** The revoked tokens that the rest of the request does not see, because a public route might renew them. */
     final Hidden hidden = new Hidden(new CopyOnWriteArrayList<>());
-    /** Whether the route is among {@link BothTokens}, so that nothing is hidden. */
-    volatile boolean bothTokens;
     /** Why they are hidden, or null. */
     volatile RevokdException revoked;
-    /** Whether the route has failed only because it requires a hidden value. */
-    volatile boolean lacksHidden;
     /** Whether a handler has named the tokens of this logout, so that none is inferred. */
     volatile boolean statedLogout;
     /** On servlets, /logout precedes the filters that authenticate. These are the tokens that they would read. */
@@ -70,19 +58,24 @@ final class Request {
     /** On servlets, the user that a {@link LastFilter} has checked, or null. */
     volatile Object checkedUser;
 
-    private final String route;
+    private final String method;
+    private final String path;
+    private final Routes routes;
     private final Supplier<Stream<Entry<String, String>>> parts;
 
-    /** The route is the method and the path. The parts are the headers by name, and the query as {@link #QUERY}. */
-    Request(String route, List<String> after, Supplier<Stream<Entry<String, String>>> parts) {
-        this.route = route;
+    /** The parts are the headers by name, and the query as {@link #QUERY}. */
+    Request(String method, String path, Routes routes, List<String> after,
+            Supplier<Stream<Entry<String, String>>> parts) {
+        this.method = method;
+        this.path = path;
+        this.routes = routes;
         this.after = String.join(",", after);
         this.parts = parts;
     }
 
     /** Returns one for a call outside the library's filters. */
     static Request none() {
-        return new Request("", List.of(), Stream::empty);
+        return new Request("", "", Routes.NONE, List.of(), Stream::empty);
     }
 
     static Request current() {
@@ -109,7 +102,7 @@ final class Request {
     }
 
     void hideIfRevoked(Token token, RevokdException why) {
-        if (why instanceof RevokdException.Revoked && !bothTokens) {
+        if (why instanceof RevokdException.Revoked && !routes.bothTokens().contains(path)) {
             revoked = why;
             hidden.tokens().add(token.value());
         }
@@ -120,7 +113,6 @@ final class Request {
         boolean hides = places().filter(place -> !hidden.shows(place.getValue())).map(Entry::getKey)
                 .anyMatch(key -> key.equalsIgnoreCase(name) || key.endsWith(" " + name));
         Doubt.HIDDEN.warnIf(hides);
-        lacksHidden |= hides;
         return hides;
     }
 
@@ -128,31 +120,18 @@ final class Request {
         return named.contains(token) && !hidden.shows(token.value());
     }
 
-    /** Reports whether the route may be a logout that does not see its login, because that is revoked. */
-    boolean hidesFromLogout() {
-        return revoked != null && login == null && !ownLogin && LOGOUT.matcher(route).find();
+    /** Reports whether the request has no login because that is revoked. */
+    boolean hidesLogin() {
+        return revoked != null && login == null && !ownLogin;
     }
 
-    /** Reports whether the method and the path tell that the caller's own login is to end. */
-    boolean isSureLogout() {
-        return SURE_LOGOUT.matcher(route).matches() && !OF_ANOTHER.matcher(route).find();
-    }
-
-    /** Follows a route that hidesFromLogout. Reports whether the starter must end the login, and warns in doubt. */
-    boolean missedLogout(int status) {
-        if (statedLogout) {
-            return false;
-        }
-        boolean missed = isSureLogout() && (lacksHidden || !DENIALS.contains(status));
-        // Without a session id, nothing leads to a refresh token in the body or in a database.
-        Doubt.HIDDEN.warnIf(missed ? hidden.tokens().stream().map(Token::new).noneMatch(Unverified::hasSession)
-                : Logins.sent(this).stream().anyMatch(token -> hidden.shows(token.value())));
-        return missed;
+    boolean isLogout() {
+        return routes.isLogout(method + " " + path);
     }
 
     /** Returns a request that has only the query and these headers. */
     Request withHeaders(Set<String> names) {
-        return new Request(route, List.of(),
+        return new Request(method, path, routes, List.of(),
                 () -> sent().filter(part -> part.getKey().equals(QUERY) || names.contains(part.getKey())));
     }
 
@@ -190,8 +169,9 @@ final class Request {
 
     /** After accepts, public routes go on in an outage. A logout would find no user there, and report success. */
     void refuseLogoutInOutage() {
-        if (rejected instanceof RevokdException.Unknown unknown
-                && (unknown.temporary() || unknown.kind().equals("unanswered")) && LOGOUT.matcher(route).find()) {
+        boolean outage = rejected instanceof RevokdException.Unknown unknown
+                && (unknown.temporary() || unknown.kind().equals("unanswered"));
+        if (outage && (method.equals("DELETE") || isLogout())) {
             refuseIfUnchecked();
         }
     }

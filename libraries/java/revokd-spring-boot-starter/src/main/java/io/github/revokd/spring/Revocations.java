@@ -36,6 +36,7 @@ final class Revocations {
         login = (found.isEmpty() && !session && !request.ownLogin ? hidden : found.stream())
                 .filter(token -> Token.parse(token.value()) != null).distinct().toList();
         onlySession = session && (login.isEmpty() || !ownFilter);
+        // Without a user to compare, only its name tells a refresh token from a gateway's token, which all users share.
         refresh = Logins.in(request, place -> !onlySession && place.toLowerCase(Locale.ROOT).contains("refresh"));
         List<Token> expired = login.isEmpty() && !session ? hooks.places.expired(request) : List.of();
         ofClient = InferredTokens.ofClient(login, request, ownFilter, cookies, refresh, expired);
@@ -50,6 +51,8 @@ final class Revocations {
     /** Is for a logout route from which the revoked login was hidden. */
     Revocations(Hooks hooks, Request request) {
         this(hooks, List.of(), request, false, false, List.of());
+        // Without a session id, nothing leads to a refresh token in the body or in a database.
+        Doubt.HIDDEN.warnIf(login.stream().noneMatch(Unverified::hasSession));
     }
 
     /** Returns the tokens in the order of their logouts. The logout filter and its event may both lead here. */
@@ -105,7 +108,7 @@ final class Revocations {
                 ? "call RevokdFilter.accepts or RevokdWebFilter.accepts after your filter has verified it"
                 : "name the user's cookies or headers in a RevokdLogoutHandler or RevokdServerLogoutHandler, with"
                         + " .verifiedBy(token -> ...). If a route of yours revokes them, add its path to "
-                        + BothTokens.PROPERTY;
+                        + Routes.BOTH_TOKENS;
     }
 
     /** Reports whether a refused token is the user's own, as with a second key for refresh tokens, and is valid. */

@@ -11,7 +11,6 @@ import java.io.IOException;
 import java.util.Collections;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Set;
 import java.util.stream.Stream;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationContextAware;
@@ -24,19 +23,16 @@ import org.springframework.web.filter.OncePerRequestFilter;
  * <p>Refusals get the CORS headers of your {@code corsConfigurationSource} bean, or else of {@code CrossOrigin} and
  * {@code addCorsMappings}.
  *
- * <p>In an outage, a public logout route finds no user, and may report success without revoking anything. The starter
- * prevents that with a 503 only for {@code DELETE} and for paths such as {@code logout}, {@code sign-out} or {@code
- * revoke}.
- *
  * <p>Public routes do not see a revoked token: one that requires its header or cookie gives 401. The property
- * {@code revokd.both-tokens} lists the paths of those that do. After an unlisted {@code POST} to a path that ends in
- * {@code /logout}, the starter ends that token's session.
+ * {@code revokd.both-tokens} lists the paths of those that do. Before a route of {@code revokd.public-logouts}, the
+ * starter ends that token's session. In an outage, such a route and every {@code DELETE} get 503 instead of running
+ * without their user.
  */
 public final class RevokdFilter extends OncePerRequestFilter implements Ordered, ApplicationContextAware {
     static final int ORDER = HIGHEST_PRECEDENCE + 100;
 
     private ApplicationContext context;
-    private Set<String> bothTokens = Set.of();
+    private Routes routes = Routes.NONE;
 
     /**
      * Reports whether a verified token is active, for an authentication filter of the application's own. If not, let
@@ -53,11 +49,11 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
     }
 
     static Request current(HttpServletRequest request) {
-        return Objects.requireNonNullElseGet(Request.OF_THREAD.get(), () -> read(request));
+        return Objects.requireNonNullElseGet(Request.OF_THREAD.get(), () -> read(request, Routes.NONE));
     }
 
-    private static Request read(HttpServletRequest request) {
-        return new Request(request.getMethod() + " " + request.getRequestURI(),
+    private static Request read(HttpServletRequest request, Routes routes) {
+        return new Request(request.getMethod(), request.getRequestURI(), routes,
                 Collections.list(request.getHeaders(Revokd.AFTER)),
                 () -> Stream.concat(Stream.of(Map.entry(Request.QUERY, Objects.toString(request.getQueryString(), ""))),
                         Collections.list(request.getHeaderNames()).stream().flatMap(name -> Collections
@@ -72,7 +68,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
     @Override
     public void setApplicationContext(ApplicationContext applicationContext) {
         context = applicationContext;
-        bothTokens = BothTokens.paths(context.getEnvironment());
+        routes = Routes.of(context.getEnvironment());
     }
 
     @Override
@@ -83,8 +79,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
     @Override
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
-        Request shared = read(request);
-        shared.bothTokens = bothTokens.contains(request.getRequestURI());
+        Request shared = read(request, routes);
         RefusingResponse refusing = new RefusingResponse(response, shared, () -> Cors.add(context, request, response));
         Request.OF_THREAD.set(shared);
         try {

@@ -30,7 +30,8 @@ public final class RevokdServerLogoutHandler extends StatedLogout<RevokdServerLo
     @Override
     public Mono<Void> logout(WebFilterExchange exchange, Authentication user) {
         return Mono.deferContextual(context -> {
-            Request request = context.getOrDefault(Request.class, RevokdWebFilter.read(exchange.getExchange()));
+            Request request =
+                    context.getOrDefault(Request.class, RevokdWebFilter.read(exchange.getExchange(), Routes.NONE));
             List<RevokdException.Refused> refusals = new CopyOnWriteArrayList<>();
             Logouts logouts = begin(revokd, request);
             var started = logouts.writes().stream().map(write -> logouts.verification() // All start at once.

@@ -5,7 +5,6 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Set;
 import java.util.stream.Stream;
 import org.springframework.context.EnvironmentAware;
 import org.springframework.core.Ordered;
@@ -21,7 +20,7 @@ import reactor.core.publisher.Mono;
 
 /** Is {@link RevokdFilter} for WebFlux and {@link RevokdReactiveJwtDecoder}. */
 public final class RevokdWebFilter implements WebFilter, Ordered, EnvironmentAware {
-    private Set<String> bothTokens = Set.of();
+    private Routes routes = Routes.NONE;
 
     /** Is {@link RevokdFilter#accepts} for WebFlux. It never blocks. Make it a part of the Mono that you return. */
     public static Mono<Boolean> accepts(Revokd revokd, String token) {
@@ -37,13 +36,12 @@ public final class RevokdWebFilter implements WebFilter, Ordered, EnvironmentAwa
 
     @Override
     public void setEnvironment(Environment environment) {
-        bothTokens = BothTokens.paths(environment);
+        routes = Routes.of(environment);
     }
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
-        Request request = read(exchange);
-        request.bothTokens = bothTokens.contains(exchange.getRequest().getPath().value());
+        Request request = read(exchange, routes);
         ServerHttpResponse response = exchange.getResponse();
         response.beforeCommit(() -> Mono.fromRunnable(() -> {
             if (response.getStatusCode() != null && request.wronglyDenied(response.getStatusCode().value())) {
@@ -56,10 +54,10 @@ public final class RevokdWebFilter implements WebFilter, Ordered, EnvironmentAwa
                 .contextWrite(context -> context.put(Request.class, request));
     }
 
-    static Request read(ServerWebExchange exchange) {
+    static Request read(ServerWebExchange exchange, Routes routes) {
         ServerHttpRequest http = exchange.getRequest();
         // The method get has another signature in Spring 6 than in Spring 7.
-        return new Request(http.getMethod() + " " + http.getPath(),
+        return new Request(http.getMethod().name(), http.getPath().value(), routes,
                 http.getHeaders().getValuesAsList(Revokd.AFTER), () -> sent(http));
     }
 

@@ -60,7 +60,7 @@ abstract class StatedLogout<H> {
      * only if the node cannot verify tokens, in another thread, and may block for up to 3 seconds.
      *
      * <p>An exception means false, unless a JwtDecoder throws it only because the token is expired or revoked. It
-     * deletes no cookie unless it is a BadJwtException or has Signature in its name, as those of jjwt and java-jwt do.
+     * deletes no cookie unless it is a BadJwtException, or that of jjwt or java-jwt for a wrong signature.
      */
     public H verifiedBy(Predicate<String> verifier) {
         verifiers.add(Objects.requireNonNull(verifier, "verifier"));

@@ -41,7 +41,8 @@ class PrivateView(APIView):
 class Login(TokenObtainPairSerializer):
     def validate(self, attrs: dict) -> dict:
         tokens = super().validate(attrs)
-        if not User.objects.filter(pk=self.user.pk, password=self.user.password).exists():
+        stored = User.objects.get(pk=self.user.pk)
+        if stored.password != self.user.password and not stored.check_password(attrs["password"]):
             raise AuthenticationFailed("The password has changed during this login")
         return tokens
 

@@ -7,7 +7,6 @@ import subprocess
 import sys
 import time
 import tracemalloc
-from pathlib import Path
 
 import pytest
 from rig import EXAMPLES, PATIENCE, sign, until
@@ -221,7 +220,9 @@ def test_a_verified_token_is_remembered_briefly_and_never_beyond_its_exp(clock, 
 
 
 def test_the_page_shows_the_code_that_the_framework_tests_run():
-    page = (Path(__file__).parents[4] / "docs/guide/python.md").read_text()
+    page = "".join(
+        path.read_text() for path in (EXAMPLES.parents[2] / "docs/guide/python.md", EXAMPLES.parent / "README.md")
+    )
     excerpts = re.findall(r"<!-- from (\S+) -->\n```python\n(.*?)```", page, re.DOTALL)
     assert {name for name, _ in excerpts} == {"django_app.py", "flask_app.py", "mcp_app.py"}
     for name, code in excerpts:

@@ -73,13 +73,18 @@ def _authenticate(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
     return original(*args, **kwargs)
 
 
+def _checking(user: Any, password: Any, *_: object) -> contextlib.AbstractContextManager[None]:
+    _request.current().logging_in.add(user.pk)
+    return _having(_checked, (user, password, user.password))
+
+
 def _check(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> Any:
-    with _having(_checked, (user, [*args, *kwargs.values()][0], user.password)):
+    with _checking(user, *args, *kwargs.values()):
         return original(user, *args, **kwargs)
 
 
 async def _check_async(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> Any:
-    with _having(_checked, (user, [*args, *kwargs.values()][0], user.password)):
+    with _checking(user, *args, *kwargs.values()):
         return await original(user, *args, **kwargs)
 
 
@@ -172,13 +177,13 @@ def _stored(keys: list[Any], database: str) -> dict[Any, Any]:
 
 
 def _is_stale(old: Any, new: Any) -> bool:
-    """Reports whether an instance would only write back a hash that a login may have replaced since it was loaded.
+    """Reports whether an instance would only write back the hash that it has loaded, in or beside a login.
 
-    The hashes do not tell that from a change which the save would undo. Keeping the stored one is right for both.
+    The stored hash may be the login's upgrade, or a change that the save would undo. Keeping it is right for both.
     """
     if not (new.password and new.has_usable_password()) or not _loaded(new) == new.password != old.password:
         return False
-    return _is_outdated(new.password) or old.pk in _request.current().rehashed
+    return _is_outdated(new.password) or old.pk in _request.current().logging_in
 
 
 def _loaded(user: Any) -> Any:
@@ -205,7 +210,7 @@ def _is_change(old: Any, new: Any) -> bool:
     if old.password == new.password or not (old.has_usable_password() or new.has_usable_password()):
         return False
     if _is_upgrade(old, new) or _is_login(old, new):
-        _request.current().rehashed.add(old.pk)
+        _request.current().logging_in.add(old.pk)
         return False
     return not _is_first(old, new)
 

@@ -434,6 +434,16 @@ class Passwords(TransactionTestCase):
         saves.save()
         self.assertTrue(User.objects.get(pk=user.pk).check_password("rose"))
 
+    def test_a_login_that_saves_its_user_does_not_undo_a_change(self):
+        def view():
+            checked = auth.authenticate(username=user.username, password="tulip")
+            in_request(lambda: change(user))
+            checked.save()
+
+        user = new_user()
+        in_request(view)
+        self.assertTrue(User.objects.get(pk=user.pk).check_password("rose"))
+
     def test_two_logins_may_upgrade_one_hash(self):
         earlier = login(user := weak_user())
         both = [User.objects.get(pk=user.pk) for _ in range(2)]

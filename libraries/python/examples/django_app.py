@@ -32,6 +32,7 @@ settings.configure(
 )
 django.setup()
 
+from django.contrib.auth import get_user_model
 from django.contrib.auth.models import User
 from django.core.management import call_command, execute_from_command_line
 from django.urls import path
@@ -46,7 +47,7 @@ from revokd import Refused, simplejwt
 class Login(serializers.TokenObtainPairSerializer):
     def validate(self, attrs):
         tokens = super().validate(attrs)
-        stored = User.objects.get(pk=self.user.pk)
+        stored = get_user_model().objects.get(pk=self.user.pk)
         if stored.password != self.user.password and not stored.check_password(attrs["password"]):
             raise AuthenticationFailed  # the password has changed during this login
         return tokens

@@ -15,11 +15,12 @@ from django.core.exceptions import PermissionDenied
 from django.db import router, transaction
 from django.db.models import QuerySet, signals
 from django.utils.module_loading import import_string
+from django.views.decorators.debug import sensitive_variables
 from rest_framework.request import Request
 
 from .. import simplejwt
 from . import _passwords, _request
-from ._wrap import wrap, wrap_all
+from ._wrap import wrap, wrap_login
 
 _Method = Callable[..., Any]
 
@@ -40,8 +41,8 @@ def install() -> None:
     if issubclass(model := auth.get_user_model(), AbstractBaseUser):
         wrap(model, "from_db", _from_db)
         wrap(model, "refresh_from_db", _refresh_from_db)
-        wrap_all(model, "check_password", _check)
-        wrap_all(model, "acheck_password", _check_async)
+        wrap_login(model, "check_password", _check)
+        wrap_login(model, "acheck_password", _check_async)
 
 
 @contextlib.contextmanager
@@ -59,13 +60,14 @@ def _check_token(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
 
 
 def _load_backend(original: _Method, path: str) -> Any:
-    wrap_all(import_string(path), "authenticate", _authenticate)
+    wrap_login(import_string(path), "authenticate", _authenticate)
     return original(path)
 
 
-def _new_backend(kind: type, /, *_: object, **__: object) -> object:
-    wrap_all(kind, "authenticate", _authenticate)
-    return object.__new__(kind)
+def _new_backend(kind: Any, /, *args: Any, **kwargs: Any) -> object:
+    wrap_login(kind, "authenticate", _authenticate)
+    new = super(BaseBackend, kind).__new__
+    return new(kind) if new is object.__new__ else new(kind, *args, **kwargs)
 
 
 @_having(_authenticating, True)
@@ -83,6 +85,7 @@ def _check(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> Any:
         return original(user, *args, **kwargs)
 
 
+@sensitive_variables()  # type: ignore[untyped-decorator]  # Django has no types
 async def _check_async(original: _Method, user: Any, /, *args: Any, **kwargs: Any) -> Any:
     with _checking(user, *args, *kwargs.values()):
         return await original(user, *args, **kwargs)

@@ -23,7 +23,9 @@ from django.test import RequestFactory, TransactionTestCase
 from django.utils.functional import SimpleLazyObject
 from passwords import behind_login, change, new_user
 from rest_framework.decorators import api_view
+from rest_framework.permissions import IsAuthenticated
 from rest_framework.response import Response
+from rest_framework.views import APIView
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.tokens import AccessToken, RefreshToken, SlidingToken
 from suite import Browser, Lax, OwnRefresh, WithUser, active, in_cookie, in_request
@@ -260,6 +262,14 @@ class Shared(WithUser):
         user = authenticate(username=self.user.username, password="tulip")
         self.assertEqual(self.behind(browser, lambda: view(user, 200)).status_code, 200)
         self.assertTrue(sid(made[0]) == sid(made[1]) != sid(browser.cookies["access"].value))
+
+    def test_a_view_that_confirms_the_password_prolongs_the_login(self):
+        def view(_):
+            return str(AccessToken.for_user(authenticate(username=self.user.username, password="tulip")))
+
+        with mock.patch.object(APIView, "permission_classes", [IsAuthenticated]):
+            made = behind_login(browser := Browser(self.user), view)
+        self.assertEqual(sid(made), sid(browser.cookies["access"].value))
 
     def test_an_access_token_joins_the_caller_whatever_the_view_calls(self):
         def view(_):

@@ -7,6 +7,7 @@ import io
 import itertools
 import os
 import pickle
+import sys
 import time
 import uuid
 from unittest import mock
@@ -29,6 +30,8 @@ from django.db.models import signals
 from django.test import Client, RequestFactory, TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
 from django.utils.http import urlsafe_base64_encode
+from django.views.debug import ExceptionReporter
+from django.views.decorators.debug import sensitive_variables
 from rest_framework.authentication import BaseAuthentication
 from rest_framework.decorators import api_view, authentication_classes
 from rest_framework.response import Response
@@ -104,9 +107,27 @@ class Directory:
         return user
 
 
-class Unlisted(ModelBackend):
+class Counted:
+    def __new__(cls, *_):
+        made = super().__new__(cls)
+        made.times = 2
+        return made
+
+
+class Unlisted(ModelBackend, Counted):
     def authenticate(self, user):
-        change(user)
+        for _ in range(self.times):
+            change(user)
+
+
+class Static(ModelBackend):
+    authenticate = staticmethod(change)
+
+
+class Failing(ModelBackend):
+    @sensitive_variables()
+    def authenticate(self, request, password):
+        raise OSError
 
 
 class DirectoryHeader(BaseAuthentication):
@@ -233,6 +254,7 @@ class Passwords(TransactionTestCase):
                 stale = User.objects.get(pk=user.pk)
                 in_request(lambda: auth.authenticate(username=user.username, password="rose") and stale.save())
             Unlisted().authenticate(user)
+            Static().authenticate(user)
             view = api_view(["GET"])(authentication_classes([DirectoryHeader])(lambda _: Response()))
             self.assertEqual(view(RequestFactory().get("/", headers={"User": user.username})).status_code, 200)
         self.assertEqual(active(earlier), [True])
@@ -242,6 +264,13 @@ class Passwords(TransactionTestCase):
         earlier = login(user := new_user())
         auth.authenticate(username=user.username, password="rose")
         self.assertEqual(active(earlier), [False])
+
+    def test_an_error_report_shows_no_password(self):
+        try:
+            Failing().authenticate(None, "tulip")
+        except OSError:
+            frames = ExceptionReporter(None, *sys.exc_info(), is_email=True).get_traceback_frames()
+        self.assertNotIn("tulip", repr([[*frame["vars"]] for frame in frames]))
 
     def test_the_name_of_a_function_makes_no_login(self):
         def authenticate():

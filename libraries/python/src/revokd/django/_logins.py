@@ -7,7 +7,6 @@ from collections.abc import Callable
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
-from rest_framework.permissions import AllowAny
 from rest_framework_simplejwt import tokens
 
 from .. import _logins, simplejwt
@@ -41,7 +40,7 @@ def note(token: tokens.Token, user: Any) -> None:
         if simplejwt._has_session(token):
             _begin(token, earlier)
         else:
-            _join(token, earlier, user)
+            _join(token, earlier)
         request.afterwards["logins"] = functools.partial(_refuse_if_apart, request)
         earlier.append((token, request.writes))
     elif simplejwt._has_session(token):
@@ -70,14 +69,14 @@ def sign(original: Callable[[tokens.Token], str], token: tokens.Token) -> str:
     return text
 
 
-def _join(access: tokens.Token, earlier: _Made, user: Any) -> None:
+def _join(access: tokens.Token, earlier: _Made) -> None:
     """It joins the latest login that the request has made or renews, or else the caller's. One may still follow."""
     if "sid" in access:
         return
     request = _request.current()
     known = [*((one, 0) for one in request.verified), *earlier][::-1]
     choice = [one for one in known if simplejwt._has_session(one[0])]
-    choice += [one for one in known if one[0] is request.auth and not _logs_in(user, request.http)]
+    choice += [one for one in known if one[0] is request.auth]
     choice += [one for one in known if _is_lent(one[0])]
     old = next((one for one, writes in choice if _may_join(access, one, writes)), None)
     if old is not None and old is request.auth and not simplejwt._has_session(old) and old["sid"] is not None:
@@ -85,12 +84,6 @@ def _join(access: tokens.Token, earlier: _Made, user: Any) -> None:
         sid.lifetime = _logins.lifetime(old)
     else:
         _lend(access, uuid.uuid4().hex if old is None else old["sid"])
-
-
-def _logs_in(user: Any, http: Any) -> bool:
-    """Reports whether a public view has got its user from Django's authenticate. Others only confirm the password."""
-    view = http.parser_context.get("view") if hasattr(user, "backend") else None
-    return view is not None and all(isinstance(one, AllowAny) for one in view.get_permissions())
 
 
 def _begin(refresh: tokens.Token, earlier: _Made) -> None:

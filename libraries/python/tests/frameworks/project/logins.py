@@ -23,9 +23,7 @@ from django.test import RequestFactory, TransactionTestCase
 from django.utils.functional import SimpleLazyObject
 from passwords import behind_login, change, new_user
 from rest_framework.decorators import api_view
-from rest_framework.permissions import IsAuthenticated
 from rest_framework.response import Response
-from rest_framework.views import APIView
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.tokens import AccessToken, RefreshToken, SlidingToken
 from suite import Browser, Lax, OwnRefresh, WithUser, active, in_cookie, in_request
@@ -252,23 +250,18 @@ class Shared(WithUser):
         with self.assertRaisesRegex(ImproperlyConfigured, "make its refresh token before it"):
             self.behind(Browser(self.user), view)
 
-    def test_a_login_by_password_needs_no_move_and_a_refusal_causes_no_error(self):
-        def view(user, status):
-            made[:] = [str(kind.for_user(user)) for kind in (AccessToken, RefreshToken)]
-            return HttpResponse(status=status)
+    def test_a_login_that_refuses_after_it_has_signed_causes_no_error(self):
+        def view():
+            assert all(str(kind.for_user(self.user)) for kind in (AccessToken, RefreshToken))
+            return HttpResponse(status=403)
 
-        made, browser = [], Browser(self.user)
-        self.assertEqual(self.behind(browser, lambda: view(self.user, 403)).status_code, 403)
-        user = authenticate(username=self.user.username, password="tulip")
-        self.assertEqual(self.behind(browser, lambda: view(user, 200)).status_code, 200)
-        self.assertTrue(sid(made[0]) == sid(made[1]) != sid(browser.cookies["access"].value))
+        self.assertEqual(self.behind(Browser(self.user), view).status_code, 403)
 
     def test_a_view_that_confirms_the_password_prolongs_the_login(self):
         def view(_):
             return str(AccessToken.for_user(authenticate(username=self.user.username, password="tulip")))
 
-        with mock.patch.object(APIView, "permission_classes", [IsAuthenticated]):
-            made = behind_login(browser := Browser(self.user), view)
+        made = behind_login(browser := Browser(self.user), view)
         self.assertEqual(sid(made), sid(browser.cookies["access"].value))
 
     def test_an_access_token_joins_the_caller_whatever_the_view_calls(self):

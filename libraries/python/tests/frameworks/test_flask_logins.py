@@ -178,7 +178,8 @@ def test_a_login_with_a_former_token_is_another_login_wherever_it_puts_its_token
     own, client = app.run(lambda: app.create_tokens(app.user, {"sid": 7 * app.user})), app.app.test_client()
     response = client.get("/login", headers={"Authorization": f"Bearer {own[0]}"})
     access, refresh = response.json["access"], response.json["refresh"]
-    assert response.location[2:] == client.get_cookie("access_token_cookie").value == access
+    assert response.location == f"/#{access}"
+    assert response.headers["Set-Cookie"].startswith(f"access_token_cookie={access};")
     assert (claim(access, "jti"), claim(access, "fresh")) == (response.json["jti"], True)
     assert (jwt.get_unverified_header(access)["kid"], response.content_length) == ("7", len(response.data))
     app.log_out(access)

@@ -141,13 +141,15 @@ def test_a_password_reset_ends_the_old_logins_and_allows_a_new_one(app):
 
 
 SLOW_LOGIN = """
-import asyncio, httpx, jwt, {module} as example
+import asyncio, fastapi, jwt, {module} as example
 from django.test import Client
 
-class Asgi:
-    def post(self, path, json):
-        client = httpx.AsyncClient(transport=httpx.ASGITransport(example.app), base_url="http://127.0.0.1")
-        return asyncio.run(client.post(path, json=json))
+class Handler:
+    def post(self, _, json):
+        try:
+            return asyncio.run(example.login(**json)) and fastapi.Response()
+        except fastapi.HTTPException as error:
+            return error
 
 def encode(*args, original=jwt.encode, **kwargs):
     {change}
@@ -164,7 +166,7 @@ assert log_in() == 401
 
 @pytest.mark.parametrize("module", ["app", "fastapi_app", "flask_app", "django_app"])
 def test_a_login_fails_if_the_password_changes_before_it_has_signed_and_needs_no_node(module, tmp_path):
-    parts = {"change": 'example.PASSWORDS["ann"] = "rose"', "client": "Asgi()", "body": "json"}
+    parts = {"change": 'example.PASSWORDS["ann"] = "rose"', "client": "Handler()", "body": "json"}
     if module == "flask_app":
         parts["client"] = "example.app.test_client()"
     if module == "django_app":

@@ -67,7 +67,7 @@ class BothTokensTest {
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
                 .run("--server.address=127.0.0.1", "--server.port=0",
                         "--revokd.both-tokens=/accepts/open/renew, /accepts/open/logout,/accepts/me",
-                        "--revokd.public-logouts=POST /open/logout,POST /open/sign-out,POST /open/logoff")) {
+                        "--revokd.public-logouts=POST /*/open/logout,POST /*/open/sign-out,POST /*/open/logoff")) {
             fake = node;
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             Object doubt = ReflectionTestUtils.getField(Class.forName("io.github.revokd.spring.Doubt"), "HIDDEN");

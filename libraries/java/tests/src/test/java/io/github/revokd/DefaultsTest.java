@@ -99,7 +99,7 @@ class DefaultsTest {
                 reactive ? ReactiveWays::register : ServletWays::register;
         try (var app = new SpringApplicationBuilder(Additions.class, reactive ? ReactiveWays.class : ServletWays.class)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
-                .run("--server.address=127.0.0.1", "--server.port=0")) {
+                .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.public-logouts=none")) {
             fake = node;
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             List<Executable> tests = new ArrayList<>();

@@ -201,7 +201,8 @@ class DifferentialTest {
                 reactive ? ReactiveWays::register : ServletWays::register;
         return new SpringApplicationBuilder(reactive ? ReactiveWays.class : ServletWays.class)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET).initializers(beans)
-                .run("--server.address=127.0.0.1", "--server.port=0", "--spring.autoconfigure.exclude=" + excluded);
+                .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.public-logouts=none",
+                        "--spring.autoconfigure.exclude=" + excluded);
     }
 
     private static Browser browser(ConfigurableApplicationContext app) {

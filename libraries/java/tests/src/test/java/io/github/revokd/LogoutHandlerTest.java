@@ -118,7 +118,7 @@ class LogoutHandlerTest {
             try (var app = new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class)
                     .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
                     .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url=" + node.url,
-                            "--revokd.timeout=60")) {
+                            "--revokd.timeout=60", "--revokd.public-logouts=none")) {
                 revokd = app.getBean(Revokd.class);
                 browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
                 assertAll(this::warnsIfTheLoginStaysValid, this::keepsCookiesForARetry,

@@ -461,7 +461,7 @@ class NoKeyTest {
         var app = new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class).initializers(beans)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
                 .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url=" + node.url, "--revokd.timeout=60",
-                        "--revokd.follow=false", "--spring.autoconfigure.exclude="
+                        "--revokd.follow=false", "--revokd.public-logouts=none", "--spring.autoconfigure.exclude="
                                 + (autoconfigured ? "" : RevokdAutoConfiguration.class.getName()));
         revokd = app.getBean(Revokd.class);
         browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));

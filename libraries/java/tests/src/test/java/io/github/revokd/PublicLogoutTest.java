@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import jakarta.servlet.Filter;
+import jakarta.servlet.http.HttpServletRequest;
 import java.net.http.HttpResponse;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -21,18 +23,21 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContextInitializer;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.http.ResponseEntity;
 import org.springframework.test.util.ReflectionTestUtils;
 import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.server.WebFilter;
+import reactor.core.publisher.Mono;
 
 /** Before which public routes the starter ends the session of a hidden token. The double has no key. */
 @Isolated
 class PublicLogoutTest {
-    private static final String LISTED = "--revokd.public-logouts=POST /open/bye,DELETE /open/session,"
-            + "POST /{way}/open/tenants/{id}/leave,POST /open/required";
+    private static final String LISTED = "--revokd.public-logouts=POST /*/open/bye,DELETE /accepts/open/session/,"
+            + "POST /{way}/open/tenants/{id}/leave,POST /*/open/required,POST /*/open/filter,POST /logout";
 
     private final List<String> log = new CopyOnWriteArrayList<>();
     private FakeRevokd fake;
@@ -47,6 +52,21 @@ class PublicLogoutTest {
 
         @RequestMapping("/*/open/required")
         void required(@RequestHeader(Ways.HEADER) String token) { }
+
+        @Bean
+        Filter answering() {
+            return (request, response, chain) -> {
+                if (!((HttpServletRequest) request).getRequestURI().endsWith("/filter")) {
+                    chain.doFilter(request, response);
+                }
+            };
+        }
+
+        @Bean
+        WebFilter answeringOnWebFlux() {
+            return (exchange, chain) ->
+                    exchange.getRequest().getPath().value().endsWith("/filter") ? Mono.empty() : chain.filter(exchange);
+        }
     }
 
     @ParameterizedTest
@@ -63,10 +83,12 @@ class PublicLogoutTest {
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             logger.setFilter(line -> !log.add(line.getMessage()));
             List<Executable> tests = new ArrayList<>();
-            for (String route : List.of("POST bye", "DELETE session", "POST tenants/7/leave", "POST required")) {
+            for (String route : List.of("POST bye", "POST bye/", "DELETE session", "POST tenants/7/leave",
+                    "POST required", "POST filter")) {
                 tests.add(() -> assertSession(Verdict.REVOKED, "accepts", route));
             }
-            for (String route : List.of("GET bye", "POST session", "POST bye/all", "POST logout", "POST sign-out")) {
+            for (String route : List.of("GET bye", "POST session", "POST bye/all", "POST logout", "POST sign-out",
+                    "POST users/7/open/bye")) {
                 tests.add(() -> assertSession(Verdict.ACTIVE, "accepts", route));
             }
             tests.add(this::onlyListedRoutesAndDeleteFailInAnOutage);
@@ -90,6 +112,8 @@ class PublicLogoutTest {
             HttpResponse<String> response = browser.exchange("POST /accepts/open/bye", "", Ways.HEADER, Node.sign());
             assertEquals(503, response.statusCode());
             assertEquals(List.of(), response.headers().allValues("Set-Cookie"), "a retry needs the cookies");
+            assertEquals(503, browser.status("POST /accepts/open/bye/", Ways.HEADER, Node.sign()));
+            assertEquals(503, browser.status("POST /accepts/open/filter", Ways.HEADER, Node.sign()));
             assertEquals(503, browser.status("DELETE /accepts/open/any", Ways.HEADER, Node.sign()));
             assertEquals(200, browser.status("GET /accepts/open/blog-outline", Ways.HEADER, Node.sign()));
         }

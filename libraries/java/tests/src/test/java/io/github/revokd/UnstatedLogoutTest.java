@@ -7,83 +7,46 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.revokd.spring.RevokdFilter;
 import io.github.revokd.spring.RevokdWebFilter;
 import jakarta.servlet.Filter;
-import jakarta.servlet.http.HttpServlet;
 import java.util.List;
+import java.util.Map;
+import java.util.UUID;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
-import org.springframework.boot.web.servlet.ServletRegistrationBean;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.core.annotation.Order;
 import org.springframework.mock.env.MockEnvironment;
+import org.springframework.security.config.Customizer;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
+import org.springframework.security.core.context.ReactiveSecurityContextHolder;
+import org.springframework.security.core.context.SecurityContextHolder;
+import org.springframework.security.oauth2.jwt.JwtDecoder;
+import org.springframework.security.oauth2.jwt.JwtException;
+import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
 import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
 import org.springframework.security.web.server.SecurityWebFilterChain;
-import org.springframework.web.bind.annotation.DeleteMapping;
-import org.springframework.web.bind.annotation.GetMapping;
-import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RestController;
-import org.springframework.web.reactive.function.server.RouterFunction;
-import org.springframework.web.reactive.function.server.RouterFunctions;
-import org.springframework.web.reactive.function.server.ServerResponse;
-import org.springframework.web.servlet.function.RouterFunctions.Builder;
+import org.springframework.web.server.WebFilter;
+import reactor.core.publisher.Mono;
 
-/** Which applications must set revokd.public-logouts. */
+/** Which applications must set revokd.public-logouts, and which paths an entry means. */
 @WithFakeRevokd
 class UnstatedLogoutTest {
-    @RestController
-    static class Harmless {
-        @PostMapping({"/login", "/session", "/users/{id}/name"})
-        void post() { }
-
-        @GetMapping({"/users/{id}", "/files/**"})
-        void get() { }
-    }
-
-    @RestController
-    static class Suspect {
-        @PostMapping("/auth/signOut")
-        void named() { }
-
-        @DeleteMapping("/api/session")
-        void session() { }
-
-        @PostMapping(path = "/do/{action}", params = "now")
-        void variable() { }
-
-        @PostMapping({"/legacy/**", "/other"})
-        void wildcard() { }
-    }
-
     @EnableAutoConfiguration
     static class OnServlets {
         @Bean
         SecurityFilterChain security(HttpSecurity http) throws Exception {
             Filter own = (request, response, chain) -> chain.doFilter(request, response);
             return http.addFilterBefore(own, UsernamePasswordAuthenticationFilter.class).build();
-        }
-    }
-
-    static class UnlistedOnServlets {
-        static class OwnServlet extends HttpServlet {
-            private static final long serialVersionUID = 1;
-        }
-
-        @Bean
-        ServletRegistrationBean<OwnServlet> servlet() {
-            return new ServletRegistrationBean<>(new OwnServlet(), "/own/*");
-        }
-
-        @Bean
-        org.springframework.web.servlet.function.RouterFunction<?> router() {
-            Builder routes = org.springframework.web.servlet.function.RouterFunctions.route();
-            return routes.POST("/bye", request -> null).build();
         }
     }
 
@@ -95,53 +58,123 @@ class UnstatedLogoutTest {
         }
     }
 
-    static class UnlistedOnWebFlux {
-        @Bean
-        RouterFunction<?> router() {
-            return RouterFunctions.route().POST("/bye", request -> ServerResponse.ok().build()).build();
-        }
+    @RestController
+    static class Anything {
+        @RequestMapping("/**")
+        void any() { }
     }
 
+    /** A resource server, and filters outside its chain. The name of a parameter says what they do with its token. */
     @EnableAutoConfiguration
-    static class OutsideTheChains {
+    static class OutsideOnServlets extends Anything {
         @Bean
         SecurityFilterChain security(HttpSecurity http) throws Exception {
-            return http.build();
+            return http.csrf(csrf -> csrf.disable())
+                    .oauth2ResourceServer(server -> server.jwt(Customizer.withDefaults())).build();
         }
 
         @Bean
-        Filter own(Revokd revokd) {
+        JwtDecoder decoder() {
+            return Ways::decode;
+        }
+
+        @Bean
+        Filter own(Revokd revokd, JwtDecoder decoder) {
             return (request, response, chain) -> {
-                if (request.getParameter("token") != null) {
-                    RevokdFilter.accepts(revokd, request.getParameter("token"));
-                }
+                request.getParameterMap().forEach((use, tokens) -> {
+                    try {
+                        if (use.equals("accepts")) {
+                            RevokdFilter.accepts(revokd, tokens[0]);
+                        } else if (decoder.decode(tokens[0]) != null && !use.equals("read")) {
+                            SecurityContextHolder.getContext().setAuthentication(Ways.user(null));
+                        }
+                    } catch (JwtException rejected) {
+                        SecurityContextHolder.clearContext();
+                    }
+                });
                 chain.doFilter(request, response);
             };
         }
     }
 
-    @ParameterizedTest
-    @ValueSource(booleans = {false, true})
-    void theStartFailsIfARouteBehindAnOwnFilterMayBeALogout(boolean reactive) {
-        Class<?> app = reactive ? OnWebFlux.class : OnServlets.class;
-        start(app, Harmless.class).close();
-
-        Class<?> unlisted = reactive ? UnlistedOnWebFlux.class : UnlistedOnServlets.class;
-        String message = assertThrows(IllegalStateException.class, () -> start(app, Suspect.class, unlisted))
-                .getMessage();
-        for (String part : List.of("revokd.public-logouts=POST /auth/logout", "revokd.public-logouts=none",
-                "/auth/signOut", "/api/session", "/do/{action}", "/legacy/**", "RouterFunction /**")) {
-            assertTrue(message.contains(part), part + " in " + message);
+    @EnableAutoConfiguration
+    static class OutsideOnWebFlux extends Anything {
+        @Bean
+        SecurityWebFilterChain security(ServerHttpSecurity http) {
+            return http.csrf(csrf -> csrf.disable())
+                    .oauth2ResourceServer(server -> server.jwt(Customizer.withDefaults())).build();
         }
-        assertEquals(!reactive, message.contains("OwnServlet /**"), message);
+
+        @Bean
+        ReactiveJwtDecoder decoder() {
+            return token -> Mono.fromSupplier(() -> Ways.decode(token));
+        }
+
+        @Bean
+        @Order(-200)
+        WebFilter beforeTheChain(ReactiveJwtDecoder decoder) {
+            return own(decoder, "early");
+        }
+
+        @Bean
+        @Order(0)
+        WebFilter afterTheChain(ReactiveJwtDecoder decoder) {
+            return own(decoder, "login");
+        }
+
+        @Bean
+        @Order(1)
+        WebFilter reading(ReactiveJwtDecoder decoder) {
+            return own(decoder, "read");
+        }
+
+        private static WebFilter own(ReactiveJwtDecoder decoder, String use) {
+            return (exchange, chain) -> Mono.justOrEmpty(exchange.getRequest().getQueryParams().getFirst(use))
+                    .flatMap(decoder::decode).onErrorComplete(JwtException.class).hasElement()
+                    .flatMap(valid -> !valid || use.equals("read") ? chain.filter(exchange) : chain.filter(exchange)
+                            .contextWrite(ReactiveSecurityContextHolder.withAuthentication(Ways.user(null))));
+        }
     }
 
-    @Test
-    void aFilterOutsideTheChainsFailsAtItsFirstCheck() {
-        try (var app = start(OutsideTheChains.class, Harmless.class, Suspect.class)) {
-            Browser browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
-            assertEquals(200, browser.call("GET /users/7", null).statusCode());
-            assertEquals(500, browser.call("GET /users/7?token=" + Node.sign(), null).statusCode());
+    @ParameterizedTest
+    @ValueSource(classes = {OnServlets.class, OnWebFlux.class})
+    void theStartFailsWithAnOwnFilter(Class<?> app) {
+        String message = assertThrows(IllegalStateException.class, () -> start(app).close()).getMessage();
+        for (String part : List.of("revokd.public-logouts=POST /auth/logout", "revokd.public-logouts=none")) {
+            assertTrue(message.contains(part), part + " in " + message);
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"false, accepts", "true, early"})
+    void aFilterOutsideTheChainsFailsWhenItAuthenticates(boolean reactive, String other, FakeRevokd fake) {
+        try (var app = start(reactive ? OutsideOnWebFlux.class : OutsideOnServlets.class)) {
+            Browser browser = browser(app);
+            String revoked = revoked(fake, Map.of());
+            for (String use : List.of("login", other)) {
+                assertEquals(500, browser.call("GET /me?" + use + "=" + Node.sign(), null).statusCode(), use);
+                assertEquals(200, browser.call("GET /me?" + use + "=" + revoked, null).statusCode(), use);
+            }
+            for (String query : List.of("", "?read=" + Node.sign(), "?read=" + revoked)) {
+                assertEquals(200, browser.call("GET /me" + query, null).statusCode());
+                assertEquals(200, browser.call("GET /me" + query, Node.sign()).statusCode());
+            }
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {OutsideOnServlets.class, OutsideOnWebFlux.class})
+    void anEntryIsTheWholePathWithOrWithoutItsPrefixes(Class<?> source, FakeRevokd fake) {
+        try (var app = start(source, "server.servlet.context-path=/shop", "spring.mvc.servlet.path=/api",
+                "spring.webflux.base-path=/shop/api", "revokd.public-logouts=POST /a,POST /api/b,POST /shop/api/c")) {
+            Map.of("a", true, "a/", true, "b", source == OutsideOnServlets.class, "c", true, "users/7/a", false)
+                    .forEach((path, ends) -> {
+                        Map<String, UUID> session = Map.of("sub", UUID.randomUUID(), "sid", UUID.randomUUID());
+                        String route = "POST /shop/api/" + path + "?login=" + revoked(fake, session);
+                        assertEquals(200, browser(app).call(route, null).statusCode(), path);
+                        assertEquals(ends ? Verdict.REVOKED : Verdict.ACTIVE, fake.client().check(Node.sign(session)),
+                                path);
+                    });
         }
     }
 
@@ -153,9 +186,20 @@ class UnstatedLogoutTest {
         }
     }
 
-    private static ConfigurableApplicationContext start(Class<?>... sources) {
-        return new SpringApplicationBuilder(sources)
-                .web(sources[0] == OnWebFlux.class ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
+    private static String revoked(FakeRevokd fake, Map<String, ?> claims) {
+        String token = Node.sign(claims);
+        fake.client().write(Write.tokens(token).verified(token));
+        return token;
+    }
+
+    private static Browser browser(ConfigurableApplicationContext app) {
+        return new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
+    }
+
+    private static ConfigurableApplicationContext start(Class<?> source, String... properties) {
+        boolean reactive = source == OnWebFlux.class || source == OutsideOnWebFlux.class;
+        return new SpringApplicationBuilder(source).properties(properties)
+                .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
                 .run("--server.address=127.0.0.1", "--server.port=0");
     }
 }

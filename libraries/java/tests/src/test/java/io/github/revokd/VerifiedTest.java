@@ -266,7 +266,7 @@ class VerifiedTest {
             Servlet.register(app);
         };
         try (var app = new SpringApplicationBuilder(Servlet.class).initializers(beans).web(WebApplicationType.SERVLET)
-                .run("--server.address=127.0.0.1", "--server.port=0")) {
+                .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.public-logouts=none")) {
             browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
             String token = sign();
             assertEquals(302, logOut("inferred/logout", token, ""));
@@ -423,7 +423,7 @@ class VerifiedTest {
         return new SpringApplicationBuilder(reactive ? Reactive.class : Servlet.class).initializers(beans)
                 .web(reactive ? WebApplicationType.REACTIVE : WebApplicationType.SERVLET)
                 .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url=http://127.0.0.1:" + node,
-                        "--revokd.timeout=60", "--revokd.follow=false");
+                        "--revokd.timeout=60", "--revokd.follow=false", "--revokd.public-logouts=none");
     }
 
     private static JwtDecoder decoder() {

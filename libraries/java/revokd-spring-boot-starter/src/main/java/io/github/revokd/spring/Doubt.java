@@ -10,6 +10,8 @@ enum Doubt {
     HIDDEN("a revoked token was hidden from a public route. If that is a renewal or a logout that also takes a refresh"
             + " token, checks it, and trusts no claim of the old token, add its path to revokd.both-tokens."
             + " That needs a filter that calls accepts"),
+    UNLISTED("a filter has let a request with a revoked token go on. If a logout route relies on that filter and needs"
+            + " no login, list it in revokd.public-logouts. Otherwise set that to none"),
     EMPTY_LOGOUT("a logout has revoked nothing, because it has found no JWT. If the login is in a cookie, check its"
             + " name, and let its Path include the logout's"),
     VALID_LOGIN("a logout %s left its login valid, because the handler does not name the cookie or header of"

@@ -12,6 +12,7 @@ import java.util.function.Supplier;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.env.Environment;
 import org.springframework.security.authentication.AuthenticationManager;
 import org.springframework.security.authentication.AuthenticationManagerResolver;
 import org.springframework.security.authentication.ReactiveAuthenticationManager;
@@ -34,13 +35,13 @@ final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
 
     private final ConfigurableListableBeanFactory beans;
     private final Supplier<Revokd> revokd; // looked up late, so that it is not made before the other post-processors
-    private final Supplier<List<String>> unstated;
+    private final Supplier<Boolean> unstated;
     private volatile boolean ownFilter;
 
     Hooks(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
         revokd = SingletonSupplier.of(() -> beans.getBean(Revokd.class));
-        unstated = SingletonSupplier.of(() -> Routes.unstated(beans));
+        unstated = SingletonSupplier.of(() -> Routes.of(beans.getBean(Environment.class)).logouts().isEmpty());
     }
 
     Revokd revokd() {
@@ -49,16 +50,21 @@ final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
 
     @Override
     public void afterSingletonsInstantiated() {
-        requireLogouts(Request.none());
+        requireLogouts(Request.none(), false);
     }
 
-    /** Only behind an own filter does a rejected token reach a route. One outside the chains shows in its request. */
-    void requireLogouts(Request request) {
-        if ((ownFilter || request.accepted != null || request.hidesLogin()) && !unstated.get().isEmpty()) {
-            throw new Bypassed(Routes.LOGOUTS + ": missing: list the logout routes that need no login and call no"
-                    + " handler of revokd, as in " + Routes.LOGOUTS + "=POST /auth/logout, or add " + Routes.LOGOUTS
-                    + "=none. These routes may be among them: " + String.join("; ", unstated.get()));
+    /**
+     * Only behind an own filter does a rejected token reach a route. One outside the chains shows when it calls accepts
+     * or sets a user. A revoked token proves nothing, because a filter may verify tokens only for a log.
+     */
+    void requireLogouts(Request request, boolean userSet) {
+        boolean outside = request.accepted != null || userSet && !request.chainLogin && request.allowed != null;
+        if ((ownFilter || outside) && unstated.get()) {
+            throw new Bypassed(Routes.LOGOUTS + ": missing: with a filter of your own, list the logout routes that need"
+                    + " no login and call no handler of revokd, as in " + Routes.LOGOUTS + "=POST /auth/logout, or add "
+                    + Routes.LOGOUTS + "=none");
         }
+        Doubt.UNLISTED.warnIf(request.hidesLogin() && unstated.get());
     }
 
     @Override
@@ -143,8 +149,17 @@ final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
 
     private void wrapFilters(Object chain, String kind) {
         List<Object> filters = new ArrayList<>(list(chain, "filters"));
+        boolean first = filters.stream().noneMatch(Checked.class::isInstance);
         filters.forEach(this::install);
-        addManagersFilter(filters, kind);
+        if (first) {
+            addManagersFilter(filters, kind);
+            if (kind.equals("Filter")) {
+                filters.add(new LastFilter.ChainEnd());
+            } else {
+                filters.add(0, new LastWebFilter.ChainEdge(false));
+                filters.add(new LastWebFilter.ChainEdge(true));
+            }
+        }
         ownFilter |= filters.stream().anyMatch(filter -> isOwn(filter) && !(filter instanceof Checked));
         filters.replaceAll(filter -> isOwn(filter) ? checked(kind, filter) : filter);
         Internals.replace(chain, "filters", (type, old) -> filters);
@@ -154,7 +169,7 @@ final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
     private static void addManagersFilter(List<Object> filters, String kind) {
         List<Object> logins = filters.stream()
                 .filter(filter -> Internals.kinds(filter).stream().anyMatch(WITH_MANAGER::contains)).toList();
-        if (logins.isEmpty() || filters.stream().anyMatch(Checked.class::isInstance)) { // or on a second call
+        if (logins.isEmpty()) {
             return;
         }
 
@@ -174,7 +189,7 @@ final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
     }
 
     static boolean ofSpring(Object part) {
-        return (part instanceof Class<?> type ? type : part.getClass()).getName().startsWith("org.springframework.");
+        return part.getClass().getName().startsWith("org.springframework.");
     }
 
     private void wrap(Object part, String field) {

@@ -1,7 +1,10 @@
 package io.github.revokd.spring;
 
+import jakarta.servlet.Filter;
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
+import jakarta.servlet.ServletRequest;
+import jakarta.servlet.ServletResponse;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
@@ -22,6 +25,16 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
     private final Hooks hooks;
     private final int order;
 
+    /** Ends each chain of Spring Security, to tell its user from that of a filter outside. */
+    record ChainEnd() implements Filter, Checked {
+        @Override
+        public void doFilter(ServletRequest request, ServletResponse response, FilterChain chain)
+                throws IOException, ServletException {
+            Request.current().chainLogin = Logins.isUser(SecurityContextHolder.getContext().getAuthentication());
+            chain.doFilter(request, response);
+        }
+    }
+
     LastFilter(Hooks hooks, int order) {
         this.hooks = hooks;
         this.order = order;
@@ -36,15 +49,15 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
         Request shared = RevokdFilter.current(request);
-        hooks.requireLogouts(shared);
         Authentication user = SecurityContextHolder.getContext().getAuthentication();
+        hooks.requireLogouts(shared, Logins.isUser(user) && user != shared.checkedUser);
         if (!Logins.isUser(user)) {
             shared.refuseLogoutInOutage();
         } else if (user != shared.checkedUser) {
             check(user, request, shared);
         }
         shared.authenticated(shared.allowed);
-        if (order == LOWEST_PRECEDENCE && !Logins.isUser(user) && shared.hidesLogin() && shared.isLogout()) {
+        if (!Logins.isUser(user) && shared.hidesLogin() && shared.isLogout()) {
             InferredLogout.revoke(new Revocations(hooks, shared), true);
         }
         chain.doFilter(request, response);

@@ -16,6 +16,19 @@ import reactor.core.publisher.Mono;
 /** Is {@link LastFilter} for WebFlux. */
 @Order(Ordered.LOWEST_PRECEDENCE - 1)
 record LastWebFilter(Hooks hooks) implements WebFilter {
+    /** Is {@link LastFilter.ChainEnd}. It also begins each chain, which keeps the user of an earlier filter. */
+    record ChainEdge(boolean end) implements WebFilter, Checked {
+        @Override
+        public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
+            return Monos.inRequest(request -> Mono.deferContextual(context -> {
+                Object set = context.getOrDefault(SecurityContext.class, null);
+                request.chainContext = end && set == request.chainContext ? null : set;
+                request.chainLogin = request.login != null;
+                return chain.filter(exchange);
+            }));
+        }
+    }
+
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
         return Monos.inRequest(request -> Mono.deferContextual(context -> {
@@ -23,7 +36,9 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
             Object set = context.getOrDefault(SecurityContext.class, null);
             Mono<SecurityContext> unchecked = set != request.checkedContext ? ReactiveSecurityContextHolder.getContext()
                     : set != null && request.named.isEmpty() ? hideUnloaded(request) : Mono.empty();
-            return unchecked.map(loaded -> login.unchecked(loaded.getAuthentication(), false))
+            return unchecked.doOnNext(loaded -> hooks.requireLogouts(request,
+                            set != request.chainContext && Logins.isUser(loaded.getAuthentication())))
+                    .map(loaded -> login.unchecked(loaded.getAuthentication(), false))
                     .flatMap(tokens -> Monos.judge(hooks.revokd(), login, tokens, request)).then(Mono.defer(() -> {
                         request.refuseLogoutInOutage();
                         return login.rejection != null ? Mono.error(login.rejection) : route(exchange, chain, request);
@@ -32,7 +47,7 @@ record LastWebFilter(Hooks hooks) implements WebFilter {
     }
 
     private Mono<Void> route(ServerWebExchange exchange, WebFilterChain chain, Request request) {
-        hooks.requireLogouts(request);
+        hooks.requireLogouts(request, false);
         Mono<Void> logout = request.hidesLogin() && request.isLogout()
                 ? InferredWebLogout.revoke(new Revocations(hooks, request)) : Mono.empty();
         return logout.then(Mono.defer(() -> chain.filter(HidingWebRequest.hide(exchange, request.hidden))));

@@ -57,17 +57,24 @@ final class Request {
     volatile Object checkedContext;
     /** On servlets, the user that a {@link LastFilter} has checked, or null. */
     volatile Object checkedUser;
+    /** Whether a chain of Spring Security has authenticated the request. A later filter may only replace that user. */
+    volatile boolean chainLogin;
+    /** On WebFlux, the publisher of the security context that such a chain has set, or null. */
+    volatile Object chainContext;
 
     private final String method;
-    private final String path;
+    private final List<String> paths;
     private final Routes routes;
     private final Supplier<Stream<Entry<String, String>>> parts;
 
-    /** The parts are the headers by name, and the query as {@link #QUERY}. */
-    Request(String method, String path, Routes routes, List<String> after,
+    /**
+     * The paths are the whole one, and then what is left without the context's and the servlet's. The parts are the
+     * headers by name, and the query as {@link #QUERY}.
+     */
+    Request(String method, List<String> paths, Routes routes, List<String> after,
             Supplier<Stream<Entry<String, String>>> parts) {
         this.method = method;
-        this.path = path;
+        this.paths = paths;
         this.routes = routes;
         this.after = String.join(",", after);
         this.parts = parts;
@@ -75,7 +82,7 @@ final class Request {
 
     /** Returns one for a call outside the library's filters. */
     static Request none() {
-        return new Request("", "", Routes.NONE, List.of(), Stream::empty);
+        return new Request("", List.of(""), Routes.NONE, List.of(), Stream::empty);
     }
 
     static Request current() {
@@ -102,7 +109,7 @@ final class Request {
     }
 
     void hideIfRevoked(Token token, RevokdException why) {
-        if (why instanceof RevokdException.Revoked && !routes.bothTokens().contains(path)) {
+        if (why instanceof RevokdException.Revoked && !routes.bothTokens().contains(paths.get(0))) {
             revoked = why;
             hidden.tokens().add(token.value());
         }
@@ -126,12 +133,12 @@ final class Request {
     }
 
     boolean isLogout() {
-        return routes.isLogout(method + " " + path);
+        return routes.isLogout(method, paths);
     }
 
     /** Returns a request that has only the query and these headers. */
     Request withHeaders(Set<String> names) {
-        return new Request(method, path, routes, List.of(),
+        return new Request(method, paths, routes, List.of(),
                 () -> sent().filter(part -> part.getKey().equals(QUERY) || names.contains(part.getKey())));
     }
 

@@ -9,6 +9,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Collections;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.stream.Stream;
@@ -53,8 +54,10 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
     }
 
     private static Request read(HttpServletRequest request, Routes routes) {
-        return new Request(request.getMethod(), request.getRequestURI(), routes,
-                Collections.list(request.getHeaders(Revokd.AFTER)),
+        String inContext = request.getServletPath() + Objects.toString(request.getPathInfo(), "");
+        List<String> paths =
+                List.of(request.getRequestURI(), inContext, Objects.toString(request.getPathInfo(), inContext));
+        return new Request(request.getMethod(), paths, routes, Collections.list(request.getHeaders(Revokd.AFTER)),
                 () -> Stream.concat(Stream.of(Map.entry(Request.QUERY, Objects.toString(request.getQueryString(), ""))),
                         Collections.list(request.getHeaderNames()).stream().flatMap(name -> Collections
                                 .list(request.getHeaders(name)).stream().map(value -> Map.entry(name, value)))));

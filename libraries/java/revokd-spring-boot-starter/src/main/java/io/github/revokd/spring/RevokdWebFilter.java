@@ -56,8 +56,9 @@ public final class RevokdWebFilter implements WebFilter, Ordered, EnvironmentAwa
 
     static Request read(ServerWebExchange exchange, Routes routes) {
         ServerHttpRequest http = exchange.getRequest();
+        List<String> paths = List.of(http.getPath().value(), http.getPath().pathWithinApplication().value());
         // The method get has another signature in Spring 6 than in Spring 7.
-        return new Request(http.getMethod().name(), http.getPath().value(), routes,
+        return new Request(http.getMethod().name(), paths, routes,
                 http.getHeaders().getValuesAsList(Revokd.AFTER), () -> sent(http));
     }
 

@@ -5,9 +5,10 @@ module RevokesTokens
   extend ActiveSupport::Concern
 
   included do
-    before_update -> { Revokd.logout_everywhere(revokd_subject, wait: false) },
-                  if: :will_save_change_to_encrypted_password?
-    after_update_commit :revoke_tokens, if: :saved_change_to_encrypted_password? # for logins in between
+    before_update :revoke_before_password, if: :will_save_change_to_encrypted_password?
+    after_commit :revoke_after_password, if: -> { @revokd_new_password } # for logins in between
+    # After the rollback of a savepoint, the outer transaction may still commit the password.
+    after_rollback -> { @revokd_new_password = false }, unless: -> { self.class.connection.transaction_open? }
   end
 
   def revoke_tokens
@@ -15,6 +16,16 @@ module RevokesTokens
   end
 
   private
+
+  def revoke_before_password
+    Revokd.logout_everywhere(revokd_subject, wait: false)
+    @revokd_new_password = true # Rails forgets the change at the next save or reload
+  end
+
+  def revoke_after_password
+    @revokd_new_password = false
+    revoke_tokens
+  end
 
   def revokd_subject
     try(:jwt_subject) || id

@@ -29,6 +29,38 @@ func TestRails(t *testing.T) {
 	runRecipe(t, recipeProgram{passwords: true, file: "testdata/rails/config.ru", command: puma})
 }
 
+// TestRailsTransactions checks that the logout after the commit follows a new password, whatever else its
+// transaction does, and nothing else.
+func TestRailsTransactions(t *testing.T) {
+	t.Parallel()
+	node, err := url.Parse(keylessNode(t).URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var logouts atomic.Int32
+	proxy := httputil.NewSingleHostReverseProxy(node)
+	between := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/Logout") {
+			logouts.Add(1)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(between.Close)
+
+	r := recipeProgram{passwords: true, file: "testdata/rails/config.ru", command: puma}.start(t, between.URL)
+	expectLogouts := func(path string, want int32) {
+		r.expect("a transaction", path, "", nil, 204)
+		if n := logouts.Swap(0); n != want {
+			t.Errorf("POST %s: %d logouts, want %d", path, n, want)
+		}
+	}
+	for _, path := range []string{"/save-again", "/reload", "/savepoint", "/save-later"} {
+		expectLogouts(path, 2)
+		r.signIn("ann", "tulip")
+	}
+	expectLogouts("/rollback", 1)
+}
+
 func TestSymfony(t *testing.T) {
 	t.Parallel()
 	runRecipe(t, recipeProgram{passwords: true, file: "testdata/symfony/index.php", command: phpServer})

@@ -20,9 +20,11 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.core.annotation.Order;
+import org.springframework.core.env.Environment;
 import org.springframework.mock.env.MockEnvironment;
 import org.springframework.security.config.Customizer;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
+import org.springframework.security.config.http.SessionCreationPolicy;
 import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
 import org.springframework.security.core.context.ReactiveSecurityContextHolder;
@@ -47,6 +49,29 @@ class UnstatedLogoutTest {
         SecurityFilterChain security(HttpSecurity http) throws Exception {
             Filter own = (request, response, chain) -> chain.doFilter(request, response);
             return http.addFilterBefore(own, UsernamePasswordAuthenticationFilter.class).build();
+        }
+    }
+
+    /** The property open says who may call one route. All others need a login. */
+    @EnableAutoConfiguration
+    static class WithRules extends Anything {
+        @Bean
+        SecurityFilterChain security(HttpSecurity http, Revokd revokd, Environment environment) throws Exception {
+            Filter own = (request, response, chain) -> {
+                if (RevokdFilter.accepts(revokd, request.getParameter("token"))) {
+                    SecurityContextHolder.getContext().setAuthentication(Ways.user(null));
+                }
+                chain.doFilter(request, response);
+            };
+            return http.authorizeHttpRequests(all -> {
+                switch (environment.getProperty("open", "users")) {
+                    case "all" -> all.requestMatchers("/open").permitAll();
+                    case "guests" -> all.requestMatchers("/open").anonymous();
+                    default -> all.requestMatchers("/open").authenticated();
+                }
+                all.anyRequest().authenticated();
+            }).sessionManagement(sessions -> sessions.sessionCreationPolicy(SessionCreationPolicy.STATELESS))
+                    .addFilterBefore(own, UsernamePasswordAuthenticationFilter.class).build();
         }
     }
 
@@ -142,6 +167,16 @@ class UnstatedLogoutTest {
         String message = assertThrows(IllegalStateException.class, () -> start(app).close()).getMessage();
         for (String part : List.of("revokd.public-logouts=POST /auth/logout", "revokd.public-logouts=none")) {
             assertTrue(message.contains(part), part + " in " + message);
+        }
+    }
+
+    @Test
+    void aChainWithoutAPublicRouteNeedsNoList() {
+        try (var app = start(WithRules.class)) {
+            assertEquals(200, browser(app).call("GET /me?token=" + Node.sign(), null).statusCode());
+        }
+        for (String open : List.of("open=all", "open=guests")) {
+            assertThrows(IllegalStateException.class, () -> start(WithRules.class, open).close(), open);
         }
     }
 

@@ -59,7 +59,7 @@ final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
      */
     void requireLogouts(Request request, boolean userSet) {
         boolean outside = request.accepted != null || userSet && !request.chainLogin && request.allowed != null;
-        if ((ownFilter || outside) && unstated.get()) {
+        if ((ownFilter || outside && !request.needsLogin) && unstated.get()) {
             throw new Bypassed(Routes.LOGOUTS + ": missing: with a filter of your own, list the logout routes that need"
                     + " no login and call no handler of revokd, as in " + Routes.LOGOUTS + "=POST /auth/logout, or add "
                     + Routes.LOGOUTS + "=none");
@@ -150,19 +150,33 @@ final class Hooks implements BeanPostProcessor, SmartInitializingSingleton {
     private void wrapFilters(Object chain, String kind) {
         List<Object> filters = new ArrayList<>(list(chain, "filters"));
         boolean first = filters.stream().noneMatch(Checked.class::isInstance);
+        boolean needsLogin = filters.stream().anyMatch(Hooks::needsLogin);
         filters.forEach(this::install);
         if (first) {
             addManagersFilter(filters, kind);
             if (kind.equals("Filter")) {
-                filters.add(new LastFilter.ChainEnd());
+                filters.add(new LastFilter.ChainEnd(needsLogin));
             } else {
                 filters.add(0, new LastWebFilter.ChainEdge(false));
                 filters.add(new LastWebFilter.ChainEdge(true));
             }
         }
-        ownFilter |= filters.stream().anyMatch(filter -> isOwn(filter) && !(filter instanceof Checked));
+        ownFilter |= !needsLogin && filters.stream().anyMatch(filter -> isOwn(filter) && !(filter instanceof Checked));
         filters.replaceAll(filter -> isOwn(filter) ? checked(kind, filter) : filter);
         Internals.replace(chain, "filters", (type, old) -> filters);
+    }
+
+    /** Reports whether a part of a servlet chain authenticates all routes, so that none can be a public logout. */
+    private static boolean needsLogin(Object part) {
+        return switch (Internals.kinds(part).stream().findFirst().orElse("")) {
+            case "AuthorizationFilter" -> needsLogin(Internals.get(part, "authorizationManager"));
+            case "ObservationAuthorizationManager" -> needsLogin(Internals.get(part, "delegate"));
+            case "RequestMatcherDelegatingAuthorizationManager" ->
+                list(part, "mappings").stream().allMatch(entry -> needsLogin(Internals.get(entry, "entry")));
+            case "AuthenticatedAuthorizationManager" -> needsLogin(Internals.get(part, "authorizationStrategy"));
+            case "AuthenticatedAuthorizationStrategy" -> true;
+            default -> false;
+        };
     }
 
     /** Puts it before the first filter that logs in or out, so that it sees the request as that filter does. */

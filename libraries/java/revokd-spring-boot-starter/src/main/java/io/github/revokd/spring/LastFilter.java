@@ -26,10 +26,11 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
     private final int order;
 
     /** Ends each chain of Spring Security, to tell its user from that of a filter outside. */
-    record ChainEnd() implements Filter, Checked {
+    record ChainEnd(boolean needsLogin) implements Filter, Checked {
         @Override
         public void doFilter(ServletRequest request, ServletResponse response, FilterChain chain)
                 throws IOException, ServletException {
+            Request.current().needsLogin = needsLogin;
             Request.current().chainLogin = Logins.isUser(SecurityContextHolder.getContext().getAuthentication());
             chain.doFilter(request, response);
         }

@@ -59,6 +59,8 @@ final class Request {
     volatile Object checkedUser;
     /** Whether a chain of Spring Security has authenticated the request. A later filter may only replace that user. */
     volatile boolean chainLogin;
+    /** Whether that chain has no public route. */
+    volatile boolean needsLogin;
     /** On WebFlux, the publisher of the security context that such a chain has set, or null. */
     volatile Object chainContext;
 

@@ -76,7 +76,7 @@ def _authenticate(original: _Method, /, *args: Any, **kwargs: Any) -> Any:
 
 
 def _checking(user: Any, password: Any, *_: object) -> contextlib.AbstractContextManager[None]:
-    _request.current().logging_in.add(user.pk)
+    _request.current().logging_in.setdefault(user.pk, True)
     return _having(_checked, (user, password, user.password))
 
 
@@ -127,12 +127,15 @@ def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fiel
     _passwords.before_commit(state.revokd_changed)
 
 
-def _after_save(sender: type, instance: Any, using: str, update_fields: Any, **_: object) -> None:
-    if _watched(sender):
-        _note_if_inserted(instance)
-        if not update_fields or "password" in update_fields:
-            instance._state.revokd_loaded = instance.password
-        _passwords.after_commit(vars(instance._state).pop("revokd_changed", []), using)
+def _after_save(sender: type, instance: Any, created: bool, using: str, **_: object) -> None:
+    if not _watched(sender):
+        return
+    _note_if_inserted(instance)
+    changed, password = vars(instance._state).pop("revokd_changed", []), vars(instance).get("password")
+    if password != _loaded(instance):  # A password that the project has set may be saved again, as after a rollback.
+        by_login = not changed and (_checked.get()[0] is instance or _authenticating.get())
+        instance._state.revokd_loaded = password if created or by_login else None
+    _passwords.after_commit(changed, using)
 
 
 def _note_if_inserted(user: Any) -> None:
@@ -186,7 +189,7 @@ def _is_stale(old: Any, new: Any) -> bool:
     """
     if not (new.password and new.has_usable_password()) or not _loaded(new) == new.password != old.password:
         return False
-    return _is_outdated(new.password) or old.pk in _request.current().logging_in
+    return _request.current().logging_in.get(old.pk, _is_outdated(new.password))
 
 
 def _loaded(user: Any) -> Any:
@@ -213,8 +216,9 @@ def _is_change(old: Any, new: Any) -> bool:
     if old.password == new.password or not (old.has_usable_password() or new.has_usable_password()):
         return False
     if _is_upgrade(old, new) or _is_login(old, new):
-        _request.current().logging_in.add(old.pk)
+        _request.current().logging_in.setdefault(old.pk, True)
         return False
+    _request.current().logging_in[old.pk] = False  # This request may undo its own change.
     return not _is_first(old, new)
 
 

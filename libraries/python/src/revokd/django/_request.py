@@ -29,7 +29,7 @@ class State:
     outage: Unknown | None = None  # why a token could not be checked. The application may have caught it.
     refusal: Exception | None = None  # the error of an authentication or permission class
     new_users: set[Any] = field(default_factory=set)  # primary keys
-    logging_in: set[Any] = field(default_factory=set)  # those of the users whose password was checked or stored again
+    logging_in: dict[Any, bool] = field(default_factory=dict)  # by those keys: the password was checked, not changed
     logins: list[Any] = field(default_factory=list)  # the tokens of for_user
     by_user: dict[object, list[tuple[Any, int]]] = field(default_factory=dict)  # the same, with the writes before each
     followed: list[tuple[list[Any], Any]] = field(default_factory=list)  # prolonged tokens, and the next refresh token

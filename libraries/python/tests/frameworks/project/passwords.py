@@ -473,6 +473,31 @@ class Passwords(TransactionTestCase):
         in_request(view)
         self.assertTrue(User.objects.get(pk=user.pk).check_password("rose"))
 
+    def test_a_change_can_be_saved_again_after_a_rollback(self):
+        def view():
+            self.assertTrue(user.check_password("tulip"))
+            user.set_password("rose")
+            with contextlib.suppress(KeyError), transaction.atomic():
+                user.save()
+                user.save()
+                raise KeyError
+            user.save()
+
+        user = User.objects.get(pk=new_user().pk)
+        in_request(view)
+        self.assertTrue(User.objects.get(pk=user.pk).check_password("rose"))
+
+    def test_a_view_can_undo_its_own_change(self):
+        def view():
+            before = User.objects.get(pk=user.pk)
+            self.assertTrue(user.check_password("tulip"))
+            change(user)
+            before.save()
+
+        for user in new_user(), weak_user():
+            in_request(view)
+            self.assertTrue(User.objects.get(pk=user.pk).check_password("tulip"))
+
     def test_two_logins_may_upgrade_one_hash(self):
         earlier = login(user := weak_user())
         both = [User.objects.get(pk=user.pk) for _ in range(2)]

@@ -84,7 +84,7 @@ class PublicLogoutTest {
             logger.setFilter(line -> !log.add(line.getMessage()));
             List<Executable> tests = new ArrayList<>();
             for (String route : List.of("POST bye", "POST bye/", "DELETE session", "POST tenants/7/leave",
-                    "POST required", "POST filter")) {
+                    "POST required")) {
                 tests.add(() -> assertSession(Verdict.REVOKED, "accepts", route));
             }
             for (String route : List.of("GET bye", "POST session", "POST bye/all", "POST logout", "POST sign-out",

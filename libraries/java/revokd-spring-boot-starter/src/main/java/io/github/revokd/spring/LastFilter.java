@@ -58,7 +58,8 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
             check(user, request, shared);
         }
         shared.authenticated(shared.allowed);
-        if (!Logins.isUser(user) && shared.hidesLogin() && shared.isLogout()) {
+        // Before the last place, another filter may still log the request in, and the route then needs that login.
+        if (order == LOWEST_PRECEDENCE && !Logins.isUser(user) && shared.hidesLogin() && shared.isLogout()) {
             InferredLogout.revoke(new Revocations(hooks, shared), true);
         }
         chain.doFilter(request, response);

@@ -4,11 +4,30 @@
 module RevokesTokens
   extend ActiveSupport::Concern
 
+  # Follows the transaction of a new password. after_commit would miss one that the transaction has saved before
+  # another save, a reload, or with a second instance.
+  class Change
+    def initialize(subject)
+      @subject = subject
+    end
+
+    def trigger_transactional_callbacks?
+      true
+    end
+
+    def before_committed!; end
+
+    def committed!(**)
+      Revokd.logout_after_save([@subject]) # for logins in between
+    end
+
+    def rolledback!(**)
+      sleep 1 # until the first logout lets a new login pass
+    end
+  end
+
   included do
-    before_update :revoke_before_password, if: :will_save_change_to_encrypted_password?
-    after_commit :revoke_after_password, if: -> { @revokd_new_password } # for logins in between
-    # After the rollback of a savepoint, the outer transaction may still commit the password.
-    after_rollback -> { @revokd_new_password = false }, unless: -> { self.class.connection.transaction_open? }
+    before_update :revoke_around_password, if: :will_save_change_to_encrypted_password?
   end
 
   def revoke_tokens
@@ -17,14 +36,9 @@ module RevokesTokens
 
   private
 
-  def revoke_before_password
+  def revoke_around_password
     Revokd.logout_everywhere(revokd_subject, wait: false)
-    @revokd_new_password = true # Rails forgets the change at the next save or reload
-  end
-
-  def revoke_after_password
-    @revokd_new_password = false
-    revoke_tokens
+    self.class.connection.add_transaction_record(Change.new(revokd_subject))
   end
 
   def revokd_subject

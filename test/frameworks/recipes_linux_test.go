@@ -54,11 +54,12 @@ func TestRailsTransactions(t *testing.T) {
 			t.Errorf("POST %s: %d logouts, want %d", path, n, want)
 		}
 	}
-	for _, path := range []string{"/save-again", "/reload", "/savepoint", "/save-later"} {
+	for _, path := range []string{"/save-again", "/reload", "/savepoint", "/two-instances", "/save-later"} {
 		expectLogouts(path, 2)
 		r.signIn("ann", "tulip")
 	}
 	expectLogouts("/rollback", 1)
+	r.expect("a login after the rollback", "/me", r.signIn("ann", "tulip"), nil, 200)
 }
 
 func TestSymfony(t *testing.T) {

@@ -48,6 +48,9 @@ SAVES = {
   'save-again' => ->(user) { User.transaction { user.update!(password: 'tulip') && user.update!(visits: 1) } },
   'reload' => ->(user) { User.transaction { user.update!(password: 'tulip') && user.reload } },
   'savepoint' => ->(user) { User.transaction { user.update!(password: 'tulip') && rolled_back(user, visits: 2) } },
+  'two-instances' => lambda { |user|
+    User.transaction { user.update!(visits: 5) && User.find(1).update!(password: 'tulip') }
+  },
   'save-later' => ->(user) { user.update!(password: 'tulip') && user.update!(visits: 3) },
   'rollback' => lambda { |user|
     rolled_back(user, password: 'rose')

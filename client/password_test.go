@@ -185,11 +185,12 @@ func TestPasswordChangeOutlivesItsCaller(t *testing.T) {
 					thief = u.lateLogin()
 					return nil
 				})
-				if !errors.Is(err, ErrUnavailable) || !errors.Is(err, ctx.Err()) {
-					t.Errorf("ResetPassword = %v, want the end of its context", err)
-				}
 				if took := time.Since(began); rig.InBubble() && took != early {
 					t.Errorf("ResetPassword took %v, want %v", took, early)
+				}
+				<-ctx.Done() // the write has its own timer for the deadline, which may fire first
+				if !errors.Is(err, ErrUnavailable) || !errors.Is(err, ctx.Err()) {
+					t.Errorf("ResetPassword = %v, want the end of its context", err)
 				}
 
 				if err := c.Close(); err != nil {

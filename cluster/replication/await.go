@@ -31,9 +31,9 @@ const (
 // Await is the event that a write is waiting for the record Dot to become durable on the nodes that For names. Any node
 // may have written the record.
 type Await struct {
-	Dot     Dot
-	For     Wait
-	Release bool // the write also waits until every holder of a lease has the record: see [Replica.Released]
+	Dot      Dot
+	For      Wait
+	Approval bool // the write also waits until every holder of a lease has the record: see [Replica.Approved]
 }
 
 func (Await) event() {}

@@ -63,7 +63,7 @@
 //  5. pull.go, scan.go, scan_serve.go: catching up.
 //  6. antientropy.go, antientropy_clients.go: anti-entropy between nodes, and with clients.
 //  7. freshness.go, read.go: staleness and quorum reads.
-//  8. lease.go, grant.go, confirm.go, release.go: leases, by which a write that has returned is seen everywhere.
+//  8. lease.go, grant.go, confirm.go, approve.go: leases, by which a write that has returned is seen everywhere.
 //
 // The other files can wait:
 //

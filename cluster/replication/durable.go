@@ -57,7 +57,7 @@ func (r *Replica) handleWritten(e Written) {
 	}
 	r.wakeClients()
 	r.requestFsyncs(o, o.applied, e.Wait)
-	if e.Release {
+	if e.Approval {
 		r.awaitRelease(o, o.applied)
 	}
 	r.scheduleGossip(o)

@@ -49,12 +49,12 @@ type Library struct {
 type (
 	// Polled is the event that a library has taken the changes up to a position of [Config.Feed].
 	Polled struct{ ID, Position uint64 }
-	// Returned is the event that a library has stopped using a lease, which any node may have granted.
-	Returned struct{ ID uint64 }
+	// Released is the event that a library has stopped using a lease, which any node may have granted.
+	Released struct{ ID uint64 }
 )
 
 func (Polled) event()   {}
-func (Returned) event() {}
+func (Released) event() {}
 
 // grants is the state of this replica as a granter.
 type grants struct {

@@ -99,13 +99,13 @@ func (g *granter) revoke() Dot {
 	g.feed++
 	g.write(nodeA, testRecord(g.feed, 1))
 	d := MakeDot(g.originIndex[nodeA], g.feed)
-	g.step(nodeA, Await{Dot: d, For: WaitSelf, Release: true})
+	g.step(nodeA, Await{Dot: d, For: WaitSelf, Approval: true})
 	return d
 }
 
 func (g *granter) wantReleased(when string, d Dot, want bool) {
 	g.t.Helper()
-	if got := g.Released(d); got != want {
+	if got := g.Approved(d); got != want {
 		g.t.Errorf("%s, Released() = %v, want %v", when, got, want)
 	}
 }
@@ -206,7 +206,7 @@ func TestHoldPoll(t *testing.T) {
 	if d, recalled := g.Grant(*g.now, l); d != 0 || !recalled || g.Resigned() {
 		t.Errorf("Grant() = %v, %v, and Resigned() = %v; want 0, true, false", d, recalled, g.Resigned())
 	}
-	g.step(nodeA, Returned{ID: l.ID})
+	g.step(nodeA, Released{ID: l.ID})
 	want("when no lease is to be had", RenewEvery)
 	if !g.Resigned() {
 		t.Error("after the return, Resigned() = false, want true")
@@ -271,7 +271,7 @@ func TestOthersCannotEndLeaseOfNode(t *testing.T) {
 	g.hear(thief, frameRelease, uint64(d.Index()), d.Number())
 	g.hear(thief, frameReturn, boot)
 	g.hear(client, frameReturn, boot)
-	g.step(nodeA, Returned{ID: boot})
+	g.step(nodeA, Released{ID: boot})
 	g.wantReleased("after the frames of the others", d, false)
 	g.hear(victim, frameReturn, boot)
 	g.wantReleased("after the holder's return", d, true)

@@ -7,7 +7,7 @@ import (
 )
 
 // A replica that holds a lease has every write that has returned, so it may answer checks from memory. This file is
-// the holder's side, grant.go the granter's, and confirm.go and release.go make a write wait for the holders.
+// the holder's side, grant.go the granter's, and confirm.go and approve.go make a write wait for the holders.
 //
 // A lease comes with the answer to a probe. It counts from when the probe was sent, and only once the holder has all
 // that the answer names. A node needs one from a majority of the voters, and a client one from its node.

@@ -111,19 +111,19 @@ func TestConfirmationCostsTheSameWithManyClients(t *testing.T) {
 		node, dot := f.replicas[nodeA], MakeDot(f.originIndex[nodeA], 1)
 		f.run(100 * time.Millisecond) // past the probes that are due
 		f.sent = 0
-		f.stepNode(Written{Index: dot.Index(), First: 1, Records: []Record{testRecord(1, 1)}, Release: true})
+		f.stepNode(Written{Index: dot.Index(), First: 1, Records: []Record{testRecord(1, 1)}, Approval: true})
 		f.stepNode(Journaled{node.lastJournalSeq})
 
 		node.clientPeers.visits = 0
 		for id, client := range f.clients {
-			if node.Released(dot) {
+			if node.Approved(dot) {
 				t.Fatalf("before client %d has confirmed, Released() = true, want false", id)
 			}
 			f.stepNode(Received{id, client.Fill(f.now, id, nil)})
 		}
-		if !node.Released(dot) || f.sent != n || node.clientPeers.visits != 0 {
+		if !node.Approved(dot) || f.sent != n || node.clientPeers.visits != 0 {
 			t.Errorf("with %d clients, Released() = %v after %d messages and %d visits; want true, %d and 0",
-				n, node.Released(dot), f.sent, node.clientPeers.visits, n)
+				n, node.Approved(dot), f.sent, node.clientPeers.visits, n)
 		}
 	}
 }

@@ -252,14 +252,14 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 		}
 	case Await:
 		r.requestFsyncs(r.origins.get(e.Dot.Index()), e.Dot.Number(), e.For)
-		if e.Release {
+		if e.Approval {
 			r.awaitRelease(r.origins.get(e.Dot.Index()), e.Dot.Number())
 		}
 	case Polled:
 		if h := r.grants.byID[holderID{id: e.ID}]; h != nil {
 			h.position = max(h.position, e.Position)
 		}
-	case Returned:
+	case Released:
 		r.returnBelow(e.ID)
 	case Resign:
 		r.lease.resigned = true

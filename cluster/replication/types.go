@@ -285,12 +285,12 @@ type (
 	// sequence numbers starting at First. The replica sends them to its peers at once, and asks the host to persist
 	// them through [Outputs.Journal]. Unnamed lists the records whose merge returned [Merged.Unnamed].
 	Written struct {
-		Index   uint32
-		First   uint64
-		Records []Record // the host may reuse this slice after Step returns
-		Unnamed []Record
-		Wait    Wait // which nodes are asked to fsync the records at once, as by an [Await] event
-		Release bool // as in Await
+		Index    uint32
+		First    uint64
+		Records  []Record // the host may reuse this slice after Step returns
+		Unnamed  []Record
+		Wait     Wait // which nodes are asked to fsync the records at once, as by an [Await] event
+		Approval bool // as in Await
 	}
 	// Journaled: every [JournalWrite] up to the one with this Token (its sequence number) has been fsynced.
 	Journaled struct{ Token uint64 }
@@ -382,7 +382,7 @@ type Outputs struct {
 	CaughtUp []CaughtUp
 	Changed  []Record // records that this step has changed in the store; set only on a client
 	Sync     bool     // the host must fsync all journal writes now
-	Acks     bool     // the result of [Replica.Confirmed], [Replica.Durable] or [Replica.Released] may have changed
+	Acks     bool     // the result of [Replica.Confirmed], [Replica.Durable] or [Replica.Approved] may have changed
 	Fence    bool     // a copy of this node has used its origins, so the host must call NewOrigin
 	Views    bool     // the result of [Replica.FreshSince], [Replica.View] or [Replica.Lease] may have changed
 	Reads    bool     // more quorum reads are complete: see [Replica.Reads]

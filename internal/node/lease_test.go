@@ -112,7 +112,7 @@ func TestRestartWaitsForLeasesOfLastRun(t *testing.T) {
 		}{
 			{false, func(*Node) {}},
 			{false, func(n *Node) { n.Granter().Grant(library) }},
-			{true, func(n *Node) { n.Granter().Grant(library); n.Granter().Return(library.ID) }},
+			{true, func(n *Node) { n.Granter().Grant(library); n.Granter().Release(library.ID) }},
 			{false, func(*Node) {}},
 		} {
 			n, err := New(cfg)

@@ -53,7 +53,7 @@ type ackWaiter struct {
 	// opposite unblock that the other node has already accepted.
 	vectorsAtAck map[string][]replication.VectorEntry
 	level        Ack           // never AckDefault
-	awaitsLeases bool          // the voters must also release the records, so that every holder of a lease has them
+	awaitsLeases bool          // the voters must also approve the records, so that every holder of a lease has them
 	done         chan struct{} // closed when the level is reached
 	receipt      Receipt       // valid once done is closed
 }
@@ -86,7 +86,7 @@ func (r *replicator) confirm(
 	w.done = make(chan struct{})
 	r.ackWaiters = append(r.ackWaiters, w)
 	for _, d := range w.awaited {
-		r.stepLocked(replication.Await{Dot: d, For: r.replicationWaitOf(w.level), Release: w.awaitsLeases})
+		r.stepLocked(replication.Await{Dot: d, For: r.replicationWaitOf(w.level), Approval: w.awaitsLeases})
 	}
 	r.mu.Unlock()
 
@@ -139,7 +139,7 @@ func (r *replicator) awaitOutcome(ctx context.Context, w *ackWaiter, limit time.
 
 // outcome returns the receipt of a write whose wait is over. r.mu must be held.
 func (r *replicator) outcome(w *ackWaiter) (_ Receipt, ok bool) {
-	if w.awaitsLeases && slices.ContainsFunc(w.awaited, func(d replication.Dot) bool { return !r.core.Released(d) }) {
+	if w.awaitsLeases && slices.ContainsFunc(w.awaited, func(d replication.Dot) bool { return !r.core.Approved(d) }) {
 		return Receipt{}, false
 	}
 	return r.receipt(w)

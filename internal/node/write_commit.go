@@ -143,7 +143,7 @@ func (r *replicator) apply(w *pendingWrite) {
 	now := r.n.Now()
 	event := replication.Written{
 		Index: w.firstDot.Index(), First: w.firstDot.Number(), Records: w.encoded, Wait: r.replicationWaitOf(w.ack),
-		Release: w.awaitsLeases,
+		Approval: w.awaitsLeases,
 	}
 
 	var mergeErr error

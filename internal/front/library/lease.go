@@ -54,7 +54,7 @@ func (f *Front) readLease(req *server.Request, q *syncRequest) (l lease, err err
 
 	feed := f.checker.Feed()
 	if released != 0 {
-		feed.Granter().Return(released)
+		feed.Granter().Release(released)
 	}
 	if id == 0 || q.from.FeedID != feed.Changes().Run() { // the position would mean nothing
 		return l, nil

@@ -76,15 +76,15 @@ func (g *Granter) Grant(l Library) (d time.Duration, recalled bool) {
 	return g.Core().Grant(g.Now(), l)
 }
 
-// Return ends the lease of a library.
-func (g *Granter) Return(id uint64) {
+// Release ends the lease of a library.
+func (g *Granter) Release(id uint64) {
 	if g == nil {
 		return
 	}
 	g.Mu.Lock()
 	defer g.Mu.Unlock()
 	if g.Core() != nil {
-		g.Step(replication.Returned{ID: id})
+		g.Step(replication.Released{ID: id})
 	}
 }
 

@@ -102,7 +102,7 @@ func (h *host) applyRecords(
 	dot := h.lastDots[lane]
 	now := h.now()
 	e := replication.Written{Index: dot.Index(), First: dot.Number() + 1, Records: records, Wait: wait}
-	e.Release = h.w.opts.Leases && !isReissue
+	e.Approval = h.w.opts.Leases && !isReissue
 
 	full := h.store.full
 	h.store.full = false // a real node checks for room before it commits
@@ -185,7 +185,7 @@ func (h *host) ackLocal(wr *write) {
 	h.checkLocalAck(wr)
 	if !h.tryAck(wr) {
 		h.waiters = append(h.waiters, wr)
-		h.step(replication.Await{Dot: wr.dot, For: wr.wait, Release: h.w.opts.Leases})
+		h.step(replication.Await{Dot: wr.dot, For: wr.wait, Approval: h.w.opts.Leases})
 	}
 }
 

@@ -30,7 +30,7 @@ func (h *host) isReleased(wr *write) bool {
 	case !w.opts.Leases, wr.covered && w.mutant == "covered-unreleased",
 		len(h.voters.Names) == 1 && w.mutant == "only-voter-unreleased":
 		return true
-	case !h.replica.Released(wr.dot):
+	case !h.replica.Approved(wr.dot):
 		return false
 	}
 	h.w.noteReleased(wr)

@@ -73,7 +73,7 @@ func (l *library) release() {
 	id, h := l.id, l.host
 	l.id, l.until = l.w.rng.Uint64()|1, 0
 	if id != 0 {
-		l.call(h, func() { h.step(replication.Returned{ID: id}) })
+		l.call(h, func() { h.step(replication.Released{ID: id}) })
 	}
 }
 

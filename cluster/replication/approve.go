@@ -71,14 +71,14 @@ func (r *Replica) runRelease(o *origin) {
 		s.done, s.quietSince, r.out.Acks = number, 0, true
 	}
 
-	if s.timed != 0 && r.Released(MakeDot(o.Index, s.timed)) {
+	if s.timed != 0 && r.Approved(MakeDot(o.Index, s.timed)) {
 		s.timed = 0
 	} else if s.timed != 0 && r.steady() >= s.timedUntil {
 		s.timed, s.asked = 0, s.awaited
 	}
 	// A majority can be lost again, with a session, while the write still waits for something else.
 	if s.timed == 0 && s.asked < s.awaited && (s.seen < s.awaited || r.out.Acks) {
-		if r.Released(MakeDot(o.Index, s.awaited)) {
+		if r.Approved(MakeDot(o.Index, s.awaited)) {
 			s.seen = s.awaited
 		} else {
 			s.timed, s.timedUntil = s.awaited, r.steady()+releaseDelay
@@ -141,9 +141,9 @@ func (r *Replica) receiveHolders(p *peer, f *reader) {
 	r.out.Acks = true
 }
 
-// Released reports whether a majority of the voters has released a record. Only an [Await] or [Written] event with
-// Release set makes them do so.
-func (r *Replica) Released(d Dot) bool {
+// Approved reports whether a majority of the voters has released a record. Only an [Await] or [Written] event with
+// Approval set makes them do so.
+func (r *Replica) Approved(d Dot) bool {
 	o, number := r.origins.get(d.Index()), d.Number()
 	if o == nil || o.Fenced || len(r.voters.Names) == 0 {
 		return false

@@ -21,7 +21,7 @@ func newLeasedMesh(t *testing.T, n int) *mesh {
 func (m *mesh) revoke() Dot {
 	d := MakeDot(m.originIndex[nodeA], m.nextNumber[nodeA])
 	m.write(nodeA, testRecord(d.Number(), 1))
-	m.step(nodeA, Await{Dot: d, For: WaitMajority, Release: true})
+	m.step(nodeA, Await{Dot: d, For: WaitMajority, Approval: true})
 	return d
 }
 
@@ -35,13 +35,13 @@ func TestReleaseIsInferredFromConfirmations(t *testing.T) {
 	m := newLeasedMesh(t, 3)
 	d := m.revoke()
 	for _, i := range []int{nodeB, nodeC} {
-		if m.replicas[nodeA].Released(d) {
+		if m.replicas[nodeA].Approved(d) {
 			t.Fatalf("before node %d has confirmed, Released() = true, want false", i)
 		}
 		m.deliver(nodeA, i)
 		m.deliver(i, nodeA)
 	}
-	if !m.replicas[nodeA].Released(d) {
+	if !m.replicas[nodeA].Approved(d) {
 		t.Fatal("after one round trip, Released() = false, want true")
 	}
 
@@ -59,7 +59,7 @@ func TestLostConfirmationIsReplaced(t *testing.T) {
 	m.exchange(2 * releaseDelay)
 	m.disconnect(nodeA, nodeC)
 	m.exchange(2 * releaseDelay)
-	if !m.replicas[nodeA].Released(d) {
+	if !m.replicas[nodeA].Approved(d) {
 		t.Error("without node c, Released() = false, want true")
 	}
 }
@@ -75,9 +75,9 @@ func TestLateRecordIsConfirmed(t *testing.T) {
 
 	m.store[nodeB].refuse = nil
 	m.exchange(refusalBackoff + pullTimeout)
-	m.step(nodeA, Await{Dot: d, For: WaitMajority, Release: true}) // the caller repeats its write
+	m.step(nodeA, Await{Dot: d, For: WaitMajority, Approval: true}) // the caller repeats its write
 	m.exchange(2 * releaseDelay)
-	if !m.replicas[nodeA].Released(d) {
+	if !m.replicas[nodeA].Approved(d) {
 		t.Error("Released() = false, want true")
 	}
 }
@@ -96,7 +96,7 @@ func TestWriterTellsHoldersByName(t *testing.T) {
 	m.cut = func(from, to int) bool { return from == silent || to == silent }
 	d := m.revoke()
 	m.exchange(2 * releaseDelay)
-	if writer.Released(d) {
+	if writer.Approved(d) {
 		t.Error("Released() = true, want false")
 	}
 }

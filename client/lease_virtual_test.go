@@ -23,7 +23,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/rig"
 )
 
-// settledCluster is clusterNetwork, once the voters release writes again after their last change.
+// settledCluster is clusterNetwork, once the voters approve writes again after their last change.
 func settledCluster(t *testing.T) (*rig.Cluster, *rig.Network) {
 	cluster, n := clusterNetwork(t)
 	time.Sleep(replication.LeaseWait) // the leases of the former voters run out

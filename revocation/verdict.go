@@ -33,7 +33,7 @@ const (
 	CauseClaim      = revocation.CauseClaim      // a revocation may match an object, a float or a long string
 	CauseClass      = revocation.CauseClass      // a matching record has a class that this version does not know
 	CauseProbes     = revocation.CauseProbes     // array claims or exemptions need too many lookups
-	CauseUnanswered = revocation.CauseUnanswered // the client had to ask a node, and none has answered in time
+	CauseUnanswered = revocation.CauseUnanswered // the check had to ask a node, and none has answered in time
 	CauseText       = revocation.CauseText       // the check needs the token itself, or its key id
 	CauseAfter      = revocation.CauseAfter      // the replica lacks the write that a consistency token names
 )

@@ -48,6 +48,7 @@ type PeerStats struct {
 	Records uint64
 	View    time.Duration // this replica holds all that the peer held at this monotonic time
 	Votes   bool
+	Counts  bool // for a quorum: it votes, and follows the same voters
 	Clients int // how many the peer had when it last answered a request for a lease
 	// Guarded is the peer's expiry clock ([Now.Guarded]) in Unix milliseconds, as reported at GuardedAt; 0 if unknown.
 	Guarded   int64
@@ -95,6 +96,7 @@ func (r *Replica) describePeers(peers []*peer) []PeerStats {
 			Timed:       p.hasRTT,
 			View:        p.freshAsOf,
 			Votes:       p.isVoter,
+			Counts:      r.countsForQuorum(p),
 			Clients:     p.clients,
 			Guarded:     p.expiryClock,
 			GuardedAt:   p.expiryClockAt,

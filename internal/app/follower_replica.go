@@ -9,6 +9,7 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // A follower implements [service.Replica] by delegating to its current replica. Until the first node has been reached
@@ -50,9 +51,20 @@ func (f *follower) ReadNow(ctx context.Context) error {
 	return node.ErrNotReady
 }
 
-func (f *follower) Current(ctx context.Context, limit time.Duration) bool {
-	r := f.replica.Load()
-	return r != nil && r.Current(ctx, limit)
+func (f *follower) Standing(ctx context.Context, limit time.Duration) view.Standing {
+	if r := f.replica.Load(); r != nil {
+		return r.Standing(ctx, limit)
+	}
+	return view.CutOff
+}
+
+func (f *follower) CheckAtNode(
+	ctx context.Context, limit time.Duration, c *revocation.Claims, want service.Freshness, after []string,
+) (revocation.Verdict, bool) {
+	if r := f.replica.Load(); r != nil {
+		return r.CheckAtNode(ctx, limit, c, want, after)
+	}
+	return notReadyVerdict, false
 }
 
 func (f *follower) Holds(ctx context.Context, after []string) bool {

@@ -19,8 +19,9 @@
 //	event.go     what goes in and out
 //	link.go      the states of the session
 //	renewal.go   the search for a node that renews the lease, which comes before any health check
+//	evidence.go  when that search has shown an outage, so that checks may answer from memory
 //	health.go    when a health check begins and ends
 //	choose.go    the order of the nodes, and the choice after a health check
 //	pace.go      how long the link waits, so that many replicas do not overload their nodes
-//	outage.go    when the nodes are gone, and not merely busy
+//	outage.go    the same for a replica that is starting
 package follow

@@ -7,6 +7,7 @@ type Now struct {
 	Mono      time.Duration // the monotonic clock
 	Staleness time.Duration // of the replica, with respect to a quorum
 	Unproven  time.Duration // since the replica was last known to reach a quorum; 0 if it needs no lease
+	Unleveled time.Duration // since it last had all that the node of the session had
 	Addrs     []string      // of the nodes; at least one from [Start] on
 	Voters    []string      // the names in the voter list that the replica follows
 	Peer      Peer          // the node of the session
@@ -42,6 +43,7 @@ type (
 		// heard anything then.
 		Waited  time.Duration
 		Reading bool // a part of a message has arrived since the last tick
+		Woken   bool // the process or its machine has stood still for so long that earlier findings are void
 	}
 	// Resolved answers [Resolve]. The result is in Now.Addrs.
 	Resolved struct{}

@@ -6,8 +6,7 @@ import (
 )
 
 // A replica's lease outlasts the probe that should renew it by little more than a second, and its checks then wait. So
-// the link looks for another node long before the replica is stale. If it finds none, the replica is cut off, and its
-// checks go on from memory.
+// the link searches for another node long before the replica is stale. What it finds is the evidence of evidence.go.
 
 const (
 	// renewalSlack is how much older than ProbeEvery a healthy replica's last contact with a quorum may be, apart from
@@ -15,14 +14,14 @@ const (
 	renewalSlack = 250 * time.Millisecond
 
 	// The search begins when the renewal is minPatience overdue. The clients of a busy node wait longer and at
-	// different times, because their handshakes could overload the other nodes too.
+	// different times, because their handshakes could overload the other nodes too. Up to leasePatience, the other
+	// nodes can still answer before the lease ends.
 	minPatience       = 300 * time.Millisecond
 	patiencePerClient = 3 * time.Millisecond
+	leasePatience     = 650 * time.Millisecond
 	maxPatience       = 3 * time.Second
 	maxRoundTrip      = 500 * time.Millisecond
-	// searchTime is how long it lasts.
-	searchTime      = 1500 * time.Millisecond
-	minComebackTime = 2300 * time.Millisecond
+	minComebackTime   = 2300 * time.Millisecond
 	// A balancer may pick a node without a quorum several times in a row. The link leaves such a node at once, up to
 	// quickRedials times in quickRedialsEvery.
 	quickRedials      = 6
@@ -33,23 +32,18 @@ const (
 	maxQuorumAge = time.Second
 )
 
-// renewal is the state of an overdue renewal.
+// renewal is the state of an overdue renewal. Its durations are sums of Tick.Waited.
 type renewal struct {
 	overdue  bool
-	waited   time.Duration // the sum of Tick.Waited since then
-	patience time.Duration
-	extended bool // a node with a quorum was found, and has got searchTime for itself
+	waited   time.Duration // for the node of the session
+	patience time.Duration // how long that may be before the search begins
+	searched time.Duration // in vain
 
 	asking   []string      // the addresses of the running probes
 	hasAsked bool          // they, or earlier ones, have opened connections
 	askAt    time.Duration // the earliest time of the next probes
 	found    string        // a node with a quorum
-}
-
-// CutOff reports whether the replica has failed to reach a quorum through any of its addresses.
-func (l *Link) CutOff() bool {
-	r := &l.renewal
-	return r.found == "" && (r.overdue && r.waited >= r.patience+searchTime || l.now.Unproven > 0 && l.Refused())
+	foundIn  time.Duration // how long that node has taken to answer
 }
 
 // Searching reports whether a renewal is overdue, and the link has not given up. It then needs frequent ticks.
@@ -61,13 +55,14 @@ func (l *Link) comebackTime() time.Duration {
 	return minComebackTime + time.Duration(l.crowd)*patiencePerClient
 }
 
-// isOverdue reports whether the replica should have heard from a quorum by now.
-func (l *Link) isOverdue() bool {
-	return l.now.Unproven > l.cfg.ProbeEvery+renewalSlack+2*l.roundTrip()
-}
+// usualAge is the longest time for which a healthy replica has no news from its node or from a quorum.
+func (l *Link) usualAge() time.Duration { return l.cfg.ProbeEvery + renewalSlack + 2*l.roundTrip() }
 
 // roundTrip returns the last one that was measured, unless that was rather a pause.
 func (l *Link) roundTrip() time.Duration { return min(l.pace.rtt, maxRoundTrip) }
+
+// isOverdue reports whether the replica should have heard from a quorum by now.
+func (l *Link) isOverdue() bool { return l.now.Unproven > l.usualAge() }
 
 // noteRenewal ends the search if the renewal has come.
 func (l *Link) noteRenewal() {
@@ -84,37 +79,91 @@ func (l *Link) noteRenewal() {
 	l.renewal = renewal{}
 }
 
-// tickRenewal begins, continues or ends the search.
+// tickRenewal begins or continues the search.
 func (l *Link) tickRenewal(e Tick) {
 	r := &l.renewal
-	if r.overdue {
-		r.waited += e.Waited
-	} else if l.isOverdue() {
-		crowd := l.cfg.Jitter(time.Duration(l.crowd) * patiencePerClient)
-		*r = renewal{overdue: true, patience: min(minPatience+crowd, maxPatience)}
+	l.reviewEvidence(e)
+	if !r.overdue {
+		if l.isOverdue() {
+			*r = renewal{overdue: true, patience: l.patience()}
+		}
+		return
 	}
 
-	// A new session gets the time for its handshakes. A replica that lacks records would lack them at any node.
-	isNew := l.session.Active() && l.session.waited < r.patience+4*l.roundTrip()
-	switch {
-	case !r.overdue || r.waited < r.patience:
-	case l.CutOff(): // a health check will take the probes over, and so save its dials
-	case r.found != "" && isNew:
-	case r.found != "":
-		addr := r.found
-		l.endSearch()
-		if !r.extended {
-			r.extended, r.waited = true, r.patience
-		}
-		l.move(addr)
-	case l.mayBeOverloaded(), l.now.Behind && l.Responsive(l.now.Mono):
-	case l.now.Balanced && l.session.Active(): // only a new session can tell where the balancer leads
-		if !isNew || l.redialsQuickly() {
+	r.waited += e.Waited
+	switch l.searchState() {
+	case patient, catchingUp:
+	case givenUp: // a health check will take the probes over, and so save its dials
+	case sparing:
+		r.searched += e.Waited
+	case redialing:
+		r.searched += e.Waited
+		if !l.sessionIsNew() || l.redialsQuickly() {
 			l.move(l.session.Addr)
 		}
-	case l.now.Mono >= r.askAt:
+	case asking:
+		r.searched += e.Waited
 		l.askOthers()
+	case moving:
+		l.moveToFound()
 	}
+}
+
+// searchState says what the link does about an overdue renewal.
+type searchState uint8
+
+const (
+	patient    searchState = iota // it waits for the node of the session
+	catchingUp                    // the replica lacks records, which it would lack at any node
+	sparing                       // it asks nobody, because the nodes may be overloaded
+	redialing                     // only a new session can tell where the balancer leads
+	asking                        // it asks the other nodes
+	moving                        // one of them has a quorum
+	givenUp
+)
+
+func (l *Link) searchState() searchState {
+	switch r := &l.renewal; {
+	case r.waited < r.patience:
+		return patient
+	case l.CutOff():
+		return givenUp
+	case r.found != "" && l.sessionIsNew():
+		return patient
+	case r.found != "":
+		return moving
+	case l.isDownloading():
+		return catchingUp
+	case l.mayBeOverloaded():
+		return sparing
+	case l.now.Balanced && l.session.Active():
+		return redialing
+	}
+	return asking
+}
+
+// patience returns how long the link waits for an overdue renewal before it searches.
+func (l *Link) patience() time.Duration {
+	spread := time.Duration(l.crowd) * patiencePerClient
+	if l.crowd < largeCrowd {
+		spread = min(spread, leasePatience-minPatience)
+	}
+	return min(minPatience+l.cfg.Jitter(spread), maxPatience)
+}
+
+// sessionIsNew reports whether the session has yet to have the time for its handshakes.
+func (l *Link) sessionIsNew() bool {
+	return l.session.Active() && l.session.waited < l.renewal.patience+4*l.roundTrip()
+}
+
+// moveToFound moves to the node with a quorum, and begins anew. That node may be far away, and gets its time. So that
+// the link does not keep moving between nodes that renew nothing, each gets more than the last.
+func (l *Link) moveToFound() {
+	r := &l.renewal
+	addr := r.found
+	r.waited, r.patience = 0, min(max(r.patience+minPatience, 2*r.foundIn), maxPatience)
+	l.endSearch()
+	l.move(addr)
 }
 
 // redialsQuickly reports whether the node has shown that it has no quorum, and the link may leave it at once.
@@ -131,15 +180,20 @@ func (l *Link) redialsQuickly() bool {
 
 // mayBeOverloaded reports whether the nodes have many clients, and have just been slow or are getting new sessions.
 func (l *Link) mayBeOverloaded() bool {
-	return l.crowd >= largeCrowd && (!l.now.Peer.Timed || l.now.Mono < l.pace.slowUntil)
+	wasQuick := l.now.Peer.Timed && l.now.Mono >= l.pace.slowUntil
+	return l.crowd >= largeCrowd && !wasQuick
 }
 
-// askOthers asks the other nodes whether they have a quorum.
+// askOthers asks the nodes without a session whether they have a quorum.
 func (l *Link) askOthers() {
 	r := &l.renewal
+	if l.now.Mono < r.askAt {
+		return
+	}
 	r.askAt = l.now.Mono + minPatience
 	for _, addr := range l.now.Addrs {
-		if addr != l.session.Addr && !slices.Contains(r.asking, addr) {
+		hasSession := l.session.Active() && addr == l.session.Addr
+		if !hasSession && !slices.Contains(r.asking, addr) {
 			r.asking, r.hasAsked = append(r.asking, addr), true
 			l.do(Probe{Addr: addr, Renewal: true})
 		}
@@ -152,12 +206,21 @@ func (l *Link) asked(e Probed) {
 	r := &l.renewal
 	r.asking = slices.DeleteFunc(r.asking, func(addr string) bool { return addr == e.Addr })
 	_, outdated := l.order.outdated[e.Addr]
-	if e.Staleness <= maxQuorumAge && !outdated && !l.CutOff() &&
-		(r.found == "" || l.compare(e.Addr, r.found) < 0) {
-		r.found = e.Addr
+	switch {
+	case e.Staleness > maxQuorumAge, outdated: // it is of no use
+	case !l.CutOff():
+		r.searched = 0
+		if r.found == "" || l.compare(e.Addr, r.found) < 0 {
+			r.found, r.foundIn = e.Addr, e.RTT
+		}
+	case l.crowd < largeCrowd: // the outage is over, and the node of the session may be back too
+		l.dropEvidence()
 	}
-	if c := l.health.check; c != nil && c.find(e.Addr) != nil && c.find(e.Addr).shared {
-		l.probed(e)
+
+	if c := l.health.check; c != nil {
+		if report := c.find(e.Addr); report != nil && report.shared {
+			l.probed(e)
+		}
 	}
 }
 

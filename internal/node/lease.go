@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,14 +22,13 @@ const (
 	outageAfter = 1500 * time.Millisecond
 	// closedAfter takes its place if the sessions with too many voters have ended, as when these have stopped.
 	closedAfter = replication.RenewEvery
-	// A node that has stood still for longer than resumeTime gets extra time, because it may need new sessions.
-	resumeTime = time.Second
 )
 
 // leases is what a node keeps beside the leases of its state machine.
 type leases struct {
 	granter view.Granter
-	cutOff  atomic.Bool // no quorum answers, so checks go on from memory
+	// cutOffUntil is when the evidence of an outage lapses, unless a tick renews it. It is 0 if there is none.
+	cutOffUntil atomic.Int64
 
 	// These are guarded by replicator.mu.
 	overdue  time.Duration // for how long the node has run without a renewal that was due
@@ -95,32 +95,46 @@ func (r *replicator) removeLeaseFile() {
 // Granter returns what grants the leases of libraries.
 func (n *Node) Granter() *view.Granter { return &n.replicator.leases.granter }
 
-// Current reports whether the node has every write that returned before the call. If it holds no lease, that takes a
-// quorum read, of at most limit. It returns false at once if the node is not ready or reaches no quorum.
-func (n *Node) Current(ctx context.Context, limit time.Duration) bool {
-	f, r := n.freshness.Load(), n.replicator
-	switch {
-	case !n.caughtUp.Load():
-		return false
-	case f == nil || f.Leased(n.elapsedClock):
-		return true
-	case r.leases.cutOff.Load() || f.Age(0, false) == view.Oldest:
-		return false
+// Standing returns the standing of a check that begins now. If the node holds no lease, that takes a quorum read of at
+// most limit, which may be 0.
+func (n *Node) Standing(ctx context.Context, limit time.Duration) view.Standing {
+	standing := n.standing()
+	if standing != view.Behind || limit == 0 {
+		return standing
 	}
 
 	ctx, cancel := view.ReadContext(ctx, limit)
 	defer cancel()
+	r := n.replicator
 	for read, next := r.beginRead(); next != nil; next = r.readProgressSignal(read) {
-		if r.leases.cutOff.Load() {
-			return false
+		if n.isCutOff() {
+			return view.CutOff
 		}
 		select {
 		case <-next:
 		case <-ctx.Done():
-			return false
+			return n.standing()
 		}
 	}
-	return true
+	return view.Current
+}
+
+// standing is Standing without a wait.
+func (n *Node) standing() view.Standing {
+	switch f := n.freshness.Load(); {
+	case !n.caughtUp.Load(): // it accepts no token anyway
+		return view.CutOff
+	case f == nil, f.Leased(n.elapsedClock):
+		return view.Current
+	case n.isCutOff(), f.Age(0, false) == view.Oldest:
+		return view.CutOff
+	}
+	return view.Behind
+}
+
+// isCutOff reports whether the node has evidence of an outage, and has not stood still since.
+func (n *Node) isCutOff() bool {
+	return n.elapsedClock.Recent() < time.Duration(n.replicator.leases.cutOffUntil.Load())
 }
 
 // watchQuorumLocked notes whether the node is cut off. isTick is true for the regular steps, which measure how long it
@@ -130,9 +144,11 @@ func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
 	switch _, provedAt := r.core.Lease(); {
 	case provedAt > now-renewalDue:
 		l.overdue = 0
+	case now-l.tickedAt > view.MaxStall: // it may need new sessions, and gets extra time
+		l.overdue = -outageAfter
 	case !isTick:
-	case now-l.tickedAt > resumeTime && !l.cutOff.Load():
-		l.overdue = min(l.overdue, -outageAfter)
+	case r.hearsQuorumLocked(): // it only catches up
+		l.overdue = min(l.overdue, 0)
 	default:
 		l.overdue += min(now-l.tickedAt, renewalDue)
 	}
@@ -140,18 +156,41 @@ func (r *replicator) watchQuorumLocked(now time.Duration, isTick bool) {
 		l.tickedAt = now
 	}
 
-	cutOff := l.overdue >= outageAfter || l.overdue >= closedAfter && !r.hasQuorumOfSessionsLocked()
-	if cutOff != l.cutOff.Load() {
-		l.cutOff.Store(cutOff)
+	var until time.Duration
+	if r.hasOutageLocked() {
+		until = l.tickedAt + view.MaxStall
+	}
+	if wasCutOff := l.cutOffUntil.Swap(int64(until)) != 0; until != 0 && !wasCutOff {
 		r.wakeReadersLocked()
 	}
 }
 
-// hasQuorumOfSessionsLocked reports whether this node and those that it has sessions with are a majority of the voters.
-func (r *replicator) hasQuorumOfSessionsLocked() bool {
+// hasOutageLocked reports whether the renewal has been overdue for long enough to show an outage.
+func (r *replicator) hasOutageLocked() bool {
+	if r.leases.overdue < closedAfter {
+		return false
+	}
+	hasSession := func(name string) bool { return r.nodeSessions[name] != nil }
+	return r.leases.overdue >= outageAfter || !r.isMajorityLocked(hasSession)
+}
+
+// hearsQuorumLocked reports whether messages are arriving from enough voters to renew the lease.
+func (r *replicator) hearsQuorumLocked() bool {
+	since, peers := r.n.cfg.Clock.Mono()-renewalDue, r.core.NodePeers()
+	return r.isMajorityLocked(func(name string) bool {
+		s := r.nodeSessions[name]
+		if s == nil || s.lastHeard < since {
+			return false
+		}
+		return slices.ContainsFunc(peers, func(p replication.PeerStats) bool { return p.ID == s.id && p.Counts })
+	})
+}
+
+// isMajorityLocked reports whether this node and the others that count are a majority of the voters.
+func (r *replicator) isMajorityLocked(counts func(name string) bool) bool {
 	count := 0
 	for _, name := range r.voters.Names {
-		if name == r.n.cfg.Name || r.nodeSessions[name] != nil {
+		if name == r.n.cfg.Name && r.isVoter || counts(name) {
 			count++
 		}
 	}
@@ -159,7 +198,7 @@ func (r *replicator) hasQuorumOfSessionsLocked() bool {
 }
 
 // Resign prepares the node for its stop, so that no write has to wait for a lease afterwards. It takes back those that
-// the node has granted to clients and libraries, and returns its own. From then on each check makes a quorum read.
+// the node has granted to clients and libraries, and releases its own. From then on each check makes a quorum read.
 // Resign returns within a lease's time, or when ctx ends.
 func (n *Node) Resign(ctx context.Context) {
 	r, done := n.replicator, make(chan struct{})

@@ -2,14 +2,19 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // newLeasedMesh returns three voters that hold their leases.
@@ -25,20 +30,22 @@ func TestPartitionedNodeIsCurrentWhileWritesWait(t *testing.T) {
 		m := newLeasedMesh(t)
 		m.cutLink["ac"]()
 		m.cutLink["bc"]()
-		if !m.nodes["c"].Current(t.Context(), time.Minute) {
-			t.Error("Current = false at the beginning of the partition, want true")
+		if m.nodes["c"].Standing(t.Context(), time.Minute) != view.Current {
+			t.Error("Standing is not Current at the beginning of the partition")
 		}
 		if _, err := m.revoke("a", "j", AckDefault, 0); err != nil {
 			t.Fatalf("Write: %v", err)
 		}
 
 		began := time.Now()
-		if m.nodes["c"].Current(t.Context(), time.Minute) || time.Since(began) > 0 {
-			t.Errorf("Current = true, or takes %s, after a write that the node lacks", time.Since(began))
+		if m.nodes["c"].Standing(t.Context(), time.Minute) != view.CutOff || time.Since(began) > 0 {
+			t.Errorf("Standing is not CutOff, or takes %s, after a write that the node lacks", time.Since(began))
 		}
 
 		m.link("b", "c")
-		m.waitUntil("c is current again", func() bool { return m.nodes["c"].Current(t.Context(), time.Minute) })
+		m.waitUntil("c is current again", func() bool {
+			return m.nodes["c"].Standing(t.Context(), time.Minute) == view.Current
+		})
 		if v := m.nodes["c"].Check(claimsAt(t, time.Now(), "j")); v.Status != revocation.Revoked {
 			t.Errorf("Check = %s, want revoked", v.Status)
 		}
@@ -50,8 +57,8 @@ func TestResignedNodeDelaysNoWrite(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := newLeasedMesh(t)
 		m.nodes["c"].Resign(t.Context())
-		if !m.nodes["c"].Current(t.Context(), time.Minute) {
-			t.Error("Current = false, want a quorum read")
+		if m.nodes["c"].Standing(t.Context(), time.Minute) != view.Current {
+			t.Error("Standing is not Current, want a quorum read")
 		}
 
 		m.cutLink["ac"]()
@@ -60,8 +67,8 @@ func TestResignedNodeDelaysNoWrite(t *testing.T) {
 		if _, err := m.revoke("a", "j", AckDefault, 0); err != nil || time.Since(began) > time.Second {
 			t.Errorf("Write = %v after %s, want no wait", err, time.Since(began))
 		}
-		if m.nodes["c"].Current(t.Context(), time.Minute) {
-			t.Error("Current = true without a lease or a quorum")
+		if m.nodes["c"].Standing(t.Context(), time.Minute) != view.CutOff {
+			t.Error("Standing is not CutOff without a lease or a quorum")
 		}
 	})
 }
@@ -75,8 +82,8 @@ func TestNodeWithoutSessionsIsCutOffSoon(t *testing.T) {
 		m.cutLink["ab"]()
 
 		began := time.Now()
-		if m.nodes["a"].Current(t.Context(), time.Minute) || time.Since(began) >= time.Second {
-			t.Errorf("Current = true, or takes %s; want false within a second", time.Since(began))
+		if m.nodes["a"].Standing(t.Context(), time.Minute) != view.CutOff || time.Since(began) >= time.Second {
+			t.Errorf("Standing is not CutOff, or takes %s; want less than a second", time.Since(began))
 		}
 	})
 }
@@ -141,7 +148,7 @@ func TestRestartWaitsForLeasesOfLastRun(t *testing.T) {
 	})
 }
 
-// A restarted voter is not ready until it releases writes, so that a rolling restart waits for that.
+// A restarted voter is not ready until it approves writes, so that a rolling restart waits for that.
 func TestRestartedVoterIsNotReadyWhileQuiet(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		m := newLeasedMesh(t)
@@ -159,6 +166,77 @@ func TestRestartedVoterIsNotReadyWhileQuiet(t *testing.T) {
 		m.waitUntil("c is ready", func() bool { return len(m.nodes["c"].Ready()) == 0 })
 		if took := time.Since(began); took < replication.LeaseWait {
 			t.Errorf("the node is ready after %s, want %s", took, replication.LeaseWait)
+		}
+	})
+}
+
+// slowStream receives 50 kB a second.
+type slowStream struct{ Stream }
+
+func (s slowStream) Receive() ([]byte, error) {
+	message, err := s.Stream.Receive()
+	time.Sleep(time.Duration(len(message)) * 20 * time.Microsecond) // the time on the wire
+	return message, err
+}
+
+// A node that downloads a backlog from a quorum has no outage, however long that takes.
+func TestNodeThatCatchesUpIsNotCutOff(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		slow := func(node, _ string, s Stream) Stream {
+			if node == "c" {
+				return slowStream{s}
+			}
+			return s
+		}
+		m := newWrappedMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, slow, "a", "b", "c")
+		time.Sleep(time.Second) // they have probed each other
+
+		var list []revocation.Request
+		for i := range 20_000 {
+			list = append(list, revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", i))})
+		}
+		for batch := range slices.Chunk(list, 1000) {
+			if _, _, err := m.nodes["a"].Write(t.Context(), batch, WriteOptions{Ack: AckLocal}); err != nil {
+				t.Fatalf("Write: %v", err)
+			}
+		}
+
+		count := map[view.Standing]int{}
+		for range 300 {
+			time.Sleep(100 * time.Millisecond) // the rate of the checks
+			count[m.nodes["c"].Standing(t.Context(), 0)]++
+		}
+		if count[view.CutOff] > 0 || count[view.Behind] < 50 || m.nodes["c"].Standing(t.Context(), 0) != view.Current {
+			t.Errorf("the standings are %v, want Behind for over 5 s, never CutOff, and Current at the end", count)
+		}
+	})
+}
+
+// shiftedClock is a clock whose monotonic time can jump, as after a pause of the process.
+type shiftedClock struct {
+	clock.Clock
+	shift atomic.Int64
+}
+
+func (c *shiftedClock) Mono() time.Duration { return c.Clock.Mono() + time.Duration(c.shift.Load()) }
+
+// The quorum may have come back while a node stood still, so it needs new evidence.
+func TestPauseVoidsEvidenceOfOutage(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		paused := &shiftedClock{Clock: newRuntimeClock()}
+		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, Clock: paused}, "a", "b")
+		time.Sleep(time.Second) // they have probed each other
+		m.cutLink["ab"]()
+		time.Sleep(replication.LeaseWait) // the lease runs out
+
+		n := m.nodes["a"]
+		before := n.Standing(t.Context(), 0)
+		paused.shift.Store(int64(2 * time.Second))
+		got := []view.Standing{
+			before, n.Standing(t.Context(), 0), n.Standing(t.Context(), time.Second), n.Standing(t.Context(), time.Minute),
+		}
+		if want := []view.Standing{view.CutOff, view.Behind, view.Behind, view.CutOff}; !slices.Equal(got, want) {
+			t.Errorf("Standing before the pause, after it, and with a short and a long wait = %v, want %v", got, want)
 		}
 	})
 }

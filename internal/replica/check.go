@@ -19,7 +19,7 @@ func (r *Replica) Check(ctx context.Context, claims *revocation.Claims, o view.C
 	r.wakeUp()
 	switch s := r.snap.Load(); {
 	case s.phase != local, claims == nil:
-		*v = r.route(ctx, claims, o, func(m *mirror, askUntil time.Duration) revocation.Verdict {
+		*v = r.route(ctx, claims, o, nil, func(m *mirror, askUntil time.Duration) revocation.Verdict {
 			return m.check(claims, o, ask{until: askUntil})
 		})
 		return
@@ -29,24 +29,26 @@ func (r *Replica) Check(ctx context.Context, claims *revocation.Claims, o view.C
 			break
 		}
 		if !s.fresh.Leased(r.elapsed) && r.readsFirst(s, o) {
-			r.catchUp(ctx, o, view.MaxReadWait)
-			*v = r.check(claims, o, ask{})
+			*v = r.checkUnleased(ctx, claims, o)
 		} else {
 			*v = r.finishFilterCheck(s, claims, o, ask{}, *v)
 		}
 	default:
 		s.table.CheckInto(claims, r.now.Load(), v)
 		if !r.judge(s, o, v) && r.readsFirst(s, o) { // asking afterwards saves a reading of the clock
-			r.catchUp(ctx, o, view.MaxReadWait)
-			*v = r.check(claims, o, ask{})
+			*v = r.checkUnleased(ctx, claims, o)
 		}
 	}
 	r.sample(claims, o) // last, so that it runs while the CPU waits for the Bloom filter
 }
 
+func (r *Replica) checkUnleased(ctx context.Context, c *revocation.Claims, o view.CheckOptions) revocation.Verdict {
+	return r.checkCurrent(ctx, c, o, nil, func() revocation.Verdict { return r.check(c, o, ask{}) })
+}
+
 // route calls check on the mirror that the phase names, once that has the writes that have returned.
 func (r *Replica) route(
-	ctx context.Context, claims *revocation.Claims, o view.CheckOptions,
+	ctx context.Context, claims *revocation.Claims, o view.CheckOptions, after []string,
 	check func(m *mirror, askUntil time.Duration) revocation.Verdict,
 ) revocation.Verdict {
 	if claims == nil { // a request without a token must not be accepted like one with a token
@@ -54,8 +56,7 @@ func (r *Replica) route(
 	}
 	r.sample(claims, o)
 	checkCurrent := func(m *mirror, askUntil time.Duration) revocation.Verdict {
-		m.catchUp(ctx, o, view.MaxReadWait)
-		return check(m, askUntil)
+		return m.checkCurrent(ctx, claims, o, after, func() revocation.Verdict { return check(m, askUntil) })
 	}
 	if v, done := r.checkDuringStart(ctx, checkCurrent); done {
 		return v
@@ -146,11 +147,12 @@ const prefetchBatch = 16
 // CheckBatch appends the verdict on each token to dst. It prefetches the Bloom filter for several tokens at once.
 func (r *Replica) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Claims) []revocation.Verdict {
 	r.wakeUp()
-	r.catchUp(context.Background(), r.Options(), view.MaxReadWait)
+	standing := r.catchUp(context.Background(), r.Options(), view.MaxReadWait)
 	var pending [prefetchBatch]revocation.Pending
 	for o := r.Options(); len(tokens) > 0; {
 		s := r.snap.Load()
-		if s.phase != local || s.filter != nil || tokens[0] == nil {
+		asksNode := s.phase != local || s.filter != nil || standing == view.CatchingUp
+		if asksNode || tokens[0] == nil {
 			dst = append(dst, revocation.Verdict{})
 			r.Check(context.Background(), tokens[0], o, &dst[len(dst)-1])
 			tokens = tokens[1:]
@@ -166,6 +168,7 @@ func (r *Replica) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Clai
 		for i := range n {
 			dst = append(dst, pending[i].End())
 			r.judge(s, o, &dst[len(dst)-1])
+			standing.Judge(&dst[len(dst)-1])
 		}
 		tokens = tokens[n:]
 	}

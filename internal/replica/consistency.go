@@ -25,7 +25,7 @@ func (r *Replica) CheckContext(ctx context.Context, claims *revocation.Claims, a
 		return v
 	}
 
-	return r.route(ctx, claims, o, func(m *mirror, askUntil time.Duration) revocation.Verdict {
+	return r.route(ctx, claims, o, after, func(m *mirror, askUntil time.Duration) revocation.Verdict {
 		if len(after) == 0 {
 			return m.check(claims, o, ask{until: askUntil})
 		}

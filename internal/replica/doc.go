@@ -16,9 +16,10 @@
 //	replica.go, config.go     Open and Close
 //	snapshot.go               the phases
 //	check.go, consistency.go  checks; with consistency tokens, and fresh reads
-//	lease.go                  checks without a lease, and its return
+//	lease.go                  checks without a lease, and its release
+//	behind.go                 checks at a node, while the table catches up
 //	start.go, fallback.go     checks before the first sync has ended
-//	filter*.go                the filter: lookups for its hits, and its replacement
+//	filter*.go, lookup.go     the filter: lookups for its hits, and its replacement
 //	mirror.go, bootstrap.go   the replication state machine, and its first contact with a node
 //	link.go, session.go       the actions of package follow, and the stream from one node
 //	keys.go, policy.go        what the cluster may change beside its records

@@ -2,22 +2,15 @@ package replica
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
 	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/revokd/revokd/bloom"
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/nodepool"
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 const (
@@ -121,6 +114,11 @@ type filterQuery struct {
 	ask
 }
 
+func newFilterQuery(p *filterState, a ask) *filterQuery {
+	known := make(map[revocation.Fingerprint]answer)
+	return &filterQuery{filter: p, known: known, quorum: math.MaxInt64, all: math.MaxInt64, ask: a}
+}
+
 // Held implements [revocation.Rest] from the cached answers. It adds a fingerprint without one to q.missing.
 func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
 	if _, holding := q.filter.Held(f); holding == revocation.Absent {
@@ -145,6 +143,12 @@ func (q *filterQuery) Held(f revocation.Fingerprint) (revocation.Record, revocat
 	return a.record, a.holding
 }
 
+func (q *filterQuery) addAnswers(answers map[revocation.Fingerprint]answer) {
+	for f, a := range answers {
+		q.addAnswer(f, a)
+	}
+}
+
 func (q *filterQuery) addAnswer(f revocation.Fingerprint, a answer) {
 	q.known[f] = a
 	q.quorum, q.all = min(q.quorum, a.quorum), min(q.all, a.all)
@@ -156,11 +160,8 @@ func (m *mirror) askNode(
 	d *data, claims *revocation.Claims, level view.Level, maxAge time.Duration, a ask,
 ) (v revocation.Verdict, asOf time.Duration) {
 	m.lookups.hits.Add(1)
-	q := &filterQuery{
-		filter: d.filter, notBefore: m.elapsed.Mono() - maxAge,
-		known:  make(map[revocation.Fingerprint]answer),
-		quorum: math.MaxInt64, all: math.MaxInt64, ask: a,
-	}
+	q := newFilterQuery(d.filter, a)
+	q.notBefore = m.elapsed.Mono() - maxAge
 	if a.after != nil { // cached answers may predate the writes that the consistency tokens name
 		q.notBefore = math.MaxInt64
 	}
@@ -215,10 +216,8 @@ func (m *mirror) lookUpMissing(q *filterQuery) bool {
 
 	// A lookup with consistency tokens is neither shared nor cached.
 	if len(q.after) > 0 {
-		answers, err := m.lookup(ctx, q.missing, q.after)
-		for f, a := range answers {
-			q.addAnswer(f, a)
-		}
+		answers, err := m.lookUpHits(ctx, q.filter, q.missing, q.after)
+		q.addAnswers(answers)
 		return err == nil
 	}
 
@@ -250,7 +249,7 @@ func (m *mirror) lookUpMissing(q *filterQuery) bool {
 	p.mu.Unlock()
 
 	if len(mine) > 0 {
-		answers, err := m.lookup(ctx, mine, nil)
+		answers, err := m.lookUpHits(ctx, p, mine, nil)
 		if err != nil {
 			m.log.Debug("no node answers the lookups that the Bloom filter cannot decide", "error", err)
 			m.lookups.resumeAt.Store(int64(m.clock.Mono() + lookupBackoff))
@@ -304,83 +303,18 @@ func (p *filterState) finishFlights(
 	}
 }
 
-// lookup asks the nodes for the records with these fingerprints, starting with the current node. It skips nodes that
-// lack the writes named by the consistency tokens in after, and those without a quorum unless no other answers.
-func (m *mirror) lookup(
-	ctx context.Context, list []revocation.Fingerprint, after []string,
+// lookUpHits looks up fingerprints that have hit the filter p. The answer of a node without a quorum serves if no other
+// comes, and either that node has all that p stands for, or there is an outage.
+func (m *mirror) lookUpHits(
+	ctx context.Context, p *filterState, list []revocation.Fingerprint, after []string,
 ) (map[revocation.Fingerprint]answer, error) {
-	select {
-	case m.lookups.slots <- struct{}{}:
-		defer func() { <-m.lookups.slots }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	found, err := m.lookup(ctx, m.lookupRequest(list, after))
+	if err == nil || found.answers == nil {
+		return found.answers, err
 	}
-
-	s := m.snap.Load()
-	req := &revokdv1.LookupRequest{KeyId: uint64(s.cluster.ringID), After: after}
-	req.Current = m.readsFirst(s, view.CheckOptions{})
-	for _, f := range list {
-		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
+	hasAll := found.answers[list[0]].quorum >= p.since+replication.LeaseWait
+	if hasAll || m.reachOf(m.snap.Load()).unanswered {
+		return found.answers, nil
 	}
-
-	// A lookup during the start may outlast AskTimeout, but must not wait longer for a silent node.
-	var lastResort atomic.Pointer[map[revocation.Fingerprint]answer] // from a node without a quorum
-	retries := nodepool.Read
-	retries.HedgeWithin = m.cfg.AskTimeout
-	o := nodepool.Call(ctx, m.pool, retries, func(
-		ctx context.Context, n nodepool.Node, _ func(),
-	) (map[revocation.Fingerprint]answer, error) {
-		sent := m.elapsed.Mono()
-		m.lookups.calls.Add(1)
-		res, err := replicationService(n).Lookup(ctx, connect.NewRequest(req))
-		if err != nil {
-			return nil, err
-		}
-		if len(after) > 0 && !res.Msg.GetHolds() {
-			return nil, errBehind
-		}
-		answers, err := answersOf(list, res.Msg, sent)
-		if err == nil && res.Msg.GetNoQuorum() {
-			lastResort.Store(&answers)
-			return nil, errBehind
-		}
-		return answers, err
-	})
-	if answers := lastResort.Load(); o.Err != nil && answers != nil {
-		return *answers, nil
-	}
-	return o.Value, o.Err
+	return nil, err
 }
-
-// answersOf returns an answer for each fingerprint in list from a node's response. sent is when the lookup was sent, on
-// mirror.elapsed.
-func answersOf(
-	list []revocation.Fingerprint, m *revokdv1.LookupResponse, sent time.Duration,
-) (map[revocation.Fingerprint]answer, error) {
-	since := func(age *durationpb.Duration) time.Duration {
-		if age == nil || age.CheckValid() != nil {
-			return math.MinInt64
-		}
-		return sent - age.AsDuration()
-	}
-
-	// The response lists only the records that exist. The other fingerprints are absent.
-	out := make(map[revocation.Fingerprint]answer, len(list))
-	for _, f := range list {
-		out[f] = answer{asked: sent, quorum: since(m.GetQuorumAge()), all: since(m.GetAllAge())}
-	}
-	for b := m.GetRecords(); len(b) > 0; b = b[revocation.RecordSize:] {
-		r, err := revocation.ParseRecord(b)
-		if err != nil {
-			return nil, err
-		}
-		if a, ok := out[r.Fingerprint]; ok {
-			a.record, a.holding = r, revocation.Present
-			out[r.Fingerprint] = a
-		}
-	}
-	return out, nil
-}
-
-// errBehind means that a node may lack a write that the lookup must see.
-var errBehind = errors.New("the node is behind")

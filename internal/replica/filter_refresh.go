@@ -145,27 +145,34 @@ func (m *mirror) fetchFilterFrom(ctx context.Context, n nodepool.Node, maxAge ti
 // newFilterData pairs a new filter with an empty table for recent records. The table is small, so it is on the Go heap,
 // and the garbage collector frees it after the last check that reads it.
 func (m *mirror) newFilterData(cfg revocation.TableConfig, f *view.Filtered) (*data, error) {
-	for _, k := range f.Keys {
-		if !cfg.Ring.Has(k.Number, k.ID) && !cfg.Ring.Had(k.Number) { // all records under a retired key have expired
-			return nil, errUnknownKey
-		}
-	}
-
 	cfg.Store.Heap = true
 	table, err := revocation.NewTable(cfg)
+	if err == nil {
+		err = await(table, f)
+	}
 	if err != nil {
 		return nil, err
 	}
+	return &data{table: table, filter: newFilterState(f, m.elapsed.Mono())}, nil
+}
 
+// await makes the checks of a table look for the kinds of records that a filter has.
+func await(table *revocation.Table, f *view.Filtered) error {
+	ring := table.Ring()
+	for _, k := range f.Keys {
+		if !ring.Has(k.Number, k.ID) && !ring.Had(k.Number) { // all records under a retired key have expired
+			return errUnknownKey
+		}
+	}
 	for _, l := range f.Live {
-		if cfg.Ring.Had(l.Key) {
+		if ring.Had(l.Key) {
 			continue
 		}
 		if err := table.Await(l, f.Guarded); err != nil {
-			return nil, fmt.Errorf("%w: %w", nodepool.ErrUnavailable, err)
+			return fmt.Errorf("%w: %w", nodepool.ErrUnavailable, err)
 		}
 	}
-	return &data{table: table, filter: newFilterState(f, m.elapsed.Mono())}, nil
+	return nil
 }
 
 // replaceFilter switches to a new filter, with a table of the records that the filter does not cover. Replication

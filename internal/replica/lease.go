@@ -5,43 +5,93 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // heldFor is how long a node's word counts that writes are waiting for a lease. It repeats that with its answers.
 const heldFor = 1200 * time.Millisecond
 
-// readsFirst reports whether a check without a lease makes a fresh read. Otherwise it goes on from memory, because its
-// caller accepts any staleness or the read would be in vain.
-func (m *mirror) readsFirst(s *snapshot, o view.CheckOptions) bool {
-	return !s.cutOff && s.caughtUp && !o.Repeated && o.Freshness != view.Any && m.cfg.Freshness != view.Any
+// reachOf returns the reach in s. What a process has found before it stood still does not count, even before the next
+// tick.
+func (m *mirror) reachOf(s *snapshot) reach {
+	if m.hasStalled() {
+		return reach{}
+	}
+	return s.reach
 }
 
-// catchUp reports whether the mirror has every write that returned before the call. Without a lease, it makes a fresh
-// read for that, of at most limit.
-func (m *mirror) catchUp(ctx context.Context, o view.CheckOptions, limit time.Duration) bool {
+// needsQuorum reports whether a check needs a lease, a fresh read or evidence of an outage.
+func (m *mirror) needsQuorum(s *snapshot, o view.CheckOptions) bool {
+	waived := o.Repeated || o.Freshness == view.Any || m.cfg.Freshness == view.Any
+	return s.caughtUp && !waived // an incomplete table accepts no token anyway
+}
+
+// readsFirst reports whether a check without a lease makes a fresh read. Otherwise it goes on from memory.
+func (m *mirror) readsFirst(s *snapshot, o view.CheckOptions) bool {
+	return m.needsQuorum(s, o) && !m.reachOf(s).cutOff
+}
+
+// standing returns the standing of a check that waits no longer. If final is false, waiting could improve it.
+func (m *mirror) standing(o view.CheckOptions) (_ view.Standing, final bool) {
 	s := m.snap.Load()
 	if s.fresh.Leased(m.elapsed) {
-		return true
+		return view.Current, true
 	}
-	if !m.readsFirst(s, o) {
-		return false
+	switch reach := m.reachOf(s); {
+	case !m.readsFirst(s, o):
+		return view.CutOff, true
+	case reach.unanswered:
+		return view.CutOff, false
+	case reach.catchingUp:
+		return view.CatchingUp, true
+	}
+	return view.Behind, false
+}
+
+// catchUp returns the standing of a check that begins now. Without a lease, it makes a fresh read of at most limit,
+// which may be 0.
+func (m *mirror) catchUp(ctx context.Context, o view.CheckOptions, limit time.Duration) view.Standing {
+	standing, final := m.standing(o)
+	if final || limit == 0 {
+		return standing
 	}
 
 	m.wakeUp()
 	ctx, cancel := view.ReadContext(ctx, limit)
 	defer cancel()
-	read, ok := m.beginRead()
-	current := false
-	return ok && m.wait(ctx, func() bool {
-		s := m.snap.Load()
-		current = m.hasReadLocked(read) || s.fresh.Leased(m.elapsed)
-		return current || s.cutOff
-	}) == nil && current
+	if read, ok := m.beginRead(); ok {
+		_ = m.wait(ctx, func() bool {
+			standing, final = m.standing(o)
+			if m.hasReadLocked(read) {
+				standing, final = view.Current, true
+			}
+			return final
+		})
+	}
+	return standing
 }
 
-// Current is for a sidecar. It reports whether the replica has every write that returned before the call.
-func (r *Replica) Current(ctx context.Context, limit time.Duration) bool {
+// checkCurrent returns a verdict that reflects every write that has returned, unless there is an outage. check gives
+// that of this mirror.
+func (m *mirror) checkCurrent(
+	ctx context.Context, claims *revocation.Claims, o view.CheckOptions, after []string,
+	check func() revocation.Verdict,
+) revocation.Verdict {
+	standing := m.catchUp(ctx, o, view.MaxReadWait)
+	if standing == view.CatchingUp {
+		if v, ok := m.CheckAtNode(ctx, view.MaxReadWait, claims, o, after); ok {
+			return v
+		}
+		standing, _ = m.standing(o)
+	}
+	v := check()
+	standing.Judge(&v)
+	return v
+}
+
+// Standing is for a sidecar. It returns the standing of a check that begins now, and may wait for at most limit.
+func (r *Replica) Standing(ctx context.Context, limit time.Duration) view.Standing {
 	return r.catchUp(ctx, r.Options(), limit)
 }
 
@@ -57,11 +107,12 @@ func (m *mirror) unprovenLocked() time.Duration {
 	return m.elapsed.Mono() - provedAt
 }
 
-// publishCutOffLocked shows checks whether a fresh read is worth their wait.
-func (m *mirror) publishCutOffLocked() {
-	cutOff := m.link.CutOff() || m.keyMismatch || m.staleness() == view.Oldest
-	if cutOff != m.snap.Load().cutOff {
-		m.publishLocked(func(s *snapshot) { s.cutOff = cutOff })
+// publishReachLocked shows checks whether a fresh read is worth their wait.
+func (m *mirror) publishReachLocked() {
+	neverFresh := m.keyMismatch || m.staleness() == view.Oldest
+	now := reach{m.link.CutOff() || neverFresh, m.link.Unanswered(), m.link.CatchingUp()}
+	if now != m.snap.Load().reach {
+		m.publishLocked(func(s *snapshot) { s.reach = now })
 	}
 }
 
@@ -73,7 +124,7 @@ func (m *mirror) isHeld(addr string) bool {
 	return s != nil && s.addr == addr && m.core.HeldAt() > m.elapsed.Mono()-heldFor
 }
 
-// Resign returns the lease, so that no write waits for it after the process has ended. A sidecar first takes back those
+// Resign releases the lease, so that no write waits for it after the process has ended. A sidecar first takes back those
 // of its libraries. From then on each check makes a fresh read.
 func (m *mirror) Resign() {
 	m.mu.Lock()

@@ -25,6 +25,7 @@ type linkState struct {
 	// The running probes of a health check, and of the search for a node that renews the lease.
 	checks, searches probes
 
+	leveledAt time.Duration // when the table last had all that a node had, by elapsed
 	hasDialed bool
 	copied    bool // the table has had all that a node had, at copiedAt
 	copiedAt  time.Duration
@@ -63,7 +64,7 @@ func (m *mirror) tellLocked(e follow.Event) {
 		Mono: mono, Staleness: m.staleness(), Addrs: m.pool.Known(), Voters: m.core.Voters().Names, Peer: m.peer,
 		Loading: !s.caughtUp || s.phase == remote, Covered: !m.copied && s.fallback != nil,
 		Balanced: m.balancedLocked(), NodeStarting: m.nodeIsStarting(),
-		Unproven: m.unprovenLocked(), Behind: m.core.Behind(),
+		Unproven: m.unprovenLocked(), Unleveled: m.elapsed.Mono() - m.leveledAt, Behind: m.core.Behind(),
 	}
 
 	for _, a := range m.link.Step(now, e) {
@@ -101,7 +102,7 @@ func (m *mirror) tellLocked(e follow.Event) {
 	if !s.caughtUp && m.copied {
 		m.publishFreshnessLocked()
 	}
-	m.publishCutOffLocked()
+	m.publishReachLocked()
 	m.openGateLocked()
 	m.changed.Broadcast()
 }
@@ -111,6 +112,7 @@ func (m *mirror) readPeerLocked() {
 	m.peer = follow.Peer{}
 	for _, p := range m.core.Peers() {
 		m.noteNodeTimeLocked(p)
+		m.leveledAt = max(m.leveledAt, p.View)
 		voters := m.core.VotersOf(p.ID)
 		m.peer = follow.Peer{
 			Name: p.Name, RTT: p.RTT, Timed: p.Timed, Lag: follow.Never, Clients: p.Clients,

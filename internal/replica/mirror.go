@@ -245,7 +245,7 @@ func (m *mirror) publishFreshnessLocked() {
 		m.copied, m.copiedAt = true, m.clock.Mono()
 		m.tellLocked(follow.Copied{})
 	}
-	m.publishCutOffLocked()
+	m.publishReachLocked()
 	m.openGateLocked()
 	if m.session != nil && !m.lags() {
 		m.pool.ForgetRefusals(m.session.addr)

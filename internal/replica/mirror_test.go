@@ -39,9 +39,9 @@ func laterRing(t *testing.T) revocation.Ring {
 	return ring
 }
 
-// A replica that has not learned a new fingerprint key cannot take the records under it. It must become stale instead
-// of answering Active beyond MaxStaleness, and it recovers once it gets the key.
-func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
+// A replica that has not learned a new fingerprint key cannot take the records under it. It has no outage, so it
+// accepts no token, and it recovers once it gets the key.
+func TestReplicaWithoutNewKeyAcceptsNoToken(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
@@ -59,19 +59,14 @@ func TestReplicaWithoutNewKeyBecomesStale(t *testing.T) {
 				rig.ChangeKeys(t, s, node.KeyChange{Add: next})
 				rig.ChangeKeys(t, s, node.KeyChange{Use: next.ID()})
 				s.Revoke(t, rig.DenyOldTokens(t, 10, 10)...)
-				acknowledged := time.Now()
 
-				// Poll until the replica is stale. It may answer Active only for the MaxStaleness of 1 s.
-				wait.For(t, 20*time.Second, "a verdict with CauseStale", func() bool {
-					elapsed := time.Since(acknowledged)
-					v := verdictOn(t, r, "old11")
-					if v.Status == revocation.Active && elapsed > time.Second {
-						t.Fatalf("Check = Active %s after the revocation, want no Active after 1 s", elapsed)
+				for range 10 {
+					for _, jti := range []string{"old11", "valid"} {
+						if v := verdictOn(t, r, jti); v.Cause != revocation.CauseUnanswered {
+							t.Fatalf("Check of %s = %+v, want it unanswered", jti, v)
+						}
 					}
-					return v.Cause == revocation.CauseStale
-				})
-				if v := verdictOn(t, r, "valid"); v.Status != revocation.Unknown {
-					t.Fatalf("Check = %+v, want Unknown", v)
+					time.Sleep(time.Second) // the rate of the checks
 				}
 
 				// Accept rings again, and end the session. The next one announces the new key.

@@ -24,11 +24,16 @@ type snapshot struct {
 	*data
 	fresh    view.Freshness
 	caughtUp bool // the table has had all that a node had, and the node's time is known
-	cutOff   bool // no quorum can be reached, so checks without a lease go on from memory
+	reach    reach
 
 	cluster  *cluster      // nil until a node has answered
 	gate     chan struct{} // not nil while checks wait after Open; closed when they may go on
 	fallback *mirror       // not nil while it answers in place of the table
+}
+
+// reach is what the link says of a replica without a lease.
+type reach struct {
+	cutOff, unanswered, catchingUp bool // see the methods of [follow.Link]
 }
 
 // data is a table, and in Filter mode the filter for the older records.

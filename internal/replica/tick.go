@@ -8,6 +8,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/follow"
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/shared/wake"
 )
 
@@ -30,6 +31,7 @@ type timekeeper struct {
 	clock   clock.Clock
 
 	nodeTimeOffset atomic.Int64 // now minus the monotonic clock
+	stalledAt      atomic.Int64 // by elapsed: if the next tick has not come by then, the process has stood still
 	tickNow        wake.Chan    // cuts the pause between two ticks short
 
 	// These are guarded by mirror.mu, and measured by elapsed.
@@ -79,6 +81,7 @@ func (m *mirror) tick(ctx context.Context) {
 
 // tickLocked runs the timers. waited is that of [follow.Tick].
 func (m *mirror) tickLocked(waited time.Duration) {
+	woken := m.hasStalled()
 	m.nextTick = 0 // the next one is planned afterwards, so nothing has to signal tickNow
 	if m.elapsed.Mono() >= m.core.Deadline() {
 		_ = m.replicateLocked(replication.Tick{})
@@ -94,7 +97,8 @@ func (m *mirror) tickLocked(waited time.Duration) {
 	if m.copy == paused && m.openSessionLocked() != nil { // it is not listening
 		waited = 0
 	}
-	m.tellLocked(follow.Tick{Waited: waited, Reading: m.session != nil && m.session.reading.Swap(false)})
+	reading := m.session != nil && m.session.reading.Swap(false)
+	m.tellLocked(follow.Tick{Waited: waited, Reading: reading, Woken: woken})
 }
 
 // planTickLocked sets nextTick, and returns the time until then.
@@ -109,7 +113,14 @@ func (m *mirror) planTickLocked(mono time.Duration) time.Duration {
 	}
 	pause := min(max(min(m.core.Deadline()-now, m.link.Deadline()-mono), minTick), longest)
 	m.nextTick = now + pause
+	m.stalledAt.Store(int64(m.nextTick + view.MaxStall))
 	return pause
+}
+
+// hasStalled reports whether the process has stood still since the last tick.
+func (t *timekeeper) hasStalled() bool {
+	at := time.Duration(t.stalledAt.Load())
+	return at != 0 && t.elapsed.Recent() > at
 }
 
 // wakeUp runs before a check. Once in a sampleInterval at most it brings the time up to date, and ends the long pause

@@ -13,9 +13,8 @@ const (
 	CauseClaim          // a revocation may match a claim that is an object, a float or too long
 	CauseClass          // a matching record has a class that this version does not know
 	CauseProbes         // the check needs too many lookups, for array claims or for cutoffs with exemptions
-	// CauseUnanswered: a replica that lacks some records has only a Bloom filter for them. The filter says that the
-	// token may be revoked, and no node has answered the request for the record. Or a starting client has to ask a
-	// node about every token, and a healthy one has not answered in time.
+	// CauseUnanswered: the replica has had to ask other nodes, and they have not answered in time. It is starting, has
+	// neither a lease nor evidence of an outage, or has only a Bloom filter, which says that the token may be revoked.
 	CauseUnanswered
 	// CauseText: the claims do not identify the token exactly enough. The check needs the token itself, or its key id.
 	CauseText

@@ -71,11 +71,13 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 // Two kinds of checks already have their verdict after the first step: a check by ids, and that of a token which the
 // verifier's cache shows to be Active.
 func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult) {
-	c.awaitCurrent(ctx, &req)
+	standing := c.awaitStanding(ctx, &req)
+	req.skipsCache = !standing.Answers()
 
 	// Get the claims, or else an error or an early verdict.
 	if req.IDs != nil {
 		c.checkIDs(ctx, &req, &res)
+		standing.Judge(&res.Verdict)
 	} else {
 		c.parseOrVerify(ctx, &req, &res)
 	}
@@ -85,21 +87,9 @@ func (c *Checker) Check(ctx context.Context, req CheckRequest) (res CheckResult)
 		c.reportSample(&req, &res)
 	} else if req.IDs == nil && res.Err == nil {
 		didFreshRead, caughtUp := c.freshRead(ctx, &req)
-		if req.NoWait {
-			ctx = canceledCtx // CheckAfter then looks for the writes in req.After, but does not wait
-		}
-		res.Verdict = c.replica.CheckAfter(ctx, res.claims, req.Freshness, req.After)
-
-		// At a gateway the token's holder controls Revokd-After, and some proxies let Unknown pass. That header must
-		// not turn Revoked into Unknown, so check again without it.
-		if req.Text.Value != "" && res.Verdict.Cause == revocation.CauseAfter {
-			if v := c.replica.CheckAfter(ctx, res.claims, req.Freshness, nil); v.Status == revocation.Revoked {
-				res.Verdict = v
-			}
-		}
-
+		res.Verdict = c.lookUp(ctx, &req, res.claims, standing)
 		if req.Text.OnlyIfValid && exceedsLifetime(&res.Verdict) {
-			res.Verdict, res.Err = c.ignoreIfUpToDate(ctx, res.claims, req.Freshness)
+			res.Verdict, res.Err = c.ignoreIfUpToDate(ctx, req, res.claims, standing)
 		}
 
 		if didFreshRead {
@@ -140,7 +130,7 @@ func (c *Checker) parseOrVerify(ctx context.Context, req *CheckRequest, res *Che
 	// The shortcut answers Active from the verifier's cache. It neither parses the token nor waits for writes, so it
 	// serves only requests that need neither.
 	var shortcut *cacheShortcut
-	if !req.NeedsToken && len(req.After) == 0 && req.Freshness.Freshness != view.Now {
+	if !req.NeedsToken && !req.skipsCache && len(req.After) == 0 && req.Freshness.Freshness != view.Now {
 		shortcut = &cacheShortcut{req.Freshness, res}
 	}
 

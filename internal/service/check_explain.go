@@ -26,7 +26,7 @@ func (c *Checker) Explain(ctx context.Context, req CheckRequest) ([]Explanation,
 	}
 
 	// Wait for the writes that the verdicts must include.
-	c.awaitCurrent(ctx, &req)
+	standing := c.awaitStanding(ctx, &req)
 	didFreshRead, caughtUp := c.freshRead(ctx, &req)
 	if res.Err != nil {
 		return []Explanation{}, res.Err
@@ -40,6 +40,7 @@ func (c *Checker) Explain(ctx context.Context, req CheckRequest) ([]Explanation,
 		if didFreshRead {
 			v = view.AfterRead(v, caughtUp)
 		}
+		standing.Judge(&v)
 		writes.apply(&v)
 		if req.IDs != nil {
 			c.unknownIfNarrowed(&v, &tokens[i])

@@ -23,6 +23,8 @@ type CheckRequest struct {
 	After      []string   // consistency tokens from Revokd-After: the writes that the check must see
 	NoWait     bool       // do not wait for After, nor with Text for a lease: the caller has done so, or must not
 	NeedsToken bool       // fill in [CheckResult.Token] even if the cache shows the token to be Active
+
+	skipsCache bool // the replica may lack a write, so it cannot clear a cached token
 }
 
 // CheckResult is the result of a [CheckRequest].

@@ -13,30 +13,79 @@ import (
 type FreshRead struct {
 	tried    bool // the read has been tried
 	caughtUp bool // it has succeeded
-	awaited  bool // awaitCurrent has run
+
+	awaited  bool // awaitStanding has set the next two
+	standing view.Standing
+	limit    time.Duration // of each wait
 }
 
-// proxyReadWait limits the wait of a proxy's check. Proxies commonly give up after a second, and then refuse a good
-// token, or on a route that fails open accept any.
-const proxyReadWait = 750 * time.Millisecond
+// The limits of a check's wait for a quorum. Proxies commonly give up after a second, and then refuse a good token, or
+// on a route that fails open accept any. A library would take a longer silence for an outage.
+const (
+	proxyReadWait   = 750 * time.Millisecond
+	libraryReadWait = 400 * time.Millisecond
+)
 
-// awaitCurrent waits until the replica has every write that returned before the call, unless req asks for less or for
-// a fresh read. With a lease that takes no time. In an outage the check goes on with what the replica has.
-func (c *Checker) awaitCurrent(ctx context.Context, req *CheckRequest) {
+// awaitStanding waits until the replica has every write that returned before the call, unless req asks for less or for
+// a fresh read. With a lease that takes no time.
+func (c *Checker) awaitStanding(ctx context.Context, req *CheckRequest) view.Standing {
 	level, shared := req.Freshness.Freshness, req.SharedRead
-	if level == view.Any || level == view.Now && req.IDs == nil || shared != nil && shared.awaited {
-		return
+	switch {
+	case level == view.Any, level == view.Now && req.IDs == nil:
+		return view.Current
+	case shared != nil && shared.awaited:
+		return shared.standing
 	}
 
-	switch {
-	case req.Text.Value == "":
-		c.replica.Current(ctx, view.MaxReadWait)
-	case !req.NoWait:
-		c.replica.Current(ctx, proxyReadWait)
-	}
+	limit := req.readWait()
+	standing := c.replica.Standing(ctx, limit)
 	if shared != nil {
-		shared.awaited = true
+		shared.awaited, shared.standing, shared.limit = true, standing, limit
 	}
+	return standing
+}
+
+// readWait returns how long the check may wait for a quorum.
+func (req *CheckRequest) readWait() time.Duration {
+	switch {
+	case req.SharedRead != nil && req.SharedRead.awaited:
+		return req.SharedRead.limit
+	case req.Text.Value == "":
+		return view.MaxReadWait
+	case req.NoWait:
+		return 0
+	}
+	return proxyReadWait
+}
+
+// lookUp returns the verdict on claims, from the replica or, while that catches up, from a node.
+func (c *Checker) lookUp(
+	ctx context.Context, req *CheckRequest, claims *revocation.Claims, standing view.Standing,
+) revocation.Verdict {
+	if standing == view.CatchingUp && req.readWait() > 0 {
+		if v, ok := c.replica.CheckAtNode(ctx, req.readWait(), claims, req.Freshness, req.After); ok {
+			return v
+		}
+		standing = min(c.replica.Standing(ctx, 0), view.Behind)
+		if req.SharedRead != nil {
+			req.SharedRead.standing = standing
+		}
+	}
+
+	if req.NoWait {
+		ctx = canceledCtx // CheckAfter then looks for the writes in req.After, but does not wait
+	}
+	v := c.replica.CheckAfter(ctx, claims, req.Freshness, req.After)
+
+	// At a gateway the token's holder controls Revokd-After, and some proxies let Unknown pass. That header must not
+	// turn Revoked into Unknown, so check again without it.
+	if req.Text.Value != "" && v.Cause == revocation.CauseAfter {
+		if plain := c.replica.CheckAfter(ctx, claims, req.Freshness, nil); plain.Status == revocation.Revoked {
+			return plain
+		}
+	}
+	standing.Judge(&v)
+	return v
 }
 
 // freshRead makes a fresh read (see [FreshRead]) if req asks for one. It reports whether req did, and whether the

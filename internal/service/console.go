@@ -52,14 +52,16 @@ func (c *Checker) Fresh() bool { return c.node.FreshFor() > 0 }
 // in use, so reusing the set {iss, jti} of ordinary revocations costs them nothing.
 const consoleSessionIssuer = "revokd:console"
 
-// SignedOut reports whether a console session has been revoked. Only [Writer.SignOut] revokes one; rules for all tokens
-// do not apply to it.
+// SignedOut reports whether a console session has been revoked, or may have been. Only [Writer.SignOut] revokes one;
+// rules for all tokens do not apply to it.
 func (c *Checker) SignedOut(id string) bool {
 	var claims revocation.Claims
 	_ = claims.Set("iss", revocation.String(consoleSessionIssuer)) // the names are valid
 	_ = claims.Set("jti", revocation.String(id))
 
-	c.node.Current(context.Background(), view.MaxReadWait)
+	if !c.node.Standing(context.Background(), view.MaxReadWait).Answers() {
+		return true
+	}
 	_, steps := c.node.Explain(&claims)
 	for _, s := range steps {
 		if s.Found != nil && s.Found.Class == revocation.ClassDeny && slices.Contains(s.Shape.Names, "jti") {

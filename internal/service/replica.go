@@ -15,6 +15,10 @@ import (
 type Replica interface {
 	// CheckAfter checks verified claims. It first waits for the writes that the consistency tokens in after name.
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
+	// CheckAtNode is CheckAfter for the standing [view.CatchingUp]. It reports whether a node has answered within limit.
+	CheckAtNode(
+		ctx context.Context, limit time.Duration, c *revocation.Claims, f Freshness, after []string,
+	) (revocation.Verdict, bool)
 	// Wall returns the wall clock in Unix milliseconds. If trusted is false, that clock may have jumped, and the time
 	// from Now may be the correct one.
 	Wall() (ms int64, trusted bool)
@@ -28,8 +32,8 @@ type Replica interface {
 
 	// Policy returns the settings of the issuers.
 	Policy() *revocation.Policy
-	// Current reports whether the replica has every write that returned before the call. It may wait until limit.
-	Current(ctx context.Context, limit time.Duration) bool
+	// Standing says whether the replica has every write that returned before the call. It may wait until limit.
+	Standing(ctx context.Context, limit time.Duration) view.Standing
 	// ReadNow waits until the replica has every write that a majority of the nodes has acknowledged.
 	ReadNow(ctx context.Context) error
 	// Holds waits briefly for the writes that the consistency tokens in after name, and reports whether it has them.
@@ -59,6 +63,13 @@ type nodeReplica struct {
 	*node.Node
 	clock    clock.Clock
 	lastWall atomic.Int64 // the last result of Node.Wall: milliseconds << 1, with trusted in the low bit
+}
+
+// CheckAtNode fails: a node asks the others by its quorum reads.
+func (*nodeReplica) CheckAtNode(
+	context.Context, time.Duration, *revocation.Claims, Freshness, []string,
+) (v revocation.Verdict, ok bool) {
+	return v, false
 }
 
 func (r *nodeReplica) Narrowed(c *revocation.Claims) bool { return r.Table().Narrowed(c, r.Now()) }

@@ -70,9 +70,12 @@ func (r *racingReplica) MaxStaleness() time.Duration  { return time.Minute }
 
 func (r *racingReplica) Granter() *view.Granter { return nil }
 
-func (r *racingReplica) Current(context.Context, time.Duration) bool {
+func (r *racingReplica) Standing(context.Context, time.Duration) view.Standing {
 	defer r.around()()
-	return r.arrived
+	if r.arrived {
+		return view.Current
+	}
+	return view.CutOff
 }
 
 func (r *racingReplica) Holds(context.Context, []string) bool {
@@ -223,4 +226,4 @@ func TestSyncReportsLaggingReplica(t *testing.T) {
 	}
 }
 
-func (feedOnlyReplica) Current(context.Context, time.Duration) bool { return false }
+func (feedOnlyReplica) Standing(context.Context, time.Duration) view.Standing { return view.CutOff }

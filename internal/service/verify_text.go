@@ -9,6 +9,7 @@ import (
 
 	"github.com/revokd/revokd/internal/node"
 	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/token"
 )
 
@@ -61,13 +62,15 @@ func exceedsLifetime(v *revocation.Verdict) bool {
 
 // ignoreIfUpToDate returns errNoToken for a token that exceeds its lifetime, or else the Unknown verdict of a replica
 // that may lack its revocation. The token's own cause hides that of the replica, so it asks about a copy issued now.
-func (c *Checker) ignoreIfUpToDate(ctx context.Context, t *revocation.Claims, f Freshness) (revocation.Verdict, error) {
+func (c *Checker) ignoreIfUpToDate(
+	ctx context.Context, req CheckRequest, t *revocation.Claims, standing view.Standing,
+) (revocation.Verdict, error) {
 	now := c.replica.Now()
 	t = t.Copy()
 	t.SetIssuedAt(now)
 	t.SetExpiresAt(now + syntheticLifetimeMillis)
-	f.Synthetic = true
-	if v := c.replica.CheckAfter(ctx, t, f, nil); v.Status == revocation.Unknown && !exceedsLifetime(&v) {
+	req.Freshness.Synthetic, req.After = true, nil
+	if v := c.lookUp(ctx, &req, t, standing); v.Status == revocation.Unknown && !exceedsLifetime(&v) {
 		return v, nil
 	}
 	return revocation.Verdict{}, errNoToken

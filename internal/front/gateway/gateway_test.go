@@ -24,6 +24,7 @@ import (
 	"github.com/revokd/revokd/internal/revocation"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/internal/token"
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
@@ -44,8 +45,9 @@ type fixture struct {
 	server         *server.Server
 	policy         revocation.Policy
 	issuer         *devissuer.Issuer
-	wall, filtered time.Time    // the system clock, and the replica's clock that ignores sudden jumps
-	stale          bool         // no token is active
+	wall, filtered time.Time // the system clock, and the replica's clock that ignores sudden jumps
+	stale          bool      // no token is active
+	standing       view.Standing
 	leaseWait      atomic.Int64 // how long the checks would have waited without a lease
 	log            bytes.Buffer
 }
@@ -113,9 +115,9 @@ func (*fixture) Clears(revocation.Summary, service.Freshness) (v revocation.Verd
 
 func (*fixture) Summarize(_ *revocation.Claims, s revocation.Summary) revocation.Summary { return s }
 
-func (f *fixture) Current(_ context.Context, limit time.Duration) bool {
+func (f *fixture) Standing(_ context.Context, limit time.Duration) view.Standing {
 	f.leaseWait.Add(int64(limit))
-	return true
+	return f.standing
 }
 
 func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wall.Equal(f.filtered) }
@@ -500,6 +502,20 @@ func TestAfterHeadersReachTheCheck(t *testing.T) {
 	res, err := f.checkEnvoy(context.WithValue(t.Context(), untrustedKey{}, false), asked)
 	if err != nil || res.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable {
 		t.Errorf("checkEnvoy = %v, %v, want a denial with 503", res, err)
+	}
+}
+
+// A replica that may lack a write accepts no token. A route that fails open lets it pass, as unchecked.
+func TestReplicaWithoutEvidenceAcceptsNoToken(t *testing.T) {
+	f := start(t, Settings{})
+	f.standing = view.Behind
+	bearer := "Bearer " + f.mint("alice")
+	if res := f.ask(CheckPath, "Authorization", bearer); res.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("%s = %d, want 503", CheckPath, res.StatusCode)
+	}
+	res := f.ask(OpenPath, "Authorization", bearer)
+	if verdict := res.Header.Get("X-Revokd-Status"); res.StatusCode != http.StatusOK || verdict != "unchecked" {
+		t.Errorf("%s = %d with the verdict %q, want 200 and unchecked", OpenPath, res.StatusCode, verdict)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 func counterValue(c meter.Collector) float64 {
@@ -91,5 +92,5 @@ func TestLongPollEndsEarly(t *testing.T) {
 // idleReplica is a replica in which nothing ever changes.
 type idleReplica struct{ service.Replica }
 
-func (idleReplica) Current(context.Context, time.Duration) bool { return true }
-func (idleReplica) Feed() service.Feed                          { return service.NoFeed{} }
+func (idleReplica) Standing(context.Context, time.Duration) view.Standing { return view.Current }
+func (idleReplica) Feed() service.Feed                                    { return service.NoFeed{} }

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -70,7 +71,7 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, req *pb.LookupReq
 	}
 
 	// Wait for the writes that the request names before the lookup, so that the result includes them.
-	noQuorum := req.GetCurrent() && !f.node.Current(ctx, view.MaxReadWait)
+	noQuorum := req.GetCurrent() && f.node.Standing(ctx, view.MaxReadWait) != view.Current
 	holds := f.node.Holds(ctx, req.GetAfter())
 	records, quorum, all, err := f.node.Lookup(list)
 	if err != nil {
@@ -78,6 +79,11 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, req *pb.LookupReq
 	}
 
 	m := &pb.LookupResponse{Holds: holds, NoQuorum: noQuorum}
+	if req.GetWantsHeader() {
+		var header bytes.Buffer
+		_, _ = view.FilterHeader(f.node.Table(), req.GetKeyId(), nil, nil, f.node.Now()).WriteTo(&header)
+		m.Header = header.Bytes()
+	}
 	for _, r := range records {
 		m.Records, _ = r.AppendBinary(m.Records)
 	}

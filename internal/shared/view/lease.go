@@ -1,26 +1,11 @@
 package view
 
 import (
-	"context"
 	"sync"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/shared/clock"
 )
-
-// The limits of a check's wait for a fresh read, which it makes when its replica holds no lease. The wait usually ends
-// much sooner, with the read or with the beginning of an outage.
-const (
-	MaxReadWait = 5 * time.Second
-	minReadWait = 50 * time.Millisecond
-)
-
-// ReadContext returns the context for such a wait. It leaves the caller half of its time, because the check goes on
-// from memory afterwards. For that reason, too, the holder of a token cannot skip the read by hanging up.
-func ReadContext(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.Background(), max(clock.Half(ctx, limit), minReadWait))
-}
 
 // Library is the holder of a lease that a [Granter] grants.
 type Library = replication.Library

@@ -250,6 +250,7 @@ type LookupRequest struct {
 	Fingerprints  []byte                 `protobuf:"bytes,2,opt,name=fingerprints,proto3" json:"fingerprints,omitempty"` // 16 bytes each, at most 256
 	After         []string               `protobuf:"bytes,3,rep,name=after,proto3" json:"after,omitempty"`               // texts of Revokd-After: the node waits a moment for the writes that they stand for
 	Current       bool                   `protobuf:"varint,4,opt,name=current,proto3" json:"current,omitempty"`          // the answer must reflect every write that has returned, so a node without a lease makes a fresh read
+	WantsHeader   bool                   `protobuf:"varint,5,opt,name=wants_header,json=wantsHeader,proto3" json:"wants_header,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -312,6 +313,13 @@ func (x *LookupRequest) GetCurrent() bool {
 	return false
 }
 
+func (x *LookupRequest) GetWantsHeader() bool {
+	if x != nil {
+		return x.WantsHeader
+	}
+	return false
+}
+
 type LookupResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []byte                 `protobuf:"bytes,1,opt,name=records,proto3" json:"records,omitempty"` // those that there are, 40 bytes each, in any order
@@ -319,7 +327,8 @@ type LookupResponse struct {
 	QuorumAge     *durationpb.Duration `protobuf:"bytes,2,opt,name=quorum_age,json=quorumAge,proto3" json:"quorum_age,omitempty"`
 	AllAge        *durationpb.Duration `protobuf:"bytes,3,opt,name=all_age,json=allAge,proto3" json:"all_age,omitempty"`
 	Holds         bool                 `protobuf:"varint,4,opt,name=holds,proto3" json:"holds,omitempty"`                       // the node had the writes of after when it looked
-	NoQuorum      bool                 `protobuf:"varint,5,opt,name=no_quorum,json=noQuorum,proto3" json:"no_quorum,omitempty"` // current was asked for, but the node reaches no quorum
+	NoQuorum      bool                 `protobuf:"varint,5,opt,name=no_quorum,json=noQuorum,proto3" json:"no_quorum,omitempty"` // current was asked for, but the node may lack a write
+	Header        []byte               `protobuf:"bytes,6,opt,name=header,proto3" json:"header,omitempty"`                      // if it was wanted: the header of a filter, without origins. It says which kinds of records there are
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -387,6 +396,13 @@ func (x *LookupResponse) GetNoQuorum() bool {
 		return x.NoQuorum
 	}
 	return false
+}
+
+func (x *LookupResponse) GetHeader() []byte {
+	if x != nil {
+		return x.Header
+	}
+	return nil
 }
 
 type MembersRequest struct {
@@ -2974,19 +2990,21 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x0etakes_requests\x18\x06 \x01(\bR\rtakesRequests\x12\x12\n" +
 	"\x04seen\x18\a \x01(\fR\x04seen\x12!\n" +
 	"\fwants_policy\x18\b \x01(\bR\vwantsPolicyB\x0e\n" +
-	"\f_view_age_ms\"z\n" +
+	"\f_view_age_ms\"\x9d\x01\n" +
 	"\rLookupRequest\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\x04R\x05keyId\x12\"\n" +
 	"\ffingerprints\x18\x02 \x01(\fR\ffingerprints\x12\x14\n" +
 	"\x05after\x18\x03 \x03(\tR\x05after\x12\x18\n" +
-	"\acurrent\x18\x04 \x01(\bR\acurrent\"\xcb\x01\n" +
+	"\acurrent\x18\x04 \x01(\bR\acurrent\x12!\n" +
+	"\fwants_header\x18\x05 \x01(\bR\vwantsHeader\"\xe3\x01\n" +
 	"\x0eLookupResponse\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\fR\arecords\x128\n" +
 	"\n" +
 	"quorum_age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tquorumAge\x122\n" +
 	"\aall_age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06allAge\x12\x14\n" +
 	"\x05holds\x18\x04 \x01(\bR\x05holds\x12\x1b\n" +
-	"\tno_quorum\x18\x05 \x01(\bR\bnoQuorum\"\x10\n" +
+	"\tno_quorum\x18\x05 \x01(\bR\bnoQuorum\x12\x16\n" +
+	"\x06header\x18\x06 \x01(\fR\x06header\"\x10\n" +
 	"\x0eMembersRequest\"i\n" +
 	"\x0fMembersResponse\x12+\n" +
 	"\amembers\x18\x01 \x03(\v2\x11.revokd.v1.MemberR\amembers\x12)\n" +

@@ -1,0 +1,87 @@
+package service
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/revocation"
+	"github.com/revokd/revokd/internal/shared/view"
+)
+
+// unleasedReplica has no record, and no lease.
+type unleasedReplica struct {
+	*racingReplica
+	standing view.Standing
+	atNode   revocation.Status // Unknown: no node answers
+	asked    int
+}
+
+func newUnleased(t *testing.T, standing view.Standing, atNode revocation.Status) (*unleasedReplica, *Checker) {
+	table, err := revocation.NewTable(revocation.TableConfig{Ring: revocation.NewRing(revocation.Key{1})})
+	if err != nil {
+		t.Fatalf("NewTable: %v", err)
+	}
+	t.Cleanup(func() { _ = table.Close() })
+	r := &unleasedReplica{racingReplica: &racingReplica{T: t, table: table, momentsLeft: -1}}
+	r.standing, r.atNode = standing, atNode
+	return r, NewChecker(r, nil, hclog.NewNullLogger())
+}
+
+func (r *unleasedReplica) Standing(context.Context, time.Duration) view.Standing { return r.standing }
+func (r *unleasedReplica) Narrowed(*revocation.Claims) bool                      { return false }
+
+func (r *unleasedReplica) CheckAtNode(
+	context.Context, time.Duration, *revocation.Claims, Freshness, []string,
+) (revocation.Verdict, bool) {
+	r.asked++
+	return revocation.Verdict{Status: r.atNode}, r.atNode != revocation.Unknown
+}
+
+// A library learns whether the lack of a quorum is an outage. Otherwise no verdict from memory is active or cached.
+func TestSyncAnswersFromMemoryOnlyInOutage(t *testing.T) {
+	token := VerifiedToken{Payload: `{"iss":"i","jti":"j","iat":1800000000,"exp":1800000600}`}
+	type outcome struct {
+		status                   Status
+		cached, noQuorum, behind bool
+		asked                    int
+	}
+	for name, test := range map[string]struct {
+		standing view.Standing
+		atNode   revocation.Status
+		want     outcome
+	}{
+		"current":         {view.Current, revocation.Revoked, outcome{Active, true, false, false, 0}},
+		"cut off":         {view.CutOff, revocation.Revoked, outcome{Active, true, true, false, 0}},
+		"behind":          {view.Behind, revocation.Revoked, outcome{Unknown, false, true, true, 0}},
+		"active at node":  {view.CatchingUp, revocation.Active, outcome{Active, false, false, false, 2}},
+		"revoked at node": {view.CatchingUp, revocation.Revoked, outcome{Revoked, false, false, false, 2}},
+		"no node answers": {view.CatchingUp, revocation.Unknown, outcome{Unknown, false, true, true, 1}},
+	} {
+		r, c := newUnleased(t, test.standing, test.atNode)
+		s := c.Sync(t.Context(), Cursor{}, nil, []VerifiedToken{token, token})
+		last := s.Results[1]
+		if got := (outcome{last.Status, last.Validity.For != 0, s.NoQuorum, s.Behind, r.asked}); got != test.want {
+			t.Errorf("%s: Sync = %+v, want %+v", name, got, test.want)
+		}
+		if poll := c.Sync(t.Context(), Cursor{}, nil, nil); poll.Behind == test.standing.Answers() {
+			t.Errorf("%s: a poll has Behind = %t", name, poll.Behind)
+		}
+	}
+}
+
+// A lookup by id needs the replica's own table, so it is unknown while that may lack a write.
+func TestLookupByIDNeedsStanding(t *testing.T) {
+	for standing, want := range map[view.Standing]Status{
+		view.Current: Active, view.CutOff: Active, view.Behind: Unknown, view.CatchingUp: Unknown,
+	} {
+		_, c := newUnleased(t, standing, revocation.Active)
+		ids := &IDs{JTI: "j", Scratch: new(Scratch)}
+		ids.Issuer = new("i")
+		if got := c.Check(t.Context(), CheckRequest{IDs: ids}); got.Status != want {
+			t.Errorf("standing %d: Check = %s (%v), want %s", standing, got.Status, got.Err, want)
+		}
+	}
+}

@@ -56,6 +56,13 @@ func (l *Link) avoids(addr string) bool {
 	return ok && l.now.Mono-at < avoidTime
 }
 
+// avoidIfChosen keeps the link from moving to the node of the failed session again and again.
+func (l *Link) avoidIfChosen() {
+	if l.session.chosen {
+		l.order.avoided[l.session.Addr] = l.now.Mono
+	}
+}
+
 // trueLast compares two booleans for sorting.
 func trueLast(a, b bool) int {
 	switch {
@@ -80,22 +87,27 @@ func (l *Link) candidates(reports []report) []report {
 // settled reports whether a look for a nearer node would only cost connections: the link knows how far all nodes are,
 // and follows the one that it likes best, which is near however near the others may be.
 func (l *Link) settled() bool {
-	current, rtt := l.session.Addr, l.now.Peer.RTT
-	if l.unnamed() {
+	switch {
+	case l.unnamed():
 		return false
+	case len(l.now.Addrs) == 1:
+		return true
+	case l.now.Peer.Timed && l.now.Peer.RTT <= nearMargin:
+		return !slices.ContainsFunc(l.now.Addrs, l.mayBeBetter)
 	}
-	mayBeBetter := func(addr string) bool {
-		_, measured := l.order.far[addr]
-		return !measured || l.rank(addr) < l.rank(current)
-	}
-	near := l.now.Peer.Timed && rtt <= nearMargin
-	return len(l.now.Addrs) == 1 || near && !slices.ContainsFunc(l.now.Addrs, mayBeBetter)
+	return false
+}
+
+// mayBeBetter reports whether a look for a nearer node may prefer addr to a current node that is near.
+func (l *Link) mayBeBetter(addr string) bool {
+	_, measured := l.order.far[addr]
+	return !measured || l.rank(addr) < l.rank(l.session.Addr)
 }
 
 // rebalance moves a fresh replica to its preferred node among the near ones.
 func (l *Link) rebalance(reports []report) {
 	reports = slices.DeleteFunc(l.candidates(reports), func(r report) bool {
-		return !l.healthy(r.Staleness) || l.avoids(r.Addr)
+		return !l.saysHealthy(r) || l.avoids(r.Addr)
 	})
 	if len(reports) == 0 {
 		return
@@ -113,50 +125,87 @@ func (l *Link) rebalance(reports []report) {
 
 // failOver moves a stale replica to a fresher node. If all nodes are about equally stale, it stays.
 func (l *Link) failOver(c *check) {
-	here := report{Probed: Probed{Staleness: Never}, silent: true}
-	if r := c.find(l.session.Addr); r != nil && l.session.Active() {
-		here = *r
-	}
-	has := func(ok func(report) bool) bool { return slices.ContainsFunc(c.reports, ok) }
+	here := l.currentReport(c)
 	l.outage.found = finding{
-		cannotAnswer: l.session.Open() && !here.silent && here.Staleness > l.cfg.MaxStaleness,
-		healthyNode:  has(func(r report) bool { return l.healthy(r.Staleness) }),
-		otherKey: has(func(r report) bool { return r.Failure == OtherKey }) &&
-			!has(func(r report) bool { return !r.pending && r.Failure == 0 }),
+		cannotAnswer: l.cannotAnswer(here),
+		healthyNode:  slices.ContainsFunc(c.reports, l.saysHealthy),
+		otherKey:     c.onlyOtherKeys(),
 	}
 
-	// A healthy node is left only if its voter list is outdated, or if the held session with it must be dead.
-	isOutdated := l.now.Peer.Outdated && l.healthy(here.Staleness)
-	if isOutdated {
-		l.order.outdated[here.Addr] = outdated{l.now.Peer.Name, l.now.Mono}
-	} else if l.healthy(here.Staleness) && l.session.State != Held {
+	switch {
+	case !l.saysHealthy(here):
+		l.leaveFailing(c, here)
+	case l.now.Peer.Outdated:
+		l.leaveOutdated(c)
+	case l.session.State == Held: // the node is healthy, so the session with it must be dead
+		l.leaveFailing(c, here)
+	default: // the node has been suspected without reason
 		l.setback()
-		return
 	}
+}
 
-	// Take the most preferred healthy node, or else one that is less than half as stale.
+// currentReport returns the report on the node of the session. Without either, it is that of a silent node.
+func (l *Link) currentReport(c *check) report {
+	if r := c.find(l.session.Addr); r != nil && l.session.Active() {
+		return *r
+	}
+	return report{Probed: Probed{Staleness: Never}}
+}
+
+func (l *Link) saysHealthy(r report) bool { return l.healthy(r.Staleness) }
+
+// cannotAnswer reports whether the node of an open session has said that it is not ready, or too stale.
+func (l *Link) cannotAnswer(here report) bool {
+	if here.silent() { // it may only be busy
+		return false
+	}
+	return l.session.Open() && here.Staleness > l.cfg.MaxStaleness
+}
+
+// onlyOtherKeys reports whether a node has another fingerprint key, and none has answered with this one.
+func (c *check) onlyOtherKeys() bool {
+	hasOtherKey := func(r report) bool { return r.Failure == OtherKey }
+	return slices.ContainsFunc(c.reports, hasOtherKey) && !c.has(probeAnswered)
+}
+
+// leaveFailing moves to the most preferred healthy node, or else to one that is less than half as stale.
+func (l *Link) leaveFailing(c *check, here report) {
 	others := l.candidates(c.reports)
-	i := slices.IndexFunc(others, func(r report) bool { return l.healthy(r.Staleness) })
-	if i < 0 && !isOutdated {
+	i := slices.IndexFunc(others, l.saysHealthy)
+	if i < 0 {
 		i = slices.IndexFunc(others, func(r report) bool { return r.Staleness < here.Staleness/2 })
 	}
-	switch {
+	if i < 0 {
+		l.stay(c)
+		return
+	}
+	l.setback()
+	l.move(others[i].Addr)
+}
+
+// leaveOutdated leaves a healthy node with an outdated voter list, but only for another healthy one.
+func (l *Link) leaveOutdated(c *check) {
+	l.order.outdated[l.session.Addr] = outdated{l.now.Peer.Name, l.now.Mono}
+	others := l.candidates(c.reports)
+	switch i := slices.IndexFunc(others, l.saysHealthy); {
 	case i >= 0:
-		if !isOutdated {
-			l.setback()
-		}
 		l.move(others[i].Addr)
-	case isOutdated && l.clusterRecovered():
+	case l.clusterRecovered():
 		clear(l.order.outdated)
 		l.do(AdoptVoters{})
 	default:
-		l.outage.found.noBetterNode = true
-		if !has(func(r report) bool { return !r.silent || r.Failure == Unreached }) {
-			l.setback()
-		}
-		if l.session.State == Held && l.health.answered {
-			l.drop()
-		}
+		l.stay(c)
+	}
+}
+
+// stay notes that the check has found no better node.
+func (l *Link) stay(c *check) {
+	l.outage.found.noBetterNode = true
+	if !c.has(probeAnswered, probeRefused, probeUnreached) { // all nodes may be overloaded
+		l.setback()
+	}
+	if l.session.State == Held && l.health.answered { // a session is held only while all nodes are silent
+		l.drop()
 	}
 }
 

@@ -188,32 +188,43 @@ func (l *Link) tick(e Tick) {
 
 // endSilence gives up or holds a session whose node has been silent for too long.
 func (l *Link) endSilence() {
-	s := &l.session
-	silent := l.now.Mono - max(s.Began, s.Heard)
-	if !s.Active() {
+	if !l.timedOut() {
 		return
 	}
-
-	// Behind a load balancer a new connection may lead to another node. A health check cannot tell, for that reason.
-	timedOut := l.now.Balanced && silent > maxHealthyStaleness
-	mayHold := silent < min(maxHeldSilence, l.cfg.MaxStaleness)
-	switch s.State {
-	case Dialing: // a process that is short of CPU time would have to do it all again
-		timedOut = timedOut || min(silent, s.waited) > IdleTimeout
-	case Streaming:
-		if l.now.Loading || l.timeToSpare() > 0 { // it may be this process that has stood still
-			silent = min(silent, l.outage.silence)
-		}
-		timedOut = timedOut || silent > IdleTimeout+l.extra()
-		if timedOut && mayHold && l.allSilent() {
-			s.State, timedOut = Held, false
-		}
-	case Held:
-		timedOut = !mayHold
-	}
-	if timedOut {
+	if l.mayHold() {
+		l.session.State = Held
+	} else {
 		l.drop()
 	}
+}
+
+// timedOut reports whether the node has been silent for longer than the state of the session allows.
+func (l *Link) timedOut() bool {
+	silence := l.sessionSilence()
+	switch s := l.session; {
+	case !s.Active():
+		return false
+	case s.State == Held:
+		return silence >= l.holdLimit()
+	case l.now.Balanced && silence > maxHealthyStaleness:
+		// A new connection may lead to another node. A health check cannot tell, for that reason.
+		return true
+	case s.State == Dialing: // a process that is short of CPU time would have to do it all again
+		return min(silence, s.waited) > IdleTimeout
+	case l.now.Loading || l.timeToSpare() > 0: // it may be this process that has stood still
+		silence = min(silence, l.outage.silence)
+	}
+	return silence > IdleTimeout+l.extra()
+}
+
+// mayHold reports whether a session that has timed out is worth keeping, because no other node is better.
+func (l *Link) mayHold() bool { return l.silentLikeAll() && l.sessionSilence() < l.holdLimit() }
+
+func (l *Link) holdLimit() time.Duration { return min(maxHeldSilence, l.cfg.MaxStaleness) }
+
+// sessionSilence returns the time since the session has begun, or its node has last spoken.
+func (l *Link) sessionSilence() time.Duration {
+	return l.now.Mono - max(l.session.Began, l.session.Heard)
 }
 
 // hear notes that the node of the session speaks.
@@ -231,11 +242,17 @@ func (l *Link) hear() {
 
 // Responsive reports whether the node has sent something as recently as expected.
 func (l *Link) Responsive(mono time.Duration) bool {
-	if l.session.Open() {
+	switch l.session.State {
+	case Dialing:
+		return mono-l.session.Began <= l.responseGrace()
+	case Streaming, Held:
 		return mono-l.session.Heard <= l.cfg.ProbeEvery+l.responseGrace()
 	}
-	return l.session.State == Dialing && mono-l.session.Began <= l.responseGrace()
+	return false
 }
+
+// nodeSpeaks reports whether the session is open, and its node responsive.
+func (l *Link) nodeSpeaks() bool { return l.session.Open() && l.Responsive(l.now.Mono) }
 
 // drop gives up a silent session.
 func (l *Link) drop() {
@@ -246,54 +263,96 @@ func (l *Link) drop() {
 	l.fail(Failed)
 }
 
+// An ending is the way in which a session has failed.
+type ending uint8
+
+const (
+	sessionRefused   ending = iota // at once, without a message
+	sessionCutShort                // at once, after a message
+	sessionLost                    // later, after a message
+	sessionUnreached               // later, without a message, and at no cost to the node
+	sessionTooSlow                 // later, without a message, although the node may have worked on it
+)
+
+// ending returns how the session has failed, if it ends now.
+func (s Session) ending(mono time.Duration, why Failure) ending {
+	prompt := mono-s.Began <= PromptTime
+	switch {
+	case prompt && s.served:
+		return sessionCutShort
+	case prompt:
+		return sessionRefused
+	case s.served:
+		return sessionLost
+	case why == Unreached:
+		return sessionUnreached
+	}
+	return sessionTooSlow
+}
+
+// lasted reports whether the session has taken so long that the next one needs no longer pause.
+func (s Session) lasted(mono time.Duration) bool {
+	if s.Open() {
+		return mono-s.Began > shedTime
+	}
+	return mono-s.Began > PromptTime
+}
+
 // fail enters Backoff after the session has ended.
 func (l *Link) fail(why Failure) {
-	s, took := &l.session, l.now.Mono-l.session.Began
-	lasted := took > PromptTime
-	if !lasted && !s.served && !l.now.NodeStarting {
-		l.outage.refused[s.Addr] = true
-	}
-	if !lasted && s.chosen {
-		l.order.avoided[s.Addr] = l.now.Mono
-	}
-	if l.order.first == s.Addr {
+	if l.order.first == l.session.Addr {
 		l.order.first = ""
 	}
+	if why == OtherKey {
+		l.outage.otherKey = true
+	}
 
-	l.outage.otherKey = l.outage.otherKey || why == OtherKey
-
-	slow := lasted && !s.served && why != Unreached
-	if slow {
+	end := l.session.ending(l.now.Mono, why)
+	switch end {
+	case sessionRefused:
+		l.noteRefusal()
+		l.avoidIfChosen()
+	case sessionCutShort:
+		l.avoidIfChosen()
+	case sessionLost: // the node has worked, so the round is over
+		l.untried = nil
+	case sessionUnreached:
+		l.timeouts++
+	case sessionTooSlow:
+		l.timeouts++
 		l.setback()
 	}
-	if lasted && s.served {
-		l.untried = nil
-	} else if lasted {
-		l.timeouts++
-	}
-	l.backOff(slow, lasted || s.Open() && took > shedTime)
+	l.backOff(end)
 }
 
 // backOff enters Backoff. The pause grows, unless the attempt has lasted.
-func (l *Link) backOff(slow, lasted bool) {
-	endsRound := len(l.untried) == 0
-	if lasted || l.now.NodeStarting {
+func (l *Link) backOff(end ending) {
+	if l.session.lasted(l.now.Mono) || l.now.NodeStarting {
 		l.redials = 0
 	}
+
 	pause := l.cfg.Jitter(l.cfg.Backoff.Limit(l.redials))
-	if endsRound && (slow || l.redials > 1) {
-		pause = max(pause, min(l.extra(), l.cfg.Jitter(l.cfg.Backoff.Max)))
+	if l.roundIsOver() {
+		pause = max(pause, l.pauseBetweenRounds(end))
+		l.resolve() // the next one begins with fresh DNS answers
 	}
-	if l.Refused() && l.now.Unproven > 0 {
+	if l.Refused() && l.now.Unproven > 0 { // the holder of a lease must be back before writes return again
 		pause = min(pause, max(l.cfg.Jitter(l.comebackTime()), l.cfg.Backoff.Min))
 	}
 	l.session.State, l.redialAt = Backoff, l.now.Mono+pause
 	l.redials++
-
-	if endsRound { // the next one begins with fresh DNS answers
-		l.resolve()
-	}
 }
+
+// pauseBetweenRounds returns the least pause after a round, which spares nodes that are slow or keep failing.
+func (l *Link) pauseBetweenRounds(last ending) time.Duration {
+	if last == sessionTooSlow || l.redials > 1 {
+		return min(l.extra(), l.cfg.Jitter(l.cfg.Backoff.Max))
+	}
+	return 0
+}
+
+// roundIsOver reports whether each address has had its turn.
+func (l *Link) roundIsOver() bool { return len(l.untried) == 0 }
 
 func (l *Link) resolve() {
 	if !l.resolving {
@@ -304,15 +363,25 @@ func (l *Link) resolve() {
 
 // redial tries the next node if Backoff is over. A round tries the node that has just failed last.
 func (l *Link) redial() {
-	if l.session.State != Backoff || l.now.Mono < l.redialAt || l.resolving && len(l.untried) == 0 {
+	if !l.redialIsDue() {
 		return
 	}
-	if len(l.untried) == 0 {
+	if l.roundIsOver() {
 		failed := l.session.Addr
 		l.untried = l.Sorted(l.now.Addrs)
 		slices.SortStableFunc(l.untried, func(a, b string) int { return trueLast(a == failed, b == failed) })
 	}
 	l.dial(l.untried[0], false)
+}
+
+func (l *Link) redialIsDue() bool {
+	switch {
+	case l.session.State != Backoff:
+		return false
+	case l.roundIsOver() && l.resolving: // the next one waits for its addresses
+		return false
+	}
+	return l.now.Mono >= l.redialAt
 }
 
 // move leaves the session for one with addr. Checks go on meanwhile with the records that the replica has.

@@ -29,20 +29,32 @@ type finding struct {
 	otherKey     bool // all nodes that have answered have another fingerprint key
 }
 
+func (f finding) hopeless() bool { return f.cannotAnswer && f.noBetterNode }
+
 func (o *outage) end() {
 	o.silence, o.otherKey = 0, false
 	clear(o.refused)
 }
 
+// noteRefusal notes that the session has failed at once. A node in this process that is still starting will be there.
+func (l *Link) noteRefusal() {
+	if !l.now.NodeStarting {
+		l.outage.refused[l.session.Addr] = true
+	}
+}
+
 // Outage reports whether every node refuses the replica, all have long been silent, or the current one has said that it
 // cannot answer and no other is better.
 func (l *Link) Outage() bool {
-	limit, o := outageSilence, &l.outage
+	return l.Refused() || l.outage.silence >= l.silenceLimit() || l.outage.found.hopeless()
+}
+
+// silenceLimit returns how long the nodes may be silent before that is an outage.
+func (l *Link) silenceLimit() time.Duration {
 	if l.session.State == Idle {
-		limit = idleSilence
+		return min(idleSilence, l.cfg.MaxStaleness)
 	}
-	hopeless := o.found.noBetterNode && o.found.cannotAnswer
-	return l.Refused() || o.silence >= min(limit, l.cfg.MaxStaleness) || hopeless
+	return min(outageSilence, l.cfg.MaxStaleness)
 }
 
 // Refused reports whether a session has failed at once at every address.
@@ -53,8 +65,7 @@ func (l *Link) NoBetterNode() bool { return l.outage.found.noBetterNode }
 
 // KnowsHealthyNode reports whether the replica is stale, and a node that could change that has answered.
 func (l *Link) KnowsHealthyNode() bool {
-	c := l.health.check
-	return l.outage.found.healthyNode || c != nil && c.decideAt != Never
+	return l.outage.found.healthyNode || l.health.phase() == deciding
 }
 
 // OtherKey reports whether the replica is stale because the nodes have another fingerprint key.

@@ -49,35 +49,52 @@ func (l *Link) setback() {
 	}
 }
 
-// delayed notes that an answer or a tick is late.
+// delayed notes that an answer or a tick is over minDelay late.
 func (l *Link) delayed(by time.Duration) {
-	if by > minDelay && slowFactor*by > l.pace.limit && l.canWait() {
+	if slowFactor*by > l.pace.limit && l.canWait() {
 		l.setWait(slowFactor * by)
 	}
 }
 
 // tickPace takes the delays into account, and lets the wait decay.
 func (l *Link) tickPace(e Tick) {
+	l.noteRoundTrip()
+	l.noteTick(e)
+	l.decayWait()
+}
+
+// noteRoundTrip notes a slow node, by how much a new round trip exceeds the shortest one of the session.
+func (l *Link) noteRoundTrip() {
 	p, peer := &l.pace, l.now.Peer
-	if peer.Timed && peer.RTT != p.rtt {
-		p.rtt, p.minRTT = peer.RTT, min(p.minRTT, peer.RTT)
-		l.delayed(p.rtt - p.minRTT)
-		if p.rtt-p.minRTT > minDelay {
-			p.slowUntil = l.now.Mono + halfLife
-		}
+	if !peer.Timed || peer.RTT == p.rtt {
+		return
 	}
+	p.rtt, p.minRTT = peer.RTT, min(p.minRTT, peer.RTT)
+	if late := p.rtt - p.minRTT; late > minDelay {
+		p.slowUntil = l.now.Mono + halfLife
+		l.delayed(late)
+	}
+}
+
+// noteTick notes a starved process, by how long it has not run since the last tick.
+func (l *Link) noteTick(e Tick) {
+	p := &l.pace
 	if late := l.now.Mono - p.tickedAt - e.Waited; late > minDelay && p.tickedAt != 0 {
 		p.starvedUntil = l.now.Mono + IdleTimeout
 		l.delayed(late)
 	}
 	p.tickedAt = l.now.Mono
+}
 
+// decayWait halves the wait after each halfLife in which the replica has been fresh.
+func (l *Link) decayWait() {
+	p := &l.pace
 	if l.stale() {
 		p.since = l.now.Mono
 		return
 	}
 	p.freshAt = l.now.Mono
-	if p.limit > 0 && l.now.Mono-p.since >= halfLife {
+	if !l.calm() && l.now.Mono-p.since >= halfLife {
 		l.setWait(p.limit / 2)
 	}
 }
@@ -88,7 +105,9 @@ func (l *Link) calm() bool { return l.pace.limit == 0 }
 // extra returns how much longer than usual the link waits.
 func (l *Link) extra() time.Duration {
 	switch {
-	case !l.canWait(), l.session.State == Held:
+	case !l.canWait():
+		return 0
+	case l.session.State == Held: // it is waiting already
 		return 0
 	case l.merelySlow():
 		return max(min(l.pace.wait, l.timeToSpare()), l.pace.slowWait)
@@ -100,8 +119,14 @@ func (l *Link) extra() time.Duration {
 
 // merelySlow reports whether the node speaks, and was healthy in its last answer. Another one would hardly help.
 func (l *Link) merelySlow() bool {
+	switch {
+	case !l.session.Open():
+		return false
+	case l.now.Peer.Outdated: // its answers will never make the replica fresh
+		return false
+	}
 	silent := l.now.Mono - l.session.Heard
-	return l.session.Open() && l.healthy(silent+l.responseGrace()) && l.healthy(l.now.Peer.Lag) && !l.now.Peer.Outdated
+	return l.healthy(silent+l.responseGrace()) && l.healthy(l.now.Peer.Lag)
 }
 
 // timeToSpare returns how long the search for a node can wait, and still end before checks fail.
@@ -114,6 +139,10 @@ func (l *Link) timeToSpare() time.Duration {
 func (l *Link) canWait() bool { return !l.now.Loading && len(l.now.Addrs) > 1 }
 
 // allSilent reports whether a link that can wait hears from no node.
-func (l *Link) allSilent() bool {
-	return l.canWait() && !l.health.answered && !(l.session.Open() && l.Responsive(l.now.Mono))
-}
+func (l *Link) allSilent() bool { return l.canWait() && !l.hearsAnyNode() }
+
+// hearsAnyNode reports whether a node has responded to the last health check, or speaks in the session.
+func (l *Link) hearsAnyNode() bool { return l.health.answered || l.nodeSpeaks() }
+
+// silentLikeAll reports whether the session is open, and its node as silent as all others.
+func (l *Link) silentLikeAll() bool { return l.session.Open() && l.allSilent() }

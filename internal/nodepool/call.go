@@ -100,7 +100,6 @@ func Call[T any](ctx context.Context, p *Pool, m Retries, call Attempt[T]) Outco
 	var unconfirmed Outcome[T] // from a node that has the write, but too few confirmations
 	next := time.NewTimer(0)   // fires when the next attempt is due
 	defer next.Stop()
-	heldUntil := p.cfg.Clock.Mono() + maxHeld
 
 	for ctx.Err() == nil && !t.exhausted() {
 		select {
@@ -110,20 +109,19 @@ func Call[T any](ctx context.Context, p *Pool, m Retries, call Attempt[T]) Outco
 				next.Reset(t.hedgeDelay)
 			}
 		case <-next.C:
-			// Another node would wait for the same lease, and choose a later cutoff.
-			if m.IsWrite && p.cfg.Clock.Mono() < heldUntil && slices.ContainsFunc(t.running, p.owner.Held) {
+			if t.waitsForLease() { // another node would wait for the same lease, and choose a later cutoff
 				next.Reset(minHedgeDelay)
 				continue
 			}
 
 			// Begin the next attempt, unless all nodes have had their chance to do better than an unconfirmed write.
-			if t.attempts >= t.limit && unconfirmed.Err != nil {
+			if !t.hasAttemptsLeft() && unconfirmed.Err != nil {
 				return unconfirmed
 			}
 			addr, ok := t.beginAttempt(ctx)
 			if ok {
 				o, ownCtx := Outcome[T]{Node: p.Node(addr), callNumber: t.callsBegun}, attemptCtx
-				if t.firstRound == 1 && len(t.running) > 1 { // a hedge at the only address needs a new connection
+				if t.hedgesAtOnlyAddress() { // that needs a new connection
 					ownCtx = transport.WithReconnect(attemptCtx)
 				}
 				calls.Go(func() {
@@ -144,7 +142,7 @@ func Call[T any](ctx context.Context, p *Pool, m Retries, call Attempt[T]) Outco
 			switch {
 			case len(t.running) == 0: // there is no address
 				next.Reset(t.pause())
-			case len(t.untried) > 0 || t.hedgesLeft > 0:
+			case t.mayHedge():
 				next.Reset(t.hedgeDelay)
 			case unconfirmed.Err != nil:
 				next.Reset(unconfirmed.took + t.hedgeDelay) // a working node will have answered by then
@@ -159,30 +157,27 @@ func Call[T any](ctx context.Context, p *Pool, m Retries, call Attempt[T]) Outco
 
 			// The attempt has failed. Decide whether to give up, and how many attempts remain.
 			o.Err = fmt.Errorf("%s: %w", o.Node.Addr, p.cfg.Reword(o.Err))
-			receipt := wire.Detail[revokdv1.Receipt](o.Err)
-			written := receipt != nil
-			switch {
-			// Most voters have confirmed, so the node is not partitioned and no other node would do better.
-			case written && len(receipt.GetConfirmed()) > len(receipt.GetUnconfirmed()):
+			failure := t.classify(ctx, o.Err, unconfirmed.Err != nil)
+			switch failure {
+			case confirmedByMost:
 				return o
-			case written:
+			case confirmedByFew:
 				unconfirmed = o
 				t.limit = t.firstRound // each other node gets one attempt
-			case ctx.Err() != nil:
+			case callerGone:
 				continue
-			case unconfirmed.Err != nil || m.OneRound: // go on with the other nodes, whatever the error is
-			case !Retriable(o.Err):
+			case refusedForGood:
 				o.Err = clientapi.Mark(o.Err, ErrRefused)
 				return o
-			case KindOf(o.Err) == "not_ready", t.balanced && wire.NodeTakesNoWrites(o.Err):
+			case notReady:
 				t.limit = max(t.limit, maxNotReadyAttempts)
 			}
 
 			t.recordFailure(o.Node.Addr, o.Err)
 			switch {
-			case t.attempts < t.limit:
+			case t.hasAttemptsLeft():
 				next.Reset(t.pause())
-			case written:
+			case failure == confirmedByFew:
 				next.Reset(o.took + t.hedgeDelay)
 			}
 		}
@@ -198,10 +193,48 @@ func Call[T any](ctx context.Context, p *Pool, m Retries, call Attempt[T]) Outco
 	return Outcome[T]{Err: err}
 }
 
+// A failure is what the error of an attempt means to its call.
+type failure uint8
+
+const (
+	nodeFailed      failure = iota // another node may do better
+	notReady                       // so may this address, within seconds
+	confirmedByFew                 // the node has the write, but may be partitioned
+	confirmedByMost                // the node has the write and is not partitioned, so no other would do better
+	refusedForGood                 // a retry cannot help
+	callerGone                     // the caller's context has ended, so the error says nothing about the node
+)
+
+// classify returns what err means. written says that an earlier attempt has left the write at a node.
+func (t *retryState) classify(ctx context.Context, err error, written bool) failure {
+	if receipt := wire.Detail[revokdv1.Receipt](err); receipt != nil {
+		if len(receipt.GetConfirmed()) > len(receipt.GetUnconfirmed()) {
+			return confirmedByMost
+		}
+		return confirmedByFew
+	}
+
+	switch {
+	case ctx.Err() != nil:
+		return callerGone
+	case written || t.kind.OneRound: // each other node gets exactly one attempt, whatever the error is
+		return nodeFailed
+	case !Retriable(err):
+		return refusedForGood
+	case KindOf(err) == "not_ready":
+		return notReady
+	case t.balanced && wire.NodeTakesNoWrites(err): // the balancer will pick another node in the end
+		return notReady
+	}
+	return nodeFailed
+}
+
 // retryState tracks the attempts of one Call. No node gets a second attempt before each has had one.
 type retryState struct {
 	pool            *Pool
+	kind            Retries
 	hedgeDelay      time.Duration
+	heldUntil       time.Duration    // the end of maxHeld
 	firstRound      int              // attempts in the first round: one for each address
 	attempts, limit int              // attempts so far, including those that found no address, and their maximum
 	untried         []string         // addresses that are left in this round
@@ -214,7 +247,10 @@ type retryState struct {
 
 func (p *Pool) newRetryState(ctx context.Context, m Retries) *retryState {
 	list := p.Addrs(ctx)
-	t := &retryState{pool: p, untried: list, firstRound: len(list), limit: max(len(list), maxAttempts)}
+	t := &retryState{
+		pool: p, kind: m, heldUntil: p.cfg.Clock.Mono() + maxHeld,
+		untried: list, firstRound: len(list), limit: max(len(list), maxAttempts),
+	}
 	if m.OneRound {
 		t.limit = len(list)
 	}
@@ -235,8 +271,22 @@ func (p *Pool) newRetryState(ctx context.Context, m Retries) *retryState {
 	return t
 }
 
+func (t *retryState) hasAttemptsLeft() bool { return t.attempts < t.limit }
+
 // exhausted reports whether all attempts have been made and have ended.
-func (t *retryState) exhausted() bool { return t.attempts >= t.limit && len(t.running) == 0 }
+func (t *retryState) exhausted() bool { return !t.hasAttemptsLeft() && len(t.running) == 0 }
+
+// waitsForLease reports whether a write is silent only because its node waits for a lease, and may go on waiting.
+func (t *retryState) waitsForLease() bool {
+	mayWait := t.kind.IsWrite && t.pool.cfg.Clock.Mono() < t.heldUntil
+	return mayWait && slices.ContainsFunc(t.running, t.pool.owner.Held)
+}
+
+// mayHedge reports whether this round has another call to make beside the running ones.
+func (t *retryState) mayHedge() bool { return len(t.untried) > 0 || t.hedgesLeft > 0 }
+
+// hedgesAtOnlyAddress reports whether the last attempt overlaps another at the only address.
+func (t *retryState) hedgesAtOnlyAddress() bool { return t.firstRound == 1 && len(t.running) > 1 }
 
 // inFirstRound reports whether some node has not had its first attempt yet.
 func (t *retryState) inFirstRound() bool { return t.attempts < t.firstRound }
@@ -248,15 +298,10 @@ func (t *retryState) beginAttempt(ctx context.Context) (addr string, ok bool) {
 		t.hedgesLeft--
 		t.limit++
 		t.untried = []string{t.running[0]}
-	case t.attempts >= t.limit:
+	case !t.hasAttemptsLeft():
 		return "", false
-	case len(t.untried) > 0:
-	case len(t.running) > 0: // skip DNS: a slow name server must not delay the running calls' answers
-		t.untried = slices.DeleteFunc(t.pool.Addrs(ctx), func(a string) bool {
-			return slices.Contains(t.running, a)
-		})
-	default:
-		t.untried = t.pool.Resolve(ctx)
+	case len(t.untried) == 0:
+		t.untried = t.nextRound(ctx)
 	}
 
 	t.attempts++
@@ -267,6 +312,15 @@ func (t *retryState) beginAttempt(ctx context.Context) (addr string, ok bool) {
 	t.running = append(t.running, addr)
 	t.callsBegun++
 	return addr, true
+}
+
+// nextRound returns the addresses at which no call is running.
+func (t *retryState) nextRound(ctx context.Context) []string {
+	if len(t.running) == 0 {
+		return t.pool.Resolve(ctx)
+	}
+	// Skip DNS: a slow name server must not delay the running calls' answers.
+	return slices.DeleteFunc(t.pool.Addrs(ctx), func(a string) bool { return slices.Contains(t.running, a) })
 }
 
 // recordFailure ends a running call at addr with err.

@@ -274,7 +274,7 @@ func (l *Link) beginFailover() {
 	l.order.forget(mono)
 
 	// No other node is asked while the current one is healthy, as it is during a long first sync.
-	if l.nodeSpeaks() && !l.now.Peer.Outdated {
+	if l.hearsItsNode() && !l.now.Peer.Outdated {
 		c.phase, c.widenAt = askingCurrent, mono+l.FailoverAge()/4
 		l.probe(l.session.Addr)
 		return

@@ -251,8 +251,8 @@ func (l *Link) Responsive(mono time.Duration) bool {
 	return false
 }
 
-// nodeSpeaks reports whether the session is open, and its node responsive.
-func (l *Link) nodeSpeaks() bool { return l.session.Open() && l.Responsive(l.now.Mono) }
+// hearsItsNode reports whether the session is open, and its node responsive.
+func (l *Link) hearsItsNode() bool { return l.session.Open() && l.Responsive(l.now.Mono) }
 
 // drop gives up a silent session.
 func (l *Link) drop() {

@@ -142,7 +142,7 @@ func (l *Link) canWait() bool { return !l.now.Loading && len(l.now.Addrs) > 1 }
 func (l *Link) allSilent() bool { return l.canWait() && !l.hearsAnyNode() }
 
 // hearsAnyNode reports whether a node has responded to the last health check, or speaks in the session.
-func (l *Link) hearsAnyNode() bool { return l.health.answered || l.nodeSpeaks() }
+func (l *Link) hearsAnyNode() bool { return l.health.answered || l.hearsItsNode() }
 
 // silentLikeAll reports whether the session is open, and its node as silent as all others.
 func (l *Link) silentLikeAll() bool { return l.session.Open() && l.allSilent() }

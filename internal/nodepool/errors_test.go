@@ -1,6 +1,7 @@
 package nodepool
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -21,6 +22,7 @@ func TestAdviceFitsTheRefusal(t *testing.T) {
 		err  error
 		want string
 	}{
+		{unavailableError("incompatible"), "another fingerprint key or release"},
 		{pki.ErrUntrusted, "does not trust the node's certificate"},
 		{&tls.CertificateVerificationError{Err: cause}, "does not trust the node's certificate"},
 		{&net.OpError{Op: "remote error", Err: cause}, "may need a new certificate"},
@@ -36,4 +38,40 @@ func TestAdviceFitsTheRefusal(t *testing.T) {
 			t.Errorf("Explain(%v) logged %q, want %q once", c.err, log, c.want)
 		}
 	}
+}
+
+// Only silence is a timeout. Its node may just be busy.
+func TestIsTimeout(t *testing.T) {
+	t.Parallel()
+	late, down := connect.NewError(connect.CodeDeadlineExceeded, errors.New("late")), unavailableError("")
+	for err, want := range map[error]bool{ErrSilent: true, context.DeadlineExceeded: true, late: true, down: false} {
+		if got := IsTimeout(err); got != want {
+			t.Errorf("IsTimeout(%v) = %v, want %v", err, got, want)
+		}
+	}
+}
+
+// A refusal is reported until its own node serves the caller again. A node that is down has not refused.
+func TestRefusalLastsUntilItsNodeServes(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, "a:1", "b:1")
+	want := func(after string, cause error) {
+		t.Helper()
+		if err := p.Refusal(); !errors.Is(err, cause) {
+			t.Errorf("after %s: Refusal() = %v, want %v", after, err, cause)
+		}
+	}
+
+	_ = p.Explain(t.Context(), "a:1", connect.NewWireError(connect.CodeUnavailable, errors.New("down")))
+	want("a failure", nil)
+	_ = p.Explain(t.Context(), "a:1", pki.ErrUntrusted)
+	want("a refusal", pki.ErrUntrusted)
+	p.ForgetRefusals("b:1")
+	want("another node has served", pki.ErrUntrusted)
+	p.ForgetRefusals("a:1")
+	want("its node has served", nil)
+	_ = p.Explain(t.Context(), "a:1", &net.OpError{Op: "read", Err: errors.New("reset")})
+	want("a broken connection", nil)
+	_ = p.Explain(t.Context(), "a:1", unavailableError("incompatible"))
+	want("a refusal of the key", ErrKeyChanged)
 }

@@ -178,3 +178,18 @@ func TestHealthyNodeEndsBackoff(t *testing.T) {
 	s.answer(0, "a")
 	expect(t, "the actions", s.take("Dial"), "Dial a")
 }
+
+// If the link leaves an outdated node in the tick in which a health check ends, the new node does not get the blame.
+func TestNewNodeIsNotTakenForOutdated(t *testing.T) {
+	s := streaming(t, 3)
+	s.speaks, s.now.Peer.Outdated = true, true
+	s.next("Probe")
+	s.leases = true
+	s.next("Ask b")
+
+	s.answer(0, "a", "b")
+	s.pass(grace - beat)
+	s.step(Probed{Addr: "b", Renewal: true})
+	s.pass(beat)
+	expect(t, "the actions", s.take("Dial", "AdoptVoters"), "Dial b")
+}

@@ -396,6 +396,7 @@ func (l *Link) move(addr string) {
 
 func (l *Link) dial(addr string, chosen bool) {
 	l.session = Session{State: Dialing, Addr: addr, Began: l.now.Mono, chosen: chosen}
+	l.now.Peer = Peer{} // the rest of this step must not take the words of the former node for those of this one
 	l.untried = slices.DeleteFunc(l.untried, func(a string) bool { return a == addr })
 	l.planRebalance(firstRebalance)
 	l.do(Dial{addr})

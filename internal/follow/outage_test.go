@@ -23,7 +23,8 @@ func TestRefused(t *testing.T) {
 		for _, n := range []int{1, 3} {
 			s := newScript(t, n)
 			s.step(Start{})
-			if s.refuse(n - 1); n > 1 {
+			s.refuse(n - 1)
+			if n > 1 {
 				s.next("Dial")
 			}
 			expect(t, "Refused before the last address has failed", s.Refused(), false)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -74,4 +76,35 @@ func TestRefusalLastsUntilItsNodeServes(t *testing.T) {
 	want("a broken connection", nil)
 	_ = p.Explain(t.Context(), "a:1", unavailableError("incompatible"))
 	want("a refusal of the key", ErrKeyChanged)
+}
+
+// A handshake to learn why a call has failed costs the node time, so it is made only if the cause is unknown.
+func TestExplainDialsOnlyForUnknownCause(t *testing.T) {
+	t.Parallel()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for name, tt := range map[string]struct {
+		ctx  context.Context
+		err  error
+		want int64
+	}{
+		"a broken connection":     {t.Context(), io.ErrUnexpectedEOF, 1},
+		"an answer of the node":   {t.Context(), connect.NewWireError(connect.CodeUnavailable, errors.New("busy")), 0},
+		"a rejected certificate":  {t.Context(), pki.ErrUntrusted, 0},
+		"a caller that has ended": {ended, io.ErrUnexpectedEOF, 0},
+	} {
+		var dials atomic.Int64
+		cfg := newPool(t, "a:1").cfg
+		cfg.TLS = new(tls.Config)
+		cfg.Dial = func(context.Context, string, string) (net.Conn, error) {
+			dials.Add(1)
+			return nil, errors.New("down")
+		}
+		p := New(cfg, Owner{})
+		_ = p.Explain(tt.ctx, "a:1", tt.err) // only the dials matter
+		_ = p.Close()
+		if got := dials.Load(); got != tt.want {
+			t.Errorf("after %s: Explain has dialed %d times, want %d", name, got, tt.want)
+		}
+	}
 }

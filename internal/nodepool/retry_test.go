@@ -239,6 +239,7 @@ func TestErrorTellsRefusalFromOutage(t *testing.T) {
 	type class struct{ unavailable, refused, timeout bool }
 	down := reply{err: unavailableError("")}
 	denied := reply{err: connect.NewError(connect.CodePermissionDenied, errors.New("refused"))}
+	internal := reply{err: connect.NewError(connect.CodeInternal, errors.New("stream error"))}
 	invalid := reply{err: connect.NewError(connect.CodeInternal, invalidUTF8{})}
 	for name, tt := range map[string]struct {
 		kind    Retries
@@ -246,11 +247,12 @@ func TestErrorTellsRefusalFromOutage(t *testing.T) {
 		want    class
 		text    string
 	}{
-		"all are down":             {Read, []reply{down}, class{unavailable: true}, "b: unavailable"},
-		"all refuse":               {Read, []reply{denied}, class{unavailable: true, refused: true}, "b: permission"},
-		"one refuses, one is down": {Read, []reply{denied, down}, class{unavailable: true}, "a: permission"},
-		"a write is refused":       {Write, []reply{denied}, class{refused: true}, "a: permission"},
-		"a write is not UTF-8":     {Write, []reply{invalid}, class{refused: true}, "a: invalid_argument"},
+		"all are down":               {Read, []reply{down}, class{unavailable: true}, "b: unavailable"},
+		"all refuse":                 {Read, []reply{denied}, class{unavailable: true, refused: true}, "b: permission"},
+		"one refuses, one is down":   {Read, []reply{denied, down}, class{unavailable: true}, "a: permission"},
+		"a write is refused":         {Write, []reply{denied}, class{refused: true}, "a: permission"},
+		"a node dies during a write": {Write, []reply{internal}, class{unavailable: true}, "a: internal"},
+		"a write is not UTF-8":       {Write, []reply{invalid}, class{refused: true}, "a: invalid_argument"},
 		"one refuses, one is silent": {
 			Read, []reply{denied, silent}, class{unavailable: true, timeout: true}, "b: no answer",
 		},

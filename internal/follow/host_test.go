@@ -253,7 +253,7 @@ func (h *host) advance() {
 
 	if waited := h.now.Mono - h.tickedAt; waited >= tickEvery || h.now.Mono >= h.Deadline() {
 		h.tickedAt = h.now.Mono
-		h.step(Tick{Waited: min(waited, tickEvery)})
+		h.step(Tick{Waited: min(waited, tickEvery), Woken: waited > tickEvery+sec})
 		h.must(h.Deadline() > h.now.Mono, "a deadline in the future after a Tick")
 	}
 	if h.resolving {

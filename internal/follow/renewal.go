@@ -85,7 +85,7 @@ func (l *Link) tickRenewal(e Tick) {
 	l.reviewEvidence(e)
 	if !r.overdue {
 		if l.isOverdue() {
-			*r = renewal{overdue: true, patience: l.patience()}
+			l.beginWait()
 		}
 		return
 	}
@@ -98,14 +98,20 @@ func (l *Link) tickRenewal(e Tick) {
 		r.searched += e.Waited
 	case redialing:
 		r.searched += e.Waited
-		if !l.sessionIsNew() || l.redialsQuickly() {
-			l.move(l.session.Addr)
-		}
+		l.redialBalancer()
 	case asking:
 		r.searched += e.Waited
 		l.askOthers()
 	case moving:
 		l.moveToFound()
+	}
+}
+
+// beginWait notes that a renewal has become overdue.
+func (l *Link) beginWait() {
+	l.renewal = renewal{overdue: true, patience: l.patience()}
+	if l.now.Mono >= l.quickUntil {
+		l.quickLeft, l.quickUntil = quickRedials, l.now.Mono+quickRedialsEvery
 	}
 }
 
@@ -166,16 +172,17 @@ func (l *Link) moveToFound() {
 	l.move(addr)
 }
 
-// redialsQuickly reports whether the node has shown that it has no quorum, and the link may leave it at once.
-func (l *Link) redialsQuickly() bool {
-	if !l.now.Peer.Timed || l.now.Peer.Lag <= maxQuorumAge {
-		return false
+// redialBalancer opens a new session, if the present one has had its time, or its node has no quorum.
+func (l *Link) redialBalancer() {
+	lacksQuorum := l.now.Peer.Timed && l.now.Peer.Lag > maxQuorumAge
+	switch {
+	case !l.sessionIsNew():
+	case lacksQuorum && l.quickLeft > 0:
+		l.quickLeft--
+	default:
+		return
 	}
-	if l.now.Mono >= l.quickUntil {
-		l.quickLeft, l.quickUntil = quickRedials, l.now.Mono+quickRedialsEvery
-	}
-	l.quickLeft--
-	return l.quickLeft >= 0
+	l.move(l.session.Addr)
 }
 
 // mayBeOverloaded reports whether the nodes have many clients, and have just been slow or are getting new sessions.

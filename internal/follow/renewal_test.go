@@ -126,3 +126,77 @@ func TestRefusedReplicaComesBackWithinLease(t *testing.T) {
 		h.await(leaseTime, "a fresh replica", h.fresh)
 	}
 }
+
+// Behind a balancer only a new session can find another node. The link leaves a node without a quorum at once, but only
+// a few times in an outage. Any other gets the time for its handshakes.
+func TestSearchRedialsBalancer(t *testing.T) {
+	s := leased(t, 1)
+	s.now.Balanced, s.lagging = true, true
+	s.next("Dial")
+	expect(t, "the time that a silent node gets", s.next("Dial"), 350*ms)
+
+	var got []time.Duration
+	for range 7 {
+		s.open()
+		s.now.Peer.Lag = sec + ms
+		got = append(got, s.next("Dial"))
+	}
+	expect(t, "the times that nodes without a quorum get", fmt.Sprint(got), "[50ms 50ms 50ms 50ms 50ms 50ms 350ms]")
+}
+
+// The search repeats the probes that have been answered, and asks the node of the session only while that is down.
+func TestSearchRepeatsAnsweredProbes(t *testing.T) {
+	s := leased(t, 3)
+	expect(t, "Searching with a lease", s.Searching(), false)
+	s.next("Ask")
+	s.answerSearch("c", Never, ms)
+	expect(t, "the pause between two probes", s.next("Ask"), 300*ms)
+	expect(t, "the second probes", s.take("Ask"), "Ask c")
+	expect(t, "Searching", s.Searching(), true)
+	s.when(s.CutOff)
+	expect(t, "Searching in an outage", s.Searching(), false)
+
+	s = leased(t, 1)
+	s.now.Balanced, s.slowDNS = true, true
+	s.pass(sec + beat)
+	s.step(Ended{Failure: Failed})
+	s.next("Ask")
+	expect(t, "the probes without a session", s.take("Ask"), "Ask a")
+}
+
+// A renewal ends the probes, and closes their connections. If some were under way, the link is more patient afterwards.
+func TestRenewalEndsSearch(t *testing.T) {
+	for answered, want := range map[bool]string{false: "CancelProbes, CloseIdle", true: "CloseIdle"} {
+		s := leased(t, 2)
+		s.next("Ask")
+		if answered {
+			s.answerSearch("b", Never, ms)
+		}
+		s.take()
+		s.hear()
+		s.pass(beat)
+		expect(t, "the actions", s.take(), want)
+		s.leases, s.now.Unproven = false, 0
+		expect(t, "a setback", s.extraWait() > 0, !answered)
+	}
+}
+
+// A search that cannot ask the other nodes ends too: behind a balancer, and in a crowd whose node is slow or gone.
+func TestSearchWithoutProbesEnds(t *testing.T) {
+	balanced := leased(t, 1)
+	balanced.now.Balanced = true
+	expect(t, "behind a balancer: the time until an outage", balanced.when(balanced.CutOff), 3100*ms)
+
+	for name, trouble := range map[string]func(*script){
+		"slow": func(s *script) { s.now.Peer.RTT = 2 * sec },
+		"gone": func(s *script) { s.step(Move{Addr: "b"}) },
+	} {
+		s := leased(t, 3)
+		s.now.Peer.Clients = 256
+		s.pass(beat)
+		trouble(s)
+		s.when(s.CutOff)
+		expect(t, name+": CutOff", s.CutOff(), true)
+		expect(t, name+": the probes", s.take("Ask"), "")
+	}
+}

@@ -110,7 +110,11 @@ func (m *mirror) unprovenLocked() time.Duration {
 // publishReachLocked shows checks whether a fresh read is worth their wait.
 func (m *mirror) publishReachLocked() {
 	neverFresh := m.keyMismatch || m.staleness() == view.Oldest
-	now := reach{m.link.CutOff() || neverFresh, m.link.Unanswered(), m.link.CatchingUp()}
+	now := reach{
+		cutOff:     m.link.CutOff() || neverFresh,
+		unanswered: m.link.Unanswered() || m.startedInOutageLocked(),
+		catchingUp: m.link.CatchingUp(),
+	}
 	if now != m.snap.Load().reach {
 		m.publishLocked(func(s *snapshot) { s.reach = now })
 	}

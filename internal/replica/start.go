@@ -37,6 +37,13 @@ func (m *mirror) copyCountsLocked(s *snapshot) bool {
 	return searched || m.link.NoBetterNode()
 }
 
+// startedInOutageLocked reports whether a stale copy has just counted for that reason. That is evidence of an outage,
+// until the link has had the time to find its own.
+func (m *mirror) startedInOutageLocked() bool {
+	recent := m.cfg.Mode == Full && m.clock.Mono() < m.copiedAt+searchTime+view.MaxStall
+	return recent && m.staleness() > m.cfg.MaxStaleness && !m.link.KnowsHealthyNode()
+}
+
 // closeGate makes checks wait. Only Open does so: after an outage the service is serving requests by the time a node is
 // found, and must not stall them.
 func (r *Replica) closeGate() {

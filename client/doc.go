@@ -111,9 +111,9 @@
 //   - With a lease, [Client.Check] reads memory: no network, no lock, no allocation. In [Filter] mode the replica does
 //     not have all records, and a check that the filter cannot answer asks a node. So does every check during a long
 //     first sync.
-//   - Without a lease, as after a pause, a check first makes a fresh read. When an outage begins, checks wait for that
-//     in vain, usually for under a second. They wait at most 5 s, or half of the time that their context has left, and
-//     then answer from memory.
+//   - Without a lease, as after a pause, a check asks the nodes, for at most 5 s or half of the time that its context
+//     has left. It then answers from memory only with evidence of an outage, and is otherwise Unknown, which no
+//     [Policy] accepts. A running client has that evidence when its lease ends, and one that has just woken after 2 s.
 //   - Even in an outage, the client stops answering Active for tokens that a majority of the voters has revoked, within
 //     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one that loses
 //     all nodes during its first sync. [Config.OnUnknown] says what Unknown means for a request. The default is to

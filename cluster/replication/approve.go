@@ -5,58 +5,58 @@ import (
 	"time"
 )
 
-// A voter releases a record when it has fsynced it, and all holders of its leases, below it and beside it, have
-// confirmed it or let their leases run out. A write returns when a majority of the voters has released it. That
+// A voter approves a record when it has fsynced it, and all holders of its leases, below it and beside it, have
+// confirmed it or let their leases run out. A write returns when a majority of the voters has approved it. That
 // majority shares a voter with the one that has granted any lease, so no holder lacks the write.
 //
 // The writer asks every node for a confirmation, and a voter's comes with the list of the nodes that hold its lease. So
-// the writer can usually tell by itself that a voter would release the record, which saves a round between all nodes.
+// the writer can usually tell by itself that a voter would approve the record, which saves a round between all nodes.
 // It asks the voters to do so only if that fails.
 
-// releaseDelay is how long a writer tries that.
-const releaseDelay = 10 * time.Millisecond
+// approvalDelay is how long a writer tries that.
+const approvalDelay = 10 * time.Millisecond
 
-// releases tracks the release of an origin's records.
-type releases struct {
-	done    uint64 // this replica has released them up to here
-	awaited uint64 // a write of this node waits until a majority has released them up to here
-	seen    uint64 // a majority was last seen to have released them up to here
-	asked   uint64 // the voters are asked to release them up to here
-	// If the number timed is not released by timedUntil, the voters are asked.
+// approvals tracks the approval of an origin's records.
+type approvals struct {
+	done    uint64 // this replica has approved them up to here
+	awaited uint64 // a write of this node waits until a majority has approved them up to here
+	seen    uint64 // a majority was last seen to have approved them up to here
+	asked   uint64 // the voters are asked to approve them up to here
+	// If the number timed is not approved by timedUntil, the voters are asked.
 	timed      uint64
 	timedUntil time.Duration
-	quietSince time.Duration // when a release first had to wait for Replica.quietUntil; 0 if none does
+	quietSince time.Duration // when an approval first had to wait for Replica.quietUntil; 0 if none does
 }
 
-// awaitRelease is called when a write of this node waits for the release of a record.
-func (r *Replica) awaitRelease(o *origin, number uint64) {
+// awaitApproval is called when a write of this node waits for the approval of a record.
+func (r *Replica) awaitApproval(o *origin, number uint64) {
 	if o != nil {
-		o.release.awaited = max(o.release.awaited, number)
-		r.wantReleased(o, number)
+		o.approval.awaited = max(o.approval.awaited, number)
+		r.wantApproved(o, number)
 	}
 }
 
-// wantReleased makes this replica work towards its own release of a record.
-func (r *Replica) wantReleased(o *origin, number uint64) {
+// wantApproved makes this replica work towards its own approval of a record.
+func (r *Replica) wantApproved(o *origin, number uint64) {
 	for t := range tiers {
 		r.wantConfirmed(o, t, number)
 	}
 }
 
-// Quiet reports whether this node releases nothing yet, because it cannot know of all leases: it has forgotten those of
+// Quiet reports whether this node approves nothing yet, because it cannot know of all leases: it has forgotten those of
 // its last run, or other voters have granted them under the former configuration.
 func (r *Replica) Quiet() bool { return r.steady() < r.quietUntil }
 
-// runRelease releases what it can of o, and asks the voters if a write has waited for long.
-func (r *Replica) runRelease(o *origin) {
-	s := &o.release
+// runApproval approves what it can of o, and asks the voters if a write has waited for long.
+func (r *Replica) runApproval(o *origin) {
+	s := &o.approval
 	number := min(o.durable, o.confirms[below].done, o.confirms[beside].done)
 	switch {
-	case r.without("release-before-fsync"):
+	case r.without("approve-before-fsync"):
 		number = min(o.confirms[below].done, o.confirms[beside].done)
-	case r.without("release-without-clients"):
+	case r.without("approve-without-clients"):
 		number = min(o.durable, o.confirms[beside].done)
-	case r.without("release-without-nodes"):
+	case r.without("approve-without-nodes"):
 		number = min(o.durable, o.confirms[below].done)
 	}
 
@@ -81,7 +81,7 @@ func (r *Replica) runRelease(o *origin) {
 		if r.Approved(MakeDot(o.Index, s.awaited)) {
 			s.seen = s.awaited
 		} else {
-			s.timed, s.timedUntil = s.awaited, r.steady()+releaseDelay
+			s.timed, s.timedUntil = s.awaited, r.steady()+approvalDelay
 		}
 	}
 	if s.timed != 0 {
@@ -141,7 +141,7 @@ func (r *Replica) receiveHolders(p *peer, f *reader) {
 	r.out.Acks = true
 }
 
-// Approved reports whether a majority of the voters has released a record. Only an [Await] or [Written] event with
+// Approved reports whether a majority of the voters has approved a record. Only an [Await] or [Written] event with
 // Approval set makes them do so.
 func (r *Replica) Approved(d Dot) bool {
 	o, number := r.origins.get(d.Index()), d.Number()
@@ -149,19 +149,19 @@ func (r *Replica) Approved(d Dot) bool {
 		return false
 	}
 
-	count := int(boolByte(r.isVoter && !r.Quiet() && o.release.done >= number))
+	count := int(boolByte(r.isVoter && !r.Quiet() && o.approval.done >= number))
 	for _, p := range r.nodePeers {
-		if p.gotHello && r.countsForQuorum(p) && r.hasReleased(p, o, number) {
+		if p.gotHello && r.countsForQuorum(p) && r.hasApproved(p, o, number) {
 			count++
 		}
 	}
 	return count >= r.voters.Majority()
 }
 
-// hasReleased reports whether a voter has released a record, or would if it were asked.
-func (r *Replica) hasReleased(p *peer, o *origin, number uint64) bool {
+// hasApproved reports whether a voter has approved a record, or would if it were asked.
+func (r *Replica) hasApproved(p *peer, o *origin, number uint64) bool {
 	s := p.progress[o]
-	if s == nil || p.quiet && !r.without("release-of-quiet-voter") {
+	if s == nil || p.quiet && !r.without("approval-of-quiet-voter") {
 		return false
 	}
 
@@ -170,9 +170,9 @@ func (r *Replica) hasReleased(p *peer, o *origin, number uint64) bool {
 			return r.confirmed(o) < number
 		}
 		confirms := func(q *peer) bool { return r.nodeID(q) == id && q.hasConfirmed(o, number) }
-		return !slices.ContainsFunc(r.nodePeers, confirms) && !r.without("release-unlisted")
+		return !slices.ContainsFunc(r.nodePeers, confirms) && !r.without("approve-unlisted")
 	}
-	durable := entryAt(p.durable, o.Index) >= number || r.without("release-before-fsync")
-	return s.release.received >= number ||
+	durable := entryAt(p.durable, o.Index) >= number || r.without("approve-before-fsync")
+	return s.approval.received >= number ||
 		durable && s.confirm.received >= number && !slices.ContainsFunc(p.holders, lacks)
 }

@@ -30,37 +30,37 @@ func (m *mesh) disconnect(i, j int) {
 	m.step(j, Disconnected{Peer: peerID(i)})
 }
 
-// While all nodes confirm, a write is released after one round trip, and no voter is asked for its release.
-func TestReleaseIsInferredFromConfirmations(t *testing.T) {
+// While all nodes confirm, a write is approved after one round trip, and no voter is asked for its approval.
+func TestApprovalIsInferredFromConfirmations(t *testing.T) {
 	m := newLeasedMesh(t, 3)
 	d := m.revoke()
 	for _, i := range []int{nodeB, nodeC} {
 		if m.replicas[nodeA].Approved(d) {
-			t.Fatalf("before node %d has confirmed, Released() = true, want false", i)
+			t.Fatalf("before node %d has confirmed, Approved() = true, want false", i)
 		}
 		m.deliver(nodeA, i)
 		m.deliver(i, nodeA)
 	}
 	if !m.replicas[nodeA].Approved(d) {
-		t.Fatal("after one round trip, Released() = false, want true")
+		t.Fatal("after one round trip, Approved() = false, want true")
 	}
 
-	m.exchange(2 * releaseDelay)
-	if asked := m.replicas[nodeA].ownOrigins[Urgent].release.asked; asked != 0 {
-		t.Errorf("the voters are asked to release record %d, want none", asked)
+	m.exchange(2 * approvalDelay)
+	if asked := m.replicas[nodeA].ownOrigins[Urgent].approval.asked; asked != 0 {
+		t.Errorf("the voters are asked to approve record %d, want none", asked)
 	}
 }
 
-// A write can be released and still wait, for example for all voters. If the writer then loses a node whose
+// A write can be approved and still wait, for example for all voters. If the writer then loses a node whose
 // confirmation it has relied on, it asks the voters.
 func TestLostConfirmationIsReplaced(t *testing.T) {
 	m := newLeasedMesh(t, 3)
 	d := m.revoke()
-	m.exchange(2 * releaseDelay)
+	m.exchange(2 * approvalDelay)
 	m.disconnect(nodeA, nodeC)
-	m.exchange(2 * releaseDelay)
+	m.exchange(2 * approvalDelay)
 	if !m.replicas[nodeA].Approved(d) {
-		t.Error("without node c, Released() = false, want true")
+		t.Error("without node c, Approved() = false, want true")
 	}
 }
 
@@ -69,16 +69,16 @@ func TestLateRecordIsConfirmed(t *testing.T) {
 	m := newLeasedMesh(t, 2)
 	m.store[nodeB].refuse = func(*Record) error { return errors.New("full") }
 	d := m.revoke()
-	m.exchange(2 * releaseDelay)
+	m.exchange(2 * approvalDelay)
 	m.now.Mono += 2 * awaitedFor
 	m.exchange(time.Millisecond)
 
 	m.store[nodeB].refuse = nil
 	m.exchange(refusalBackoff + pullTimeout)
 	m.step(nodeA, Await{Dot: d, For: WaitMajority, Approval: true}) // the caller repeats its write
-	m.exchange(2 * releaseDelay)
+	m.exchange(2 * approvalDelay)
 	if !m.replicas[nodeA].Approved(d) {
-		t.Error("Released() = false, want true")
+		t.Error("Approved() = false, want true")
 	}
 }
 
@@ -95,8 +95,8 @@ func TestWriterTellsHoldersByName(t *testing.T) {
 
 	m.cut = func(from, to int) bool { return from == silent || to == silent }
 	d := m.revoke()
-	m.exchange(2 * releaseDelay)
+	m.exchange(2 * approvalDelay)
 	if writer.Approved(d) {
-		t.Error("Released() = true, want false")
+		t.Error("Approved() = true, want false")
 	}
 }

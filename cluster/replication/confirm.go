@@ -35,8 +35,8 @@ type wait struct {
 	blocker *holder // the last of holders, once it has been seen to lack the record
 }
 
-// progress is what a session has exchanged about the confirmation and the release of an origin.
-type progress struct{ confirm, release exchange }
+// progress is what a session has exchanged about the confirmation and the approval of an origin.
+type progress struct{ confirm, approval exchange }
 
 // exchange has the sequence numbers of the requests and their answers, in both directions.
 type exchange struct{ asked, received, wanted, sent uint64 }
@@ -77,7 +77,7 @@ func (r *Replica) runConfirmations() {
 			r.beginWait(o, t)
 			r.endWaits(o, t)
 		}
-		r.runRelease(o)
+		r.runApproval(o)
 		for _, p := range r.nodePeers {
 			if p.gotHello && r.owesProgress(p, o) {
 				r.wake(p)
@@ -87,11 +87,11 @@ func (r *Replica) runConfirmations() {
 	r.sweepHolders()
 }
 
-// isAskedFor reports whether a node still waits for a confirmation or release of o. It does not ask twice.
+// isAskedFor reports whether a node still waits for a confirmation or approval of o. It does not ask twice.
 func (r *Replica) isAskedFor(o *origin) bool {
 	return slices.ContainsFunc(r.nodePeers, func(p *peer) bool {
 		s := p.progress[o]
-		return s != nil && (s.confirm.sent < s.confirm.wanted || s.release.sent < s.release.wanted)
+		return s != nil && (s.confirm.sent < s.confirm.wanted || s.approval.sent < s.approval.wanted)
 	})
 }
 
@@ -129,7 +129,7 @@ func (r *Replica) isBlocked(o *origin, w *wait) bool {
 	now := r.steady()
 	for ; len(w.holders) > 0; w.holders = w.holders[:len(w.holders)-1] {
 		h := w.holders[len(w.holders)-1]
-		confirmed := h.returned || h.peer == nil && h.position >= w.position ||
+		confirmed := h.released || h.peer == nil && h.position >= w.position ||
 			h.peer != nil && h.peer.hasConfirmed(o, w.number)
 		end := min(h.until, w.began+LeaseWait) // a renewal since then has named the record
 		if r.without("wait-for-renewals") {
@@ -188,17 +188,17 @@ func (r *Replica) confirmed(o *origin) uint64 {
 	return o.confirms[below].done
 }
 
-// wantedOf returns the numbers up to which this replica waits for a peer to confirm and to release o, or 0.
-func (r *Replica) wantedOf(p *peer, o *origin) (confirm, release uint64) {
+// wantedOf returns the numbers up to which this replica waits for a peer to confirm and to approve o, or 0.
+func (r *Replica) wantedOf(p *peer, o *origin) (confirm, approval uint64) {
 	switch c := &o.confirms[below]; {
 	case p.client && p.holder != nil && c.done < c.begun:
 		return c.begun, 0
 	case p.client:
 		return 0, 0
 	case p.isVoter:
-		release = o.release.asked
+		approval = o.approval.asked
 	}
-	return o.confirms[beside].begun, release
+	return o.confirms[beside].begun, approval
 }
 
 func (e *exchange) owesRequest(number uint64) bool { return e.asked < number }
@@ -207,12 +207,12 @@ func (e *exchange) owesAnswer(number uint64) bool  { return e.sent < min(e.wante
 // owesProgress reports whether fillProgress has something about o for the peer.
 func (r *Replica) owesProgress(p *peer, o *origin) bool {
 	s := p.progressOf(o)
-	confirm, release := r.wantedOf(p, o)
-	return s.confirm.owesRequest(confirm) || s.release.owesRequest(release) ||
-		s.confirm.owesAnswer(r.confirmed(o)) || s.release.owesAnswer(o.release.done)
+	confirm, approval := r.wantedOf(p, o)
+	return s.confirm.owesRequest(confirm) || s.approval.owesRequest(approval) ||
+		s.confirm.owesAnswer(r.confirmed(o)) || s.approval.owesAnswer(o.approval.done)
 }
 
-// fillProgress writes the requests for confirmations and releases, and the answers to those of the peer.
+// fillProgress writes the requests for confirmations and approvals, and the answers to those of the peer.
 func (r *Replica) fillProgress(w *writer, p *peer) {
 	r.fillHeld(w, p)
 	confirms := false
@@ -227,21 +227,21 @@ func (r *Replica) fillProgress(w *writer, p *peer) {
 		}
 
 		s := p.progressOf(o)
-		confirm, release := r.wantedOf(p, o)
+		confirm, approval := r.wantedOf(p, o)
 		if s.confirm.owesRequest(confirm) {
 			write(frameWantConfirm, &s.confirm.asked, confirm)
 			r.setAsked(p, p.client)
 			p.vectorDue = p.vectorDue || !p.client && !o.own // so that the peer can pull the record
 		}
-		if s.release.owesRequest(release) {
-			write(frameWantRelease, &s.release.asked, release)
+		if s.approval.owesRequest(approval) {
+			write(frameWantApproval, &s.approval.asked, approval)
 		}
 		if s.confirm.owesAnswer(r.confirmed(o)) {
 			write(frameConfirm, &s.confirm.sent, r.confirmed(o))
 			confirms = true
 		}
-		if s.release.owesAnswer(o.release.done) {
-			write(frameRelease, &s.release.sent, o.release.done)
+		if s.approval.owesAnswer(o.approval.done) {
+			write(frameApprove, &s.approval.sent, o.approval.done)
 		}
 	}
 	r.fillHolders(w, p, confirms)
@@ -281,11 +281,11 @@ func (r *Replica) receiveProgress(p *peer, t frameType, f *reader) {
 		s.confirm.wanted = max(s.confirm.wanted, number)
 		r.wantConfirmed(o, below, number)
 	case r.cfg.Client:
-	case t == frameWantRelease:
-		s.release.wanted = max(s.release.wanted, number)
-		r.wantReleased(o, number)
-	case t == frameRelease:
-		s.release.received = max(s.release.received, number)
+	case t == frameWantApproval:
+		s.approval.wanted = max(s.approval.wanted, number)
+		r.wantApproved(o, number)
+	case t == frameApprove:
+		s.approval.received = max(s.approval.received, number)
 		r.out.Acks = true
 	}
 }

@@ -49,7 +49,7 @@
 //  4. A datagram acknowledges nothing and answers no probe. It may be lost, repeated, reordered or forged, so a replica
 //     merges only signed, whole writes that continue its vector.
 //  5. A view of a peer dates from when this replica sent the probe that the peer answered. Only the local clock counts.
-//  6. A replica that holds a lease has every record that a majority of the voters has released.
+//  6. A replica that holds a lease has every record that a majority of the voters has approved.
 //  7. Memory is bounded. All peers share one log of LogBytes. Each peer has cursors and vectors, but no queue of
 //     records.
 //

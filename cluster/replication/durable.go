@@ -58,7 +58,7 @@ func (r *Replica) handleWritten(e Written) {
 	r.wakeClients()
 	r.requestFsyncs(o, o.applied, e.Wait)
 	if e.Approval {
-		r.awaitRelease(o, o.applied)
+		r.awaitApproval(o, o.applied)
 	}
 	r.scheduleGossip(o)
 }

@@ -43,15 +43,15 @@ var leaseExamples = []frameExample{
 		},
 	},
 	{
-		name: "return", kind: frameReturn, route: clientToNode,
+		name: "release", kind: frameRelease, route: clientToNode,
 		write: func(s *sessionEnd) {
-			s.lease.returning = []uint64{exampleLeaseID}
+			s.lease.releasing = []uint64{exampleLeaseID}
 			s.runLease()
 		},
 		read: func(s *sessionEnd, name string) {
 			h := s.grant(holderID{id: exampleLeaseID}, LeaseTime)
 			s.hear(name)
-			s.want("returned", h.returned, true)
+			s.want("released", h.released, true)
 		},
 	},
 	{
@@ -65,14 +65,14 @@ var leaseExamples = []frameExample{
 		read:  readProgress(progress{confirm: exchange{received: 298}}),
 	},
 	{
-		name: "want-release", kind: frameWantRelease,
-		write: writeProgress(func(o *origin, _ *progress) { o.release.asked = 297 }),
-		read:  readProgress(progress{release: exchange{wanted: 297}}),
+		name: "want-approval", kind: frameWantApproval,
+		write: writeProgress(func(o *origin, _ *progress) { o.approval.asked = 297 }),
+		read:  readProgress(progress{approval: exchange{wanted: 297}}),
 	},
 	{
-		name: "release", kind: frameRelease,
-		write: writeProgress(func(o *origin, s *progress) { o.release.done, s.release.wanted = 289, 289 }),
-		read:  readProgress(progress{release: exchange{received: 289}}),
+		name: "approve", kind: frameApprove,
+		write: writeProgress(func(o *origin, s *progress) { o.approval.done, s.approval.wanted = 289, 289 }),
+		read:  readProgress(progress{approval: exchange{received: 289}}),
 	},
 	{
 		name: "holders", kind: frameHolders,

@@ -49,7 +49,7 @@ func (r *Replica) maybeProbe(p *peer, every time.Duration) {
 	p.lastRequestID++
 	p.probes = append(p.probes, probe{id: p.lastRequestID, sentAt: r.now.Mono, lastRead: r.reads.begun})
 	if r.cfg.Client {
-		r.releaseVector() // it shares the probe's message
+		r.flushVector() // it shares the probe's message
 	} else {
 		p.reads.requested = r.reads.begun
 	}
@@ -292,7 +292,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 		}
 	}
 
-	if changed && len(r.voters.Names) > 0 && !r.cfg.Client && !r.without("release-after-change") {
+	if changed && len(r.voters.Names) > 0 && !r.cfg.Client && !r.without("approve-after-change") {
 		r.quietUntil = r.steady() + LeaseWait
 	}
 	r.voters = v

@@ -9,7 +9,7 @@ import (
 // A voter grants leases to nodes. Any replica grants them to the holders below it, which are its clients and the
 // libraries that poll its host. Those leases end no later than its own.
 //
-// A granter measures with [Now.steady], and ends a lease early only if its holder returns it. A closed connection
+// A granter measures with [Now.steady], and ends a lease early only if its holder releases it. A closed connection
 // proves nothing, because a proxy may have closed it.
 
 // tier is a kind of holder.
@@ -25,8 +25,8 @@ const (
 	// minLease is the shortest lease that is worth a message.
 	minLease = 50 * time.Millisecond
 	// maxHolders limits the present and recent holders of a tier, beyond which a new one gets no lease.
-	maxHolders      = 1 << 14
-	maxEarlyReturns = 256
+	maxHolders       = 1 << 14
+	maxEarlyReleases = 256
 	// A holder is remembered for forgetHolder after its lease, or for forgetSlowHolder if it has delayed a write.
 	forgetHolder     = 10 * time.Second
 	forgetSlowHolder = 10 * time.Minute
@@ -63,8 +63,8 @@ type grants struct {
 	byID     map[holderID]*holder
 	recalled []*holder // those that endLease waits for
 	sweepAt  time.Duration
-	// early has the latest ids that were returned without a grant from here. Their request may have been overtaken.
-	early      [maxEarlyReturns]holderID
+	// early has the latest ids that were released without a grant from here. Their request may have been overtaken.
+	early      [maxEarlyReleases]holderID
 	earlyCount uint
 
 	waits       [tiers]Lag
@@ -105,7 +105,7 @@ type holder struct {
 	position uint64 // that a library has confirmed
 
 	since, until       time.Duration
-	recalled, returned bool
+	recalled, released bool
 	misses             misses
 	delays             Delays
 	delayedAt          time.Duration
@@ -138,13 +138,13 @@ func (m *misses) reach(limit int, now time.Duration) bool {
 }
 
 // holds reports whether the holder may still use its lease.
-func (h *holder) holds(now time.Duration) bool { return !h.returned && now < h.until }
+func (h *holder) holds(now time.Duration) bool { return !h.released && now < h.until }
 
 // grantable returns the lease that a holder can get now, or 0.
 func (r *Replica) grantable(id holderID) time.Duration {
 	g, t := &r.grants, id.tier()
 	switch h := g.byID[id]; {
-	case r.lease.resigned, h != nil && (h.returned || h.recalled):
+	case r.lease.resigned, h != nil && (h.released || h.recalled):
 		return 0
 	case h == nil && (len(g.list[t]) >= maxHolders || slices.Contains(g.early[:], id)):
 		return 0
@@ -231,7 +231,7 @@ func (r *Replica) HoldPoll(l Library) time.Duration {
 }
 
 // Grant returns the lease for the answer to a library's poll, from now on, or 0. The host must read the changes for
-// that answer afterwards. If recalled is true, the library must return its lease.
+// that answer afterwards. If recalled is true, the library must release its lease.
 func (r *Replica) Grant(now Now, l Library) (d time.Duration, recalled bool) {
 	r.now = now
 	id := holderID{id: l.ID}
@@ -241,30 +241,30 @@ func (r *Replica) Grant(now Now, l Library) (d time.Duration, recalled bool) {
 		r.grants.hasLibraries = true
 	}
 	h := r.grants.byID[id]
-	return d, h != nil && h.recalled && !h.returned
+	return d, h != nil && h.recalled && !h.released
 }
 
-// receiveReturn ends a lease. A node can return only its own, but it passes on those of its clients.
-func (r *Replica) receiveReturn(p *peer, f *reader) {
+// receiveRelease ends a lease. A node can release only its own, but it passes on those of its clients.
+func (r *Replica) receiveRelease(p *peer, f *reader) {
 	switch id := f.uint(); {
 	case f.err != nil:
 	case !p.client && id == p.boot:
 		r.endGrant(r.nodeID(p))
 	case p.client:
-		r.returnBelow(id)
+		r.releaseBelow(id)
 	default:
 		r.endGrant(holderID{id: id})
 	}
 }
 
-// returnBelow ends the lease of a client or library, or tells the nodes if it is not from here.
-func (r *Replica) returnBelow(id uint64) {
+// releaseBelow ends the lease of a client or library, or tells the nodes if it is not from here.
+func (r *Replica) releaseBelow(id uint64) {
 	if r.endGrant(holderID{id: id}) {
 		return
 	}
 	for _, p := range r.nodePeers {
 		if p.queuedBytes() < maxQueuedBytes/8 { // a flood of them must leave room for the probes
-			r.queueUintFrame(p, frameReturn, id)
+			r.queueUintFrame(p, frameRelease, id)
 		}
 	}
 }
@@ -273,16 +273,16 @@ func (r *Replica) returnBelow(id uint64) {
 func (r *Replica) endGrant(id holderID) bool {
 	h := r.grants.byID[id]
 	if h != nil {
-		h.returned = true
+		h.released = true
 	} else {
 		g := &r.grants
-		g.early[g.earlyCount%maxEarlyReturns] = id
+		g.early[g.earlyCount%maxEarlyReleases] = id
 		g.earlyCount++
 	}
 	return h != nil
 }
 
-// recallHolders asks the holders below this replica to return their leases, and renews these no more.
+// recallHolders asks the holders below this replica to release their leases, and renews these no more.
 func (r *Replica) recallHolders() {
 	for _, h := range r.grants.list[below] {
 		if h.recalled || !h.holds(r.steady()) {

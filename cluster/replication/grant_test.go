@@ -103,10 +103,10 @@ func (g *granter) revoke() Dot {
 	return d
 }
 
-func (g *granter) wantReleased(when string, d Dot, want bool) {
+func (g *granter) wantApproved(when string, d Dot, want bool) {
 	g.t.Helper()
 	if got := g.Approved(d); got != want {
-		g.t.Errorf("%s, Released() = %v, want %v", when, got, want)
+		g.t.Errorf("%s, Approved() = %v, want %v", when, got, want)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestHolderThatMissesItsLeaseIsBanned(t *testing.T) {
 	if h := g.Holders(); g.ask(client, 7) || len(h) != 1 || !h[0].Banned || h[0].Delays != want {
 		t.Errorf("Holders() = %+v, want one that is banned, gets no lease, and has %+v", h, want)
 	}
-	g.wantReleased("during the ban", g.revoke(), true)
+	g.wantApproved("during the ban", g.revoke(), true)
 
 	g.pass(banTime)
 	if !g.ask(client, 7) {
@@ -196,9 +196,9 @@ func TestHoldPoll(t *testing.T) {
 	d := g.revoke()
 	want("while a write waits", 0)
 	g.step(nodeA, Polled{ID: l.ID, Position: g.feed - 1})
-	g.wantReleased("after a poll from before the write", d, false)
+	g.wantApproved("after a poll from before the write", d, false)
 	g.poll(l)
-	g.wantReleased("after a poll past the write", d, true)
+	g.wantApproved("after a poll past the write", d, true)
 	want("after the confirmation", LeaseTime/2)
 
 	g.step(nodeA, Resign{})
@@ -209,7 +209,7 @@ func TestHoldPoll(t *testing.T) {
 	g.step(nodeA, Released{ID: l.ID})
 	want("when no lease is to be had", RenewEvery)
 	if !g.Resigned() {
-		t.Error("after the return, Resigned() = false, want true")
+		t.Error("after the release, Resigned() = false, want true")
 	}
 }
 
@@ -253,9 +253,9 @@ func TestClientCannotTakeOtherLeases(t *testing.T) {
 	g.poll(Library{ID: 8})
 	g.hear(thief, frameConfirm, uint64(d.Index()), d.Number())
 	g.step(nodeA, Polled{ID: 7, Position: g.feed})
-	g.wantReleased("after the confirmations of the others", d, false)
+	g.wantApproved("after the confirmations of the others", d, false)
 	g.hear(victim, frameConfirm, uint64(d.Index()), d.Number())
-	g.wantReleased("after that of the holder", d, true)
+	g.wantApproved("after that of the holder", d, true)
 }
 
 // The id of a node's lease is no secret, so it serves only with that node's name.
@@ -268,33 +268,33 @@ func TestOthersCannotEndLeaseOfNode(t *testing.T) {
 
 	d := g.revoke()
 	g.hear(thief, frameConfirm, uint64(d.Index()), d.Number())
-	g.hear(thief, frameRelease, uint64(d.Index()), d.Number())
-	g.hear(thief, frameReturn, boot)
-	g.hear(client, frameReturn, boot)
+	g.hear(thief, frameApprove, uint64(d.Index()), d.Number())
+	g.hear(thief, frameRelease, boot)
+	g.hear(client, frameRelease, boot)
 	g.step(nodeA, Released{ID: boot})
-	g.wantReleased("after the frames of the others", d, false)
-	g.hear(victim, frameReturn, boot)
-	g.wantReleased("after the holder's return", d, true)
+	g.wantApproved("after the frames of the others", d, false)
+	g.hear(victim, frameRelease, boot)
+	g.wantApproved("after the holder's release", d, true)
 }
 
-// A lease may be returned at any node, even before its request has arrived. A flood of returns displaces nothing.
-func TestReturnsArePassedOn(t *testing.T) {
+// A lease may be released at any node, even before its request has arrived. A flood of releases displaces nothing.
+func TestReleasesArePassedOn(t *testing.T) {
 	g := newGranter(t)
 	node, client := g.join(hello{name: "b", boot: 2}), g.joinClient()
-	g.hear(client, frameReturn, 7)
-	g.hear(node, frameReturn, 8) // which another node has passed on
-	if got := g.sent(node, frameReturn); len(got) != 1 || got[0].uint() != 7 {
-		t.Errorf("the other node is sent the returns %v, want that of 7", got)
+	g.hear(client, frameRelease, 7)
+	g.hear(node, frameRelease, 8) // which another node has passed on
+	if got := g.sent(node, frameRelease); len(got) != 1 || got[0].uint() != 7 {
+		t.Errorf("the other node is sent the releases %v, want that of 7", got)
 	}
 	if g.ask(client, 8) || g.poll(Library{ID: 7}) {
-		t.Error("an id that was returned gets a lease, want none")
+		t.Error("an id that was released gets a lease, want none")
 	}
 
-	flood := slices.Repeat(uintFrame(frameReturn, 1<<63), maxQueuedBytes/40)
+	flood := slices.Repeat(uintFrame(frameRelease, 1<<63), maxQueuedBytes/40)
 	for range 4 {
 		g.step(nodeA, Received{client, flood})
 	}
 	if !g.ask(node, 2) {
-		t.Error("after a flood of returns, the other node is sent no lease, want one")
+		t.Error("after a flood of releases, the other node is sent no lease, want one")
 	}
 }

@@ -25,11 +25,11 @@ const (
 	// maxLeaseLag is how long a holder may lack what an answer has named. It then asks for no lease, because it would
 	// only delay writes.
 	maxLeaseLag = time.Second
-	// returnTimeout is how long a holder that resigns waits until its granters have heard of it.
-	returnTimeout = 250 * time.Millisecond
+	// releaseTimeout is how long a holder that resigns waits until its granters have heard of it.
+	releaseTimeout = 250 * time.Millisecond
 )
 
-// Resign is the event that this replica is about to stop. It recalls the leases that it has granted, returns its own
+// Resign is the event that this replica is about to stop. It recalls the leases that it has granted, releases its own
 // when they have ended, and takes and grants no more. See [Replica.Resigned].
 type Resign struct{}
 
@@ -49,8 +49,8 @@ type lease struct {
 	read   uint64
 	readAt time.Duration
 
-	returning  []uint64 // the ids that are returned when the recalled holders are gone
-	returnedBy time.Duration
+	releasing  []uint64 // the ids that are released when the recalled holders are gone
+	releasedBy time.Duration
 }
 
 func newLease(cfg *Config) lease {
@@ -106,7 +106,7 @@ func (r *Replica) receiveLease(p *peer, f *reader) {
 // takeLease is called when this replica holds all that the answer to q has named, under the same voters as the peer.
 func (r *Replica) takeLease(p *peer, q *probe) {
 	l := &r.lease
-	granted := q.lease > 0 && (q.leaseID == l.id && l.id != 0 || r.without("lease-after-return"))
+	granted := q.lease > 0 && (q.leaseID == l.id && l.id != 0 || r.without("lease-after-release"))
 	if r.without("lease-from-answer") {
 		q.lease += p.rtt
 	}
@@ -181,7 +181,7 @@ func (r *Replica) ofMajority(byName map[string]time.Duration) time.Duration {
 }
 
 // changeLeaseVoters follows a new voter configuration on a node. The lease of the former one runs out by itself,
-// because no voter releases a write until then.
+// because no voter approves a write until then.
 func (r *Replica) changeLeaseVoters(changed bool) {
 	l := &r.lease
 	if changed {
@@ -192,11 +192,11 @@ func (r *Replica) changeLeaseVoters(changed bool) {
 	r.countGrants()
 }
 
-// endLease stops using the lease, and has it returned. The leases that rest on it must end first.
+// endLease stops using the lease, and has it released. The leases that rest on it must end first.
 func (r *Replica) endLease() {
 	l := &r.lease
-	if l.asked && !r.without("no-return") {
-		l.returning = append(l.returning, l.id)
+	if l.asked && !r.without("no-release") {
+		l.releasing = append(l.releasing, l.id)
 	}
 	l.id, l.asked, l.until = 0, false, never
 	if r.cfg.Client && !l.resigned && !r.cfg.NoLease {
@@ -206,7 +206,7 @@ func (r *Replica) endLease() {
 	r.out.Views = true
 }
 
-// runLease notes a client's complete read, and returns the leases that have ended. A client may do so at any node.
+// runLease notes a client's complete read, and releases the leases that have ended. A client may do so at any node.
 func (r *Replica) runLease() {
 	l := &r.lease
 	if l.read != 0 && l.read <= r.reads.done {
@@ -214,32 +214,32 @@ func (r *Replica) runLease() {
 		r.out.Views = true
 	}
 
-	if l.resigned && r.now.Mono < l.returnedBy {
-		r.leaseDue = min(r.leaseDue, l.returnedBy)
+	if l.resigned && r.now.Mono < l.releasedBy {
+		r.leaseDue = min(r.leaseDue, l.releasedBy)
 	}
-	if !r.recalledAreGone() && !r.without("return-before-holders") || len(l.returning) == 0 {
+	if !r.recalledAreGone() && !r.without("release-before-holders") || len(l.releasing) == 0 {
 		return
 	}
-	ids := l.returning
+	ids := l.releasing
 	for _, p := range r.nodePeers {
 		if !p.gotHello {
 			continue
 		}
 		for _, id := range ids {
-			r.queueUintFrame(p, frameReturn, id)
+			r.queueUintFrame(p, frameRelease, id)
 		}
-		l.returning, l.returnedBy = nil, r.now.Mono+returnTimeout+2*p.minRTT
+		l.releasing, l.releasedBy = nil, r.now.Mono+releaseTimeout+2*p.minRTT
 		if l.resigned { // the answer shows that the frames have arrived
-			p.returnProbe = p.lastRequestID + 1
+			p.releaseProbe = p.lastRequestID + 1
 			r.maybeProbe(p, 0)
-			r.leaseDue = min(r.leaseDue, l.returnedBy)
+			r.leaseDue = min(r.leaseDue, l.releasedBy)
 		}
 	}
 }
 
 // Resigned reports whether the work of [Resign] is done, as far as the peers are connected and respond.
 func (r *Replica) Resigned() bool {
-	unheard := func(p *peer) bool { return p.lastAnswerID < p.returnProbe }
-	heard := r.now.Mono >= r.lease.returnedBy || !slices.ContainsFunc(r.nodePeers, unheard)
+	unheard := func(p *peer) bool { return p.lastAnswerID < p.releaseProbe }
+	heard := r.now.Mono >= r.lease.releasedBy || !slices.ContainsFunc(r.nodePeers, unheard)
 	return len(r.grants.recalled) == 0 && heard
 }

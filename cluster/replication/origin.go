@@ -73,7 +73,7 @@ type origin struct {
 	awaited       awaitedSeqs
 
 	confirms  [tiers]confirmations
-	release   releases
+	approval  approvals
 	awaitedAt time.Duration // when a confirmation was last wanted
 }
 

@@ -5,7 +5,7 @@ import (
 )
 
 // A dropped origin no longer counts towards its node's quota, and its index is reused.
-func TestRegistryReleasesDroppedOrigins(t *testing.T) {
+func TestRegistryFreesDroppedOrigins(t *testing.T) {
 	r := newRegistry()
 
 	// Add 100 origins, of the nodes a, b and c in turn.

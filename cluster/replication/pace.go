@@ -34,11 +34,11 @@ func (SetMembers) event() {}
 // vectorBatching is the state of the batching of version vectors. It says when this replica sends its own changes, and
 // whether it lets its peers batch theirs.
 type vectorBatching struct {
-	members         int           // number of live nodes: see [SetMembers]
-	unbatchedUntil  time.Duration // until this time, peers are asked not to batch their vectors
-	acceptsBatched  bool          // batched vectors suffice: there is a working session with every member
-	releasedVersion uint64        // vector changes up to this Replica.changeCount are no longer held back
-	releaseAt       time.Duration // when the next changes are released; 0: none are pending
+	members        int           // number of live nodes: see [SetMembers]
+	unbatchedUntil time.Duration // until this time, peers are asked not to batch their vectors
+	acceptsBatched bool          // batched vectors suffice: there is a working session with every member
+	flushedVersion uint64        // vector changes up to this Replica.changeCount are no longer held back
+	flushAt        time.Duration // when the next changes are flushed; 0: none are pending
 }
 
 // peerBatching is the state of the batching of version vectors in one session.
@@ -52,16 +52,16 @@ type peerBatching struct {
 // become due for sending.
 func (r *Replica) markChangedNow(o *origin) {
 	r.markChanged(o)
-	r.releaseVector()
+	r.flushVector()
 }
 
-// releaseVector makes all changes of the version vector due for sending.
-func (r *Replica) releaseVector() {
-	r.batching.releasedVersion = r.changeCount
-	r.batching.releaseAt = 0
+// flushVector makes all changes of the version vector due for sending.
+func (r *Replica) flushVector() {
+	r.batching.flushedVersion = r.changeCount
+	r.batching.flushAt = 0
 }
 
-// vectorDelay returns how long changes of the version vector are held back. A client's next probe releases them
+// vectorDelay returns how long changes of the version vector are held back. A client's next probe flushes them
 // earlier. If it is too far behind to probe, its vector keeps the session alive.
 func (r *Replica) vectorDelay() time.Duration {
 	if r.cfg.Client && r.caughtUp && r.scan == nil {
@@ -70,16 +70,16 @@ func (r *Replica) vectorDelay() time.Duration {
 	return maxVectorDelay
 }
 
-// releaseDueVectors releases batched version vector changes when they are due, and wakes the peers that are owed a
+// flushDueVectors flushes batched version vector changes when they are due, and wakes the peers that are owed a
 // vector.
-func (r *Replica) releaseDueVectors() {
+func (r *Replica) flushDueVectors() {
 	c := &r.batching
 	switch {
-	case c.releasedVersion == r.changeCount:
-	case c.releaseAt == 0: // the jitter keeps the nodes from sending at the same moment
-		c.releaseAt = r.now.Mono + r.vectorDelay() - time.Duration(r.cfg.Random()%uint64(maxVectorDelay/5))
-	case r.now.Mono >= c.releaseAt:
-		r.releaseVector()
+	case c.flushedVersion == r.changeCount:
+	case c.flushAt == 0: // the jitter keeps the nodes from sending at the same moment
+		c.flushAt = r.now.Mono + r.vectorDelay() - time.Duration(r.cfg.Random()%uint64(maxVectorDelay/5))
+	case r.now.Mono >= c.flushAt:
+		r.flushVector()
 	}
 
 	// Batched vectors are enough for this replica only while every member can push its records here.
@@ -122,7 +122,7 @@ func (r *Replica) owesVector(p *peer) bool {
 	case p.client:
 		return false
 	case r.cfg.Client || p.batching.acceptsBatched:
-		return p.sentVersion < r.batching.releasedVersion
+		return p.sentVersion < r.batching.flushedVersion
 	}
 	return p.sentVersion < r.changeCount
 }

@@ -63,11 +63,11 @@ type peer struct {
 	leaseRequest     leaseRequest // the peer's latest
 	holder           *holder      // the lease that we have granted in this session, or nil
 	progress         map[*origin]*progress
-	quiet, sentQuiet bool          // the peer, and this node as last sent, releases nothing: see [Replica.Quiet]
+	quiet, sentQuiet bool          // the peer, and this node as last sent, approves nothing: see [Replica.Quiet]
 	holders          []holderID    // the nodes that hold the peer's lease
 	sentHolders      []holderID    // those that hold ours, as last sent
 	clients          int           // how many the peer has
-	returnProbe      uint64        // id of the probe that follows the return of our lease
+	releaseProbe     uint64        // id of the probe that follows the release of our lease
 	asked            bool          // it counts in Replica.askedClients
 	announcedUntil   time.Duration // Replica.announceAt at the last frameHeld
 
@@ -150,10 +150,10 @@ func (r *Replica) disconnect(id PeerID) {
 	r.forgetClientRead(p)
 	r.setAsked(p, false)
 	if p.holder != nil && r.without("close-ends-lease") {
-		p.holder.returned = true
+		p.holder.released = true
 	}
 	if p.scanPart != nil {
-		r.releaseScanPart(p.scanPart)
+		r.unassignScanPart(p.scanPart)
 	}
 	if r.comparison != nil && r.comparison.peer == p {
 		r.comparison = nil

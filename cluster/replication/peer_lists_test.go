@@ -117,12 +117,12 @@ func TestConfirmationCostsTheSameWithManyClients(t *testing.T) {
 		node.clientPeers.visits = 0
 		for id, client := range f.clients {
 			if node.Approved(dot) {
-				t.Fatalf("before client %d has confirmed, Released() = true, want false", id)
+				t.Fatalf("before client %d has confirmed, Approved() = true, want false", id)
 			}
 			f.stepNode(Received{id, client.Fill(f.now, id, nil)})
 		}
 		if !node.Approved(dot) || f.sent != n || node.clientPeers.visits != 0 {
-			t.Errorf("with %d clients, Released() = %v after %d messages and %d visits; want true, %d and 0",
+			t.Errorf("with %d clients, Approved() = %v after %d messages and %d visits; want true, %d and 0",
 				n, node.Approved(dot), f.sent, node.clientPeers.visits, n)
 		}
 	}

@@ -41,7 +41,7 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 	if p.client && t < frameUnknown {
 		switch t {
 		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound,
-			frameBranch, frameWantRead, frameWantLease, frameReturn, frameConfirm:
+			frameBranch, frameWantRead, frameWantLease, frameRelease, frameConfirm:
 		default:
 			return fmt.Errorf("%w: frame %d from a client", ErrProtocol, t)
 		}
@@ -125,9 +125,9 @@ func (r *Replica) receiveFrame(p *peer, t frameType, f *reader) error {
 		if r.cfg.Client {
 			r.endLease()
 		}
-	case frameReturn:
-		r.receiveReturn(p, f)
-	case frameWantConfirm, frameConfirm, frameWantRelease, frameRelease:
+	case frameRelease:
+		r.receiveRelease(p, f)
+	case frameWantConfirm, frameConfirm, frameWantApproval, frameApprove:
 		r.receiveProgress(p, t, f)
 	case frameHolders:
 		r.receiveHolders(p, f)

@@ -158,7 +158,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		quietUntil:       cfg.QuietUntil,
 		heldAt:           never,
 	}
-	if r.without("release-at-start") {
+	if r.without("approve-at-start") {
 		r.quietUntil = 0
 	}
 
@@ -253,14 +253,14 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	case Await:
 		r.requestFsyncs(r.origins.get(e.Dot.Index()), e.Dot.Number(), e.For)
 		if e.Approval {
-			r.awaitRelease(r.origins.get(e.Dot.Index()), e.Dot.Number())
+			r.awaitApproval(r.origins.get(e.Dot.Index()), e.Dot.Number())
 		}
 	case Polled:
 		if h := r.grants.byID[holderID{id: e.ID}]; h != nil {
 			h.position = max(h.position, e.Position)
 		}
 	case Released:
-		r.returnBelow(e.ID)
+		r.releaseBelow(e.ID)
 	case Resign:
 		r.lease.resigned = true
 		r.endLease()
@@ -361,7 +361,7 @@ func (r *Replica) runDueTasks() {
 	r.runConfirmations()
 	r.runComparison()
 	r.checkQuorumWaits()
-	r.releaseDueVectors()
+	r.flushDueVectors()
 	r.runGossip()
 }
 
@@ -391,8 +391,8 @@ func (r *Replica) Deadline() time.Duration {
 		next = min(next, r.now.Mono+compareBatchInterval)
 	}
 
-	if r.batching.releaseAt != 0 {
-		next = min(next, r.batching.releaseAt)
+	if r.batching.flushAt != 0 {
+		next = min(next, r.batching.flushAt)
 	}
 	if r.gossip.nextRoundAt != 0 {
 		next = min(next, r.gossip.nextRoundAt)

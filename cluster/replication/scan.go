@@ -25,10 +25,10 @@ type scanPart struct {
 	notBefore time.Duration // earliest time of the next request, after a failure
 }
 
-// releaseScanPart takes the key range s away from the peer serving it, so that the rest can be requested again. The
+// unassignScanPart takes the key range s away from the peer serving it, so that the rest can be requested again. The
 // records that have already arrived are only as current as that peer's version vector. So the vector is kept in an
 // extra, finished part, which limits how far endScan raises this replica's vector.
-func (r *Replica) releaseScanPart(s *scanPart) {
+func (r *Replica) unassignScanPart(s *scanPart) {
 	s.peer.scanPart = nil
 	s.peer = nil
 	if s.accepted && r.scan != nil {
@@ -100,7 +100,7 @@ func (r *Replica) runScan() {
 		if part.peer != nil && !part.accepted && r.now.Mono > part.askedAt+scanAcceptTimeout {
 			// The peer has not answered, so try another.
 			part.peer.busyUntil = r.now.Mono + scanAcceptTimeout
-			r.releaseScanPart(part)
+			r.unassignScanPart(part)
 		}
 		if part.peer != nil || r.now.Mono < part.notBefore {
 			continue
@@ -240,7 +240,7 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	}
 
 	if !accepted {
-		r.releaseScanPart(s)
+		r.unassignScanPart(s)
 		s.notBefore = r.now.Mono + pullTimeout
 		p.busyUntil = r.now.Mono + 2*pullTimeout
 		return
@@ -287,8 +287,8 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	}
 	last, err := r.mergeEntries(p, b, nil)
 	if err != nil {
-		// The scan cannot end without the record. The part is released, and tried again later.
-		r.releaseScanPart(s)
+		// The scan cannot end without the record. The part is unassigned, and tried again later.
+		r.unassignScanPart(s)
 		s.notBefore = r.now.Mono + refusalBackoff
 		if errors.Is(err, ErrQuota) {
 			p.busyUntil = r.now.Mono + scanAcceptTimeout // another peer may not have the refused records

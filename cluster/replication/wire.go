@@ -47,16 +47,16 @@ const (
 	framePace       frameType = 30 // flag (1); set if the sender accepts batched vectors
 	frameSigner     frameType = 31 // public key for datagrams (32), last datagram serial; only between nodes
 
-	frameWantLease   frameType = 32 // probe id, lease id
-	frameLease       frameType = 33 // probe id, milliseconds, number of the sender's clients
-	frameRecall      frameType = 34 // no fields; asks a client to return its lease
-	frameReturn      frameType = 35 // lease id
-	frameWantConfirm frameType = 36 // ref, sequence number
-	frameConfirm     frameType = 37 // ref, sequence number
-	frameWantRelease frameType = 38 // ref, sequence number
-	frameRelease     frameType = 39 // ref, sequence number
-	frameHolders     frameType = 40 // quiet (1), n, then n × (name, boot (8)) of the nodes with the sender's lease
-	frameHeld        frameType = 41 // no fields; tells a client that writes are waiting for a lease
+	frameWantLease    frameType = 32 // probe id, lease id
+	frameLease        frameType = 33 // probe id, milliseconds, number of the sender's clients
+	frameRecall       frameType = 34 // no fields; asks a client to release its lease
+	frameRelease      frameType = 35 // lease id
+	frameWantConfirm  frameType = 36 // ref, sequence number
+	frameConfirm      frameType = 37 // ref, sequence number
+	frameWantApproval frameType = 38 // ref, sequence number
+	frameApprove      frameType = 39 // ref, sequence number
+	frameHolders      frameType = 40 // quiet (1), n, then n × (name, boot (8)) of the nodes with the sender's lease
+	frameHeld         frameType = 41 // no fields; tells a client that writes are waiting for a lease
 
 	frameUnknown frameType = 42 // this type and all higher ones belong to later versions and are skipped
 )

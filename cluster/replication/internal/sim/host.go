@@ -71,7 +71,7 @@ type host struct {
 	feed            []replication.Record // the changes of this run, which libraries poll
 	polls           []*poll              // those that are held
 	reads           []quorumRead         // those that are not complete
-	releasedChecked int                  // how many of World.released the store is known to have
+	approvedChecked int                  // how many of World.approved the store is known to have
 }
 
 func (h *host) newIncarnation() (inc replication.Incarnation) {
@@ -116,7 +116,7 @@ func (h *host) start() {
 	h.crashHook = nil
 	h.checkedUpTo = make(map[replication.OriginID]uint64)
 	h.ackedChecked = 0
-	h.feed, h.polls, h.reads, h.releasedChecked = nil, nil, nil, 0
+	h.feed, h.polls, h.reads, h.approvedChecked = nil, nil, nil, 0
 	h.tickAt = 0
 	h.pausedUntil = 0
 	h.voters = replication.Voters{}

@@ -26,7 +26,7 @@ type write struct {
 	ackedQuorum bool          // acknowledged by a majority
 	ackedAt     time.Duration // when a majority acknowledged it
 	ackedAll    bool          // acknowledged by all voters
-	releasedAt  time.Duration // when no lease kept it from returning any longer; 0: not yet
+	approvedAt  time.Duration // when no lease kept it from returning any longer; 0: not yet
 }
 
 // isBlockOrUnblock reports whether r is a block or an unblock, of which the later one wins.
@@ -163,7 +163,7 @@ func (h *host) awaitDisk(wr *write, need replication.Dot) {
 	}
 }
 
-// wakeWriters releases the requests that wait for journal writes up to the given sequence number. If ok is set, they
+// wakeWriters wakes the requests that wait for journal writes up to the given sequence number. If ok is set, they
 // are acknowledged as durable on h. Otherwise they are never acknowledged.
 func (h *host) wakeWriters(seq uint64, ok bool) {
 	j := &h.journal
@@ -225,10 +225,10 @@ func (h *host) tryAck(wr *write) bool {
 		wr.ackedAll = true
 		h.checkQuorumAck(wr, voting)
 	}
-	if !h.isReleased(wr) || !wr.ackedAll && (!wr.ackedQuorum || wr.wait == replication.WaitAll) {
+	if !h.isApproved(wr) || !wr.ackedAll && (!wr.ackedQuorum || wr.wait == replication.WaitAll) {
 		return false
 	}
-	h.w.noteReleased(wr)
+	h.w.noteApproved(wr)
 	return true
 }
 

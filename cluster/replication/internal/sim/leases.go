@@ -8,15 +8,15 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// With Options.Leases, writes wait for their release, and the simulator checks that whoever holds a lease, by its own
+// With Options.Leases, writes wait for their approval, and the simulator checks that whoever holds a lease, by its own
 // clock, has each write that has returned. So must whoever completes a quorum read that began after that.
 //
-// A write counts from the first moment at which it is released, although a node may wait for more.
+// A write counts from the first moment at which it is approved, although a node may wait for more.
 
 // quorumRead is a quorum read that the simulator has begun.
 type quorumRead struct {
 	number   uint64
-	released int // the length of World.released at that time
+	approved int // the length of World.approved at that time
 }
 
 func (h *host) leased() bool {
@@ -24,27 +24,27 @@ func (h *host) leased() bool {
 	return h.up && h.clock.read(h.w.now) < until
 }
 
-// isReleased reports whether no holder of a lease can keep wr from returning.
-func (h *host) isReleased(wr *write) bool {
+// isApproved reports whether no holder of a lease can keep wr from returning.
+func (h *host) isApproved(wr *write) bool {
 	switch w := h.w; {
-	case !w.opts.Leases, wr.covered && w.mutant == "covered-unreleased",
-		len(h.voters.Names) == 1 && w.mutant == "only-voter-unreleased":
+	case !w.opts.Leases, wr.covered && w.mutant == "covered-unapproved",
+		len(h.voters.Names) == 1 && w.mutant == "only-voter-unapproved":
 		return true
 	case !h.replica.Approved(wr.dot):
 		return false
 	}
-	h.w.noteReleased(wr)
+	h.w.noteApproved(wr)
 	return true
 }
 
-// noteReleased checks that all holders have wr, and has later ones checked too.
-func (w *World) noteReleased(wr *write) {
-	if !w.opts.Leases || wr.releasedAt != 0 {
+// noteApproved checks that all holders have wr, and has later ones checked too.
+func (w *World) noteApproved(wr *write) {
+	if !w.opts.Leases || wr.approvedAt != 0 {
 		return
 	}
-	wr.releasedAt = w.now
-	w.released = append(w.released, wr)
-	w.result.Released++
+	wr.approvedAt = w.now
+	w.approved = append(w.approved, wr)
+	w.result.Approved++
 	if w.now-wr.began > replication.LeaseTime/2 {
 		w.result.Delayed++
 	}
@@ -58,24 +58,24 @@ func (w *World) noteReleased(wr *write) {
 }
 
 func (h *host) checkLease() {
-	if h.releasedChecked < len(h.w.released) && h.leased() {
-		h.w.checkReleased(h.name+" holds a lease", h.store, &h.releasedChecked, len(h.w.released))
+	if h.approvedChecked < len(h.w.approved) && h.leased() {
+		h.w.checkApproved(h.name+" holds a lease", h.store, &h.approvedChecked, len(h.w.approved))
 	}
 }
 
 func (l *library) checkLease() {
 	if l.leased() {
-		l.w.checkReleased(l.name+" holds a lease", l.store, &l.checked, len(l.w.released))
+		l.w.checkApproved(l.name+" holds a lease", l.store, &l.checked, len(l.w.approved))
 	}
 }
 
-// checkReleased verifies that s has the first n released writes. It has been found to have the first *checked.
-func (w *World) checkReleased(claim string, s *store, checked *int, n int) {
+// checkApproved verifies that s has the first n approved writes. It has been found to have the first *checked.
+func (w *World) checkApproved(claim string, s *store, checked *int, n int) {
 	for ; *checked < n; *checked++ {
-		wr := w.released[*checked]
+		wr := w.approved[*checked]
 		if !s.covers(&wr.record) && !expired(&wr.record, epoch+w.now.Milliseconds()) {
 			w.failf("%s, and lacks a write of %s at %v that returned at %v: %s",
-				claim, wr.node, wr.began, wr.releasedAt, s.describe(&wr.record))
+				claim, wr.node, wr.began, wr.approvedAt, s.describe(&wr.record))
 		}
 		w.result.Current++
 	}
@@ -84,19 +84,19 @@ func (w *World) checkReleased(claim string, s *store, checked *int, n int) {
 // beginRead begins a quorum read, as a check without a lease does.
 func (h *host) beginRead() {
 	begun, _ := h.replica.Reads()
-	h.reads = append(h.reads, quorumRead{begun + 1, len(h.w.released)})
+	h.reads = append(h.reads, quorumRead{begun + 1, len(h.w.approved)})
 	h.step(replication.BeginRead{})
 }
 
 // checkReads checks the quorum reads that are complete.
 func (h *host) checkReads() {
 	for _, done := h.replica.Reads(); len(h.reads) > 0 && h.reads[0].number <= done; h.reads = h.reads[1:] {
-		h.w.checkReleased(h.name+" completes a quorum read", h.store, &h.releasedChecked, h.reads[0].released)
+		h.w.checkApproved(h.name+" completes a quorum read", h.store, &h.approvedChecked, h.reads[0].approved)
 		h.w.result.Reads++
 	}
 }
 
-// resign stops h gracefully, linger after it has returned its lease, and then calls stopped.
+// resign stops h gracefully, linger after it has released its lease, and then calls stopped.
 func (h *host) resign(linger time.Duration, stopped func()) {
 	h.w.result.Resigns++
 	h.step(replication.Resign{})

@@ -27,7 +27,7 @@ type library struct {
 
 	id      uint64
 	until   time.Duration // on its clock
-	checked int           // how many of World.released checkLease has checked
+	checked int           // how many of World.approved checkLease has checked
 }
 
 // poll is a call of a library, and its answer.

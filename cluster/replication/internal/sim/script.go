@@ -52,7 +52,7 @@ import (
 //	waits n1 yes, no                   assert whether a write of the node has yet to return
 //	repeat n2                          make the last write again
 //	read c1                            begin a quorum read
-//	resign c1 1s                       return the lease, and stop this much later
+//	resign c1 1s                       release the lease, and stop this much later
 //	close n1 c1 3s                     close a connection at n1; the other end notices this much later
 //	drift c1 -10                       make the clock run fast or slow, in thousandths
 //	jump n1 3s                         move the wall clock forward, which the host takes for a pause

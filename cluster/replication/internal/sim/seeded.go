@@ -90,7 +90,7 @@ func (r *Result) Add(o *Result) {
 	r.Forged += o.Forged
 	r.Checked += o.Checked
 
-	r.Released += o.Released
+	r.Approved += o.Approved
 	r.Delayed += o.Delayed
 	r.Current += o.Current
 	r.Reads += o.Reads
@@ -110,6 +110,6 @@ func (r Result) String() string {
 		fmt.Sprintf(", %d hung disks, %d writes refused, %d origins upgraded", r.Hangs, r.Refused, r.Upgraded) +
 		fmt.Sprintf(", %d crashes before an fsync, %d in a pull of own records", r.Unsynced, r.InPull) +
 		fmt.Sprintf(", %d in a scan, %d retries", r.InScan, r.Retries) +
-		fmt.Sprintf(", %d released (%d late), %d looked up under leases", r.Released, r.Delayed, r.Current) +
+		fmt.Sprintf(", %d approved (%d late), %d looked up under leases", r.Approved, r.Delayed, r.Current) +
 		fmt.Sprintf(", %d quorum reads, %d graceful stops, %d changes of voters", r.Reads, r.Resigns, r.Changes)
 }

@@ -77,9 +77,9 @@ type Result struct {
 	Gossiped uint64 // records that a datagram delivered first
 	Forged   int    // forged datagrams sent
 	Checked  uint64 // acknowledged writes looked up on replicas that claimed to be fresh
-	Released int    // writes that no lease kept from returning any longer
+	Approved int    // writes that no lease kept from returning any longer
 	Delayed  int    // those of them that had waited for more than half a lease
-	Current  uint64 // released writes looked up at the holder of a lease, or after a quorum read
+	Current  uint64 // approved writes looked up at the holder of a lease, or after a quorum read
 	Reads    int    // quorum reads
 	Resigns  int    // graceful stops
 	Changes  int    // times that a node adopted other voters
@@ -119,7 +119,7 @@ type World struct {
 	bootstrapping bool                          // the first voters are still being agreed on
 
 	libraries     []*library
-	released      []*write      // oldest first: see leases.go
+	approved      []*write      // oldest first: see leases.go
 	maxWait       time.Duration // the limit of a write's wait; 0: none
 	checksOff     bool          // startChecks has ended
 	changesVoters bool          // an operator adds and removes voters

@@ -83,7 +83,7 @@ func TestLeasesHoldUnderRandomFaults(t *testing.T) {
 	t.Log(total)
 
 	// The runs prove something only if writes have waited for leases, and each kind of fault has occurred.
-	wantAtLeast(t, "Released", total.Released, 100*n)
+	wantAtLeast(t, "Approved", total.Approved, 100*n)
 	wantAtLeast(t, "Delayed", total.Delayed, 10*n)
 	wantAtLeast(t, "Current", total.Current, 1000*n)
 	wantAtLeast(t, "Reads", total.Reads, n)

@@ -7,8 +7,8 @@ VERSION = $(shell .ci/version)
 # All packages are checked with each of these sets of tags. A few lines need the tag race, which builds all dependencies
 # once more, so only the nightly uses it.
 ALL_TAGS := long,nightly
-# The packages with files that the tag long leaves out, and that the tags faults and nextversion build.
-TAGGED = $(sort $(dir $(shell grep -rlE --include '*.go' '^//go:build.*(faults|nextversion|!long)' .)))
+# The packages with files that the tag long leaves out, and that the tags faults, mutants and nextversion build.
+TAGGED = $(sort $(dir $(shell grep -rlE --include '*.go' '^//go:build.*(faults|mutants|nextversion|!long)' .)))
 # Each system builds all dependencies once more.
 SYSTEMS := windows/amd64 darwin/arm64 linux/arm64
 # The modules with Go code beside the main one.
@@ -85,7 +85,7 @@ check: check-main check-modules ## format, vet and staticcheck, for all modules 
 check-main:
 	@unformatted="$$($(TOOL) gofumpt -l . | grep -v '^proto/' || true)"; if [ -n "$$unformatted" ]; then echo "not gofumpt-ed:"; echo "$$unformatted"; exit 1; fi
 	for tags in $(ALL_TAGS); do go vet -tags "$$tags" ./...; $(TOOL) staticcheck -tags "$$tags" ./...; done
-	go vet -tags faults,nextversion $(TAGGED); $(TOOL) staticcheck -tags faults,nextversion $(TAGGED)
+	go vet -tags faults,mutants,nextversion $(TAGGED); $(TOOL) staticcheck -tags faults,mutants,nextversion $(TAGGED)
 
 check-modules:
 	staticcheck=$$($(TOOL) -n staticcheck); for module in $(MODULES); do \

@@ -3,7 +3,6 @@ package replication
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -175,12 +174,6 @@ func (r *Replica) beginComparison() {
 	if best == nil {
 		return
 	}
-	if r.without("compare-level") &&
-		slices.ContainsFunc(r.origins.byIndex, func(o *origin) bool {
-			return o != nil && o.applied != entryAt(best.applied, o.Index)
-		}) {
-		return
-	}
 
 	best.compareAt = r.now.Mono
 	best.lastRequestID++
@@ -238,7 +231,7 @@ func (r *Replica) receiveCompare(p *peer, f *reader) {
 	horizon := uint32(f.uintUpTo(1<<32 - 1))
 	tree := r.servedTree
 	switch {
-	case r.cfg.Client || r.cfg.AuditEvery < 0, horizon != r.expiryHorizon() && r.without("compare-horizon"):
+	case r.cfg.Client || r.cfg.AuditEvery < 0:
 		return
 	case tree == nil:
 		tree = r.spareTree
@@ -450,10 +443,8 @@ func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 			r.stats.Repaired++
 			// Clients may lack the record too, and will not ask for it if their version vectors cover it. Rewriting it
 			// under a new sequence number pushes it to them at once, even to those that run no anti-entropy.
-			if !r.without("repair-unsaid") {
-				r.out.Reissue = append(r.out.Reissue, *rec)
-				r.stats.Reissued++
-			}
+			r.out.Reissue = append(r.out.Reissue, *rec)
+			r.stats.Reissued++
 		}
 	}); errors.Is(err, ErrDefinition) {
 		return err

@@ -52,15 +52,6 @@ func (r *Replica) runApproval(o *origin) {
 	s := &o.approval
 	number := min(o.durable, o.confirms[below].done, o.confirms[beside].done)
 	switch {
-	case r.without("approve-before-fsync"):
-		number = min(o.confirms[below].done, o.confirms[beside].done)
-	case r.without("approve-without-clients"):
-		number = min(o.durable, o.confirms[beside].done)
-	case r.without("approve-without-nodes"):
-		number = min(o.durable, o.confirms[below].done)
-	}
-
-	switch {
 	case number <= s.done:
 	case r.Quiet():
 		if s.quietSince == 0 {
@@ -161,7 +152,7 @@ func (r *Replica) Approved(d Dot) bool {
 // hasApproved reports whether a voter has approved a record, or would if it were asked.
 func (r *Replica) hasApproved(p *peer, o *origin, number uint64) bool {
 	s := p.progress[o]
-	if s == nil || p.quiet && !r.without("approval-of-quiet-voter") {
+	if s == nil || p.quiet {
 		return false
 	}
 
@@ -170,9 +161,9 @@ func (r *Replica) hasApproved(p *peer, o *origin, number uint64) bool {
 			return r.confirmed(o) < number
 		}
 		confirms := func(q *peer) bool { return r.nodeID(q) == id && q.hasConfirmed(o, number) }
-		return !slices.ContainsFunc(r.nodePeers, confirms) && !r.without("approve-unlisted")
+		return !slices.ContainsFunc(r.nodePeers, confirms)
 	}
-	durable := entryAt(p.durable, o.Index) >= number || r.without("approve-before-fsync")
+	durable := entryAt(p.durable, o.Index) >= number
 	return s.approval.received >= number ||
 		durable && s.confirm.received >= number && !slices.ContainsFunc(p.holders, lacks)
 }

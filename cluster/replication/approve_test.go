@@ -9,7 +9,7 @@ import (
 
 // newLeasedMesh returns n voters, which hold each other's leases.
 func newLeasedMesh(t *testing.T, n int) *mesh {
-	m := newMesh(t, n, noMutant)
+	m := newMesh(t, n)
 	for i, r := range m.replicas {
 		r.cfg.Boot, r.lease.id = uint64(i+1), uint64(i+1)
 	}

@@ -132,9 +132,6 @@ func (r *Replica) isBlocked(o *origin, w *wait) bool {
 		confirmed := h.released || h.peer == nil && h.position >= w.position ||
 			h.peer != nil && h.peer.hasConfirmed(o, w.number)
 		end := min(h.until, w.began+LeaseWait) // a renewal since then has named the record
-		if r.without("wait-for-renewals") {
-			end = h.until
-		}
 		if !confirmed && now < end {
 			w.blocker = h
 			r.dueAt(end)
@@ -179,12 +176,6 @@ func (r *Replica) dueAt(at time.Duration) { r.leaseDue = min(r.leaseDue, at-r.st
 
 // confirmed returns the number up to which this replica confirms the records of o.
 func (r *Replica) confirmed(o *origin) uint64 {
-	switch {
-	case r.without("confirm-without-holders"):
-		return o.confirms[below].begun
-	case r.without("confirm-after-nodes"):
-		return min(o.confirms[below].done, o.confirms[beside].done)
-	}
 	return o.confirms[below].done
 }
 

@@ -39,9 +39,6 @@ func (r *Replica) handleWritten(e Written) {
 	}
 
 	o.applied += uint64(len(e.Records))
-	if r.without("durable-when-sent") {
-		o.durable = o.applied
-	}
 	r.usageOf(o.Node).records += len(e.Records)
 	r.markChanged(o)
 	r.journal(slices.Clone(e.Records), dots, VectorEntry{o.Index, o.applied})
@@ -109,12 +106,6 @@ func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 		return
 	case len(records)+len(vector) == 0:
 		return
-	case len(records) == 0 && len(r.pendingVectors) == 0 && r.without("vector-not-journaled"),
-		r.without("durable-early"):
-		r.raiseDurable(vector)
-		if len(records) == 0 {
-			return
-		}
 	}
 
 	// Append to the step's last write, unless that would make it too large.

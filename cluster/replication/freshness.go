@@ -141,9 +141,6 @@ func (r *Replica) receiveProbeAnswer(p *peer, f *reader) {
 	q.votersHash = p.votersHash
 	q.isVoter = p.isVoter
 	q.staleness = ages
-	if r.without("view-at-answer") {
-		q.sentAt = r.now.Mono
-	}
 	if !p.hasMore {
 		p.drainedAt = q.sentAt
 	}
@@ -167,7 +164,7 @@ func (r *Replica) receiveProbeAnswer(p *peer, f *reader) {
 func (r *Replica) updateFreshness(p *peer) {
 	last := -1
 	for i := range p.probes {
-		if p.probes[i].answered && (r.coversVector(p.probes[i].vector) || r.without("view-without-holding")) {
+		if p.probes[i].answered && r.coversVector(p.probes[i].vector) {
 			last = i
 		}
 	}
@@ -197,24 +194,20 @@ func (r *Replica) updateFreshness(p *peer) {
 	}
 
 	// The answer counts towards freshness only if both sides agree on the voters.
-	if (q.votersHash != r.voters.Hash || p.votersHash != q.votersHash) && !r.without("other-hash") ||
-		len(q.staleness) != len(r.voters.Names) {
+	if q.votersHash != r.voters.Hash || p.votersHash != q.votersHash || len(q.staleness) != len(r.voters.Names) {
 		return // the peer uses another voter configuration
 	}
 	r.takeLease(p, &q)
-	if q.isVoter && p.isVoter || r.without("non-voters") {
+	if q.isVoter && p.isVoter {
 		r.advanceFreshAsOf(p.name, q.sentAt)
 		if slices.Contains(r.voters.Names, p.name) {
 			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.lastRead)
-			if r.without("read-joined-late") {
-				r.reads.answered[p.name] = r.reads.begun
-			}
 		}
 	}
 
 	// This replica now has all that the peer had. So it is at least as up to date with each other voter as the peer
 	// was.
-	if !r.cfg.Client && !slices.Contains(r.voters.Names, p.name) && !r.without("hearsay-views") {
+	if !r.cfg.Client && !slices.Contains(r.voters.Names, p.name) {
 		// A peer that is not a voter is not believed, because by lying it could make any replica look fresh. A client
 		// is the exception: it trusts the node that it follows.
 		return
@@ -292,7 +285,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 		}
 	}
 
-	if changed && len(r.voters.Names) > 0 && !r.cfg.Client && !r.without("approve-after-change") {
+	if changed && len(r.voters.Names) > 0 && !r.cfg.Client {
 		r.quietUntil = r.steady() + LeaseWait
 	}
 	r.voters = v
@@ -413,17 +406,7 @@ func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 	}
 
 	for _, p := range r.nodePeers {
-		votes := r.countsForQuorum(p)
-		held := entryAt(p.durable, index)
-		switch {
-		case r.without("non-voters"):
-			votes = p.votersHash == r.voters.Hash
-		case r.without("other-hash"):
-			votes = p.isVoter
-		case r.without("ack-applied"):
-			held = entryAt(p.applied, index)
-		}
-		if p.gotHello && votes && held >= number {
+		if p.gotHello && r.countsForQuorum(p) && entryAt(p.durable, index) >= number {
 			names = append(names, p.name)
 		}
 	}

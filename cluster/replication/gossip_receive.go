@@ -123,7 +123,7 @@ func (r *Replica) dropGossipPeers(drop func(*gossipPeer) bool) {
 // handleDatagram merges or buffers the records of a verified datagram, and asks the host to relay it if it is new.
 func (r *Replica) handleDatagram(d *Datagram) {
 	s := r.gossipPeerOf(d)
-	if s == nil || !s.key.Equal(d.verifiedKey) && !r.without("gossip-unsigned") {
+	if s == nil || !s.key.Equal(d.verifiedKey) {
 		return
 	}
 

@@ -92,9 +92,6 @@ func (id holderID) tier() tier {
 
 // nodeID returns the id of the lease that the node p holds in its present run.
 func (r *Replica) nodeID(p *peer) holderID {
-	if r.without("lease-outlives-run") {
-		return holderID{node: p.name}
-	}
 	return holderID{p.name, p.boot}
 }
 
@@ -154,8 +151,6 @@ func (r *Replica) grantable(id holderID) time.Duration {
 		return LeaseTime
 	case h != nil && h.misses.reach(holderMisses, r.steady()), r.lease.until < r.now.Mono+minLease:
 		return 0
-	case r.without("lease-uncapped"):
-		return LeaseTime
 	}
 	return min(LeaseTime, r.lease.until-r.now.Mono).Truncate(time.Millisecond)
 }
@@ -168,18 +163,13 @@ func (r *Replica) grant(id holderID, d time.Duration) *holder {
 		h = &holder{since: now}
 		g.byID[id], g.list[t] = h, append(g.list[t], h)
 	}
-	if !r.without("lease-without-margin") {
-		d += leaseMargin
-	}
+	d += leaseMargin
 	h.until = max(h.until, now+d)
 	return h
 }
 
 // steady returns the time by which this replica measures the leases that it grants.
 func (r *Replica) steady() time.Duration {
-	if r.without("grant-by-wall-clock") {
-		return r.now.Mono
-	}
 	return r.now.steady()
 }
 

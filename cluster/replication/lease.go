@@ -97,19 +97,13 @@ func (r *Replica) receiveLease(p *peer, f *reader) {
 	id, millis, clients := f.uint(), f.uintUpTo(uint64(LeaseTime.Milliseconds())), f.uintUpTo(1<<30)
 	if i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id }); i >= 0 && f.err == nil {
 		p.probes[i].lease, p.clients = time.Duration(millis)*time.Millisecond, int(clients)
-		if r.without("lease-without-records") {
-			r.takeLease(p, &p.probes[i])
-		}
 	}
 }
 
 // takeLease is called when this replica holds all that the answer to q has named, under the same voters as the peer.
 func (r *Replica) takeLease(p *peer, q *probe) {
 	l := &r.lease
-	granted := q.lease > 0 && (q.leaseID == l.id && l.id != 0 || r.without("lease-after-release"))
-	if r.without("lease-from-answer") {
-		q.lease += p.rtt
-	}
+	granted := q.lease > 0 && q.leaseID == l.id && l.id != 0
 	if r.cfg.Client {
 		r.takeClientLease(q, granted)
 		return
@@ -121,13 +115,6 @@ func (r *Replica) takeLease(p *peer, q *probe) {
 	l.answeredAt[p.name] = q.sentAt
 	if granted {
 		l.grantedUntil[p.name] = q.sentAt + q.lease
-	}
-	if granted && r.without("lease-by-hearsay") {
-		for _, name := range r.voters.Names {
-			if name != r.cfg.Name {
-				l.grantedUntil[name] = max(r.View(name), -LeaseTime) + LeaseTime
-			}
-		}
 	}
 	r.countGrants()
 }
@@ -170,9 +157,6 @@ func (r *Replica) ofMajority(byName map[string]time.Duration) time.Duration {
 	}
 
 	majority := r.voters.Majority()
-	if r.without("lease-of-one") {
-		majority = min(majority, 1)
-	}
 	if majority == 0 || len(times) < majority {
 		return never
 	}
@@ -195,7 +179,7 @@ func (r *Replica) changeLeaseVoters(changed bool) {
 // endLease stops using the lease, and has it released. The leases that rest on it must end first.
 func (r *Replica) endLease() {
 	l := &r.lease
-	if l.asked && !r.without("no-release") {
+	if l.asked {
 		l.releasing = append(l.releasing, l.id)
 	}
 	l.id, l.asked, l.until = 0, false, never
@@ -217,7 +201,7 @@ func (r *Replica) runLease() {
 	if l.resigned && r.now.Mono < l.releasedBy {
 		r.leaseDue = min(r.leaseDue, l.releasedBy)
 	}
-	if !r.recalledAreGone() && !r.without("release-before-holders") || len(l.releasing) == 0 {
+	if !r.recalledAreGone() || len(l.releasing) == 0 {
 		return
 	}
 	ids := l.releasing

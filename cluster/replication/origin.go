@@ -185,7 +185,7 @@ func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
 	if r.origins.byID[id] != nil || id < lanes {
 		return 0, errors.New("replication: the origin exists")
 	}
-	o := r.origins.add(Origin{ID: id, Node: r.cfg.Name, Partial: !r.without("own-origin-whole")})
+	o := r.origins.add(Origin{ID: id, Node: r.cfg.Name, Partial: true})
 	if o == nil {
 		return 0, fmt.Errorf("replication: more than %d origins", MaxOrigins)
 	}
@@ -288,7 +288,7 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 func (r *Replica) admitOrigin(in Origin) (*origin, error) {
 	// An unknown origin with this node's own name was lost in a crash or with a disk. Its records come back from peers
 	// in any order and may have gaps, so it is Partial.
-	in.Partial = in.Node == r.cfg.Name && !r.cfg.Client && !r.without("lost-origin-whole")
+	in.Partial = in.Node == r.cfg.Name && !r.cfg.Client
 	if in.Node == r.cfg.Name && r.caughtUp {
 		// The origin is probably forged. This node has already caught up with a peer, which would most likely have told
 		// it of a real one.

@@ -56,7 +56,7 @@ type pacedMesh struct {
 // cause no messages for most of a second. The next probes are due in 50 ms.
 func newPacedMesh(t *testing.T, n int, prepare ...func(*pacedMesh)) *pacedMesh {
 	f := &pacedMesh{
-		mesh: newMesh(t, n, noMutant), woken: map[[2]int]bool{},
+		mesh: newMesh(t, n), woken: map[[2]int]bool{},
 		pending: make([]uint64, n), tickAt: make([]time.Duration, n),
 		diskStalled: map[int]bool{}, syncs: make([]int, n), vectors: map[[2]int]int{},
 	}

@@ -21,8 +21,8 @@ type mesh struct {
 // peerID returns the id by which the other nodes of a mesh know node i.
 func peerID(i int) PeerID { return PeerID(i + 1) }
 
-// newMesh returns n connected voters. mutant names a safety rule to disable, or is noMutant.
-func newMesh(t testing.TB, n int, mutant string) *mesh {
+// newMesh returns n connected voters.
+func newMesh(t testing.TB, n int) *mesh {
 	m := &mesh{
 		t: t, now: Now{Mono: time.Hour, Wall: 1_800_000_000_000, Guarded: 1_800_000_000_000},
 		cut: func(int, int) bool {
@@ -36,7 +36,6 @@ func newMesh(t testing.TB, n int, mutant string) *mesh {
 
 	for i, name := range voters.Names {
 		store, cfg := newMapStore(), testConfig(name)
-		cfg.Mutant = disableRule(mutant)
 		r, err := New(cfg, store, nil, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -125,7 +124,7 @@ type partitionCase struct {
 func TestMajorityProceedsDuringPartition(t *testing.T) {
 	for _, x := range partitionCases {
 		t.Run(x.name, func(t *testing.T) {
-			if err := x.run(t, noMutant); err != nil {
+			if err := x.run(t); err != nil {
 				t.Error(err)
 			}
 		})
@@ -150,9 +149,9 @@ var partitionCases = []partitionCase{
 }
 
 // run plays the scenario, and returns an error if the majority does not make progress.
-func (x *partitionCase) run(t *testing.T, mutant string) error {
+func (x *partitionCase) run(t *testing.T) error {
 	const a, b, c, d, e = 0, 1, 2, 3, 4
-	m := newMesh(t, 5, mutant)
+	m := newMesh(t, 5)
 	for i := range m.replicas {
 		m.write(i, testRecord(uint64(i+1), 1))
 	}
@@ -223,7 +222,7 @@ func (x *partitionCase) run(t *testing.T, mutant string) error {
 // A replica splits its scan, which copies records from the stores of peers, into parallel parts if there are several
 // peers and it holds less than an eighth of their records.
 func TestNearlyEmptyReplicaScansInParallel(t *testing.T) {
-	m := newMesh(t, 3, noMutant)
+	m := newMesh(t, 3)
 	m.exchange(50 * time.Millisecond)
 	r := m.replicas[nodeA]
 	// All records belong to one origin of a former node. Its id is arbitrary.

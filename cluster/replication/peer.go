@@ -149,9 +149,6 @@ func (r *Replica) disconnect(id PeerID) {
 	}
 	r.forgetClientRead(p)
 	r.setAsked(p, false)
-	if p.holder != nil && r.without("close-ends-lease") {
-		p.holder.released = true
-	}
 	if p.scanPart != nil {
 		r.unassignScanPart(p.scanPart)
 	}

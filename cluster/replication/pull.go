@@ -71,7 +71,7 @@ func (w *writer) logFloor(o *origin) {
 
 // pullMissing requests records from peers for every origin in which this replica is behind.
 func (r *Replica) pullMissing() {
-	if len(r.laggingOrigins) == 0 || r.without("no-pull") {
+	if len(r.laggingOrigins) == 0 {
 		return
 	}
 

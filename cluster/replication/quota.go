@@ -79,7 +79,7 @@ func (r *Replica) usageOf(node string) *quotaUsage {
 }
 
 // enforcesQuotas reports whether this replica enforces quotas. A client does not, because its node already has.
-func (r *Replica) enforcesQuotas() bool { return !r.cfg.Client && !r.without("no-meter") }
+func (r *Replica) enforcesQuotas() bool { return !r.cfg.Client }
 
 // checkQuota returns an error if one more record would exceed the quota of node, whose usage is m. direct is false if
 // another node relayed the record. For relayed records the limit is multiplied by the number of voters (at least 2):
@@ -247,7 +247,7 @@ func (r *Replica) Held() int {
 
 // writerSession returns the session with the node that says it is still writing o, or nil if there is none.
 func (r *Replica) writerSession(o *origin) *peer {
-	if o.writerSession == 0 || r.without("hearsay") {
+	if o.writerSession == 0 {
 		return nil
 	}
 	return r.peers[o.writerSession]
@@ -271,7 +271,7 @@ func (r *Replica) verifiedClaim(p *peer, o *origin) (number uint64, waits bool) 
 		// Only one claim per origin is verified at a time. If another peer's claim is pending, p must wait until the
 		// records of that claim have arrived or the writer has confirmed them.
 		q := r.peers[claim.peer]
-		if q != nil && (entryAt(q.applied, o.Index) > max(written, o.applied) || r.without("stale-doubts")) {
+		if q != nil && entryAt(q.applied, o.Index) > max(written, o.applied) {
 			return written, true
 		}
 		*claim = pendingClaim{peer: p.id, seq: number, at: r.now.Mono}

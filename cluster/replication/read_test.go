@@ -14,7 +14,7 @@ func (m *mesh) readsComplete(i int) bool {
 // A quorum read asks the voters for their version vectors with a probe, and completes once it has the records that a
 // majority reports. Reads that begin while a probe is in flight cannot use its answer. They all share the next probe.
 func TestConcurrentReadsShareProbe(t *testing.T) {
-	m := newMesh(t, 3, noMutant)
+	m := newMesh(t, 3)
 	m.exchange(20 * time.Millisecond)
 	asked := m.replicas[nodeA].peers[peerID(nodeB)].lastRequestID
 
@@ -57,7 +57,7 @@ func TestConcurrentReadsShareProbe(t *testing.T) {
 func TestQuorumReadCountsOnlyVoters(t *testing.T) {
 	// Of many nodes, only a, b and c are voters.
 	const n = meshSize + 3
-	m, voters := newMesh(t, n, noMutant), Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a", "b", "c"}}
+	m, voters := newMesh(t, n), Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a", "b", "c"}}
 	for i := range n {
 		m.step(i, SetVoters{Voters: voters, Self: i <= nodeC})
 	}
@@ -86,7 +86,7 @@ func TestQuorumReadCountsOnlyVoters(t *testing.T) {
 
 // A client's quorum read completes only after its node has reached a majority, and the client has the node's records.
 func TestClientReadWaitsForQuorum(t *testing.T) {
-	m := newMesh(t, 3, noMutant)
+	m := newMesh(t, 3)
 	cfg, store := testConfig("client"), newMapStore()
 	cfg.Client = true
 	client, err := New(cfg, store, nil, nil)

@@ -153,7 +153,7 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 		return fmt.Errorf("%w: a second hello", ErrProtocol)
 	case h.version < minProtocolVersion:
 		return fmt.Errorf("%w: its release is too old (protocol version %d): upgrade it", ErrIncompatible, h.version)
-	case h.keyID != r.cfg.KeyID && !r.without("other-key"):
+	case h.keyID != r.cfg.KeyID:
 		return fmt.Errorf("%w: it has fingerprint key %016x, not %016x", ErrIncompatible, h.keyID, r.cfg.KeyID)
 	case p.authenticated && p.name != h.name:
 		return fmt.Errorf("%w: it is not who it says", ErrIncompatible)
@@ -274,7 +274,7 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	if o.own { // another node has written under this node's name
 		return r.fence(p)
 	}
-	if p.name != o.Node && !r.cfg.Client && !r.without("unasked") {
+	if p.name != o.Node && !r.cfg.Client {
 		if !entryAt(p.pulled, o.Index) {
 			r.stats.Unasked += n
 			return nil // only an origin's writer may push its records unasked
@@ -315,10 +315,6 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 	var sessionErr error    // error that ends the session
 	for number := first; len(b) > 0; b, number = b[RecordSize:], number+1 {
 		rec := (*Record)(b)
-		if r.without("skip-record") && number%20 == 19 {
-			lastMerged = number
-			continue
-		}
 		if (number-first)%MaxRun == 0 {
 			r.prefetch(b, RecordSize)
 		}
@@ -362,7 +358,7 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 	r.stats.Received += lastMerged + 1 - first
 
 	// Records after a gap are stored, but the version vector must not cover them. A pull will close the gap.
-	if gap && !r.without("raise-early") {
+	if gap {
 		r.markLaggingIfBehind(o, last)
 		r.journal(records, dots)
 		return sessionErr
@@ -394,7 +390,7 @@ func (r *Replica) mergeConsecutive(o *origin, first uint64, b []byte, from PeerI
 
 // mustJournal reports whether the record whose merge gave m must be written to the journal before it is acknowledged.
 func (r *Replica) mustJournal(m Merged) bool {
-	return m.Changed || m.Loose && !r.cfg.Client && !r.without("loose-not-kept")
+	return m.Changed || m.Loose && !r.cfg.Client
 }
 
 // prefetch passes the keys of the next records in b to Store.Ahead, so that the CPU can load their memory in parallel

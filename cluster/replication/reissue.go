@@ -96,16 +96,12 @@ func (r *Replica) needsReissue(d Dot) bool {
 // copy of this node) is writing too. fence abandons these origins, and their records get new sequence numbers. The peer
 // may be lying, so this is rate-limited per peer.
 func (r *Replica) fence(p *peer) error {
-	if !r.usageOf(p.name).fenceLimit.take(1, fenceBurst, 1/fenceEvery.Seconds(), r.now.Mono) &&
-		!r.without("fence-always") {
+	if !r.usageOf(p.name).fenceLimit.take(1, fenceBurst, 1/fenceEvery.Seconds(), r.now.Mono) {
 		r.stats.Impostors++
 		return fmt.Errorf("%w: of this node, again", ErrImpostor)
 	}
 
 	r.out.Fence = true
-	if r.without("ignore-fence") {
-		return nil
-	}
 
 	// A sequence number may now stand for different records here and on the clone. So reset the version vector for all
 	// current origins, and fetch them again like another node's. Step then closes all sessions, so that the peers
@@ -126,7 +122,7 @@ func (r *Replica) fence(p *peer) error {
 
 	r.reissueSearching = true
 	r.reissueCursor = Key{}
-	r.reissuingFenced = !r.without("fenced-votes")
+	r.reissuingFenced = true
 	r.cloneDetected = true
 	return nil
 }

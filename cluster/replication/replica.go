@@ -158,9 +158,6 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		quietUntil:       cfg.QuietUntil,
 		heldAt:           never,
 	}
-	if r.without("approve-at-start") {
-		r.quietUntil = 0
-	}
 
 	// Origins keep their indices, because the dots in the store refer to them.
 	for _, o := range origins {
@@ -291,12 +288,6 @@ func (r *Replica) setKeys(e SetKeys) {
 			r.wake(p)
 		}
 	}
-}
-
-// without reports whether a mutation test has disabled the named safety rule. It is always false without the build tag
-// faults.
-func (r *Replica) without(name string) bool {
-	return mutantsEnabled && r.cfg.Mutant != nil && r.cfg.Mutant(name)
 }
 
 // markChanged notes that the version vector entry of o has changed, so that it will be sent to the peers. Most peers

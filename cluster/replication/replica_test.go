@@ -10,17 +10,6 @@ import (
 	"time"
 )
 
-// noMutant is the mutant name that leaves all safety rules enabled.
-const noMutant = ""
-
-// disableRule returns a Config.Mutant that disables the named safety rule, or nil if rule is empty.
-func disableRule(rule string) func(string) bool {
-	if rule == "" {
-		return nil
-	}
-	return func(name string) bool { return name == rule }
-}
-
 // A peer counts for acknowledgements and for freshness only if it votes, and under the same voter configuration.
 func TestVotesCountUnderOneConfiguration(t *testing.T) {
 	for _, c := range []struct {
@@ -33,7 +22,7 @@ func TestVotesCountUnderOneConfiguration(t *testing.T) {
 		{name: "other voters", hash: otherVotersHash, votes: true},
 		{name: "the peer does not vote", hash: testVotersHash, votes: false},
 	} {
-		confirms, views := peerCountsForQuorum(t, c.hash, c.votes, noMutant)
+		confirms, views := peerCountsForQuorum(t, c.hash, c.votes)
 		if confirms != c.counts || views != c.counts {
 			t.Errorf("%s: the peer counts for Confirmed: %v, for FreshSince: %v; want %v for both",
 				c.name, confirms, views, c.counts)
@@ -43,9 +32,9 @@ func TestVotesCountUnderOneConfiguration(t *testing.T) {
 
 // peerCountsForQuorum reports whether node a, which uses testVotersHash, counts b for acknowledgements and for
 // freshness. hash identifies the voter configuration of b, and votes says whether b is a voter.
-func peerCountsForQuorum(t testing.TB, hash uint64, votes bool, mutant string) (confirms, views bool) {
+func peerCountsForQuorum(t testing.TB, hash uint64, votes bool) (confirms, views bool) {
 	names := []string{"a", "b"}
-	p := newPair(t, func(_ int, cfg *Config) { cfg.Mutant = disableRule(mutant) })
+	p := newPair(t, nil)
 	p.step(nodeA, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: names}, Self: true})
 	p.step(nodeB, SetVoters{Voters: Voters{Number: 1, Hash: hash, Names: names}, Self: votes})
 	p.write(nodeA, testRecord(1, 1))
@@ -58,7 +47,7 @@ func peerCountsForQuorum(t testing.TB, hash uint64, votes bool, mutant string) (
 // store accepts the record.
 func TestRefusedRecordHoldsTheVector(t *testing.T) {
 	// Node a has written five records, and the store of b has refused the third.
-	p := newPairWithRefusal(t, noMutant)
+	p := newPairWithRefusal(t)
 	if !p.vectorIsAt(2) {
 		t.Errorf("with record 3 refused, Vector() = %v, want one entry at 2", p.replicas[nodeB].Vector())
 	}
@@ -77,12 +66,8 @@ func TestRefusedRecordHoldsTheVector(t *testing.T) {
 var errFull = errors.New("full")
 
 // newPairWithRefusal returns a pair in which b has refused the third of a's five records.
-func newPairWithRefusal(t testing.TB, mutant string) *pair {
-	p := newPair(t, func(side int, c *Config) {
-		if side == nodeB {
-			c.Mutant = disableRule(mutant)
-		}
-	})
+func newPairWithRefusal(t testing.TB) *pair {
+	p := newPair(t, nil)
 	p.store[nodeB].refuse = func(r *Record) error {
 		if *r == testRecord(3, 1) {
 			return errFull
@@ -224,17 +209,15 @@ func TestIncompatiblePeerIsRejected(t *testing.T) {
 		"version 2": buildMessage(func(w *writer) { w.hello(hello{version: 2, name: "b", boot: 1}) }),
 		"no hello":  buildMessage(func(w *writer) { w.beginFrame(frameProbe); w.uint(1); w.endFrame() }),
 	} {
-		if !newReplica(t, noMutant).rejectsPeer(message) {
+		if !newReplica(t).rejectsPeer(message) {
 			t.Errorf("%s: the peer was not rejected, want ErrIncompatible or ErrProtocol", name)
 		}
 	}
 }
 
 // newReplica returns a replica without sessions.
-func newReplica(t testing.TB, mutant string) *Replica {
-	cfg := testConfig("a")
-	cfg.Mutant = disableRule(mutant)
-	r, err := New(cfg, newMapStore(), nil, nil)
+func newReplica(t testing.TB) *Replica {
+	r, err := New(testConfig("a"), newMapStore(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +234,7 @@ func (r *Replica) rejectsPeer(message []byte) bool {
 
 // When the fingerprint keys change, the next message to a connected peer begins with the new ones.
 func TestNewKeysAreSentFirst(t *testing.T) {
-	r := newReplica(t, noMutant)
+	r := newReplica(t)
 	r.Step(Now{}, SetKeys{Keys: []byte("one")})
 	if r.rejectsPeer(buildMessage(func(w *writer) { w.hello(hello{version: 3, name: "b", boot: 1}) })) {
 		t.Fatal("the peer was rejected, want a session")
@@ -497,7 +480,7 @@ type fencedNode struct {
 
 func newFencedNode(t *testing.T) *fencedNode {
 	t.Helper()
-	r := newReplica(t, noMutant)
+	r := newReplica(t)
 	index, err := r.NewOrigin(MakeOrigin(100, Urgent))
 	if err != nil {
 		t.Fatal(err)

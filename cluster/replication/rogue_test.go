@@ -615,15 +615,15 @@ func runRogueCases(t *testing.T, cases []rogueCase) {
 // A peer that keeps reporting a clone of this node can make the node abandon its origins only fenceBurst times in a
 // row.
 func TestFencingIsRateLimited(t *testing.T) {
-	if n := countFences(t, noMutant); n != fenceBurst {
+	if n := countFences(t); n != fenceBurst {
 		t.Errorf("20 reports of a clone caused %d fences, want %d", n, fenceBurst)
 	}
 }
 
 // countFences returns how often node a abandons its origins when the rogue claims 20 times to hold more of a's records
 // than a has written.
-func countFences(t testing.TB, mutant string) int {
-	x := newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) })
+func countFences(t testing.TB) int {
+	x := newRogueTest(t, nil)
 	for i := range uint64(20) {
 		id := x.replicas[nodeA].ownOrigins[Urgent]
 		if id == nil {
@@ -687,15 +687,15 @@ var defences = map[string]func(x *rogueTest) bool{
 // A node that has detected a clone does not vote until it has reissued its records. Its version vector omits them
 // meanwhile, so a peer that caught up with it would look fresh while lacking acknowledged writes.
 func TestFencedNodeDoesNotVote(t *testing.T) {
-	if votesWhileFenced(t, noMutant) {
+	if votesWhileFenced(t) {
 		t.Error("the fenced node told its peer votes = true, want false")
 	}
 }
 
 // votesWhileFenced reports whether node a tells b that it votes just after a fence. It also checks that a votes once
 // its records have new dots.
-func votesWhileFenced(t testing.TB, mutant string) bool {
-	x := newRogueTest(t, func(c *Config) { c.Mutant = disableRule(mutant) })
+func votesWhileFenced(t testing.TB) bool {
+	x := newRogueTest(t, nil)
 	id := x.replicas[nodeA].ownOrigins[Urgent].ID
 	x.rogueSends(func(w *writer) {
 		w.relayedOrigin(rogueRef, id, "a")

@@ -175,9 +175,6 @@ func (r *Replica) endScan() {
 			if n := min(held[v.Index], v.Number); n > 0 {
 				next[v.Index] = n
 			}
-			if r.without("scan-max") {
-				next[v.Index] = max(held[v.Index], v.Number)
-			}
 		}
 		held = next
 	}
@@ -200,9 +197,7 @@ func (r *Replica) endScan() {
 
 		o.applied = held[index]
 		o.progressAt = r.now
-		if !r.without("floor-kept") {
-			r.log.forget(o)
-		}
+		r.log.forget(o)
 		r.markChangedNow(o)
 		raised = append(raised, VectorEntry{index, o.applied})
 	}
@@ -254,15 +249,6 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	}
 	s.accepted = true
 	s.vector = vector
-	if r.without("raise-at-begin") {
-		for _, v := range vector {
-			if o := r.origins.get(v.Index); v.Number > o.applied {
-				o.applied = v.Number
-				r.markChangedNow(o)
-				r.journal(nil, nil, v)
-			}
-		}
-	}
 }
 
 // receiveScanned merges records of a scan, without raising the version vector yet. If early is set, they were sent
@@ -388,11 +374,5 @@ func (r *Replica) receiveScanEnd(p *peer, f *reader) {
 		s.done = true
 		s.peer = nil
 		p.scanPart = nil
-		if r.without("scan-vector-late") {
-			s.vector = nil
-			for i, n := range p.applied {
-				s.vector = append(s.vector, VectorEntry{uint32(i), n})
-			}
-		}
 	}
 }

@@ -24,10 +24,9 @@ type servedScan struct {
 // scanIterator is an iterator over a key range of the store.
 type scanIterator struct {
 	scanCursor
-	to           Key      // last key of the range, inclusive
-	begin        Key      // start of the range, to which the scan returns after the Store.Early records
-	peerVector   []uint64 // the peer's version vector when it asked; covered records are skipped
-	mutantBounds []uint64 // set only when a mutation test plants the bug "scan-upper-bound"
+	to         Key      // last key of the range, inclusive
+	begin      Key      // start of the range, to which the scan returns after the Store.Early records
+	peerVector []uint64 // the peer's version vector when it asked; covered records are skipped
 }
 
 // scanCursor is the place at which a scan of the store continues.
@@ -124,9 +123,6 @@ func (r *Replica) beginServedScan(p *peer, s *servedScan) (vector []VectorEntry)
 		if held > entryAt(s.peerVector, o.Index) {
 			r.queueOrigin(p, o)
 			vector = append(vector, VectorEntry{o.Index, held})
-		}
-		if r.without("scan-upper-bound") {
-			s.mutantBounds = raiseEntry(s.mutantBounds, o.Index, o.applied)
 		}
 	}
 	return vector
@@ -231,9 +227,6 @@ func (r *Replica) readBatch(it *scanIterator) (batch scanBatch, entries []byte) 
 	entries = r.entryBuf[:0]
 	next, more := r.store.Scan(it.from, scanBudget, r.now, func(d Dot) bool {
 		o := r.origins.get(d.Index())
-		if o != nil && r.without("scan-upper-bound") && d.Number() > entryAt(it.mutantBounds, d.Index()) {
-			return false
-		}
 		return o == nil || d.Number() > entryAt(it.peerVector, d.Index())
 	}, func(rec *Record, d Dot) bool {
 		if it.to.less(rec.Key()) {

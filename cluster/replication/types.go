@@ -219,13 +219,12 @@ type Config struct {
 	NodeRecords int
 	NodeRate    int
 
-	LogBytes   int                    // size of the log of records for peers; default 40 MiB
-	Window     int                    // most bulk records in flight to a peer; default 16384
-	ProbeEvery time.Duration          // interval of freshness probes to a peer; default 1 s
-	AuditEvery time.Duration          // interval of anti-entropy; default 60 s; negative disables it
-	Scans      int                    // most scans served at the same time; default 4
-	ScanPiece  int                    // most records in one message of a scan; default 4096
-	Mutant     func(name string) bool // selects safety rules to disable in tests; needs the build tag faults
+	LogBytes   int           // size of the log of records for peers; default 40 MiB
+	Window     int           // most bulk records in flight to a peer; default 16384
+	ProbeEvery time.Duration // interval of freshness probes to a peer; default 1 s
+	AuditEvery time.Duration // interval of anti-entropy; default 60 s; negative disables it
+	Scans      int           // most scans served at the same time; default 4
+	ScanPiece  int           // most records in one message of a scan; default 4096
 }
 
 // validate checks c, and replaces its zero fields by their defaults.
@@ -235,8 +234,6 @@ func (c *Config) validate() error {
 		return fmt.Errorf("replication: Name has %d bytes, limit 1 to %d", len(c.Name), maxNameBytes)
 	case c.Deadline == nil || c.DefinitionID == nil || c.Random == nil || c.Digest == nil && !c.Client:
 		return errors.New("replication: a function is missing")
-	case c.Mutant != nil && !mutantsEnabled:
-		return errors.New("replication: rules are left out only when built with the tag faults")
 	}
 
 	c.ProbeEvery = cmp.Or(c.ProbeEvery, time.Second)

@@ -9,14 +9,14 @@ import (
 // onCaughtUp records which of the current voters a node has caught up with. It ignores an event for another
 // configuration, and nodes in e.With that are not current voters.
 func (m *Machine) onCaughtUp(e CaughtUp) {
-	if m.cur.IsZero() || (e.Hash != m.hash && !m.disabled(ruleCatchUpSameList)) || checkName(e.Name) != nil {
+	if m.cur.IsZero() || e.Hash != m.hash || checkName(e.Name) != nil {
 		return
 	}
 
 	var mask uint64
 	for _, v := range e.With {
 		i, ok := m.cur.find(v.Name)
-		if ok && (m.cur.Voters[i].Incarnation == v.Incarnation || m.disabled(ruleIncarnation)) {
+		if ok && m.cur.Voters[i].Incarnation == v.Incarnation {
 			mask |= 1 << i
 		}
 	}
@@ -184,11 +184,11 @@ func (m *Machine) planChange(p Propose) (next Config, waits string, err error) {
 		return Config{}, "", ErrPresent
 	case p.Op == Add && len(m.cur.Voters) == MaxVoters:
 		return Config{}, "", fmt.Errorf("%w: %d voters", ErrFull, MaxVoters)
-	case !m.settled && !m.disabled(ruleSettle):
+	case !m.settled:
 		return Config{}, "a majority that has caught up with a majority since the last change", nil
 	case p.Op == Remove:
 		next := m.cur.without(p.Name)
-		if next.countConfirmed(func(Voter) bool { return true }) < next.Majority() && !m.disabled(ruleQuorumRemains) {
+		if next.countConfirmed(func(Voter) bool { return true }) < next.Majority() {
 			return Config{}, "silent voters to vote again: those that would be left could make no quorum", nil
 		}
 		return next, "", nil
@@ -211,7 +211,7 @@ func (m *Machine) planChange(p Propose) (next Config, waits string, err error) {
 
 	// The new voter must first catch up with a majority of the voters. Every acknowledged record is on a majority, and
 	// any two majorities overlap, so it then holds all of those records.
-	if n := m.caughtUpCount(p.Name, inc); n < m.cur.Majority() && !m.disabled(ruleCatchUp) {
+	if n := m.caughtUpCount(p.Name, inc); n < m.cur.Majority() {
 		return Config{}, fmt.Sprintf("the node to catch up with %d voters, it has with %d", m.cur.Majority(), n), nil
 	}
 	return m.cur.with(Voter{Name: p.Name, Incarnation: inc}), "", nil
@@ -241,19 +241,16 @@ func (m *Machine) nextConfig() (Config, []string) {
 	// its new incarnation with Silent set. The second clears Silent, once the node has caught up.
 	if i, ok := m.cur.find(m.self.Name); ok {
 		switch v := m.cur.Voters[i]; {
-		case (v.Silent || v.Incarnation != m.self.Incarnation) && !m.settled && !m.disabled(ruleSettle):
+		case (v.Silent || v.Incarnation != m.self.Incarnation) && !m.settled:
 			waits = append(waits,
 				"new incarnation: a majority that has caught up with a majority since the last change")
 		case v.Incarnation != m.self.Incarnation:
 			return m.cur.with(Voter{
-				Name: v.Name, Incarnation: m.self.Incarnation, Silent: !m.disabled(ruleSilent),
+				Name: v.Name, Incarnation: m.self.Incarnation, Silent: true,
 			}), nil
 		case v.Silent:
 			// Any set of this many voters overlaps every majority, so together they hold every acknowledged record.
 			need := len(m.cur.Voters) - m.cur.Majority() + 1
-			if m.disabled(ruleCatchUpEnough) {
-				need = 1
-			}
 			n := m.caughtUpCount(v.Name, v.Incarnation)
 			if n >= need {
 				return m.cur.with(m.self), nil

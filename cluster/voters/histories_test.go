@@ -37,7 +37,7 @@ var histories = []history{
 }
 
 // No scripted history of crashes and voter changes violates a guarantee, such as that every quorum holds each
-// acknowledged record. TestMutants, which needs the build tag faults, checks that they do without the safety rules.
+// acknowledged record. TestMutants checks that they do without the safety rules.
 func TestHistories(t *testing.T) {
 	for _, h := range histories {
 		t.Run(h.name, func(t *testing.T) {
@@ -60,7 +60,7 @@ func formedCluster(disabled rule, voters int, names ...string) *simulation {
 	s.disabled = disabled
 	for _, name := range names[:voters] {
 		n := s.nodes[name]
-		n.m.disabledRules = disabled
+		s.disableRules(n.m)
 		if len(n.m.Config().Voters) != voters {
 			s.failf("%s has not formed the first list: %v", name, n.m.Config())
 		}
@@ -157,7 +157,6 @@ func bootstrapBesideExistingCluster(disabled rule) error {
 	for _, name := range []string{"D", "E"} {
 		s.nodes[name].expect = 5
 		s.start(name)
-		s.nodes[name].m.disabledRules = disabled
 	}
 	var all []Voter
 	for _, name := range s.names {

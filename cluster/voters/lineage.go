@@ -112,7 +112,7 @@ func (m *Machine) strangers() (names []string) {
 func (m *Machine) shouldAdopt(d Config) bool {
 	// If d includes this node or one of the current voters, it belongs to the same cluster, so the newer list wins.
 	newer := d.Compare(m.cur)
-	if m.disabled(ruleUnrelatedList) || d.Contains(m.self.Name, m.self.Incarnation) || m.cur.sharesVoter(d) {
+	if d.Contains(m.self.Name, m.self.Incarnation) || m.cur.sharesVoter(d) {
 		return newer > 0
 	}
 
@@ -182,10 +182,6 @@ func (m *Machine) pollVoters(d Config) {
 // exists yet: all nodes in Bootstrap.Seen must have sent a message, and no peer may have a list with another voter than
 // this node.
 func (m *Machine) mayBootstrap() bool {
-	if m.disabled(ruleBootstrap) {
-		return true
-	}
-
 	for _, v := range m.bootstrap.Seen {
 		if s, told := m.reports[v.Name]; v.Name != m.self.Name && (!told || s.inc != v.Incarnation) {
 			return false

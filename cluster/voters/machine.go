@@ -164,28 +164,6 @@ type Status struct {
 	Strangers []string
 }
 
-// rule is a bit set of safety rules. Tests disable a rule to check that they notice its absence.
-type rule uint
-
-// disabled reports whether a test has disabled rule r. It is always false without the build tag faults.
-func (m *Machine) disabled(r rule) bool { return canDisableRules && m.disabledRules&r != 0 }
-
-const (
-	ruleSameHash        rule = 1 << iota // an acknowledgement counts only in the configuration it was given under
-	ruleBootstrap                        // every node of the first list must accept it
-	ruleOneChange                        // acceptors check that a list differs by one change
-	ruleCatchUp                          // a new voter must catch up before it counts
-	ruleSettle                           // the voters must catch up with each other before the next change
-	rulePersist                          // adopted lists and promises must be durable
-	ruleIncarnation                      // replies count only from the data directory that is listed for a voter
-	ruleSilent                           // a voter with a new data directory must catch up before it votes
-	ruleCatchUpEnough                    // a silent voter must catch up with enough voters to overlap every majority
-	ruleCatchUpSameList                  // catching up counts only with voters that have adopted the current list
-	ruleQuorumRemains                    // a removal must leave a majority of non-silent voters
-	ruleFence                            // a node that is in two lists with the same number stops voting
-	ruleUnrelatedList                    // a list that shares no voter is adopted only if most of its voters use it
-)
-
 // Machine is one node's state machine for agreeing on the voters. Create it with [New] or [Open].
 type Machine struct {
 	self Voter
@@ -223,9 +201,8 @@ type Machine struct {
 
 	pollUnanswered bool // pollVoters has polled, and no majority of cur has been heard since
 
-	disabledRules rule   // rules that a test has disabled
-	hash          uint64 // always cur.Hash()
-	votingMask    uint64 // voters of cur that are not silent, as bits by index
+	hash       uint64 // always cur.Hash()
+	votingMask uint64 // voters of cur that are not silent, as bits by index
 }
 
 // nodeID identifies a node together with its data directory.
@@ -291,9 +268,6 @@ func (m *Machine) Step(e Event) []Output {
 	case Bootstrap:
 		e.Seen = slices.Clone(e.Seen)
 		m.bootstrap = e
-		if m.disabled(ruleBootstrap) && m.cur.IsZero() && len(m.bootstrapCandidates()) == e.Expect {
-			m.adopt(Config{}.successor(m.bootstrapCandidates()), true)
-		}
 	case CaughtUp:
 		m.onCaughtUp(e)
 	case Propose:
@@ -312,7 +286,7 @@ func (m *Machine) Step(e Event) []Output {
 
 	// Persist comes first, because no other node may learn of state that a crash could still undo.
 	var outs []Output
-	if m.dirty && !m.disabled(rulePersist) {
+	if m.dirty {
 		past := restoreHistory{m.self.Incarnation, m.restoredList, m.formerVoters}
 		outs = append(outs, Persist{m.durable.encode(m.self.Name), past.encode()})
 	}
@@ -342,11 +316,8 @@ func (m *Machine) Votes() bool {
 // hash are the node's incarnation and configuration hash when it replied. If the configuration has changed since, the
 // reply does not count and must be requested again. Counts does not allocate.
 func (m *Machine) Counts(name string, inc Incarnation, hash uint64) bool {
-	if m.fenced || (hash != m.hash && !m.disabled(ruleSameHash)) {
+	if m.fenced || hash != m.hash {
 		return false
-	}
-	if i, ok := m.cur.find(name); ok && m.disabled(ruleIncarnation) {
-		inc = m.cur.Voters[i].Incarnation
 	}
 	return m.cur.Votes(name, inc)
 }
@@ -499,7 +470,7 @@ func (m *Machine) onReceived(from string, data []byte) {
 // another cluster, or from two concurrent uses of [AcceptLoss]. If this node is in that list too, it stops voting, so
 // that it cannot count towards two independent majorities. Otherwise it ignores the list.
 func (m *Machine) onConflict(other Config) {
-	if other.Contains(m.self.Name, m.self.Incarnation) && !m.fenced && !m.disabled(ruleFence) {
+	if other.Contains(m.self.Name, m.self.Incarnation) && !m.fenced {
 		m.fenced = true
 		m.dirty = true
 		m.proposer = nil
@@ -557,9 +528,7 @@ func (m *Machine) adopt(c Config, settled bool) {
 		_, there := c.find(name)
 		return there || !c.Contains(m.self.Name, m.self.Incarnation)
 	})
-	if !m.disabled(ruleCatchUpSameList) {
-		m.caughtUpWith = map[nodeID]uint64{}
-	}
+	m.caughtUpWith = map[nodeID]uint64{}
 
 	// Tell the caller and all known nodes, including a voter that c has removed.
 	m.adoptions = append(m.adoptions, Adopted{c})

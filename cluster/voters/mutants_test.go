@@ -1,4 +1,6 @@
-//go:build faults
+//go:build mutants
+
+// These tests need planted switches. Run them with: go run ./test/mutants voters-rules
 
 package voters
 
@@ -6,26 +8,6 @@ import (
 	"strings"
 	"testing"
 )
-
-// rules names each safety rule, and says what goes wrong without it.
-var rules = []struct {
-	rule
-	name, what string
-}{
-	{ruleSameHash, "voters-hash", "acknowledgements count under any list of voters"},
-	{ruleBootstrap, "voters-bootstrap", "whoever has seen enough nodes makes the first list"},
-	{ruleOneChange, "voters-one-change", "a list may differ from the last one in two names"},
-	{ruleCatchUp, "voters-catch-up", "a new voter counts before it has caught up"},
-	{ruleSettle, "voters-settle", "the next change need not wait for the last one to settle"},
-	{rulePersist, "voters-persist", "lists and promises are not written to disk"},
-	{ruleIncarnation, "voters-incarnation", "a voter that lost its disk counts as before"},
-	{ruleSilent, "voters-silent", "a new incarnation votes at once"},
-	{ruleCatchUpEnough, "voters-others", "a new incarnation need not catch up with enough others"},
-	{ruleCatchUpSameList, "voters-recorded", "the others it catches up with need not have recorded it"},
-	{ruleQuorumRemains, "voters-left", "a removal may leave too few that vote"},
-	{ruleFence, "voters-fence", "two lists of one number both go on"},
-	{ruleUnrelatedList, "voters-stands", "a list of other directories is believed whoever follows it"},
-}
 
 // describe names the rules in a set.
 func describe(disabled rule) (name, what string) {

@@ -223,8 +223,7 @@ func (p *proposer) checkFirstList() (list []Voter, free bool) {
 
 // onAccept is the acceptor's side of Paxos phase 2. It accepts only a list that differs by one change.
 func (m *Machine) onAccept(from string, msg message) {
-	if _, err := m.cur.classifyChange(msg.value); (err != nil && !m.disabled(ruleOneChange)) ||
-		!m.isAcceptor(msg.value) {
+	if _, err := m.cur.classifyChange(msg.value); err != nil || !m.isAcceptor(msg.value) {
 		return
 	}
 	if msg.ballot.less(m.promised) {

@@ -156,7 +156,7 @@ func (s *simulation) start(name string) {
 		s.failf("%s: %v", name, err)
 		return
 	}
-	m.disabledRules = s.disabled
+	s.disableRules(m)
 	n.m, n.up, n.waiting = m, true, map[int]*write{}
 	switch c := m.cur.Compare(n.last); {
 	case c > 0:

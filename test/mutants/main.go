@@ -6,8 +6,8 @@
 //	go run ./test/mutants -markdown          print a Markdown table
 //
 // Package internal/testkit/mutant describes the files in testdata. A test must pass without the bug and fail with
-// it. A build error, a panic or a timeout is no catch. Replication and the voters have their own TestMutants, which
-// disable one protocol rule at a time; a run without arguments includes them.
+// it. A build error, a panic or a timeout is no catch. The bugs replication-rules and voters-rules plant a switch for
+// each rule of these protocols, and count as one bug for each switch.
 package main
 
 import (
@@ -23,9 +23,6 @@ import (
 
 	"github.com/revokd/revokd/internal/testkit/mutant"
 )
-
-// tables are the packages with a TestMutants. It logs a line for each rule: name, effect, and what caught its loss.
-var tables = []string{"./cluster/replication", "./cluster/replication/internal/sim", "./cluster/voters"}
 
 func main() {
 	markdown := flag.Bool("markdown", false, "print a Markdown table")
@@ -56,10 +53,14 @@ func run(args []string, markdown, build bool) error {
 	passed := map[mutant.Test]bool{}
 	for _, m := range chosen {
 		overlay, err := m.Overlay(dir)
+		first := m.Tests()[0]
+		caught := []finding{{m.Name, m.Bug, first.Package + ": " + first.Name}}
 		switch {
 		case err != nil:
 		case build:
 			err = compile(m, overlay)
+		case len(m.SwitchedBy) > 0:
+			caught, err = catchSwitched(m, overlay)
 		default:
 			err = catch(m, overlay, passed)
 		}
@@ -67,20 +68,11 @@ func run(args []string, markdown, build bool) error {
 			errs = errors.Join(errs, fmt.Errorf("%s: %w", m.Name, err))
 			continue
 		}
-		first := slices.Concat(m.Fails, m.FoundBy)[0]
-		found = append(found, finding{m.Name, m.Bug, first.Package + ": " + first.Name})
+		found = append(found, caught...)
 		fmt.Fprintf(os.Stderr, "%-22s ok\n", m.Name)
 	}
 	if build {
 		return errs
-	}
-
-	// A full run includes the packages that have a TestMutants of their own.
-	if len(args) == 0 {
-		for _, pkg := range tables {
-			more, err := table(pkg)
-			found, errs = append(found, more...), errors.Join(errs, err)
-		}
 	}
 
 	print(found, markdown)
@@ -113,10 +105,12 @@ func choose(args []string) ([]mutant.Mutant, error) {
 }
 
 func compile(m mutant.Mutant, overlay string) error {
+	args := []string{"build", "-overlay", overlay, "-o", os.DevNull}
 	for _, e := range m.Edits {
-		if out, err := exec.Command("go", "build", "-overlay", overlay, "./"+e.Dir).CombinedOutput(); err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
+		args = append(args, "./"+e.Dir)
+	}
+	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
 	}
 	return nil
 }
@@ -150,7 +144,8 @@ var errFailed = errors.New("it failed")
 // test runs the full sweep of one test, with the overlay if there is one, and returns the output.
 func test(t mutant.Test, overlay string, flags ...string) (out []byte, err error) {
 	args := []string{
-		"test", "-tags=faults,long,nightly", "-vet=off", "-count=1", "-v", "-timeout=10m", "-overlay=" + overlay,
+		"test", "-tags=faults,long,nightly,mutants", "-vet=off", "-count=1", "-v", "-timeout=10m",
+		"-overlay=" + overlay,
 	}
 	cmd := exec.Command("go", slices.Concat(args, flags, []string{"-run", "^" + t.Name + "$", t.Package})...)
 	cmd.Env = append(os.Environ(), "REVOKD_SWEEP=full")
@@ -177,14 +172,29 @@ func verdict(name string, out []byte, err error) error {
 	return fmt.Errorf("%s: %w: %s", name, err, out[max(0, len(out)-2000):])
 }
 
+// catchSwitched runs the tests that turn on the switches of m, and returns the findings of those called TestMutants.
+func catchSwitched(m mutant.Mutant, overlay string) (found []finding, err error) {
+	for _, t := range m.SwitchedBy {
+		out, err := test(t, overlay)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w: %s", t.Package, err, out)
+		}
+		if t.Name != "TestMutants" {
+			continue
+		}
+		more, err := table(t.Package, out)
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, more...)
+	}
+	return found, nil
+}
+
 var line = regexp.MustCompile(`(?m)^\s+mutants_test\.go:\d+: (\S+)\t([^\t]+)\t(.+)$`)
 
-// table runs TestMutants of a package and returns the findings that it logs.
-func table(pkg string) (found []finding, err error) {
-	out, err := test(mutant.Test{Package: pkg, Name: "TestMutants"}, "")
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", pkg, err, out)
-	}
+// table parses the output of a TestMutants. That logs a line for each rule: name, effect, and what caught its loss.
+func table(pkg string, out []byte) (found []finding, err error) {
 	for _, m := range line.FindAllSubmatch(out, -1) {
 		f := finding{string(m[1]), string(m[2]), pkg + ": " + string(m[3])}
 		if err := verdict("TestMutants/"+f.name, out, nil); err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -60,14 +61,37 @@ func TestKnownBugsApply(t *testing.T) {
 		if _, err := m.Overlay(t.TempDir()); err != nil {
 			t.Error(err)
 		}
-		for _, test := range slices.Concat(m.Fails, m.FoundBy) {
-			files, _ := filepath.Glob(filepath.Join("../..", test.Package, "*_test.go"))
-			if !slices.ContainsFunc(files, func(file string) bool {
-				source, _ := os.ReadFile(file)
-				return strings.Contains(string(source), "func "+test.Name+"(")
-			}) {
+		for _, test := range m.Tests() {
+			if !mentions(test, "func "+test.Name+"(") {
 				t.Errorf("known bug %s: %s has no %s, want an existing test", m.Name, test.Package, test.Name)
 			}
 		}
 	}
+}
+
+// A switch that no test knows by name is never turned on.
+func TestEverySwitchHasATest(t *testing.T) {
+	all, err := mutant.All()
+	if err != nil {
+		t.Fatal(err)
+	}
+	call := regexp.MustCompile(`\.without\(("[^"]+")\)`)
+	for _, m := range all {
+		for _, e := range m.Edits {
+			for _, match := range call.FindAllStringSubmatch(e.New, -1) {
+				if !slices.ContainsFunc(m.SwitchedBy, func(test mutant.Test) bool { return mentions(test, match[1]) }) {
+					t.Errorf("known bug %s: no test names the switch %s, want one", m.Name, match[1])
+				}
+			}
+		}
+	}
+}
+
+// mentions reports whether a file in the package of a test contains text.
+func mentions(test mutant.Test, text string) bool {
+	files, _ := filepath.Glob(filepath.Join("../..", test.Package, "*.go"))
+	return slices.ContainsFunc(files, func(file string) bool {
+		source, _ := os.ReadFile(file)
+		return strings.Contains(string(source), text)
+	})
 }

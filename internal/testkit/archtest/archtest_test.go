@@ -453,49 +453,6 @@ func checkHeaders(files []file) []string {
 	return p.found
 }
 
-// checkRules compares the replication rules that tests can turn off with the tables of the TestMutants tests.
-func checkRules(files []file) []string {
-	const dir = "cluster/replication/"
-	var p problems
-	known := map[string]bool{}
-	for _, f := range files {
-		switch f.name {
-		case dir + "mutants_test.go":
-			collectMapKeys(f.ast, "mutants", known)
-		case dir + "internal/sim/mutants.go":
-			collectMapKeys(f.ast, "Mutants", known)
-		}
-	}
-
-	for _, f := range files {
-		if f.test || !strings.HasPrefix(f.name, dir) || f.name == dir+"internal/sim/mutants.go" {
-			continue
-		}
-		ast.Inspect(f.ast, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.BasicLit:
-				if name, err := strconv.Unquote(n.Value); err == nil {
-					p.use(name)
-				}
-			case *ast.CallExpr:
-				fun, ok := n.Fun.(*ast.SelectorExpr)
-				if !ok || fun.Sel.Name != "without" || len(n.Args) != 1 {
-					break
-				}
-				if lit, ok := n.Args[0].(*ast.BasicLit); ok {
-					if name, _ := strconv.Unquote(lit.Value); !known[name] {
-						p.add("%s: no test is for the rule %q", f.name, name)
-					}
-				}
-			}
-			return true
-		})
-	}
-
-	reportUnusedRows(&p, "mutants of cluster/replication", known)
-	return p.found
-}
-
 // collectMapKeys collects the keys of the map literal that a variable of a file is set to.
 func collectMapKeys(f *ast.File, variable string, into map[string]bool) {
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -553,9 +510,6 @@ func TestFaultNamesAreDeclared(t *testing.T) { report(t, checkFaults(module(t)))
 
 // The header of an if or switch statement only declares variables or assigns err.
 func TestNoSideEffectsInStatementHeaders(t *testing.T) { report(t, checkHeaders(module(t))) }
-
-// Each replication rule that tests can turn off has a mutation test, and each such test names a rule that exists.
-func TestReplicationRulesHaveMutants(t *testing.T) { report(t, checkRules(module(t))) }
 
 // Every library has a licence that puts no conditions on the code of a program that uses it.
 func TestLicences(t *testing.T) {

@@ -97,14 +97,6 @@ func TestChecksFindViolations(t *testing.T) {
 		},
 		"increment in an if":     {checkHeaders, "a/a.go", "package a\nfunc f(n int) { if n++; n > 1 {} }", "a/a.go:2"},
 		"assignment in a switch": {checkHeaders, "a/a.go", "package a\nfunc f(n int) { switch n = 1; n {} }", "a/a.go:2"},
-		"rule without a test": {
-			checkRules,
-			"cluster/replication/a.go", "package replication\nfunc f(r *Replica) { r.without(\"y\") }", `no test is for the rule "y"`,
-		},
-		"test of a rule that nobody has": {
-			checkRules,
-			"cluster/replication/mutants_test.go", "package replication\nvar mutants = map[string]int{\"y\": 1}", "y is in the table of mutants",
-		},
 		"fault that nobody uses": {
 			checkFaults,
 			"internal/shared/faults/faults.go", "package faults\nvar names = map[string]string{\"y\": \"\"}", "y is in the table of values",

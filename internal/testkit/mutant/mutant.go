@@ -13,6 +13,10 @@
 // A line "fails" names a test that must fail with the bug. A line "found-by" names a test that builds a program
 // with the bug itself, and passes if it detects it. Each "in" begins an edit of a package: the "-" lines must occur
 // exactly once in its files, whatever the white space, and the "+" lines replace them.
+//
+// A build for each rule of a protocol would take minutes. So one file may plant many bugs, each behind a switch
+// without("NAME"). A line "switched-by" names a test with the build tag mutants, which is built with these switches. It
+// turns on one after another, and passes if it detects each.
 package mutant
 
 import (
@@ -28,14 +32,18 @@ import (
 
 // Mutant is a known bug.
 type Mutant struct {
-	Name    string
-	Bug     string // what the program does wrong
-	Fails   []Test
-	FoundBy []Test
-	Edits   []Edit
+	Name       string
+	Bug        string // what the program does wrong
+	Fails      []Test
+	FoundBy    []Test
+	SwitchedBy []Test
+	Edits      []Edit
 
 	root string // the root directory of the module
 }
+
+// Tests returns all tests that the bug names.
+func (m Mutant) Tests() []Test { return slices.Concat(m.Fails, m.FoundBy, m.SwitchedBy) }
 
 // Test names a test function.
 type Test struct{ Package, Name string }
@@ -100,6 +108,8 @@ func parse(content string) (Mutant, error) {
 			m.Fails = append(m.Fails, Test{pkg, test})
 		case key == "found-by:":
 			m.FoundBy = append(m.FoundBy, Test{pkg, test})
+		case key == "switched-by:":
+			m.SwitchedBy = append(m.SwitchedBy, Test{pkg, test})
 		case key == "in:":
 			m.Edits = append(m.Edits, Edit{Dir: value})
 		case key == "-" && last >= 0:
@@ -111,7 +121,7 @@ func parse(content string) (Mutant, error) {
 		}
 	}
 
-	if m.Bug == "" || len(m.Edits) == 0 || len(m.Fails)+len(m.FoundBy) == 0 {
+	if m.Bug == "" || len(m.Edits) == 0 || len(m.Tests()) == 0 {
 		return Mutant{}, errors.New("a description, a test and an edit are required")
 	}
 	return m, nil

@@ -146,12 +146,8 @@ func (h *host) start() {
 		w.opts.Config(&cfg)
 	}
 	w.antiEntropy = cfg.AuditEvery > 0
-	switch w.mutant {
-	case "":
-	case "no-compare":
+	if w.mutant == "no-compare" {
 		cfg.AuditEvery = -1
-	default:
-		cfg.Mutant = func(name string) bool { return name == string(w.mutant) }
 	}
 
 	origins, vector, latest := h.disk.restore(h)

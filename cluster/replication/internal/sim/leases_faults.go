@@ -22,10 +22,10 @@ const (
 //  1. Without faults, all hold their leases without a gap, and writes are prompt.
 //  2. No write waits out a lease in a rolling restart, or more than one while processes fail one after another.
 //  3. Faults of all kinds occur at once. Afterwards all writes return, and all get leases again.
-func RunLeases(seed uint64, mutant string) Result {
+func RunLeases(seed uint64) Result {
 	rng := rand.New(rand.NewPCG(seed, 4))
 	w := New(Options{
-		Seed: seed, Mutant: mutant, Leases: true, Nodes: 1 + int(seed%5), Clients: 1 + rng.IntN(3), Gossip: seed%2 == 1,
+		Seed: seed, Leases: true, Nodes: 1 + int(seed%5), Clients: 1 + rng.IntN(3), Gossip: seed%2 == 1,
 		drifts: true,
 	})
 	w.settleVoters()

@@ -1,8 +1,8 @@
 package sim
 
 // Mutants maps the names that [Options].Mutant accepts to the bug that each plants. Most disable a rule of package
-// replication and need the build tag faults; the others are in the simulator's host, disk and store. Rules that the
-// simulator cannot reach are covered by TestMutants of package replication.
+// replication, where the known bug replication-rules must have planted a switch for it. The others are in the
+// simulator's host, disk and store. TestMutants of package replication has the rules that the simulator cannot reach.
 var Mutants = map[string]string{
 	// Replication
 	"skip-record":      "one record in twenty is not merged",

@@ -1,4 +1,6 @@
-//go:build faults
+//go:build mutants
+
+// These tests need planted switches. Run them with: go run ./test/mutants replication-rules
 
 package sim
 

@@ -73,7 +73,7 @@ func TestLeasesHoldUnderRandomFaults(t *testing.T) {
 	n := seedCount(t)
 	var total Result
 	for seed := uint64(1); seed <= n; seed++ {
-		r := RunLeases(seed, "")
+		r := RunLeases(seed)
 		total.Add(&r)
 		if len(r.Failures) > 0 {
 			t.Fatalf("RunLeases(seed %d) failed with %q, want no failures\n"+
@@ -136,7 +136,7 @@ func TestSameSeedSameTrace(t *testing.T) {
 		if a.Trace != b.Trace || a.Events != b.Events || a.Bytes != b.Bytes {
 			t.Fatalf("the second Run(seed %d) = %v, want %v", seed, b, a)
 		}
-		if a, b := RunLeases(seed, ""), RunLeases(seed, ""); a.Trace != b.Trace {
+		if a, b := RunLeases(seed), RunLeases(seed); a.Trace != b.Trace {
 			t.Fatalf("the second RunLeases(seed %d) = %v, want %v", seed, b, a)
 		}
 		if other := Run(Seeded(seed+100, Options{Clients: 2, For: 600 * time.Millisecond})); other.Trace == a.Trace {

@@ -31,6 +31,9 @@ func newStore(broken mutantName) *store {
 	return &store{records: make(map[replication.Key]*dottedRecord), defs: make(map[uint64]bool), mutant: broken}
 }
 
+// Without is what the switches ask that the known bug replication-rules plants in package replication.
+func (s *store) Without(rule string) bool { return rule == string(s.mutant) }
+
 func compareKeys(a, b replication.Key) int {
 	switch {
 	case a.Hi < b.Hi || a.Hi == b.Hi && a.Lo < b.Lo:

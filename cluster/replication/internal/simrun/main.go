@@ -19,7 +19,6 @@ func main() {
 	flag.IntVar(&o.Nodes, "nodes", 0, "nodes; 0: 1, or 3 to 9, by the seed")
 	flag.IntVar(&o.Clients, "clients", -1, "client replicas; -1: by the seed")
 	flag.DurationVar(&o.For, "for", 0, "virtual time of faults; 0: by the seed")
-	flag.StringVar(&o.Mutant, "mutant", "", "a rule to leave out")
 	flag.BoolVar(&o.Rogue, "rogue", false, "a host that everybody trusts sends what it likes")
 	spread := flag.Int("spread", 0,
 		"copy 400 records through a cluster of that many nodes, with one link in ten dead, twice")
@@ -40,7 +39,7 @@ func main() {
 		r := sim.Run(sim.Seeded(s, o))
 		if len(r.Failures) == 0 && !o.Rogue {
 			total.Add(&r)
-			r = sim.RunLeases(s, o.Mutant)
+			r = sim.RunLeases(s)
 		}
 		total.Add(&r)
 		if len(r.Failures) > 0 {

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -22,9 +23,9 @@ type approvals struct {
 	awaited uint64 // a write of this node waits until a majority has approved them up to here
 	seen    uint64 // a majority was last seen to have approved them up to here
 	asked   uint64 // the voters are asked to approve them up to here
-	// If the number timed is not approved by timedUntil, the voters are asked.
-	timed      uint64
-	timedUntil time.Duration
+	// The writer tries until inferUntil to infer the approval of the number inferring, and then asks. 0: it does not.
+	inferring  uint64
+	inferUntil time.Duration
 	quietSince time.Duration // when an approval first had to wait for Replica.quietUntil; 0 if none does
 }
 
@@ -49,34 +50,66 @@ func (r *Replica) Quiet() bool { return r.steady() < r.quietUntil }
 
 // runApproval approves what it can of o, and asks the voters if a write has waited for long.
 func (r *Replica) runApproval(o *origin) {
+	r.approve(o)
+	if o.approval.isInferring() {
+		r.endInference(o)
+	}
+	if r.needsInference(o) {
+		r.beginInference(o)
+	}
+	if o.approval.isInferring() {
+		r.dueAt(o.approval.inferUntil)
+	}
+}
+
+// approve approves the records of o that are on disk here and that no holder lacks, unless this node is quiet.
+func (r *Replica) approve(o *origin) {
 	s := &o.approval
 	number := min(o.durable, o.confirms[below].done, o.confirms[beside].done)
-	switch {
-	case number <= s.done:
-	case r.Quiet():
-		if s.quietSince == 0 {
-			s.quietSince = r.steady()
-		}
+	if number <= s.done {
+		return
+	}
+	if r.Quiet() {
+		s.quietSince = cmp.Or(s.quietSince, r.steady())
 		r.announceHold(s.quietSince)
-	default:
-		s.done, s.quietSince, r.out.Acks = number, 0, true
+		return
 	}
+	s.done, s.quietSince, r.out.Acks = number, 0, true
+}
 
-	if s.timed != 0 && r.Approved(MakeDot(o.Index, s.timed)) {
-		s.timed = 0
-	} else if s.timed != 0 && r.steady() >= s.timedUntil {
-		s.timed, s.asked = 0, s.awaited
+func (s *approvals) isInferring() bool { return s.inferring != 0 }
+
+// needsInference reports whether a write may wait for an approval of o that nothing is under way to bring.
+func (r *Replica) needsInference(o *origin) bool {
+	switch s := &o.approval; {
+	case s.isInferring():
+		return false
+	case s.asked >= s.awaited: // the voters will answer
+		return false
+	case s.seen < s.awaited:
+		return true
+	default: // a majority can be lost again, with a session, while the write still waits for something else
+		return r.out.Acks
 	}
-	// A majority can be lost again, with a session, while the write still waits for something else.
-	if s.timed == 0 && s.asked < s.awaited && (s.seen < s.awaited || r.out.Acks) {
-		if r.Approved(MakeDot(o.Index, s.awaited)) {
-			s.seen = s.awaited
-		} else {
-			s.timed, s.timedUntil = s.awaited, r.steady()+approvalDelay
-		}
+}
+
+// beginInference gives the confirmations approvalDelay to show that a majority approves, unless they do so already.
+func (r *Replica) beginInference(o *origin) {
+	s := &o.approval
+	if r.Approved(MakeDot(o.Index, s.awaited)) {
+		s.seen = s.awaited
+	} else {
+		s.inferring, s.inferUntil = s.awaited, r.steady()+approvalDelay
 	}
-	if s.timed != 0 {
-		r.dueAt(s.timedUntil)
+}
+
+// endInference ends an inference that has succeeded, or has the voters asked if its time is up.
+func (r *Replica) endInference(o *origin) {
+	switch s := &o.approval; {
+	case r.Approved(MakeDot(o.Index, s.inferring)):
+		s.inferring = 0
+	case r.steady() >= s.inferUntil:
+		s.inferring, s.asked = 0, s.awaited
 	}
 }
 
@@ -97,23 +130,31 @@ func (r *Replica) runQuiet() {
 // fillHolders tells a node whether this one is quiet and, beside a confirmation, which nodes hold its lease. It sends
 // only changes.
 func (r *Replica) fillHolders(w *writer, p *peer, confirms bool) {
-	if r.cfg.Client || p.client || !confirms && p.sentQuiet == r.Quiet() {
+	if r.cfg.Client || p.client {
 		return
 	}
 	var room [8]holderID
-	ids := room[:0]
+	quietIsNews := p.sentQuiet != r.Quiet()
+	holdersAreNews := confirms && !slices.Equal(r.appendNodeHolders(room[:0]), p.sentHolders)
+	if quietIsNews || holdersAreNews {
+		p.sentQuiet, p.sentHolders = r.Quiet(), r.appendNodeHolders(p.sentHolders[:0])
+		w.holders(p.sentQuiet, p.sentHolders)
+	}
+}
+
+// appendNodeHolders appends the nodes that hold a lease of this one.
+func (r *Replica) appendNodeHolders(ids []holderID) []holderID {
 	for _, h := range r.grants.list[beside] {
 		if h.holds(r.steady()) {
 			ids = append(ids, r.nodeID(h.peer))
 		}
 	}
-	if p.sentQuiet == r.Quiet() && slices.Equal(ids, p.sentHolders) {
-		return
-	}
+	return ids
+}
 
-	p.sentQuiet, p.sentHolders = r.Quiet(), append(p.sentHolders[:0], ids...)
+func (w *writer) holders(quiet bool, ids []holderID) {
 	w.beginFrame(frameHolders)
-	w.flag(p.sentQuiet)
+	w.flag(quiet)
 	w.uint(uint64(len(ids)))
 	for _, id := range ids {
 		w.string(id.node)
@@ -136,34 +177,49 @@ func (r *Replica) receiveHolders(p *peer, f *reader) {
 // Approval set makes them do so.
 func (r *Replica) Approved(d Dot) bool {
 	o, number := r.origins.get(d.Index()), d.Number()
-	if o == nil || o.Fenced || len(r.voters.Names) == 0 {
+	switch {
+	case o == nil, len(r.voters.Names) == 0:
+		return false
+	case o.Fenced: // a clone has reused the numbers, so the approvals may be for its records
 		return false
 	}
 
-	count := int(boolByte(r.isVoter && !r.Quiet() && o.approval.done >= number))
+	count := int(boolByte(r.mayApprove() && o.approval.done >= number))
 	for _, p := range r.nodePeers {
-		if p.gotHello && r.countsForQuorum(p) && r.hasApproved(p, o, number) {
+		if r.peerMayApprove(p) && r.hasApproved(p, o, number) {
 			count++
 		}
 	}
 	return count >= r.voters.Majority()
 }
 
+// mayApprove reports whether the approvals of this replica count at present.
+func (r *Replica) mayApprove() bool { return r.isVoter && !r.Quiet() }
+
+// peerMayApprove reports whether those of a peer do.
+func (r *Replica) peerMayApprove(p *peer) bool { return p.gotHello && r.countsForQuorum(p) && !p.quiet }
+
 // hasApproved reports whether a voter has approved a record, or would if it were asked.
 func (r *Replica) hasApproved(p *peer, o *origin, number uint64) bool {
-	s := p.progress[o]
-	if s == nil || p.quiet {
+	switch s := p.progress[o]; {
+	case s == nil:
 		return false
+	case s.approval.received >= number:
+		return true
+	case entryAt(p.durable, o.Index) < number: // it is not on the voter's disk
+		return false
+	case s.confirm.received < number: // a holder below the voter may lack it
+		return false
+	default:
+		return !slices.ContainsFunc(p.holders, func(id holderID) bool { return !r.nodeHasConfirmed(id, o, number) })
 	}
+}
 
-	lacks := func(id holderID) bool {
-		if id == (holderID{r.cfg.Name, r.cfg.Boot}) {
-			return r.confirmed(o) < number
-		}
-		confirms := func(q *peer) bool { return r.nodeID(q) == id && q.hasConfirmed(o, number) }
-		return !slices.ContainsFunc(r.nodePeers, confirms)
+// nodeHasConfirmed reports whether the node with this lease, which may be this one, is known to confirm a record.
+func (r *Replica) nodeHasConfirmed(id holderID, o *origin, number uint64) bool {
+	if id == (holderID{r.cfg.Name, r.cfg.Boot}) {
+		return r.confirmed(o) >= number
 	}
-	durable := entryAt(p.durable, o.Index) >= number
-	return s.approval.received >= number ||
-		durable && s.confirm.received >= number && !slices.ContainsFunc(p.holders, lacks)
+	confirms := func(p *peer) bool { return r.nodeID(p) == id && p.hasConfirmed(o, number) }
+	return slices.ContainsFunc(r.nodePeers, confirms)
 }

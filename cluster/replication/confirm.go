@@ -69,9 +69,7 @@ func (r *Replica) wantConfirmed(o *origin, t tier, number uint64) {
 
 // runConfirmations begins and ends the waits for holders, and wakes the peers that this concerns.
 func (r *Replica) runConfirmations() {
-	r.awaited = slices.DeleteFunc(r.awaited, func(o *origin) bool {
-		return r.now.Mono > o.awaitedAt+awaitedFor && !r.isAskedFor(o) || r.origins.get(o.Index) != o
-	})
+	r.awaited = slices.DeleteFunc(r.awaited, func(o *origin) bool { return !r.isAwaited(o) })
 	for _, o := range r.awaited {
 		for t := range tiers {
 			r.beginWait(o, t)
@@ -79,7 +77,7 @@ func (r *Replica) runConfirmations() {
 		}
 		r.runApproval(o)
 		for _, p := range r.nodePeers {
-			if p.gotHello && r.owesProgress(p, o) {
+			if p.gotHello && r.framesDue(p, o, p.progressOf(o)) != (dueFrames{}) {
 				r.wake(p)
 			}
 		}
@@ -87,11 +85,18 @@ func (r *Replica) runConfirmations() {
 	r.sweepHolders()
 }
 
-// isAskedFor reports whether a node still waits for a confirmation or approval of o. It does not ask twice.
-func (r *Replica) isAskedFor(o *origin) bool {
+// isAwaited reports whether anybody may still wait for a confirmation or approval of o.
+func (r *Replica) isAwaited(o *origin) bool {
+	switch {
+	case r.origins.get(o.Index) != o: // it has expired
+		return false
+	case r.now.Mono <= o.awaitedAt+awaitedFor:
+		return true
+	}
+	// A node does not ask twice, so its request counts however old it is.
 	return slices.ContainsFunc(r.nodePeers, func(p *peer) bool {
 		s := p.progress[o]
-		return s != nil && (s.confirm.sent < s.confirm.wanted || s.approval.sent < s.approval.wanted)
+		return s != nil && (s.confirm.peerWaits() || s.approval.peerWaits())
 	})
 }
 
@@ -115,34 +120,54 @@ func (r *Replica) beginWait(o *origin, t tier) {
 
 // endWaits ends the oldest waits, as far as no holder blocks them.
 func (r *Replica) endWaits(o *origin, t tier) {
-	c, n := &o.confirms[t], 0
-	for ; n < len(c.waits) && !r.isBlocked(o, &c.waits[n]); n++ {
-		c.done, r.out.Acks = c.waits[n].number, true
-		r.grants.waits[t].add(r.steady() - c.waits[n].began)
+	c, ended := &o.confirms[t], 0
+	for ; ended < len(c.waits); ended++ {
+		w := &c.waits[ended]
+		r.dismissHolders(o, w)
+		if w.isBlocked() {
+			r.dueAt(w.endFor(w.blocker))
+			r.announceHold(w.began)
+			break
+		}
+		c.done, r.out.Acks = w.number, true
+		r.grants.waits[t].add(r.steady() - w.began)
 	}
-	c.waits = slices.Delete(c.waits, 0, n)
+	c.waits = slices.Delete(c.waits, 0, ended)
 }
 
-// isBlocked reports whether a holder keeps w from ending. It looks at each holder only until that has confirmed, so a
-// confirmation costs the same however many holders there are.
-func (r *Replica) isBlocked(o *origin, w *wait) bool {
+// dismissHolders takes holders off the end of w, until it meets one that blocks w. So it looks at each holder only
+// until that has confirmed, and a confirmation costs the same however many holders there are.
+func (r *Replica) dismissHolders(o *origin, w *wait) {
 	now := r.steady()
 	for ; len(w.holders) > 0; w.holders = w.holders[:len(w.holders)-1] {
 		h := w.holders[len(w.holders)-1]
-		confirmed := h.released || h.peer == nil && h.position >= w.position ||
-			h.peer != nil && h.peer.hasConfirmed(o, w.number)
-		end := min(h.until, w.began+LeaseWait) // a renewal since then has named the record
-		if !confirmed && now < end {
+		confirmed := h.has(o, w)
+		if !confirmed && now < w.endFor(h) {
 			w.blocker = h
-			r.dueAt(end)
-			r.announceHold(w.began)
-			return true
+			return
 		}
 		if w.blocker == h {
 			r.noteDelay(h, now-w.began, !confirmed)
 		}
 	}
-	return false
+}
+
+// isBlocked reports whether a holder keeps w from ending.
+func (w *wait) isBlocked() bool { return len(w.holders) > 0 }
+
+// endFor returns when w stops waiting for a holder. A renewal since w began does not count: it has named the record.
+func (w *wait) endFor(h *holder) time.Duration { return min(h.until, w.began+LeaseWait) }
+
+// has reports whether the holder has the records of o that w waits for, or no longer needs them.
+func (h *holder) has(o *origin, w *wait) bool {
+	switch {
+	case h.state == leaseReleased:
+		return true
+	case h.isLibrary():
+		return h.position >= w.position
+	default:
+		return h.peer.hasConfirmed(o, w.number)
+	}
 }
 
 // announceHold tells the clients now and then that a write has been waiting for a lease since the given time.
@@ -160,7 +185,8 @@ func (r *Replica) announceHold(since time.Duration) {
 
 // fillHeld writes that announcement.
 func (r *Replica) fillHeld(w *writer, p *peer) {
-	if p.client && p.announcedUntil < r.announceAt && r.steady() < r.announceAt {
+	isNews := r.announceAt > max(p.announcedUntil, r.steady())
+	if p.client && isNews {
 		p.announcedUntil = r.announceAt
 		w.beginFrame(frameHeld)
 		w.endFrame()
@@ -175,32 +201,59 @@ func (r *Replica) HeldAt() time.Duration { return r.heldAt }
 func (r *Replica) dueAt(at time.Duration) { r.leaseDue = min(r.leaseDue, at-r.steady()+r.now.Mono) }
 
 // confirmed returns the number up to which this replica confirms the records of o.
-func (r *Replica) confirmed(o *origin) uint64 {
-	return o.confirms[below].done
-}
+func (r *Replica) confirmed(o *origin) uint64 { return o.confirms[below].done }
 
 // wantedOf returns the numbers up to which this replica waits for a peer to confirm and to approve o, or 0.
-func (r *Replica) wantedOf(p *peer, o *origin) (confirm, approval uint64) {
-	switch c := &o.confirms[below]; {
-	case p.client && p.holder != nil && c.done < c.begun:
-		return c.begun, 0
+func (r *Replica) wantedOf(p *peer, o *origin) (confirm, approve uint64) {
+	switch {
 	case p.client:
-		return 0, 0
+		return o.wantedOfClient(p), 0
 	case p.isVoter:
-		approval = o.approval.asked
+		return o.confirms[beside].begun, o.approval.asked
+	default:
+		return o.confirms[beside].begun, 0
 	}
-	return o.confirms[beside].begun, approval
 }
 
-func (e *exchange) owesRequest(number uint64) bool { return e.asked < number }
-func (e *exchange) owesAnswer(number uint64) bool  { return e.sent < min(e.wanted, number) }
+// wantedOfClient is wantedOf for a client, which is asked only if it has a lease and a wait is under way.
+func (o *origin) wantedOfClient(p *peer) uint64 {
+	if c := &o.confirms[below]; p.holder != nil && c.done < c.begun {
+		return c.begun
+	}
+	return 0
+}
 
-// owesProgress reports whether fillProgress has something about o for the peer.
-func (r *Replica) owesProgress(p *peer, o *origin) bool {
-	s := p.progressOf(o)
-	confirm, approval := r.wantedOf(p, o)
-	return s.confirm.owesRequest(confirm) || s.approval.owesRequest(approval) ||
-		s.confirm.owesAnswer(r.confirmed(o)) || s.approval.owesAnswer(o.approval.done)
+// peerWaits reports whether the peer has asked for more than it has been sent.
+func (e *exchange) peerWaits() bool { return e.sent < e.wanted }
+
+// request returns number if the peer has yet to be asked for it, or else 0.
+func (e *exchange) request(number uint64) uint64 {
+	if e.asked < number {
+		return number
+	}
+	return 0
+}
+
+// answer returns number if the peer waits for it, or for a part of it, or else 0.
+func (e *exchange) answer(number uint64) uint64 {
+	if e.sent < min(e.wanted, number) {
+		return number
+	}
+	return 0
+}
+
+// dueFrames has the sequence number for each frame about an origin that a peer is owed, and 0 for the others.
+type dueFrames struct{ wantConfirm, wantApproval, confirm, approve uint64 }
+
+// framesDue returns what fillProgress has about o for the peer, whose state for o is s.
+func (r *Replica) framesDue(p *peer, o *origin, s *progress) dueFrames {
+	confirm, approve := r.wantedOf(p, o)
+	return dueFrames{
+		wantConfirm:  s.confirm.request(confirm),
+		wantApproval: s.approval.request(approve),
+		confirm:      s.confirm.answer(r.confirmed(o)),
+		approve:      s.approval.answer(o.approval.done),
+	}
 }
 
 // fillProgress writes the requests for confirmations and approvals, and the answers to those of the peer.
@@ -218,24 +271,33 @@ func (r *Replica) fillProgress(w *writer, p *peer) {
 		}
 
 		s := p.progressOf(o)
-		confirm, approval := r.wantedOf(p, o)
-		if s.confirm.owesRequest(confirm) {
-			write(frameWantConfirm, &s.confirm.asked, confirm)
-			r.setAsked(p, p.client)
-			p.vectorDue = p.vectorDue || !p.client && !o.own // so that the peer can pull the record
+		due := r.framesDue(p, o, s)
+		if due.wantConfirm > 0 {
+			write(frameWantConfirm, &s.confirm.asked, due.wantConfirm)
+			r.noteAsked(p, o)
 		}
-		if s.approval.owesRequest(approval) {
-			write(frameWantApproval, &s.approval.asked, approval)
+		if due.wantApproval > 0 {
+			write(frameWantApproval, &s.approval.asked, due.wantApproval)
 		}
-		if s.confirm.owesAnswer(r.confirmed(o)) {
-			write(frameConfirm, &s.confirm.sent, r.confirmed(o))
+		if due.confirm > 0 {
+			write(frameConfirm, &s.confirm.sent, due.confirm)
 			confirms = true
 		}
-		if s.approval.owesAnswer(o.approval.done) {
-			write(frameApprove, &s.approval.sent, o.approval.done)
+		if due.approve > 0 {
+			write(frameApprove, &s.approval.sent, due.approve)
 		}
 	}
 	r.fillHolders(w, p, confirms)
+}
+
+// noteAsked notes that a peer has been asked to confirm records of o.
+func (r *Replica) noteAsked(p *peer, o *origin) {
+	switch {
+	case p.client:
+		r.setAsked(p, true)
+	case !o.own: // only the writer pushes a record to a node, which must be able to pull it from here
+		p.vectorDue = true
+	}
 }
 
 func (r *Replica) setAsked(p *peer, asked bool) {
@@ -271,7 +333,8 @@ func (r *Replica) receiveProgress(p *peer, t frameType, f *reader) {
 	case t == frameWantConfirm:
 		s.confirm.wanted = max(s.confirm.wanted, number)
 		r.wantConfirmed(o, below, number)
-	case r.cfg.Client:
+	case r.cfg.Client: // approvals are a matter between nodes
+		return
 	case t == frameWantApproval:
 		s.approval.wanted = max(s.approval.wanted, number)
 		r.wantApproved(o, number)

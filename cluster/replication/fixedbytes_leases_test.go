@@ -51,7 +51,7 @@ var leaseExamples = []frameExample{
 		read: func(s *sessionEnd, name string) {
 			h := s.grant(holderID{id: exampleLeaseID}, LeaseTime)
 			s.hear(name)
-			s.want("released", h.released, true)
+			s.want("state", h.state, leaseReleased)
 		},
 	},
 	{

@@ -29,6 +29,9 @@ type probe struct {
 	lease      time.Duration
 }
 
+// hasAnsweredAsVoter reports whether the peer was a voter when it answered q, and still is one.
+func (p *peer) hasAnsweredAsVoter(q *probe) bool { return q.isVoter && p.isVoter }
+
 // maybeProbe requests the peer's version vector, unless the last request is more recent than the duration every, too
 // many are outstanding, or the peer is a client.
 func (r *Replica) maybeProbe(p *peer, every time.Duration) {
@@ -198,7 +201,7 @@ func (r *Replica) updateFreshness(p *peer) {
 		return // the peer uses another voter configuration
 	}
 	r.takeLease(p, &q)
-	if q.isVoter && p.isVoter {
+	if p.hasAnsweredAsVoter(&q) {
 		r.advanceFreshAsOf(p.name, q.sentAt)
 		if slices.Contains(r.voters.Names, p.name) {
 			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.lastRead)

@@ -72,8 +72,8 @@ type grants struct {
 
 	hasRecalled  bool
 	hasLibraries bool
-	position     uint64             // of the feed, when the latest wait began
-	misses       map[string]*misses // by credential
+	position     uint64            // of the feed, when the latest wait began
+	misses       map[string]misses // by credential
 }
 
 // holderID identifies a lease. That of a client or library is a secret number. That of a node is its name and its
@@ -97,15 +97,51 @@ func (r *Replica) nodeID(p *peer) holderID {
 
 // holder is a node, client or library that this replica has granted a lease.
 type holder struct {
+	tier     tier
 	peer     *peer // its latest session; nil for a library
 	library  Library
 	position uint64 // that a library has confirmed
 
-	since, until       time.Duration
-	recalled, released bool
-	misses             misses
-	delays             Delays
-	delayedAt          time.Duration
+	state        leaseState // never leaseExpired: see stateAt
+	since, until time.Duration
+	misses       misses
+	delays       Delays
+	delayedAt    time.Duration
+}
+
+// leaseState is the state of a lease that this replica has granted.
+type leaseState uint8
+
+const (
+	leaseActive   leaseState = iota // it is in force, and can be renewed
+	leaseRecalled                   // it is in force, but its holder has been asked to release it
+	leaseReleased                   // its holder has stopped using it for good
+	leaseExpired                    // its time has run out
+)
+
+func (h *holder) stateAt(now time.Duration) leaseState {
+	if now >= h.until {
+		return leaseExpired
+	}
+	return h.state
+}
+
+// holds reports whether the holder may still use its lease.
+func (h *holder) holds(now time.Duration) bool { return h.state != leaseReleased && now < h.until }
+
+func (h *holder) isLibrary() bool { return h.peer == nil }
+
+// isBanned reports whether the holder has missed its lease too often to get one. A node is never banned.
+func (h *holder) isBanned(now time.Duration) bool {
+	return h.tier == below && h.misses.reach(holderMisses, now)
+}
+
+// forgetAt returns the time after which the holder is forgotten.
+func (h *holder) forgetAt() time.Duration {
+	if h.delays.Count > 0 {
+		return h.until + forgetSlowHolder
+	}
+	return h.until + forgetHolder
 }
 
 // Delays says how a holder has delayed writes by [SlowConfirmation] or more.
@@ -122,34 +158,48 @@ type misses struct {
 }
 
 func (m *misses) add(now time.Duration) {
-	if now-m.last >= banTime {
-		m.count = 0
-	}
-	if m.count == 0 || now-m.last >= LeaseWait { // one pause can affect many writes and holders
-		m.count, m.last = m.count+1, now
+	switch {
+	case m.count == 0, m.areOld(now):
+		*m = misses{1, now}
+	case now-m.last >= LeaseWait: // any sooner it is the same pause, which can affect many writes and holders
+		*m = misses{m.count + 1, now}
 	}
 }
 
-func (m *misses) reach(limit int, now time.Duration) bool {
-	return m != nil && m.count >= limit && now-m.last < banTime
-}
+func (m misses) areOld(now time.Duration) bool { return now-m.last >= banTime }
 
-// holds reports whether the holder may still use its lease.
-func (h *holder) holds(now time.Duration) bool { return !h.released && now < h.until }
+func (m misses) reach(limit int, now time.Duration) bool { return m.count >= limit && !m.areOld(now) }
+
+// admits reports whether the past of a holder, or the room for a new one, allows a lease.
+func (g *grants) admits(id holderID, now time.Duration) bool {
+	if h := g.byID[id]; h != nil {
+		return h.state == leaseActive && !h.isBanned(now)
+	}
+	return len(g.list[id.tier()]) < maxHolders && !slices.Contains(g.early[:], id)
+}
 
 // grantable returns the lease that a holder can get now, or 0.
 func (r *Replica) grantable(id holderID) time.Duration {
-	g, t := &r.grants, id.tier()
-	switch h := g.byID[id]; {
-	case r.lease.resigned, h != nil && (h.released || h.recalled):
+	switch {
+	case r.lease.resigned, !r.grants.admits(id, r.steady()):
 		return 0
-	case h == nil && (len(g.list[t]) >= maxHolders || slices.Contains(g.early[:], id)):
+	case id.tier() == beside:
+		return r.grantableBeside()
+	}
+	return r.grantableBelow()
+}
+
+// grantableBeside returns the lease for a node, which only a voter can grant.
+func (r *Replica) grantableBeside() time.Duration {
+	if !r.isVoter || r.reissuingFenced {
 		return 0
-	case t == beside && (!r.isVoter || r.reissuingFenced):
-		return 0
-	case t == beside:
-		return LeaseTime
-	case h != nil && h.misses.reach(holderMisses, r.steady()), r.lease.until < r.now.Mono+minLease:
+	}
+	return LeaseTime
+}
+
+// grantableBelow returns the lease for a client or library, which ends no later than that of this replica.
+func (r *Replica) grantableBelow() time.Duration {
+	if r.lease.until < r.now.Mono+minLease {
 		return 0
 	}
 	return min(LeaseTime, r.lease.until-r.now.Mono).Truncate(time.Millisecond)
@@ -160,18 +210,15 @@ func (r *Replica) grant(id holderID, d time.Duration) *holder {
 	g, t, now := &r.grants, id.tier(), r.steady()
 	h := g.byID[id]
 	if h == nil {
-		h = &holder{since: now}
+		h = &holder{tier: t, since: now}
 		g.byID[id], g.list[t] = h, append(g.list[t], h)
 	}
-	d += leaseMargin
-	h.until = max(h.until, now+d)
+	h.until = max(h.until, now+d+leaseMargin)
 	return h
 }
 
 // steady returns the time by which this replica measures the leases that it grants.
-func (r *Replica) steady() time.Duration {
-	return r.now.steady()
-}
+func (r *Replica) steady() time.Duration { return r.now.steady() }
 
 // leaseRequest asks for a lease with the answer to the probe that follows it.
 type leaseRequest struct{ probeID, id uint64 }
@@ -197,7 +244,7 @@ func (r *Replica) grantWithAnswer(p *peer, q leaseRequest) {
 // libraryLease returns the lease that a library can get now, or 0.
 func (r *Replica) libraryLease(l Library) time.Duration {
 	g, id := &r.grants, holderID{id: l.ID}
-	if g.byID[id] == nil && g.misses[l.Credential].reach(credentialMisses, r.steady()) {
+	if isNew := g.byID[id] == nil; isNew && g.misses[l.Credential].reach(credentialMisses, r.steady()) {
 		return 0
 	}
 	return r.grantable(id)
@@ -207,10 +254,12 @@ func (r *Replica) libraryLease(l Library) time.Duration {
 // that time early.
 func (r *Replica) HoldPoll(l Library) time.Duration {
 	if h := r.grants.byID[holderID{id: l.ID}]; h != nil && h.holds(r.steady()) {
-		if h.recalled || h.position < r.grants.position {
+		switch left := h.until - leaseMargin - r.steady(); {
+		case h.state == leaseRecalled: // the answer tells it so
 			return 0
-		}
-		if left := h.until - leaseMargin - r.steady(); left > 2*minLease {
+		case h.position < r.grants.position: // a write waits for its next poll
+			return 0
+		case left > 2*minLease:
 			return left / 2
 		}
 	}
@@ -231,25 +280,27 @@ func (r *Replica) Grant(now Now, l Library) (d time.Duration, recalled bool) {
 		r.grants.hasLibraries = true
 	}
 	h := r.grants.byID[id]
-	return d, h != nil && h.recalled && !h.released
+	return d, h != nil && h.state == leaseRecalled
 }
 
-// receiveRelease ends a lease. A node can release only its own, but it passes on those of its clients.
+// receiveRelease ends a lease. A node can release only its own, but it passes on the releases of its clients.
 func (r *Replica) receiveRelease(p *peer, f *reader) {
 	switch id := f.uint(); {
 	case f.err != nil:
-	case !p.client && id == p.boot:
-		r.endGrant(r.nodeID(p))
+		return
 	case p.client:
 		r.releaseBelow(id)
+	case id == p.boot:
+		r.endGrant(r.nodeID(p))
 	default:
 		r.endGrant(holderID{id: id})
 	}
 }
 
-// releaseBelow ends the lease of a client or library, or tells the nodes if it is not from here.
+// releaseBelow ends the lease of a client or library, and tells the nodes if it is not from here.
 func (r *Replica) releaseBelow(id uint64) {
-	if r.endGrant(holderID{id: id}) {
+	r.endGrant(holderID{id: id})
+	if r.grants.byID[holderID{id: id}] != nil {
 		return
 	}
 	for _, p := range r.nodePeers {
@@ -259,28 +310,26 @@ func (r *Replica) releaseBelow(id uint64) {
 	}
 }
 
-// endGrant reports whether this replica has granted the lease. The holder stays, so that a late request renews nothing.
-func (r *Replica) endGrant(id holderID) bool {
-	h := r.grants.byID[id]
-	if h != nil {
-		h.released = true
-	} else {
-		g := &r.grants
-		g.early[g.earlyCount%maxEarlyReleases] = id
-		g.earlyCount++
+// endGrant notes that a lease is released. The id is remembered, so that a late request renews nothing.
+func (r *Replica) endGrant(id holderID) {
+	g := &r.grants
+	if h := g.byID[id]; h != nil {
+		h.state = leaseReleased
+		return
 	}
-	return h != nil
+	g.early[g.earlyCount%maxEarlyReleases] = id
+	g.earlyCount++
 }
 
 // recallHolders asks the holders below this replica to release their leases, and renews these no more.
 func (r *Replica) recallHolders() {
 	for _, h := range r.grants.list[below] {
-		if h.recalled || !h.holds(r.steady()) {
+		if h.stateAt(r.steady()) != leaseActive {
 			continue
 		}
-		h.recalled, r.grants.hasRecalled = true, true
+		h.state, r.grants.hasRecalled = leaseRecalled, true
 		r.grants.recalled = append(r.grants.recalled, h)
-		if h.peer == nil {
+		if h.isLibrary() {
 			r.out.Libraries = true
 		} else if r.peers[h.peer.id] == h.peer {
 			r.queueUintFrame(h.peer, frameRecall)
@@ -288,37 +337,43 @@ func (r *Replica) recallHolders() {
 	}
 }
 
-// recalledAreGone reports whether the leases of all recalled holders have ended.
-func (r *Replica) recalledAreGone() bool {
-	for g := &r.grants; len(g.recalled) > 0; g.recalled = g.recalled[1:] {
+// dismissRecalled stops waiting for the recalled holders whose leases have ended, up to the first that still has one.
+func (r *Replica) dismissRecalled() {
+	for g := &r.grants; g.isRecalling(); g.recalled = g.recalled[1:] {
 		if h := g.recalled[0]; h.holds(r.steady()) {
 			r.dueAt(h.until)
-			return false
+			return
 		}
 	}
-	return true
 }
+
+// isRecalling reports whether a recalled holder may still use its lease.
+func (g *grants) isRecalling() bool { return len(g.recalled) > 0 }
 
 // noteDelay notes that a holder has delayed a write, and whether it has not confirmed it at all.
 func (r *Replica) noteDelay(h *holder, by time.Duration, expired bool) {
-	if by >= SlowConfirmation {
-		h.delays.Count++
-		h.delays.Longest, h.delayedAt = max(h.delays.Longest, by), r.steady()
-	}
-	if by < SlowConfirmation || !expired {
+	if by < SlowConfirmation {
 		return
 	}
+	h.delays.Count++
+	h.delays.Longest, h.delayedAt = max(h.delays.Longest, by), r.steady()
+	if expired {
+		r.noteMiss(h)
+	}
+}
 
+// noteMiss notes that a write has waited out the lease of a holder.
+func (r *Replica) noteMiss(h *holder) {
+	g, now := &r.grants, r.steady()
 	h.delays.Expired++
 	r.stats.ExpiredLeases++
-	now := r.steady()
 	h.misses.add(now)
-	r.grants.lastExpired = h.describe(now)
-	if name := h.library.Credential; h.peer == nil && now-h.since < banTime {
-		if r.grants.misses[name] == nil {
-			r.grants.misses[name] = new(misses)
-		}
-		r.grants.misses[name].add(now)
+	g.lastExpired = h.describe(now)
+
+	if isNew := now-h.since < banTime; isNew && h.isLibrary() {
+		m := g.misses[h.library.Credential]
+		m.add(now)
+		g.misses[h.library.Credential] = m
 	}
 }
 
@@ -330,11 +385,9 @@ func (r *Replica) sweepHolders() {
 	}
 	g.sweepAt = now + forgetHolder
 
-	isOver := func(h *holder) bool {
-		return now > h.until+forgetSlowHolder || now > h.until+forgetHolder && h.delays.Count == 0
-	}
+	isOver := func(h *holder) bool { return now > h.forgetAt() }
 	for t := range tiers {
-		g.list[t] = slices.DeleteFunc(slices.Clone(g.list[t]), isOver)
+		g.list[t] = slices.DeleteFunc(slices.Clone(g.list[t]), isOver) // a wait may share the former list
 	}
 	for id, h := range g.byID {
 		if !isOver(h) {
@@ -345,7 +398,7 @@ func (r *Replica) sweepHolders() {
 			h.peer.holder = nil
 		}
 	}
-	maps.DeleteFunc(g.misses, func(_ string, m *misses) bool { return now-m.last >= banTime })
+	maps.DeleteFunc(g.misses, func(_ string, m misses) bool { return m.areOld(now) })
 }
 
 // HasLibraries reports whether a library has ever held a lease of this replica.
@@ -355,7 +408,8 @@ func (r *Replica) HasLibraries() bool { return r.grants.hasLibraries }
 // force, or so that the holders which it has sent away can come back before a write returns.
 func (r *Replica) NeedsQuietStart() bool {
 	holds := func(h *holder) bool { return h.holds(r.steady()) }
-	return r.Quiet() || r.grants.hasRecalled || slices.ContainsFunc(slices.Concat(r.grants.list[:]...), holds)
+	leasesInForce := r.Quiet() || slices.ContainsFunc(slices.Concat(r.grants.list[:]...), holds)
+	return leasesInForce || r.grants.hasRecalled
 }
 
 // Holder describes a node, client or library that holds a lease of this replica, or did so recently.
@@ -394,14 +448,13 @@ func (r *Replica) Holders() (list []Holder) {
 func (r *Replica) LastExpired() (Holder, uint64) { return r.grants.lastExpired, r.stats.ExpiredLeases }
 
 func (h *holder) describe(now time.Duration) Holder {
-	s := Holder{Library: h.library, Delays: h.delays, SinceDelay: now - h.delayedAt}
+	s := Holder{Library: h.library, Delays: h.delays, SinceDelay: now - h.delayedAt, Banned: h.isBanned(now)}
 	s.Library.ID = 0
-	if h.peer != nil {
+	if !h.isLibrary() {
 		s.Peer, s.Name, s.Node = h.peer.id, h.peer.name, !h.peer.client
 	}
 	if h.holds(now) {
 		s.Left = h.until - now
 	}
-	s.Banned = !s.Node && h.misses.reach(holderMisses, now)
 	return s
 }

@@ -45,7 +45,8 @@ type lease struct {
 
 	// On a node, these have the end of each voter's grant, and when the last probe that it has answered was sent.
 	grantedUntil, answeredAt map[string]time.Duration
-	// A client that gets no lease makes quorum reads, to learn whether its node has a quorum. This is the latest one.
+	// A client that gets no lease makes quorum reads, to learn whether its node has a quorum. This is the one that is
+	// under way, or 0.
 	read   uint64
 	readAt time.Duration
 
@@ -63,6 +64,12 @@ func newLease(cfg *Config) lease {
 	}
 	return l
 }
+
+// isWanted reports whether the replica takes leases at present.
+func (l *lease) isWanted() bool { return l.id != 0 }
+
+// isRenewedBy reports whether the answer to q has granted this lease, and not one that has been released since.
+func (l *lease) isRenewedBy(q *probe) bool { return l.isWanted() && q.leaseID == l.id && q.lease > 0 }
 
 // Lease returns two times of Now.Mono. Until the first, this replica holds every write that has returned. The second
 // is when it was last known to reach a quorum. Each is the smallest Duration if there is none.
@@ -82,38 +89,47 @@ func (r *Replica) probeInterval(p *peer) time.Duration {
 	return r.cfg.ProbeEvery
 }
 
-// askForLease makes the probe q ask for a lease, if this replica can confirm writes in time.
+// askForLease makes the probe q ask for a lease, if the peer can grant one and this replica can confirm writes in time.
 func (r *Replica) askForLease(p *peer, q *probe) {
-	lags := func(q probe) bool { return q.answered && r.now.Mono > q.sentAt+p.rtt+maxLeaseLag }
-	if r.lease.id == 0 || !r.caughtUp || !r.cfg.Client && !p.isVoter || slices.ContainsFunc(p.probes, lags) {
-		return
+	isGranter := r.cfg.Client || p.isVoter
+	if r.lease.isWanted() && isGranter && r.keepsUpWith(p) {
+		q.leaseID, r.lease.asked = r.lease.id, true
+		r.queueUintFrame(p, frameWantLease, q.id, q.leaseID)
 	}
-	q.leaseID, r.lease.asked = r.lease.id, true
-	r.queueUintFrame(p, frameWantLease, q.id, q.leaseID)
+}
+
+// keepsUpWith reports whether this replica has caught up, and gets what the peer's answers name within maxLeaseLag.
+func (r *Replica) keepsUpWith(p *peer) bool {
+	lags := func(q probe) bool { return q.answered && r.now.Mono > q.sentAt+p.rtt+maxLeaseLag }
+	return r.caughtUp && !slices.ContainsFunc(p.probes, lags)
 }
 
 // receiveLease notes the lease that comes with the answer to a probe.
 func (r *Replica) receiveLease(p *peer, f *reader) {
 	id, millis, clients := f.uint(), f.uintUpTo(uint64(LeaseTime.Milliseconds())), f.uintUpTo(1<<30)
-	if i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id }); i >= 0 && f.err == nil {
+	if f.err != nil {
+		return
+	}
+	if i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id }); i >= 0 {
 		p.probes[i].lease, p.clients = time.Duration(millis)*time.Millisecond, int(clients)
 	}
 }
 
 // takeLease is called when this replica holds all that the answer to q has named, under the same voters as the peer.
 func (r *Replica) takeLease(p *peer, q *probe) {
-	l := &r.lease
-	granted := q.lease > 0 && q.leaseID == l.id && l.id != 0
-	if r.cfg.Client {
-		r.takeClientLease(q, granted)
-		return
+	switch {
+	case r.cfg.Client:
+		r.takeClientLease(q)
+	case p.hasAnsweredAsVoter(q):
+		r.takeVoterGrant(p, q)
 	}
-	if !q.isVoter || !p.isVoter {
-		return
-	}
+}
 
+// takeVoterGrant takes what a voter has granted to this node.
+func (r *Replica) takeVoterGrant(p *peer, q *probe) {
+	l := &r.lease
 	l.answeredAt[p.name] = q.sentAt
-	if granted {
+	if l.isRenewedBy(q) {
 		l.grantedUntil[p.name] = q.sentAt + q.lease
 	}
 	r.countGrants()
@@ -121,16 +137,31 @@ func (r *Replica) takeLease(p *peer, q *probe) {
 
 // takeClientLease takes what a node has granted. If that is little or nothing, a quorum read shows whether the node is
 // of any use.
-func (r *Replica) takeClientLease(q *probe, granted bool) {
+func (r *Replica) takeClientLease(q *probe) {
 	l := &r.lease
-	if granted {
+	if l.isRenewedBy(q) {
 		l.until = max(l.until, q.sentAt+q.lease)
 		l.provedAt = max(l.provedAt, l.until-LeaseTime)
 		r.out.Views = true
 	}
-	if q.lease < LeaseTime/2 && l.read == 0 && !r.cfg.NoLease {
+	if q.lease < LeaseTime/2 {
+		r.beginProof()
+	}
+}
+
+// beginProof begins a client's read that proves a quorum, unless one is under way or the client needs no proof.
+func (r *Replica) beginProof() {
+	if l := &r.lease; l.read == 0 && !r.cfg.NoLease {
 		r.reads.begun++
 		l.read, l.readAt = r.reads.begun, r.now.Mono
+	}
+}
+
+// endProof notes that read once it is complete.
+func (r *Replica) endProof() {
+	if l := &r.lease; l.read != 0 && l.read <= r.reads.done {
+		l.read, l.provedAt = 0, max(l.provedAt, l.readAt)
+		r.out.Views = true
 	}
 }
 
@@ -138,7 +169,7 @@ func (r *Replica) takeClientLease(q *probe, granted bool) {
 func (r *Replica) countGrants() {
 	l := &r.lease
 	l.provedAt = max(l.provedAt, r.ofMajority(l.answeredAt))
-	if l.id != 0 {
+	if l.isWanted() {
 		l.until = max(l.until, r.ofMajority(l.grantedUntil))
 	}
 	r.out.Views = true
@@ -151,7 +182,7 @@ func (r *Replica) ofMajority(byName map[string]time.Duration) time.Duration {
 	for _, name := range r.voters.Names {
 		if at, ok := byName[name]; ok {
 			times = append(times, at)
-		} else if name == r.cfg.Name && r.isVoter {
+		} else if r.votesAs(name) {
 			times = append(times, math.MaxInt64)
 		}
 	}
@@ -163,6 +194,9 @@ func (r *Replica) ofMajority(byName map[string]time.Duration) time.Duration {
 	slices.Sort(times)
 	return times[len(times)-majority]
 }
+
+// votesAs reports whether this replica is the named voter.
+func (r *Replica) votesAs(name string) bool { return r.isVoter && name == r.cfg.Name }
 
 // changeLeaseVoters follows a new voter configuration on a node. The lease of the former one runs out by itself,
 // because no voter approves a write until then.
@@ -182,29 +216,46 @@ func (r *Replica) endLease() {
 	if l.asked {
 		l.releasing = append(l.releasing, l.id)
 	}
-	l.id, l.asked, l.until = 0, false, never
-	if r.cfg.Client && !l.resigned && !r.cfg.NoLease {
-		l.id = r.cfg.Random() | 1
-	}
+	l.id, l.asked, l.until = r.nextLeaseID(), false, never
 	r.recallHolders()
 	r.out.Views = true
 }
 
-// runLease notes a client's complete read, and releases the leases that have ended. A client may do so at any node.
+// nextLeaseID returns the id of the lease that follows one that has ended, or 0 if none does.
+func (r *Replica) nextLeaseID() uint64 {
+	switch {
+	case r.lease.resigned, r.cfg.NoLease:
+		return 0
+	case !r.cfg.Client: // a node has one lease for its run
+		return 0
+	}
+	return r.cfg.Random() | 1
+}
+
+// runLease does what is due for this replica as a holder.
 func (r *Replica) runLease() {
-	l := &r.lease
-	if l.read != 0 && l.read <= r.reads.done {
-		l.read, l.provedAt = 0, max(l.provedAt, l.readAt)
-		r.out.Views = true
+	r.endProof()
+	if r.isLeaving() {
+		r.leaseDue = min(r.leaseDue, r.lease.releasedBy)
 	}
 
-	if l.resigned && r.now.Mono < l.releasedBy {
-		r.leaseDue = min(r.leaseDue, l.releasedBy)
+	r.dismissRecalled()
+	if !r.grants.isRecalling() {
+		r.sendReleases()
 	}
-	if !r.recalledAreGone() || len(l.releasing) == 0 {
+}
+
+// isLeaving reports whether this replica has resigned, and still gives its granters time to hear of it.
+func (r *Replica) isLeaving() bool { return r.lease.resigned && r.now.Mono < r.lease.releasedBy }
+
+// sendReleases releases the leases that have ended, at all connected nodes. For a client, any node will do.
+func (r *Replica) sendReleases() {
+	l := &r.lease
+	ids := l.releasing
+	if len(ids) == 0 {
 		return
 	}
-	ids := l.releasing
+
 	for _, p := range r.nodePeers {
 		if !p.gotHello {
 			continue
@@ -225,5 +276,5 @@ func (r *Replica) runLease() {
 func (r *Replica) Resigned() bool {
 	unheard := func(p *peer) bool { return p.lastAnswerID < p.releaseProbe }
 	heard := r.now.Mono >= r.lease.releasedBy || !slices.ContainsFunc(r.nodePeers, unheard)
-	return len(r.grants.recalled) == 0 && heard
+	return heard && !r.grants.isRecalling()
 }

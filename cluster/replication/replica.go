@@ -154,7 +154,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 		priorFreshness:   priorFreshness{never, never},
 		reads:            quorumReads{answered: make(map[string]uint64)},
 		lease:            newLease(&cfg),
-		grants:           grants{byID: make(map[holderID]*holder), misses: make(map[string]*misses)},
+		grants:           grants{byID: make(map[holderID]*holder), misses: make(map[string]misses)},
 		quietUntil:       cfg.QuietUntil,
 		heldAt:           never,
 	}

@@ -100,3 +100,166 @@ func TestWriterTellsHoldersByName(t *testing.T) {
 		t.Error("Approved() = true, want false")
 	}
 }
+
+// After a crash the voter would grant leases with answers that do not name the record.
+func TestVoterApprovesOnlyWhatIsOnDisk(t *testing.T) {
+	g := newGranter(t)
+	g.diskSlow = true
+	d := g.revoke()
+	g.wantApproved("before the fsync", d, false)
+	if !g.step(Journaled{g.lastJournalSeq}).Acks {
+		t.Error("Outputs.Acks = false, want true")
+	}
+	g.wantApproved("after the fsync", d, true)
+}
+
+// A voter that cannot know of all leases approves nothing until they are over. It tells nodes and clients.
+func TestQuietVoterApprovesNothing(t *testing.T) {
+	for name, start := range map[string]func() *subject{
+		"after a start": func() *subject {
+			return newSubject(t, func(c *Config) { c.QuietUntil = time.Hour + LeaseWait }, "a")
+		},
+		"after a change of voters": func() *subject {
+			g := newGranter(t)
+			g.step(SetVoters{Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a"}}, true})
+			return g
+		},
+	} {
+		g := start()
+		node, client := g.joinNode("b"), g.joinClient()
+		g.wantHolders(name, node, true)
+		d := g.revoke()
+		g.hearAbout(node, frameWantApproval, d)
+		g.pass(heldAfter)
+		g.wantSent(name, node, frameApprove)
+		g.wantSent(name, client, frameHeld, 0)
+
+		g.wantApprovedAfter(name, d, LeaseWait-heldAfter)
+		g.wantHolders(name+", later", node, false)
+	}
+}
+
+// wantHolders checks that a node is sent one frameHolders, with this content.
+func (s *subject) wantHolders(when string, to PeerID, quiet bool, ids ...holderID) {
+	s.t.Helper()
+	want := reader{b: buildMessage(func(w *writer) { w.holders(quiet, ids) })}
+	_, frame, _ := want.next()
+	if got := s.sent(to, frameHolders); len(got) != 1 || !slices.Equal(got[0].b, frame.b) {
+		s.t.Errorf("%s, the node is sent the holders %v, want quiet = %v and %v", when, got, quiet, ids)
+	}
+}
+
+// An approval from before a change of voters does not cover the leases of the former ones.
+func TestOwnApprovalCountsOnlyWhileItMayBeGiven(t *testing.T) {
+	for name, change := range map[string]func(g *subject){
+		"when quiet": func(g *subject) {
+			g.step(SetVoters{Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a"}}, true})
+		},
+		"without a vote": func(g *subject) { g.step(SetVoters{g.voters, false}) },
+		"without voters": func(g *subject) { g.step(SetVoters{Voters{Number: 2, Hash: otherVotersHash}, false}) },
+		"with a clone":   func(g *subject) { g.ownOrigins[Urgent].Fenced = true },
+	} {
+		g := newGranter(t)
+		d := g.revoke()
+		g.wantApproved("before", d, true)
+		change(g)
+		g.wantApproved(name, d, false)
+	}
+}
+
+// A voter's confirmation comes with the nodes that hold its lease, if these have changed.
+func TestConfirmationNamesTheHolders(t *testing.T) {
+	s := newSubject(t, nil, "a", "b", "c")
+	writer, holder := s.joinNode("b"), s.joinNode("c")
+	confirm := func() { s.hearAbout(writer, frameWantConfirm, s.write()) }
+	s.ask(holder, nodeBoot)
+	s.write()
+	s.wantSent("without a confirmation", writer, frameHolders)
+	confirm()
+	s.wantHolders("with the first confirmation", writer, false, holderID{"c", nodeBoot})
+	confirm()
+	s.wantSent("with the second", writer, frameHolders)
+	s.hear(holder, frameRelease, nodeBoot)
+	confirm()
+	s.wantHolders("after the release", writer, false)
+}
+
+// The writer counts a voter that it has not asked only if it sees all that the voter itself would wait for.
+func TestWriterInfersApproval(t *testing.T) {
+	type state struct {
+		durable, confirmed, holderConfirmed uint64 // how many of two records
+		hash                                uint64
+		votes, quiet                        bool
+	}
+	for name, tt := range map[string]struct {
+		change func(*state)
+		want   bool
+	}{
+		"all is done":             {func(*state) {}, true},
+		"it is not on disk":       {func(v *state) { v.durable = 1 }, false},
+		"it is not confirmed":     {func(v *state) { v.confirmed = 1 }, false},
+		"a holder lacks it":       {func(v *state) { v.holderConfirmed = 1 }, false},
+		"the voter is quiet":      {func(v *state) { v.quiet = true }, false},
+		"the voter does not vote": {func(v *state) { v.votes = false }, false},
+		"it has other voters":     {func(v *state) { v.hash = otherVotersHash }, false},
+	} {
+		v := state{durable: 2, confirmed: 2, holderConfirmed: 2, hash: testVotersHash, votes: true}
+		tt.change(&v)
+
+		s := newSubject(t, nil, "a", "b", "c")
+		voter, holder := s.joinNode("b"), s.joinNode("d")
+		s.write()
+		d := s.revoke()
+		ref := uint64(d.Index())
+		s.hearVoters(voter, v.hash, v.votes)
+		s.hear(voter, frameVector, 1, ref, 2, v.durable)
+		s.hear(voter, frameConfirm, ref, v.confirmed)
+		holders := []holderID{{"a", s.cfg.Boot}, {"d", nodeBoot}}
+		heard := s.step(Received{voter, buildMessage(func(w *writer) { w.holders(v.quiet, holders) })})
+		if !heard.Acks || !s.hear(holder, frameConfirm, ref, v.holderConfirmed).Acks {
+			t.Errorf("%s: Outputs.Acks = false, want true", name)
+		}
+		s.wantApproved(name, d, tt.want)
+	}
+}
+
+// The writer is a holder too. The voters' approvals do not count until those below it have the record.
+func TestInferenceWaitsForTheWritersOwnHolders(t *testing.T) {
+	s := newSubject(t, nil, "b")
+	voter := s.follow("b")
+	s.renew(voter)
+	s.poll(Library{ID: 7})
+	d := s.revoke()
+	s.hear(voter, frameVector, 1, uint64(d.Index()), 1, 1)
+	s.step(Received{voter, buildMessage(func(w *writer) { w.holders(false, []holderID{{"a", s.cfg.Boot}}) })})
+	s.hearAbout(voter, frameConfirm, d)
+	s.wantApproved("while a library lacks the record", d, false)
+	s.poll(Library{ID: 7})
+	s.wantApproved("when it has it", d, true)
+}
+
+// If the confirmations do not suffice in time, the writer asks the voters once, and needs a majority of them.
+func TestWriterAsksTheVoters(t *testing.T) {
+	s := newSubject(t, nil, "a", "b", "c", "d", "e")
+	b, c, other := s.joinNode("b"), s.joinNode("c"), s.joinNode("f")
+	s.revoke()
+	s.pass(approvalDelay / 2)
+	d := s.revoke() // a stream of writes does not put the request off
+	wait := s.timeUntil(func() bool { return len(s.sent(b, frameWantApproval)) > 0 })
+	if wait != approvalDelay/2 {
+		t.Errorf("the voters are asked %v after the second write, want %v", wait, approvalDelay/2)
+	}
+	s.wantSent("to another voter", c, frameWantApproval, d.Number())
+	s.wantSent("to a node that does not vote", other, frameWantApproval)
+
+	s.hearAbout(b, frameApprove, d)
+	s.hearAbout(other, frameApprove, d)
+	s.hear(c, frameApprove, uint64(d.Index()), d.Number()-1)
+	s.wantApproved("with two voters of five", d, false)
+	s.pass(2 * approvalDelay)
+	s.wantSent("later", c, frameWantApproval)
+	if !s.hearAbout(c, frameApprove, d).Acks {
+		t.Error("Outputs.Acks = false, want true")
+	}
+	s.wantApproved("with three", d, true)
+}

@@ -6,110 +6,6 @@ import (
 	"time"
 )
 
-// granter is the only voter "a". The test plays its peers and libraries.
-type granter struct {
-	*pair
-	*Replica
-	now      *Now
-	feed     uint64
-	sessions PeerID
-	probes   uint64
-}
-
-func newGranter(t *testing.T) *granter {
-	g := &granter{sessions: pairSession}
-	g.pair = newPair(t, func(_ int, c *Config) { c.Boot, c.Feed = 1, func() uint64 { return g.feed } })
-	g.Replica, g.now = g.replicas[nodeA], &g.pair.now
-	g.step(nodeA, Disconnected{Peer: pairSession})
-	g.step(nodeA, SetVoters{Voters: Voters{Number: 1, Hash: testVotersHash, Names: []string{"a"}}, Self: true})
-	return g
-}
-
-// pass lets d pass, with a tick at each deadline.
-func (g *granter) pass(d time.Duration) {
-	for end := g.now.Mono + d; g.now.Mono < end; {
-		g.now.Mono = min(g.Deadline(), end)
-		g.step(nodeA, Tick{})
-	}
-}
-
-// join connects a peer, which knows the granter's origin by the same index.
-func (g *granter) join(h hello) PeerID {
-	g.sessions++
-	g.step(nodeA, Connected{Peer: g.sessions, Name: h.name, Client: h.client})
-	h.version = protocolVersion
-	g.step(nodeA, Received{g.sessions, buildMessage(func(w *writer) {
-		w.hello(h)
-		w.origin(&origin{Origin: g.ownOrigins[Urgent].Origin})
-	})})
-	return g.sessions
-}
-
-func (g *granter) joinClient() PeerID { return g.join(hello{name: "client", client: true}) }
-
-func uintFrame(t frameType, numbers ...uint64) []byte {
-	return buildMessage(func(w *writer) {
-		w.beginFrame(t)
-		for _, n := range numbers {
-			w.uint(n)
-		}
-		w.endFrame()
-	})
-}
-
-func (g *granter) hear(from PeerID, t frameType, numbers ...uint64) {
-	g.step(nodeA, Received{from, uintFrame(t, numbers...)})
-	if g.sessionErr != nil {
-		g.t.Fatalf("frame %d closes the session: %v", t, g.sessionErr)
-	}
-}
-
-// sent returns the frames of one type among those that a peer is sent now.
-func (g *granter) sent(to PeerID, kind frameType) (frames []reader) {
-	for b := g.Fill(*g.now, to, nil); len(b) > 0; b = g.Fill(*g.now, to, nil) {
-		in := reader{b: b}
-		for t, f, ok := in.next(); ok; t, f, ok = in.next() {
-			if t == kind {
-				frames = append(frames, f)
-			}
-		}
-	}
-	return frames
-}
-
-// ask has a peer ask for a lease, and reports whether it gets one.
-func (g *granter) ask(from PeerID, id uint64) bool {
-	g.probes++
-	g.hear(from, frameWantLease, g.probes, id)
-	g.hear(from, frameProbe, g.probes)
-	return slices.ContainsFunc(g.sent(from, frameLease), func(f reader) bool {
-		return f.uint() == g.probes && f.uint() > 0
-	})
-}
-
-// poll has a library confirm the whole feed, and reports whether it gets a lease.
-func (g *granter) poll(l Library) bool {
-	g.step(nodeA, Polled{ID: l.ID, Position: g.feed})
-	d, _ := g.Grant(*g.now, l)
-	return d > 0
-}
-
-// revoke makes a write that waits for leases.
-func (g *granter) revoke() Dot {
-	g.feed++
-	g.write(nodeA, testRecord(g.feed, 1))
-	d := MakeDot(g.originIndex[nodeA], g.feed)
-	g.step(nodeA, Await{Dot: d, For: WaitSelf, Approval: true})
-	return d
-}
-
-func (g *granter) wantApproved(when string, d Dot, want bool) {
-	g.t.Helper()
-	if got := g.Approved(d); got != want {
-		g.t.Errorf("%s, Approved() = %v, want %v", when, got, want)
-	}
-}
-
 // A holder that twice lets a write wait out its lease gets none for a while. One pause counts once.
 func TestHolderThatMissesItsLeaseIsBanned(t *testing.T) {
 	g := newGranter(t)
@@ -163,7 +59,7 @@ func TestCredentialWhoseLibrariesMissTheirLeasesIsBanned(t *testing.T) {
 func TestHoldersAreBounded(t *testing.T) {
 	g := newGranter(t)
 	for id := range uint64(maxHolders) {
-		g.Grant(*g.now, Library{ID: id + 1})
+		g.Grant(g.now, Library{ID: id + 1})
 	}
 	if g.poll(Library{ID: maxHolders + 1}) || g.ask(g.joinClient(), maxHolders+2) {
 		t.Error("a holder beyond the limit gets a lease, want none")
@@ -195,18 +91,18 @@ func TestHoldPoll(t *testing.T) {
 
 	d := g.revoke()
 	want("while a write waits", 0)
-	g.step(nodeA, Polled{ID: l.ID, Position: g.feed - 1})
+	g.step(Polled{ID: l.ID, Position: g.feed - 1})
 	g.wantApproved("after a poll from before the write", d, false)
 	g.poll(l)
 	g.wantApproved("after a poll past the write", d, true)
 	want("after the confirmation", LeaseTime/2)
 
-	g.step(nodeA, Resign{})
+	g.step(Resign{})
 	want("after the recall", 0)
-	if d, recalled := g.Grant(*g.now, l); d != 0 || !recalled || g.Resigned() {
+	if d, recalled := g.Grant(g.now, l); d != 0 || !recalled || g.Resigned() {
 		t.Errorf("Grant() = %v, %v, and Resigned() = %v; want 0, true, false", d, recalled, g.Resigned())
 	}
-	g.step(nodeA, Released{ID: l.ID})
+	g.step(Released{ID: l.ID})
 	want("when no lease is to be had", RenewEvery)
 	if !g.Resigned() {
 		t.Error("after the release, Resigned() = false, want true")
@@ -252,7 +148,7 @@ func TestClientCannotTakeOtherLeases(t *testing.T) {
 	d := g.revoke()
 	g.poll(Library{ID: 8})
 	g.hear(thief, frameConfirm, uint64(d.Index()), d.Number())
-	g.step(nodeA, Polled{ID: 7, Position: g.feed})
+	g.step(Polled{ID: 7, Position: g.feed})
 	g.wantApproved("after the confirmations of the others", d, false)
 	g.hear(victim, frameConfirm, uint64(d.Index()), d.Number())
 	g.wantApproved("after that of the holder", d, true)
@@ -271,7 +167,7 @@ func TestOthersCannotEndLeaseOfNode(t *testing.T) {
 	g.hear(thief, frameApprove, uint64(d.Index()), d.Number())
 	g.hear(thief, frameRelease, boot)
 	g.hear(client, frameRelease, boot)
-	g.step(nodeA, Released{ID: boot})
+	g.step(Released{ID: boot})
 	g.wantApproved("after the frames of the others", d, false)
 	g.hear(victim, frameRelease, boot)
 	g.wantApproved("after the holder's release", d, true)
@@ -292,9 +188,246 @@ func TestReleasesArePassedOn(t *testing.T) {
 
 	flood := slices.Repeat(uintFrame(frameRelease, 1<<63), maxQueuedBytes/40)
 	for range 4 {
-		g.step(nodeA, Received{client, flood})
+		g.step(Received{client, flood})
 	}
 	if !g.ask(node, 2) {
 		t.Error("after a flood of releases, the other node is sent no lease, want one")
+	}
+}
+
+// A write waits out a silent holder of any kind, with a margin for clocks that run at different rates.
+func TestWriteWaitsOutTheLease(t *testing.T) {
+	for kind, take := range map[string]func(g *subject){
+		"library": func(g *subject) { g.poll(Library{ID: 7}) },
+		"replica": func(g *subject) { g.ask(g.joinClient(), 7) },
+		"node":    func(g *subject) { g.ask(g.joinNode("b"), nodeBoot) },
+	} {
+		g := newGranter(t)
+		take(g)
+		g.pass(time.Second)
+		const left = LeaseTime + leaseMargin - time.Second
+		if h := g.Holders(); len(h) != 1 || h[0].Kind() != kind || h[0].Left != left || h[0].Library.ID != 0 {
+			t.Errorf("Holders() = %+v, want a %s with %v left, and no id", h, kind, left)
+		}
+		g.wantApprovedAfter("beside a "+kind, g.revoke(), left)
+		if h, n := g.LastExpired(); h.Kind() != kind || h.Left != 0 || h.SinceDelay != 0 || n != 1 {
+			t.Errorf("LastExpired() = %+v, %d; want a %s with nothing left, and 1", h, n, kind)
+		}
+	}
+}
+
+// Neither a closed connection nor a jump of the granter's wall clock shows that the holder has stopped.
+func TestLeaseOutlastsSessionAndClockJump(t *testing.T) {
+	g := newGranter(t)
+	client := g.joinClient()
+	g.ask(client, 7)
+	g.step(Disconnected{client})
+	d := g.revoke()
+	g.now.Mono, g.now.Skipped = g.now.Mono+2*LeaseWait, 2*LeaseWait
+	g.step(Tick{})
+	g.wantApprovedAfter("after both", d, LeaseWait)
+}
+
+// The former run may only be paused, and still use its lease.
+func TestNewRunOfANodeDoesNotConfirmForTheFormer(t *testing.T) {
+	g := newGranter(t)
+	former := g.joinNode("b")
+	g.ask(former, nodeBoot)
+	g.step(Disconnected{former})
+	next := g.join(hello{name: "b", boot: nodeBoot + 1})
+	g.ask(next, nodeBoot+1)
+
+	d := g.revoke()
+	g.hearAbout(next, frameConfirm, d)
+	g.wantApprovedAfter("after the confirmation of the new run", d, LeaseWait)
+}
+
+// No voter waits for the holders below a replica once that one's lease is over.
+func TestLeaseBelowEndsWithThatOfItsGranter(t *testing.T) {
+	forEachHolder(t, func(t *testing.T, g *subject, above PeerID) {
+		want := func(when string, want time.Duration) {
+			t.Helper()
+			if got, _ := g.Grant(g.now, Library{ID: 7}); got != want {
+				t.Errorf("%s, Grant() = %v, want %v", when, got, want)
+			}
+		}
+		want("without a lease", 0)
+		g.renew(above)
+		want("with a full lease", LeaseTime)
+		g.now.Mono += LeaseTime - minLease
+		want("near its end", minLease)
+		g.now.Mono += time.Millisecond
+		want("nearer", 0)
+	})
+}
+
+// A voter needs no lease of its own to grant one to a node.
+func TestOnlyAVoterGrantsToNodes(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(g *subject)
+		want   bool
+	}{
+		"a voter":           {func(*subject) {}, true},
+		"a silent voter":    {func(g *subject) { g.step(SetVoters{g.voters, false}) }, false},
+		"a voter that ends": {func(g *subject) { g.step(Resign{}) }, false},
+		"a cloned voter":    {func(g *subject) { g.reissuingFenced = true }, false},
+	} {
+		g := newSubject(t, nil, "a", "b", "c")
+		tt.change(g)
+		if got := g.grantable(holderID{"b", nodeBoot}) > 0; got != tt.want {
+			t.Errorf("%s grants a lease: %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+// Without its lease a node could serve none of its clients.
+func TestNodeIsNeverBanned(t *testing.T) {
+	g := newGranter(t)
+	node := g.joinNode("b")
+	for miss := range credentialMisses + 1 {
+		if !g.ask(node, nodeBoot) {
+			t.Fatalf("after %d misses, the node gets no lease, want one", miss)
+		}
+		g.revoke()
+		g.pass(LeaseWait)
+	}
+	if !g.poll(Library{ID: 7}) {
+		t.Error("a library without a credential gets no lease, want one")
+	}
+}
+
+// Misses that lie far apart ban nobody, and those of an old library do not count against its credential.
+func TestRareMissesAreForgiven(t *testing.T) {
+	g, l := newGranter(t), Library{ID: 7, Credential: "app"}
+	for miss := range holderMisses + 1 {
+		if !g.poll(l) {
+			t.Fatalf("after %d misses, the library gets no lease, want one", miss)
+		}
+		g.revoke()
+		g.pass(LeaseWait)
+		if miss > 0 && len(g.grants.misses) > 0 {
+			t.Errorf("miss %d counts against the credential, want it not to", miss+1)
+		}
+		g.pass(banTime + forgetHolder)
+	}
+}
+
+// A holder that has delayed a write stays in the statistics for longer. A late confirmation is no miss.
+func TestSlowHolderIsRemembered(t *testing.T) {
+	g, prompt, slow := newGranter(t), Library{ID: 7}, Library{ID: 8, Credential: "slow"}
+	g.poll(slow)
+	g.poll(prompt)
+	g.revoke()
+	g.pass(SlowConfirmation - time.Millisecond)
+	g.poll(prompt)
+	g.pass(time.Millisecond)
+	g.poll(slow)
+
+	g.pass(forgetSlowHolder)
+	want := Holder{
+		Library: Library{Credential: "slow"}, Delays: Delays{Count: 1, Longest: SlowConfirmation},
+		SinceDelay: forgetSlowHolder,
+	}
+	if got := g.Holders(); !slices.Equal(got, []Holder{want}) {
+		t.Errorf("Holders() = %+v, want only %+v", got, want)
+	}
+	g.pass(LeaseWait + 2*forgetHolder)
+	if got := g.Holders(); len(got) > 0 {
+		t.Errorf("later, Holders() = %+v, want none", got)
+	}
+}
+
+// A client that has been without a lease for long can get one again in the same session.
+func TestForgottenClientGetsALease(t *testing.T) {
+	g := newGranter(t)
+	client := g.joinClient()
+	g.ask(client, 7)
+	g.pass(LeaseWait + 2*forgetHolder)
+	if !g.ask(client, 7) {
+		t.Error("the client gets no lease, want one")
+	}
+}
+
+// A wait shares the list of holders, so a sweep must leave that as it is.
+func TestSweepSparesWaitingWrites(t *testing.T) {
+	defer func() {
+		if err := recover(); err != nil {
+			t.Errorf("a step panics: %v", err)
+		}
+	}()
+
+	g := newGranter(t)
+	g.poll(Library{ID: 7})
+	g.pass(2*forgetHolder - time.Second)
+	g.poll(Library{ID: 8})
+	d := g.revoke()
+	before := len(g.Holders())
+	g.wantApprovedAfter("across a sweep", d, LeaseWait)
+	if after := len(g.Holders()); before != 2 || after != 1 {
+		t.Errorf("there are %d holders before the wait and %d after it, want 2 and 1", before, after)
+	}
+}
+
+// A recall reaches each holder below once, and no released or recalled lease is renewed.
+func TestRecall(t *testing.T) {
+	g, above := newClient(t)
+	g.renew(above)
+	active, released := Library{ID: 7}, Library{ID: 8}
+	g.poll(active)
+	g.poll(released)
+	g.step(Released{ID: released.ID})
+	g.wantSent("after the release of a lease from here", above, frameRelease)
+	if !g.hear(above, frameRecall).Libraries || g.hear(above, frameRecall).Libraries {
+		t.Error("Outputs.Libraries is not set by the first recall alone, want it to be")
+	}
+
+	g.renew(above)
+	for l, want := range map[Library]bool{active: true, released: false} {
+		if d, recalled := g.Grant(g.now, l); d != 0 || recalled != want {
+			t.Errorf("Grant(%+v) = %v, %v; want 0, %v", l, d, recalled, want)
+		}
+	}
+
+	g = newGranter(t)
+	client, node := g.joinClient(), g.joinNode("b")
+	g.ask(client, 7)
+	g.ask(node, nodeBoot)
+	g.step(Resign{})
+	g.wantSent("after Resign", client, frameRecall, 0)
+	g.wantSent("after Resign", node, frameRecall)
+}
+
+func TestNeedsQuietStart(t *testing.T) {
+	for name, tt := range map[string]struct {
+		before func(g *subject)
+		want   bool
+	}{
+		"no holder":             {func(*subject) {}, false},
+		"a library has a lease": {func(g *subject) { g.poll(Library{ID: 7}) }, true},
+		"a node has a lease":    {func(g *subject) { g.ask(g.joinNode("b"), nodeBoot) }, true},
+		"the lease has run out": {func(g *subject) {
+			g.poll(Library{ID: 7})
+			g.pass(LeaseWait)
+			g.step(Resign{})
+		}, false},
+		"the holder has left": {func(g *subject) {
+			g.poll(Library{ID: 7})
+			g.step(Released{ID: 7})
+			g.step(Resign{})
+		}, false},
+		"the holder was sent away": {func(g *subject) {
+			g.poll(Library{ID: 7})
+			g.step(Resign{})
+			g.step(Released{ID: 7})
+		}, true},
+		"the node is still quiet": {func(g *subject) {
+			g.step(SetVoters{Voters{Number: 2, Hash: otherVotersHash, Names: []string{"a"}}, true})
+		}, true},
+	} {
+		g := newGranter(t)
+		tt.before(g)
+		if got := g.NeedsQuietStart(); got != tt.want {
+			t.Errorf("%s: NeedsQuietStart() = %v, want %v", name, got, tt.want)
+		}
 	}
 }

@@ -61,7 +61,7 @@ func (p *peer) hasConfirmed(o *origin, number uint64) bool {
 // wantConfirmed has the holders of a tier confirm the records of o up to number, once these are here.
 func (r *Replica) wantConfirmed(o *origin, t tier, number uint64) {
 	o.confirms[t].wanted = max(o.confirms[t].wanted, number)
-	o.awaitedAt = r.now.Mono
+	o.awaitedAt = r.steady()
 	if !slices.Contains(r.awaited, o) {
 		r.awaited = append(r.awaited, o)
 	}
@@ -90,7 +90,7 @@ func (r *Replica) isAwaited(o *origin) bool {
 	switch {
 	case r.origins.get(o.Index) != o: // it has expired
 		return false
-	case r.now.Mono <= o.awaitedAt+awaitedFor:
+	case r.steady() <= o.awaitedAt+awaitedFor:
 		return true
 	}
 	// A node does not ask twice, so its request counts however old it is.

@@ -223,7 +223,7 @@ func TestLeaseOutlastsSessionAndClockJump(t *testing.T) {
 	g.ask(client, 7)
 	g.step(Disconnected{client})
 	d := g.revoke()
-	g.now.Mono, g.now.Skipped = g.now.Mono+2*LeaseWait, 2*LeaseWait
+	g.now.Mono, g.now.Skipped = g.now.Mono+time.Hour, time.Hour
 	g.step(Tick{})
 	g.wantApprovedAfter("after both", d, LeaseWait)
 }

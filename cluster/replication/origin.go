@@ -74,7 +74,7 @@ type origin struct {
 
 	confirms  [tiers]confirmations
 	approval  approvals
-	awaitedAt time.Duration // when a confirmation was last wanted
+	awaitedAt time.Duration // when a confirmation was last wanted, by Replica.steady
 }
 
 func (o *origin) summary() originSummary { return originSummary{o.ID, o.Sealed, o.expires()} }

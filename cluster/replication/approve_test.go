@@ -113,7 +113,7 @@ func TestVoterApprovesOnlyWhatIsOnDisk(t *testing.T) {
 	g.wantApproved("after the fsync", d, true)
 }
 
-// A voter that cannot know of all leases approves nothing until they are over. It tells nodes and clients.
+// A voter that cannot know of all leases approves nothing until they are over. Its clients hear why.
 func TestQuietVoterApprovesNothing(t *testing.T) {
 	for name, start := range map[string]func() *subject{
 		"after a start": func() *subject {
@@ -127,15 +127,31 @@ func TestQuietVoterApprovesNothing(t *testing.T) {
 	} {
 		g := start()
 		node, client := g.joinNode("b"), g.joinClient()
-		g.wantHolders(name, node, true)
 		d := g.revoke()
 		g.hearAbout(node, frameWantApproval, d)
+		g.wantSent(name+", at once", client, frameHeld)
 		g.pass(heldAfter)
 		g.wantSent(name, node, frameApprove)
 		g.wantSent(name, client, frameHeld, 0)
-
 		g.wantApprovedAfter(name, d, LeaseWait-heldAfter)
-		g.wantHolders(name+", later", node, false)
+	}
+}
+
+// Writes and readiness wait for the end of the quiet time, here and at the other nodes. Clients have no use for it.
+func TestEndOfQuietIsAnnounced(t *testing.T) {
+	g := newSubject(t, func(c *Config) { c.QuietUntil = time.Hour + LeaseWait }, "a")
+	node := g.joinNode("b")
+	g.wantSent("to a client", g.joinClient(), frameHolders)
+	g.pass(LeaseWait - time.Millisecond)
+	g.wantHolders("at first", node, true)
+
+	g.now.Mono += time.Millisecond
+	if out := g.step(Tick{}); !out.Acks || !out.Views {
+		t.Errorf("Outputs has Acks = %v and Views = %v, want both", out.Acks, out.Views)
+	}
+	g.wantHolders("at the end", node, false)
+	if g.step(Tick{}).Acks {
+		t.Error("in the next step, Outputs.Acks = true, want false")
 	}
 }
 
@@ -214,6 +230,7 @@ func TestWriterInfersApproval(t *testing.T) {
 		s.hearVoters(voter, v.hash, v.votes)
 		s.hear(voter, frameVector, 1, ref, 2, v.durable)
 		s.hear(voter, frameConfirm, ref, v.confirmed)
+		s.step(Received{voter, buildMessage(func(w *writer) { w.holders(true, []holderID{{"former", nodeBoot}}) })})
 		holders := []holderID{{"a", s.cfg.Boot}, {"d", nodeBoot}}
 		heard := s.step(Received{voter, buildMessage(func(w *writer) { w.holders(v.quiet, holders) })})
 		if !heard.Acks || !s.hear(holder, frameConfirm, ref, v.holderConfirmed).Acks {
@@ -262,4 +279,24 @@ func TestWriterAsksTheVoters(t *testing.T) {
 		t.Error("Outputs.Acks = false, want true")
 	}
 	s.wantApproved("with three", d, true)
+}
+
+// The writer asks for each write that needs it, whatever became of the one before, and while its own holders are slow.
+func TestWriterAsksAfterAnInferredApproval(t *testing.T) {
+	s := newSubject(t, nil, "a", "b", "c")
+	voter := s.follow("b")
+	s.renew(voter)
+	d := s.revoke()
+	s.hear(voter, frameVector, 1, uint64(d.Index()), 1, 1)
+	s.hearAbout(voter, frameConfirm, d)
+	s.wantApproved("after the confirmation", d, true)
+	if s.step(Tick{}).Acks {
+		t.Error("in the next step, Outputs.Acks = true, want false")
+	}
+
+	s.ask(voter, nodeBoot)
+	s.poll(Library{ID: 7})
+	d = s.revoke()
+	s.pass(approvalDelay)
+	s.wantSent("for the second write", voter, frameWantApproval, d.Number())
 }

@@ -94,10 +94,10 @@ func TestOnlyHoldersAreAskedToConfirm(t *testing.T) {
 	g := newGranter(t)
 	holder, other := g.joinClient(), g.joinClient()
 	g.ask(holder, 7)
-	g.write()
+	d := g.write()
 	g.wantSent("for a write that does not wait", holder, frameWantConfirm)
 
-	d := g.revoke()
+	g.step(Await{Dot: d, Approval: true})
 	g.wantSent("to a holder", holder, frameWantConfirm, d.Number())
 	g.wantSent("to a client without a lease", other, frameWantConfirm)
 	if n := g.Confirming(); n != 1 {
@@ -141,6 +141,30 @@ func TestPointlessRequestsAreIgnored(t *testing.T) {
 	s.hear(node, frameWantApproval, foreignRef, 1)
 	if len(s.awaited) > 0 {
 		t.Errorf("%d origins are awaited, want none", len(s.awaited))
+	}
+}
+
+// A waiting write needs a step for each announcement and one at its end, and no others. It is counted once.
+func TestStepsOfAWaitingWrite(t *testing.T) {
+	g := newGranter(t)
+	g.poll(Library{ID: 7})
+	g.pass(time.Second)
+	d, began := g.revoke(), g.now.Mono
+	g.pass(heldAfter / 2) // past the timers of the write itself
+	var steps []time.Duration
+	g.timeUntil(func() bool {
+		steps = append(steps, g.now.Mono-began)
+		return g.Approved(d)
+	})
+	const wait = LeaseWait - time.Second
+	want := []time.Duration{heldAfter / 2, heldAfter, heldAfter + heldEvery, heldAfter + 2*heldEvery, wait}
+	if !slices.Equal(steps, want) {
+		t.Errorf("the steps are at %v, want %v", steps, want)
+	}
+
+	g.step(Tick{})
+	if got := g.grants.waits[below]; got.Count != 1 || got.Sum != wait {
+		t.Errorf("%d waits have taken %v, want one of %v", got.Count, got.Sum, wait)
 	}
 }
 

@@ -296,6 +296,20 @@ func TestNodeIsNeverBanned(t *testing.T) {
 	}
 }
 
+// When one machine pauses, all its libraries miss their leases at once. That is one miss of their credential.
+func TestOnePauseBansNoCredential(t *testing.T) {
+	g := newGranter(t)
+	for id := range uint64(credentialMisses) {
+		g.poll(Library{ID: id + 1, Credential: "app"})
+		g.pass(time.Millisecond)
+		g.revoke()
+	}
+	g.pass(LeaseWait)
+	if _, n := g.LastExpired(); n < credentialMisses || !g.poll(Library{ID: 100, Credential: "app"}) {
+		t.Errorf("after %d expired leases, a new library gets none; want at least %d, and one", n, credentialMisses)
+	}
+}
+
 // Misses that lie far apart ban nobody, and those of an old library do not count against its credential.
 func TestRareMissesAreForgiven(t *testing.T) {
 	g, l := newGranter(t), Library{ID: 7, Credential: "app"}

@@ -95,8 +95,8 @@ func TestWhoAsksForALease(t *testing.T) {
 	node.wantSent("if it does not vote", other, frameWantLease)
 
 	client := newSubject(t, func(c *Config) { c.Client = true }, "b")
-	if client.nextProbe(client.follow("c")).leaseID == 0 {
-		t.Error("a client asks a node that does not vote for no lease, want it to")
+	if q := client.nextProbe(client.follow("c")); q.leaseID == 0 || !client.answer(q, LeaseTime).Views {
+		t.Error("a client takes no lease of a node that does not vote, want it to")
 	}
 
 	stale := newSubject(t, func(c *Config) { c.Client, c.NoLease = true, true }, "b")
@@ -289,14 +289,16 @@ func TestResignedWaitsForTheGranter(t *testing.T) {
 		s.pass(roundTrip)
 		s.step(Connected{Peer: 100}) // a session without a hello is not told
 		s.step(Resign{})
-		after := s.lastProbe(node)
+		after, want := s.lastProbe(node), releaseTimeout+2*roundTrip
+		if got := s.leaseDue - s.now.Mono; got != want {
+			t.Errorf("after Resign, the lease needs a step in %v, want %v", got, want)
+		}
 		s.answer(earlier, 0)
 		if s.Resigned() || slices.Contains([]uint64{0, earlier.id}, after.id) {
 			t.Fatalf("Resigned() = %v with the probe %d after %d; want false, and a new probe",
 				s.Resigned(), after.id, earlier.id)
 		}
 
-		want := releaseTimeout + 2*roundTrip
 		if answers {
 			s.answer(after, 0)
 			want = 0

@@ -140,6 +140,82 @@ func TestClientReadWaitsForQuorum(t *testing.T) {
 	t.Fatal("the read is pending 5 s after the partition, want it complete")
 }
 
+func (s *subject) wantReadsDone(when string, want uint64) {
+	s.t.Helper()
+	if _, got := s.Reads(); got != want {
+		s.t.Errorf("%s, Reads() has %d done, want %d", when, got, want)
+	}
+}
+
+// A node counts itself only if it votes, and completes no read without voters.
+func TestReadCountsOwnVoteOnly(t *testing.T) {
+	s := newGranter(t)
+	if !s.step(BeginRead{}).Reads {
+		t.Error("as the only voter, Outputs.Reads = false, want true")
+	}
+	s.step(SetVoters{s.voters, false})
+	if s.step(BeginRead{}).Reads {
+		t.Error("as a silent voter, Outputs.Reads = true, want false")
+	}
+	s.step(SetVoters{Voters{Number: 2, Hash: otherVotersHash}, false})
+	s.wantReadsDone("without voters", 1)
+}
+
+// A node answers the latest read of each client, once a quorum has answered a probe from after its arrival.
+func TestNodeAnswersReadsOfClients(t *testing.T) {
+	s := newSubject(t, nil, "a", "b", "c")
+	voter, first, gone, last := s.follow("b"), s.joinClient(), s.joinClient(), s.joinClient()
+	s.renew(voter)
+	s.hear(first, frameWantRead, 10)
+	q := s.lastProbe(voter)
+	s.hear(gone, frameWantRead, 20)
+	s.hear(last, frameWantRead, 30)
+	s.hear(last, frameWantRead, 31)
+	s.hear(voter, frameWantRead, 40) // a node asks the voters itself
+	s.step(Disconnected{gone})
+	if n := len(s.reads.waiting); n != 2 {
+		t.Errorf("%d reads of peers wait, want 2", n)
+	}
+	s.wantSent("without a quorum", first, frameRead)
+
+	s.answer(q, 0)
+	s.wantSent("after the first probe", first, frameRead, 10)
+	s.wantSent("after the first probe", last, frameRead)
+	s.answer(s.lastProbe(voter), 0)
+	s.wantSent("after the second probe", last, frameRead, 31)
+}
+
+// A client's read is complete when it holds all that its node held after that very read, under the same voters.
+func TestClientCompletesRead(t *testing.T) {
+	s := newSubject(t, func(c *Config) { c.Client, c.NoLease = true, true }, "b")
+	node := s.follow("b")
+	s.step(BeginRead{})
+	s.wantSent("for the first read", node, frameWantRead, 1)
+	s.step(BeginRead{})
+	s.hear(node, frameRead, 2)
+	s.wantReadsDone("after the answer to a read that it has not sent", 0)
+
+	s.hearOfRecord(node)
+	s.hear(node, frameRead, 1)
+	s.wantReadsDone("without the node's record", 0)
+	if !s.hearRecord(node).Reads {
+		t.Error("with the record, Outputs.Reads = false, want true")
+	}
+	s.wantReadsDone("with the record", 1)
+	s.wantSent("for the second read", node, frameWantRead, 2)
+
+	s.peers[node].votersHash = otherVotersHash
+	s.hear(node, frameRead, 2)
+	s.wantReadsDone("after an answer under other voters", 1)
+	s.wantSent("under other voters", node, frameWantRead)
+	s.hearVoters(node, testVotersHash, true)
+	s.wantSent("under the same voters again", node, frameWantRead, 2)
+
+	s.peers[node].tooManyOrigins = true
+	s.hear(node, frameRead, 2)
+	s.wantReadsDone("if the node has records that it cannot track", 1)
+}
+
 // Overwriting one key many times does not use up the writer's quota of records.
 func TestOverwritesDoNotExhaustQuota(t *testing.T) {
 	p := newPair(t, func(_ int, c *Config) { c.NodeRecords = 100 })

@@ -152,7 +152,7 @@ func (r *Replica) dismissHolders(o *origin, w *wait) {
 	}
 }
 
-// isBlocked reports whether a holder keeps w from ending.
+// isBlocked reports whether a holder keeps w from ending, as of the last dismissHolders.
 func (w *wait) isBlocked() bool { return len(w.holders) > 0 }
 
 // endFor returns when w stops waiting for a holder. A renewal since w began does not count: it has named the record.

@@ -49,6 +49,9 @@ func TestCredentialWhoseLibrariesMissTheirLeasesIsBanned(t *testing.T) {
 	if got := [...]bool{g.poll(fresh), g.poll(healthy), g.poll(other)}; got != [...]bool{false, true, true} {
 		t.Errorf("leases of a new library, a healthy one and another credential's = %v, want false, true, true", got)
 	}
+	if g.poll(fresh) {
+		t.Error("the new library gets a lease with its second poll, want none")
+	}
 	g.pass(banTime + forgetHolder)
 	if !g.poll(fresh) || len(g.grants.misses) > 0 {
 		t.Errorf("after the ban, a new library gets no lease, or %d credentials are kept", len(g.grants.misses))

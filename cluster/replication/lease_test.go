@@ -254,7 +254,7 @@ func TestClientThatMovesReleasesItsLease(t *testing.T) {
 // The leases below a holder rest on its own. So it releases that when they have been released or have run out.
 func TestLeaseIsReleasedAfterThoseBelowIt(t *testing.T) {
 	forEachHolder(t, func(t *testing.T, s *subject, granter PeerID) {
-		q := s.renew(granter)
+		s.renew(granter)
 		s.poll(Library{ID: 7})
 		s.poll(Library{ID: 8})
 		s.step(Resign{})
@@ -266,9 +266,9 @@ func TestLeaseIsReleasedAfterThoseBelowIt(t *testing.T) {
 		if wait != LeaseWait {
 			t.Errorf("the lease is released after %v, want %v", wait, LeaseWait)
 		}
-		s.answer(question{probe{id: s.lastProbe(granter).id}, granter}, LeaseTime)
+		s.answer(s.lastProbe(granter), LeaseTime)
 		s.wantLease("after a later grant", never)
-		if q = s.nextProbe(granter); q.leaseID != 0 {
+		if s.nextProbe(granter).leaseID != 0 {
 			t.Error("after Resign, a probe asks for a lease, want none")
 		}
 	})

@@ -24,7 +24,7 @@ BUGS = {
     "lease": ("_memory", {"if now >= self.lease.until:": "if False:"}),
     "join": (
         "_checks",
-        {" and process.recalls():": ":", "process.recall(key)": "process.recall_without_lease(key, False)"},
+        {" and process.recalls():": ":", "process.recall(key)": "process.memory.recall(key, _clock.now(), 300)"},
     ),
     "no_quorum": ("_protocol", {'body.get("no_quorum") is True': "False"}),
     "max_lag": ("_memory", {"if now - self.heard > max_lag:": "if False:"}),

@@ -2,17 +2,19 @@
 
 from . import _clock, _unchecked
 from ._driver import Driver, Flight
-from ._memory import length
+from ._memory import NEVER, length
 from ._outage import Retries
 from ._process import Process
 from ._protocol import MAX_AFTER, MAX_TOKENS, Answer, Key
-from ._results import OUTAGE, Unavailable, Verdict
+from ._results import ACTIVE, OUTAGE, Unavailable, Verdict
 
 _MAX_TOKEN = 64 << 10
 _MAX_FLYING = 8  # Further checks gather, and share a call.
 _MAX_PASSENGER = 4 << 10  # A shared call must stay below 1 MiB, also if JSON doubles every character.
 _BOARDING = 0.02  # seconds for which they gather at most
 _READY_POLL = 0.2  # seconds
+_PAUSE = 0.05  # seconds before a check looks again for a quorum or for evidence
+_ON_LOOP = 3.0  # seconds for which a blocking check on an event loop does so: just enough to find the nodes silent
 
 _NO_JWT = Verdict("unknown", "malformed", "want a signed JWT with three parts; for an encrypted one, check its claims")
 _TOO_LARGE = Verdict("unknown", "malformed", f"a token has at most {_MAX_TOKEN} bytes")
@@ -31,16 +33,20 @@ async def check(process: Process, driver: Driver, key: Key, after: str, wait: bo
     verdict = unfit(key)
     if verdict is not None:
         return tell(process, verdict)
-    settings = process.settings
-    end = driver.clock.now() + (settings.given_timeout or settings.outage_window)
-    retries = Retries(process, driver, end)
+    if len(after) > MAX_AFTER or not after.isascii():
+        return tell(process, _BAD_AFTER)
+    settings, clock = process.settings, driver.clock
+    end = clock.now() + (settings.given_timeout or settings.outage_window)
+    patience = min(end, clock.now() + _ON_LOOP) if driver.blocks_loop() else end
+    retries, seconds = Retries(process, driver, end), settings.timeout
     while True:
-        deadline = end if settings.given_timeout else driver.clock.now() + settings.timeout
-        if after:
-            verdict = await _ask_after(process, driver, key, after, deadline)
+        deadline = end if settings.given_timeout else clock.now() + seconds
+        verdict = await _ask(process, driver, key, after, deadline, patience if wait else NEVER)
+        if verdict is None:
+            seconds = 2 * settings.timeout  # A node is there, but may be too distant for handshakes in less.
+            verdict, again = _unanswered(process), wait and await _pause(driver, patience)
         else:
-            verdict = await _ask(process, driver, key, deadline)
-        again = wait and verdict.cause in OUTAGE and await retries.wait()
+            again = wait and verdict.cause in OUTAGE and await retries.wait()
         if not again:
             return tell(process, verdict)
 
@@ -52,7 +58,7 @@ async def ready(process: Process, driver: Driver, timeout: float) -> None:
     deadline = driver.clock.now() + timeout
     while True:
         answer = await process.sync(driver, [], driver.clock.now() + process.settings.timeout)
-        if answer and answer.fresh:
+        if answer and answer.fresh and not answer.behind:
             return
         left = deadline - driver.clock.now()
         if left <= 0:
@@ -67,17 +73,42 @@ def tell(process: Process, verdict: Verdict) -> Verdict:
     return verdict
 
 
-async def _ask_after(process: Process, driver: Driver, key: Key, after: str, deadline: float) -> Verdict:
-    if len(after) > MAX_AFTER or not after.isascii():
-        return _BAD_AFTER
-    if _clock.now() < process.rest_until:
-        return _unanswered(process)
-    answer = await process.sync(driver, [key], deadline, after)
-    return answer.verdicts[0] if answer else _unanswered(process)
+async def _ask(
+    process: Process, driver: Driver, key: Key, after: str, deadline: float, patience: float
+) -> Verdict | None:
+    """Returns None if it has found neither a quorum nor, until patience ends, evidence of an outage."""
+    if after:
+        resting = _clock.now() < process.rest_until
+        answer, seat = None if resting else await process.sync(driver, [key], deadline, after), 0
+    elif (remembered := await _recall(process, driver, key, deadline)) is not None:
+        return remembered
+    else:
+        answer, seat = await _call(process, driver, key, deadline)
+    verdict = answer.verdicts[seat] if answer else _unanswered(process)
+    refusal = verdict is not ACTIVE and verdict.cause not in OUTAGE
+    if refusal or (answer and answer.quorum):
+        return verdict
+
+    while not process.evidence.holds():
+        if not process.evidence.inquiring() or driver.clock.now() >= patience:
+            return None
+        await _pause(driver, patience)
+    # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
+    unanswered = answer is None or (verdict is not ACTIVE and process.settings.max_lag is None)
+    remembered = process.recall_in_outage(key) if unanswered and not after else None
+    return verdict if remembered is None else remembered
 
 
-async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> Verdict:
-    if (verdict := process.recall_in_outage(key)) is not None:
+async def _pause(driver: Driver, end: float) -> bool:
+    """Reports whether time is left afterwards."""
+    await driver.sleep(min(_PAUSE, end - driver.clock.now()))
+    return driver.clock.now() < end
+
+
+async def _recall(process: Process, driver: Driver, key: Key, deadline: float) -> Verdict | None:
+    """Returns a remembered verdict that needs no call of its own."""
+    watched = process.settings.follows and process.evidence.inquiring()  # Other calls will notice a recovery.
+    if watched and (verdict := process.recall_in_outage(key)) is not None:
         process.hits += 1
         return verdict
 
@@ -85,21 +116,8 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
     flight = driver.flights.get(key)
     if flight and flight is not driver.boarding and process.recalls():
         await _wait(process, driver, flight, deadline - driver.clock.now())
-        if (verdict := process.recall(key)) is not None:
-            return verdict
-        deadline = max(deadline, driver.clock.now() + process.overtime())
-    quorums = process.quorums
-    answer, seat = await _call(process, driver, key, deadline)
-    failed = answer is None or answer.no_quorum or not answer.fresh
-    if failed and process.contradicts(quorums) and not process.settings.given_timeout and not driver.blocks_loop():
-        answer, seat = await _call(process, driver, key, driver.clock.now() + process.settings.timeout)
-
-    verdict = answer.verdicts[seat] if answer else _unanswered(process)
-    # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
-    if answer is None or (verdict.cause in OUTAGE and process.settings.max_lag is None):
-        remembered = process.recall_without_lease(key, silent=answer is None)
-        return verdict if remembered is None else remembered
-    return verdict
+        return process.recall(key)
+    return None
 
 
 async def _call(process: Process, driver: Driver, key: Key, deadline: float) -> tuple[Answer | None, int]:
@@ -116,7 +134,7 @@ async def _call(process: Process, driver: Driver, key: Key, deadline: float) -> 
                     driver.boarding = flight
             driver.flights[key] = flight
         if seat:
-            await _wait(process, driver, flight, deadline + process.overtime() - driver.clock.now())
+            await _wait(process, driver, flight, deadline - driver.clock.now())
         else:
             await _fly(process, driver, flight, deadline)
         if flight.answer or not seat:

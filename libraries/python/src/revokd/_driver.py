@@ -156,7 +156,7 @@ class Driver(ABC):
                     raise
                 idle = None  # The node has closed the connection while it was idle.
             else:
-                self._release(node, connection, response.reusable)
+                self._put_back(node, connection, response.reusable)
                 return response
 
     async def _connect_queued(self, node: int, deadline: float) -> Connection:
@@ -174,7 +174,7 @@ class Driver(ABC):
         finally:
             done.set()
 
-    def _release(self, node: int, connection: Connection, reuse: bool) -> None:
+    def _put_back(self, node: int, connection: Connection, reuse: bool) -> None:
         if reuse and not self._closed and len(self._idle[node]) < _MAX_IDLE:
             self._idle[node].append((connection, time.monotonic()))
         else:

@@ -28,7 +28,6 @@ class Outage:
         self.window = self._young = window  # seconds. With a window of 0, no call waits or retries.
         self.began: float | None = None
         self.permanent = False  # Every address has refused the credential, or shown a wrong certificate.
-        self.silent_at = NEVER  # when the follower's latest call has timed out, if it has
         self.waiting = 0
         self._latest = NEVER
 
@@ -40,7 +39,7 @@ class Outage:
         self._latest, self.permanent = now, permanent
 
     def end(self) -> None:
-        self.began, self.permanent, self.silent_at = None, False, NEVER
+        self.began, self.permanent = None, False
 
     def worth_waiting(self) -> bool:
         began = self.began

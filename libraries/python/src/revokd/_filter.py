@@ -74,7 +74,7 @@ class FilteredMemory(Memory):
         if cause := self._objection(reading, tags, ends, now):
             self._miss(cause)
             return None
-        if now - terms.sent >= RENEW and now >= self._stencils.renew_at and self._can_ask() and not self.behind:
+        if now - terms.sent >= RENEW and now >= self._stencils.renew_at and self._can_ask() and not self.outdated:
             return None
 
         reading.download, reading.until = tags.number, min(ends, terms.until, terms.sent + RENEW)

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-# Each gives a lease back, and is told whether that is for good.
+# Each releases a lease, and is told whether that is for good.
 holders: set[Callable[[bool], None]] = set()
 
 

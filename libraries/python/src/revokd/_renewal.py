@@ -126,6 +126,8 @@ async def _ask_each(
             nodes.leave(node)
         else:
             process.outage.end()
+            if verdict is ACTIVE:  # A node can refuse a token without a quorum.
+                process.evidence.end()
             return verdict, node, response
     process.failed(errors)
     retries.fail(permanent)

@@ -305,7 +305,7 @@ async def _try_nodes(
             if response.status == 200 and isinstance(answer.get("outcome"), str):
                 receipt = _receipt(answer, response)
                 stored.append((node, receipt.after))
-                process.outage.end()
+                process.reached_quorum()
                 return receipt
             errors[node], permanent, busy = refusal(response), False, response.status == 429
             refused = refusal_of(response, f"{nodes.addresses[node]}: ")

@@ -3,6 +3,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
+from wire import wired  # noqa: F401 - a fixture
 
 from revokd import _clock
 

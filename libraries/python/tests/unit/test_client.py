@@ -110,10 +110,12 @@ def test_checks_rest_if_one_node_is_stale_and_the_others_are_silent(fake, clock,
 
         async def only_the_first(node, deadline):
             if node:
+                driver.clock.reach(deadline)
                 raise TimeoutError
             return await connect(node, deadline)
 
         monkeypatch.setattr(driver, "connect", only_the_first)
+        monkeypatch.setattr(client._follower().process.evidence, "inquire", lambda: None)
         fake.fresh_ms = 0
         client._follower().process.outage.window = 0  # The outage is old.
         assert [client.check(f"a.{number}.s").kind for number in range(3)] == ["unknown"] * 3

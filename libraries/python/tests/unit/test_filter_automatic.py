@@ -245,9 +245,11 @@ def test_a_full_cache_drops_the_oldest_of_verdicts_and_cleared_tokens():
 def test_the_state_that_a_failover_keeps_has_no_lease(state, clock):
     process = Revokd("http://127.0.0.1:1,127.0.0.1:2")._follower().process
     process.memory, clock[0] = state.memory, state.now
-    other = SimpleNamespace(run="other", fresh=30, healthy=True, no_quorum=False)
-    assert process._memory_for(1, other, state.memory, state.now, behind=False, polled=True) is not state.memory
-    assert [process.recall_without_lease(token(user), True) for user in ("ann", "bob")] == [ACTIVE, None]
+    other = SimpleNamespace(run="other", fresh=30, healthy=True, quorum=True, behind=False)
+    assert process._memory_for(1, other, state.memory, state.now, lacks=False, polled=True) is not state.memory
+    for node in 0, 1:
+        process.evidence.failed(process.evidence.begin(node, 0, process.threads.clock), ConnectionRefusedError())
+    assert [process.recall_in_outage(token(user)) for user in ("ann", "bob")] == [ACTIVE, None]
 
 
 @pytest.mark.parametrize("settings", [{"follow": False}, {"max_lag": 0}])

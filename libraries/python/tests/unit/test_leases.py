@@ -166,7 +166,7 @@ def test_a_host_that_stops_threads_gets_no_lease(node, clock, monkeypatch, host)
 
 
 @pytest.mark.parametrize("style", ["threads", "asyncio"])
-def test_close_returns_when_the_lease_is_back(node, clock, monkeypatch, style):
+def test_close_returns_when_the_lease_is_released(node, clock, monkeypatch, style):
     monkeypatch.setattr(_follower, "_RELEASE", PATIENCE)
     with holder(node) as client:
         client.close() if style == "threads" else asyncio.run(client.aio.close())
@@ -228,7 +228,7 @@ def test_a_failed_check_asks_again_if_another_call_has_reached_a_quorum_meanwhil
         node.says, node.down = {failure: True}, failure == "down"
         response = await post(*args)
         node.says, node.down, node.revoked = {}, False, ["a.1"]
-        client._follower().process.quorums += 1
+        client._follower().process.evidence.end()
         return response
 
     monkeypatch.setattr(_nodes, "_TIMEOUT", PATIENCE)  # A stated timeout would leave no time for it.
@@ -336,7 +336,7 @@ PROGRAMS = {
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_program_gives_its_lease_back_once(node, program):
+def test_a_program_releases_its_lease_once(node, program):
     before, after = PROGRAMS[program]
     text = PROGRAM.format(before=before, after=after, patience=PATIENCE)
     subprocess.run([sys.executable, "-c", text, node.url], check=True, timeout=PATIENCE)

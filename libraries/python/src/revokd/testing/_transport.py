@@ -55,6 +55,7 @@ class FakeProcess(Process):
         super().__init__(replace(settings, url=_URL, max_lag=0, **files))  # type: ignore[arg-type]
         self.threads = Transport(self.nodes, call, down)
         self.outage.window = 0
+        self.evidence.close()  # Its inquiry would need threads and sockets.
 
     def tasks(self) -> Any:
         return self.threads

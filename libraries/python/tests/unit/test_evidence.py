@@ -170,6 +170,41 @@ def test_a_confirmed_write_or_renewal_ends_the_evidence(fake, clock, call, answe
         assert process.evidence.holds() == holds
 
 
+@pytest.mark.parametrize("after", ["a" * 2049, "ä"])
+def test_a_malformed_after_is_not_sent(wire, after):
+    wire.open()
+    assert (wire.check(after=after), wire.asked()) == ("unknown", [])
+
+
+def test_in_a_young_outage_only_a_check_without_a_cached_verdict_waits(wire):
+    (node,) = wire.open()
+    fail([node], "refused")
+    wire.process.outage.window, wire.waiting = 5, lambda: fail([node], None)
+    assert (wire.check(), wire.asked(), wire.check("a.2.s")) == ("active", [0], "active")
+
+
+def test_a_failure_names_its_cause_and_moves_the_process_on(wire):
+    nodes = wire.open(2)
+    nodes[0].error, nodes[1].says = ConnectionRefusedError("refused"), NO_QUORUM
+    wire.check()
+    assert (wire.process.last_error, wire.process.nodes.current) == ("127.0.0.1:1: refused", 1)
+    nodes[1].error = ConnectionResetError("reset")
+    wire.check("a.2.s")
+    assert (wire.process.last_error, wire.process.outage.permanent) == (
+        "127.0.0.1:2: reset; 127.0.0.1:1: refused",
+        False,
+    )
+
+
+@pytest.mark.parametrize(
+    ("says", "verdict", "asked"),
+    [(NOT_READY, "revoked", [0]), (NOT_READY | NO_QUORUM, "active", [0, 1]), ({"lagging": True}, "active", [0, 1])],
+)
+def test_a_revoked_of_a_node_that_may_lack_an_unblock_yields_to_a_healthy_one(wire, says, verdict, asked):
+    vars(wire.open(2)[0]).update(says=says, verdict="revoked")
+    assert (wire.check(), wire.asked()) == (verdict, asked)
+
+
 def test_a_check_asks_again_while_its_node_is_behind(wire):
     (node,) = wire.open()
     node.says = BEHIND
@@ -240,6 +275,7 @@ def test_a_balancer_needs_evidence_from_each_of_its_connections(wire):
     (node,) = wire.open(follow=False)
     node.says = {**NO_QUORUM, "cluster": True}
     assert (wire.check(), wire.asked()) == ("active", [0, 1, 2, 3])
+    assert wire.dropped == [1, 2, 3]
 
 
 @pytest.mark.parametrize(("fault", "verdict"), [("refused", "active"), ("not ready", "unknown")])
@@ -295,6 +331,25 @@ def test_the_first_probe_that_finds_a_quorum_chooses_the_node_and_a_short_attemp
     assert wire.process.nodes.current == 1
 
 
+def test_under_a_lease_a_short_attempt_begins_no_inquiry_and_a_probe_moves_nothing(wire):
+    nodes = wire.open(2, timeout=0.25)
+    wire.poll()
+    fail(nodes, "silent", "silent")
+    assert (wire.check("a.2.s"), wire.inquiries) == ("unknown", [])
+    fail(nodes, None, None)
+    wire.process._probe(1)
+    assert wire.process.nodes.current == 0
+
+
+@pytest.mark.parametrize(("count", "outage", "new"), [(1, True, True), (2, False, True), (2, True, False)])
+def test_a_probe_needs_a_new_connection_at_first_and_behind_a_balancer(wire, count, outage, new):
+    fail(wire.open(count), *["no quorum" if outage else None] * count)
+    wire.check()
+    assert wire.dropped == []
+    wire.process._probe(0)
+    assert wire.dropped == [0] * new
+
+
 def inquire(wire, monkeypatch, takes=math.inf, step=lambda: None):
     """Runs the inquiry to its end. Returns when and where probes began, and the times at which it had evidence."""
 
@@ -325,6 +380,12 @@ def test_an_inquiry_finds_all_addresses_silent_at_once_and_ends_when_nobody_need
     probes, held = inquire(wire, monkeypatch)
     assert probes == [(at, node) for at in (0, 2, 4, 6, 8) for node in range(3)]
     assert (held[0], round(held[-1]), wire.evidence.inquiring()) == (2, 10, False)
+
+
+def test_a_follower_reaches_a_distant_node_however_short_the_timeout_is(wire):
+    wire.open(2, timeout=0.001, follow=False)[0].takes = 0.5
+    wire.process.wrote(0, "a", None)  # Its poll is then not held.
+    assert wire.poll()
 
 
 @pytest.mark.parametrize("timeout", [None, 0.001])

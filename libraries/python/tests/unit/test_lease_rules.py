@@ -1,6 +1,7 @@
 """The state of a library, its rules and its lease, in the order of docs/contributing/sync.md."""
 
 import math
+from functools import partial
 
 import pytest
 from wire import BEHIND, NO_QUORUM, TOKEN
@@ -42,17 +43,17 @@ def test_a_later_answer_does_not_shorten_a_lease(wire, lease_ms):
 @pytest.mark.parametrize("says", [{"run": "another"}, {"recall": True}, {"lease_ms": 0}])
 def test_an_answer_that_grants_no_lease(wire, says):
     wire.open()[0].says = says
-    asked_for = wire.process.memory.lease
     wire.poll()
-    assert asked_for.until == -math.inf
+    assert wire.follower._lease.until == -math.inf
 
 
 def test_the_answer_to_a_poll_of_a_released_id_grants_nothing(wire):
     (node,) = wire.open()
-    asked_for = wire.process.memory.lease
     node.meanwhile = lambda: wire.follower._retire(False)
     first = lease(wire)
-    assert (wire.asks(), asked_for.until, wire.released) == (True, -math.inf, [(0, first)])
+    assert (wire.asks(), wire.follower._lease.until, wire.released) == (True, -math.inf, [(0, first)])
+    wire.poll()
+    assert len(wire.released) == 1
 
 
 def test_a_lease_that_is_released_before_its_poll_leaves_is_not_asked_for(wire, monkeypatch):
@@ -193,11 +194,22 @@ def test_a_child_neither_uses_nor_releases_the_lease_of_its_parent(wire, monkeyp
     assert (wire.released, wire.follower._wanted()) == ([], False)
 
 
-@pytest.mark.parametrize(("monotonic", "wall"), [(0, 3), (3, -3600), (3, 3)])
+@pytest.mark.parametrize(("monotonic", "wall"), [(0, 3), (3, -3600), (3, 2.99), (2.99, 3)])
 def test_elapsed_time_is_the_larger_of_what_both_clocks_say(monkeypatch, monotonic, wall):
     for name, value in ("monotonic", lambda: monotonic), ("time", lambda: wall), ("_offsets", (0, 0)), ("_latest", 0):
         monkeypatch.setattr(_clock, name, value)
     assert _clock.now() == 3
+
+
+@pytest.mark.parametrize("first", ["monotonic", "time"])
+def test_a_clock_that_has_fallen_back_counts_again(monkeypatch, first):
+    clocks = {"monotonic": 0, "time": 0}
+    for name, value in ("_offsets", (0, 0)), ("_latest", 0), *((name, partial(clocks.get, name)) for name in clocks):
+        monkeypatch.setattr(_clock, name, value)
+    clocks[first] += 10
+    assert _clock.now() == 10
+    clocks["time" if first == "monotonic" else "monotonic"] += 3
+    assert _clock.now() == 13
 
 
 @pytest.mark.parametrize(("changed", "asks"), [([0], True), ([1], True), ([2], False)])
@@ -291,3 +303,81 @@ def test_a_write_leaves_its_node_only_for_one_that_grants_a_lease(wire, node, se
     wire.poll()
     wire.sleep(seconds)
     assert wire.process.has_left(node) == left
+
+
+def test_keep_ms_counts_from_sending(wire):
+    (node,) = wire.open(timeout=10)
+    node.says, node.takes = {"lease_ms": 900000, "fresh_ms": 900000}, 5
+    wire.check()
+    wire.poll()
+    wire.sleep(290)
+    assert wire.asks()
+
+
+def test_the_grace_does_not_prolong_a_revoked(wire):
+    (node,) = wire.open(outage_grace=60)
+    node.verdict = "revoked"
+    wire.check()
+    node.error = ConnectionRefusedError()
+    wire.sleep(31)
+    assert wire.check() == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("between", "verdict"), [("nothing", "active"), ("a check", "active"), ("time", "unknown"), ("revoked", "unknown")]
+)
+def test_after_a_failover_the_old_state_serves_an_outage_that_follows_at_once(wire, between, verdict):
+    nodes = wire.open(2)
+    nodes[0].error = ConnectionRefusedError()
+    wire.poll()
+    wire.sleep(2.5 if between == "time" else 1)
+    if between == "revoked":
+        nodes[1].verdict = "revoked"
+        wire.check()
+        wire.process.memory.forget("a.1")  # as when the cache is full
+    elif between != "nothing":
+        wire.check("a.2.s")
+    nodes[1].error = ConnectionRefusedError()
+    assert wire.check() == verdict
+
+
+@pytest.mark.parametrize("says", [{}, NO_QUORUM, {"lagging": True}, {"holds": False}])
+def test_only_a_healthy_node_replaces_a_run_that_has_just_answered(wire, says):
+    nodes = wire.open(2)
+    wire.process.wrote(1, "a", None)
+    nodes[0].error, nodes[1].says = ConnectionRefusedError(), says
+    wire.check()
+    assert wire.process.memory.run == ("run0" if says else "run1")
+    nodes[1].says = {}
+    wire.check()
+    assert wire.process.memory.run == "run1"
+    nodes[1].run = "another"  # The move is over, so this is a balancer.
+    wire.check()
+    assert (wire.process.memory.run, wire.hung_up) == ("run1", [1])
+
+
+def test_a_node_that_is_not_ready_replaces_no_state(wire):
+    (node,) = wire.open()
+    node.run, node.says = "restarted", {"fresh_ms": 0}
+    wire.sleep(3)
+    assert wire.check() == "active"
+
+
+@pytest.mark.parametrize(("says", "run"), [({}, "run0"), ({"lagging": True}, "another")])
+def test_after_lagging_the_first_healthy_answer_of_another_run_begins_an_empty_state(wire, says, run):
+    (node,) = wire.open()
+    node.says = says
+    wire.check()
+    node.run, node.says = "another", {}
+    wire.check()
+    assert wire.process.memory.run == run
+
+
+@pytest.mark.parametrize(("says", "lost"), [({}, True), ({"lagging": True}, False)])
+def test_only_a_healthy_node_proves_an_own_write_lost_and_the_others_are_asked(wire, says, lost):
+    nodes = wire.open(2)
+    wire.process.wrote(0, "a", None)
+    nodes[0].says, nodes[1].error = {"holds": False, **says}, ConnectionRefusedError()
+    wire.sleep(6)
+    wire.poll()
+    assert (wire.asked(), not wire.process.writes) == ([0, 1], lost)

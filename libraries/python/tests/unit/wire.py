@@ -39,6 +39,7 @@ class Wire:
     def __init__(self, monkeypatch):
         self.running = self.stood_still = 0.0
         self.calls, self.released, self.inquiries = [], [], []
+        self.dropped, self.hung_up = [], []  # addresses whose connections are closed: all, or the latest
         self.waiting = lambda: None  # is called while a check pauses
 
         async def post(_, *args):
@@ -53,6 +54,8 @@ class Wire:
         monkeypatch.setattr(_running.RunningClock, "now", lambda _: self.running)
         monkeypatch.setattr(_threads.Threads, "post", post)
         monkeypatch.setattr(_threads.Threads, "wait", wait)
+        monkeypatch.setattr(_threads.Threads, "drop", lambda _, node: self.dropped.append(node))
+        monkeypatch.setattr(_threads.Threads, "hang_up", lambda _, node: self.hung_up.append(node))
         monkeypatch.setattr(_follower, "time", time)
         monkeypatch.setattr(_follower.Follower, "start", lambda _: None)
         monkeypatch.setattr(_evidence, "_start", lambda target, *_: self.inquiries.append(target) or target)
@@ -104,7 +107,8 @@ class Wire:
         if error or takes > timeout:
             raise error or TimeoutError
         response = Response()
-        response.status, response.body = 200, json.dumps(answer).encode()
+        body = json.dumps(answer).encode()
+        response.feed(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
         return response
 
 

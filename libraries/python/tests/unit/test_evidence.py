@@ -205,6 +205,21 @@ def test_a_revoked_of_a_node_that_may_lack_an_unblock_yields_to_a_healthy_one(wi
     assert (wire.check(), wire.asked()) == (verdict, asked)
 
 
+def test_a_lagging_node_serves_if_no_other_is_healthy(wire):
+    nodes = wire.open(2, timeout=0.25)
+    fail(nodes, None, "silent")
+    nodes[0].says = {"lagging": True}
+    assert wire.check("a.2.s") == "active"
+
+
+def test_the_revoked_of_a_node_that_is_not_ready_counts_in_the_outage_that_follows(wire):
+    (node,) = wire.open()
+    node.says, node.verdict = NOT_READY, "revoked"
+    wire.check()
+    fail([node], "refused")
+    assert wire.check() == "revoked"
+
+
 def test_a_check_asks_again_while_its_node_is_behind(wire):
     (node,) = wire.open()
     node.says = BEHIND
@@ -269,6 +284,16 @@ def test_with_evidence_a_check_takes_the_answer_of_its_own_node(wire):
     fail(wire.open(2, follow=False), "no quorum", "refused")
     assert [(wire.check(), wire.asked()) for _ in range(2)] == [("active", [0, 1]), ("active", [0])]
     assert wire.evidence.inquiring()
+
+
+def test_without_an_inquiry_a_check_asks_every_address_despite_the_evidence(wire):
+    nodes = wire.open(2, follow=False)
+    fail(nodes, "refused", "refused")
+    wire.check()
+    wire.sleep(0.5)
+    nodes[1].verdict = "revoked"
+    fail(nodes, "no quorum", None)
+    assert wire.check() == "revoked"
 
 
 def test_a_balancer_needs_evidence_from_each_of_its_connections(wire):
@@ -383,7 +408,7 @@ def test_an_inquiry_finds_all_addresses_silent_at_once_and_ends_when_nobody_need
 
 
 def test_a_follower_reaches_a_distant_node_however_short_the_timeout_is(wire):
-    wire.open(2, timeout=0.001, follow=False)[0].takes = 0.5
+    wire.open(timeout=0.001)[0].takes = 0.5
     wire.process.wrote(0, "a", None)  # Its poll is then not held.
     assert wire.poll()
 

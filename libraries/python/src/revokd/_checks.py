@@ -6,7 +6,7 @@ from ._memory import NEVER, length
 from ._outage import Retries
 from ._process import Process
 from ._protocol import MAX_AFTER, MAX_TOKENS, Answer, Key
-from ._results import ACTIVE, OUTAGE, Unavailable, Verdict
+from ._results import ACTIVE, OUTAGE, REVOKED, Unavailable, Verdict
 
 _MAX_TOKEN = 64 << 10
 _MAX_FLYING = 8  # Further checks gather, and share a call.
@@ -41,12 +41,12 @@ async def check(process: Process, driver: Driver, key: Key, after: str, wait: bo
     retries, seconds = Retries(process, driver, end), settings.timeout
     while True:
         deadline = end if settings.given_timeout else clock.now() + seconds
-        verdict = await _ask(process, driver, key, after, deadline, patience if wait else NEVER)
-        if verdict is None:
-            seconds = 2 * settings.timeout  # A node is there, but may be too distant for handshakes in less.
-            verdict, again = _unanswered(process), wait and await _pause(driver, patience)
-        else:
+        verdict, settled = await _ask(process, driver, key, after, deadline, patience if wait else NEVER)
+        if settled:
             again = wait and verdict.cause in OUTAGE and await retries.wait()
+        else:
+            seconds = 2 * settings.timeout  # A node is there, but may be too distant for handshakes in less.
+            again = wait and await _pause(driver, patience)
         if not again:
             return tell(process, verdict)
 
@@ -75,28 +75,29 @@ def tell(process: Process, verdict: Verdict) -> Verdict:
 
 async def _ask(
     process: Process, driver: Driver, key: Key, after: str, deadline: float, patience: float
-) -> Verdict | None:
-    """Returns None if it has found neither a quorum nor, until patience ends, evidence of an outage."""
+) -> tuple[Verdict, bool]:
+    """Returns a verdict, and whether it is settled: by a quorum, or by evidence of an outage within the patience."""
     if after:
         resting = _clock.now() < process.rest_until
         answer, seat = None if resting else await process.sync(driver, [key], deadline, after), 0
     elif (remembered := await _recall(process, driver, key, deadline)) is not None:
-        return remembered
+        return remembered, True
     else:
         answer, seat = await _call(process, driver, key, deadline)
     verdict = answer.verdicts[seat] if answer else _unanswered(process)
     refusal = verdict is not ACTIVE and verdict.cause not in OUTAGE
-    if refusal or (answer and answer.quorum):
-        return verdict
+    doubtful = verdict is REVOKED and process.evidence.inquiring()  # A slow node may have an unblock.
+    if (answer and answer.quorum) or (refusal and not doubtful):
+        return verdict, True
 
     while not process.evidence.holds():
         if not process.evidence.inquiring() or driver.clock.now() >= patience:
-            return None
+            return verdict if refusal else _unanswered(process), False
         await _pause(driver, patience)
     # Nodes that are not ready give no lease either. A stated max_lag counts from their answers.
-    unanswered = answer is None or (verdict is not ACTIVE and process.settings.max_lag is None)
+    unanswered = answer is None or (verdict.cause in OUTAGE and process.settings.max_lag is None)
     remembered = process.recall_in_outage(key) if unanswered and not after else None
-    return verdict if remembered is None else remembered
+    return verdict if remembered is None else remembered, True
 
 
 async def _pause(driver: Driver, end: float) -> bool:

@@ -77,6 +77,20 @@ def test_a_refusal_needs_no_evidence(wire, fault, verdict):
     assert (wire.check(), wire.asked()) == (verdict, [0, 1])
 
 
+@pytest.mark.parametrize("fault", ["no quorum", "behind"])
+def test_a_revoked_without_a_quorum_waits_for_a_slow_node_that_may_have_an_unblock(wire, fault):
+    nodes = wire.open(2)
+    fail(nodes, fault, None)
+    nodes[0].verdict, nodes[1].takes = "revoked", 1.125
+    wire.waiting = lambda: wire.evidence.inquiring() and wire.process._probe(1)
+    assert wire.check() == "active"
+
+
+def test_a_revoked_without_a_quorum_stands_at_once_if_no_address_is_silent(wire):
+    vars(wire.open()[0]).update(says=BEHIND, verdict="revoked")
+    assert (wire.check(), wire.asked()) == ("revoked", [0])
+
+
 def test_a_check_with_after_never_turns_to_memory_and_rests_like_others(wire):
     fail(wire.open(), "refused")
     assert [(wire.check(after="a"), wire.asked()) for _ in range(2)] == [("unknown", [0]), ("unknown", [])]
@@ -187,7 +201,8 @@ def test_a_failure_names_its_cause_and_moves_the_process_on(wire):
     nodes = wire.open(2)
     nodes[0].error, nodes[1].says = ConnectionRefusedError("refused"), NO_QUORUM
     wire.check()
-    assert (wire.process.last_error, wire.process.nodes.current) == ("127.0.0.1:1: refused", 1)
+    assert wire.process.last_error == "127.0.0.1:1: refused; 127.0.0.1:2: the node is catching up, or has no quorum"
+    assert wire.process.nodes.current == 1
     nodes[1].error = ConnectionResetError("reset")
     wire.check("a.2.s")
     assert (wire.process.last_error, wire.process.outage.permanent) == (

@@ -381,3 +381,10 @@ def test_only_a_healthy_node_proves_an_own_write_lost_and_the_others_are_asked(w
     wire.sleep(6)
     wire.poll()
     assert (wire.asked(), not wire.process.writes) == ([0, 1], lost)
+
+
+@pytest.mark.parametrize("verdict", ["active", "revoked"])
+def test_a_revoked_of_another_run_keeps_the_filter_from_clearing_its_token(wire, verdict):
+    vars(wire.open(filter=True)[0]).update(run="another", verdict=verdict)
+    wire.check("a.2.s")
+    assert ("a.2" in wire.process.memory.entries) == (verdict == "revoked")

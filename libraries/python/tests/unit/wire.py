@@ -64,7 +64,7 @@ class Wire:
         """Makes a client that has TOKEN cached and no lease, and returns its nodes."""
         self.nodes = [Node(f"run{number}") for number in range(count)]
         url = "http://" + ",".join(f"127.0.0.1:{number + 1}" for number in range(count))
-        self.client = Revokd(url, filter=False, **settings)
+        self.client = Revokd(url, **{"filter": False, **settings})
         self.follower = self.client._follower()
         self.process, self.evidence = self.follower.process, self.follower.process.evidence
         self.process.outage.window = 0

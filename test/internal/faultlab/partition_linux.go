@@ -142,9 +142,6 @@ func (f *Faults) loss(rng *rand.Rand, hold time.Duration) bool {
 func (f *Faults) impairLink(rng *rand.Rand, w netlab.Impairment, hold time.Duration) *netlab.RelayStats {
 	nodes, _ := f.shuffled(rng)
 	h := nodes[0]
-	if w.Rate > 0 { // the load queues for seconds
-		defer f.Topology.sever(linksOf(h))()
-	}
 	f.Mu.Lock()
 	taken := f.links[h]
 	f.links[h] = true

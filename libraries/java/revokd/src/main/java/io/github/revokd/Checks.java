@@ -21,6 +21,7 @@ final class Checks {
             Verdict.unknown("after", "Revokd-After has at most " + Answer.MAX_AFTER + " characters, all of them ASCII");
 
     private final State state;
+    private final Follower follower;
     private final Clock clock;
     private final Executor pool;
     private final Map<Key, Flight> flights = new HashMap<>();
@@ -34,8 +35,9 @@ final class Checks {
         volatile boolean interrupted;
     }
 
-    Checks(State state, Executor pool) {
+    Checks(State state, Follower follower, Executor pool) {
         this.state = state;
+        this.follower = follower;
         this.pool = pool;
         clock = state.settings.clock();
     }
@@ -70,8 +72,8 @@ final class Checks {
         Deadline deadline = Deadline.in(patience);
         do {
             Deadline once = deadline.within(patience == 0 ? timeout : Math.min(timeout, deadline.left()));
-            Answer answer = new Tour(state).run(new State.Question(List.of(), ""), once);
-            if (answer != null && answer.fresh() > 0) {
+            Answer answer = Tour.run(state, new State.Question(List.of(), ""), once);
+            if (answer != null && answer.serves()) {
                 return;
             }
             if (state.settings.standIn() != null) {
@@ -115,11 +117,12 @@ final class Checks {
             return BAD_AFTER;
         }
         Answer answer = resting() ? null : state.sync(new State.Question(List.of(key), after));
-        return answer == null ? unanswered() : answer.verdict(0);
+        return answer == null ? unanswered() : vouched(answer, 0);
     }
 
     private CompletableFuture<Verdict> ask(Key key, Executor pilot) {
-        Verdict cached = state.recallInSilence(key);
+        // While the follower waits for silent nodes, a check would only wait beside it.
+        Verdict cached = follower.following() && state.evidence.isSilence() ? state.recallUnanswered(key) : null;
         if (cached != null) {
             return completedFuture(cached);
         }
@@ -177,10 +180,15 @@ final class Checks {
 
     /** A node that is not up to date must not refuse a token only because the lease has ended with the outage. */
     private Verdict verdict(Key key, Answer answer, int seat) {
-        Verdict verdict = answer.verdict(seat);
-        boolean stale = answer.fresh() == 0 && verdict.kind() == Verdict.Kind.UNKNOWN;
-        Verdict cached = stale ? state.recallRecent(key, clock.now(), Memory.Use.UNANSWERED) : null;
-        return cached == null ? verdict : cached;
+        boolean inOutage = answer.withholds(seat) && state.evidence.holds();
+        Verdict cached = inOutage ? state.recallRecent(key, clock.now(), Memory.Use.UNANSWERED) : null;
+        return cached == null ? vouched(answer, seat) : cached;
+    }
+
+    /** A node without a quorum may lack a write. Another may have it, and only not have had the time to answer. */
+    private Verdict vouched(Answer answer, int seat) {
+        boolean doubtful = answer.noQuorum() && answer.verdict(seat) == Verdict.ACTIVE;
+        return doubtful && !state.evidence.holds() ? unanswered() : answer.verdict(seat);
     }
 
     private void fly(Flight flight, Flight ahead) {
@@ -212,7 +220,7 @@ final class Checks {
     }
 
     private boolean resting() {
-        return clock.now() < state.restUntil;
+        return clock.now() < state.restUntil && state.evidence.holds();
     }
 
     private Verdict withoutNodes(Key key) {

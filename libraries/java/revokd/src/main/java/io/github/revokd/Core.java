@@ -32,10 +32,10 @@ final class Core {
         checkPool = pool("revokd-check");
         writePool = pool("revokd-write");
         renewalPool = pool("revokd-renewal");
-        checks = new Checks(state, checkPool);
+        follower = new Follower(state);
+        checks = new Checks(state, follower, checkPool);
         writes = new Writes(state);
         renewals = new Renewals(state, checks, writes);
-        follower = new Follower(state);
         if (settings.standIn() != null) {
             settings.standIn().attach(follower);
         }

@@ -18,6 +18,7 @@ final class Deadline {
     private final long end;
     private final long heldUntil; // how long a node may hold a long poll, or 0 for any other call
     private final BooleanSupplier abandoned;
+    private final Runnable afterSlice;
 
     /** What a deadline shares with those derived from it. */
     private static final class Account {
@@ -31,14 +32,15 @@ final class Deadline {
     }
 
     private Deadline(Account account, long end) {
-        this(account, end, 0, () -> false);
+        this(account, end, 0, () -> false, () -> { });
     }
 
-    private Deadline(Account account, long end, long heldUntil, BooleanSupplier abandoned) {
+    private Deadline(Account account, long end, long heldUntil, BooleanSupplier abandoned, Runnable afterSlice) {
         this.account = account;
         this.end = end;
         this.heldUntil = heldUntil;
         this.abandoned = abandoned;
+        this.afterSlice = afterSlice;
     }
 
     static Deadline in(long millis) {
@@ -61,7 +63,15 @@ final class Deadline {
 
     /** Returns a deadline that has also passed while a condition holds. A wait asks that before each slice. */
     Deadline orWhen(BooleanSupplier condition) {
-        return new Deadline(account, end, heldUntil, condition);
+        return new Deadline(account, end, heldUntil, condition, afterSlice);
+    }
+
+    /** Returns a deadline whose waits also run this after each slice. */
+    Deadline afterEachSlice(Runnable action) {
+        return new Deadline(account, end, heldUntil, abandoned, () -> {
+            afterSlice.run();
+            action.run();
+        });
     }
 
     /**
@@ -69,7 +79,7 @@ final class Deadline {
      * no slices, each of which would wake an idle process.
      */
     Deadline heldFor(long millis) {
-        return new Deadline(account, end, millis == 0 ? 0 : waited() + millis, abandoned);
+        return new Deadline(account, end, millis == 0 ? 0 : waited() + millis, abandoned, afterSlice);
     }
 
     boolean isHeld() {
@@ -106,6 +116,7 @@ final class Deadline {
                 // The next slice follows.
             } finally {
                 count(began, slice);
+                afterSlice.run();
             }
         }
         throw new SocketTimeoutException("timed out");

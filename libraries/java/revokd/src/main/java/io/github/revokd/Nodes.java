@@ -3,6 +3,7 @@ package io.github.revokd;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import java.io.IOException;
+import java.net.SocketTimeoutException;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -177,11 +178,14 @@ final class Nodes {
                     notePoll(old, deadline);
                     return old.call(request, deadline);
                 } catch (IOException error) { // The node may have closed the connection while it was idle.
-                    if (old.reader.began() || deadline.passed()) {
+                    if (old.reader.began()) {
                         throw error;
                     }
+                    if (deadline.passed()) {
+                        throw new SocketTimeoutException("timed out");
+                    }
                 } finally {
-                    release(old);
+                    putBack(old);
                 }
             }
             Connection connection = new Connection();
@@ -190,7 +194,7 @@ final class Nodes {
                 connection.open(address, settings.tls(), deadline);
                 return connection.call(request, deadline);
             } finally {
-                release(connection);
+                putBack(connection);
             }
         }
 
@@ -233,7 +237,7 @@ final class Nodes {
             }
         }
 
-        private void release(Connection connection) {
+        private void putBack(Connection connection) {
             synchronized (this) {
                 polling = polling == connection ? null : polling;
                 if (connection.reader.reusable() && !closed && idle.size() < MAX_IDLE) {

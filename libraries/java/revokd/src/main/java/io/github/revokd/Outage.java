@@ -19,7 +19,6 @@ final class Outage {
     private static final int MAX_WAITING = 1024;
 
     volatile boolean permanent;
-    volatile long silentAt = Clock.NEVER; // when the follower's latest call has timed out, if it has
 
     private final Clock clock;
     private final long window;
@@ -65,19 +64,14 @@ final class Outage {
         if (began != Clock.NEVER) {
             synchronized (this) {
                 began = Clock.NEVER;
-                silentAt = Clock.NEVER;
                 permanent = false;
             }
-            release();
+            wake();
         }
     }
 
     boolean lasts() {
         return began != Clock.NEVER;
-    }
-
-    boolean silentWithin(long millis) {
-        return began != Clock.NEVER && clock.now() < silentAt + millis;
     }
 
     synchronized boolean isOld() {
@@ -106,7 +100,7 @@ final class Outage {
         synchronized (this) {
             closed = true;
         }
-        release();
+        wake();
     }
 
     private boolean worthWaiting() {
@@ -114,10 +108,10 @@ final class Outage {
     }
 
     private void poll() {
-        Thread prober = null; // A silent node must not delay the release.
+        Thread prober = null; // A silent node must not delay the waiting calls.
         while (true) {
             Clock.sleep(POLL);
-            release();
+            wake();
             synchronized (this) {
                 waiting.removeIf(CompletableFuture::isDone);
                 polling = !waiting.isEmpty();
@@ -133,17 +127,17 @@ final class Outage {
     }
 
     /** Lets all waiting calls go, unless the outage lasts and is young. */
-    private void release() {
-        List<CompletableFuture<Boolean>> released;
+    private void wake() {
+        List<CompletableFuture<Boolean>> woken;
         boolean again;
         synchronized (this) {
             again = worthWaiting();
             if (again && began != Clock.NEVER) {
                 return;
             }
-            released = List.copyOf(waiting);
+            woken = List.copyOf(waiting);
             waiting.clear();
         }
-        released.forEach(call -> call.complete(again));
+        woken.forEach(call -> call.complete(again));
     }
 }

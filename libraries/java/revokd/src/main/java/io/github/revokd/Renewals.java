@@ -104,6 +104,9 @@ final class Renewals {
                         : node.post(path, "", body, first);
                 Verdict verdict = verdict(node, response, rotates ? "outcome" : "verdict");
                 if (verdict != null) {
+                    if (response.status() == 200) { // A refusal needs no majority.
+                        state.evidence.refute();
+                    }
                     state.recovered();
                     return new Result(verdict, node, response);
                 }

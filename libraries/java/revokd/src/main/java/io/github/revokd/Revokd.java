@@ -456,6 +456,7 @@ public final class Revokd implements AutoCloseable {
         private long outageGrace;
         private long memory = 16 << 20;
         private long timeout = 1000;
+        private long overtime = Settings.OVERTIME;
         private long patience = Outage.YOUNG;
         private boolean follow = true;
         private Filter.Mode filter = Filter.Mode.AUTOMATIC;
@@ -516,9 +517,11 @@ public final class Revokd implements AutoCloseable {
         /**
          * Sets how long a check waits for the nodes. The default is 1 second, but up to 5 at the start of an
          * outage, so that a restart fails no check. A write waits ten times as long, and always outlasts a lease.
+         * A timeout is no outage: a check whose time runs out is unknown, unless all nodes have been silent for 2 s.
          */
         public Builder timeout(Duration time) {
             timeout = millis("timeout", time, 1, 300);
+            overtime = 0;
             patience = timeout;
             return this;
         }
@@ -577,7 +580,8 @@ public final class Revokd implements AutoCloseable {
             String file = given ? urlFile : System.getenv(name + "_FILE");
             Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
             return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, leased, outageGrace, memory, timeout,
-                    waits ? patience : 0, follow, follow && maxLag > 0 ? filter : Filter.Mode.OFF, clock, null);
+                    overtime, waits ? patience : 0, follow, follow && maxLag > 0 ? filter : Filter.Mode.OFF, clock,
+                    null);
         }
 
         static long millis(String name, Duration time, long leastMillis, long mostSeconds) {

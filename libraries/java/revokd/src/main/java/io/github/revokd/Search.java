@@ -2,79 +2,73 @@ package io.github.revokd;
 
 import java.io.IOException;
 import java.util.List;
-import java.util.concurrent.atomic.AtomicLong;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 
-/** Looks for a healthy node in the background, while the one in use has no quorum or is overdue. */
+/**
+ * Asks all addresses at once in the background, and gives each the time that {@link Evidence} needs, whatever the
+ * timeout is. So it finds a healthy node, or shows that there is none.
+ */
 final class Search {
-    private static final long PAUSE = 500; // milliseconds between two searches
+    private static final long INTERVAL = 500; // the least milliseconds from one probe of an address to the next
 
     private final State state;
     private final Clock clock;
-    private final AtomicLong quorums = new AtomicLong();
-    private volatile long failedAt = Clock.NEVER;
-    private volatile boolean wanted;
-    private Thread thread;
+    private final Set<Nodes.Node> probed = ConcurrentHashMap.newKeySet();
+    private volatile Nodes.Node leaving; // null while the node in use serves
 
     Search(State state) {
         this.state = state;
         clock = state.settings.clock();
     }
 
-    /** Reports whether the other addresses have just had no quorum, so that a check need not wait for them. */
-    boolean inVain() {
-        return clock.now() - failedAt < Settings.DEFAULT_LAG;
-    }
-
-    /** Notes that no address has answered with a quorum. */
-    void fail() {
-        failedAt = clock.now();
-    }
-
-    /** Notes that a node has answered with a quorum. */
-    void end() {
-        wanted = false;
-        failedAt = Clock.NEVER;
-        quorums.incrementAndGet();
-    }
-
-    /** Returns how many answers have had a quorum. */
-    long quorums() {
-        return quorums.get();
-    }
-
-    /** Starts a search, unless one runs or has just failed. */
-    synchronized void start() {
+    /** Probes each address that is not being probed. The process moves to the first healthy one. */
+    void start() {
         List<Nodes.Node> tour = state.nodes.tour();
-        if (tour.size() > 1 && clock.now() - failedAt >= PAUSE && (thread == null || !thread.isAlive())) {
-            // An outage must not multiply the connections to a balancer.
-            List<Nodes.Node> others = tour.subList(1, state.nodes.mayBeBalanced() && inVain() ? 2 : tour.size());
-            wanted = true;
-            thread = Threads.daemon(() -> run(tour.get(0), others), "revokd-search");
-            thread.start();
+        leaving = tour.get(0);
+        // An outage must not multiply the connections to a balancer.
+        boolean sparing = state.nodes.mayBeBalanced() && state.evidence.holds();
+        for (Nodes.Node node : sparing ? tour.stream().limit(2).toList() : tour) {
+            if (!state.nodes.closed && probed.add(node)) {
+                Threads.daemon(() -> run(node), "revokd-search").start();
+            }
         }
     }
 
-    private void run(Nodes.Node from, List<Nodes.Node> others) {
-        Deadline deadline = Deadline.in(state.settings.timeout());
-        for (Nodes.Node node : others) {
-            boolean found = isHealthy(node, Tour.share(deadline, node, others));
-            if (!wanted || from != state.nodes.current()) {
-                return;
-            }
-            if (found) {
-                state.moveTo(node);
-                state.recovered();
-                end();
-                return;
-            }
-        }
-        fail();
+    /** Notes that a call has got an answer with a quorum, so that no probe moves the process. */
+    void end() {
+        leaving = null;
     }
 
-    private boolean isHealthy(Nodes.Node node, Deadline deadline) {
-        node.redial();
+    private void run(Nodes.Node node) {
+        long began = Clock.steady();
         try {
-            return state.probe(node, "", deadline).healthy();
+            if (isHealthy(node)) {
+                moveTo(node);
+            }
+            Clock.sleep(began + INTERVAL - Clock.steady());
+        } finally {
+            probed.remove(node);
+        }
+    }
+
+    private synchronized void moveTo(Nodes.Node node) {
+        Nodes.Node current = state.nodes.current();
+        if (leaving == current && node != current) {
+            state.moveTo(node);
+            state.recovered();
+        }
+    }
+
+    private boolean isHealthy(Nodes.Node node) {
+        if (node != state.nodes.current()) {
+            node.redial();
+        }
+        long began = clock.now();
+        Deadline time = Deadline.in(Evidence.IN_VAIN);
+        try { // After a stall the probe proves nothing, and makes way for a new one.
+            return state.probe(node, "", time.orWhen(() -> Evidence.stoodStill(clock.now() - began, time.waited())))
+                    .healthy();
         } catch (IOException unanswered) { // The checks report it if they need that node.
             return false;
         }

@@ -1,6 +1,7 @@
 package io.github.revokd;
 
 import java.io.IOException;
+import java.net.SocketTimeoutException;
 import java.util.ArrayList;
 import java.util.List;
 
@@ -10,44 +11,55 @@ final class Tour {
     private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
     private static final long STALL = 500; // milliseconds after which a node may have closed a connection in good faith
     private static final long OVERDUE = 300; // milliseconds beyond a poll's wait, after which other nodes are asked
+    private static final long MIN_PAUSE = 25; // milliseconds before a check asks again. They double each time.
+    private static final long MAX_PAUSE = 200;
 
     private final State state;
     private final List<Nodes.Node> nodes;
-    private final long quorums; // that other calls had reached when this one began
+    private final long refutations; // of the evidence, when this tour began
     private final List<String> errors = new ArrayList<>();
     private Answer lagging; // It is valid, and serves if no node is healthy.
     private Answer isolated; // It is valid but has no quorum, and serves if no other has one.
     private Answer unfit; // It is stale or lacks a write, so it calls no token active.
     private boolean failed;
     private boolean lacked;
+    private boolean behind;
+    private boolean moved; // The process has turned to another node during a poll.
     private int permanentFailures;
 
-    Tour(State state) {
+    private Tour(State state) {
         this.state = state;
         nodes = new ArrayList<>(state.nodes.tour());
-        quorums = state.search.quorums();
-    }
-
-    /** Returns the part of a deadline for one of these nodes. */
-    static Deadline share(Deadline deadline, Nodes.Node node, List<Nodes.Node> nodes) {
-        return node == nodes.get(nodes.size() - 1) ? deadline : deadline.share(SHARE);
+        refutations = state.evidence.refutations();
     }
 
     /** Returns null if no node has answered by the deadline, or after an interrupt. */
-    Answer run(State.Question first, Deadline until) {
-        return run(first, until, !first.keys().isEmpty());
+    static Answer run(State state, State.Question question, Deadline deadline) {
+        Deadline extended = deadline.plus(state.settings.overtime());
+        Tour tour = new Tour(state);
+        Answer answer = tour.askEach(question, deadline);
+        for (long pause = MIN_PAUSE; answer == null; pause = Math.min(2 * pause, MAX_PAUSE)) {
+            Deadline limit = tour.behind ? deadline : extended;
+            if (question.keys().isEmpty() || !tour.awaitRefutation(limit, pause)) {
+                return tour.finish(question);
+            }
+            Answer isolated = tour.isolated;
+            tour = new Tour(state);
+            answer = tour.askEach(question, limit);
+            tour.isolated = tour.isolated == null ? isolated : tour.isolated;
+        }
+        return answer;
     }
 
-    private Answer run(State.Question first, Deadline until, boolean repeats) {
+    /** Returns an answer that serves, or null. */
+    private Answer askEach(State.Question first, Deadline until) {
         State.Question question = first;
         Deadline deadline = until;
-        long overtime = repeats || first.polls() ? overtime() : 0;
         for (int i = 0; i < nodes.size(); i++) { // The list can grow.
             Nodes.Node node = nodes.get(i);
-            // What a silent node leaves may be too short for a handshake.
-            long fair = Math.min(overtime / 2, deadline.plus(overtime).left());
-            long time = Math.max(share(deadline, node, nodes).left(), fair);
+            long time = (i == nodes.size() - 1 ? deadline : deadline.share(SHARE)).left();
             if (time == 0) {
+                state.search.start();
                 break;
             }
             long began = deadline.waited();
@@ -59,60 +71,82 @@ final class Tour {
             try {
                 State.Reply reply = ask(node, question, watched ? watch(share, question) : share);
                 if (ends(node, question, reply)) {
-                    return serve(reply.answer());
+                    return serve(reply.answer().noQuorum() ? isolated : reply.answer());
                 }
             } catch (IOException error) {
                 if (Thread.currentThread().isInterrupted()) { // It has closed the socket of a virtual thread.
                     return lagging;
                 }
-                if (watched && node != state.nodes.current()) {
-                    return state.sync(question.withoutWait());
+                if (watched && hasMoved()) {
+                    moved = true;
+                    return null;
                 }
                 errors.add(node.failure(error));
                 failed = true;
                 permanentFailures += Outage.isPermanent(error) ? 1 : 0;
                 node.disconnect();
                 node.leave();
+                if (error instanceof SocketTimeoutException) { // What is left may be too short for any node.
+                    state.search.start();
+                }
             }
-            if (unfit != null && !question.keys().isEmpty() && unfit.judgesAll() && !unfit.noQuorum()) {
+            if (!question.keys().isEmpty() && isRefused()) {
                 break;
             }
             deadline = deadline.plus(Math.min(question.waitFor(), deadline.waited() - began)); // A long poll is free.
             question = question.withoutWait();
         }
-        // If another call has reached a quorum meanwhile, this is no outage, in which memory or any answer would count.
-        boolean contradicted = state.settings.leased() && state.search.quorums() != quorums;
-        Deadline rest = deadline.plus(overtime);
-        if (lagging == null && !lacked && contradicted && repeats && !rest.passed()) {
-            Answer second = new Tour(state).run(first, rest, false);
-            return second == null ? isolated : second;
-        }
-        if (lagging == null && isolated != null) {
-            if (!contradicted) {
-                state.search.fail();
-            }
-            return serve(isolated);
-        }
-        return lagging == null ? giveUp(first) : serve(lagging);
+        return lagging == null ? null : serve(lagging);
     }
 
-    /** Returns the time that a call may add to the default timeout, before its failure lets the memory count. */
-    private long overtime() {
-        Settings settings = state.settings;
-        boolean byDefault = settings.leased() && settings.patience() > settings.timeout();
-        return byDefault && !state.outage.lasts() && !state.search.inVain() ? settings.timeout() : 0;
+    /** Reports whether a node that is unfit has refused all tokens, and cannot have missed an unblock. */
+    private boolean isRefused() {
+        return unfit != null && unfit.judgesAll() && !unfit.noQuorum();
+    }
+
+    /**
+     * Waits until it is known whether there is an outage. Reports whether there is none, and time to ask again after
+     * the pause.
+     */
+    private boolean awaitRefutation(Deadline limit, long pause) {
+        boolean refusedBehind = isolated != null && isolated.behind() && isolated.judgesAll();
+        if (lacked || isRefused() || refusedBehind) {
+            return false;
+        }
+        while (!state.evidence.holds() && !limit.passed() && !Thread.currentThread().isInterrupted()) {
+            if (state.evidence.refutations() != refutations) {
+                limit.sleep(pause);
+                return !limit.passed();
+            }
+            state.search.start();
+            limit.sleep(MIN_PAUSE);
+        }
+        return false;
+    }
+
+    /** Returns the best answer that there is, or null. */
+    private Answer finish(State.Question question) {
+        if (moved) {
+            return state.sync(question.withoutWait());
+        }
+        if (Thread.currentThread().isInterrupted() && !state.evidence.holds()) { // The nodes may be well.
+            return isolated == null ? unfit : isolated;
+        }
+        return isolated == null ? giveUp(question) : serve(isolated);
     }
 
     /** Lets a poll end when the process turns to another node, and looks for one as soon as the poll is overdue. */
     private Deadline watch(Deadline share, State.Question poll) {
         Deadline due = share.within(poll.waitFor() + OVERDUE);
-        return share.heldFor(poll.waitFor()).orWhen(() -> {
-            boolean moved = nodes.get(0) != state.nodes.current();
-            if (!moved && due.passed() && !state.outage.lasts()) { // An outage must not multiply the connections.
+        return share.heldFor(poll.waitFor()).orWhen(this::hasMoved).afterEachSlice(() -> {
+            if (due.passed() && !hasMoved()) {
                 state.search.start();
             }
-            return moved;
         });
+    }
+
+    private boolean hasMoved() {
+        return nodes.get(0) != state.nodes.current();
     }
 
     /** Asks again if it was this process that has spoilt the answer, by standing still. */
@@ -134,20 +168,21 @@ final class Tour {
     /** Notes an answer, and reports whether it serves the call at once. */
     private boolean ends(Nodes.Node node, State.Question question, State.Reply reply) {
         Answer answer = reply.answer();
-        if (answer.fresh() == 0 || reply.lacksWrite()) {
+        if (!answer.behind() && (answer.fresh() == 0 || reply.lacksWrite())) {
             unfit = answer;
             lacked |= answer.fresh() > 0;
-            errors.add(node + ": " + (answer.fresh() == 0 ? "the node is not up to date" : State.BEHIND.hint()));
+            errors.add(node + ": " + (answer.fresh() == 0 ? "the node is not up to date" : State.LACKING.hint()));
             node.leave();
             return false;
         }
         if (answer.noQuorum()) {
             isolated = isolated == null ? answer : isolated;
-            errors.add(node + ": the node reaches no quorum");
+            behind |= answer.behind();
+            errors.add(node + (answer.behind() ? ": the node is catching up" : ": the node reaches no quorum"));
             if (nodes.size() == 1) { // Only this answer may have shown that the address can be a balancer.
                 state.nodes.tour().stream().filter(other -> other != node).forEach(nodes::add);
             }
-            boolean serves = lagging == null && (question.keys().isEmpty() || state.search.inVain());
+            boolean serves = lagging == null && (question.keys().isEmpty() || state.evidence.holds());
             if (serves) {
                 state.search.start();
             }
@@ -186,7 +221,7 @@ final class Tour {
             nodes.get(1 % nodes.size()).use();
         }
         // A stale node beside silent ones makes each check wait too. The follower's calls make no check wait.
-        if (failed && !lacked && !question.keys().isEmpty()) {
+        if (failed && !question.keys().isEmpty() && state.evidence.holds()) {
             state.restUntil = state.settings.standIn() == null ? state.settings.clock().now() + REST : Clock.NEVER;
             state.nodes.clustered = false; // An outage must not multiply the connections.
         }

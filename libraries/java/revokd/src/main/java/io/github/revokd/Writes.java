@@ -178,6 +178,7 @@ final class Writes {
                 Response response = node.write(SERVICE + method, headers, body, first, until);
                 if (response.status() == 200 && response.json().get("outcome") instanceof String) {
                     state.moveTo(node);
+                    state.evidence.refute();
                     state.recovered();
                     return response;
                 }

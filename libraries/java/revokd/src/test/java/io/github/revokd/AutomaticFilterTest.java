@@ -335,7 +335,7 @@ class AutomaticFilterTest {
     }
 
     private State state(boolean leased, long grace) {
-        return new State(new Settings(Settings.of(node).url(), null, 2500, leased, grace, MEMORY, 1000, 0, true,
+        return new State(new Settings(Settings.of(node).url(), null, 2500, leased, grace, MEMORY, 1000, 0, 0, true,
                 Filter.Mode.AUTOMATIC, new Clock(node::millis, node::millis), node), write -> { });
     }
 
@@ -356,6 +356,7 @@ class AutomaticFilterTest {
     }
 
     private boolean survives(Key key) {
+        EvidenceTest.failAll(state);
         return state.recallUnanswered(key) == Verdict.ACTIVE;
     }
 

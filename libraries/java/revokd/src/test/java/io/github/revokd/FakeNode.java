@@ -34,6 +34,7 @@ final class FakeNode implements AutoCloseable {
     volatile boolean keeps = true;
     volatile CompletableFuture<Void> writeGate = CompletableFuture.completedFuture(null);
     volatile Runnable onSync = () -> { };
+    volatile Runnable onCheck = () -> { }; // only for calls with tokens
 
     private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 100);
 
@@ -56,8 +57,12 @@ final class FakeNode implements AutoCloseable {
     private void sync(HttpExchange call) throws IOException {
         Map<?, ?> request = Json.object(new String(call.getRequestBody().readAllBytes(), UTF_8));
         onSync.run();
+        if (!Json.list(request.get("tokens")).isEmpty()) {
+            onCheck.run();
+        }
         List<?> answers = Json.list(request.get("tokens")).stream()
-                .map(token -> Map.of("verdict", verdict, "keep_ms", 300_000, "slots", List.of(1))).toList();
+                .map(token -> Map.of("verdict", verdict, "cause", "unanswered", "keep_ms", 300_000, "slots", List.of(1)))
+                .toList();
         judged.addAndGet(answers.size());
         Optional.ofNullable(call.getRequestHeaders().getFirst("Revokd-Release")).ifPresent(released::add);
         String lease = call.getRequestHeaders().getFirst("Revokd-Lease");

@@ -274,7 +274,7 @@ class FaultsTest {
     }
 
     private static Settings settings(Clock clock, FakeNode... nodes) {
-        return new Settings(Url.parse(url(nodes), null), null, 2500, false, 0, 1 << 20, 120_000, 0, false,
+        return new Settings(Url.parse(url(nodes), null), null, 2500, false, 0, 1 << 20, 120_000, 0, 0, false,
                 Filter.Mode.OFF, clock, null);
     }
 

@@ -51,7 +51,7 @@ class FilterTest {
         }
     };
     private final State state = new State(new Settings(Settings.of(node).url(), null, 2500, false, 0, 1 << 20, 1000,
-            0, true, Filter.Mode.ON, new Clock(node::millis, node::millis), node), write -> { });
+            0, 0, true, Filter.Mode.ON, new Clock(node::millis, node::millis), node), write -> { });
 
     @BeforeEach
     void start() {
@@ -297,6 +297,7 @@ class FilterTest {
 
         now += 29_999;
         assertFalse(clears(BOB));
+        EvidenceTest.failAll(state);
         assertEquals(Verdict.ACTIVE, state.recallUnanswered(ANN));
         now++;
         assertNull(state.recallUnanswered(ANN));

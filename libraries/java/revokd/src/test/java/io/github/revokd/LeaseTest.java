@@ -103,6 +103,34 @@ class LeaseTest {
     }
 
     @Test
+    void aLeaseEndsByWhicheverClockRunsAhead() {
+        AtomicLong wall = new AtomicLong();
+        Revokd revokd = settings(first).follow(false).build(new Clock(time::get, wall::get));
+        clients.add(revokd);
+        for (AtomicLong clock : List.of(wall, time)) {
+            first.verdict = "active";
+            revokd.allow(TOKEN);
+            poll(revokd);
+            first.verdict = "revoked";
+            assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+            clock.addAndGet(2500);
+            assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+        }
+    }
+
+    @Test
+    void aShorterGrantDoesNotEndAnEarlierOne() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        poll(revokd);
+        first.says.put("lease_ms", 100);
+        poll(revokd);
+        time.set(2499);
+        first.verdict = "revoked";
+        assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+    }
+
+    @Test
     void aRecalledLeaseIsReleasedAndTheNextHasANewId() {
         Revokd revokd = build(settings(first).follow(false));
         revokd.allow(TOKEN);
@@ -341,14 +369,16 @@ class LeaseTest {
 
     @Test
     void eachAddressGetsAFairAttemptBeforeTheCacheCounts() {
-        Clock clock = new Clock(time::get, time::get);
         Url url = Url.parse(FaultsTest.url(first, second) + ",127.0.0.1:1", null);
-        // These are the defaults, but four times as long for a busy machine.
-        Settings settings = new Settings(
-                url, null, 2500, true, 0, 1 << 20, 4000, 20_000, false, Filter.Mode.OFF, clock, null);
+        // The default timeout, and overtime for a busy machine.
+        Settings settings = new Settings(url, null, 2500, true, 0, 1 << 20, 1000, 60_000, 0, false, Filter.Mode.OFF,
+                new Clock(time::get, time::get), null);
         State state = new State(settings, lost -> { });
         first.onSync = gate::join;
-        second.onSync = () -> Clock.sleep(1100); // more than its share of what the first leaves, which is 960 ms
+        second.onCheck = () -> { // Its share of what the first leaves is too short.
+            second.onCheck = () -> { };
+            gate.join();
+        };
         second.verdict = "revoked";
         assertEquals(Verdict.REVOKED, state.sync(List.of(Key.ofToken(TOKEN))).verdict(0));
     }

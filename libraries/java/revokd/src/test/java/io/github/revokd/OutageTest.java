@@ -123,8 +123,8 @@ class OutageTest {
 
     @Test
     void onAnEventLoopTheFirstAnswerToAWriteHasLittleTime() {
-        Settings settings = new Settings(Url.parse("http://" + node.address(), null), null, 0, false, 0, 0, 1000, 5000,
-                false, Filter.Mode.OFF, new Clock(), null);
+        Settings settings = new Settings(Url.parse("http://" + node.address(), null), null, 0, false, 0, 0, 1000, 0,
+                5000, false, Filter.Mode.OFF, new Clock(), null);
         runOn("reactor", () -> {
             Deadline usual = Deadline.in(12_000);
             Attempts limit = new Attempts(new State(settings, lost -> { }), usual);

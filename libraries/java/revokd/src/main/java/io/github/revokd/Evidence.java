@@ -1,0 +1,153 @@
+package io.github.revokd;
+
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.util.HashMap;
+import java.util.Map;
+
+/**
+ * What the process knows of an outage. Without a lease, neither the memory nor an answer without a quorum lets a token
+ * pass unless this {@link #holds}. A short timeout, a stall and a node that is behind prove nothing. Times are in
+ * milliseconds.
+ */
+final class Evidence {
+    static final long SILENCE = 1000; // for which one attempt must have waited, beyond the time for which it is held
+    static final long IN_VAIN = 2000; // and all attempts together, because a far node needs handshakes
+    static final long GAP = 1000; // without asking, after which the nodes may be back
+
+    private final Nodes nodes;
+    private final Clock clock;
+    private final Map<Nodes.Node, Fault> faults = new HashMap<>();
+    private long inVain;
+    private long asked = Clock.NEVER;
+    private long refutations;
+    private long refuted = Clock.NEVER; // by the monotonic clock, as deadlines count
+
+    private enum Fault { FAILED, NO_QUORUM, SILENT }
+
+    Evidence(Nodes nodes, Clock clock) {
+        this.nodes = nodes;
+        this.clock = clock;
+    }
+
+    /** Reports whether every address has failed by itself, has no quorum, or is silent. */
+    synchronized boolean holds() {
+        return !hasLapsed() && nodes.tour().stream().allMatch(this::isOut);
+    }
+
+    /** Reports whether the evidence holds, and a call would wait for its whole timeout without any answer. */
+    synchronized boolean isSilence() {
+        return faults.containsValue(Fault.SILENT) && !faults.containsValue(Fault.NO_QUORUM) && holds();
+    }
+
+    /** Reports whether there is nothing that a pause could let lapse. */
+    synchronized boolean isEmpty() {
+        return faults.isEmpty();
+    }
+
+    /** Notes that a node has a quorum or is catching up, so that there is no outage. */
+    synchronized void refute() {
+        clear();
+        refutations++;
+        refuted = clock.least();
+    }
+
+    synchronized long refutations() {
+        return refutations;
+    }
+
+    /** Notes that a call of /v1/sync begins. The node may hold it for so long. */
+    synchronized Attempt begin(Nodes.Node node, long held) {
+        noteAsking();
+        return new Attempt(node, held);
+    }
+
+    /** Reports whether the process has stood still during an attempt. The clock includes a machine's sleep. */
+    static boolean stoodStill(long elapsed, long waited) {
+        return elapsed - waited > GAP;
+    }
+
+    private boolean isOut(Nodes.Node node) {
+        Fault fault = faults.get(node);
+        return fault == Fault.SILENT ? inVain >= IN_VAIN : fault != null;
+    }
+
+    private boolean hasLapsed() {
+        return clock.now() - asked > GAP;
+    }
+
+    private void noteAsking() {
+        if (hasLapsed()) {
+            clear();
+        }
+        asked = clock.now();
+    }
+
+    private void clear() {
+        faults.clear();
+        inVain = 0;
+    }
+
+    /** One call to one address. Attempts may overlap, and their times then count once. */
+    final class Attempt {
+        private final Nodes.Node node;
+        private final long held;
+        private final long began = clock.now();
+        private final long inVainBefore = inVain;
+        private final long refutationsBefore = refutations;
+        private long waited;
+
+        private Attempt(Nodes.Node node, long held) {
+            this.node = node;
+            this.held = held;
+        }
+
+        /** Notes for how long the process has run and waited, in all. */
+        void waited(long millis) {
+            synchronized (Evidence.this) {
+                waited = millis;
+                noteAsking();
+                if (isStalled()) {
+                    return;
+                }
+                long unrefuted = isOvertaken() ? Math.min(waited, clock.least() - refuted) : waited;
+                inVain = Math.max(inVain, isOvertaken() ? unrefuted : inVainBefore + waited);
+                if (Math.min(waited - held, unrefuted) >= SILENCE) {
+                    faults.put(node, Fault.SILENT);
+                }
+            }
+        }
+
+        void answered(Answer answer) {
+            if (answer.showsOutage()) {
+                note(Fault.NO_QUORUM);
+            } else {
+                refute();
+            }
+        }
+
+        void failed(IOException error) {
+            boolean givenUp = error instanceof InterruptedIOException || Thread.currentThread().isInterrupted();
+            if (!givenUp) {
+                note(Fault.FAILED);
+            }
+        }
+
+        private void note(Fault fault) {
+            synchronized (Evidence.this) {
+                noteAsking();
+                if (!isStalled() && !isOvertaken()) {
+                    faults.put(node, fault);
+                }
+            }
+        }
+
+        private boolean isStalled() {
+            return stoodStill(clock.now() - began, waited);
+        }
+
+        private boolean isOvertaken() {
+            return refutations != refutationsBefore;
+        }
+    }
+}

@@ -28,10 +28,12 @@ final class Search {
         leaving = tour.get(0);
         // An outage must not multiply the connections to a balancer.
         boolean sparing = state.nodes.mayBeBalanced() && state.evidence.holds();
-        for (Nodes.Node node : sparing ? tour.stream().limit(2).toList() : tour) {
-            if (!state.nodes.closed && probed.add(node)) {
-                Threads.daemon(() -> run(node), "revokd-search").start();
-            }
+        tour.stream().limit(sparing ? 2 : tour.size()).forEach(this::probe);
+    }
+
+    void probe(Nodes.Node node) {
+        if (!state.nodes.closed && probed.add(node)) {
+            Threads.daemon(() -> run(node), "revokd-search").start();
         }
     }
 

@@ -45,7 +45,7 @@ final class Tour {
             }
             Answer isolated = tour.isolated;
             tour = new Tour(state);
-            answer = tour.askEach(question, limit);
+            answer = tour.askEach(question, limit.within(Math.min(limit.left(), state.settings.timeout())));
             tour.isolated = tour.isolated == null ? isolated : tour.isolated;
         }
         return answer;
@@ -69,7 +69,7 @@ final class Tour {
                 node.redial();
             }
             try {
-                State.Reply reply = ask(node, question, watched ? watch(share, question) : share);
+                State.Reply reply = ask(node, question, watched ? watch(share, question) : backUp(share, node));
                 if (ends(node, question, reply)) {
                     return serve(reply.answer().noQuorum() ? isolated : reply.answer());
                 }
@@ -141,6 +141,16 @@ final class Tour {
         return share.heldFor(poll.waitFor()).orWhen(this::hasMoved).afterEachSlice(() -> {
             if (due.passed() && !hasMoved()) {
                 state.search.start();
+            }
+        });
+    }
+
+    /** Sends a probe after a slow call, because that outlasts the timeout. A far node may need all of its time. */
+    private Deadline backUp(Deadline share, Nodes.Node node) {
+        Deadline due = share.within(Math.max(OVERDUE, state.settings.timeout() / 4));
+        return share.afterEachSlice(() -> {
+            if (due.passed()) {
+                state.search.probe(node);
             }
         });
     }

@@ -85,6 +85,18 @@ class WithoutLeaseTest {
     }
 
     @Test
+    void aProbeFollowsASlowCallBeforeItsTimeIsUp() {
+        Revokd revokd = cached(settings(first).timeout(Duration.ofSeconds(4)));
+        first.onCheck = () -> {
+            first.onCheck = () -> { };
+            first.onSync = () -> gate.complete(null);
+            gate.join();
+            first.verdict = "revoked";
+        };
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @Test
     void theFollowerGathersTheEvidenceSoThatNoCheckAsks() {
         Revokd revokd = cached(settings(first, second).follow(true).timeout(SHORT));
         List.of(first, second).forEach(node -> node.onSync = gate::join);

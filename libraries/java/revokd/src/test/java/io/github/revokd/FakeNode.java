@@ -25,11 +25,13 @@ final class FakeNode implements AutoCloseable {
     final List<String> polls = new CopyOnWriteArrayList<>(); // the ids of their leases
     final List<String> released = new CopyOnWriteArrayList<>();
     final Map<String, Object> says = new ConcurrentHashMap<>(); // members that replace those of an answer
+    volatile Object waitMillis; // of the latest poll
     volatile String verdict = "active";
     volatile CompletableFuture<Void> pollGate = CompletableFuture.completedFuture(null);
     volatile int fresh = 30_000;
     volatile boolean lagging;
     volatile boolean available = true; // for all calls but those of /v1/sync
+    volatile boolean refuses; // the same calls, as invalid
     volatile boolean confirms = true;
     volatile boolean keeps = true;
     volatile CompletableFuture<Void> writeGate = CompletableFuture.completedFuture(null);
@@ -67,6 +69,7 @@ final class FakeNode implements AutoCloseable {
         Optional.ofNullable(call.getRequestHeaders().getFirst("Revokd-Release")).ifPresent(released::add);
         String lease = call.getRequestHeaders().getFirst("Revokd-Lease");
         if (lease != null) {
+            waitMillis = request.get("wait_ms");
             polls.add(lease);
             pollGate.join();
             Clock.sleep(10); // A real node holds a poll too, or its follower would spin.
@@ -88,6 +91,10 @@ final class FakeNode implements AutoCloseable {
         writeGate.join();
         if (!available) {
             send(call, 503, Map.of("code", "unavailable"));
+            return;
+        }
+        if (refuses) {
+            send(call, 400, Map.of("code", RevokdException.Refused.INVALID));
             return;
         }
         String after = UUID.randomUUID().toString().repeat(10); // Six of them do not fit into one call.

@@ -4,6 +4,7 @@ import static io.github.revokd.FaultsTest.until;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.time.Duration;
@@ -51,7 +52,7 @@ class WithoutLeaseTest {
 
     @Test
     void aShortTimeoutIsNoOutageDespiteAGrace() {
-        Revokd revokd = cached(settings(first).timeout(SHORT).outageGrace(LONG));
+        Revokd revokd = cached(settings(first).timeout(Duration.ofMillis(700)).outageGrace(LONG));
         first.onSync = gate::join;
         assertEquals("unanswered", revokd.check(TOKEN).cause());
     }
@@ -128,6 +129,36 @@ class WithoutLeaseTest {
         assertFalse(revokd.own.state.evidence.holds());
     }
 
+    @Test
+    void aRefusedRenewalShowsNoMajority() {
+        Revokd revokd = build(settings(first).timeout(LONG));
+        EvidenceTest.failAll(revokd.own.state);
+        first.refuses = true;
+        revokd.checkNow(TOKEN);
+        assertTrue(revokd.own.state.evidence.holds());
+    }
+
+    @Test
+    void aHeldPollThatIsCutProvesNothingAndTheNextIsNotHeld() {
+        Core core = cached(settings(first).timeout(LONG)).own;
+        first.says.put("run", "");
+        core.follower.round();
+        assertFalse(core.state.evidence.holds());
+        core.follower.round();
+        assertEquals(0L, first.waitMillis);
+        assertTrue(core.state.evidence.holds());
+    }
+
+    @Test
+    void noPauseOfTheFollowerLetsTheEvidenceLapse() {
+        Core core = build(settings(first)).own;
+        assertEquals(2000, core.follower.limit(2000));
+        EvidenceTest.failAll(core.state);
+        assertTrue(core.follower.limit(2000) < Evidence.GAP);
+        core.state.outage.fail(true);
+        assertEquals(2000, core.follower.limit(2000), "with a wrong credential");
+    }
+
     @ParameterizedTest
     @ValueSource(strings = {"", "a-write"})
     void anActiveWithoutQuorumDoesNotCountBesideAnAddressThatHasNotHadItsTime(String after) {
@@ -193,6 +224,18 @@ class WithoutLeaseTest {
 
         first.close();
         until(() -> revokd.check(TOKEN) == Verdict.ACTIVE);
+    }
+
+    @Test
+    void theFormerCacheOutlastsANodeThatIsBehind() {
+        Revokd revokd = cached(settings(first, second).timeout(LONG));
+        first.close();
+        revokd.allow("a.other.c");
+        fallBehind(second, "revoked");
+        time.set(3000);
+        revokd.check("a.other.c");
+        second.close();
+        assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
     }
 
     @Test

@@ -224,11 +224,11 @@ final class Checks {
     }
 
     private Verdict withoutNodes(Key key) {
-        if (Thread.currentThread().isInterrupted() && !resting()) { // The nodes may be well, so this is no outage.
-            return INTERRUPTED;
-        }
         Verdict verdict = state.recallUnanswered(key);
-        return verdict == null ? unanswered() : verdict;
+        if (verdict != null) {
+            return verdict;
+        }
+        return Thread.currentThread().isInterrupted() ? INTERRUPTED : unanswered();
     }
 
     private Verdict unanswered() {

@@ -29,7 +29,7 @@ final class Tour {
 
     private Tour(State state) {
         this.state = state;
-        nodes = new ArrayList<>(state.nodes.tour());
+        nodes = state.nodes.tour();
         refutations = state.evidence.refutations();
     }
 
@@ -43,10 +43,8 @@ final class Tour {
             if (question.keys().isEmpty() || !tour.awaitRefutation(limit, pause)) {
                 return tour.finish(question);
             }
-            Answer isolated = tour.isolated;
             tour = new Tour(state);
             answer = tour.askEach(question, limit.within(Math.min(limit.left(), state.settings.timeout())));
-            tour.isolated = tour.isolated == null ? isolated : tour.isolated;
         }
         return answer;
     }
@@ -55,7 +53,7 @@ final class Tour {
     private Answer askEach(State.Question first, Deadline until) {
         State.Question question = first;
         Deadline deadline = until;
-        for (int i = 0; i < nodes.size(); i++) { // The list can grow.
+        for (int i = 0; i < nodes.size(); i++) {
             Nodes.Node node = nodes.get(i);
             long time = (i == nodes.size() - 1 ? deadline : deadline.share(SHARE)).left();
             if (time == 0) {
@@ -130,7 +128,7 @@ final class Tour {
             return state.sync(question.withoutWait());
         }
         if (Thread.currentThread().isInterrupted() && !state.evidence.holds()) { // The nodes may be well.
-            return isolated == null ? unfit : isolated;
+            return null;
         }
         return isolated == null ? giveUp(question) : serve(isolated);
     }
@@ -189,9 +187,6 @@ final class Tour {
             isolated = isolated == null ? answer : isolated;
             behind |= answer.behind();
             errors.add(node + (answer.behind() ? ": the node is catching up" : ": the node reaches no quorum"));
-            if (nodes.size() == 1) { // Only this answer may have shown that the address can be a balancer.
-                state.nodes.tour().stream().filter(other -> other != node).forEach(nodes::add);
-            }
             boolean serves = lagging == null && (question.keys().isEmpty() || state.evidence.holds());
             if (serves) {
                 state.search.start();

@@ -62,9 +62,9 @@ final class FakeNode implements AutoCloseable {
         if (!Json.list(request.get("tokens")).isEmpty()) {
             onCheck.run();
         }
-        List<?> answers = Json.list(request.get("tokens")).stream()
-                .map(token -> Map.of("verdict", verdict, "cause", "unanswered", "keep_ms", 300_000, "slots", List.of(1)))
-                .toList();
+        Map<String, ?> item =
+                Map.of("verdict", verdict, "cause", "unanswered", "keep_ms", 300_000, "slots", List.of(1));
+        List<?> answers = Json.list(request.get("tokens")).stream().map(token -> item).toList();
         judged.addAndGet(answers.size());
         Optional.ofNullable(call.getRequestHeaders().getFirst("Revokd-Release")).ifPresent(released::add);
         String lease = call.getRequestHeaders().getFirst("Revokd-Lease");

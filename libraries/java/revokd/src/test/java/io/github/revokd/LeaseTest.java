@@ -4,6 +4,7 @@ import static io.github.revokd.FaultsTest.until;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.File;
@@ -128,6 +129,65 @@ class LeaseTest {
         time.set(2499);
         first.verdict = "revoked";
         assertEquals(Verdict.ACTIVE, revokd.check(TOKEN));
+    }
+
+    @Test
+    void aPollWithoutAGrantHasNoGranter() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.says.put("lease_ms", 0);
+        poll(revokd);
+        assertNull(revokd.own.state.lease.granter());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void theNodeInUseGetsTheReleaseOnlyIfTheGranterIsSilent(boolean silent) {
+        Revokd revokd = build(settings(first, second).follow(false));
+        revokd.allow(TOKEN);
+        poll(revokd);
+        revokd.own.state.nodes.tour().get(1).use();
+        first.onSync = silent ? gate::join : () -> { };
+        revokd.close();
+        until(() -> (silent ? second : first).released.equals(first.polls));
+        assertEquals(List.of(), (silent ? first : second).released);
+    }
+
+    @Test
+    void aPollThatIsAnsweredInTimeStartsNoSearch() {
+        State state = build(settings(first, second).follow(false)).own.state;
+        for (int i = 0; i < 5; i++) {
+            state.sync(new State.Question(List.of(), "", 600_000, true));
+        }
+        assertEquals(5, state.calls.sum());
+    }
+
+    @Test
+    void theGrantOfAnotherRunCoversNothing() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.allow(TOKEN);
+        first.says.putAll(Map.of("run", "other", "lease_ms", 2500));
+        poll(revokd);
+        first.verdict = "revoked";
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @Test
+    void aMoveEndsTheLeaseAtOnce() {
+        Revokd revokd = build(settings(first, second).follow(false));
+        revokd.allow(TOKEN);
+        poll(revokd);
+        revokd.own.state.moveTo(revokd.own.state.nodes.tour().get(1));
+        second.verdict = "revoked";
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @Test
+    void aPollAfterCloseAsksForNoLease() {
+        Revokd revokd = build(settings(first).follow(false));
+        revokd.close();
+        poll(revokd);
+        assertEquals(List.of(), first.polls);
     }
 
     @Test
@@ -369,7 +429,7 @@ class LeaseTest {
 
     @Test
     void eachAddressGetsAFairAttemptBeforeTheCacheCounts() {
-        Url url = Url.parse(FaultsTest.url(first, second) + ",127.0.0.1:1", null);
+        Url url = Url.parse(FaultsTest.url(first, second), null);
         // The default timeout, and overtime for a busy machine.
         Settings settings = new Settings(url, null, 2500, true, 0, 1 << 20, 1000, 60_000, 0, false, Filter.Mode.OFF,
                 new Clock(time::get, time::get), null);

@@ -98,12 +98,98 @@ class WithoutLeaseTest {
     }
 
     @Test
+    void anAddressHasOneProbeAtATime() {
+        State state = build(settings(first)).own.state;
+        first.onSync = gate::join;
+        state.search.start();
+        state.search.start();
+        until(state.evidence::holds);
+        assertEquals(1, state.calls.sum());
+    }
+
+    @Test
+    void aProbeFromBeforeAStallMakesWayForANewOne() {
+        State state = build(settings(first)).own.state;
+        first.onSync = gate::join;
+        state.search.start();
+        until(() -> state.calls.sum() == 1);
+        time.set(1_000_000);
+        until(() -> {
+            state.search.start();
+            return state.calls.sum() == 2;
+        });
+        until(state.evidence::holds);
+    }
+
+    @Test
+    void aShortTimeoutAtABalancerLeavesItsOtherNodesToBeAsked() {
+        first.says.put("cluster", true);
+        Revokd revokd = cached(settings(first).timeout(SHORT));
+        first.onSync = gate::join;
+        revokd.check(TOKEN);
+        assertTrue(revokd.own.state.nodes.mayBeBalanced());
+    }
+
+    @Test
+    void aFailedPollMakesNoCheckRest() {
+        Revokd revokd = cached(settings(first).timeout(LONG));
+        first.says.put("run", "");
+        revokd.own.state.sync(List.of());
+        first.says.clear();
+        first.verdict = "revoked";
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
+    }
+
+    @Test
+    void aProbeMovesNoProcessWhoseNodeServes() {
+        State state = build(settings(first, second)).own.state;
+        Nodes.Node other = state.nodes.tour().get(1);
+        until(() -> {
+            state.search.probe(other);
+            return state.calls.sum() > 1;
+        });
+        assertEquals(first.address(), state.nodes.current().toString());
+    }
+
+    @Test
+    void aSearchInAnOutageAsksEveryAddress() throws IOException {
+        try (FakeNode third = new FakeNode()) {
+            State state = build(settings(first, second, third)).own.state;
+            List.of(first, second).forEach(node -> node.says.put("no_quorum", true));
+            EvidenceTest.failAll(state);
+            until(() -> {
+                state.search.start();
+                return state.nodes.current().toString().equals(third.address());
+            });
+        }
+    }
+
+    @Test
+    void theUnknownOfAHealthyNodeVoidsTheVerdictForAnOutage() {
+        Revokd revokd = cached(settings(first).timeout(LONG));
+        first.verdict = "unknown";
+        revokd.check(TOKEN);
+        first.close();
+        assertEquals(Verdict.Kind.UNKNOWN, revokd.check(TOKEN).kind());
+    }
+
+    @Test
     void theFollowerGathersTheEvidenceSoThatNoCheckAsks() {
         Revokd revokd = cached(settings(first, second).follow(true).timeout(SHORT));
         List.of(first, second).forEach(node -> node.onSync = gate::join);
         until(revokd.own.state.evidence::isSilence);
         revokd.own.state.lease.release();
         assertEquals(Verdict.ACTIVE, revokd.checkAsync(TOKEN, null).getNow(null));
+    }
+
+    @Test
+    void withoutAFollowerACheckAsksAlsoInASilence() {
+        Revokd revokd = cached(settings(first).timeout(LONG));
+        State state = revokd.own.state;
+        state.evidence.begin(state.nodes.current(), 0).waited(Evidence.IN_VAIN);
+        first.verdict = "revoked";
+        assertTrue(state.evidence.isSilence());
+        assertEquals(Verdict.REVOKED, revokd.check(TOKEN));
     }
 
     @Test

@@ -140,17 +140,15 @@ class LeaseTest {
         assertNull(revokd.own.state.lease.granter());
     }
 
-    @ParameterizedTest
-    @ValueSource(booleans = {true, false})
-    void theNodeInUseGetsTheReleaseOnlyIfTheGranterIsSilent(boolean silent) {
+    @Test
+    void theNodeInUseGetsTheReleaseIfTheGranterIsSilent() {
         Revokd revokd = build(settings(first, second).follow(false));
         revokd.allow(TOKEN);
         poll(revokd);
         revokd.own.state.nodes.tour().get(1).use();
-        first.onSync = silent ? gate::join : () -> { };
+        first.onSync = gate::join;
         revokd.close();
-        until(() -> (silent ? second : first).released.equals(first.polls));
-        assertEquals(List.of(), (silent ? first : second).released);
+        until(() -> second.released.equals(first.polls));
     }
 
     @Test

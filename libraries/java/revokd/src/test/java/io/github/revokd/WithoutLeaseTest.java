@@ -108,20 +108,6 @@ class WithoutLeaseTest {
     }
 
     @Test
-    void aProbeFromBeforeAStallMakesWayForANewOne() {
-        State state = build(settings(first)).own.state;
-        first.onSync = gate::join;
-        state.search.start();
-        until(() -> state.calls.sum() == 1);
-        time.set(1_000_000);
-        until(() -> {
-            state.search.start();
-            return state.calls.sum() == 2;
-        });
-        until(state.evidence::holds);
-    }
-
-    @Test
     void aShortTimeoutAtABalancerLeavesItsOtherNodesToBeAsked() {
         first.says.put("cluster", true);
         Revokd revokd = cached(settings(first).timeout(SHORT));

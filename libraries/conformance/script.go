@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-//go:embed scripts.txt leases.txt
+//go:embed scripts.txt leases.txt outages.txt
 var scriptFiles embed.FS
 
-// allScripts returns the scripts of both files.
+// allScripts returns the scripts of all files.
 func allScripts() []*script {
-	return append(parseScripts("scripts.txt"), parseScripts("leases.txt")...)
+	return slices.Concat(parseScripts("scripts.txt"), parseScripts("leases.txt"), parseScripts("outages.txt"))
 }
 
 // script is one scenario. The head of scripts.txt explains the steps.
@@ -128,6 +128,7 @@ func (s *script) play(library *service, off string) (err error) {
 	}
 	p.leases = follower || create["max_lag_ms"] == nil
 	create["wait"] = create["wait"] == 1
+	create["frozen"] = create["frozen"] != 0
 	if off != "" {
 		create["off"] = off
 	}
@@ -163,12 +164,15 @@ func (p *player) step(s step) (err error) {
 	case "check", "claims", "fork":
 		return p.check(s)
 	case "eventually":
-		return until(func() error {
-			if err := p.pass(number(cmp.Or(s.options["pass"], "0"))); err != nil {
-				return err
-			}
-			return p.check(s)
-		})
+		return p.eventually(s)
+	case "always":
+		return p.always(s)
+	case "sleep":
+		time.Sleep(time.Duration(number(s.word(1))) * time.Millisecond)
+	case "pause":
+		return p.service.signal("STOP")
+	case "resume":
+		return p.service.signal("CONT")
 	case "many":
 		return p.many(number(s.word(1)), s.word(2))
 	case "begin":

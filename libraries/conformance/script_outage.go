@@ -1,6 +1,34 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
+
+// eventually checks a token until it has the verdict of the step.
+func (p *player) eventually(s step) error {
+	return until(func() error {
+		if ms := s.options["pass"]; ms != "" {
+			if err := p.pass(number(ms)); err != nil {
+				return err
+			}
+		}
+		return p.check(s)
+	})
+}
+
+// always checks a token again and again for the time of the step. Each verdict must be one of the step's.
+func (p *player) always(s step) error {
+	begin, length := time.Now(), time.Duration(number(s.word(3)))*time.Millisecond
+	s.words = s.words[:3]
+	for time.Since(begin) < length {
+		if err := p.check(s); err != nil {
+			return fmt.Errorf("after %v: %w", time.Since(begin).Round(time.Millisecond), err)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	return nil
+}
 
 // crowd begins n checks of new tokens, and waits until all but the given number have ended.
 func (p *player) crowd(n, waiting int) error {

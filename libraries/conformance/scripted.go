@@ -181,6 +181,7 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var delay time.Duration
 	if r.URL.Path == "/v1/sync" {
 		answer, hold = n.sync(r, body)
+		delay = time.Duration(n.settings["sync_ms"]) * time.Millisecond
 	} else {
 		n.sent = r.URL.Path + " " + string(body)
 		n.writes++
@@ -246,6 +247,9 @@ func (n *scriptedNode) refusesAsLate(w http.ResponseWriter, r *http.Request) boo
 
 func (n *scriptedNode) now() int { return scriptedTime + n.passed + n.settings["ahead_ms"] }
 
+// hasQuorum reports whether the node's answers lack no_quorum. The caller holds n.mu.
+func (n *scriptedNode) hasQuorum() bool { return n.settings["no_quorum"]+n.settings["behind"] == 0 }
+
 // sync answers a call of /v1/sync. The caller holds n.mu, which sync releases during a long poll.
 func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *held) {
 	var call syncCall
@@ -297,14 +301,17 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 		"holds": holds, "pause_ms": n.settings["pause_ms"], "features": []string{"of-a-later-version"}, "answers": answers,
 		"later": object{"list": []any{1.5e-7, nil, true, "}\"\\ ë\u2028"}},
 	}
-	for _, name := range []string{"lagging", "cluster", "no_quorum"} {
+	for _, name := range []string{"lagging", "cluster", "behind"} {
 		if n.settings[name] == 1 {
 			answer[name] = true
 		}
 	}
+	if !n.hasQuorum() {
+		answer["no_quorum"] = true
+	}
 	if l := n.leaseOf(r, "Revokd-Lease"); n.settings["recall"] == 1 && l != nil && l.run == n.run {
 		answer["recall"] = true
-	} else if leaseMS > 0 && call.Run == n.run && n.settings["no_quorum"] == 0 {
+	} else if leaseMS > 0 && call.Run == n.run && n.hasQuorum() {
 		answer["lease_ms"] = leaseMS
 	}
 	if n.settings["tells_time"] == 1 {
@@ -336,6 +343,8 @@ func (n *scriptedNode) judge(name string, holds bool) object {
 	switch {
 	case !holds:
 		verdict, cause = "unknown", "after"
+	case n.settings["behind"] == 1 && verdict == "active":
+		verdict, cause = "unknown", "unanswered"
 	case n.settings["fresh_ms"] == 0 && verdict == "active":
 		verdict, cause = "unknown", "stale"
 	}

@@ -53,7 +53,7 @@ func (n *scriptedNode) grant(r *http.Request, call syncCall) (ms int, wait time.
 	}
 
 	n.holder, n.confirmed = l, call.Position
-	if n.settings["recall"] == 0 && n.settings["no_quorum"] == 0 {
+	if n.settings["recall"] == 0 && n.hasQuorum() {
 		ms = n.settings["lease_ms"]
 	}
 	if left := l.end - n.passed; l.run == n.run && left > 0 {
